@@ -2,7 +2,9 @@
 
 mod catalog;
 mod columns;
+mod copy;
 mod decode;
+mod element;
 mod encode;
 mod errors;
 mod params;
@@ -18,6 +20,7 @@ use tokio_postgres::config::{SslMode, TargetSessionAttrs};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Config};
 
+use self::copy::Copier;
 use crate::error::{Reason, Result, SqlError};
 use crate::settings::Settings;
 use crate::url::{JdbcUrl, Server, TlsMode};
@@ -43,13 +46,14 @@ const SESSION: &str = "SET TimeZone = 'UTC'; SET DateStyle = 'ISO'; SET Interval
 
 /// A session.
 pub(crate) struct Connection {
-    client: Client,
+    client: Arc<Client>,
     settings: Arc<Settings>,
     /// Moves bytes between the client and the socket.
     driver: AbortHandle,
     /// Whether rows are on their way, maybe very many. A connection that is dropped then is closed at once. All others
     /// take leave of the server.
     is_reading: bool,
+    copier: Copier,
 }
 
 impl Drop for Connection {
@@ -63,7 +67,13 @@ impl Drop for Connection {
 impl Connection {
     pub async fn open(settings: &Arc<Settings>, server: &Server) -> Result<Connection> {
         let (client, driver) = log_in(server).await?;
-        let opened = Connection { client, settings: settings.clone(), driver, is_reading: false };
+        let opened = Connection {
+            client: Arc::new(client),
+            settings: settings.clone(),
+            driver,
+            is_reading: false,
+            copier: Copier::default(),
+        };
         opened.client.batch_execute(SESSION).await.map_err(|error| explained(&error))?;
         if let Some(search_path) = &server.search_path {
             let set: &[(&(dyn ToSql + Sync), Type)] = &[(search_path, Type::TEXT)];

@@ -71,14 +71,6 @@ impl<'a> Write<'a> {
         self.values.chunks_exact((self.keys.len() + self.others.len()).max(1))
     }
 
-    /// Its first rows, and the others.
-    #[cfg(feature = "postgres")]
-    pub(crate) fn split_at(&self, rows: usize) -> (Write<'a>, Write<'a>) {
-        let columns = (self.keys.len() + self.others.len()).max(1);
-        let (first, rest) = self.values.split_at((rows * columns).min(self.values.len()));
-        (Write { values: first, ..*self }, Write { values: rest, ..*self })
-    }
-
     /// Whether nothing is left to do.
     pub(crate) fn is_empty(&self) -> bool {
         self.values.is_empty() || self.action == Action::Update && self.others.is_empty()

@@ -7,7 +7,7 @@ use bytes::{BufMut, BytesMut};
 use connect_api::Value;
 use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
 
-use super::encode::{self, NUMERIC_BYTES};
+use super::element::{Element, Fields};
 use crate::error::{Result, SqlError};
 use crate::rows::Param;
 use crate::text::{write_moment, write_value};
@@ -53,82 +53,12 @@ impl ToSql for Text {
 /// The values of a column, as an array in the form of the protocol.
 pub(super) struct Array {
     pub element: Element,
-    elements: Vec<u8>,
+    elements: Fields,
     count: usize,
     has_nulls: bool,
 }
 
-/// The types that values are sent in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Element {
-    Bool,
-    Int2,
-    Int4,
-    Int8,
-    Float4,
-    Float8,
-    Numeric,
-    Bytea,
-    Text,
-    Date,
-    Time,
-    Timestamp,
-    TimestampTz,
-}
-
-impl Element {
-    /// Its name in statements, the type, and the type of an array of them.
-    fn types(self) -> (&'static str, Type, Type) {
-        match self {
-            Element::Bool => ("bool", Type::BOOL, Type::BOOL_ARRAY),
-            Element::Int2 => ("int2", Type::INT2, Type::INT2_ARRAY),
-            Element::Int4 => ("int4", Type::INT4, Type::INT4_ARRAY),
-            Element::Int8 => ("int8", Type::INT8, Type::INT8_ARRAY),
-            Element::Float4 => ("float4", Type::FLOAT4, Type::FLOAT4_ARRAY),
-            Element::Float8 => ("float8", Type::FLOAT8, Type::FLOAT8_ARRAY),
-            Element::Numeric => ("numeric", Type::NUMERIC, Type::NUMERIC_ARRAY),
-            Element::Bytea => ("bytea", Type::BYTEA, Type::BYTEA_ARRAY),
-            Element::Text => ("text", Type::TEXT, Type::TEXT_ARRAY),
-            Element::Date => ("date", Type::DATE, Type::DATE_ARRAY),
-            Element::Time => ("time", Type::TIME, Type::TIME_ARRAY),
-            Element::Timestamp => ("timestamp", Type::TIMESTAMP, Type::TIMESTAMP_ARRAY),
-            Element::TimestampTz => ("timestamptz", Type::TIMESTAMPTZ, Type::TIMESTAMPTZ_ARRAY),
-        }
-    }
-
-    pub fn name(self) -> &'static str {
-        self.types().0
-    }
-
-    pub fn array(self) -> Type {
-        self.types().2
-    }
-
-    /// The types in which a column may get its values beside text: its own one, and a wider one, out of which the
-    /// server makes its own, or says why it cannot.
-    fn of(base_type: &str) -> &'static [Element] {
-        match base_type {
-            "boolean" => &[Element::Bool],
-            "smallint" => &[Element::Int2, Element::Int8],
-            "integer" => &[Element::Int4, Element::Int8],
-            "bigint" => &[Element::Int8],
-            "real" => &[Element::Float4, Element::Float8],
-            "double precision" => &[Element::Float8],
-            "numeric" => &[Element::Numeric],
-            "bytea" => &[Element::Bytea],
-            "date" => &[Element::Date],
-            "time without time zone" => &[Element::Time],
-            "timestamp without time zone" => &[Element::Timestamp],
-            "timestamp with time zone" => &[Element::TimestampTz],
-            _ => &[],
-        }
-    }
-}
-
 impl Array {
-    /// Most elements have at most so many bytes, with their length.
-    const ELEMENT_BYTES: usize = 16;
-
     /// The values of a column, in the first of its types that has all of them. All types read text.
     pub fn of<'a, V>(base_type: &str, values: V, zone: &Zone) -> Result<Array>
     where
@@ -143,14 +73,15 @@ impl Array {
     }
 
     fn new(element: Element, count: usize) -> Array {
-        Array { element, elements: Vec::with_capacity(count * Self::ELEMENT_BYTES), count, has_nulls: false }
+        Array { element, elements: Fields::for_values(count), count, has_nulls: false }
     }
 
     /// `None`: the type does not have all values just as they are.
     fn in_binary<'a>(element: Element, values: impl ExactSizeIterator<Item = &'a Value>, zone: &Zone) -> Option<Array> {
         let mut array = Array::new(element, values.len());
         for value in values {
-            array.put_binary(value, zone)?;
+            array.has_nulls |= value.is_null();
+            array.elements.put_value(element, value, zone)?;
         }
         Some(array)
     }
@@ -160,57 +91,19 @@ impl Array {
         let mut text = String::new();
         for value in values {
             match value {
-                Value::Null => array.put_null(),
-                Value::String(value) => array.put(value.as_bytes()),
+                Value::Null => {
+                    array.has_nulls = true;
+                    array.elements.put_null();
+                }
+                Value::String(value) => array.elements.put(value.as_bytes()),
                 value => {
                     text.clear();
                     write_value(&mut text, value, zone)?;
-                    array.put(text.as_bytes());
+                    array.elements.put(text.as_bytes());
                 }
             }
         }
         Ok(array)
-    }
-
-    fn put_binary(&mut self, value: &Value, zone: &Zone) -> Option<()> {
-        let integer = || if let Value::Boolean(value) = value { Some(i64::from(*value)) } else { value.as_i64() };
-        match (self.element, value) {
-            (_, Value::Null) => self.put_null(),
-            (Element::Int2, _) => self.put(&i16::try_from(integer()?).ok()?.to_be_bytes()),
-            (Element::Int4, _) => self.put(&i32::try_from(integer()?).ok()?.to_be_bytes()),
-            (Element::Int8, _) => self.put(&integer()?.to_be_bytes()),
-            (Element::Float4, Value::Float32(value)) => self.put(&value.to_be_bytes()),
-            (Element::Float4, Value::Float64(value)) => {
-                let short = *value as f32;
-                if f64::from(short) != *value {
-                    return None;
-                }
-                self.put(&short.to_be_bytes());
-            }
-            (Element::Float8, Value::Float32(value)) => self.put(&f64::from(*value).to_be_bytes()),
-            (Element::Float8, Value::Float64(value)) => self.put(&value.to_be_bytes()),
-            (Element::Numeric, _) => self.put(encode::numeric(value, &mut [0; NUMERIC_BYTES])?),
-            (Element::Bool, Value::Boolean(value)) => self.put(&[u8::from(*value)]),
-            (Element::Bytea, Value::Bytes(value)) => self.put(value),
-            (Element::Date, Value::Date(day)) => self.put(&encode::date(*day)?.to_be_bytes()),
-            (Element::Time, Value::Time(ms)) => self.put(&encode::time(*ms)?.to_be_bytes()),
-            (Element::Timestamp, Value::Timestamp(ms)) => self.put(&encode::moment(*ms, zone)?.to_be_bytes()),
-            (Element::TimestampTz, Value::Timestamp(ms)) => self.put(&encode::moment(*ms, &Zone::UTC)?.to_be_bytes()),
-            _ => return None,
-        }
-        Some(())
-    }
-
-    fn put_null(&mut self) {
-        const NULL: i32 = -1;
-        self.has_nulls = true;
-        self.elements.extend_from_slice(&NULL.to_be_bytes());
-    }
-
-    fn put(&mut self, bytes: &[u8]) {
-        // A value of 2 GiB does not come out of Kafka.
-        self.elements.extend_from_slice(&(bytes.len() as i32).to_be_bytes());
-        self.elements.extend_from_slice(bytes);
     }
 }
 
@@ -225,13 +118,13 @@ impl ToSql for Array {
     fn to_sql(&self, _: &Type, out: &mut BytesMut) -> std::result::Result<IsNull, Box<dyn Error + Sync + Send>> {
         const DIMENSIONS: i32 = 1;
         const FIRST_PLACE: i32 = 1;
-        out.reserve(20 + self.elements.len());
+        out.reserve(20 + self.elements.0.len());
         out.put_i32(DIMENSIONS);
         out.put_i32(self.has_nulls.into());
-        out.put_u32(self.element.types().1.oid());
+        out.put_u32(self.element.oid());
         out.put_i32(i32::try_from(self.count)?);
         out.put_i32(FIRST_PLACE);
-        out.put_slice(&self.elements);
+        out.put_slice(&self.elements.0);
         Ok(IsNull::No)
     }
 
@@ -306,7 +199,7 @@ mod tests {
         let berlin = Zone::named("Europe/Berlin").unwrap();
         let micros = |base_type: &str| {
             let array = Array::of(base_type, [Value::Timestamp(946_684_800_000)].iter(), &berlin).unwrap();
-            i64::from_be_bytes(array.elements[4..].try_into().unwrap())
+            i64::from_be_bytes(array.elements.0[4..].try_into().unwrap())
         };
         assert_eq!(micros("timestamp without time zone"), 3_600_000_000);
         assert_eq!(micros("timestamp with time zone"), 0);

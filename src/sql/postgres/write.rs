@@ -1,28 +1,18 @@
-//! Rows into tables: one statement for each batch, and two for a long one. The server works on the first of them while
-//! the other one is written.
-//!
-//! An insert has the values of a column as an array, too, and is no `COPY`. That takes the server as long, and means
-//! something else: it passes over the rules of a table, writes what is given into columns that are `GENERATED ALWAYS`,
-//! and is refused where a table has row security. `bench/databases` has `COPY` beside the sink.
-
-use std::sync::atomic::{AtomicBool, Ordering};
+//! Rows into tables: one statement for each batch, with the values of each column as an array. A long insert may be
+//! [a copy](super::copy).
 
 use connect_api::Value;
-use futures_util::future;
 use tokio_postgres::types::{ToSql, Type};
 
 use super::Connection;
+use super::copy::Copied;
+use super::element::Element;
 use super::errors::explained;
-use super::params::{Array, Element};
+use super::params::Array;
 use crate::dialect::dml::Lane;
 use crate::error::Result;
 use crate::settings::Settings;
 use crate::write::{Action, End, Write};
-
-/// An insert of more rows has two statements, the first one of so many: to write the others takes as long as the server
-/// has work with these.
-const LONG: usize = 1000;
-const FIRST_ROWS: usize = 500;
 
 /// A statement with its parameters.
 struct Prepared {
@@ -33,16 +23,24 @@ struct Prepared {
 impl Connection {
     /// A statement alone is a transaction, and so one question to the server.
     pub async fn write(&mut self, writes: &[Write<'_>], end: End) -> Result<()> {
-        if let (End::Commit, [write]) = (end, writes)
-            && write.action == Action::Insert
-            && write.rows().len() > LONG
-        {
-            return self.insert_many(write).await;
+        let copied = match (end, writes) {
+            (End::Commit, [write]) if write.action == Action::Insert => {
+                let copied = self.copier.copy(&self.client, write, &self.settings).await;
+                copied.map_err(|error| error.within(format_args!("table {}", write.table.name)))?
+            }
+            _ => Copied::Unfit,
+        };
+        if copied == Copied::All {
+            return Ok(());
         }
         let parts = writes.iter().flat_map(Write::parts);
         let prepared = parts.map(|write| prepare(&write, &self.settings)).collect::<Result<Vec<_>>>()?;
         if let (End::Commit, [(one, table)]) = (end, &prepared[..]) {
-            return self.send(one).await.map_err(|error| error.within(format_args!("table {table}")));
+            self.send(one).await.map_err(|error| error.within(format_args!("table {table}")))?;
+            if copied == Copied::Refused {
+                self.copier.give_up(table);
+            }
+            return Ok(());
         }
         self.execute(&["BEGIN".to_owned()]).await?;
         for (statement, table) in &prepared {
@@ -53,29 +51,6 @@ impl Connection {
             }
         }
         self.execute(&[end.statement().to_owned()]).await
-    }
-
-    /// All rows or none. Nothing waits for an answer before all is sent, so that this is one question as well.
-    async fn insert_many(&self, write: &Write<'_>) -> Result<()> {
-        let (first, rest) = write.split_at(FIRST_ROWS);
-        let is_whole = AtomicBool::new(true);
-        let insert = async |part: Write<'_>| {
-            let prepared = prepare(&part, &self.settings).inspect_err(|_| is_whole.store(false, Ordering::Relaxed));
-            let (statement, table) = prepared?;
-            self.send(&statement).await.map_err(|error| error.within(format_args!("table {table}")))
-        };
-        // The task that sends stands behind this one in the line of its thread, from where no other thread takes it.
-        // One more task behind it changes that.
-        let hurry = async { drop(tokio::spawn(async {})) };
-        // The server rolls back where a statement has failed.
-        let end = async {
-            let end = if is_whole.load(Ordering::Relaxed) { End::Commit } else { End::RollBack };
-            self.client.batch_execute(end.statement()).await.map_err(|error| explained(&error))
-        };
-        let begin = async { self.client.batch_execute("BEGIN").await.map_err(|error| explained(&error)) };
-        // Each of them is polled, and so sent, in this order.
-        let (begun, first, (), rest, ended) = future::join5(begin, insert(first), hurry, insert(rest), end).await;
-        begun.and(first).and(rest).and(ended)
     }
 
     async fn send(&self, prepared: &Prepared) -> Result<()> {

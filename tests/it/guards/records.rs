@@ -404,7 +404,7 @@ pub(super) const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "a number that is too large for its column is refused, and does not become infinite",
-        file: "src/sql/postgres/params.rs",
+        file: "src/sql/postgres/element.rs",
         guard: "f64::from(short) != *value",
         removed: "f64::from(short) != *value && false",
         test: "sql::postgres::params::tests::a_type_that_lacks_a_value_gives_way_to_a_wider_one_or_to_text",

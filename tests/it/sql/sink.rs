@@ -228,7 +228,7 @@ async fn a_bad_row_costs_no_others() {
     node.stop().await;
 }
 
-/// A long insert has two statements, and the bad row is in the first or in the second one.
+/// PostgreSQL may get it as a copy.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_insert_is_there_as_a_whole_or_not_at_all() {
     const ROWS: usize = 2000;

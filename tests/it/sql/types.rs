@@ -1,7 +1,9 @@
 //! Values of each type on their way into PostgreSQL, and what the server says of them.
 
+mod copies;
+
 use connect_api::{Bytes, Decimal, Value};
-use connect_node::sql::{Action, Database, JdbcUrl, Reason, Result, Settings, TableName, Write, Zone};
+use connect_node::sql::{Action, Database, JdbcUrl, Reason, Result, Settings, Table, TableName, Write, Zone};
 use num_bigint::BigInt;
 
 use crate::support::postgres::{Postgres, postgres};
@@ -41,11 +43,19 @@ impl Shop {
 
     /// Inserts numbered rows with these values.
     async fn insert(&self, table: &str, values: &[Value]) -> Result<()> {
-        let table = self.database.table(&TableName::new(None, table)).await?.expect("the table was made");
+        self.insert_into(&self.table(table).await, values).await
+    }
+
+    async fn table(&self, name: &str) -> Table {
+        self.database.table(&TableName::new(None, name)).await.unwrap().expect("the table was made")
+    }
+
+    /// The same where the table was looked at before.
+    async fn insert_into(&self, table: &Table, values: &[Value]) -> Result<()> {
         let numbers: Vec<Value> = (0..).take(values.len()).map(Value::Int32).collect();
         let rows: Vec<&Value> = numbers.iter().zip(values).flat_map(|(number, value)| [number, value]).collect();
         let others = ["id".to_owned(), "value".to_owned()];
-        let write = Write { table: &table, action: Action::Insert, keys: &[], others: &others, values: &rows };
+        let write = Write { table, action: Action::Insert, keys: &[], others: &others, values: &rows };
         self.database.write(&[write]).await
     }
 }
@@ -92,6 +102,10 @@ fn texts_and_times() -> Vec<Case> {
         ("text", vec![(Value::text("it's é"), "it's é"), (Value::text(""), ""), (Value::text("a\"b\\"), "a\"b\\")]),
         ("varchar(3)", vec![(Value::text("pen"), "pen"), (Value::text(""), "")]),
         ("jsonb", vec![(Value::text("{\"a\":1}"), "{\"a\": 1}")]),
+        ("json", vec![(Value::text("{\"a\":1}"), "{\"a\":1}")]),
+        ("char(3)", vec![(Value::text("a"), "a")]),
+        ("uuid", vec![(Value::text("00112233-4455-6677-8899-AABBCCDDEEFF"), "00112233-4455-6677-8899-aabbccddeeff")]),
+        ("uuid", vec![(Value::text("00112233445566778899aabbccddeeff"), "00112233-4455-6677-8899-aabbccddeeff")]),
         ("mood", vec![(Value::text("ok"), "ok")]),
         ("date", vec![(Value::Date(19_782), "2024-02-29"), (Value::Date(-719_528), "0001-01-01 BC")]),
         ("date", vec![(Value::Date(-2_440_588), "4714-11-24 BC"), (Value::Date(2_145_042_905), "5874897-12-31")]),
