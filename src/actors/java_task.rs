@@ -13,13 +13,10 @@ use super::java_chain;
 use super::task_pump::{TASK_CLASS, TaskParts, converter_settings};
 use connect_config::WorkerConfig;
 use connect_config::connector::JAVA_SETTINGS;
-use connect_pipeline::{NamedPlugin, RemoteChain, StepSettings};
+use connect_pipeline::{Chain, NamedPlugin, StepSettings};
 
 /// The settings that name the converters of a connector.
 pub const CONVERTERS: [&str; 3] = ["key.converter", "value.converter", "header.converter"];
-
-/// The converter that hands bytes on as they are.
-const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 
 /// A task of a jar before it is made.
 pub struct JavaTask {
@@ -37,15 +34,11 @@ pub struct JavaTask {
 }
 
 impl JavaTask {
-    /// Moves the chain out of the settings of the connector, by which the pump makes its own, unless it gets that of
-    /// [`JavaTask::chain`]. An error names the wrong setting.
+    /// An error names the wrong setting.
     pub fn new(java: &Arc<Java>, plugin: &Found, parts: &mut TaskParts, worker: &WorkerConfig) -> Result<Self> {
         let running = error_handling::is_asked_for(&parts.connector_props).then(Running::default);
         let keeps_left_out = error_handling::keeps_left_out(&parts.connector_props);
-        let chain = match running {
-            Some(_) => chain_settings(&parts.connector_props, worker)?,
-            None => take_chain(&mut parts.connector_props, worker)?,
-        };
+        let chain = chain_settings(&parts.connector_props, worker)?;
         // The connector makes the settings of its tasks, and may leave out those of the process.
         for name in JAVA_SETTINGS {
             if let Some(value) = parts.connector_props.get(name) {
@@ -58,10 +51,10 @@ impl JavaTask {
         Ok(JavaTask { java, plugin, id, chain, running, keeps_left_out, leash: Leash::default() })
     }
 
-    /// The chain, where the connector has settings for errors.
-    pub fn chain(&self) -> Option<Box<dyn RemoteChain>> {
-        let running = self.running.as_ref()?;
-        Some(java_chain::remote(JavaChain::of_task(running), &self.chain))
+    /// Its chain is a part of it, unless the connector has settings for errors.
+    pub fn chain(&self) -> Chain<()> {
+        let Some(running) = &self.running else { return Chain::InTask };
+        Chain::Elsewhere(java_chain::remote(JavaChain::of_task(running), &self.chain))
     }
 
     fn name(&self) -> TaskName {
@@ -101,15 +94,6 @@ pub fn chain_settings(connector: &Props, worker: &WorkerConfig) -> Result<ChainS
     })
 }
 
-/// The same. The settings describe a chain that changes nothing then.
-fn take_chain(connector: &mut Props, worker: &WorkerConfig) -> Result<ChainSettings> {
-    let chain = chain_settings(connector, worker)?;
-    connector.remove("transforms");
-    connector.retain(|name, _| !CONVERTERS.iter().any(|setting| name.starts_with(setting)));
-    connector.extend(CONVERTERS.map(|setting| (setting.to_owned(), BYTES.to_owned())));
-    Ok(chain)
-}
-
 fn transformation(step: StepSettings) -> TransformationUse {
     let StepSettings { alias, transformation, predicate, negate } = step;
     let plugin =
@@ -126,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_chain_moves_to_the_task_and_the_pump_is_left_with_bytes() {
+    fn a_chain_has_the_plug_ins_of_its_connector_or_else_of_the_worker() {
         let json = "org.apache.kafka.connect.json.JsonConverter";
         let worker = props([
             ("bootstrap.servers", "a:1"),
@@ -135,7 +119,7 @@ mod tests {
             ("value.converter", json),
         ]);
         let worker = WorkerConfig::from_props(worker).unwrap();
-        let mut connector = props([
+        let connector = props([
             ("file", "/f"),
             ("value.converter", "io.confluent.connect.avro.AvroConverter"),
             ("value.converter.schema.registry.url", "mock://a"),
@@ -147,7 +131,7 @@ mod tests {
             ("predicates", "p"),
             ("predicates.p.type", "RecordIsTombstone"),
         ]);
-        let chain = take_chain(&mut connector, &worker).unwrap();
+        let chain = chain_settings(&connector, &worker).unwrap();
         assert_eq!((chain.key.is_of_worker, chain.value.is_of_worker), (true, false));
         assert_eq!((&*chain.key.class, chain.key.props), (json, props([("schemas.enable", "false")])));
         let avro = props([("schema.registry.url", "mock://a"), ("plugin.version", "7.9.0")]);
@@ -156,11 +140,5 @@ mod tests {
         let predicate = step.predicate.as_ref().unwrap();
         assert_eq!((&*step.alias, &*step.plugin.class, step.negate), ("a", "Filter", true));
         assert_eq!((&*predicate.class, step.predicate_alias.as_deref()), ("RecordIsTombstone", Some("p")));
-        let left = take_chain(&mut connector, &worker).unwrap();
-        assert!(left.transformations.is_empty());
-        for converter in [left.key, left.value, left.header] {
-            assert_eq!((&*converter.class, converter.props), (BYTES, Props::new()));
-        }
-        assert_eq!(connector["file"], "/f");
     }
 }

@@ -27,8 +27,8 @@ use connect_config::worker::ConverterConfig;
 use connect_metrics::{TaskKind, TaskMetrics};
 use connect_pipeline::{
     Chain, CommitSignal, Control, Converters, DeadLetterQueue, Delivery, Failure, GroupSharing, OpenTransactions,
-    Phase, PutTolerance, RemoteChain, Reset, Selection, SinkConverter, SinkPump, SinkSettings, SourceConverter,
-    SourcePump, TopicCreation, TopicTracker, Topics, TransformChain,
+    Phase, PutTolerance, Reset, Selection, SinkConverter, SinkPump, SinkSettings, SourceConverter, SourcePump,
+    TopicCreation, TopicTracker, Topics, TransformChain,
 };
 use connect_storage::offset_store::ConnectorOffsets;
 use connect_storage::records::RawConfig;
@@ -96,13 +96,13 @@ pub fn prepare(
     let plugin = connector_plugin::choose(&deps.registry, plugin, &parts.connector_props);
     let java = plugin.java.as_ref().map(|java| JavaTask::new(&java.java, &java.found, &mut parts, &deps.config));
     let java = java.transpose().map_err(|error| Failure::new(Phase::Configure, &error))?.map(Arc::new);
-    let chain = match &java {
-        // It runs beside the task, and is a part of it unless the connector has settings for errors.
-        Some(java) => Ok(java.chain().map(|chain| (chain, java.leash.clone()))),
-        None => java_chain::of_task(&parts.id, &plugin.class, &parts.connector_props, &deps.registry, &deps.config),
+    let (chain, leash) = match &java {
+        Some(java) => (java.chain(), Some(java.leash.clone())),
+        None => java_chain::of_task(&parts.id, &plugin.class, &parts.connector_props, &deps.registry, &deps.config)
+            .map_err(|error| Failure::new(Phase::Configure, &error))?
+            .map_or((Chain::Here(()), None), |(chain, leash)| (Chain::Elsewhere(chain), Some(leash))),
     };
-    let (chain, leash_of_chain) = chain.map_err(|error| Failure::new(Phase::Configure, &error))?.unzip();
-    if deps.replay.is_some() && (java.is_some() || chain.is_some() || !matches!(plugin.make, Make::Sink(..))) {
+    if deps.replay.is_some() && !matches!((&chain, &plugin.make), (Chain::Here(()), Make::Sink(..))) {
         return Err(Failure::text(Phase::Configure, NOT_REPLAYED));
     }
     let prepared = match &plugin.make {
@@ -126,7 +126,7 @@ pub fn prepare(
         }
         _ => return Err(Failure::text(Phase::Configure, format!("{} has no tasks", plugin.class))),
     };
-    Ok(Prepared { leash: java.map(|java| java.leash.clone()).or(leash_of_chain), ..prepared })
+    Ok(Prepared { leash, ..prepared })
 }
 
 /// The result of a constructor, which may fail and may panic.
@@ -138,7 +138,7 @@ fn made<T>(make: impl FnOnce() -> connect_api::Result<T>) -> Result<T, Failure> 
 fn prepare_source(
     (blocking, task): (bool, Box<dyn SourceTask>),
     parts: TaskParts,
-    remote: Option<Box<dyn RemoteChain>>,
+    place: Chain<()>,
     deps: &Arc<Deps>,
     offsets: Arc<ConnectorOffsets>,
     lease: &Lease,
@@ -163,7 +163,7 @@ fn prepare_source(
     let deps = deps.clone();
     let make: MakeSourcePump = Box::new(move || {
         control.phase.enter(Phase::Configure);
-        let converter = chain(remote, SourceConverter::new, &deps, &connector_props)?;
+        let converter = chain(place, SourceConverter::new, &deps, &connector_props)?;
         let mut context = SourceTaskContext::new(offsets.clone());
         if delivery.is_ended_by_task() {
             context = context.with_transactions(TransactionContext::default());
@@ -257,7 +257,7 @@ fn topic_creation(deps: &Deps, connector: &Props) -> connect_api::Result<TopicCr
 fn prepare_sink(
     make: MakeSinkTask,
     parts: TaskParts,
-    remote: Option<Box<dyn RemoteChain>>,
+    place: Chain<()>,
     deps: &Arc<Deps>,
     copies: Arc<ConnectorOffsets>,
     control: Control,
@@ -283,7 +283,7 @@ fn prepare_sink(
     let deps = deps.clone();
     let run = async move {
         control.phase.enter(Phase::Configure);
-        let converter = chain(remote, SinkConverter::new, &deps, &connector_props)?;
+        let converter = chain(place, SinkConverter::new, &deps, &connector_props)?;
         let reader = deps.backend.shared_reader(&settings, isolation);
         let reader =
             reader.map_err(|error| Failure::text(Phase::Configure, format!("no consumer could be made: {error}")))?;
@@ -332,18 +332,21 @@ fn consumption(deps: &Deps, name: &str, connector: &Props) -> connect_api::Resul
     Ok((client, Topics::Listed(vec![replay.queue.clone()])))
 }
 
-/// The chain of a task: the one in another process, or one that is made here.
+/// The chain of a task at its place. One of this process is made now.
 fn chain<T>(
-    remote: Option<Box<dyn RemoteChain>>,
+    place: Chain<()>,
     make: impl FnOnce(TransformChain, Converters) -> T,
     deps: &Deps,
     connector: &Props,
 ) -> Result<Chain<T>, Failure> {
-    if let Some(remote) = remote {
-        return Ok(Chain::Elsewhere(remote));
+    match place {
+        Chain::Here(()) => {
+            let (chain, converters) = plugins(&deps.registry, &deps.config, connector)?;
+            Ok(Chain::Here(make(chain, converters)))
+        }
+        Chain::Elsewhere(remote) => Ok(Chain::Elsewhere(remote)),
+        Chain::InTask => Ok(Chain::InTask),
     }
-    let (chain, converters) = plugins(&deps.registry, &deps.config, connector)?;
-    Ok(Chain::Here(make(chain, converters)))
 }
 
 /// Transformations and converters, configured. A converter that the connector does not name is the worker's, with the

@@ -209,7 +209,7 @@ pub fn unexpected(kind: Said) -> ConnectError {
 
 /// A frame that is written.
 #[derive(Clone)]
-pub struct Out(BytesMut);
+pub struct Out(Vec<u8>);
 
 /// Each element takes bytes, so that a frame with too many of them is refused at its end.
 fn length(count: usize) -> i32 {
@@ -228,7 +228,7 @@ impl Out {
     }
 
     fn of(kind: u8, room: usize) -> Self {
-        let mut bytes = BytesMut::with_capacity(HEAD + room.max(64));
+        let mut bytes = Vec::with_capacity(HEAD + room.max(64));
         bytes.put_u32_le(0);
         bytes.put_u8(kind);
         Out(bytes)
@@ -247,25 +247,30 @@ impl Out {
         self
     }
 
+    #[inline]
     pub fn u8(&mut self, value: u8) -> &mut Self {
         self.0.put_u8(value);
         self
     }
 
+    #[inline]
     pub fn i32(&mut self, value: i32) -> &mut Self {
         self.0.put_i32_le(value);
         self
     }
 
+    #[inline]
     pub fn i64(&mut self, value: i64) -> &mut Self {
         self.0.put_i64_le(value);
         self
     }
 
+    #[inline]
     pub fn count(&mut self, count: usize) -> &mut Self {
         self.i32(length(count))
     }
 
+    #[inline]
     pub fn bytes(&mut self, value: Option<&[u8]>) -> &mut Self {
         self.i32(value.map_or(-1, |value| length(value.len())));
         self.0.put_slice(value.unwrap_or_default());
@@ -331,7 +336,7 @@ impl Out {
     pub fn end(mut self) -> Bytes {
         let length = (self.0.len() - 4) as u32;
         self.0[..4].copy_from_slice(&length.to_le_bytes());
-        self.0.freeze()
+        self.0.into()
     }
 
     /// The whole frame. Too much data for one is an error.

@@ -5,16 +5,15 @@
 //! nothing of it was sent or put then, and the next life of the task reads it again.
 
 use async_trait::async_trait;
-use bytes::Bytes;
-use bytestring::ByteString;
-use connect_api::{ConnectError, Header, Record, SchemaAndValue, SinkRecord, SourceRecord, TopicPartition, Value};
+use connect_api::{ConnectError, Record, SinkRecord, SourceRecord};
 
 use super::convert::{Retry, SinkConverter};
 use super::outgoing::Outgoing;
 use super::phase::{Failure, Phase};
 use super::phase_cell::PhaseCell;
+use super::raw;
 use super::refusal::{Refusal, Step};
-use connect_backend::{ConsumerRecord, ProducerRecord, ReadBatch};
+use connect_backend::ReadBatch;
 
 /// The transformations and converters of a task in another process. Any call may be dropped at an await.
 #[async_trait]
@@ -77,6 +76,8 @@ pub enum Chain<T> {
     Here(T),
     /// In another process.
     Elsewhere(Box<dyn RemoteChain>),
+    /// In the callbacks of its task, which gives and takes bytes.
+    InTask,
 }
 
 impl<T> From<T> for Chain<T> {
@@ -130,6 +131,11 @@ impl Chain<SinkConverter> {
                 phase.enter(Phase::Convert);
                 revert(&mut **chain, read, records).await
             }
+            Chain::InTask => {
+                records.clear();
+                hand_on(read, records);
+                Ok(())
+            }
         }
     }
 
@@ -147,8 +153,17 @@ impl Chain<SinkConverter> {
                 phase.enter(Phase::Convert);
                 revert_some(&mut **chain, read, records, retry).await
             }
+            Chain::InTask => {
+                hand_on(read, records);
+                Ok(Ok(()))
+            }
         }
     }
+}
+
+/// Adds the records that were read to those of a task that converts them itself.
+fn hand_on(read: &mut ReadBatch, records: &mut Vec<SinkRecord>) {
+    records.extend(raw::incoming(&read.partitions, read.records.drain(..)));
 }
 
 /// Adds an entry to `converted` for each record of a source, up to one that is refused; `None` where a transformation
@@ -161,7 +176,10 @@ pub(super) async fn convert_some(
 ) -> Result<Result<(), Refusal>, Failure> {
     let mut passed = Vec::with_capacity(records.len());
     let result = chain.convert(records, retry.goes_on, &mut passed).await;
-    let outgoing = |(source, record): (&SourceRecord, Option<Record>)| record.map(|record| outgoing(source, record));
+    let outgoing = |(source, record): (&SourceRecord, Option<Record>)| {
+        let (source_partition, source_offset) = (source.source_partition.clone(), source.source_offset.clone());
+        Some(raw::outgoing(SourceRecord { source_partition, source_offset, record: record? }))
+    };
     converted.extend(records.iter().zip(passed).map(outgoing));
     match result {
         Ok(()) => Ok(Ok(())),
@@ -176,23 +194,6 @@ pub(super) async fn convert_some(
     }
 }
 
-fn outgoing(SourceRecord { source_partition, source_offset, .. }: &SourceRecord, record: Record) -> Outgoing {
-    let (source_partition, source_offset) = (source_partition.clone(), source_offset.clone());
-    let record = ProducerRecord {
-        topic: record.topic,
-        partition: record.kafka_partition,
-        key: bytes(record.key),
-        value: bytes(record.value),
-        headers: record.headers.into_iter().map(|header| (header.key, bytes(header.value))).collect(),
-        timestamp: record.timestamp,
-    };
-    Outgoing { record, source_partition, source_offset, is_copy: false }
-}
-
-fn bytes(data: SchemaAndValue) -> Option<Bytes> {
-    if let Value::Bytes(bytes) = data.value { Some(bytes) } else { None }
-}
-
 async fn revert(
     chain: &mut dyn RemoteChain,
     read: &mut ReadBatch,
@@ -202,7 +203,7 @@ async fn revert(
     if read.records.is_empty() {
         return Ok(());
     }
-    let raw = all_raw(&read.partitions, read.records.drain(..));
+    let raw: Vec<_> = raw::incoming(&read.partitions, read.records.drain(..)).collect();
     chain.revert(&raw, false, records).await.map_err(|error| match error {
         RemoteError::Over(error) => Failure::new(Phase::Convert, &error),
         RemoteError::Refused(refused) => of_sink(*refused, &raw),
@@ -219,7 +220,7 @@ async fn revert_some(
     if read.records.is_empty() {
         return Ok(Ok(()));
     }
-    let raw = all_raw(&read.partitions, read.records.iter().cloned());
+    let raw: Vec<_> = raw::incoming(&read.partitions, read.records.iter().cloned()).collect();
     match chain.revert(&raw, retry.goes_on, records).await {
         Ok(()) => {
             read.records.clear();
@@ -235,36 +236,6 @@ async fn revert_some(
     }
 }
 
-/// Records as they stand in their topics.
-fn all_raw(partitions: &[TopicPartition], records: impl Iterator<Item = ConsumerRecord>) -> Vec<SinkRecord> {
-    let topics: Vec<ByteString> = partitions.iter().map(|origin| ByteString::from(&*origin.topic)).collect();
-    let raw = |record: ConsumerRecord| {
-        let source = record.source as usize;
-        raw(record, &partitions[source], &topics[source])
-    };
-    records.map(raw).collect()
-}
-
-/// A record as it stands in its topic.
-fn raw(record: ConsumerRecord, origin: &TopicPartition, topic: &ByteString) -> SinkRecord {
-    let data = |bytes: Option<Bytes>| SchemaAndValue { schema: None, value: bytes.map_or(Value::Null, Value::Bytes) };
-    let header = |(key, value)| Header { key, value: data(value) };
-    SinkRecord {
-        timestamp_type: record.timestamp_type,
-        original: origin.clone(),
-        original_offset: record.offset,
-        record: Record {
-            topic: topic.clone(),
-            kafka_partition: Some(origin.partition),
-            kafka_offset: Some(record.offset),
-            key: data(record.key),
-            value: data(record.value),
-            timestamp: (record.timestamp >= 0).then_some(record.timestamp),
-            headers: record.headers.into_iter().map(header).collect(),
-        },
-    }
-}
-
 fn of_sink(refused: RefusedRecord, batch: &[SinkRecord]) -> Failure {
     let RefusedRecord { place, step, error, .. } = refused;
     let Some(record) = batch.get(place) else { return Failure::new(Phase::Convert, &error) };
@@ -273,6 +244,7 @@ fn of_sink(refused: RefusedRecord, batch: &[SinkRecord]) -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use connect_api::TopicPartition;
     use connect_api::testing::sink_records;
 
     use super::*;

@@ -17,6 +17,7 @@ mod phase;
 mod phase_cell;
 #[cfg(test)]
 mod plain;
+mod raw;
 mod refusal;
 mod replay;
 mod sink;

@@ -26,6 +26,7 @@ use super::errors::{Attempts, Decision, ErrorHandling, SourceQueue};
 use super::opening::{NotOpened, OpenTransactions};
 use super::outgoing::Outgoing;
 use super::phase::{Failure, Phase};
+use super::raw;
 use super::refusal::Refusal;
 use super::stall::Cause;
 use super::topic_creation::TopicCreation;
@@ -388,12 +389,10 @@ impl SourcePump {
     /// The records as they go to Kafka. `None`: the task is to stop, and did not get them in time, or may not send
     /// them.
     async fn convert(&mut self, records: Vec<SourceRecord>) -> Result<Option<Vec<Option<Outgoing>>>, Failure> {
-        let converted = if self.errors.is_off()
-            && let Chain::Here(here) = &mut self.converter
-        {
-            Some(here.convert(records, &self.control.phase)?)
-        } else {
-            self.convert_each(records).await?
+        let converted = match &mut self.converter {
+            Chain::Here(here) if self.errors.is_off() => Some(here.convert(records, &self.control.phase)?),
+            Chain::InTask => Some(records.into_iter().map(raw::outgoing).map(Some).collect()),
+            Chain::Here(_) | Chain::Elsewhere(_) => self.convert_each(records).await?,
         };
         if converted.is_none() || self.control.directive() == Directive::Run {
             return Ok(converted);
@@ -417,6 +416,10 @@ impl SourcePump {
             // A call of another process is boxed in any case.
             Chain::Elsewhere(chain) => {
                 Box::pin(convert_elsewhere(&mut **chain, records, converted, retry, control, delivery)).await
+            }
+            Chain::InTask => {
+                converted.extend(records.iter().cloned().map(raw::outgoing).map(Some));
+                Ok(Some(Ok(())))
             }
         }
     }

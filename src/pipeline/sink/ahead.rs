@@ -10,12 +10,13 @@
 //!   for all of it, but only at its turn: the present batch may wait for another attempt until then, for which the task
 //!   gets the same records.
 //!
-//! Only a sink that converts in this process, and fails with the first record that is refused, has such a batch. Others
-//! look at single records, and pass over those that they have left out before.
+//! Only a sink that asks no other process for its chain, and fails with the first record that is refused, has such a
+//! batch. Others look at single records, and pass over those that they have left out before.
 
 use std::pin::pin;
 
 use connect_api::{SinkRecord, TopicPartition};
+use futures_util::FutureExt;
 use tokio::task::yield_now;
 
 use super::partitions::Partitions;
@@ -81,15 +82,16 @@ impl Ahead {
         // The request to the server has to leave first. The task of a client that sends it may be the next one of this
         // thread, and no other thread takes it from there.
         yield_now().await;
-        let (Some(max_records), Chain::Here(converter)) = (self.max_records, converter) else { return };
+        let (Some(max_records), Chain::Here(_) | Chain::InTask) = (self.max_records, &converter) else { return };
         if control.directive() != Directive::Run || !partitions.read_ahead(&mut self.read, max_records).await {
             return;
         }
         self.tally = Tally::of(&self.read, |partition| partitions.known_end(partition));
         let phase = &control.phase;
-        let converted = phase.aside(|| converter.convert(&mut self.read, &mut self.records, phase));
+        // These chains wait for nothing.
+        let converted = phase.aside(|| converter.convert(&mut self.read, &mut self.records, phase).now_or_never());
         // The record comes again, and the error with it, unless that has passed.
-        self.is_spoilt = converted.is_err();
+        self.is_spoilt = !matches!(converted, Some(Ok(())));
     }
 
     /// Whether there is such a batch.

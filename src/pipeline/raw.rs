@@ -1,0 +1,57 @@
+//! Records whose data are the bytes of their topics, for converters and transformations in another process.
+
+use bytes::Bytes;
+use bytestring::ByteString;
+use connect_api::{Header, Record, SchemaAndValue, SinkRecord, SourceRecord, TopicPartition, Value};
+
+use super::outgoing::Outgoing;
+use connect_backend::{ConsumerRecord, ProducerRecord};
+
+/// A converted record of a source, as it goes to Kafka.
+pub(super) fn outgoing(SourceRecord { source_partition, source_offset, record }: SourceRecord) -> Outgoing {
+    let record = ProducerRecord {
+        topic: record.topic,
+        partition: record.kafka_partition,
+        key: bytes(record.key),
+        value: bytes(record.value),
+        headers: record.headers.into_iter().map(|header| (header.key, bytes(header.value))).collect(),
+        timestamp: record.timestamp,
+    };
+    Outgoing { record, source_partition, source_offset, is_copy: false }
+}
+
+fn bytes(data: SchemaAndValue) -> Option<Bytes> {
+    if let Value::Bytes(bytes) = data.value { Some(bytes) } else { None }
+}
+
+/// Records of these partitions, as they stand there.
+pub(super) fn incoming(
+    partitions: &[TopicPartition],
+    records: impl Iterator<Item = ConsumerRecord>,
+) -> impl Iterator<Item = SinkRecord> {
+    let topics: Vec<ByteString> = partitions.iter().map(|origin| ByteString::from(&*origin.topic)).collect();
+    records.map(move |record| {
+        let source = record.source as usize;
+        sink_record(record, &partitions[source], &topics[source])
+    })
+}
+
+#[inline]
+fn sink_record(record: ConsumerRecord, origin: &TopicPartition, topic: &ByteString) -> SinkRecord {
+    let data = |bytes: Option<Bytes>| SchemaAndValue { schema: None, value: bytes.map_or(Value::Null, Value::Bytes) };
+    let header = |(key, value)| Header { key, value: data(value) };
+    SinkRecord {
+        timestamp_type: record.timestamp_type,
+        original: origin.clone(),
+        original_offset: record.offset,
+        record: Record {
+            topic: topic.clone(),
+            kafka_partition: Some(origin.partition),
+            kafka_offset: Some(record.offset),
+            key: data(record.key),
+            value: data(record.value),
+            timestamp: (record.timestamp >= 0).then_some(record.timestamp),
+            headers: record.headers.into_iter().map(header).collect(),
+        },
+    }
+}
