@@ -16,7 +16,7 @@ use super::offset_committer::{CommitTarget, OffsetCommitter, StopCommitter};
 use super::supervision::{self, Panic, Restarts};
 use super::unit::{Overdue, Stalled, SteerActor, UnitActor};
 use connect_failpoints::Failpoint;
-use connect_pipeline::{Cause, Patience, Phase, PhaseCell, Stall, stall};
+use connect_pipeline::{Cause, Delivery, Patience, Phase, PhaseCell, Stall, stall};
 
 /// Between two looks whether callbacks hang and tasks stand still: as long as one of them does, so that its end is seen
 /// soon, and at least.
@@ -28,8 +28,7 @@ const LONGEST_LOOK: Duration = Duration::from_secs(2);
 /// A look may be late by this part of the time that is looked for.
 const LOOKS_PER_PATIENCE: u32 = 10;
 
-/// The time until the next look, where the shortest time that counts is `patience`. Each look is at all units, of which
-/// there may be ten thousands with nothing to do.
+/// The time until the next look, where the shortest time that counts is `patience`.
 fn next_look(patience: Duration, any_stands_still: bool) -> Duration {
     let longest = if any_stands_still { SHORTEST_LOOK } else { LONGEST_LOOK };
     (patience / LOOKS_PER_PATIENCE).clamp(SHORTEST_LOOK, longest)
@@ -56,9 +55,24 @@ struct Unit {
     stopping: bool,
     /// The cause that it waited for by its last report.
     stalled: Option<Cause>,
+    /// A look before this time would find nothing.
+    calm_until: Instant,
 }
 
 impl Unit {
+    /// The records on their way of a source that may run.
+    fn delivery(&self) -> Option<&Delivery> {
+        match &self.committer.as_ref()?.target {
+            CommitTarget::Source { delivery, lease, .. } => lease.holds().then_some(delivery),
+            CommitTarget::Sink(_) => None,
+        }
+    }
+
+    /// Whether it only waits for work. Whatever holds it up later begins behind this moment.
+    fn is_calm(&self) -> bool {
+        self.phase.is_calm() && self.delivery().is_none_or(Delivery::is_calm)
+    }
+
     /// The cause that it waits for, if it has made no progress for long.
     fn stall(&self, now: Instant, patience: Patience) -> Option<Stall> {
         // A unit that ends is waited for by others, for a bounded time.
@@ -66,9 +80,7 @@ impl Unit {
             return None;
         }
         let mut hindrances = self.phase.hindrances.list();
-        if let Some(CommitTarget::Source { delivery, lease, .. }) = self.committer.as_ref().map(|it| &it.target)
-            && lease.holds()
-        {
+        if let Some(delivery) = self.delivery() {
             hindrances.extend(delivery.hindrances(now, patience.after));
         }
         let (phase, time) = self.phase.current();
@@ -123,12 +135,18 @@ impl Worker {
     }
 
     /// Finds callbacks that do not return, and tasks that make no progress. For all units at once: a timer for each
-    /// would cost more than the work of most of them.
+    /// would cost more than the work of most of them. There may be ten thousands with nothing to do, which are passed
+    /// over for as long as nothing that begins now is worth a report.
     fn watch(&mut self, context: &mut Context<Self>) {
         let config = &self.deps.config;
         let patience = Patience { after: config.task_stall_report, flush_interval: config.offset_flush_interval };
         let now = Instant::now();
-        for unit in self.units.values_mut() {
+        let calm_until = now + self.patience();
+        for unit in self.units.values_mut().filter(|unit| unit.calm_until <= now) {
+            if unit.is_calm() && unit.stalled.is_none() {
+                unit.calm_until = calm_until;
+                continue;
+            }
             if unit.phase.is_overdue(config.task_callback_timeout) {
                 unit.actor.do_send(Overdue);
             }
@@ -144,10 +162,13 @@ impl Worker {
     }
 
     fn watch_later(&self, context: &mut Context<Self>) {
-        let config = &self.deps.config;
-        let patience = config.task_stall_report.min(config.task_callback_timeout);
         let any_stands_still = self.units.values().any(|unit| unit.stalled.is_some());
-        context.run_later(next_look(patience, any_stands_still), Worker::watch);
+        context.run_later(next_look(self.patience(), any_stands_still), Worker::watch);
+    }
+
+    /// The shortest time after which something that lasts is reported.
+    fn patience(&self) -> Duration {
+        self.deps.config.task_stall_report.min(self.deps.config.task_callback_timeout)
     }
 
     fn tell_herder(&self, report: UnitReport) {
@@ -208,7 +229,8 @@ impl Handler<StartUnit> for Worker {
         let phase = Arc::<PhaseCell>::default();
         let seen = phase.clone();
         let actor = supervision::start_watched(move |_| UnitActor::new(start, deps, worker, phase), ended);
-        self.units.insert(unit, Unit { actor, phase: seen, committer: None, stopping: false, stalled: None });
+        let (committer, stopping, stalled, calm_until) = (None, false, None, Instant::now());
+        self.units.insert(unit, Unit { actor, phase: seen, committer, stopping, stalled, calm_until });
     }
 }
 

@@ -380,6 +380,8 @@ impl Delivery {
             return Err(Failure::text(Phase::Send, BackendError::Revoked.to_string()));
         }
         self.absorb(inner)?;
+        // The worker looks rarely at a task that had nothing on its way.
+        inner.front_since(Instant::now());
         if let Some(error) = &inner.refused {
             let message = format!("Kafka refused a record: {error}");
             return Err(Failure::text(Phase::Send, message));
@@ -652,8 +654,14 @@ impl Delivery {
         inner.unwritten = Some(Stall::new(Cause::Offsets, since, Some(&error.to_string())));
     }
 
-    /// The hindrances of records and offsets that have lasted for as long as `after`. The worker asks for them a few
-    /// times a second.
+    /// Whether no record waits for Kafka, and no offset for another attempt.
+    pub fn is_calm(&self) -> bool {
+        let inner = self.lock();
+        inner.outbox.is_empty() && inner.unwritten.is_none()
+    }
+
+    /// The hindrances of records and offsets that have lasted for as long as `after`. The worker asks for them up to a
+    /// few times a second.
     pub fn hindrances(&self, now: Instant, after: Duration) -> Vec<Stall> {
         let mut inner = self.lock();
         let lasts = |since: &Instant| now.saturating_duration_since(*since) >= after;

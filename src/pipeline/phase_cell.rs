@@ -78,11 +78,20 @@ impl PhaseCell {
         self.first_failure.get().map(|failure| Failure::clone(failure))
     }
 
+    /// Whether the pump waits for work, and has nothing in its way.
+    pub fn is_calm(&self) -> bool {
+        matches!(self.phase(), Phase::Idle | Phase::Paused | Phase::Consume) && self.hindrances.list().is_empty()
+    }
+
+    fn phase(&self) -> Phase {
+        Phase::ALL[(self.state.load(Ordering::Acquire) & 0xff) as usize]
+    }
+
     /// Whether a callback of the plug-in has taken longer than this.
     pub fn is_overdue(&self, deadline: Duration) -> bool {
         // Most pumps are between two callbacks, and cost no look at the clock.
-        let phase = Phase::ALL[(self.state.load(Ordering::Acquire) & 0xff) as usize];
-        phase.is_user_code() && matches!(self.current(), (phase, time) if phase.is_user_code() && time > deadline)
+        self.phase().is_user_code()
+            && matches!(self.current(), (phase, time) if phase.is_user_code() && time > deadline)
     }
 
     /// The present phase and for how long it has lasted.
@@ -98,6 +107,7 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+    use crate::stall::Cause;
 
     #[tokio::test(start_paused = true)]
     async fn a_phase_is_seen_with_its_age() {
@@ -111,6 +121,19 @@ mod tests {
             cell.enter(*phase);
             assert_eq!(cell.current().0, *phase);
         }
+    }
+
+    #[test]
+    fn a_pump_is_calm_only_where_no_time_counts() {
+        let cell = PhaseCell::default();
+        let is_calm_in = |phase: &&Phase| {
+            cell.enter(**phase);
+            cell.is_calm()
+        };
+        let calm: Vec<_> = Phase::ALL.iter().filter(is_calm_in).collect();
+        assert_eq!(calm, [&Phase::Idle, &Phase::Paused, &Phase::Consume]);
+        cell.hindrances.begin(Cause::Brokers, "nobody answers");
+        assert_eq!(Phase::ALL.iter().find(is_calm_in), None);
     }
 
     #[tokio::test(start_paused = true)]

@@ -73,3 +73,15 @@ fn the_future_of_a_task_takes_little_room() {
     let bytes = bytes_of(SourcePump::work);
     assert!(bytes <= 1024, "{bytes}");
 }
+
+/// The worker passes over a task that is calm.
+#[tokio::test(start_paused = true)]
+async fn records_wait_since_they_were_sent_although_nobody_has_looked() {
+    let rig = Rig::start(0, |faults| faults.hold_acks(true));
+    assert!(rig.delivery.is_calm());
+    rig.hand_out(1);
+    rig.pass(11 * SECOND).await;
+    assert!(!rig.delivery.is_calm());
+    let found = rig.delivery.hindrances(Instant::now(), 10 * SECOND);
+    assert!(matches!(&found[..], [stall] if stall.cause == Cause::Acks), "{found:?}");
+}
