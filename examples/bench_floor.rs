@@ -1,14 +1,18 @@
 //! The floor under bench/side-by-side: what the Kafka client alone costs for the same records, without any Connect
 //! around it.
 //!
-//! `produce` sends generated records of 100 bytes, `consume` reads them by the batch call; both print seconds and CPU
-//! seconds as JSON. `create`, `end-offset` and `await-end` are the harness's own tools: a topic of one partition, and
-//! its end. `count` says how many committed records a topic has, whenever there are more, until it is killed. `drip`
-//! sends single records at even intervals until it is killed. `feed` is what sinks read while workers die: numbered
-//! lines, each with the time at which it was made, until standard input ends.
+//! `produce` sends generated records of 100 bytes, and `consume` reads them by the batch call. `copy` does what no sink
+//! can do without: it also asks for the time and the headers of each record, and writes the values into a file. These
+//! three print seconds and CPU seconds as JSON.
+//!
+//! `create`, `end-offset` and `await-end` are the harness's own tools: a topic of one partition, and its end. `count`
+//! says how many committed records a topic has, whenever there are more, until it is killed. `drip` sends single
+//! records at even intervals until it is killed. `feed` is what sinks read while workers die: numbered lines, each with
+//! the time at which it was made, until standard input ends.
 
 use std::error::Error;
-use std::io::Read;
+use std::fs::File;
+use std::io::{Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -24,7 +28,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 const USAGE: &str = "usage: bench_floor (create|end-offset|count) BROKERS TOPIC \
                      | (produce|await-end) BROKERS TOPIC COUNT | consume BROKERS TOPIC COUNT [RECORD_BYTES] \
-                     | drip BROKERS TOPIC RECORDS_PER_SECOND \
+                     | copy BROKERS TOPIC COUNT FILE | drip BROKERS TOPIC RECORDS_PER_SECOND \
                      | feed BROKERS PREFIX TOPICS LINES_PER_SECOND";
 const RECORD_BYTES: usize = 100;
 const BATCH: usize = 2000;
@@ -52,6 +56,7 @@ fn main() -> Outcome {
         ["produce", brokers, topic, count] => measure(|| produce(brokers, topic, count.parse()?)),
         ["consume", brokers, topic, count] => measure(|| consume(brokers, topic, count.parse()?, RECORD_BYTES)),
         ["consume", brokers, topic, count, size] => measure(|| consume(brokers, topic, count.parse()?, size.parse()?)),
+        ["copy", brokers, topic, count, file] => measure(|| copy(brokers, topic, count.parse()?, file)),
         ["await-end", brokers, topic, count] => await_end(brokers, topic, count.parse()?),
         ["drip", brokers, topic, rate] => drip(brokers, topic, rate.parse()?),
         ["feed", brokers, prefix, topics, rate] => feed(brokers, prefix, topics.parse()?, rate.parse()?),
@@ -137,32 +142,63 @@ fn consumer(brokers: &str) -> Outcome<BaseConsumer> {
 }
 
 fn consume(brokers: &str, topic: &str, count: u64, size: usize) -> Outcome {
-    let (mut records, mut bytes, start) = (0, 0, Instant::now());
-    read_batches(brokers, topic, |more_records, more_bytes| {
-        records += more_records;
-        bytes += more_bytes;
-        records < count && start.elapsed() < PATIENCE
+    let mut bytes = 0;
+    let records = read_count(brokers, topic, count, |records| {
+        bytes += records.iter().map(|record| record.len).sum::<usize>();
+        Ok(())
     })?;
-    if records < count || bytes != records as usize * size {
-        return Err(format!("read {records} records of {bytes} bytes in all, wanted {count} of {size}").into());
+    if bytes != records as usize * size {
+        return Err(format!("read {records} records of {bytes} bytes in all, wanted {size} each").into());
     }
     Ok(())
 }
 
-fn count_committed(brokers: &str, topic: &str) -> Outcome {
-    let mut records = 0;
-    read_batches(brokers, topic, |more_records, _| {
-        records += more_records;
-        if more_records > 0 {
-            println!("{records}");
+fn copy(brokers: &str, topic: &str, count: u64, file: &str) -> Outcome {
+    let (mut file, mut lines) = (File::create(file)?, Vec::new());
+    read_count(brokers, topic, count, |records| {
+        lines.clear();
+        for &record in records {
+            // SAFETY: the message lives, and its payload has `len` bytes where it has any. The headers stay its own.
+            unsafe {
+                bindings::rd_kafka_message_timestamp(record, std::ptr::null_mut());
+                bindings::rd_kafka_message_headers(record, &mut std::ptr::null_mut());
+                if record.len > 0 {
+                    lines.extend_from_slice(std::slice::from_raw_parts(record.payload.cast(), record.len));
+                }
+            }
+            lines.push(b'\n');
         }
-        true
+        Ok(file.write_all(&lines)?)
+    })?;
+    Ok(file.sync_data()?)
+}
+
+fn count_committed(brokers: &str, topic: &str) -> Outcome {
+    let mut count = 0;
+    read_batches(brokers, topic, |records| {
+        count += records.len();
+        if !records.is_empty() {
+            println!("{count}");
+        }
+        Ok(true)
     })
 }
 
-/// Reads a partition from its beginning by whole batches, and touches every payload. `goes_on` hears the records and
-/// the bytes of each batch, which may have none.
-fn read_batches(brokers: &str, topic: &str, mut goes_on: impl FnMut(u64, usize) -> bool) -> Outcome {
+/// The records of a batch, which may have none.
+type Records<'a> = [&'a bindings::rd_kafka_message_t];
+
+/// Reads at least so many records, and says how many there were.
+fn read_count(brokers: &str, topic: &str, count: u64, mut each: impl FnMut(&Records) -> Outcome) -> Outcome<u64> {
+    let (mut read, start) = (0, Instant::now());
+    read_batches(brokers, topic, |records| {
+        read += records.len() as u64;
+        each(records).map(|()| read < count && start.elapsed() < PATIENCE)
+    })?;
+    if read < count { Err(format!("read {read} records, wanted {count}").into()) } else { Ok(read) }
+}
+
+/// Reads a partition from its beginning by whole batches, as long as `goes_on` says so.
+fn read_batches(brokers: &str, topic: &str, mut goes_on: impl FnMut(&Records) -> Outcome<bool>) -> Outcome {
     let consumer = consumer(brokers)?;
     let mut partitions = TopicPartitionList::new();
     partitions.add_partition_offset(topic, 0, Offset::Beginning)?;
@@ -170,27 +206,21 @@ fn read_batches(brokers: &str, topic: &str, mut goes_on: impl FnMut(u64, usize) 
     let mut messages = vec![std::ptr::null_mut(); BATCH];
     // SAFETY: the client outlives the queue, which is destroyed below and holds a reference of its own.
     let queue = unsafe { bindings::rd_kafka_queue_get_consumer(consumer.client().native_ptr()) };
-    loop {
+    let mut outcome = Ok(true);
+    while matches!(outcome, Ok(true)) {
         // SAFETY: `messages` has room for BATCH pointers; the call fills the first `filled` of them.
         let filled = unsafe { bindings::rd_kafka_consume_batch_queue(queue, 100, messages.as_mut_ptr(), BATCH) };
-        let (mut records, mut bytes) = (0, 0);
-        for &message in messages.iter().take(usize::try_from(filled).unwrap_or(0)) {
-            // SAFETY: a pointer that the call filled is a valid message until it is destroyed, once, here.
-            unsafe {
-                if (*message).err == bindings::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
-                    records += 1;
-                    bytes += (*message).len;
-                }
-                bindings::rd_kafka_message_destroy(message);
-            }
-        }
-        if !goes_on(records, bytes) {
-            break;
-        }
+        let filled = &messages[..usize::try_from(filled).unwrap_or(0)];
+        // SAFETY: a pointer that the call filled is a valid message until it is destroyed, once, below.
+        let all = filled.iter().map(|&message| unsafe { &*message });
+        let no_error = bindings::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
+        outcome = goes_on(&all.filter(|message| message.err == no_error).collect::<Vec<_>>());
+        // SAFETY: nobody has them any more.
+        filled.iter().for_each(|&message| unsafe { bindings::rd_kafka_message_destroy(message) });
     }
     // SAFETY: the queue is not used any more.
     unsafe { bindings::rd_kafka_queue_destroy(queue) };
-    Ok(())
+    outcome.map(drop)
 }
 
 fn end_offset(consumer: &BaseConsumer, topic: &str) -> Outcome<i64> {

@@ -21,6 +21,7 @@ from common import (
 )
 
 LINE_BYTES = 100
+USUAL_SIDES = "node,java,floor,copy"
 # So that an offset flush falls into each phase.
 FLUSH = {"offset.flush.interval.ms": "1000"}
 PHASE_SECONDS = 300
@@ -54,8 +55,7 @@ def main():
                     print(f"round {number} of {options.rounds}: {side}", file=sys.stderr, flush=True)
                     place = work / f"{number}-{side}"
                     place.mkdir()
-                    run = {"node": run_node, "embedded": run_embedded, "java": run_java, "floor": run_floor}[side]
-                    results[side] = run(options, broker, place, source_file, f"{side}-{number}")
+                    results[side] = SIDES[side](options, broker, place, source_file, f"{side}-{number}")
                 rounds.append(results)
     except BaseException:
         print(f"logs are kept in {work}", file=sys.stderr)
@@ -68,14 +68,13 @@ def parse_options():
     parser = argparse.ArgumentParser(prog="bench/side-by-side/run", description=__doc__.splitlines()[0])
     parser.add_argument("--lines", type=int, default=1_000_000, help="lines of the job (default 1000000)")
     parser.add_argument("--rounds", type=int, default=3, help="rounds (default 3)")
-    parser.add_argument("--sides", default="node,java,floor", help="which, and in which order (default node,java,floor)")
+    parser.add_argument("--sides", default=USUAL_SIDES, help=f"which, and in which order (default {USUAL_SIDES})")
     parser.add_argument("--node", default=str(ROOT / "target/release/connect-node"), help="the connect-node to measure")
     parser.add_argument("--json", default=str(ROOT / "target/side-by-side.json"), help="where all figures go")
     options = parser.parse_args()
     options.sides = options.sides.split(",")
-    unknown = set(options.sides) - {"node", "embedded", "java", "floor"}
-    if unknown or options.lines < 1 or options.rounds < 1:
-        parser.error("--sides takes node, embedded, java and floor; --lines and --rounds at least 1")
+    if set(options.sides) - set(SIDES) or options.lines < 1 or options.rounds < 1:
+        parser.error(f"--sides takes {', '.join(SIDES)}; --lines and --rounds at least 1")
     return options
 
 
@@ -113,6 +112,27 @@ def run_floor(options, broker, place, source_file, name):
         cost = floor(command, broker.address, name, options.lines)
         note_phase(result, phase, options.lines, cost["seconds"], cost["cpu_seconds"])
     return result
+
+
+def run_copy(options, broker, place, source_file, name):
+    """The bare client with the work that no sink can do without."""
+    broker.create_topic(name)
+    floor("produce", broker.address, name, options.lines)
+    result, sink_file = {}, place / "sink.txt"
+    cost = floor("copy", broker.address, name, options.lines, sink_file)
+    note_phase(result, "sink", options.lines, cost["seconds"], cost["cpu_seconds"])
+    compare(source_file, sink_file)
+    return result
+
+
+SIDES = {"node": run_node, "embedded": run_embedded, "java": run_java, "floor": run_floor, "copy": run_copy}
+
+
+def compare(source_file, sink_file):
+    """Removes the copy if it is right."""
+    if not filecmp.cmp(source_file, sink_file, shallow=False):
+        raise RuntimeError(f"{sink_file} differs from {source_file}")
+    sink_file.unlink()
 
 
 def note_phase(result, phase, lines, seconds, cpu_seconds):
@@ -166,9 +186,7 @@ def run_worker(options, broker, place, source_file, name, command, port):
             note_phase(result, phase, options.lines, seconds, worker.cpu_seconds() - cpu)
             expect(204, port, "DELETE", f"/connectors/{phase}")
         result["peak_mib"] = worker.memory_mib("VmHWM")
-        if not filecmp.cmp(source_file, sink_file, shallow=False):
-            raise RuntimeError(f"{sink_file} differs from {source_file}")
-        sink_file.unlink()
+        compare(source_file, sink_file)
         return result
     finally:
         worker.stop()
@@ -179,7 +197,7 @@ def report(options, rounds):
         side: {key: statistics.median(results[side][key] for results in rounds) for key in rounds[0][side]}
         for side in options.sides
     }
-    pairs = [pair for pair in [("node", "java"), ("node", "floor")] if set(pair) <= set(options.sides)]
+    pairs = [pair for pair in [("node", "java"), ("node", "floor"), ("node", "copy")] if set(pair) <= set(options.sides)]
     ratios = {
         f"{a}/{b}": {key: medians[a][key] / medians[b][key] for key in medians[a] if medians[b].get(key)}
         for a, b in pairs

@@ -159,10 +159,11 @@ def writers(options, group):
     group.settle()
     group.claims()
     names = [f"w{n}" for n in range(500)]
-    begin = time.monotonic()
+    begin, cpu_before = time.monotonic(), group.cpu_seconds()
     with concurrent.futures.ThreadPoolExecutor(20) as clients:
         answers = list(clients.map(lambda name: group.post(name, random.randrange(5), group.idle()), names))
     created = time.monotonic()
+    cpu = {f"CPU of {whom} until then, s": seconds - cpu_before[whom] for whom, seconds in group.cpu_seconds().items()}
     group.names += names
     group.await_running()
     running = time.monotonic()
@@ -171,7 +172,7 @@ def writers(options, group):
     taken = sorted(1000 * seconds for _, seconds in answers)
     statuses = [status for status, _ in answers]
     return {"answers 201": statuses.count(201), "other answers": sorted(set(statuses) - {201}), "POST p50, ms": percentile(taken, 50),
-            "POST p99, ms": percentile(taken, 99), "all created, s": created - begin, "all running, s": running - begin,
+            "POST p99, ms": percentile(taken, 99), "all created, s": created - begin, **cpu, "all running, s": running - begin,
             **split(group.claims(), names), **gaps(group, [])}
 
 

@@ -88,6 +88,11 @@ class Group:
         """Living workers by number."""
         return {worker["number"]: worker["process"].child.pid for worker in self.workers if worker["process"] is not None}
 
+    def cpu_seconds(self) -> dict[str, float]:
+        """So far, by who has taken them."""
+        workers = sum(worker["process"].cpu_seconds() for worker in self.alive())
+        return {"the workers": workers, "the broker": self.broker.process.cpu_seconds()}
+
     def launch(self, worker):
         # Verifiable sources print each record.
         command = ["sh", "-c", 'exec "$@" >/dev/null', "worker", self.program, "distributed", worker["properties"]]
