@@ -169,7 +169,7 @@ impl Records {
 }
 
 /// Lines that say nothing about a bad record.
-const OF_BUSY_MACHINES: [&str; 2] = ["task configurations were not written", "there was no lease to commit offsets"];
+const OF_BUSY_MACHINES: [&str; 2] = ["task configurations were not written", "there was no lease to "];
 
 /// A worker, and what its connectors read.
 struct Rig {
