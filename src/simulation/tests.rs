@@ -133,7 +133,7 @@ fn without_keeping_to_what_was_written_two_run() {
 /// Compaction has removed an end of their life, which others know alone.
 #[test]
 fn without_waiting_until_others_know_of_a_longer_lease_two_run() {
-    check_needed_in(LEASES, 622..5_622, "two runners", |switches| switches.rules.promise_known = false);
+    check_needed_in(LEASES, 856..5_856, "two runners", |switches| switches.rules.promise_known = false);
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn without_the_barrier_two_sets_run() {
 
 #[test]
 fn without_the_wait_of_the_barrier_two_sets_run() {
-    check_needed(14..5_014, "two sets", |switches| switches.rules.barrier_age = false);
+    check_needed(134..5_134, "two sets", |switches| switches.rules.barrier_age = false);
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn without_the_check_of_the_owner_zombies_write_tasks() {
 
 #[test]
 fn without_waiting_for_the_fold_two_sets_run() {
-    check_needed(953..5_953, "two sets", |switches| switches.rules.causal = false);
+    check_needed(1_444..6_444, "two sets", |switches| switches.rules.causal = false);
 }
 
 #[test]

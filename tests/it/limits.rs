@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
+use connect_extent::has_turn;
 use connect_node::backend::{ClientSettings, NewTopic, open};
 use serde_json::{Value, json};
 
@@ -26,6 +27,9 @@ async fn worker(broker: &Broker) -> Worker {
 async fn a_worker_keeps_to_the_limits_of_its_brokers() {
     /// Longer than the brokers remember a transactional id that is not used.
     const QUIET_WEEK: Duration = Duration::from_secs(2);
+    if !has_turn(3) {
+        return;
+    }
     let broker = broker(&[
         "transactional.id.expiration.ms=500",
         "transaction.remove.expired.transaction.cleanup.interval.ms=100",
@@ -56,6 +60,9 @@ async fn a_worker_keeps_to_the_limits_of_its_brokers() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_source_waits_until_somebody_makes_its_topic_where_no_broker_does() {
+    if !has_turn(5) {
+        return;
+    }
     let broker = broker(&["auto.create.topics.enable=false"]).await;
     let worker = worker(&broker).await;
     let (input, output) = (worker.directory().join("input"), worker.directory().join("output"));
@@ -87,6 +94,9 @@ async fn a_source_waits_until_somebody_makes_its_topic_where_no_broker_does() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn brokers_that_cannot_keep_transactions_are_told_what_to_change() {
     const SETTING: &str = "transaction.state.log.replication.factor";
+    if !has_turn(7) {
+        return;
+    }
     let broker = broker(&[&format!("{SETTING}=3")]).await;
     let worker = worker(&broker).await;
     let message = |body: &Value| body["message"].as_str().unwrap_or_default().to_owned();

@@ -13,6 +13,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use connect_extent::has_turn;
 use connect_node::backend::{ClientSettings, NewTopic, TopicAdmin, open};
 use serde_json::Value;
 
@@ -273,6 +274,9 @@ async fn a_quota_makes_a_source_slow_and_nothing_else() {
     const WINDOW_SECONDS: usize = 10;
     const BYTES_PER_SECOND: usize = 300_000;
     const THROTTLED: Duration = Duration::from_secs(3);
+    if !has_turn(0) {
+        return;
+    }
     let broker = acl::broker().await;
     let (name, client) = (topic(broker, "quota", 1, &[]).await, unique("slow"));
     let quota = format!("producer_byte_rate={BYTES_PER_SECOND}");

@@ -93,6 +93,9 @@ async fn read_to(reader: &mut Box<dyn RecordReader>, from: usize, to: usize) {
 /// Also over a restart of the broker, which all of them come back from.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fifty_readers_make_one_client() {
+    if !has_turn(3) {
+        return;
+    }
     let broker = Broker::start().await;
     let backend = open(&broker);
     let topics: Vec<String> = (0..READERS).map(|_| unique("shared")).collect();

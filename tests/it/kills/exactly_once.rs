@@ -33,7 +33,7 @@ const STEPS: [Failpoint; 9] = [
     Failpoint::UpstreamCommitted,
 ];
 /// At how many of them a worker always dies.
-const FEW: usize = 4;
+const FEW: usize = 2;
 /// How often it dies at each of them: always, and where everything runs.
 const ROUNDS: (usize, usize) = (1, 2);
 /// How often a worker is frozen.

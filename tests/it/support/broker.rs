@@ -31,8 +31,13 @@ const CHECKPOINT_FILE: &str = "bootstrap.checkpoint";
 /// The heap of a node that is alone, and of one that has others beside it.
 const HEAPS: (&str, &str) = ("-Xmx512m", "-Xmx256m");
 /// A quick start matters more than throughput.
-const JVM: [&str; 4] =
-    ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"];
+const JVM: [&str; 5] = [
+    "-XX:+UseSerialGC",
+    "-XX:TieredStopAtLevel=1",
+    "-XX:-BytecodeVerificationRemote",
+    "-Xshare:auto",
+    "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+];
 /// Runs the broker in the background and kills it when standard input says or ends, which it does however this process
 /// ends. `stop` keeps the data; an end removes them. `leave` asks for an orderly end before, and keeps the data, too.
 const WATCHDOG: &str = r#"

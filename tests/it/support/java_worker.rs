@@ -10,10 +10,11 @@ use super::process::{TIME_TO_END, Worker, binary, holds_within};
 /// A JVM that scans for plug-ins on a busy machine may take this long.
 pub const START_TIMEOUT: Duration = Duration::from_secs(180);
 /// A small heap and a quick start matter more than throughput.
-const JVM: [&str; 5] = [
+const JVM: [&str; 6] = [
     "-Xmx512m",
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
+    "-XX:-BytecodeVerificationRemote",
     "-Xshare:auto",
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=info",
 ];
