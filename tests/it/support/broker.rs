@@ -34,7 +34,7 @@ const HEAPS: (&str, &str) = ("-Xmx512m", "-Xmx256m");
 const JVM: [&str; 5] = [
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
-    "-XX:-BytecodeVerificationRemote",
+    "-Xverify:none",
     "-Xshare:auto",
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
 ];

@@ -14,7 +14,7 @@ const JVM: [&str; 6] = [
     "-Xmx512m",
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
-    "-XX:-BytecodeVerificationRemote",
+    "-Xverify:none",
     "-Xshare:auto",
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=info",
 ];
