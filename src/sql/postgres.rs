@@ -86,6 +86,18 @@ impl Connection {
         Ok(opened)
     }
 
+    /// Goes on in another session. This one is closed in any case, which takes back its transaction.
+    async fn open_anew(&mut self) -> Result<()> {
+        self.driver.abort();
+        let JdbcUrl::Postgres(server) = &self.settings.url else { return Ok(()) };
+        // By any other reason this connection would be kept.
+        let closed = |error: SqlError| SqlError::new(Reason::Unreachable, error.to_string());
+        let mut next = Connection::open(&self.settings, server).await.map_err(closed)?;
+        next.copier = std::mem::take(&mut self.copier);
+        *self = next;
+        Ok(())
+    }
+
     pub fn is_closed(&self) -> bool {
         self.client.is_closed()
     }

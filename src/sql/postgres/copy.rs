@@ -1,26 +1,27 @@
 //! Long inserts as `COPY`, for which the server takes a quarter less time.
 //!
 //! A copy means something else than an insert where a table has rules or row security, is a view, or fills a column
-//! itself. And it has no types: the bytes of an integer would pass for a fraction in a column that was changed since
-//! the table was looked at. So the server is asked for all of this each time, behind the lock that the copy would take
-//! anyway. Whatever it refuses is left to an insert, whose errors people know.
+//! itself. It does not check the domain of a column that it leaves out. And it has no types: the bytes of an integer
+//! would pass for a fraction in a column that was changed since the table was looked at. So the server is asked for all
+//! of this each time, behind the lock that the copy would take anyway. Whatever it refuses is left to an insert, whose
+//! errors people know.
+//!
+//! A copy that fails ends its session. Where the server refuses one before it has read a row, it says twice that it is
+//! ready, and tokio-postgres 0.7 gives each later statement the answer to the one before: a failed insert would pass.
 //!
 //! The copy needs a statement with a name. It stands in one transaction with it: between two of them a pool in front of
 //! the server may give the session to somebody else, whose statement has the same name.
 
 use std::collections::HashSet;
 use std::pin::pin;
-use std::slice::ChunksExact;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use connect_api::Value;
 use futures_util::{FutureExt, SinkExt, future};
-use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Error};
+use tokio_postgres::{Client, Error, Statement};
 
 use super::element::{Element, Fields};
 use super::errors::explained;
@@ -37,14 +38,16 @@ const QUESTION: Duration = Duration::from_micros(400);
 const MORE_ANSWERS: u32 = 2;
 /// The quickest of so many answers says how far away the server is.
 const PINGS: usize = 5;
-/// The server begins with a part while the next one is written.
-const PART_BYTES: usize = 64 * 1024;
+/// The server begins with the rows of one message while the next ones come.
+const MESSAGE_BYTES: usize = 64 * 1024;
 
 /// `$1` is the name of the table as statements have it, `$2` has `TYPE:NAME` of each column that is written.
 const IS_PLAIN: &str = "\
-    SELECT c.relkind IN ('r', 'p') AND NOT c.relhasrules AND NOT c.relrowsecurity AND $2 <@ ARRAY(\
-    SELECT pg_catalog.format_type(a.atttypid, -1) || ':' || a.attname FROM pg_catalog.pg_attribute a \
-    WHERE a.attrelid = c.oid AND a.attidentity <> 'a') \
+    SELECT c.relkind IN ('r', 'p') AND NOT c.relhasrules AND NOT c.relrowsecurity \
+    AND pg_catalog.has_table_privilege(c.oid, 'INSERT') AND (\
+    SELECT bool_and(t.typtype <> 'd') AND $2 <@ array_agg(pg_catalog.format_type(a.atttypid, -1) || ':' || a.attname) \
+    FILTER (WHERE a.attidentity <> 'a') \
+    FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid WHERE a.attrelid = c.oid) \
     FROM pg_catalog.pg_class c WHERE c.oid = pg_catalog.to_regclass($1)::oid";
 
 /// What became of rows. Unless all are in the table, none is, and an insert may write them, or say what is wrong.
@@ -53,8 +56,10 @@ pub(super) enum Copied {
     All,
     /// A column does not take a value just as it is, or an insert is faster.
     Unfit,
-    /// By the server, because of the rows or of the table.
+    /// The table is not one to copy into, or could not be asked about.
     Refused,
+    /// The server has refused the copy itself, and the session must not be used any more.
+    Failed,
 }
 
 /// The copies of one session.
@@ -73,31 +78,15 @@ impl Copier {
             return Ok(Copied::Unfit);
         }
         let columns = write.columns()?;
-        let Some(mut rows) = Rows::of(write, &columns, &settings.zone) else { return Ok(Copied::Unfit) };
-        let Some(first) = rows.next_part() else { return Ok(Copied::Unfit) };
-        // A task of its own goes on with the server while this one writes rows, and then converts the next records.
-        // The batch bounds the parts.
-        let (parts, written) = mpsc::unbounded_channel();
+        let Some(rows) = in_binary(write, &columns, &settings.zone) else { return Ok(Copied::Unfit) };
+        // A task of its own goes on with the server while this one converts the next records. It ends with this call.
         let mut sending = JoinSet::new();
-        sending.spawn(send(client.clone(), Statements::of(write, &columns, settings), written).boxed());
+        sending.spawn(send(client.clone(), Statements::of(write, &columns, settings), rows).boxed());
         // It stands behind this task in the line of its thread, from where no other thread takes it. One more task
         // behind it changes that.
         drop(tokio::spawn(async {}));
-        let mut next = Some(first);
-        while let Some(part) = next {
-            let is_last = part.is_last;
-            // Where the server has refused the table, nobody wants the rest.
-            next = if parts.send(part).is_err() || is_last { None } else { rows.next_part() };
-        }
-        drop(parts);
-        match sending.join_next().await {
-            Some(Ok(Ok(copied))) => Ok(copied),
-            Some(Ok(Err(error))) => match explained(&error) {
-                error if error.is_retriable() => Err(error),
-                _ => Ok(Copied::Refused),
-            },
-            Some(Err(_)) | None => Err(SqlError::new(Reason::Unreachable, "the copy of rows has broken off")),
-        }
+        let sent = sending.join_next().await.and_then(std::result::Result::ok);
+        sent.unwrap_or_else(|| Err(SqlError::new(Reason::Unreachable, "the copy of rows has broken off")))
     }
 
     /// An insert has written the rows whose copy was refused, so the table was the reason.
@@ -127,7 +116,7 @@ async fn round_trip(client: &Client) -> std::result::Result<Duration, Error> {
     let mut quickest = Duration::MAX;
     for _ in 0..PINGS {
         let asked = Instant::now();
-        client.check_connection().await?;
+        client.batch_execute("SELECT 1").await?;
         quickest = quickest.min(asked.elapsed());
     }
     Ok(quickest)
@@ -155,89 +144,59 @@ impl Statements {
     }
 }
 
-/// Sends rows up to the last part, and leaves no transaction open.
-async fn send(
-    client: Arc<Client>,
-    statements: Statements,
-    parts: mpsc::UnboundedReceiver<Part>,
-) -> std::result::Result<Copied, Error> {
-    let copied = copy(&client, statements, parts).await;
-    if !matches!(copied, Ok(Copied::All)) {
-        // Where this fails, the connection is closed, which does the same.
-        let _ = client.batch_execute("ROLLBACK").await;
+async fn send(client: Arc<Client>, statements: Statements, rows: Bytes) -> Result<Copied> {
+    let Ok(Some(statement)) = begin(&client, statements).await else {
+        return Ok(client.batch_execute("ROLLBACK").await.map_or(Copied::Failed, |()| Copied::Refused));
+    };
+    match copy_and_commit(&client, statement, rows).await.map_err(|error| explained(&error)) {
+        Ok(()) => Ok(Copied::All),
+        // The rows may be there.
+        Err(error) if error.reason() == Reason::Unreachable => Err(error),
+        Err(_) => Ok(Copied::Failed),
     }
-    copied
 }
 
-async fn copy(
-    client: &Client,
-    Statements { begin, table, columns, copy }: Statements,
-    mut parts: mpsc::UnboundedReceiver<Part>,
-) -> std::result::Result<Copied, Error> {
+/// Begins a transaction. `None`: a copy would not have the effect of an insert.
+async fn begin(client: &Client, statements: Statements) -> std::result::Result<Option<Statement>, Error> {
+    let Statements { begin, table, columns, copy } = statements;
     let of_table: &[(&(dyn ToSql + Sync), Type)] = &[(&table, Type::TEXT), (&columns, Type::TEXT_ARRAY)];
     // All of them are on their way before the first answer comes, in this order.
-    let (begun, is_plain, copy) =
-        future::join3(client.batch_execute(&begin), client.query_typed_one(IS_PLAIN, of_table), client.copy_in(&copy))
+    let (begun, is_plain, statement) =
+        future::join3(client.batch_execute(&begin), client.query_typed_one(IS_PLAIN, of_table), client.prepare(&copy))
             .await;
     begun?;
     let is_plain: bool = is_plain?.try_get(0)?;
-    let mut copy = pin!(copy?);
-    if !is_plain {
-        return Ok(Copied::Refused);
+    Ok(is_plain.then_some(statement?))
+}
+
+async fn copy_and_commit(client: &Client, statement: Statement, mut rows: Bytes) -> std::result::Result<(), Error> {
+    let mut copy = pin!(client.copy_in(&statement).await?);
+    // It is closed before the commit.
+    drop(statement);
+    while !rows.is_empty() {
+        copy.feed(rows.split_to(rows.len().min(MESSAGE_BYTES))).await?;
     }
-    while let Some(Part { bytes, is_last }) = parts.recv().await {
-        copy.send(bytes).await?;
-        if is_last {
-            let (copied, committed) = future::join(copy.finish(), client.batch_execute("COMMIT")).await;
-            // The commit of a transaction that has failed is no error.
-            return copied.and(committed).map(|()| Copied::All);
-        }
-    }
-    Ok(Copied::Unfit)
+    let (copied, committed) = future::join(copy.finish(), client.batch_execute("COMMIT")).await;
+    // The commit of a transaction that has failed is no error.
+    copied.and(committed)
 }
 
-/// Rows in the binary form of `COPY`.
-struct Rows<'a> {
-    left: ChunksExact<'a, &'a Value>,
-    elements: Vec<Element>,
-    zone: &'a Zone,
-    /// Stands before the first row.
-    head: &'static [u8],
-}
-
-/// Some of them.
-struct Part {
-    bytes: Bytes,
-    is_last: bool,
-}
-
-impl<'a> Rows<'a> {
-    const HEAD: &'static [u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
+/// Rows in the binary form of `COPY`. `None`: a column does not take a value just as it is.
+fn in_binary(write: &Write<'_>, columns: &[&Column], zone: &Zone) -> Option<Bytes> {
+    const HEAD: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
     const END: i16 = -1;
-
-    /// `None`: a column has a type whose values go as text.
-    fn of(write: &Write<'a>, columns: &[&Column], zone: &'a Zone) -> Option<Rows<'a>> {
-        let elements = columns.iter().map(|column| Element::own(&column.base_type)).collect::<Option<_>>()?;
-        Some(Rows { left: write.rows(), elements, zone, head: Self::HEAD })
-    }
-
-    /// `None`: a column does not take a value just as it is.
-    fn next_part(&mut self) -> Option<Part> {
-        let mut part = Fields(Vec::with_capacity(PART_BYTES + PART_BYTES / 4));
-        part.0.extend_from_slice(std::mem::take(&mut self.head));
-        for row in self.left.by_ref() {
-            // A table has 1,600 columns at most.
-            part.0.extend_from_slice(&(row.len() as i16).to_be_bytes());
-            for (element, value) in self.elements.iter().zip(row) {
-                part.put_value(*element, value, self.zone)?;
-            }
-            if part.0.len() >= PART_BYTES {
-                return Some(Part { bytes: part.0.into(), is_last: false });
-            }
+    let elements: Vec<_> = columns.iter().map(|column| Element::own(&column.base_type)).collect::<Option<_>>()?;
+    let count = i16::try_from(elements.len()).ok()?;
+    let mut rows = Fields::for_values(write.values.len());
+    rows.0.extend_from_slice(HEAD);
+    for row in write.rows() {
+        rows.0.extend_from_slice(&count.to_be_bytes());
+        for (element, value) in elements.iter().zip(row) {
+            rows.put_value(*element, value, zone)?;
         }
-        part.0.extend_from_slice(&Self::END.to_be_bytes());
-        Some(Part { bytes: part.0.into(), is_last: true })
     }
+    rows.0.extend_from_slice(&END.to_be_bytes());
+    Some(rows.0.into())
 }
 
 #[cfg(test)]

@@ -33,11 +33,14 @@ impl Connection {
         if copied == Copied::All {
             return Ok(());
         }
+        if copied == Copied::Failed {
+            self.open_anew().await?;
+        }
         let parts = writes.iter().flat_map(Write::parts);
         let prepared = parts.map(|write| prepare(&write, &self.settings)).collect::<Result<Vec<_>>>()?;
         if let (End::Commit, [(one, table)]) = (end, &prepared[..]) {
             self.send(one).await.map_err(|error| error.within(format_args!("table {table}")))?;
-            if copied == Copied::Refused {
+            if copied != Copied::Unfit {
                 self.copier.give_up(table);
             }
             return Ok(());

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::support::process::{PATIENCE, holds_within};
 
-/// Rows of a long insert. They are several parts of a copy.
+/// Rows of a long insert. They are several messages of a copy.
 const LONG: usize = 6_000;
 /// A column that tells which statement has written its row.
 const HOW: &str = "how text DEFAULT split_part(current_query(), ' ', 1)";
@@ -117,4 +117,40 @@ async fn a_last_row_that_cannot_be_copied_leaves_nothing_of_the_others() {
     assert_eq!([shop.counted("t"), shop.how("t")], [&*format!("1 x {LONG}\n2 x 1"), "INSERT"]);
     shop.insert("t", &long(&[Value::Int32(1)])).await.unwrap();
     assert_eq!(shop.how("t"), "COPY\nINSERT", "bad rows are not held against their table");
+}
+
+/// The server refuses these copies before it has read a row.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_insert_behind_a_copy_that_could_not_begin_gets_its_own_answer() {
+    let Some(shop) = Shop::near().await else { return };
+    shop.run("CREATE TABLE computed (id int, value int GENERATED ALWAYS AS (id) STORED)");
+    shop.run(&format!("CREATE TABLE plain (id int, value int, {HOW})"));
+    let (computed, plain, values) = (shop.table("computed").await, shop.table("plain").await, long(&[Value::Int32(1)]));
+    for round in 1..=5 {
+        let error = shop.insert_into(&computed, &values).await.unwrap_err();
+        assert!(error.to_string().contains("428C9"), "{error}");
+        shop.insert_into(&plain, &values).await.unwrap();
+        assert_eq!([shop.counted("plain"), shop.how("plain")], [&*format!("1 x {}", round * LONG), "COPY"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rights_policies_and_domains_of_other_columns_hold() {
+    let Some(shop) = Shop::near().await else { return };
+    let role = &shop.schema;
+    shop.run(&format!(
+        "CREATE ROLE {role}; GRANT USAGE ON SCHEMA {role} TO {role}; \
+         CREATE TABLE shut (id int, value int); GRANT SELECT, DELETE ON shut TO {role}; \
+         CREATE TABLE guarded (id int, value int); GRANT ALL ON guarded TO {role}; \
+         ALTER TABLE guarded ENABLE ROW LEVEL SECURITY; CREATE POLICY small ON guarded USING (value < 5); \
+         CREATE DOMAIN must AS text NOT NULL; CREATE TABLE wider (id int, value int, other must); \
+         GRANT ALL ON wider TO {role}"
+    ));
+    shop.database.execute(&[format!("SET ROLE {role}")]).await.unwrap();
+    shop.insert("guarded", &long(&[Value::Int32(1)])).await.unwrap();
+    for (table, state) in [("guarded", "42501"), ("wider", "23502"), ("shut", "42501")] {
+        let error = shop.insert(table, &long(&[Value::Int32(7)])).await.unwrap_err();
+        assert!(error.to_string().contains(state), "{table}: {error}");
+    }
+    assert_eq!(["guarded", "wider", "shut"].map(|table| shop.counted(table)), [&*format!("1 x {LONG}"), "", ""]);
 }
