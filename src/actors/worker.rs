@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::deps::Deps;
 use super::herder::{Herder, HerderParts, WorkerPost};
+use super::lease::Lease;
 use super::messages::{Child, ChildEnded, RunId, StartCommitter, StartUnit, Steer, SteerUnit, UnitEvent, UnitReport};
 use super::offset_committer::{CommitTarget, OffsetCommitter, StopCommitter};
 use super::supervision::{self, Panic, Restarts};
@@ -60,17 +61,17 @@ struct Unit {
 }
 
 impl Unit {
-    /// The records on their way of a source that may run.
-    fn delivery(&self) -> Option<&Delivery> {
+    /// The records on their way of a source, and its right to send them.
+    fn delivery(&self) -> Option<(&Delivery, &Lease)> {
         match &self.committer.as_ref()?.target {
-            CommitTarget::Source { delivery, lease, .. } => lease.holds().then_some(delivery),
+            CommitTarget::Source { delivery, lease, .. } => Some((delivery, lease)),
             CommitTarget::Sink(_) => None,
         }
     }
 
     /// Whether it only waits for work. Whatever holds it up later begins behind this moment.
     fn is_calm(&self) -> bool {
-        self.phase.is_calm() && self.delivery().is_none_or(Delivery::is_calm)
+        self.phase.is_calm() && self.delivery().is_none_or(|(delivery, _)| delivery.is_calm())
     }
 
     /// The cause that it waits for, if it has made no progress for long.
@@ -80,7 +81,7 @@ impl Unit {
             return None;
         }
         let mut hindrances = self.phase.hindrances.list();
-        if let Some(delivery) = self.delivery() {
+        if let Some((delivery, _)) = self.delivery().filter(|(_, lease)| lease.holds()) {
             hindrances.extend(delivery.hindrances(now, patience.after));
         }
         let (phase, time) = self.phase.current();
