@@ -5,6 +5,7 @@
 
 pub mod actors;
 mod broker;
+mod databases;
 mod dead_letters;
 mod exactly_once;
 mod failpoints;

@@ -1,0 +1,234 @@
+//! Both sources of PostgreSQL beside writers with long and short transactions, deletions and new tables, while the
+//! worker and the database are killed at random moments.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use connect_extent::rounds;
+use connect_node::sql::{Database, JdbcUrl, Settings};
+use serde_json::Value;
+
+use super::transfer::random;
+use crate::support::node::{Setup, pass};
+use crate::support::postgres::{Postgres, own_postgres};
+use crate::support::process::{Worker, random_moment};
+use crate::support::unique;
+
+/// So often a table is added, and both are killed: always, and where everything runs.
+const ROUNDS: (usize, usize) = (2, 8);
+const WRITERS: u64 = 3;
+/// Between two transactions of a writer.
+const PAUSE: Duration = Duration::from_millis(20);
+/// A long transaction lasts so many seconds, during which later ones commit.
+const LONG_SECONDS: f32 = 0.3;
+/// Before a kill, at most.
+const MOMENT_MS: u64 = 1_000;
+const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
+
+/// Each change notes itself in its own transaction. So the server knows what was committed, also where the writer has
+/// not heard of it. A deletion is the last version of its row.
+const HISTORY: &str = "CREATE TABLE history (of_table text, id bigint, version int); \
+    CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO history \
+    VALUES (TG_TABLE_NAME, coalesce(NEW.id, OLD.id), coalesce(NEW.version, OLD.version + 1)); RETURN NULL; END $$";
+
+/// The last version of each row of a table, by its id.
+type Versions = BTreeMap<i64, i64>;
+
+fn url(postgres: &Postgres) -> String {
+    format!("jdbc:postgresql://127.0.0.1:{}/postgres?user=postgres", postgres.port)
+}
+
+fn session(postgres: &Postgres) -> Database {
+    Database::new(Settings::new(JdbcUrl::parse(&url(postgres), None, None).unwrap()))
+}
+
+/// How many tables there are to write into, and whether that is over.
+#[derive(Default)]
+struct Course {
+    tables: AtomicUsize,
+    is_over: AtomicBool,
+}
+
+/// Inserts rows, and changes and deletes its own ones.
+async fn write(session: Database, writer: u64, mut random: fastrand::Rng, course: Arc<Course>) {
+    while !course.is_over.load(Ordering::Relaxed) {
+        let table = format!("t{}", random.usize(..course.tables.load(Ordering::Relaxed)));
+        let oldest = format!("id = (SELECT min(id) FROM {table} WHERE writer = {writer})");
+        let mut statements = vec![format!("INSERT INTO {table} (writer) VALUES ({writer})")];
+        statements.push(format!("UPDATE {table} SET version = version + 1 WHERE {oldest}"));
+        statements.extend((random.u8(..3) == 0).then(|| format!("DELETE FROM {table} WHERE {oldest}")));
+        statements.extend((random.u8(..8) == 0).then(|| format!("SELECT pg_sleep({LONG_SECONDS})")));
+        // As one text they are one transaction. The history knows what became of it.
+        _ = session.execute(&[statements.join("; ")]).await;
+        pass(PAUSE).await;
+    }
+}
+
+struct Rig {
+    setup: Setup,
+    postgres: Postgres,
+    worker: Worker,
+    /// Of all topics.
+    prefix: String,
+}
+
+impl Rig {
+    async fn add_table(&self, number: usize) {
+        for topic in self.topics(number) {
+            self.setup.topic(&topic, 1).await;
+        }
+        let table = format!("t{number}");
+        let create = [format!(
+            "CREATE TABLE {table} (id bigserial PRIMARY KEY, writer int NOT NULL, version int NOT NULL DEFAULT 0); \
+             ALTER TABLE {table} REPLICA IDENTITY FULL; \
+             CREATE TRIGGER noted AFTER INSERT OR UPDATE OR DELETE ON {table} FOR EACH ROW EXECUTE FUNCTION note()"
+        )];
+        let is_there = async || {
+            _ = session(&self.postgres).execute(&create).await;
+            self.postgres.try_run(&format!("SELECT FROM {table}")).is_ok()
+        };
+        self.worker.eventually("the table is made", is_there).await;
+    }
+
+    /// Those of the rows of a table, and of its changes.
+    fn topics(&self, table: usize) -> [String; 2] {
+        [format!("{}-t{table}", self.prefix), format!("{}.public.t{table}", self.prefix)]
+    }
+
+    async fn create_connectors(&self) {
+        let (url, port, prefix) = (url(&self.postgres), self.postgres.port.to_string(), format!("{}-", self.prefix));
+        let rows = [
+            ("connector.class", "io.confluent.connect.jdbc.JdbcSourceConnector"),
+            ("connection.url", &url),
+            ("connection.attempts", "1000"),
+            ("connection.backoff.ms", "100"),
+            ("mode", "incrementing"),
+            ("incrementing.column.name", "id"),
+            ("table.blacklist", "history"),
+            ("topic.prefix", &prefix),
+            ("poll.interval.ms", "50"),
+            ("table.poll.interval.ms", "200"),
+        ];
+        self.worker.put("rows", &rows).await;
+        let changes = [
+            ("connector.class", "io.debezium.connector.postgresql.PostgresConnector"),
+            ("database.hostname", "127.0.0.1"),
+            ("database.port", &port),
+            ("database.user", "postgres"),
+            ("database.dbname", "postgres"),
+            ("table.exclude.list", "public.history"),
+            ("topic.prefix", &self.prefix),
+            // A snapshot that is broken off begins anew, without the changes in between.
+            ("snapshot.mode", "no_data"),
+            ("tombstones.on.delete", "false"),
+            ("slot.retry.delay.ms", "200"),
+        ];
+        self.worker.put("changes", &changes).await;
+        let streams = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'";
+        self.worker.eventually("changes are read", async || self.postgres.run(streams) == "1").await;
+    }
+
+    /// The server ends all its processes when one of them dies, and recovers as after a crash.
+    async fn kill_database(&self) {
+        let kill = async || {
+            let process = self.postgres.try_run("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'");
+            let Some(process) = process.ok().filter(|process| !process.is_empty()) else { return false };
+            tokio::process::Command::new("kill").args(["-9", &process]).status().await.unwrap().success()
+        };
+        self.worker.eventually("the server is killed", kill).await;
+    }
+
+    async fn values(&self, topic: &str) -> Vec<Value> {
+        let values = self.setup.values(topic).await;
+        values.into_iter().map(|value| serde_json::from_slice(&value.unwrap()).unwrap()).collect()
+    }
+
+    /// The pairs of numbers that a query gives.
+    async fn pairs(&self, query: &str) -> Versions {
+        let mut said = Err(String::new());
+        let answers = async || {
+            said = self.postgres.try_run(query);
+            said.is_ok()
+        };
+        self.worker.eventually("the server answers", answers).await;
+        let pair = |line: &str| line.split_once('|').map(|(id, other)| (id.parse().unwrap(), other.parse().unwrap()));
+        said.unwrap().lines().map(|line| pair(line).unwrap()).collect()
+    }
+
+    async fn expect_all_of(&self, table: usize) {
+        let [of_rows, of_changes] = self.topics(table);
+        let left = self.pairs(&format!("SELECT id, version FROM t{table}")).await;
+        let history = format!("SELECT id, max(version) FROM history WHERE of_table = 't{table}' GROUP BY id");
+        let history = self.pairs(&history).await;
+        assert!(!left.is_empty(), "nothing was written into t{table}");
+        let has_rows = async || {
+            let ids: BTreeSet<i64> = self.values(&of_rows).await.iter().map(|row| number(&row["id"])).collect();
+            left.keys().all(|id| ids.contains(id))
+        };
+        self.worker.eventually(&format!("each row of t{table} has arrived"), has_rows).await;
+        let has_changes = async || last_versions(&self.values(&of_changes).await) == history;
+        self.worker.eventually(&format!("each change of t{table} has arrived"), has_changes).await;
+    }
+}
+
+fn number(value: &Value) -> i64 {
+    value.as_i64().unwrap_or_else(|| panic!("{value} is no number"))
+}
+
+/// The versions of a row rise by one: some may come again after a death, and none is left out.
+fn last_versions(events: &[Value]) -> Versions {
+    let mut versions = Versions::new();
+    for event in events {
+        let (row, deleted) = if event["op"] == "d" { (&event["before"], 1) } else { (&event["after"], 0) };
+        let (id, version) = (number(&row["id"]), number(&row["version"]) + deleted);
+        let last = versions.insert(id, version).unwrap_or(-1);
+        assert!(version <= last + 1, "row {id}: version {version} came behind {last}");
+    }
+    versions
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_row_and_every_change_arrives_whenever_worker_and_database_die() {
+    let Some(postgres) = tokio::task::spawn_blocking(own_postgres).await.unwrap() else { return };
+    session(&postgres).execute(&[HISTORY.to_owned()]).await.unwrap();
+    let (setup, mut random) = (Setup::kafka().await, random("databases"));
+    let settings =
+        [("value.converter", JSON), ("value.converter.schemas.enable", "false"), ("offset.flush.interval.ms", "200")];
+    let worker = Worker::new(&setup.bootstrap, &settings);
+    let mut rig = Rig { setup, postgres, worker, prefix: unique("shop") };
+    rig.worker.start();
+    rig.worker.ready().await;
+    rig.add_table(0).await;
+    rig.create_connectors().await;
+
+    let course = Arc::new(Course { tables: 1.into(), ..Course::default() });
+    let start = |writer| tokio::spawn(write(session(&rig.postgres), writer, random.fork(), course.clone()));
+    let writers: Vec<_> = (0..WRITERS).map(start).collect();
+    for table in 1..=rounds(ROUNDS) {
+        rig.add_table(table).await;
+        course.tables.store(table + 1, Ordering::Relaxed);
+        let is_worker_first = random.bool();
+        for is_worker in [is_worker_first, !is_worker_first] {
+            random_moment(Duration::from_millis(random.u64(..MOMENT_MS))).await;
+            if is_worker {
+                rig.worker.kill().await;
+                rig.worker.start();
+            } else {
+                rig.kill_database().await;
+            }
+        }
+        // So the next deaths meet connectors at work.
+        for topic in rig.topics(table) {
+            rig.worker.eventually(&format!("{topic} has records"), async || rig.setup.count(&topic).await > 0).await;
+        }
+    }
+    course.is_over.store(true, Ordering::Relaxed);
+    for writer in writers {
+        writer.await.unwrap();
+    }
+    for table in 0..=rounds(ROUNDS) {
+        rig.expect_all_of(table).await;
+    }
+}
