@@ -3,5 +3,6 @@
 mod mariadb;
 mod sink;
 mod source;
+mod tls;
 mod tour;
 mod types;

@@ -31,18 +31,28 @@ pub struct MariaDb {
 /// Starts the server by the first call. Where there is none to start, the caller's test ends.
 pub fn mariadb() -> Option<&'static MariaDb> {
     static SHARED: OnceLock<Option<MariaDb>> = OnceLock::new();
-    let server = SHARED.get_or_init(|| {
-        let is_installed = [INSTALL, SERVER, CLIENT].iter().all(|program| Path::new(program).exists());
-        is_installed.then(|| MariaDb::start().unwrap_or_else(|error| panic!("no MariaDB: {error}")))
-    });
+    or_say_so(SHARED.get_or_init(|| start(&[])).as_ref())
+}
+
+/// One that nobody shares, with further options.
+pub fn own_mariadb(options: &[String]) -> Option<MariaDb> {
+    or_say_so(start(&options.iter().map(String::as_str).collect::<Vec<_>>()))
+}
+
+fn start(options: &[&str]) -> Option<MariaDb> {
+    let is_installed = [INSTALL, SERVER, CLIENT].iter().all(|program| Path::new(program).exists());
+    is_installed.then(|| MariaDb::start(options).unwrap_or_else(|error| panic!("no MariaDB: {error}")))
+}
+
+fn or_say_so<T>(server: Option<T>) -> Option<T> {
     if server.is_none() {
         println!("nothing runs: there is no MariaDB. On Debian: apt install mariadb-server");
     }
-    server.as_ref()
+    server
 }
 
 impl MariaDb {
-    fn start() -> Result<MariaDb, String> {
+    fn start(options: &[&str]) -> Result<MariaDb, String> {
         let home = Home::new("mariadb", USER)?;
         let data = format!("--datadir={}", home.data());
         // Names of machines are not looked up, neither here nor later: there may be nobody to ask.
@@ -53,7 +63,7 @@ impl MariaDb {
         let (at_port, at_socket) = (format!("--port={port}"), format!("--socket={socket}"));
         let place = ["--no-defaults", "--bind-address=127.0.0.1", &at_port, &at_socket, &data];
         let behaviour = ["--skip-name-resolve", "--character-set-server=utf8mb4"];
-        let arguments = [&place[..], &behaviour[..], SMALL].concat();
+        let arguments = [&place[..], &behaviour[..], SMALL, options].concat();
         let watchdog = home.start("KILL", Path::new(SERVER), &arguments)?;
         let mariadb = MariaDb { port, socket, _watchdog: watchdog };
         home.wait(port, || mariadb.try_run("SELECT 1").is_ok())?;
