@@ -140,6 +140,7 @@ impl JdbcUrl {
             "postgresql" => postgres::parse(rest, login).map(JdbcUrl::Postgres),
             "mysql" | "mariadb" => mysql::parse(rest, login, product == "mariadb").map(JdbcUrl::MySql),
             "sqlite" => sqlite::parse(rest).map(JdbcUrl::Sqlite),
+            "postgres" => Err(SqlError::settings("the URL has to begin with jdbc:postgresql:, not jdbc:postgres:")),
             other => {
                 Err(SqlError::settings(format!("jdbc:{other}: is no database of this connector: {KNOWN}. {OTHERS}")))
             }

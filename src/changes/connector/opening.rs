@@ -61,6 +61,7 @@ impl Opener {
         } else {
             publication.prepare(&session, tables).await?;
             identities.set(&session, tables).await?;
+            publication.say_what_cannot_be_changed(&session).await?;
             catalog::slot(&session, &rules.slot).await?
         };
         let replicating = match &mut slot {

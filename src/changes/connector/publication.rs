@@ -42,6 +42,15 @@ const PUBLISHED: &str = "\
     SELECT p.schemaname::text, p.tablename::text FROM pg_catalog.pg_publication_tables p \
     WHERE p.pubname = $1 ORDER BY 1, 2";
 
+/// The tables of a publication whose rows the server cannot name in a change.
+const WITHOUT_IDENTITY: &str = "\
+    SELECT t.schemaname::text, t.tablename::text FROM pg_catalog.pg_publication_tables t \
+    JOIN pg_catalog.pg_publication p ON p.pubname = t.pubname JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname \
+    JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename \
+    WHERE t.pubname = $1 AND (p.pubupdate OR p.pubdelete) AND c.relkind = 'r' AND c.relreplident <> 'f' \
+    AND NOT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid \
+    AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident)) ORDER BY 1, 2";
+
 /// Tables that are no partitions: whether these are published under their own names is a matter of the publication.
 const WHOLE_TABLES: &str = "\
     SELECT n.nspname::text, c.relname::text FROM pg_catalog.pg_class c \
@@ -125,6 +134,21 @@ impl Publication {
         }
         self.say_what_it_lacks(session, chosen).await?;
         self.say_what_comes_in_parts(session, chosen).await
+    }
+
+    /// This breaks programs that have nothing to do with the connector, and outlasts it.
+    pub async fn say_what_cannot_be_changed(&self, session: &Session) -> Result<()> {
+        let name: &str = &self.name;
+        let tables = names(&session.rows(WITHOUT_IDENTITY, &[(&name, Type::TEXT)]).await?)?;
+        if !tables.is_empty() {
+            tracing::warn!(
+                tables = listed(&tables),
+                publication = name,
+                "the server refuses UPDATE and DELETE of published tables without a primary key: give them one, or \
+                 REPLICA IDENTITY FULL, or publish the chosen tables alone by {PUBLICATION_AUTOCREATE_MODE}=filtered"
+            );
+        }
+        Ok(())
     }
 
     /// A publication that somebody else has made may lack tables that the settings name.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use connect_sql::url::Server;
-use connect_sql::{Result, explained, log_in};
+use connect_sql::{JdbcUrl, Result, explained, log_in};
 use futures_util::{FutureExt, TryStreamExt};
 use tokio::task::AbortHandle;
 use tokio_postgres::types::{FromSql, ToSql, Type};
@@ -31,7 +31,8 @@ pub(super) struct Session {
 impl Session {
     /// Logs in, and carries out these statements. They do not change the forms of values.
     pub async fn open(server: &Server, statements: Option<&str>) -> Result<Session> {
-        let (client, driver) = log_in(server).await.map_err(|error| error.within("cannot connect to PostgreSQL"))?;
+        let place = || format!("cannot connect to {}", JdbcUrl::Postgres(server.clone()));
+        let (client, driver) = log_in(server).await.map_err(|error| error.within(place()))?;
         let mut session = Session { client, driver, version: 0 };
         if let Some(schemas) = &server.search_path {
             session.rows("SELECT pg_catalog.set_config('search_path', $1, false)", &[(schemas, Type::TEXT)]).await?;

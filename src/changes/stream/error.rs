@@ -164,7 +164,7 @@ fn advice(fault: Fault, refusal: &Refusal) -> Option<&'static str> {
             "each connector needs a slot of its own. One that a broken connection holds comes free within \
              wal_sender_timeout",
         ),
-        Fault::SlotExists => Some("choose another name, or drop it with pg_drop_replication_slot"),
+        Fault::SlotExists => Some("each connector needs a slot of its own: choose another slot.name"),
         Fault::SlotMissing => {
             Some("without it the server has kept no changes. They are whole again with a new slot and a new snapshot")
         }

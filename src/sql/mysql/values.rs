@@ -53,7 +53,7 @@ pub(super) fn moment(plan: Plan, sent: &Sent, zone: &Zone) -> Result<i64, &'stat
     Ok(if plan.is_utc { local } else { zone.to_utc(local) })
 }
 
-const NO_DATE: &str = "a date with zeros is none";
+const NO_DATE: &str = "a date with a month or a day of 0 is not in the calendar";
 
 fn day(year: i64, month: u8, of_month: u8) -> Fit {
     if month == 0 || of_month == 0 {

@@ -112,15 +112,34 @@ async fn tables(database: &Database, settings: &SourceSettings) -> crate::Result
 fn say_what_is_odd(settings: &SourceSettings, tables: &[TableName], dialect: Dialect) {
     let missing = settings.selection.missing(tables, dialect);
     if !missing.is_empty() {
-        tracing::warn!(?missing, "the database has no tables of these names, or shows them to others alone");
+        tracing::warn!(
+            ?missing,
+            "the database has no tables of these names, shows them to others alone, or they are of a kind that \
+             table.types leaves out, such as VIEW or PARTITIONED TABLE"
+        );
     }
     if tables.is_empty() {
         tracing::warn!("the settings let no table through, so there are no tasks. Waiting for one");
+    }
+    let topics = illegal_topics(&settings.topic_prefix, tables);
+    if !topics.is_empty() {
+        tracing::warn!(
+            ?topics,
+            "these are no names for topics, and fail their task unless a transformation such as RegexRouter changes \
+             them; table.blacklist leaves a table out"
+        );
     }
     let shared = shared_names(tables);
     if !shared.is_empty() {
         tracing::warn!(?shared, "tables of several schemas have the same name, and so the same topic");
     }
+}
+
+/// The topics of tables that Kafka does not take by these names.
+fn illegal_topics(prefix: &str, tables: &[TableName]) -> Vec<String> {
+    let is_legal = |char: char| char.is_ascii_alphanumeric() || matches!(char, '.' | '_' | '-');
+    let topics = tables.iter().map(|table| format!("{prefix}{}", table.name));
+    topics.filter(|topic| !topic.chars().all(is_legal)).collect()
 }
 
 /// The rows of such tables go to one topic.
@@ -156,6 +175,13 @@ mod tests {
     use connect_api::testing::props;
 
     use super::*;
+
+    #[test]
+    fn topics_that_kafka_refuses_are_found() {
+        let tables = ["orders", "Order Items", "größen", "a.b_C-1"].map(|name| TableName::new(Some("my shop"), name));
+        assert_eq!(illegal_topics("o-", &tables), ["o-Order Items", "o-größen"]);
+        assert_eq!(illegal_topics("o s-", &tables[..1]), ["o s-orders"]);
+    }
 
     /// The answers of Aiven's connector.
     #[test]

@@ -6,6 +6,7 @@ use connect_api::testing::MemoryOffsets;
 use connect_node::changes::connector::PostgresConnectorTask;
 
 use super::{ORDERS, Runner, Shop, end_of, events, next, partition, shown};
+use crate::support::log;
 use crate::support::node::PATIENCE;
 
 const THREE: &str = "INSERT INTO orders VALUES (1, 'a'), (2, 'a'), (3, 'a')";
@@ -30,6 +31,40 @@ async fn tables_are_read_and_then_followed() {
         "c Struct{id=5,note=a}",
     ];
     assert_eq!(next(&mut source, changes.len()).await, changes);
+    shop.end(source).await;
+}
+
+/// The server leaves a long value out of a change that does not touch it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_value_that_has_not_changed_comes_with_the_whole_former_row_only() {
+    let table = "CREATE TABLE orders (id int PRIMARY KEY, state int, note text); \
+                 ALTER TABLE orders ALTER note SET STORAGE EXTERNAL; INSERT INTO orders VALUES (1, 0, repeat('a', 5000))";
+    let Some(shop) = Shop::new(&[table]).await else { return };
+    let mut source = shop.source(&[], &MemoryOffsets::default()).await;
+    let row = |operation: &str, state: u8, note: &str| format!("{operation} Struct{{id=1,state={state},note={note}}}");
+    assert_eq!(next(&mut source, 1).await, [row("r", 0, &"a".repeat(5000))]);
+    shop.run(&[
+        "UPDATE orders SET state = 1",
+        "ALTER TABLE orders REPLICA IDENTITY FULL",
+        "UPDATE orders SET state = 2",
+    ])
+    .await;
+    let changes = [row("u", 1, "__debezium_unavailable_value"), row("u", 2, &"a".repeat(5000))];
+    assert_eq!(next(&mut source, 2).await, changes);
+    shop.end(source).await;
+}
+
+/// The server refuses that once such a table is published, whether or not anybody reads its changes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_names_tables_whose_rows_cannot_be_changed_any_more() {
+    log::keep();
+    let others =
+        "CREATE TABLE keyless_4711 (id int); CREATE TABLE whole (id int); ALTER TABLE whole REPLICA IDENTITY FULL";
+    let Some(shop) = Shop::new(&[ORDERS, THREE, others]).await else { return };
+    let mut source = shop.source(&[("table.include.list", "public.orders")], &MemoryOffsets::default()).await;
+    next(&mut source, 3).await;
+    assert!(log::says(&["refuses UPDATE and DELETE", r#"tables="\"public\".\"keyless_4711\"" "#]));
+    assert!(shop.try_run(&["UPDATE keyless_4711 SET id = 1"]).await.is_err());
     shop.end(source).await;
 }
 
