@@ -13,12 +13,14 @@ import panic
 import posts
 import records
 import rounds
+import slow_sinks
 from common import ROOT, Broker, raise_open_files
 from many import Many
 from worker import Worker
 
 SCENARIOS = {
     "records": records,
+    "slow_sinks": slow_sinks,
     "group": group,
     "latency": latency,
     "posts": posts,
