@@ -43,7 +43,7 @@ async fn broken_tasks_leave_the_others_alone(setup: Setup) {
         assert_eq!(node.state(name, None).await["state"], "RUNNING", "the connector of a failed task runs");
     }
     let trace = node.state(&panics, Some(0)).await["trace"].to_string();
-    assert!(trace.contains("faulty.rs:"), "a panic says where: {trace}");
+    assert!(trace.contains("faulty/fault.rs:") && trace.contains("it::support::faulty::"), "no place: {trace}");
     // Right after the start a sink may catch up, faster than the source is.
     let enough = before.min(RATE) / 2.0;
     let keeps_pace = async || healthy.rate().await > enough;
