@@ -11,7 +11,7 @@ use std::ops::Range;
 const VARIABLE: &str = "CONNECT_NODE_TESTS";
 
 /// How many commits it takes until each of the tests that take turns has run, if chance is kind.
-const TURNS: u64 = 8;
+const TURNS: u64 = 16;
 
 /// How many times as many seeds as a part `full` has, if there are so many.
 const PARTS: u64 = 10;

@@ -54,7 +54,7 @@ async fn edit(group: &Group, number: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_that_reads_what_the_cleaner_left_goes_on_with_everything() {
-    if !has_turn(7) {
+    if !has_turn(12) {
         return;
     }
     let broker = Broker::start_with(Security { properties: vec![CLEANER.into()], ..Security::default() }).await;

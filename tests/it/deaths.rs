@@ -96,7 +96,7 @@ async fn a_killed_worker_loses_nothing_and_repeats_only_what_was_not_committed()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_that_wakes_after_its_work_went_on_elsewhere_writes_nothing_more_and_joins_again() {
-    if !has_turn(2) {
+    if !has_turn(11) {
         return;
     }
     let (pairs, before) = Pairs::start(three().await).await;
@@ -132,7 +132,7 @@ async fn cut_between_two() -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cut_between_two_workers_loses_nothing() {
-    if !has_turn(5) {
+    if !has_turn(12) {
         return;
     }
     cut_between_two().await;
@@ -140,7 +140,7 @@ async fn a_cut_between_two_workers_loses_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cut_between_two_workers_evicts_nobody_whom_a_third_one_reaches() {
-    if !has_turn(0) {
+    if !has_turn(13) {
         return;
     }
     assert_eq!(cut_between_two().await, 0, "evicted");

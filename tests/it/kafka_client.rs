@@ -204,7 +204,7 @@ async fn a_full_client_wakes_handles_without_records() {
 /// A task waits for its broker however long it takes, a request does not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_broker_delays_records_and_fails_requests() {
-    if !has_turn(4) {
+    if !has_turn(2) {
         return;
     }
     let broker = Broker::start().await;

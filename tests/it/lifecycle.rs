@@ -621,7 +621,7 @@ async fn a_connector_with_too_many_tasks_fails_unless_its_settings_permit_them()
 /// A broker of its own that is killed and comes back: tasks wait, and go on without a call.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_that_dies_and_comes_back_costs_nothing() {
-    if !has_turn(6) {
+    if !has_turn(4) {
         return;
     }
     let broker = Broker::start().await;

@@ -27,7 +27,7 @@ async fn worker(broker: &Broker) -> Worker {
 async fn a_worker_keeps_to_the_limits_of_its_brokers() {
     /// Longer than the brokers remember a transactional id that is not used.
     const QUIET_WEEK: Duration = Duration::from_secs(2);
-    if !has_turn(3) {
+    if !has_turn(11) {
         return;
     }
     let broker = broker(&[
@@ -60,7 +60,7 @@ async fn a_worker_keeps_to_the_limits_of_its_brokers() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_source_waits_until_somebody_makes_its_topic_where_no_broker_does() {
-    if !has_turn(5) {
+    if !has_turn(13) {
         return;
     }
     let broker = broker(&["auto.create.topics.enable=false"]).await;
@@ -94,7 +94,7 @@ async fn a_source_waits_until_somebody_makes_its_topic_where_no_broker_does() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn brokers_that_cannot_keep_transactions_are_told_what_to_change() {
     const SETTING: &str = "transaction.state.log.replication.factor";
-    if !has_turn(7) {
+    if !has_turn(15) {
         return;
     }
     let broker = broker(&[&format!("{SETTING}=3")]).await;

@@ -274,7 +274,7 @@ async fn a_quota_makes_a_source_slow_and_nothing_else() {
     const WINDOW_SECONDS: usize = 10;
     const BYTES_PER_SECOND: usize = 300_000;
     const THROTTLED: Duration = Duration::from_secs(3);
-    if !has_turn(0) {
+    if !has_turn(12) {
         return;
     }
     let broker = acl::broker().await;

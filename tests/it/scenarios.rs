@@ -77,7 +77,7 @@ async fn a_worker_passes_all_scenarios(setup: Setup) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_workers_that_take_turns_pass_all_scenarios() {
-    if !has_turn(3) {
+    if !has_turn(14) {
         return;
     }
     // The converters of the worker that was recorded.

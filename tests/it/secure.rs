@@ -218,7 +218,7 @@ async fn tls_works_until_a_process_has_ended() {
 /// As a file of a Java worker has it: everything three times. Sinks have a file that OpenSSL does not read.
 #[tokio::test(flavor = "multi_thread")]
 async fn client_certificates_run_the_main_job() {
-    if !has_turn(1) {
+    if !has_turn(2) {
         return;
     }
     let secure = secure().await;
@@ -244,7 +244,7 @@ async fn client_certificates_run_the_main_job() {
 /// beside it.
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_in_other_forms_run_the_main_job() {
-    if !has_turn(0) {
+    if !has_turn(8) {
         return;
     }
     let secure = secure().await;
@@ -275,7 +275,7 @@ async fn keys_in_other_forms_run_the_main_job() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn logins_without_tls_run_the_main_job() {
-    if !has_turn(2) {
+    if !has_turn(15) {
         return;
     }
     let secure = secure().await;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::{FieldMap, SourceOffset, SourcePartition};
-use connect_extent::has_turn;
+use connect_extent::{has_turn, has_turn_of};
 use connect_node::storage::offset_file::FileOffsetStore;
 use connect_node::storage::offset_store::OffsetStore;
 use serde_json::json;
@@ -70,7 +70,7 @@ const OTHERS: i64 = 3000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_java_worker_goes_on_with_the_offset_file_and_gives_it_back() {
-    if !has_turn(1) {
+    if !has_turn_of(&[8, 9, 10, 14, 15]) {
         return;
     }
     let topic = unique("java-and-back");
@@ -280,7 +280,7 @@ async fn offsets_that_cannot_be_written_are_written_later_and_tasks_go_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_outage_of_kafka_is_waited_for() {
-    if !has_turn(4) {
+    if !has_turn(3) {
         return;
     }
     let broker = Broker::start().await;

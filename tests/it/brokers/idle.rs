@@ -51,7 +51,7 @@ async fn go_through(relay: &Relay, broker: &Broker, name: &str, (setting, value)
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_that_are_forgotten_cost_no_task_and_no_line() {
-    if !has_turn(0) {
+    if !has_turn(7) {
         return;
     }
     let relays = [Relay::start().await, Relay::start().await];

@@ -14,7 +14,7 @@ const RESTARTS: (usize, usize) = (1, NODES.len());
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn brokers_that_restart_one_after_the_other_cost_no_task_and_no_line() {
-    if !has_turn(1) {
+    if !has_turn(14) {
         return;
     }
     let cluster = Cluster::of_three().await;

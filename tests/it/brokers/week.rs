@@ -68,7 +68,7 @@ async fn pass_week(quiet: &Flow, stopped: &Flow) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn quiet_weeks_and_restarts_lose_no_line_and_repeat_none() {
-    if !has_turn(2) {
+    if !has_turn(15) {
         return;
     }
     let soon: &[&str] = if is_full() { &[] } else { &FORGETFUL_SOON };

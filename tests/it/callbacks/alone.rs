@@ -37,7 +37,7 @@ async fn nothing_is_left_of_what_was_abandoned_and_the_process_ends() {
 /// The test above shows with each commit that the plug-ins, their threads and descriptors are gone.
 #[tokio::test]
 async fn abandoned_tasks_leave_no_memory_behind() {
-    if !has_turn(1) {
+    if !has_turn(9) {
         return;
     }
     run_alone("round_after_round").await;

@@ -18,7 +18,7 @@ const LISTENER: &str = "CABLE";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_whose_cable_is_pulled_out_loses_nothing_and_joins_again_when_it_is_back() {
-    if !has_turn(5) {
+    if !has_turn(6) {
         return;
     }
     let Some(cable) = Cable::lay().await else {

@@ -132,7 +132,7 @@ async fn finish_calmly(mut pairs: Pairs, at: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_that_only_gossip_misses_keeps_what_it_has() {
-    if !has_turn(6) {
+    if !has_turn(2) {
         return;
     }
     let gossiping = Gossiping::start().await;
@@ -168,7 +168,7 @@ async fn a_worker_that_only_gossip_misses_keeps_what_it_has() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gossip_and_probes_that_are_late_evict_nobody() {
-    if !has_turn(7) {
+    if !has_turn(3) {
         return;
     }
     let gossiping = Gossiping::start().await;
@@ -205,7 +205,7 @@ async fn refused(worker: &Worker) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_with_another_secret_is_named_once_and_keeps_what_it_has() {
-    if !has_turn(3) {
+    if !has_turn(4) {
         return;
     }
     let [right, wrong] = SECRETS.map(|secret| vec![COMMITS, secret]);
@@ -237,7 +237,7 @@ async fn a_worker_with_another_secret_is_named_once_and_keeps_what_it_has() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gossip_that_loses_a_third_evicts_nobody_who_lives_and_finds_who_does_not() {
-    if !has_turn(1) {
+    if !has_turn(5) {
         return;
     }
     let mut gossiping = Gossiping::start().await;

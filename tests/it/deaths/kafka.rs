@@ -42,7 +42,7 @@ async fn behind_relays(broker: &Broker, relays: &[Relay; 3]) -> Group {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_without_kafka_stops_by_itself_and_joins_again_when_it_is_back() {
-    if !has_turn(3) {
+    if !has_turn(8) {
         return;
     }
     let relays = [Relay::start().await, Relay::start().await, Relay::start().await];
@@ -63,7 +63,7 @@ async fn a_worker_without_kafka_stops_by_itself_and_joins_again_when_it_is_back(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_broker_costs_three_workers_nothing_but_time() {
-    if !has_turn(7) {
+    if !has_turn(9) {
         return;
     }
     let broker = Broker::start().await;

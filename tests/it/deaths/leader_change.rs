@@ -254,7 +254,7 @@ fn check_lines(copied: &[Vec<usize>; 2], count: usize) -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaders_move_and_everything_goes_on_by_itself() {
-    if !has_turn(4) {
+    if !has_turn(10) {
         return;
     }
     let cluster = Cluster::start().await;

@@ -21,7 +21,7 @@ fn with_its_share(group: &Group, places: &Places) -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_that_comes_back_in_time_finds_what_it_ran_and_nobody_else_ran_it() {
-    if !has_turn(6) {
+    if !has_turn(7) {
         return;
     }
     let (mut pairs, before) = Pairs::start(Group::start_with(&vec![vec![COMMITS, DELAY]; 3]).await).await;

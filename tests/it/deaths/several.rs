@@ -20,7 +20,7 @@ fn neighbours(group: &Group) -> [usize; 2] {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_of_four_that_are_killed_at_once_lose_nothing() {
-    if !has_turn(2) {
+    if !has_turn(0) {
         return;
     }
     let (mut pairs, before) = Pairs::start(Group::start_with(&vec![vec![COMMITS]; 4]).await).await;
@@ -48,7 +48,7 @@ async fn two_of_four_that_are_killed_at_once_lose_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_that_is_killed_as_soon_as_it_has_joined_loses_nothing() {
-    if !has_turn(5) {
+    if !has_turn(1) {
         return;
     }
     let (mut pairs, _) = Pairs::start(three().await).await;

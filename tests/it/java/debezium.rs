@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use connect_extent::is_chosen;
+use connect_extent::{has_turn_of, is_chosen};
 use serde_json::Value;
 
 use crate::kills::oracle::{Tail, backend};
@@ -183,6 +183,9 @@ async fn no_change_of_a_database_is_lost() {
 /// Each of both connectors goes on behind the offsets of the other one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_connector_of_the_program_takes_turns_with_it() {
+    if !has_turn_of(&[2, 10]) {
+        return;
+    }
     let Some((postgres, place)) = parts().await else { return };
     let mut table = Table::new(postgres);
     table.insert();

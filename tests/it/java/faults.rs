@@ -134,7 +134,7 @@ fn faulty(probe: &Probe, call: &str, kind: &str) -> Config {
 /// All of them at once, in one process: nobody notices the others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_call_may_throw() {
-    if !has_turn(6) {
+    if !has_turn(8) {
         return;
     }
     let Some(healthy) = Probe::new("healthy").await else { return };
@@ -229,7 +229,7 @@ async fn goes_on_elsewhere(probe: &Probe, before: u32, reason: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_process_that_ends_costs_only_what_runs_in_it() {
-    if !has_turn(7) {
+    if !has_turn(9) {
         return;
     }
     let Some(jars) = jars().await else { return };

@@ -138,7 +138,7 @@ async fn a_source_goes_on_behind_its_offset_and_leaves_no_process() {
 /// MirrorMaker's connectors from the class path, with clients of their own. Both clusters are the same one here.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mirror_maker_copies_a_topic() {
-    if !has_turn(2) {
+    if !has_turn(13) {
         return;
     }
     let worker = started(&[&place().await], &[("java.process", "plugin")]).await;

@@ -113,7 +113,7 @@ async fn a_poll_that_is_ended_by_a_stop_may_have_records() {
 /// As one that moves files, or takes messages off a queue. Records flow all the time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_source_that_cannot_read_again_loses_nothing_by_a_stop() {
-    if !has_turn(1) {
+    if !has_turn(0) {
         return;
     }
     const WAYS: [&[&str]; 4] = [&["stop"], &["pause", "stop"], &["pause", "resume", "stop"], &["stop"]];

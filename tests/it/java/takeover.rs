@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use connect_extent::has_turn;
+use connect_extent::has_turn_of;
 use connect_node::backend::ProducerRecord;
 
 use super::debezium::{self, Table};
@@ -132,7 +132,7 @@ impl Trip {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_java_cluster_changes_hands_with_its_plug_ins() {
-    if !has_turn(1) {
+    if !has_turn_of(&[6, 12]) {
         return;
     }
     let Some(jars) = jars().await else { return };

@@ -24,10 +24,10 @@ const WIRE_BYTES: usize = 1 << 20;
 /// and more than this machine mostly keeps a process waiting.
 const REST_ANSWER: Duration = Duration::from_secs(4);
 
-/// In each of the other turns a test of workers or clients has brokers that go away and come back.
+/// In most other turns a test of workers or clients has brokers that go away and come back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_broker_needs_no_manual_action() {
-    if !has_turn_of(&[2, 5]) {
+    if !has_turn_of(&[5, 11]) {
         return;
     }
     restart_broker(AWAY).await;
@@ -113,7 +113,7 @@ async fn says_why(worker: &Worker, bootstrap: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_waits_for_its_broker() {
-    if !has_turn(4) {
+    if !has_turn(1) {
         return;
     }
     let broker = Broker::start().await;

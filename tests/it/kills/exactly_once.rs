@@ -7,7 +7,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use connect_extent::{has_turn, part_of, rounds};
+use connect_extent::{has_turn, has_turn_of, part_of, rounds};
 use connect_node::backend::NewTopic;
 use connect_node::failpoints::Failpoint;
 use futures_util::{StreamExt, stream};
@@ -176,6 +176,9 @@ async fn runs_task(worker: &Worker) -> bool {
 /// It wakes up in the middle of a transaction, and does not know what has happened.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_that_was_frozen_commits_nothing_of_a_task_that_another_one_runs() {
+    if !has_turn_of(&[5, 13]) {
+        return;
+    }
     let (mut lines, first) = Lines::new("interval").await;
     let mut second = first.beside(broker().await.bootstrap(), &SETTINGS);
     second.start();
@@ -204,7 +207,7 @@ async fn a_worker_that_was_frozen_commits_nothing_of_a_task_that_another_one_run
 /// Its transactions and offsets are there as well.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_source_that_writes_to_other_brokers_waits_for_them_alone() {
-    if !has_turn(0) {
+    if !has_turn(1) {
         return;
     }
     let there = Broker::start().await;

@@ -99,7 +99,7 @@ async fn rows_and_changes_come_from_a_postgres_that_is_checked() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_come_from_a_mariadb_that_is_checked() {
-    if !has_turn_of(&[2, 6]) {
+    if !has_turn_of(&[2, 6, 10, 14]) {
         return;
     }
     let files = Files::new();

@@ -138,7 +138,7 @@ async fn a_tight_restart_loop_does_not_fill_the_log() {
 /// A topic that no record can be written to, since one of its replicas is gone, and one beside it on the same producer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_that_takes_no_records_holds_up_no_other() {
-    if !has_turn(3) {
+    if !has_turn(10) {
         return;
     }
     let cluster = Cluster::start().await;

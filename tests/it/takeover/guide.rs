@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Stdio;
 use std::time::Duration;
 
-use connect_extent::has_turn;
+use connect_extent::has_turn_of;
 use connect_node::backend::NewTopic;
 use tokio::process::Command;
 
@@ -43,7 +43,7 @@ const BEHIND: [(usize, &str); 3] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_guide_works_as_it_is_written() {
-    if !has_turn(2) {
+    if !has_turn_of(&[7, 13]) {
         return;
     }
     let _phase = phase("the guide");

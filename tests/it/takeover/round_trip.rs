@@ -162,11 +162,11 @@ const OURS_ADDED: &[(&str, &[&str])] = &[
     ("mine-wide", &["RUNNING", "RUNNING", "RUNNING", "RUNNING"]),
 ];
 
-/// In each of the other turns topics go from Java's worker to connect-node and back as well: with plug-ins of jars, by
-/// the guide, and with transactions.
+/// In each of the other turns connectors go from Java's worker to connect-node and back as well: with plug-ins of jars,
+/// by the guide, with transactions, or with the offset file.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn java_and_connect_node_take_turns() {
-    if !has_turn_of(&[0, 3, 4, 6, 7]) {
+    if !has_turn_of(&[0, 2, 3, 4, 5]) {
         return;
     }
     let mut trip = Trip::new(&[]).await;

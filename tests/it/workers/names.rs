@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use connect_extent::has_turn_of;
+
 use crate::scenarios::client::persist;
 use crate::support::broker;
 use crate::support::group::Group;
@@ -17,6 +19,9 @@ const SIGNS: usize = 3;
 /// So it is with pods that know no name but their own, and with containers on machines of their own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn workers_that_do_not_reach_each_other_share_the_work_until_one_dies() {
+    if !has_turn_of(&[6, 14]) {
+        return;
+    }
     // Nobody listens there, neither for REST nor for gossip.
     let nowhere = [free_port(), free_port()].map(|port| port.to_string());
     let settings = nowhere.each_ref().map(|port| vec![("rest.advertised.port", port.as_str())]);
