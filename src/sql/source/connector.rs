@@ -2,21 +2,26 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use connect_api::connector_utils::group_partitions;
 use connect_api::{
-    ConfigDef, ConfigValue, Connector, ConnectorContext, ExactlyOnceSupport, Props, Result, SourceConnector,
-    async_trait,
+    ConfigDef, ConfigValue, Connector, ConnectorContext, ExactlyOnceSupport, OffsetStorageReader, Props, Result,
+    SourceConnector, async_trait,
 };
 use tokio::task::JoinSet;
 
 use super::definition::definition;
-use super::selection::join;
+use super::offsets::stored;
+use super::query::Input;
+use super::selection::quoted;
 use super::settings::{SourceSettings, validate};
 use crate::{Database, Dialect, TableName};
 
 /// The tables of a task, which the connector sets.
 pub(super) const TABLES: &str = "tables";
+/// The tasks get their tables after this time, also where the offsets cannot be read.
+const OFFSETS_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Watches the tables.
 #[derive(Default)]
@@ -32,6 +37,9 @@ pub struct JdbcSourceConnector {
 #[derive(Clone)]
 struct Watched {
     dialect: Dialect,
+    /// The database, where offsets may have it before the name of a table.
+    catalog: Option<String>,
+    offsets: Arc<dyn OffsetStorageReader>,
     names: Arc<Mutex<Vec<TableName>>>,
 }
 
@@ -54,7 +62,8 @@ impl Connector for JdbcSourceConnector {
             let dialect = database.dialect();
             let tables = tables(&database, &settings).await?;
             say_what_is_odd(&settings, &tables, dialect);
-            let watched = Watched { dialect, names: Arc::new(Mutex::new(tables)) };
+            let (catalog, offsets) = (settings.database.catalog().map(str::to_owned), context.offset_storage_reader());
+            let watched = Watched { dialect, catalog, offsets, names: Arc::new(Mutex::new(tables)) };
             self.tables = Some(watched.clone());
             self.watch.spawn(watch(context, database, settings, watched));
         }
@@ -63,12 +72,12 @@ impl Connector for JdbcSourceConnector {
 
     async fn task_configs(&mut self, tasks_max: usize) -> Result<Vec<Props>> {
         let Some(tables) = &self.tables else { return Ok(vec![self.props.clone()]) };
-        let config = |names: &Vec<TableName>| {
+        let config = |names: &Vec<String>| {
             let mut props = self.props.clone();
-            props.insert(TABLES.to_owned(), join(names, tables.dialect));
+            props.insert(TABLES.to_owned(), names.join(","));
             props
         };
-        let names = tables.lock().clone();
+        let names = tables.as_in_offsets().await;
         Ok(group_partitions(&names, tasks_max.max(1)).iter().map(config).collect())
     }
 
@@ -92,6 +101,24 @@ impl Watched {
     /// Each write is one assignment, so a panic elsewhere leaves nothing half done.
     fn lock(&self) -> MutexGuard<'_, Vec<TableName>> {
         self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The names for the tasks. A Java worker that takes over starts these tasks before it makes its own, and they look
+    /// for an offset by this name alone: by another one they would read the table from its beginning.
+    async fn as_in_offsets(&self) -> Vec<String> {
+        let tables = self.lock().clone();
+        let has_database = self.have_database(&tables).await.unwrap_or_else(|| vec![false; tables.len()]);
+        let name =
+            |(table, has_database)| quoted(self.catalog.as_deref().filter(|_| has_database), table, self.dialect);
+        tables.iter().zip(has_database).map(name).collect()
+    }
+
+    /// `None` where no offset can have it, or none can be read. The tasks here find theirs by either name.
+    async fn have_database(&self, tables: &[TableName]) -> Option<Vec<bool>> {
+        let inputs: Vec<Input> = tables.iter().cloned().map(Input::Table).collect();
+        let reading = stored(&inputs, Some(self.catalog.as_deref()?), &*self.offsets);
+        let stored = tokio::time::timeout(OFFSETS_PATIENCE, reading).await.ok()?.ok()?;
+        Some(stored.iter().map(|stored| stored.has_database).collect())
     }
 
     fn replace_if_changed(&self, found: Vec<TableName>) -> bool {

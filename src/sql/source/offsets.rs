@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use connect_api::{ByteString, FieldMap, SourceOffset, SourcePartition, Value};
+use connect_api::{ByteString, FieldMap, OffsetStorageReader, Result, SourceOffset, SourcePartition, Value};
 
 use super::query::Input;
 
@@ -69,12 +69,37 @@ pub(super) fn bulk_partition(input: &Input) -> SourcePartition {
     }
 }
 
+/// Where the offset of a table or query stands, and what it says.
+pub(super) struct Stored {
+    pub partition: SourcePartition,
+    /// Whether the partition has the database before the name of the table.
+    pub has_database: bool,
+    pub position: Option<Position>,
+}
+
+/// That of each input.
+pub(super) async fn stored(
+    inputs: &[Input],
+    database: Option<&str>,
+    reader: &dyn OffsetStorageReader,
+) -> Result<Vec<Stored>> {
+    let places: Vec<Vec<SourcePartition>> = inputs.iter().map(|input| partitions(input, database)).collect();
+    let mut offsets = reader.offsets(&places.concat()).await?.into_iter();
+    let stored = |places: Vec<SourcePartition>| {
+        let own: Vec<Option<SourceOffset>> = offsets.by_ref().take(places.len()).collect();
+        let (place, position) = found(&own).unzip();
+        let place = place.unwrap_or(0);
+        Stored { partition: places[place].clone(), has_database: place > 0, position }
+    };
+    Ok(places.into_iter().map(stored).collect())
+}
+
 /// All source partitions under which the offset may stand. [`found`] says under which one new offsets stand.
 ///
 /// Java's connector has named tables in three ways: at first without their schema, later with it, and with drivers for
 /// PostgreSQL from 42.7.5 on with the database before it. Confluent's has come back to the second way. It stands first
 /// here, so that new tables have it.
-pub(super) fn partitions(input: &Input, database: Option<&str>) -> Vec<SourcePartition> {
+fn partitions(input: &Input, database: Option<&str>) -> Vec<SourcePartition> {
     let Input::Table(table) = input else { return vec![bulk_partition(input)] };
     let named = |name: String| Arc::new(FieldMap::new().with(PROTOCOL, "1").with(TABLE, name));
     let with_database =
@@ -85,7 +110,7 @@ pub(super) fn partitions(input: &Input, database: Option<&str>) -> Vec<SourcePar
 /// The position in the offsets of these partitions, and the place of the one under which new offsets stand: Java's
 /// connector looks for its offset where it has left it. The last partition, which tables of several schemas share,
 /// counts where there is no other, and gets no new offsets. The mode `bulk` leaves one without a position there.
-pub(super) fn found(offsets: &[Option<SourceOffset>]) -> Option<(usize, Position)> {
+fn found(offsets: &[Option<SourceOffset>]) -> Option<(usize, Position)> {
     let position = |(place, offset): (usize, &Option<SourceOffset>)| {
         let position = Position::of_offset(offset.as_ref()?);
         (position != Position::default()).then_some((place, position))

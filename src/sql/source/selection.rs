@@ -157,7 +157,7 @@ fn name_others(names: &mut [String], home: &str, dialect: Dialect) -> bool {
     }
     for (name, table) in names.iter_mut().zip(tables) {
         if table.schema.is_none() {
-            *name = join(&[TableName::new(Some(home), table.name)], dialect);
+            *name = quoted(None, &TableName::new(Some(home), table.name), dialect);
         }
     }
     true
@@ -170,13 +170,17 @@ fn is_called(table: &TableName, name: &str, dialect: Dialect) -> bool {
     name == table.name || (named.name == table.name && has_schema)
 }
 
-/// Tables in the setting of a task: `"public"."orders","public"."users"`, as Java's connector has it.
-pub(super) fn join(tables: &[TableName], dialect: Dialect) -> String {
+/// A table in the setting of a task, as Java's connector has it: `"public"."orders"`, or `"shop"."public"."orders"`.
+pub(super) fn quoted(database: Option<&str>, table: &TableName, dialect: Dialect) -> String {
     let dialect = Dialect { quotes_names: true, ..dialect };
-    tables.iter().map(|table| dialect.quote_table(table)).collect::<Vec<_>>().join(",")
+    let table = dialect.quote_table(table);
+    match database {
+        Some(database) => format!("{}.{table}", dialect.quote(database)),
+        None => table,
+    }
 }
 
-/// The tables of such a setting.
+/// The tables of that setting, which has commas between them.
 pub(super) fn split(text: &str, dialect: Dialect) -> Vec<TableName> {
     let quote = if dialect.product == Product::MySql { '`' } else { '"' };
     let mut is_quoted = false;
@@ -274,8 +278,8 @@ mod tests {
     #[test]
     fn tasks_get_their_tables_as_from_java() {
         let tables = [TableName::new(Some("public"), "orders"), TableName::new(Some("public"), "a,\"b")];
-        let joined = join(&tables, POSTGRES);
-        assert_eq!(joined, "\"public\".\"orders\",\"public\".\"a,\"\"b\"");
+        let joined = [quoted(None, &tables[0], POSTGRES), quoted(Some("shop"), &tables[1], POSTGRES)].join(",");
+        assert_eq!(joined, "\"public\".\"orders\",\"shop\".\"public\".\"a,\"\"b\"");
         assert_eq!(split(&joined, POSTGRES), tables);
         assert!(split("", POSTGRES).is_empty());
         let mysql = Dialect::new(Product::MySql);

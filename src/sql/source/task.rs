@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connect_api::{
-    ConnectError, PluginMetrics, Props, Result, SourceOffset, SourcePartition, SourceRecord, SourceTask,
-    SourceTaskContext, async_trait,
+    ConnectError, PluginMetrics, Props, Result, SourceRecord, SourceTask, SourceTaskContext, async_trait,
 };
 
 use super::columns::Mode;
 use super::connector::TABLES;
 use super::lag::Lags;
-use super::offsets::{bulk_partition, found, partitions};
+use super::offsets::{Stored, bulk_partition, stored};
 use super::query::Input;
 use super::reader::{Reader, Source};
 use super::selection::split;
@@ -108,15 +107,9 @@ async fn readers(inputs: Vec<Input>, settings: &SourceSettings, context: &Source
         };
         return Ok(inputs.into_iter().map(reader).collect());
     }
-    let catalog = settings.database.catalog();
-    let places: Vec<Vec<SourcePartition>> = inputs.iter().map(|input| partitions(input, catalog)).collect();
-    let mut offsets = context.offset_storage_reader().offsets(&places.concat()).await?.into_iter();
-    let reader = |(input, places): (Input, Vec<SourcePartition>)| {
-        let own: Vec<Option<SourceOffset>> = offsets.by_ref().take(places.len()).collect();
-        let (place, position) = found(&own).unzip();
-        Reader::new(input, places[place.unwrap_or(0)].clone(), position, settings)
-    };
-    Ok(inputs.into_iter().zip(places).map(reader).collect())
+    let stored = stored(&inputs, settings.database.catalog(), context.offset_storage_reader().as_ref()).await?;
+    let reader = |(input, stored): (Input, Stored)| Reader::new(input, stored.partition, stored.position, settings);
+    Ok(inputs.into_iter().zip(stored).map(reader).collect())
 }
 
 impl Running {

@@ -1,10 +1,11 @@
 //! The JDBC source beside programs that write.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use connect_api::testing::{MemoryOffsets, SourceRunner, props, task_configs};
-use connect_api::{SourceRecord, Value};
+use connect_api::testing::{ConnectorRequests, MemoryOffsets, SourceRunner, props, task_configs};
+use connect_api::{Connector, FieldMap, SourceRecord, Value};
 use connect_extent::{is_chosen, rounds};
 use connect_node::sql::source::{JdbcSourceConnector, JdbcSourceTask};
 use connect_node::sql::{Database, JdbcUrl, Select, Settings};
@@ -539,4 +540,21 @@ pub(super) async fn assert_as_of_java(url: &str, recorded: &str, kept: &[&str]) 
         }
     }
     node.stop().await;
+}
+
+/// A Java worker that takes over starts the tasks as they are, and Java's task knows one name for its offset.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_has_its_tables_by_the_names_of_their_offsets() {
+    const USERS: &str = "CREATE TABLE users (id bigserial PRIMARY KEY)";
+    let Some(shop) = Shop::new(&[ORDERS, USERS, "INSERT INTO orders (note) VALUES ('a'), ('b')"]).await else { return };
+    let offsets = MemoryOffsets::default();
+    let partition = FieldMap::new().with("protocol", "1").with("table", format!("{}.public.orders", shop.name));
+    offsets.set(Arc::new(partition), Arc::new(FieldMap::new().with("incrementing", 1i64)));
+    let (url, mut connector) = (shop.url(&shop.name), JdbcSourceConnector::default());
+    let settings = props([("connection.url", url.as_str()), ("topic.prefix", "shop-"), ("mode", "incrementing")]);
+    connector.start(ConnectorRequests::new(&offsets).context(), settings).await.unwrap();
+    let config = connector.task_configs(1).await.unwrap().remove(0);
+    assert_eq!(config["tables"], format!(r#""{}"."public"."orders","public"."users""#, shop.name));
+    let mut source = SourceRunner::start(JdbcSourceTask::default(), config, &offsets).await.unwrap();
+    assert_eq!(next_ids(&mut source, 1).await, [2]);
 }
