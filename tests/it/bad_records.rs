@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use connect_api::Props;
-use connect_extent::{has_turn_of, is_full, rounds};
+use connect_extent::{is_full, rounds};
 use connect_node::backend::{
     ClientSettings, ConsumerRecord, Isolation, ProducerRecord, ReadBatch, StartOffset, TopicPartition,
 };
@@ -377,9 +377,6 @@ fn number_in(value: &[u8]) -> i64 {
 
 #[tokio::test]
 async fn the_documentation_says_what_a_bad_record_costs() {
-    if !has_turn_of(&[7, 15]) {
-        return;
-    }
     let rig = Rig::new().await;
     let mut rows = Vec::new();
     for case in &CASES {
