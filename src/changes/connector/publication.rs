@@ -45,7 +45,8 @@ const PUBLISHED: &str = "\
 /// The tables of a publication whose rows the server cannot name in a change.
 const WITHOUT_IDENTITY: &str = "\
     SELECT t.schemaname::text, t.tablename::text FROM pg_catalog.pg_publication_tables t \
-    JOIN pg_catalog.pg_publication p ON p.pubname = t.pubname JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname \
+    JOIN pg_catalog.pg_publication p ON p.pubname = t.pubname \
+    JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname \
     JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename \
     WHERE t.pubname = $1 AND (p.pubupdate OR p.pubdelete) AND c.relkind = 'r' AND c.relreplident <> 'f' \
     AND NOT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid \

@@ -117,7 +117,13 @@ impl Watched {
     async fn have_database(&self, tables: &[TableName]) -> Option<Vec<bool>> {
         let inputs: Vec<Input> = tables.iter().cloned().map(Input::Table).collect();
         let reading = stored(&inputs, Some(self.catalog.as_deref()?), &*self.offsets);
-        let stored = tokio::time::timeout(OFFSETS_PATIENCE, reading).await.ok()?.ok()?;
+        let Ok(Ok(stored)) = tokio::time::timeout(OFFSETS_PATIENCE, reading).await else {
+            tracing::warn!(
+                "the offsets cannot be read now, so the tasks may name their tables otherwise. Restart the connector \
+                 before a Java worker takes it over, or that one may send rows again"
+            );
+            return None;
+        };
         Some(stored.iter().map(|stored| stored.has_database).collect())
     }
 

@@ -38,7 +38,8 @@ async fn tables_are_read_and_then_followed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_value_that_has_not_changed_comes_with_the_whole_former_row_only() {
     let table = "CREATE TABLE orders (id int PRIMARY KEY, state int, note text); \
-                 ALTER TABLE orders ALTER note SET STORAGE EXTERNAL; INSERT INTO orders VALUES (1, 0, repeat('a', 5000))";
+                 ALTER TABLE orders ALTER note SET STORAGE EXTERNAL; \
+                 INSERT INTO orders VALUES (1, 0, repeat('a', 5000))";
     let Some(shop) = Shop::new(&[table]).await else { return };
     let mut source = shop.source(&[], &MemoryOffsets::default()).await;
     let row = |operation: &str, state: u8, note: &str| format!("{operation} Struct{{id=1,state={state},note={note}}}");

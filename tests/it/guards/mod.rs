@@ -7,7 +7,7 @@
 //! minutes, so it is asked for by name:
 //!
 //! ```sh
-//! cargo test --test it guards::each_removed_guard_is_noticed -- --ignored --nocapture
+//! CONNECT_NODE_TESTS=full cargo test --test it guards::each_removed_guard_is_noticed -- --ignored --nocapture
 //! ```
 //!
 //! `CONNECT_NODE_GUARD` runs only those whose name contains its value.

@@ -399,7 +399,9 @@ pub(super) const GUARDS: &[Guard] = &[
         name: "a claim counts when it was read back, and not when it was acknowledged",
         file: "src/cluster/register.rs",
         guard: "self.written_at = Some(now);",
-        removed: "self.written_at = Some(now);\n        if let (None, Mine::Claiming { claim, set }) = (retry_at, self.mine) {\n            self.mine = Mine::Claimed { claim, set, prepared: false };\n        }",
+        removed: "self.written_at = Some(now); \
+                  if let (None, Mine::Claiming { claim, set }) = (retry_at, self.mine) { \
+                  self.mine = Mine::Claimed { claim, set, prepared: false }; }",
         test: "simulation::tests::histories_of_more_workers_and_units_hold",
     },
     Guard {

@@ -39,12 +39,13 @@ impl Files {
     }
 }
 
-/// The error of a login, which has no password in it.
-async fn refusal(url: &str) -> String {
-    let settings = Settings { attempts: 1, ..Settings::new(JdbcUrl::parse(url, None, None).unwrap()) };
-    let error = Database::new(settings).connect().await.unwrap_err().to_string();
-    assert!(!error.contains(PASSWORD), "{error}");
-    error
+/// The login of each URL is refused with these words, and without the password.
+async fn assert_refused(cases: [(String, &str); 3]) {
+    for (url, words) in cases {
+        let settings = Settings { attempts: 1, ..Settings::new(JdbcUrl::parse(&url, None, None).unwrap()) };
+        let error = Database::new(settings).connect().await.unwrap_err().to_string();
+        assert!(error.contains(words) && !error.contains(PASSWORD), "{words}: {error}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -69,14 +70,12 @@ async fn rows_and_changes_come_from_a_postgres_that_is_checked() {
         url(&format!("password={password}&sslmode=verify-full&sslrootcert={}", files.path(authority)))
     };
     assert_eq!(next_ids(&mut source(&checked("trusted", PASSWORD), INCREMENTING).await, 1).await, [7]);
-    for (url, words) in [
+    assert_refused([
         (checked("other", PASSWORD), "certificate"),
         (checked("trusted", "wrong"), "password authentication failed"),
         (url(&format!("password={PASSWORD}&sslmode=disable")), "no encryption"),
-    ] {
-        let error = refusal(&url).await;
-        assert!(error.contains(words), "{words}: {error}");
-    }
+    ])
+    .await;
 
     let config = props([
         ("database.hostname", "127.0.0.1"),
@@ -114,12 +113,10 @@ async fn rows_come_from_a_mariadb_that_is_checked() {
         url(&format!("password={password}&sslMode=verify-full&serverSslCert={}", files.path(authority)))
     };
     assert_eq!(next_ids(&mut source(&checked("trusted", PASSWORD), INCREMENTING).await, 1).await, [7]);
-    for (url, words) in [
+    assert_refused([
         (checked("other", PASSWORD), "certificate"),
         (checked("trusted", "wrong"), "Access denied"),
         (url(&format!("password={PASSWORD}&sslMode=disable")), "Access denied"),
-    ] {
-        let error = refusal(&url).await;
-        assert!(error.contains(words), "{words}: {error}");
-    }
+    ])
+    .await;
 }
