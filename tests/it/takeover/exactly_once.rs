@@ -9,7 +9,9 @@ use super::topics::{Row, appended, is_worker_record};
 use super::view::{View, await_states};
 use crate::support::java_worker::Kind;
 
-const BOTH: [&str; 2] = ["source", "sink"];
+/// No other test has its group.
+const SINK: &str = "sink-of-transactions";
+const BOTH: [&str; 2] = ["source", SINK];
 
 /// A14 on what Java itself wrote, and B1 to B4 with transactions. Both deliver exactly once, with the same file of
 /// settings.
@@ -90,7 +92,7 @@ async fn java_begins(trip: &mut Trip) -> View {
     trip.cluster.start(Kind::Java).await;
     trip.lines.append(PART);
     trip.put("source", &trip.source("input")).await;
-    trip.put("sink", &trip.sink("output", &trip.lines.topic, 1)).await;
+    trip.put(SINK, &trip.sink("output", &trip.lines.topic, 1)).await;
     move_lines(trip).await;
     let view = View::of(&trip.cluster.worker).await;
     trip.stop(Kind::Java).await;

@@ -20,6 +20,9 @@ use crate::support::{broker, unique};
 
 const FILE_SOURCE: &str = "org.apache.kafka.connect.file.FileStreamSourceConnector";
 const FILE_SINK: &str = "org.apache.kafka.connect.file.FileStreamSinkConnector";
+/// The group of a sink has its name, and tests share their broker. Brokers refuse our commits while a Java sink of
+/// another test is a member of the group, so no other test has a sink of this name.
+const SINK: &str = "sink-in-turns";
 /// Lines of one part of the transfer.
 pub const PART: usize = 200;
 
@@ -43,11 +46,16 @@ impl Lines {
         fs::read_to_string(&self.output).unwrap_or_default().lines().map(str::to_owned).collect()
     }
 
-    /// Waits until the sink has written everything.
+    /// Waits until the sink has written everything. A line that comes twice fails here, beside the warnings of all lives.
     pub async fn arrive(&self, cluster: &EitherWorker) {
-        let arrived = holds_within(PATIENCE, async || self.received().len() >= self.written).await;
-        let (have, want) = (self.received().len(), self.written);
-        assert!(arrived, "A6, A7, B4: {have} of {want} lines arrived\n{}", cluster.worker.log_tail());
+        holds_within(PATIENCE, async || self.received().len() >= self.written).await;
+        let mut counts = BTreeMap::<String, usize>::new();
+        self.received().into_iter().for_each(|line| *counts.entry(line).or_default() += 1);
+        let again: Vec<_> = counts.iter().filter(|(_, count)| **count > 1).map(|(line, _)| line).collect();
+        let log = cluster.worker.log();
+        let warnings: Vec<_> = log.lines().filter(|line| line.contains(" WARN ")).collect();
+        assert!(again.is_empty(), "A7, B4: lines came again: {again:?}\n{warnings:#?}");
+        assert_eq!(counts.len(), self.written, "A6, A7, B4: lines that arrived\n{}", cluster.worker.log_tail());
     }
 
     /// A6, A7, B4: every line once, in the topic and in the file.
@@ -150,7 +158,7 @@ impl Between {
 
 const JAVA_MADE: &[(&str, &[&str])] = &[
     ("source", &["RUNNING", "RUNNING"]),
-    ("sink", &["RUNNING", "RUNNING"]),
+    (SINK, &["RUNNING", "RUNNING"]),
     ("wide", &["RUNNING", "RUNNING", "RUNNING"]),
     ("paused", &["PAUSED", "PAUSED"]),
     ("stopped", &["STOPPED"]),
@@ -185,7 +193,7 @@ async fn java_begins(trip: &mut Trip) -> Between {
     let worker = &trip.cluster.worker;
     trip.lines.append(PART);
     trip.put("source", &trip.source("input")).await;
-    trip.put("sink", &trip.sink("output", &trip.lines.topic, 1)).await;
+    trip.put(SINK, &trip.sink("output", &trip.lines.topic, 1)).await;
     let quiet = format!("{}-quiet", trip.lines.topic);
     trip.put("wide", &trip.sink("wide", &quiet, 3)).await;
     for name in ["paused", "stopped", "gone"] {
@@ -205,7 +213,7 @@ async fn java_begins(trip: &mut Trip) -> Between {
     trip.states(JAVA_MADE).await;
     trip.lines.arrive(&trip.cluster).await;
     let view = View::of(worker).await;
-    assert_eq!(view.names(), ["paused", "sink", "source", "stopped", "wide"]);
+    assert_eq!(view.names(), ["paused", SINK, "source", "stopped", "wide"]);
     trip.stop(Kind::Java).await;
     Between::of(trip, view).await
 }
@@ -283,7 +291,7 @@ async fn connect_node_makes_its_own(trip: &Trip) {
     trip.put("source", &trip.source("input")).await;
     let mut changed = trip.sink("output", &trip.lines.topic, 1);
     changed.push(("errors.log.enable", "true".to_owned()));
-    trip.put("sink", &changed).await;
+    trip.put(SINK, &changed).await;
     trip.put("wide", &trip.sink("wide", &quiet, 2)).await;
     trip.states(JAVA_MADE).await;
     trip.states(OURS_ADDED).await;
@@ -346,7 +354,7 @@ async fn java_comes_back(trip: &mut Trip, before: Between) -> Between {
     trip.lines.arrive(&trip.cluster).await;
     trip.lines.check(&trip.topics).await;
     for name in before.view.names() {
-        if name.contains("sink") || name.contains("wide") {
+        if name == SINK || name.contains("wide") {
             continue;
         }
         let (mut served, mut stored) = (Vec::new(), Vec::new());
@@ -418,7 +426,7 @@ async fn connect_node_again(trip: &mut Trip, before: Between) {
     assert_eq!(View::of(&trip.cluster.worker).await, before.view, "B6: A1, A2");
     for (name, states) in [
         ("source", &["RUNNING", "RUNNING"]),
-        ("sink", &["RUNNING", "RUNNING"]),
+        (SINK, &["RUNNING", "RUNNING"]),
         ("wide", &["RUNNING", "RUNNING"]),
         ("paused", &["PAUSED", "PAUSED"]),
         ("mine", &["RUNNING", "RUNNING"]),
@@ -427,7 +435,7 @@ async fn connect_node_again(trip: &mut Trip, before: Between) {
         await_states(&trip.cluster.worker, name, states).await;
     }
     await_states(&trip.cluster.worker, "stopped", &["STOPPED"]).await;
-    assert_eq!(before.view.names(), ["mine", "mine-paused", "paused", "sink", "source", "stopped", "wide"], "B6: A11");
+    assert_eq!(before.view.names(), ["mine", "mine-paused", "paused", SINK, "source", "stopped", "wide"], "B6: A11");
     trip.lines.arrive(&trip.cluster).await;
     trip.lines.append(PART);
     trip.lines.arrive(&trip.cluster).await;
