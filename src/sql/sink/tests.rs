@@ -305,6 +305,11 @@ async fn a_row_that_another_one_refers_to_is_waited_for() {
 /// A worker may read again while records wait. Then others come, which may begin with the same one.
 #[tokio::test]
 async fn other_records_do_not_pass_for_those_that_wait() {
+    // The work that waits has the table of each record, and not its values.
+    let as_return = |mut record: SinkRecord| {
+        record.topic = "returns".into();
+        record
+    };
     let shop = Shop::new();
     shop.run(STRICT);
     let mut task = JdbcSinkTask::default();
@@ -313,13 +318,14 @@ async fn other_records_do_not_pass_for_those_that_wait() {
     let lock = shop.lock();
     assert!(task.put(&[order(0, 1, "a"), order(1, 2, "b")]).await.unwrap_err().is_retriable());
     drop(lock);
-    task.put(&[order(0, 1, "a"), order(7, 3, "c")]).await.unwrap();
-    assert_eq!(shop.names(), ["1 a", "3 c"]);
+    task.put(&[order(0, 1, "a"), as_return(order(7, 3, "c"))]).await.unwrap();
+    assert_eq!(shop.names(), ["1 a"]);
 
     let lock = shop.lock();
     assert!(task.put(&[order(8, 4, "of the old topic")]).await.unwrap_err().is_retriable());
     drop(lock);
     task.close(&[orders()]).await.unwrap();
-    task.put(&[order(8, 4, "of the new one")]).await.unwrap();
-    assert_eq!(shop.names(), ["1 a", "3 c", "4 of the new one"]);
+    task.put(&[as_return(order(8, 4, "of the new one"))]).await.unwrap();
+    assert_eq!(shop.names(), ["1 a"]);
+    assert_eq!(shop.read("SELECT name FROM returns ORDER BY rowid"), ["c", "of the new one"]);
 }
