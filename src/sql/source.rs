@@ -22,6 +22,7 @@ mod settings;
 mod task;
 #[cfg(all(test, feature = "sqlite"))]
 mod tests;
+mod watched;
 
 use connect_api::Plugin;
 

@@ -1,46 +1,31 @@
 //! The connector: it lists the tables, and divides them among tasks.
 
 use std::collections::{BTreeSet, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::Arc;
 
 use connect_api::connector_utils::group_partitions;
 use connect_api::{
-    ConfigDef, ConfigValue, Connector, ConnectorContext, ExactlyOnceSupport, OffsetStorageReader, Props, Result,
-    SourceConnector, async_trait,
+    ConfigDef, ConfigValue, Connector, ConnectorContext, ExactlyOnceSupport, Props, Result, SourceConnector,
+    async_trait,
 };
 use tokio::task::JoinSet;
 
 use super::definition::definition;
-use super::offsets::stored;
-use super::query::Input;
-use super::selection::quoted;
 use super::settings::{SourceSettings, validate};
+use super::watched::Watched;
 use crate::{Database, Dialect, TableName};
 
 /// The tables of a task, which the connector sets.
 pub(super) const TABLES: &str = "tables";
-/// The tasks get their tables after this time, also where the offsets cannot be read.
-const OFFSETS_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Watches the tables.
 #[derive(Default)]
 pub struct JdbcSourceConnector {
     props: Props,
     /// `None` where a query is read.
-    tables: Option<Watched>,
+    tables: Option<Arc<Watched>>,
     /// Ends when it is dropped.
     watch: JoinSet<()>,
-}
-
-/// The tables that the tasks are to read, as the last look at the database found them.
-#[derive(Clone)]
-struct Watched {
-    dialect: Dialect,
-    /// The database, where offsets may have it before the name of a table.
-    catalog: Option<String>,
-    offsets: Arc<dyn OffsetStorageReader>,
-    names: Arc<Mutex<Vec<TableName>>>,
 }
 
 #[async_trait]
@@ -62,8 +47,8 @@ impl Connector for JdbcSourceConnector {
             let dialect = database.dialect();
             let tables = tables(&database, &settings).await?;
             say_what_is_odd(&settings, &tables, dialect);
-            let (catalog, offsets) = (settings.database.catalog().map(str::to_owned), context.offset_storage_reader());
-            let watched = Watched { dialect, catalog, offsets, names: Arc::new(Mutex::new(tables)) };
+            let offsets = context.offset_storage_reader();
+            let watched = Arc::new(Watched::new(tables, dialect, settings.database.catalog(), offsets));
             self.tables = Some(watched.clone());
             self.watch.spawn(watch(context, database, settings, watched));
         }
@@ -77,7 +62,7 @@ impl Connector for JdbcSourceConnector {
             props.insert(TABLES.to_owned(), names.join(","));
             props
         };
-        let names = tables.as_in_offsets().await;
+        let names = tables.names().await;
         Ok(group_partitions(&names, tasks_max.max(1)).iter().map(config).collect())
     }
 
@@ -94,44 +79,6 @@ impl SourceConnector for JdbcSourceConnector {
             Ok(settings) if settings.columns.mode.has_numbers() => ExactlyOnceSupport::Supported,
             _ => ExactlyOnceSupport::Unsupported,
         }
-    }
-}
-
-impl Watched {
-    /// Each write is one assignment, so a panic elsewhere leaves nothing half done.
-    fn lock(&self) -> MutexGuard<'_, Vec<TableName>> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The names for the tasks. A Java worker that takes over starts these tasks before it makes its own, and they look
-    /// for an offset by this name alone: by another one they would read the table from its beginning.
-    async fn as_in_offsets(&self) -> Vec<String> {
-        let tables = self.lock().clone();
-        let has_database = self.have_database(&tables).await.unwrap_or_else(|| vec![false; tables.len()]);
-        let name =
-            |(table, has_database)| quoted(self.catalog.as_deref().filter(|_| has_database), table, self.dialect);
-        tables.iter().zip(has_database).map(name).collect()
-    }
-
-    /// `None` where no offset can have it, or none can be read. The tasks here find theirs by either name.
-    async fn have_database(&self, tables: &[TableName]) -> Option<Vec<bool>> {
-        let inputs: Vec<Input> = tables.iter().cloned().map(Input::Table).collect();
-        let reading = stored(&inputs, Some(self.catalog.as_deref()?), &*self.offsets);
-        let Ok(Ok(stored)) = tokio::time::timeout(OFFSETS_PATIENCE, reading).await else {
-            tracing::warn!(
-                "the offsets cannot be read now, so the tasks may name their tables otherwise. Restart the connector \
-                 before a Java worker takes it over, or that one may send rows again"
-            );
-            return None;
-        };
-        Some(stored.iter().map(|stored| stored.has_database).collect())
-    }
-
-    fn replace_if_changed(&self, found: Vec<TableName>) -> bool {
-        let mut names = self.lock();
-        let has_changed = *names != found;
-        *names = found;
-        has_changed
     }
 }
 
@@ -181,16 +128,20 @@ fn shared_names(tables: &[TableName]) -> BTreeSet<&str> {
     tables.iter().map(|table| table.name.as_str()).filter(|name| !seen.insert(*name)).collect()
 }
 
-/// Looks again and again, and asks for new task configurations when tables came or went.
-async fn watch(context: ConnectorContext, database: Database, settings: SourceSettings, watched: Watched) {
+/// Looks again and again, and asks for new task configurations when tables came or went, or their names are to be
+/// checked.
+async fn watch(context: ConnectorContext, database: Database, settings: SourceSettings, watched: Arc<Watched>) {
     let mut is_listed = true;
     loop {
         tokio::time::sleep(settings.table_poll_interval).await;
         match tables(&database, &settings).await {
             Ok(found) => {
                 is_listed = true;
-                if watched.replace_if_changed(found) {
-                    say_what_is_odd(&settings, &watched.lock(), watched.dialect);
+                let has_changed = watched.replace(&found);
+                if has_changed {
+                    say_what_is_odd(&settings, &found, database.dialect());
+                }
+                if has_changed || watched.are_names_guessed() {
                     context.request_task_reconfiguration();
                 }
             }
