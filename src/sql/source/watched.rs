@@ -1,8 +1,8 @@
 //! The tables that the tasks are to read, and the names by which the tasks get them.
 //!
-//! A Java worker that takes over starts these tasks before it makes its own. Java's task looks for an offset by the name
-//! in its configuration alone: by another name it would read the table from its beginning. So the name has the database
-//! before it where the offset has. The tasks here find their offsets by either name.
+//! A Java worker that takes over starts these tasks before it makes its own. Java's task looks for an offset by the
+//! name in its configuration alone: by another name it would read the table from its beginning. So the name has the
+//! database before it where the offset has. The tasks here find their offsets by either name.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

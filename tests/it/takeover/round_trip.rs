@@ -46,7 +46,7 @@ impl Lines {
         fs::read_to_string(&self.output).unwrap_or_default().lines().map(str::to_owned).collect()
     }
 
-    /// Waits until the sink has written everything. A line that comes twice fails here, beside the warnings of all lives.
+    /// Waits until the sink has written everything. A line that comes twice fails here, with all warnings.
     pub async fn arrive(&self, cluster: &EitherWorker) {
         holds_within(PATIENCE, async || self.received().len() >= self.written).await;
         let mut counts = BTreeMap::<String, usize>::new();
