@@ -36,6 +36,9 @@ static LOOKUPS: Mutex<Option<Sender<Question>>> = Mutex::new(None);
 
 const PATIENCE: Duration = Duration::from_secs(2);
 
+const NO_NAMES: &str = "this program has no names for the calls that led there; one that is built with \
+                        CARGO_PROFILE_RELEASE_STRIP=none lists them";
+
 fn named(calls: &Backtrace) -> String {
     // The thread may have lost its patience just now, but not twice.
     for _ in 0..2 {
@@ -65,11 +68,30 @@ fn ask(question: Question) -> bool {
     lookups.as_ref().is_some_and(|questions| questions.send(question).is_ok())
 }
 
+/// The trace, or what to do for one.
+fn text_of(calls: &Backtrace) -> String {
+    // The first call is of this program. Libraries of the system have their names in any case.
+    let first = calls.frames().first().and_then(|call| call.symbols().first()?.name());
+    if first.is_some() { format!("{calls:?}") } else { NO_NAMES.to_owned() }
+}
+
 fn look_up(asked: Receiver<Question>) {
     while let Ok((mut calls, answer)) = asked.recv_timeout(PATIENCE) {
         calls.resolve();
         // The caller waits for it, so that this does not fail.
-        let _ = answer.send(format!("{calls:?}"));
+        let _ = answer.send(text_of(&calls));
     }
     backtrace::clear_symbol_cache();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_without_names_say_how_to_get_them() {
+        let calls = Calls::here().to_string();
+        assert!(calls.contains("calls_without_names_say_how_to_get_them"), "{calls}");
+        assert_eq!(text_of(&Backtrace::new_unresolved()), NO_NAMES);
+    }
 }
