@@ -76,8 +76,6 @@ pub struct Herder {
     timer: Option<(Millis, SpawnHandle)>,
     /// The internal topics, once they are open.
     logs: Option<Stores>,
-    /// How often opening them has failed.
-    attempts: u32,
     read: Read,
     units: Units,
     writes: StatusWrites,
@@ -139,7 +137,6 @@ impl Herder {
             plane: ControlPlane::new(settings),
             timer: None,
             logs: None,
-            attempts: 0,
             read: Read::default(),
             units: Units::new(number, deps.clone(), worker, address.clone().recipient(), worker_id),
             deps,

@@ -17,7 +17,7 @@ use connect_storage::status_store::StatusStore;
 impl Herder {
     pub(super) fn begin_to_open(&mut self, context: &mut Context<Self>) {
         self.show(format!("connecting to {}", self.deps.config.bootstrap_servers), context);
-        self.open_logs(context);
+        self.open_logs(0, context);
     }
 
     /// Says why requests cannot be carried out yet.
@@ -27,19 +27,18 @@ impl Herder {
     }
 
     /// An error that waiting will not cure ends the process.
-    fn open_logs(&mut self, context: &mut Context<Self>) {
+    fn open_logs(&mut self, failures: u32, context: &mut Context<Self>) {
         let (deps, writer) = (self.deps.clone(), self.parts.identity.worker_id.clone());
         let open = async move { open_stores(&deps, writer).await };
-        context.spawn(open.into_actor(self).map(|opened, herder, context| match opened {
+        context.spawn(open.into_actor(self).map(move |opened, herder, context| match opened {
             Ok(stores) => herder.opened(stores, context),
             Err(OpenError::Unusable(reason)) => herder.stop_process(Stop::Failed(reason), context),
             Err(OpenError::Unavailable(reason)) => {
                 let servers = &herder.deps.config.bootstrap_servers;
                 tracing::warn!(bootstrap_servers = servers, reason, "Kafka cannot be reached; trying again");
                 herder.show(format!("Kafka at {servers} cannot be reached: {reason}"), context);
-                let wait = backoff(herder.attempts + 2);
-                herder.attempts += 1;
-                context.run_later(wait, |herder, context| herder.open_logs(context));
+                context
+                    .run_later(backoff(failures + 2), move |herder, context| herder.open_logs(failures + 1, context));
             }
         }));
     }
