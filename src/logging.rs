@@ -35,8 +35,8 @@ use tracing_subscriber::{Layer, Registry, fmt, reload};
 
 use bounded::Bounded;
 use edited::Edited;
-use levels::{JAVA_LINES, Levels, level_of};
-pub use levels::{LOGGERS_MAX, Logger, LoggerLevel, TooManyLoggers};
+use levels::{JAVA_LINES, Levels, TooManyLoggers, level_of};
+pub(crate) use levels::{Logger, LoggerLevel};
 use names::targets_of;
 use outages::{CLIENT, Outages};
 
@@ -89,7 +89,7 @@ pub fn init(filter: Option<&str>) -> Result<(), LoggingError> {
 }
 
 /// The loggers of this process. Each process has one log, as a JVM has, and all workers in it share the levels.
-pub fn loggers() -> &'static Loggers {
+pub(crate) fn loggers() -> &'static Loggers {
     static LOGGERS: LazyLock<Loggers> = LazyLock::new(|| Loggers {
         levels: Mutex::new(Levels::new(&completed(&Targets::new()))),
         output: OnceLock::new(),
@@ -98,7 +98,7 @@ pub fn loggers() -> &'static Loggers {
 }
 
 /// See [`loggers`].
-pub struct Loggers {
+pub(crate) struct Loggers {
     levels: Mutex<Levels>,
     /// Absent where this program does not write the log itself. The levels have no effect then.
     output: OnceLock<Output>,

@@ -7,6 +7,7 @@ use crate::errors::{ConnectError, Result};
 
 /// The fate of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum TransactionEnd {
     /// Readers of committed records get its records.
     Commit,

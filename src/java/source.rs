@@ -6,7 +6,7 @@ use std::time::Duration;
 use connect_api::source::Acknowledgements;
 use connect_api::{
     OffsetStorageReader, Props, Record, Result, SourceRecord, SourceTask, SourceTaskContext, TransactionContext,
-    TransactionEnd, async_trait,
+    async_trait,
 };
 use tokio::time::{sleep, timeout};
 
@@ -47,8 +47,8 @@ pub struct Polls {
     /// How many records the last one has returned for a chain that is asked by itself.
     unconverted: usize,
     transactions: Option<TransactionContext>,
-    /// The transaction ends behind the next batch.
-    end: Option<TransactionEnd>,
+    /// The transaction ends behind the next batch, by a commit or else by an abort.
+    is_committed: Option<bool>,
 }
 
 impl JavaSourceTask {
@@ -153,12 +153,12 @@ impl Polls {
         let mut frame = line.frame().await?;
         while frame.kind == Said::TransactionEnds {
             // Kept: this call may be given up before the batch comes.
-            self.end = Some(if frame.payload.u8()? == 0 { TransactionEnd::Commit } else { TransactionEnd::Abort });
+            self.is_committed = Some(frame.payload.u8()? == 0);
             frame = line.frame().await?;
         }
-        match (&self.transactions, self.end.take()) {
-            (Some(transactions), Some(TransactionEnd::Commit)) => transactions.commit_transaction(),
-            (Some(transactions), Some(TransactionEnd::Abort)) => transactions.abort_transaction(),
+        match (&self.transactions, self.is_committed.take()) {
+            (Some(transactions), Some(true)) => transactions.commit_transaction(),
+            (Some(transactions), Some(false)) => transactions.abort_transaction(),
             (None, _) | (_, None) => {}
         }
         if frame.kind == Said::Batch {
