@@ -1,6 +1,6 @@
 //! Calls of `poll`, in a process that this test plays.
 
-use connect_api::{FieldMap, Value};
+use connect_api::{FieldMap, TransactionEnd, Value};
 use futures_util::FutureExt;
 use futures_util::future::join;
 
