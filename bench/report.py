@@ -5,7 +5,7 @@ import statistics
 from common import number
 
 TITLES = {"node": "connect-node", "shared": "connect-node, one process", "java": "Kafka's worker",
-          "postgres": "PostgreSQL alone", "turns": "both in turn"}
+          "postgres": "PostgreSQL alone", "turns": "both in turn", "client": "bare client"}
 
 
 def medians(rounds):

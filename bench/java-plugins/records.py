@@ -1,6 +1,7 @@
 """The same Java source and sink in either worker: throughput and CPU."""
 
-from phases import figures, note, phase
+from common import floor
+from phases import alone, figures, note, phase
 from topics import delete, holds
 
 SIDES = ["node", "java"]
@@ -13,7 +14,12 @@ FIGURES = [
 
 
 def run(bench, name):
-    return {side: measure(bench, side, f"{name}-{side}") for side in SIDES}
+    results = {side: measure(bench, side, f"{name}-{side}") for side in SIDES}
+    results["client"] = bare_client(bench, f"{name}-{SIDES[-1]}")
+    for side in SIDES:
+        for size in SIZES:
+            delete(bench, f"{name}-{side}-{size}")
+    return results
 
 
 def measure(bench, side, name):
@@ -33,7 +39,17 @@ def measure(bench, side, name):
             note(results, f"sink_{size}", count, phase(worker, f"{topic}-sink", config, halves))
             if lines(report)[-1] != f"{count} {count * size}":
                 raise RuntimeError(f"the sink got {lines(report)[-1]}, not {count} records of {size} bytes")
-            delete(bench, topic)
+    return results
+
+
+def bare_client(bench, name: str) -> dict:
+    """What the Kafka client alone takes for the second half of what the sinks have read."""
+    results = {}
+    for size, part in SIZES.items():
+        topic, count = f"{name}-{size}", bench.records // part
+        half, whole = (floor("consume", bench.broker.address, topic, records, size) for records in (count // 2, count))
+        cost = [whole[key] - half[key] for key in ("seconds", "cpu_seconds")]
+        results |= alone(f"sink_{size}", count - count // 2, cost)
     return results
 
 
