@@ -6,6 +6,7 @@ Standard library only. Start it by bench/idle/run, which builds what it needs.
 import argparse
 import contextlib
 import pathlib
+from collections.abc import Callable
 
 import group
 import latency
@@ -14,7 +15,7 @@ import posts
 import records
 import rounds
 import slow_sinks
-from common import ROOT, Broker, raise_open_files
+from common import ROOT, Broker, plugin_folder, raise_open_files
 from many import Many
 from worker import Worker
 
@@ -34,11 +35,17 @@ class Bench:
     """What the scenarios share."""
 
     def __init__(self, options: argparse.Namespace, work: pathlib.Path, broker: Broker):
-        self.node, self.seconds = options.node, options.seconds
+        self.node, self.seconds, self.sides = options.node, options.seconds, options.sides
         self.work, self.broker = work, broker
 
-    def worker(self, name: str, settings: dict | None = None, program: pathlib.Path | None = None) -> Worker:
-        return Worker(self, "node", name, settings or {}, program)
+    def worker(self, name: str, settings: dict | None = None, program: pathlib.Path | None = None,
+               side: str = "node") -> Worker:
+        plugins = {"plugin.path": self.work / "plugins", "plugin.discovery": "service_load"} if side == "java" else {}
+        return Worker(self, side, name, {**plugins, **(settings or {})}, program)
+
+    def each_side(self, name: str, measure: Callable[["Bench", str, str], dict]) -> dict:
+        """The figures of one side after the other."""
+        return {side: measure(self, side, f"{name}-{side}") for side in self.sides}
 
 
 def main() -> None:
@@ -46,6 +53,7 @@ def main() -> None:
     raise_open_files()
     with contextlib.ExitStack() as servers:
         work = servers.enter_context(rounds.workplace("idle"))
+        plugin_folder(work)
         bench = Bench(options, work, servers.enter_context(rounds.broker(work)))
         rounds.measure(options, bench, SCENARIOS, {"seconds": options.seconds})
 
@@ -54,6 +62,8 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench/idle/run", description=__doc__.splitlines()[0])
     parser.add_argument("--scenarios", default=",".join(SCENARIOS),
                         help=f"which, and in which order (default {','.join(SCENARIOS)})")
+    parser.add_argument("--java", dest="sides", action="store_const", const=["node", "java"], default=["node"],
+                        help="measures Kafka's worker too: without connectors, and in slow_sinks and latency")
     parser.add_argument("--rounds", type=int, default=1, help="rounds of each scenario (default 1)")
     parser.add_argument("--seconds", type=float, default=20, help="how long each figure is taken (default 20)")
     parser.add_argument("--node", default=str(ROOT / "target/release/connect-node"), help="the connect-node to measure")

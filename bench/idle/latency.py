@@ -24,17 +24,21 @@ FIGURES = [
 
 
 def run(bench, name: str) -> dict:
+    return bench.each_side(name, measure)
+
+
+def measure(bench, side: str, name: str) -> dict:
     file, copy = bench.work / f"{name}.txt", bench.work / f"{name}-copy.txt"
     file.write_text("a line before\n", encoding="utf-8")
     copy.touch()
-    with Tail(bench, name) as tail, bench.worker(name) as worker:
+    with Tail(bench, name) as tail, bench.worker(name, side=side) as worker:
         worker.create(f"{name}-source", {"connector.class": "FileStreamSource", "file": file, "topic": name})
         worker.create(f"{name}-sink", {"connector.class": "FileStreamSink", "file": copy, "topics": name})
         worker.wait(PHASE_SECONDS, "the first lines", lambda: copy.read_bytes().count(b"\n") == LINES_BEFORE)
         written, copied = send(file, copy, bench.seconds)
         worker.wait(PHASE_SECONDS, "all records", lambda: len(tail.lines) == LINES_BEFORE + len(written))
     arrived = [came for came, _ in tail.lines[LINES_BEFORE:]]
-    return {"node": {**percentiles("topic", written, arrived), **percentiles("copy", written, copied)}}
+    return {**percentiles("topic", written, arrived), **percentiles("copy", written, copied)}
 
 
 def send(file: pathlib.Path, copy: pathlib.Path, seconds: float) -> tuple[list[float], list[float]]:

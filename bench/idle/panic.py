@@ -1,4 +1,4 @@
-"""The memory that the first panic of a plug-in costs: its trace has names and lines, which have to be read."""
+"""The memory that the first panic of a plug-in costs: the names for its trace have to be looked up."""
 
 import json
 import time

@@ -27,7 +27,15 @@ def run(bench, name: str) -> dict:
             running = count
             [busy] = cpu_percents(bench.seconds, worker.process)
             results[f"{key}_record_us"] = [record_us(busy - idle, count)]
-    return {"node": {**results, "client_record_us": [bare_client(bench, name)]}}
+    of_java = {"java": idle_java(bench, f"{name}-java")} if "java" in bench.sides else {}
+    return {"node": {**results, "client_record_us": [bare_client(bench, name)]}, **of_java}
+
+
+def idle_java(bench, name: str) -> dict:
+    """Kafka's worker has no source that sends records at even intervals."""
+    with bench.worker(name, side="java") as worker:
+        return {"idle_cpu": cpu_percents(bench.seconds, worker.process),
+                "idle_mib": [worker.process.memory_mib("VmRSS")]}
 
 
 def bare_client(bench, topic: str) -> float:

@@ -14,11 +14,15 @@ FIGURES = [
 
 
 def run(bench, name: str) -> dict:
-    with bench.worker(name) as worker:
+    return bench.each_side(name, measure)
+
+
+def measure(bench, side: str, name: str) -> dict:
+    with bench.worker(name, side=side) as worker:
         [idle] = cpu_percents(bench.seconds, worker.process)
         results = {f"{key}_record_us": [record_us(cpu_percent(bench, worker, f"{name}-{key}", count) - idle, count)]
                    for key, count in COUNTS.items()}
-    return {"node": results}
+    return results
 
 
 def cpu_percent(bench, worker, prefix: str, count: int) -> float:
