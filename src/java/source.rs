@@ -48,7 +48,7 @@ pub struct Polls {
     unconverted: usize,
     transactions: Option<TransactionContext>,
     /// The transaction ends behind the next batch, by a commit or else by an abort.
-    is_committed: Option<bool>,
+    wants_commit: Option<bool>,
 }
 
 impl JavaSourceTask {
@@ -153,10 +153,10 @@ impl Polls {
         let mut frame = line.frame().await?;
         while frame.kind == Said::TransactionEnds {
             // Kept: this call may be given up before the batch comes.
-            self.is_committed = Some(frame.payload.u8()? == 0);
+            self.wants_commit = Some(frame.payload.u8()? == 0);
             frame = line.frame().await?;
         }
-        match (&self.transactions, self.is_committed.take()) {
+        match (&self.transactions, self.wants_commit.take()) {
             (Some(transactions), Some(true)) => transactions.commit_transaction(),
             (Some(transactions), Some(false)) => transactions.abort_transaction(),
             (None, _) | (_, None) => {}
