@@ -47,6 +47,7 @@ use connect_tls::Client;
 
 use certificates::ListenerCertificates;
 use places::Open;
+pub(crate) use signals::Signals;
 
 /// Threads that answer REST requests.
 const REST_THREADS: usize = 2;

@@ -13,7 +13,7 @@ use futures_util::FutureExt;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::actors::clients;
-use crate::node::Node;
+use crate::node::{Node, Signals};
 use crate::plugins::Registry;
 use crate::{
     backend, chain_trial, dlq, evict, failpoints, hand_back, logging, open_files, plugin_table, quickstart, simulation,
@@ -147,17 +147,20 @@ impl Program {
                 tell_of_unheeded(&connectors);
                 let config = read_config(worker_properties.as_deref())?;
                 self.announce(&config.bootstrap_servers, Some(&config.group_id), worker_properties.as_deref());
-                let node = Node::start(config, self.registry).map_err(|error| name_port(error, LISTENERS))?;
+                let mut signals = Signals::catch()?;
+                let started = signals.during(|| Node::start(config, self.registry));
+                let node = started.map_err(|error| name_port(error, LISTENERS))?;
                 tracing::info!(url = node.url(), "REST API is listening");
-                node.run_until_signal()
+                signals.run(node)
             }
             Command::Standalone { worker_properties, connectors } => {
                 logging::init(filter.as_deref())?;
                 let config = standalone::settings(&worker_properties)?;
                 self.announce(&config.worker.bootstrap_servers, None, Some(&worker_properties));
-                let started = standalone::start(config, &connectors, self.registry);
+                let mut signals = Signals::catch()?;
+                let started = signals.during(|| standalone::start(config, &connectors, self.registry));
                 let (node, connectors) = started.map_err(|error| name_port(error, LISTENERS))?;
-                let ended = node.run_until_signal();
+                let ended = signals.run(node);
                 // Why a connector is not there is why the worker ended.
                 connectors.outcome().and(ended)
             }

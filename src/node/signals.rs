@@ -1,12 +1,14 @@
 //! Runs a worker as a daemon does: until it ends by itself or a signal asks for its end, and then no longer than it is
 //! given.
 
-use std::fs;
 use std::time::Duration;
+use std::{fs, io, thread};
 
 use anyhow::{Result, bail};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::{Instant, sleep};
+use tokio::runtime::{Builder, Runtime};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Node;
 use crate::actors::shutdown::{LEFT_BEHIND, Shutdown};
@@ -19,28 +21,87 @@ const LAST_RESORT: Duration = Duration::from_secs(10);
 /// group, and a terminal and a script that both pass Ctrl-C on do the like.
 const SAME_ORDER: Duration = Duration::from_secs(1);
 
+/// How long a signal waits for a start to end. Only the work before the worker listens takes longer, such as the first
+/// look at Java plug-ins, and that leaves nothing behind.
+const START_PATIENCE: Duration = Duration::from_secs(2);
+
 impl Node {
     /// Waits until the worker ends by itself, or leaves in an orderly way after SIGTERM, SIGINT or SIGHUP. An error,
     /// for which the process has to end with exit code 1: it ended by itself, could not leave in an orderly way,
     /// another signal asked for an end at once, a second or more after the first, or the end takes more than 10 s
     /// beyond the graceful timeout.
     pub fn run_until_signal(self) -> Result<()> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let graceful = self.graceful;
-        runtime.block_on(async {
-            let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-            let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-            let mut hangup = heeds_hangup(&status).then(|| signal(SignalKind::hangup())).transpose()?;
-            let next_signal = async || {
-                tokio::select! {
-                    _ = terminate.recv() => "SIGTERM",
-                    _ = interrupt.recv() => "SIGINT",
-                    Some(()) = async { hangup.as_mut()?.recv().await } => "SIGHUP",
-                }
+        Signals::catch()?.run(self)
+    }
+}
+
+/// The signals that end a worker. None of them ends the process by itself once they are caught.
+pub(crate) struct Signals {
+    runtime: Runtime,
+    caught: Caught,
+}
+
+struct Caught {
+    terminate: Signal,
+    interrupt: Signal,
+    hangup: Option<Signal>,
+    /// One that came during the start, and is still to be obeyed.
+    early: Option<&'static str>,
+}
+
+impl Caught {
+    async fn next(&mut self) -> &'static str {
+        if let Some(signal) = self.early.take() {
+            return signal;
+        }
+        tokio::select! {
+            _ = self.terminate.recv() => "SIGTERM",
+            _ = self.interrupt.recv() => "SIGINT",
+            Some(()) = async { self.hangup.as_mut()?.recv().await } => "SIGHUP",
+        }
+    }
+}
+
+impl Signals {
+    pub(crate) fn catch() -> io::Result<Signals> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let _entered = runtime.enter();
+        let (terminate, interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let hangup = heeds_hangup(&status).then(|| signal(SignalKind::hangup())).transpose()?;
+        Ok(Signals { runtime, caught: Caught { terminate, interrupt, hangup, early: None } })
+    }
+
+    /// Starts a worker, which listens and joins before the call returns. A signal meanwhile is kept for
+    /// [`Signals::run`], or ends the process where the start goes on for [`START_PATIENCE`].
+    pub(crate) fn during<T>(&mut self, start: impl FnOnce() -> T) -> T {
+        let Signals { runtime, caught } = self;
+        let (starts, mut started) = oneshot::channel::<()>();
+        let watch = async {
+            let signal = tokio::select! {
+                _ = &mut started => return,
+                signal = caught.next() => signal,
             };
-            until_over(next_signal, self.ended(), &self.shutdown, graceful + LAST_RESORT).await
-        })?;
-        self.wait()
+            caught.early = Some(signal);
+            if timeout(START_PATIENCE, started).await.is_err() {
+                tracing::info!("{signal}: the process ends before the worker has started");
+                std::process::exit(0);
+            }
+        };
+        thread::scope(|scope| {
+            scope.spawn(|| runtime.block_on(watch));
+            // Its end is the message, also after a panic.
+            let _starts = starts;
+            start()
+        })
+    }
+
+    /// See [`Node::run_until_signal`].
+    pub(crate) fn run(self, node: Node) -> Result<()> {
+        let Signals { runtime, mut caught } = self;
+        let limit = node.graceful + LAST_RESORT;
+        runtime.block_on(until_over(async || caught.next().await, node.ended(), &node.shutdown, limit))?;
+        node.wait()
     }
 }
 

@@ -2,6 +2,7 @@
 //! running.
 
 use std::fs;
+use std::io::Write;
 use std::time::Duration;
 
 use connect_node::plugins::Registry;
@@ -108,6 +109,28 @@ async fn a_connector_that_fails_at_its_start_ends_the_worker() {
         node.wait().unwrap();
         let error = format!("{:#}", connectors.outcome().unwrap_err());
         assert!(error.contains("faulty.properties") && error.contains("connector.start"), "{error}");
+    }
+}
+
+/// The file of the connector is a pipe that nobody writes to, which holds up the start.
+#[tokio::test]
+async fn a_signal_during_the_start_ends_the_worker_whether_the_start_goes_on_or_not() {
+    for goes_on in [true, false] {
+        let mut worker = Worker::standalone("memory:standalone", &[]);
+        worker.with_connector("pipe.properties", "");
+        let pipe = worker.directory().join("pipe.properties");
+        fs::remove_file(&pipe).unwrap();
+        assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+        worker.start();
+        // This returns when the worker has opened the other end.
+        let mut pipe = fs::File::options().write(true).open(&pipe).unwrap();
+        worker.signal("TERM").await;
+        if goes_on {
+            writeln!(pipe, "name=sink\nconnector.class=FileStreamSink\ntopics=lines").unwrap();
+            drop(pipe);
+        }
+        assert_eq!(worker.exit(PATIENCE).await.code(), Some(0), "{}", worker.log_tail());
+        assert!(worker.log().contains("SIGTERM: "), "{}", worker.log_tail());
     }
 }
 
