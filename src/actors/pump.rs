@@ -2,17 +2,18 @@
 //! that blocks. The end of a pump - a result, an error or a panic - is one message.
 
 use std::cell::Cell;
+use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context as TaskContext, Poll, Wake, Waker};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::{JoinHandle, block_in_place};
+use tokio::task::{JoinHandle, block_in_place, coop};
 use tracing::Instrument;
 
 use super::supervision::{self, Caught, Panic};
@@ -59,6 +60,9 @@ struct Threads {
     hanging: AtomicUsize,
     /// How often one came back.
     returns: AtomicUsize,
+    /// The pumps that have used up their turn since [`Pumps::look_after`]. Tokio wakes each when its thread has nothing
+    /// else to do, which a thread that hangs never has.
+    set_aside: Mutex<HashMap<PumpId, Waker>>,
 }
 
 /// On which thread a pump is polled.
@@ -90,7 +94,12 @@ impl Patience {
 impl Threads {
     fn new(count: usize) -> Self {
         let [polling, hanging, returns] = [(); 3].map(|()| AtomicUsize::new(0));
-        Threads { count, polling, hanging, returns }
+        Threads { count, polling, hanging, returns, set_aside: Mutex::default() }
+    }
+
+    fn set_aside(&self) -> MutexGuard<'_, HashMap<PumpId, Waker>> {
+        // Nothing in there can panic half-way.
+        self.set_aside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A place, until [`Threads::leave`], if there is one.
@@ -194,6 +203,17 @@ impl Pumps {
     /// Threads that abandoned plug-ins hold.
     pub fn zombies(&self) -> &Zombies {
         &self.zombies
+    }
+
+    /// Frees what a pump that does not come back may keep: pumps that were set aside on its thread, and the timers of
+    /// all, which nobody else watches where one of them has woken that thread. The worker calls this again and again.
+    pub fn look_after(&self) {
+        let set_aside = std::mem::take(&mut *self.threads.set_aside());
+        if self.threads.polling.load(Ordering::Acquire) > 0 {
+            set_aside.into_values().for_each(Waker::wake);
+            // The thread that is woken for this has the timers afterwards.
+            drop(self.runtime.spawn(async {}));
+        }
     }
 
     /// Runs work of the worker itself that would hold up its actors.
@@ -377,6 +397,9 @@ impl<F: Future + Unpin> Future for Elastic<F> {
             Place::Replaced => block_in_place(|| Pin::new(&mut self.pump).poll(&mut context)),
         };
         POLLS.set(false);
+        if poll.is_pending() && !coop::has_budget_remaining() {
+            self.threads.set_aside().insert(self.id(), waker);
+        }
         self.threads.leave();
         poll
     }
@@ -460,7 +483,7 @@ mod tests {
     use std::mem::ManuallyDrop;
     use std::sync::mpsc;
 
-    use futures_util::future;
+    use futures_util::{FutureExt, future};
 
     use super::*;
 
@@ -656,6 +679,46 @@ mod tests {
                 });
             });
         }
+    }
+
+    #[test]
+    fn a_pump_that_a_timer_has_woken_does_not_keep_the_timers_of_others() {
+        let hangs = async {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            hang()
+        };
+        ends_beside(hangs, |_| async { tokio::time::sleep(Duration::from_millis(200)).await });
+    }
+
+    #[test]
+    fn a_pump_whose_turn_is_over_does_not_wait_for_the_next_one() {
+        ends_beside(std::future::pending(), |pumps| async move {
+            while coop::has_budget_remaining() {
+                coop::consume_budget().await;
+            }
+            // The next task of this thread.
+            super::start(&pumps, false, "pump", Arc::default(), async { hang() }, |_| {}).unwrap();
+            coop::consume_budget().await;
+        });
+    }
+
+    /// Starts two pumps, and looks after them as a worker does until the second one has ended.
+    fn ends_beside<F: Future<Output = ()> + Send + 'static>(
+        neighbour: impl Future<Output = PumpEnd> + Send + 'static,
+        pump: impl FnOnce(Pumps) -> F,
+    ) {
+        let runtime = pump_runtime().unwrap();
+        let pumps = Pumps::new(runtime.handle().clone(), Metrics::new());
+        let (ends, ended) = mpsc::channel();
+        super::start(&pumps, false, "pump", Arc::default(), neighbour, |_| {}).unwrap();
+        let pump = pump(pumps.clone()).map(Ok);
+        super::start(&pumps, false, "pump", Arc::default(), pump, move |end| ends.send(end).unwrap()).unwrap();
+        let end = (0..200).find_map(|_| {
+            pumps.look_after();
+            ended.recv_timeout(Duration::from_millis(100)).ok()
+        });
+        runtime.shutdown_background();
+        assert_eq!(end, Some(Ok(())));
     }
 
     fn hang() -> PumpEnd {

@@ -139,6 +139,7 @@ impl Worker {
     /// would cost more than the work of most of them. There may be ten thousands with nothing to do, which are passed
     /// over for as long as nothing that begins now is worth a report.
     fn watch(&mut self, context: &mut Context<Self>) {
+        self.deps.pumps.look_after();
         let config = &self.deps.config;
         let patience = Patience { after: config.task_stall_report, flush_interval: config.offset_flush_interval };
         let now = Instant::now();

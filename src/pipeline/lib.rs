@@ -30,6 +30,7 @@ mod topic_creation;
 mod topic_tracker;
 mod transaction;
 mod transform_chain;
+mod turns;
 
 pub use chain_settings::{NamedPlugin, StepSettings};
 pub use control::{CommitSignal, Control, Directive, Report};

@@ -73,6 +73,7 @@ use super::phase::{Failure, Phase};
 use super::stall::Cause;
 use super::task_partitions::Selection;
 use super::topic_tracker::TopicTracker;
+use super::turns::count_batch;
 use connect_backend::{CommittedOffsets, ReadBatch, RecordReader, TopicAdmin};
 use connect_metrics::TaskMetrics;
 use connect_storage::offset_store::ConnectorOffsets;
@@ -230,6 +231,7 @@ impl Pump {
             self.control.phase.hindrances.end(Cause::Acks);
             if self.next(&mut read).await? {
                 self.put().await?;
+                count_batch().await;
             }
         }
         Ok(())

@@ -31,6 +31,7 @@ use super::refusal::Refusal;
 use super::stall::Cause;
 use super::topic_creation::TopicCreation;
 use super::topic_tracker::TopicTracker;
+use super::turns::{count_batch, give_way};
 use connect_failpoints::Failpoint;
 use connect_metrics::TaskMetrics;
 use connect_storage::offset_store::{ConnectorOffsets, OffsetError};
@@ -142,6 +143,7 @@ impl SourcePump {
                 self.wait_for_more().await;
             } else {
                 self.send_part(&mut polled).await?;
+                count_batch().await;
             }
         }
         // A batch that came in a pause or with the stop has waited, and is sent now or never.
@@ -508,7 +510,7 @@ impl SourcePump {
         let interval = self.task.poll_interval();
         if interval.is_zero() {
             // The task waits inside of `poll`; a task that does neither must not keep its thread busy.
-            return tokio::task::yield_now().await;
+            return give_way().await;
         }
         let SourcePump { task, control, delivery, .. } = self;
         let deadline = idle_deadline(Instant::now(), interval);

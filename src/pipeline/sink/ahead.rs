@@ -17,7 +17,6 @@ use std::pin::pin;
 
 use connect_api::{SinkRecord, TopicPartition};
 use futures_util::FutureExt;
-use tokio::task::yield_now;
 
 use super::partitions::Partitions;
 use super::progress::Progress;
@@ -25,6 +24,7 @@ use super::tally::Tally;
 use crate::control::{Control, Directive};
 use crate::convert::SinkConverter;
 use crate::elsewhere::Chain;
+use crate::turns::give_way;
 use connect_backend::ReadBatch;
 
 /// See the module.
@@ -81,7 +81,7 @@ impl Ahead {
     async fn make(&mut self, converter: &mut Chain<SinkConverter>, partitions: &mut Partitions, control: &Control) {
         // The request to the server has to leave first. The task of a client that sends it may be the next one of this
         // thread, and no other thread takes it from there.
-        yield_now().await;
+        give_way().await;
         let (Some(max_records), Chain::Here(_) | Chain::InTask) = (self.max_records, &converter) else { return };
         if control.directive() != Directive::Run || !partitions.read_ahead(&mut self.read, max_records).await {
             return;

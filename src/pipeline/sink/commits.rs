@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use connect_api::TopicPartition;
 use connect_api::sink::Offsets;
-use tokio::task::{JoinSet, unconstrained, yield_now};
+use tokio::task::{JoinSet, unconstrained};
 use tokio::time::Instant;
 use tracing::Instrument;
 
@@ -25,6 +25,7 @@ use crate::control::Control;
 use crate::delivery::until;
 use crate::phase::{Failure, Phase};
 use crate::stall::Cause;
+use crate::turns::give_way;
 use connect_backend::BackendError;
 use connect_failpoints::Failpoint;
 use connect_metrics::TaskMetrics;
@@ -226,8 +227,8 @@ impl Commits {
         if answered.is_none() {
             request.spawn(send);
             // The request is the next task of this thread. No other thread takes it from there, and a task that is far
-            // behind its topics may not pause for minutes.
-            yield_now().await;
+            // behind its topics pauses only after many batches.
+            give_way().await;
         }
         let deadline = Some(deadline);
         self.under_way = Some(Commit { request, answered, offsets, began, deadline, hindrance: None });

@@ -338,7 +338,22 @@ async fn records_go_on_while_a_commit_is_under_way() {
     rig.stop().await;
 }
 
-/// Such a task does not pause between two batches.
+#[tokio::test]
+async fn a_task_that_is_far_behind_lets_others_have_its_thread() {
+    const RECORDS: usize = 2_000;
+    let mut rig = Rig::new(&["t"]);
+    rig.max_poll_records = 1;
+    rig.topic("t", 1).await;
+    rig.write("t", 0, RECORDS);
+    rig.start();
+    while rig.world().puts.is_empty() {
+        tokio::task::yield_now().await;
+    }
+    assert!(rig.world().puts.len() < RECORDS, "this comes behind the last record");
+    rig.stop().await;
+}
+
+/// Such a task pauses only after many batches.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_that_is_far_behind_hears_of_its_commits() {
     const RECORDS: usize = 30_000;

@@ -85,3 +85,15 @@ async fn records_wait_since_they_were_sent_although_nobody_has_looked() {
     let found = rig.delivery.hindrances(Instant::now(), 10 * SECOND);
     assert!(matches!(&found[..], [stall] if stall.cause == Cause::Acks), "{found:?}");
 }
+
+#[tokio::test]
+async fn a_task_that_is_far_behind_lets_others_have_its_thread() {
+    const BATCHES: usize = 2_000;
+    let rig = Rig::start(1, |_| {});
+    let left = || rig.world.batches.lock().unwrap().len();
+    rig.world.batches.lock().unwrap().extend((0..BATCHES).map(|_| batch(1)));
+    while left() > BATCHES {
+        tokio::task::yield_now().await;
+    }
+    assert!(left() > 0, "this comes behind the last batch");
+}
