@@ -145,24 +145,11 @@ impl Program {
             Command::Distributed { worker_properties, connectors } => {
                 logging::init(filter.as_deref())?;
                 tell_of_unheeded(&connectors);
-                let config = read_config(worker_properties.as_deref())?;
-                self.announce(&config.bootstrap_servers, Some(&config.group_id), worker_properties.as_deref());
-                let mut signals = Signals::catch()?;
-                let started = signals.during(|| Node::start(config, self.registry));
-                let node = started.map_err(|error| name_port(error, LISTENERS))?;
-                tracing::info!(url = node.url(), "REST API is listening");
-                signals.run(node)
+                self.run_distributed(worker_properties.as_deref())
             }
             Command::Standalone { worker_properties, connectors } => {
                 logging::init(filter.as_deref())?;
-                let config = standalone::settings(&worker_properties)?;
-                self.announce(&config.worker.bootstrap_servers, None, Some(&worker_properties));
-                let mut signals = Signals::catch()?;
-                let started = signals.during(|| standalone::start(config, &connectors, self.registry));
-                let (node, connectors) = started.map_err(|error| name_port(error, LISTENERS))?;
-                let ended = signals.run(node);
-                // Why a connector is not there is why the worker ended.
-                connectors.outcome().and(ended)
+                self.run_standalone(&worker_properties, &connectors)
             }
             Command::Leave { hand_back: _, worker_properties } => {
                 logging::init(filter.as_deref().or(Some("warn")))?;
@@ -206,6 +193,27 @@ impl Program {
             }
             Command::Simulate(arguments) => simulation::run(&arguments),
         }
+    }
+
+    fn run_distributed(self, worker_properties: Option<&Path>) -> Result<()> {
+        let config = read_config(worker_properties)?;
+        self.announce(&config.bootstrap_servers, Some(&config.group_id), worker_properties);
+        let mut signals = Signals::catch()?;
+        let started = signals.during(|| Node::start(config, self.registry));
+        let node = started.map_err(|error| name_port(error, LISTENERS))?;
+        tracing::info!(url = node.url(), "REST API is listening");
+        signals.run(node)
+    }
+
+    fn run_standalone(self, worker_properties: &Path, connectors: &[PathBuf]) -> Result<()> {
+        let config = standalone::settings(worker_properties)?;
+        self.announce(&config.worker.bootstrap_servers, None, Some(worker_properties));
+        let mut signals = Signals::catch()?;
+        let started = signals.during(|| standalone::start(config, connectors, self.registry));
+        let (node, connectors) = started.map_err(|error| name_port(error, LISTENERS))?;
+        let ended = signals.run(node);
+        // Why a connector is not there is why the worker ended.
+        connectors.outcome().and(ended)
     }
 
     /// Logs what runs, and with what.

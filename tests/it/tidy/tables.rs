@@ -160,6 +160,7 @@ pub const LONG_FUNCTIONS: &[(&str, &str, usize)] = &[];
 /// Test files that sleep: file, how many calls, why no condition can be awaited.
 pub const SLEEPS: &[(&str, usize, &str)] = &[
     ("examples/own-worker/tests/worker.rs", 1, "between two looks at a file of another process"),
+    ("src/actors/pump.rs", 2, "the timers are what is tested"),
     ("src/actors/supervision.rs", 1, "no time at all: lets the messages of a stopped actor be handled"),
     ("src/cluster/assignment/tests.rs", 1, "a measurement for the docs, which asserts nothing"),
     ("src/actors/herder/tests/many.rs", 1, "between two looks: looking is work of the herder that is measured"),
