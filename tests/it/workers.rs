@@ -12,6 +12,8 @@ use crate::support::group::{Group, Lines, Places, id, lines_of, moved};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_worker_takes_its_share_and_one_that_leaves_loses_nothing() {
     let mut group = Group::start(3).await;
+    // A worker that is not settled takes units from others, and such a move may be under way unseen.
+    group.settled(0, 0, &[0, 1, 2]).await;
     let names: Vec<String> = (0..12).map(|number| format!("c{number}")).collect();
     for (at, name) in names.iter().enumerate() {
         group.source(at % 3, name).await;
@@ -30,7 +32,7 @@ async fn a_new_worker_takes_its_share_and_one_that_leaves_loses_nothing() {
             group.loads(&joined)[fourth] == 6
         })
         .await;
-    assert_eq!(moved(&before, &joined), 6, "exactly its share");
+    assert_eq!(moved(&before, &joined), 6, "exactly its share of {loads:?}:\n{}", group.started());
     assert_eq!(group.starts() - starts, 6, "what was not moved was not touched:\n{}", group.started());
 
     let held = group.loads(&joined)[0];
