@@ -42,7 +42,7 @@ use super::deps::Deps;
 use super::lease;
 use super::peers::Peers;
 use super::shutdown::LEFT_BEHIND;
-use connect_cluster::{ControlPlane, Event, Millis, Settings};
+use connect_cluster::{ControlPlane, Event, LAST_MOMENT_MS, Millis, Settings};
 use connect_failpoints::Failpoint;
 use connect_gossip::NODES_MAX;
 use connect_storage::ClusterState;
@@ -64,8 +64,8 @@ use writes::StatusWrites;
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a worker that is to end waits for brokers that do not answer, so that those that only stall do not make it
-/// repeat anything. Tasks have been stopped without a commit by then.
-const CUT_OFF_PATIENCE: Duration = Duration::from_secs(5);
+/// repeat anything. Then its tasks have a last moment to stop without a commit.
+const CUT_OFF_PATIENCE: Duration = Duration::from_secs(4);
 
 /// See the module.
 pub struct Herder {
@@ -252,13 +252,18 @@ impl Herder {
             };
             return self.stop_process(stop, context);
         }
-        let deadline = if self.cut_off() {
-            lease::now().plus(CUT_OFF_PATIENCE.as_millis() as u64)
-        } else {
-            let time = self.deps.config.task_shutdown_graceful_timeout + BROKER_TIMEOUT;
-            asked_at.plus(time.as_millis() as u64)
-        };
-        self.step(Event::Shutdown { deadline }, context);
+        if self.cut_off() {
+            context.run_later(CUT_OFF_PATIENCE, Herder::give_up_if_cut_off);
+        }
+        let time = self.deps.config.task_shutdown_graceful_timeout + BROKER_TIMEOUT;
+        self.step(Event::Shutdown { deadline: asked_at.plus(time.as_millis() as u64) }, context);
+    }
+
+    /// Brings the end forward. That cannot be undone, so it waits until the brokers have had their time to come back.
+    fn give_up_if_cut_off(&mut self, context: &mut Context<Self>) {
+        if self.cut_off() {
+            self.step(Event::Shutdown { deadline: lease::now().plus(LAST_MOMENT_MS) }, context);
+        }
     }
 
     /// Whether the brokers have not answered for so long that everything is suspended: nothing can be written or

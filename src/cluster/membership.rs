@@ -56,7 +56,7 @@ const SETTLED_AFTER_MS: u64 = 500;
 
 /// For how long before its deadline a worker that leaves waits for no lease: its tasks stop meanwhile, without a
 /// commit.
-const LAST_MOMENT_MS: u64 = 1_000;
+pub const LAST_MOMENT_MS: u64 = 1_000;
 
 /// For how long an evicted worker that reaches nobody waits for an answer before it joins all the same: others that
 /// live would evict it again, and it has taken units from them meanwhile. If they are all gone, nothing runs for so

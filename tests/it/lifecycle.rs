@@ -570,6 +570,26 @@ async fn a_worker_that_ends_while_kafka_stalls_repeats_nothing() {
     assert_eq!(found, (0..found.len() as i64).collect::<Vec<_>>(), "none lost, none twice");
 }
 
+/// Brokers that stay away are waited for five seconds, and the task takes longer than that.
+#[tokio::test]
+async fn a_stall_that_has_passed_does_not_cut_the_end_short() {
+    let (setup, name) = (patient(Setup::memory()), unique("slow-end"));
+    let node = setup.start().await;
+    let slow = [("fault.phase", "stop"), ("fault.kind", "slow"), ("fault.slow.ms", "6000")];
+    let config = [("connector.class", SOURCE), ("topic", &*name), ("source.rate", "10")];
+    node.create(&name, &[config, slow].concat()).await;
+    node.wait_until_running(&name, 1).await;
+    setup.faults().set_down(true);
+    node.until("the worker says that it is suspended", async || suspended(&node).await).await;
+    let stall = async {
+        pass(Duration::from_secs(1)).await;
+        setup.faults().set_down(false);
+    };
+    let ((_, end), ()) = tokio::join!(node.try_stop(), stall);
+    assert_eq!(end, Ok(()));
+    assert_eq!(faulty::returned(&name, "stop"), 1);
+}
+
 #[tokio::test]
 async fn what_has_failed_can_be_changed_and_deleted() {
     let setup = Setup::memory();

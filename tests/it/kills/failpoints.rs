@@ -104,7 +104,8 @@ impl Victim {
             let changed = holds_within(PATIENCE, async || victim.change().await.is_ok()).await;
             assert!(changed, "{}", victim.transfer.worker.log_tail());
         }
-        assert_eq!(victim.transfer.worker.terminate().await.code(), Some(0));
+        let worker = &mut victim.transfer.worker;
+        assert_eq!(worker.terminate().await.code(), Some(0), "{}", worker.log_tail());
         victim
     }
 
