@@ -19,14 +19,19 @@ def figures(key, title, unit, rate, cpu=None):
 
 
 def phase(worker, name, config, halves, seconds=PHASE_SECONDS):
-    """Time and CPU so far: before the POST, and when each half was there. The CPU of the last one has the tail."""
-    marks = [(time.monotonic(), worker.cpu_seconds())]
+    """Time, CPU so far, and the part of it that children took: before the POST, and when each half was there. The CPU
+    of the last one has the tail."""
+    def mark():
+        now, cpu = time.monotonic(), worker.cpu_seconds()
+        return now, cpu, cpu - worker.process.cpu_seconds()
+
+    marks = [mark()]
     worker.create(name, config)
     for half in halves:
         worker.wait(seconds, f"records of {name}", half)
-        marks.append((time.monotonic(), worker.cpu_seconds()))
+        marks.append(mark())
     time.sleep(TAIL_SECONDS)
-    marks[-1] = (marks[-1][0], worker.cpu_seconds())
+    marks[-1] = (marks[-1][0], *mark()[1:])
     worker.delete(name)
     return marks
 
@@ -36,6 +41,12 @@ def note(results, key, count, marks):
     for suffix, since, records in [("", middle, count - count // 2), ("_from_post", begin, count)]:
         results[f"{key}_rate{suffix}"] = [records / (end[0] - since[0])]
         results[f"{key}_cpu{suffix}"] = [(end[1] - since[1]) * 1e6 / records]
+
+
+def of_children(key, count, marks):
+    """The CPU that the children of a worker took for the second half."""
+    _, middle, end = marks
+    return {f"{key}_cpu": [(end[2] - middle[2]) * 1e6 / (count - count // 2)]}
 
 
 def alone(key, count, cost):

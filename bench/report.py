@@ -5,7 +5,8 @@ import statistics
 from common import number
 
 TITLES = {"node": "connect-node", "shared": "connect-node, one process", "java": "Kafka's worker",
-          "postgres": "PostgreSQL alone", "turns": "both in turn", "client": "bare client"}
+          "postgres": "PostgreSQL alone", "turns": "both in turn", "client": "bare client",
+          "child": "its process of Java"}
 
 
 def medians(rounds):

@@ -1,7 +1,7 @@
 """The same Java source and sink in either worker: throughput and CPU."""
 
 from common import floor
-from phases import alone, figures, note, phase
+from phases import alone, figures, note, of_children, phase
 from topics import delete, holds
 
 SIDES = ["node", "java"]
@@ -14,7 +14,13 @@ FIGURES = [
 
 
 def run(bench, name):
-    results = {side: measure(bench, side, f"{name}-{side}") for side in SIDES}
+    phases = {side: measure(bench, side, f"{name}-{side}") for side in SIDES}
+    results = {side: {} for side in [*SIDES, "child"]}
+    for side in SIDES:
+        for key, count, marks in phases[side]:
+            note(results[side], key, count, marks)
+    for key, count, marks in phases["node"]:
+        results["child"] |= of_children(key, count, marks)
     results["client"] = bare_client(bench, f"{name}-{SIDES[-1]}")
     for side in SIDES:
         for size in SIZES:
@@ -23,7 +29,8 @@ def run(bench, name):
 
 
 def measure(bench, side, name):
-    results = {}
+    """For each connector: its key, its records and its marks."""
+    phases = []
     for size in SIZES:
         bench.broker.create_topic(f"{name}-{size}")
     with bench.worker(side, name) as worker:
@@ -31,15 +38,15 @@ def measure(bench, side, name):
             topic, count = f"{name}-{size}", bench.records // part
             halves = [holds(bench.broker, topic, count // 2), holds(bench.broker, topic, count)]
             config = {"connector.class": "bench.BenchSource", "topic": topic, "size": size, "count": count}
-            note(results, f"source_{size}", count, phase(worker, f"{topic}-source", config, halves))
+            phases.append((f"source_{size}", count, phase(worker, f"{topic}-source", config, halves)))
 
             report = bench.work / name / f"sink-{size}"
             halves = [lambda: len(lines(report)) >= 1, lambda: len(lines(report)) >= 2]
             config = {"connector.class": "bench.BenchSink", "topics": topic, "count": count, "report": report}
-            note(results, f"sink_{size}", count, phase(worker, f"{topic}-sink", config, halves))
+            phases.append((f"sink_{size}", count, phase(worker, f"{topic}-sink", config, halves)))
             if lines(report)[-1] != f"{count} {count * size}":
                 raise RuntimeError(f"the sink got {lines(report)[-1]}, not {count} records of {size} bytes")
-    return results
+    return phases
 
 
 def bare_client(bench, name: str) -> dict:
