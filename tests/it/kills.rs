@@ -9,6 +9,7 @@ mod databases;
 mod dead_letters;
 mod exactly_once;
 mod failpoints;
+mod mariadb;
 mod moves;
 pub mod oracle;
 mod pruning;

@@ -154,11 +154,46 @@ async fn watch(context: ConnectorContext, database: Database, settings: SourceSe
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "sqlite"))]
 mod tests {
-    use connect_api::testing::props;
+    use std::time::Duration;
+
+    use connect_api::testing::{ConnectorRequests, props};
+    use connect_api::{ConnectError, OffsetStorageReader, SourceOffset, SourcePartition};
 
     use super::*;
+
+    struct Unreadable;
+
+    #[async_trait]
+    impl OffsetStorageReader for Unreadable {
+        async fn offsets(&self, _: &[SourcePartition]) -> Result<Vec<Option<SourceOffset>>> {
+            Err(ConnectError::retriable("the brokers are away"))
+        }
+    }
+
+    #[tokio::test]
+    async fn names_that_were_given_without_offsets_are_asked_for_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("shop.db");
+        std::fs::write(&file, "").unwrap();
+        let url = format!("jdbc:sqlite:{}", file.display());
+        let (url, interval) = (("connection.url", &*url), ("table.poll.interval.ms", "10"));
+        let settings = SourceSettings::parse(&props([url, interval, ("mode", "bulk"), ("topic.prefix", "a")])).unwrap();
+        let database = Database::new(settings.database.clone());
+        database.execute(&["CREATE TABLE orders (id INTEGER PRIMARY KEY)".to_owned()]).await.unwrap();
+        let found = tables(&database, &settings).await.unwrap();
+        let watched = Arc::new(Watched::new(found, database.dialect(), Some("shop"), Arc::new(Unreadable)));
+        assert_eq!(watched.names().await.len(), 1);
+        let requests = ConnectorRequests::default();
+        tokio::spawn(watch(requests.context(), database, settings, watched));
+        let asked = async {
+            while requests.reconfigurations() == 0 {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(20), asked).await.expect("the tables are the same, and it asks");
+    }
 
     #[test]
     fn topics_that_kafka_refuses_are_found() {

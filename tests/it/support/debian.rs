@@ -17,15 +17,18 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two questions to a server that starts.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Runs the server in the background, and ends it and its data when standard input ends, which it does however this
-/// process ends.
+/// process ends. Each line of that input ends the server too, and starts it anew with its data.
 const WATCHDOG: &str = r#"
 signal=$1 directory=$2; shift 2
 exec 3<&0
-"$@" </dev/null 3<&- &
-server=$!
-read -r word <&3
-kill "-$signal" "$server"
-wait "$server"
+goes_on=true
+while $goes_on; do
+    "$@" </dev/null 3<&- &
+    server=$!
+    read -r word <&3 || goes_on=false
+    kill "-$signal" "$server"
+    wait "$server"
+done
 rm -rf "$directory"
 "#;
 

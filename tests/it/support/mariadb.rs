@@ -1,5 +1,6 @@
 //! A MariaDB of Debian's packages on loopback that all tests share.
 
+use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
@@ -25,7 +26,8 @@ const SMALL: &[&str] = &[
 pub struct MariaDb {
     pub port: u16,
     socket: String,
-    _watchdog: Child,
+    home: Home,
+    watchdog: Child,
 }
 
 /// Starts the server by the first call. Where there is none to start, the caller's test ends.
@@ -65,9 +67,18 @@ impl MariaDb {
         let behaviour = ["--skip-name-resolve", "--character-set-server=utf8mb4"];
         let arguments = [&place[..], &behaviour[..], SMALL, options].concat();
         let watchdog = home.start("KILL", Path::new(SERVER), &arguments)?;
-        let mariadb = MariaDb { port, socket, _watchdog: watchdog };
-        home.wait(port, || mariadb.try_run("SELECT 1").is_ok())?;
+        let mariadb = MariaDb { port, socket, home, watchdog };
+        mariadb.home.wait(port, || mariadb.try_run("SELECT 1").is_ok())?;
         Ok(mariadb)
+    }
+
+    /// Kills the server, and waits until the next one has recovered its data.
+    pub fn kill_and_start(&mut self) {
+        // This is gone with the server that has it.
+        self.run("SET GLOBAL max_connections = 77");
+        writeln!(self.watchdog.stdin.as_mut().expect("it is a pipe")).unwrap();
+        let is_another = || self.try_run("SELECT @@max_connections").is_ok_and(|count| count != "77");
+        self.home.wait(self.port, is_another).unwrap_or_else(|error| panic!("no MariaDB: {error}"));
     }
 
     /// Runs statements, each in a transaction of its own, and returns what they say.

@@ -1,0 +1,95 @@
+//! The JDBC source of MariaDB, while the worker and the database are killed at random moments. There is one writer: on
+//! this server only `timestamp.delay.interval.ms` waits for rows that commit late, and a busy machine outlasts any.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use connect_extent::{has_turn_of, rounds};
+use connect_node::sql::{Database, JdbcUrl, Settings};
+use serde_json::Value;
+
+use super::transfer::random;
+use crate::support::mariadb::own_mariadb;
+use crate::support::node::{Setup, pass};
+use crate::support::process::{Worker, random_moment};
+use crate::support::unique;
+
+/// So often both are killed: always, and where everything runs.
+const ROUNDS: (usize, usize) = (2, 8);
+/// Between two transactions of the writer.
+const PAUSE: Duration = Duration::from_millis(10);
+/// Before a kill, at most.
+const MOMENT_MS: u64 = 1_000;
+const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
+
+/// Inserts rows, in short transactions and in long ones, and deletes some.
+async fn write(session: Database, mut random: fastrand::Rng, is_over: Arc<AtomicBool>) {
+    while !is_over.load(Ordering::Relaxed) {
+        let statement = match random.u8(..10) {
+            0 => "INSERT INTO orders (slept) VALUES (0), (SLEEP(0.2)), (0)",
+            1 => "DELETE FROM orders ORDER BY id LIMIT 1",
+            _ => "INSERT INTO orders (slept) VALUES (0), (0), (0)",
+        };
+        // The table says in the end what became of it.
+        _ = session.execute(&[statement.to_owned()]).await;
+        pass(PAUSE).await;
+    }
+}
+
+async fn ids_in(setup: &Setup, topic: &str) -> BTreeSet<i64> {
+    let id = |value: &[u8]| serde_json::from_slice::<Value>(value).unwrap()["id"].as_i64().unwrap();
+    setup.values(topic).await.iter().map(|value| id(value.as_deref().unwrap())).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_row_arrives_whenever_worker_and_database_die() {
+    if !has_turn_of(&[3, 7, 11, 15]) {
+        return;
+    }
+    let Some(mut server) = tokio::task::spawn_blocking(|| own_mariadb(&[])).await.unwrap() else { return };
+    server.run("CREATE DATABASE shop; CREATE TABLE shop.orders (id bigint AUTO_INCREMENT PRIMARY KEY, slept int)");
+    let (setup, mut random) = (Setup::kafka().await, random("mariadb"));
+    let (url, prefix) = (format!("jdbc:mariadb://127.0.0.1:{}/shop?user=root", server.port), unique("shop"));
+    let topic = format!("{prefix}orders");
+    setup.topic(&topic, 1).await;
+    let settings =
+        [("value.converter", JSON), ("value.converter.schemas.enable", "false"), ("offset.flush.interval.ms", "200")];
+    let mut worker = Worker::new(&setup.bootstrap, &settings);
+    worker.start();
+    worker.ready().await;
+    let rows = [
+        ("connector.class", "io.confluent.connect.jdbc.JdbcSourceConnector"),
+        ("connection.url", &url),
+        ("connection.attempts", "1000"),
+        ("connection.backoff.ms", "100"),
+        ("mode", "incrementing"),
+        ("incrementing.column.name", "id"),
+        ("topic.prefix", &prefix),
+        ("poll.interval.ms", "50"),
+    ];
+    worker.put("rows", &rows).await;
+
+    let session = Database::new(Settings::new(JdbcUrl::parse(&url, None, None).unwrap()));
+    let is_over = Arc::<AtomicBool>::default();
+    let writer = tokio::spawn(write(session, random.fork(), is_over.clone()));
+    for kill in 0..2 * rounds(ROUNDS) {
+        // So each death meets a connector at work.
+        let before = ids_in(&setup, &topic).await.len();
+        worker.eventually("further rows arrive", async || ids_in(&setup, &topic).await.len() > before).await;
+        random_moment(Duration::from_millis(random.u64(..MOMENT_MS))).await;
+        if kill % 2 == 0 {
+            worker.kill().await;
+            worker.start();
+        } else {
+            tokio::task::block_in_place(|| server.kill_and_start());
+        }
+    }
+    is_over.store(true, Ordering::Relaxed);
+    writer.await.unwrap();
+    // Only a connection that was made behind the last death can read this one.
+    server.run("INSERT INTO shop.orders (slept) VALUES (0)");
+    let left: BTreeSet<i64> = server.run("SELECT id FROM shop.orders").lines().map(|id| id.parse().unwrap()).collect();
+    worker.eventually("each row has arrived", async || ids_in(&setup, &topic).await.is_superset(&left)).await;
+}
