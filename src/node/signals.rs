@@ -22,7 +22,7 @@ const LAST_RESORT: Duration = Duration::from_secs(10);
 const SAME_ORDER: Duration = Duration::from_secs(1);
 
 /// How long a signal waits for a start to end. Only the work before the worker listens takes longer, such as the first
-/// look at Java plug-ins, and that leaves nothing behind.
+/// look at Java plug-ins, and the next start does that again.
 const START_PATIENCE: Duration = Duration::from_secs(2);
 
 impl Node {

@@ -16,7 +16,7 @@ use std::{io, thread};
 use twox_hash::XxHash3_64;
 
 use super::cache::class_path;
-use super::describe::describe;
+use super::describe::{INTERRUPTED, describe};
 use super::found::CLASS_PATH;
 use super::places::Jar;
 
@@ -127,8 +127,11 @@ fn add(folder: &Path, prefix: &str, make: Make<'_>) -> io::Result<PathBuf> {
     tracing::info!("Java archives its classes once, so that later processes start sooner");
     let part = folder.join(format!("{NAME}{:08x}.part", fastrand::u32(..)));
     if let Some(Err(why)) = describe(&[CLASS_PATH.to_owned()], TIMEOUT, &|_| make(&part)).pop() {
-        tracing::info!("there is no archive of classes, and processes start without it: {why}");
         _ = fs::remove_file(&part);
+        if why == INTERRUPTED {
+            return Err(io::Error::other(why));
+        }
+        tracing::info!("there is no archive of classes, and processes start without it: {why}");
     }
     let content = fs::read(&part).unwrap_or_default();
     if content.is_empty() {
@@ -167,6 +170,10 @@ mod tests {
 
         /// With a shell script that writes the archive `$0`.
         fn open(&self, script: &str) -> Option<Archive> {
+            self.try_open(script).unwrap()
+        }
+
+        fn try_open(&self, script: &str) -> io::Result<Option<Archive>> {
             let mut run = Command::new(self.path("java"));
             run.arg("-cp").arg(self.path("a.jar"));
             let make = |path: &Path| {
@@ -174,7 +181,7 @@ mod tests {
                 command.args(["-c", &format!("echo run >>\"$1\"; {script}")]).arg(path).arg(self.path("runs"));
                 command
             };
-            Archive::open(&self.path("cache"), &run, &make).unwrap()
+            Archive::open(&self.path("cache"), &run, &make)
         }
 
         fn runs(&self) -> usize {
@@ -227,6 +234,14 @@ mod tests {
             let rig = Rig::new();
             assert!(rig.open(script).is_none() && rig.open(WRITES).is_none(), "{script}");
             assert_eq!(rig.runs(), 1, "{script}");
+        }
+    }
+
+    #[test]
+    fn a_java_that_a_signal_has_ended_is_asked_again() {
+        for script in ["kill -TERM $$", "echo half >\"$0\"; exit 130"] {
+            let rig = Rig::new();
+            assert!(rig.try_open(script).is_err() && rig.open(WRITES).is_some(), "{script}");
         }
     }
 

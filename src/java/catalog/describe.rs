@@ -2,11 +2,13 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::process::{Command, Stdio};
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::runtime::Builder;
 use tokio::sync::Semaphore;
@@ -24,6 +26,9 @@ const OUTPUT_BYTES_MAX: u64 = 256 << 20;
 const ERROR_BYTES_MAX: u64 = 8 << 10;
 /// The last of these lines, which say why a run failed.
 const ERROR_LINES: usize = 5;
+
+/// Why a run has no lines that was asked to end, as by a Ctrl-C for the worker. That says nothing about its jars.
+pub(super) const INTERRUPTED: &str = "a signal has ended Java, and the next start tries again";
 
 /// The lines about a place, or why there are none.
 pub(super) type Outcome = Result<Vec<String>, String>;
@@ -50,6 +55,7 @@ async fn look(places: &[String], limit: Duration, program: Program<'_>) -> Vec<O
             let of = |place: &String| rows.iter().filter(|(at, _)| at == place).map(|(_, row)| row.clone()).collect();
             places.iter().map(|place| Ok(of(place))).collect()
         }
+        Err(why) if why == INTERRUPTED => vec![Err(why); places.len()],
         Err(why) if places.len() > 1 => {
             tracing::info!(
                 "{} places of plugin.path are looked into one by one, since it failed at once: {why}",
@@ -95,6 +101,7 @@ async fn run(command: Command, limit: Duration) -> Result<Vec<(String, String)>,
         Ok(Ok((output, (), status))) if status.success() => {
             Ok(output.lines().filter_map(|line| Some((Row::parse(line)?.place, line.to_owned()))).collect())
         }
+        Ok(Ok((_, (), status))) if is_interrupted(status) => Err(INTERRUPTED.to_owned()),
         Ok(Ok((_, (), status))) => {
             Err(format!("{name} ended with {status}: {}", errors.into_iter().collect::<Vec<_>>().join("; ")))
         }
@@ -105,6 +112,12 @@ async fn run(command: Command, limit: Duration) -> Result<Vec<(String, String)>,
             Err(format!("{name} was not done within {} s", limit.as_secs()))
         }
     }
+}
+
+/// Java catches these signals once it runs, and says by its exit code which one came.
+fn is_interrupted(status: ExitStatus) -> bool {
+    let signal = status.signal().or_else(|| Some(status.code()? - 128));
+    [Signal::HUP, Signal::INT, Signal::TERM].iter().any(|asking| signal == Some(asking.as_raw()))
 }
 
 async fn output(stream: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
@@ -187,6 +200,12 @@ mod tests {
         let outcomes = outcomes(PRINTS, &["/one", "/two"], PATIENCE);
         assert_eq!(outcomes.iter().map(plug_ins).collect::<Vec<_>>(), [2, 2]);
         assert!(outcomes[1].as_ref().unwrap().iter().all(|row| row.contains("/two")));
+    }
+
+    #[test]
+    fn no_run_follows_one_that_a_signal_has_ended() {
+        let script = format!("[ $# = 1 ] || exit 143; {PRINTS}");
+        assert_eq!(outcomes(&script, &["/one", "/two"], PATIENCE), vec![Err(INTERRUPTED.to_owned()); 2]);
     }
 
     #[test]

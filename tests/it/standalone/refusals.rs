@@ -122,15 +122,23 @@ async fn a_signal_during_the_start_ends_the_worker_whether_the_start_goes_on_or_
         fs::remove_file(&pipe).unwrap();
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         worker.start();
-        // This returns when the worker has opened the other end.
-        let mut pipe = fs::File::options().write(true).open(&pipe).unwrap();
+        // This fails until the worker has opened the other end.
+        let mut opened = None;
+        let reads = async || {
+            opened = tokio::net::unix::pipe::OpenOptions::new().open_sender(&pipe).ok();
+            opened.is_some()
+        };
+        worker.eventually("it reads the file", reads).await;
+        let mut pipe = fs::File::from(opened.unwrap().into_blocking_fd().unwrap());
         worker.signal("TERM").await;
         if goes_on {
             writeln!(pipe, "name=sink\nconnector.class=FileStreamSink\ntopics=lines").unwrap();
             drop(pipe);
         }
         assert_eq!(worker.exit(PATIENCE).await.code(), Some(0), "{}", worker.log_tail());
-        assert!(worker.log().contains("SIGTERM: "), "{}", worker.log_tail());
+        // On a busy machine a start that goes on may take too long as well.
+        let is_cut_short = worker.log().contains("SIGTERM: the process ends before");
+        assert!(is_cut_short || (goes_on && worker.log().contains("SIGTERM: stopping")), "{}", worker.log_tail());
     }
 }
 
