@@ -83,6 +83,8 @@ pub struct Herder {
     upkeep: Upkeep,
     /// Why the last request for the ends of the internal topics failed.
     ends_error: Option<LogError>,
+    /// Ends a worker that is to end, unless these requests are answered before.
+    giving_up: Option<SpawnHandle>,
     /// Whether the transactional id was taken, or is being tried for.
     id_asked_for: bool,
     gossiping: Gossiping,
@@ -144,6 +146,7 @@ impl Herder {
             appends: Appends::default(),
             upkeep: Upkeep::default(),
             ends_error: None,
+            giving_up: None,
             id_asked_for: false,
             gossiping: Gossiping::default(),
             peers: Peers::new(client, move |nonce| suspected.do_send(gossiping::Suspected(nonce))),
@@ -238,8 +241,7 @@ impl Herder {
         self.step(Event::Progress { config, status }, context);
     }
 
-    /// Does the work that is left once the process was asked to end. Called again whenever less time may be left than
-    /// before: the control plane keeps the earliest deadline.
+    /// Does the work that is left once the process was asked to end. Called again whenever the brokers give no answer.
     fn shut_down(&mut self, context: &mut Context<Self>) {
         let Some(asked_at) = self.parts.shutdown.asked_at() else { return };
         if self.logs.is_none() {
@@ -252,18 +254,15 @@ impl Herder {
             };
             return self.stop_process(stop, context);
         }
-        if self.cut_off() {
-            context.run_later(CUT_OFF_PATIENCE, Herder::give_up_if_cut_off);
+        if self.cut_off() && self.giving_up.is_none() {
+            // An earlier deadline cannot be undone, so the brokers have their time to come back first.
+            let give_up = |herder: &mut Herder, context: &mut Context<Self>| {
+                herder.step(Event::Shutdown { deadline: lease::now().plus(LAST_MOMENT_MS) }, context);
+            };
+            self.giving_up = Some(context.run_later(CUT_OFF_PATIENCE, give_up));
         }
         let time = self.deps.config.task_shutdown_graceful_timeout + BROKER_TIMEOUT;
         self.step(Event::Shutdown { deadline: asked_at.plus(time.as_millis() as u64) }, context);
-    }
-
-    /// Brings the end forward. That cannot be undone, so it waits until the brokers have had their time to come back.
-    fn give_up_if_cut_off(&mut self, context: &mut Context<Self>) {
-        if self.cut_off() {
-            self.step(Event::Shutdown { deadline: lease::now().plus(LAST_MOMENT_MS) }, context);
-        }
     }
 
     /// Whether the brokers have not answered for so long that everything is suspended: nothing can be written or

@@ -209,8 +209,8 @@ impl Pumps {
     /// all, which nobody else watches where one of them has woken that thread. The worker calls this again and again.
     pub fn look_after(&self) {
         let set_aside = std::mem::take(&mut *self.threads.set_aside());
+        set_aside.into_values().for_each(Waker::wake);
         if self.threads.polling.load(Ordering::Acquire) > 0 {
-            set_aside.into_values().for_each(Waker::wake);
             // The thread that is woken for this has the timers afterwards.
             drop(self.runtime.spawn(async {}));
         }

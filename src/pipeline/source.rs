@@ -31,7 +31,7 @@ use super::refusal::Refusal;
 use super::stall::Cause;
 use super::topic_creation::TopicCreation;
 use super::topic_tracker::TopicTracker;
-use super::turns::{count_batch, give_way};
+use super::turns::count_batch;
 use connect_failpoints::Failpoint;
 use connect_metrics::TaskMetrics;
 use connect_storage::offset_store::{ConnectorOffsets, OffsetError};
@@ -281,9 +281,10 @@ impl SourcePump {
                 self.enter(Phase::OffsetWrite);
                 let began = Instant::now();
                 let ended = tokio::select! {
-                    ended = flush_offsets(&self.delivery, &self.offsets, self.flush_timeout) => ended,
+                    biased;
                     // It goes on by itself: the brokers may take longer than the task has.
                     _ = self.control.changed_from(known) => continue,
+                    ended = flush_offsets(&self.delivery, &self.offsets, self.flush_timeout) => ended,
                 };
                 self.metrics.offset_commit(ended.is_ok(), began.elapsed());
                 let Err(error) = ended else { continue };
@@ -304,8 +305,9 @@ impl SourcePump {
     async fn flush_early(&mut self) {
         self.enter(Phase::OffsetWrite);
         let flushed = tokio::select! {
-            flushed = flush_offsets(&self.delivery, &self.offsets, self.flush_timeout) => flushed,
+            biased;
             _ = self.control.changed_from(Directive::Run) => return,
+            flushed = flush_offsets(&self.delivery, &self.offsets, self.flush_timeout) => flushed,
         };
         if let Err(error) = &flushed {
             tracing::warn!(%error, "offsets are not written, and too many records wait for it: nothing more is read until they are");
@@ -510,7 +512,7 @@ impl SourcePump {
         let interval = self.task.poll_interval();
         if interval.is_zero() {
             // The task waits inside of `poll`; a task that does neither must not keep its thread busy.
-            return give_way().await;
+            return count_batch().await;
         }
         let SourcePump { task, control, delivery, .. } = self;
         let deadline = idle_deadline(Instant::now(), interval);

@@ -6,6 +6,8 @@
 use std::future::poll_fn;
 use std::task::Poll;
 
+use tokio::task::coop::{consume_budget, has_budget_remaining};
+
 /// Lets the tasks go first that this thread has in line. Any thread may go on with the caller.
 pub(super) async fn give_way() {
     let mut has_given_way = false;
@@ -21,7 +23,11 @@ pub(super) async fn give_way() {
 
 /// Counts a batch, and lets go of the thread after many. A task that is far behind has nothing else to wait for.
 pub(super) async fn count_batch() {
-    tokio::task::coop::consume_budget().await;
+    consume_budget().await;
+    // Otherwise the next wait would let go of the thread, which may stand between a look at the lease and a write.
+    if !has_budget_remaining() {
+        consume_budget().await;
+    }
 }
 
 #[cfg(test)]

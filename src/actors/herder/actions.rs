@@ -189,6 +189,9 @@ impl Herder {
                 if herder.ends_error.take().is_some() {
                     tracing::info!("the ends of the internal topics are known again");
                 }
+                if let Some(timer) = herder.giving_up.take() {
+                    context.cancel_future(timer);
+                }
                 // The config topic has one partition.
                 let config = config.offsets.first().copied().unwrap_or_default();
                 herder.step(Event::Ends { ask, config, status: status.offsets }, context);

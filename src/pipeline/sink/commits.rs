@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use connect_api::TopicPartition;
 use connect_api::sink::Offsets;
+use futures_util::future::poll_immediate;
 use tokio::task::{JoinSet, unconstrained};
 use tokio::time::Instant;
 use tracing::Instrument;
@@ -218,11 +219,7 @@ impl Commits {
         };
         let mut send = Box::pin(send.in_current_span());
         // The request leaves before the lease may end.
-        let answered = tokio::select! {
-            biased;
-            answered = &mut send => Some(answered),
-            () = ready(()) => None,
-        };
+        let answered = unconstrained(poll_immediate(&mut send)).await;
         let mut request = JoinSet::new();
         if answered.is_none() {
             request.spawn(send);
