@@ -33,6 +33,7 @@ mod watch;
 
 pub use control_plane::{ControlPlane, Kept, Page, Report, Settings, UnitReport, Waiting};
 pub use member::{Incarnation, Member, MemberState, Millis, NO_SET, Nonce, Register, RegisterFields, Unit, WorkerId};
+#[doc(hidden)]
 pub use membership::LAST_MOMENT_MS;
 pub use protocol::{Action, Aged, AppendFailure, Event, ExitReason, Peer, ProbeAnswer, Token, WantedChange};
 #[doc(hidden)]

@@ -72,7 +72,7 @@ impl Signals {
         Ok(Signals { runtime, caught: Caught { terminate, interrupt, hangup, early: None } })
     }
 
-    /// Starts a worker, which listens and joins before the call returns. A signal meanwhile is kept for
+    /// Starts a worker, which may listen and join before the call returns. A signal meanwhile is kept for
     /// [`Signals::run`], or ends the process where the start goes on for [`START_PATIENCE`].
     pub(crate) fn during<T>(&mut self, start: impl FnOnce() -> T) -> T {
         let Signals { runtime, caught } = self;

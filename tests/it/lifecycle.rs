@@ -545,15 +545,8 @@ async fn without_kafka_requests_end_in_time_and_so_does_the_worker() {
     }
 }
 
-/// Brokers stall for longer than a lease lasts, while a worker ends.
-#[tokio::test]
-async fn a_worker_that_ends_while_kafka_stalls_repeats_nothing() {
-    // Offsets are written at the end only.
-    let setup = patient(Setup::memory()).with("offset.flush.interval.ms", 600_000);
-    let (name, topic) = (unique("stalls"), unique("topic"));
-    let node = setup.start().await;
-    node.create(&name, &[("connector.class", SOURCE), ("topic", &topic), ("source.rate", "500")]).await;
-    node.until("records arrive", async || setup.values(&topic).await.len() > 100).await;
+/// The worker ends in order, while the brokers stall for longer than a lease lasts.
+async fn stop_in_a_stall(setup: &Setup, node: TestNode) {
     setup.faults().set_down(true);
     node.until("the worker says that it is suspended", async || suspended(&node).await).await;
     let stall = async {
@@ -562,6 +555,17 @@ async fn a_worker_that_ends_while_kafka_stalls_repeats_nothing() {
     };
     let ((_, end), ()) = tokio::join!(node.try_stop(), stall);
     end.unwrap();
+}
+
+#[tokio::test]
+async fn a_worker_that_ends_while_kafka_stalls_repeats_nothing() {
+    // Offsets are written at the end only.
+    let setup = patient(Setup::memory()).with("offset.flush.interval.ms", 600_000);
+    let (name, topic) = (unique("stalls"), unique("topic"));
+    let node = setup.start().await;
+    node.create(&name, &[("connector.class", SOURCE), ("topic", &topic), ("source.rate", "500")]).await;
+    node.until("records arrive", async || setup.values(&topic).await.len() > 100).await;
+    stop_in_a_stall(&setup, node).await;
     let written = setup.values(&topic).await.len();
     let node = setup.start().await;
     node.until("it goes on", async || setup.values(&topic).await.len() > written + 100).await;
@@ -570,7 +574,7 @@ async fn a_worker_that_ends_while_kafka_stalls_repeats_nothing() {
     assert_eq!(found, (0..found.len() as i64).collect::<Vec<_>>(), "none lost, none twice");
 }
 
-/// Brokers that stay away are waited for five seconds, and the task takes longer than that.
+/// A worker whose brokers stay away ends after five seconds, and the task takes longer than that.
 #[tokio::test]
 async fn a_stall_that_has_passed_does_not_cut_the_end_short() {
     let (setup, name) = (patient(Setup::memory()), unique("slow-end"));
@@ -579,14 +583,7 @@ async fn a_stall_that_has_passed_does_not_cut_the_end_short() {
     let config = [("connector.class", SOURCE), ("topic", &*name), ("source.rate", "10")];
     node.create(&name, &[config, slow].concat()).await;
     node.wait_until_running(&name, 1).await;
-    setup.faults().set_down(true);
-    node.until("the worker says that it is suspended", async || suspended(&node).await).await;
-    let stall = async {
-        pass(Duration::from_secs(1)).await;
-        setup.faults().set_down(false);
-    };
-    let ((_, end), ()) = tokio::join!(node.try_stop(), stall);
-    assert_eq!(end, Ok(()));
+    stop_in_a_stall(&setup, node).await;
     assert_eq!(faulty::returned(&name, "stop"), 1);
 }
 
