@@ -18,6 +18,7 @@ use crate::control::Directive;
 use crate::phase::Phase;
 use crate::plain::Slow;
 use crate::stall::Cause;
+use crate::turns::give_way;
 use connect_backend::BackendError;
 use connect_backend::memory::Request;
 
@@ -339,18 +340,30 @@ async fn records_go_on_while_a_commit_is_under_way() {
 }
 
 #[tokio::test]
-async fn a_task_that_is_far_behind_lets_others_have_its_thread() {
+async fn a_task_that_is_far_behind_lets_others_have_its_thread_and_its_commit_at_once() {
     const RECORDS: usize = 2_000;
     let mut rig = Rig::new(&["t"]);
     rig.max_poll_records = 1;
     rig.topic("t", 1).await;
     rig.write("t", 0, RECORDS);
+    rig.faults.hold_commits(true);
     rig.start();
-    while rig.world().puts.is_empty() {
-        tokio::task::yield_now().await;
-    }
-    assert!(rig.world().puts.len() < RECORDS, "this comes behind the last record");
-    rig.stop().await;
+    // As a task it has its turn whenever the pump lets go of the thread.
+    let beside = async move {
+        while rig.world().puts.is_empty() {
+            give_way().await;
+        }
+        let count = rig.world().puts.len();
+        assert!(count < RECORDS, "this comes behind the last record");
+        rig.commit.raise();
+        while rig.faults.held_commits() == 0 {
+            give_way().await;
+        }
+        assert!(rig.world().puts.len() <= count + 1, "records went on before the commit had the thread");
+        rig.faults.hold_commits(false);
+        rig.stop().await;
+    };
+    tokio::spawn(beside).await.unwrap();
 }
 
 /// Such a task pauses only after many batches.
