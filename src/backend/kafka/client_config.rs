@@ -60,12 +60,15 @@ const COMMON_DEFAULTS: [(&str, &str); 6] = [
 ];
 const COMMON_RULES: [(&str, &str); 1] = [("statistics.interval.ms", "0")];
 
+/// As in Java.
+const LINGER_MS: &str = "5";
+
 const PRODUCER_DEFAULTS: [(&str, &str); 7] = [
     // A new producer connects twice before it may send, to learn its id or its coordinator, and waits so long in
     // between: with 500 ms the first record of a source was acknowledged 600 ms after it was sent, with 50 ms after 100
     // ms. A worker has three producers.
     ("reconnect.backoff.ms", "50"),
-    ("linger.ms", "5"),
+    ("linger.ms", LINGER_MS),
     ("batch.num.messages", "100000"),
     // Handles have their own bounds, in bytes.
     ("queue.buffering.max.messages", "0"),
@@ -216,6 +219,11 @@ pub(super) fn without_queue_bound(settings: &ClientSettings) -> (ClientSettings,
         kib.saturating_mul(1024)
     });
     (settings, max_bytes.unwrap_or(usize::MAX))
+}
+
+/// Somebody who has set another time wants it for all records.
+pub(super) fn has_default_linger(settings: &ClientSettings) -> bool {
+    settings.get("linger.ms").is_some_and(|ms| ms == LINGER_MS)
 }
 
 /// Bytes that a batch of this producer has at most, unless it is a single record.

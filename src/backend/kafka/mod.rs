@@ -1,10 +1,10 @@
 //! The traits over Kafka. The only room that names the Kafka client, librdkafka.
 //!
-//! `client_config`: what always holds for a client. `producers`, and `writer`, their handles. `transactional`.
-//! `reader`, over an `intake`: a consumer of its own or, as `legs` on them, those of a `pool`; `catch_up`: when it
-//! leaves that. `shared`: readers of a pool, which read the same in a `convoy`, from its `track`. `asker`: what it asks
-//! leaders. `admin`: topics, groups, committed offsets. `calls`: threads for calls that block. `closing`: the end of
-//! clients. `native`: the calls of the C library, and all that is `unsafe`.
+//! `client_config`: what always holds for a client. `producers`, and `writer`, their handles; `hurry`: which records do
+//! not linger. `transactional`. `reader`, over an `intake`: a consumer of its own or, as `legs` on them, those of a
+//! `pool`; `catch_up`: when it leaves that. `shared`: readers of a pool, which read the same in a `convoy`, from its
+//! `track`. `asker`: what it asks leaders. `admin`: topics, groups, committed offsets. `calls`: threads for calls that
+//! block. `closing`: the end of clients. `native`: the calls of the C library, and all that is `unsafe`.
 //!
 //! # The demands of librdkafka on this module
 //!
@@ -31,6 +31,7 @@ mod client_config;
 mod closing;
 mod convoy;
 mod copy;
+mod hurry;
 mod intake;
 mod legs;
 mod native;

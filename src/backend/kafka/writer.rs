@@ -17,7 +17,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, TryLockError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytestring::ByteString;
@@ -25,6 +25,7 @@ use connect_api::TopicPartition;
 
 use super::budget::Budget;
 use super::client_config;
+use super::hurry::Hurry;
 use super::native::{Client, Delivery, Kind, Outcome, PartitionList, Purpose, Queue, Scratch, Topic};
 use super::producers::Producers;
 use crate::inbox::{Inbox, lock};
@@ -44,6 +45,8 @@ const KEPT_WAITING: &str = "no broker has said why; look whether its partitions 
 const PURGE_AGAIN: Duration = Duration::from_millis(10);
 /// How long one call of the client's blocking flush may take: so long it outlives the flush that asked for it.
 const FLUSH_SLICE: Duration = Duration::from_millis(100);
+/// How long the client's threads have for taking records that are due. No report is booked meanwhile.
+const HURRY_SLICE: Duration = Duration::from_millis(1);
 /// How long a question about a topic may take, and how long the next one waits.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(10);
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
@@ -63,6 +66,8 @@ struct Shared {
     batch_bytes: usize,
     handles: RwLock<Handles>,
     budget: Budget,
+    /// `None`: all records wait for `linger.ms`.
+    hurry: Option<Hurry>,
     /// Some handle found the client's own queue full, or the gate closed.
     starved: AtomicBool,
     /// Held by those who send, and by a purge alone.
@@ -114,6 +119,8 @@ impl Producer {
             batch_bytes: client_config::batch_bytes(&settings),
             handles: RwLock::default(),
             budget: Budget::new(max_bytes),
+            // Nobody sees the records of a transaction before its end, which waits for nothing.
+            hurry: (client_config::has_default_linger(&settings) && !is_transactional).then(Hurry::default),
             starved: AtomicBool::new(false),
             gate: RwLock::new(()),
             partitions: Mutex::default(),
@@ -135,6 +142,13 @@ impl Producer {
 
     pub(super) fn client(&self) -> &Client {
         &self.shared.client
+    }
+
+    /// The client has got records. Only a call that blocks makes it send them at once, so that is left to the thread.
+    fn hurry_if_quiet(&self) {
+        if self.shared.hurry.as_ref().is_some_and(|hurry| hurry.note(Instant::now())) {
+            self.queue.interrupt();
+        }
     }
 
     /// Whether it was made with these settings.
@@ -166,6 +180,9 @@ impl Shared {
             queue.deliveries(REPORT_WAIT, |deliveries| self.book(deliveries));
             // Room comes up when the reports are freed, which is only now.
             self.feed_the_starved();
+            if self.hurry.as_ref().is_some_and(Hurry::take) {
+                self.client.flush_blocking(HURRY_SLICE);
+            }
         }
     }
 
@@ -575,6 +592,9 @@ impl RecordWriter for KafkaWriter {
                 Stop::Refused(_) => break,
             }
         }
+        if taken > 0 {
+            self.producer.hurry_if_quiet();
+        }
         Ok(taken)
     }
 
@@ -654,144 +674,4 @@ impl Drop for KafkaWriter {
 }
 
 #[cfg(test)]
-mod tests {
-    use rdkafka::mocking::MockCluster;
-
-    use super::*;
-    use crate::kafka::{client_config, open};
-    use crate::{Backend, BackendError};
-
-    /// Nobody listens there.
-    const NOWHERE: &str = "127.0.0.1:1";
-
-    #[tokio::test]
-    async fn a_broken_client_fails_its_records_and_is_replaced() {
-        let settings = ClientSettings::from([("bootstrap.servers".to_owned(), NOWHERE.to_owned())]);
-        let producer = Producer::start(&client_config::producer(&settings)).unwrap();
-        let writer = KafkaWriter::new(Arc::clone(&producer), 1000).unwrap();
-        let record = ProducerRecord::keyed("topic", "key", None);
-        assert_eq!(writer.send(std::slice::from_ref(&record)).unwrap(), 1);
-        producer.client().break_for_test();
-        tokio::time::timeout(Duration::from_secs(10), writer.changed()).await.expect("the record fails");
-        let mut acks = Vec::new();
-        writer.take_acks(&mut acks);
-        assert!(matches!(acks[..], [Ack::Failed { sequence: 0, error: BackendError::Fatal(_) }]), "{acks:?}");
-        let sent = writer.send(&[record]);
-        assert!(matches!(sent, Err(BackendError::Fatal(_))), "{sent:?}");
-        assert!(producer.fatal_error().is_some());
-    }
-
-    /// A task of a client that broke gets a new one instead of failing.
-    #[tokio::test]
-    async fn a_broken_client_is_no_refused_login() {
-        let settings = ClientSettings::from([("bootstrap.servers".to_owned(), NOWHERE.to_owned())]);
-        let producer = Producer::start(&client_config::producer(&settings)).unwrap();
-        let older = KafkaWriter::new(Arc::clone(&producer), 1000).unwrap();
-        producer.client().note_failure(BackendError::Fatal("broken".into()));
-        assert!(older.refused_login().is_none());
-        producer.client().note_failure(BackendError::Refused("not you".into()));
-        assert!(older.refused_login().is_some());
-        assert!(KafkaWriter::new(producer, 1000).unwrap().refused_login().is_none(), "it has tried nothing yet");
-    }
-
-    /// A task that failed keeps its handle until somebody restarts it.
-    #[tokio::test]
-    async fn who_is_revoked_leaves_its_room_to_the_others() {
-        let settings = ClientSettings::from([("bootstrap.servers".to_owned(), NOWHERE.to_owned())]);
-        let producer = Producer::start(&client_config::producer(&settings)).unwrap();
-        let writers = [(); 2].map(|()| KafkaWriter::new(Arc::clone(&producer), 1000).unwrap());
-        let budget = &producer.shared.budget;
-        let all = budget.take(0, usize::MAX);
-        assert_eq!(budget.take(0, usize::MAX), all / 2, "the share of one of two");
-        writers[0].revoke();
-        writers[0].revoke();
-        assert_eq!(budget.take(0, usize::MAX), all, "there is one left");
-    }
-
-    #[tokio::test]
-    async fn handles_of_equal_settings_share_a_client_until_it_breaks() {
-        let backend = crate::kafka::KafkaBackend::new(NOWHERE, &ClientSettings::new());
-        let linger = ClientSettings::from([("linger.ms".to_owned(), "1".to_owned())]);
-        let effective = |settings: &ClientSettings| client_config::producer(&backend.merged(settings));
-        let one = backend.producers.of(&effective(&linger)).unwrap();
-        let same = backend.producers.of(&effective(&linger)).unwrap();
-        let other = backend.producers.of(&effective(&ClientSettings::new())).unwrap();
-        assert!(Arc::ptr_eq(&one, &same) && !Arc::ptr_eq(&one, &other));
-        one.client().break_for_test();
-        let anew = backend.producers.of(&effective(&linger)).unwrap();
-        assert!(!Arc::ptr_eq(&one, &anew));
-    }
-
-    /// A partition without a leader keeps the records of two tasks, as many as each may have in flight. A third one
-    /// goes on at its own pace.
-    #[tokio::test]
-    async fn records_that_nobody_takes_keep_no_other_handle_from_sending() {
-        const TASK_BYTES: usize = 32 << 10;
-        let cluster = MockCluster::new(1).unwrap();
-        cluster.create_topic("t", 2, 1).unwrap();
-        cluster.partition_leader("t", 0, None).unwrap();
-        let of_client = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-        let servers = cluster.bootstrap_servers();
-        let settings = [of_client("bootstrap.servers", &servers), of_client("queue.buffering.max.kbytes", "64")];
-        let producer = Producer::start(&client_config::producer(&settings.into())).unwrap();
-        let [one, two, other] = [(); 3].map(|()| KafkaWriter::new(Arc::clone(&producer), TASK_BYTES).unwrap());
-        let record = |partition| ProducerRecord {
-            partition: Some(partition),
-            ..ProducerRecord::keyed("t", "key", Some(vec![0; 1000].into()))
-        };
-        let stuck = vec![record(0); 100];
-        let taken = [one.send(&stuck).unwrap(), two.send(&stuck).unwrap()];
-        assert_eq!(taken, [TASK_BYTES / 1003; 2], "as many as fit into the bound of each");
-        let mut acks = Vec::new();
-        for _ in 0..50 {
-            assert_eq!(other.send(&vec![record(1); 10]).unwrap(), 10);
-            other.flush(Duration::from_secs(60)).await.unwrap();
-            other.take_acks(&mut acks);
-        }
-        assert_eq!((one.in_flight(), two.in_flight()), (taken[0], taken[1]));
-        // No broker says why.
-        assert!(one.trouble().is_some_and(|what_to_look_at| what_to_look_at.contains("min.insync.replicas")));
-        cluster.partition_leader("t", 0, Some(1)).unwrap();
-        one.flush(Duration::from_secs(60)).await.unwrap();
-        two.flush(Duration::from_secs(60)).await.unwrap();
-    }
-
-    /// So what comes back from the wire during a purge cannot go out again.
-    #[tokio::test]
-    async fn a_paused_client_sends_nothing_until_it_goes_on() {
-        let cluster = MockCluster::new(1).unwrap();
-        cluster.create_topic("t", 1, 1).unwrap();
-        let settings = ClientSettings::from([("bootstrap.servers".into(), cluster.bootstrap_servers())]);
-        let producer = Producer::start(&client_config::producer(&settings)).unwrap();
-        let writer = KafkaWriter::new(Arc::clone(&producer), 1 << 20).unwrap();
-        let record = || ProducerRecord { partition: Some(0), ..ProducerRecord::keyed("t", "key", None) };
-        writer.send(&[record()]).unwrap();
-        writer.flush(Duration::from_secs(60)).await.unwrap();
-        let mut paused = Paused::default();
-        producer.shared.pause(&mut paused);
-        assert_eq!(paused.count, 1, "its report has named the partition");
-        writer.send(&[record()]).unwrap();
-        let flushed = writer.flush(Duration::from_millis(500)).await;
-        assert!(matches!(flushed, Err(BackendError::Retriable(_))) && writer.in_flight() == 1, "{flushed:?}");
-        producer.shared.resume(&paused);
-        writer.flush(Duration::from_secs(60)).await.unwrap();
-        assert_eq!(writer.in_flight(), 0);
-    }
-
-    #[tokio::test]
-    async fn records_that_cannot_be_stored_are_refused_before_the_client_sees_them() {
-        let backend: Arc<dyn Backend> = open(NOWHERE, &ClientSettings::new()).unwrap();
-        let writer = backend.writer(&ClientSettings::new(), 1000).unwrap();
-        let negative = ProducerRecord { timestamp: Some(-1), ..ProducerRecord::keyed("topic", "key", None) };
-        let header = ("a\0b".into(), None);
-        let zero = ProducerRecord { headers: vec![header], ..ProducerRecord::keyed("topic", "key", None) };
-        for record in [negative, zero] {
-            let sent = writer.send(&[record]);
-            assert!(matches!(sent, Err(BackendError::Refused(_))), "{sent:?}");
-        }
-        assert_eq!(writer.in_flight(), 0);
-        let mut acks = Vec::new();
-        writer.take_acks(&mut acks);
-        assert!(acks.is_empty());
-    }
-}
+mod tests;

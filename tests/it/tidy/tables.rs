@@ -165,6 +165,7 @@ pub const SLEEPS: &[(&str, usize, &str)] = &[
     ("src/actors/pump.rs", 2, "the timers are what is tested"),
     ("src/actors/supervision.rs", 1, "no time at all: lets the messages of a stopped actor be handled"),
     ("src/cluster/assignment/tests.rs", 1, "a measurement for the docs, which asserts nothing"),
+    ("src/backend/kafka/hurry.rs", 1, "the time for which a producer is quiet is what is tested"),
     ("src/actors/herder/tests/many.rs", 1, "between two looks: looking is work of the herder that is measured"),
     ("src/java/validator.rs", 3, "paused time: the minute for which an idle process stays"),
     ("src/node/signals.rs", 2, "paused time: the moments at which signals come, and a worker ends"),
