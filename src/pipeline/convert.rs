@@ -50,6 +50,7 @@ impl SourceConverter {
     }
 
     /// One entry for each record; `None` where a transformation dropped it.
+    #[inline(never)]
     pub(super) fn convert(
         &mut self,
         records: Vec<SourceRecord>,
@@ -80,6 +81,7 @@ impl SourceConverter {
     }
 
     /// Adds an entry to `converted` for each record, up to one that is refused.
+    #[inline(never)]
     pub(super) fn convert_some(
         &mut self,
         records: &[SourceRecord],
@@ -189,6 +191,7 @@ impl SinkConverter {
     }
 
     /// Makes `records` of the batch that was read, without those that a transformation dropped.
+    #[inline(never)]
     pub(super) fn convert(
         &mut self,
         read: &mut ReadBatch,
@@ -199,11 +202,12 @@ impl SinkConverter {
         let topics: Vec<ByteString> = read.partitions.iter().map(|origin| ByteString::from(&*origin.topic)).collect();
         records.clear();
         records.reserve(read.records.len());
-        for record in read.records.drain(..) {
+        // They are dropped where they are: each move of a record is a copy of it.
+        for record in read.records.drain(..).as_slice() {
             let source = record.source as usize;
             let origin = &read.partitions[source];
-            match self.decode(&record, origin, &topics[source]) {
-                Ok(decoded) => records.push(placed(decoded, &record, origin)),
+            match self.decode(record, origin, &topics[source]) {
+                Ok(decoded) => records.push(placed(decoded, record, origin)),
                 Err(refusal) => return Err(refusal.of_sink(origin, record.offset, records)),
             }
         }
@@ -230,6 +234,7 @@ impl SinkConverter {
 
     /// Adds to `records` what comes of the batch that was read, up to a record that is refused, and takes it out of the
     /// batch: the refused one is the first of those that are left.
+    #[inline(never)]
     pub(super) fn convert_some(
         &mut self,
         read: &mut ReadBatch,
@@ -287,23 +292,22 @@ impl SinkConverter {
     }
 
     /// The record with data. `topic` is the text of `origin.topic`.
+    #[inline(always)]
     fn decode(
         &mut self,
         record: &ConsumerRecord,
         origin: &TopicPartition,
         topic: &ByteString,
     ) -> Result<Record, Refusal> {
-        let Some(replay) = &self.replay else { return self.decode_as_it_is(record, origin, topic) };
-        let (origin, record) = replay.restore(origin, record);
-        self.decode_as_it_is(&record, &origin, &ByteString::from(&*origin.topic))
-    }
-
-    fn decode_as_it_is(
-        &mut self,
-        record: &ConsumerRecord,
-        origin: &TopicPartition,
-        topic: &ByteString,
-    ) -> Result<Record, Refusal> {
+        let restored;
+        let (record, origin, topic) = match &self.replay {
+            None => (record, origin, topic),
+            Some(replay) => {
+                let (origin, record) = replay.restore(origin, record);
+                restored = (ByteString::from(&*origin.topic), record, origin);
+                (&restored.1, &restored.2, &restored.0)
+            }
+        };
         let Converters { key, value, header } = &mut self.converters;
         let data = |converter: &mut dyn Converter, bytes| converter.to_connect_data(topic, &record.headers, bytes);
         let key = data(&mut **key, record.key.as_ref()).map_err(refused("key"))?;

@@ -316,7 +316,8 @@ impl Delivery {
 
     /// Takes a batch in order and sends the records that the writer has room for. `None`: the record was dropped on the
     /// way.
-    pub(super) fn submit(&self, batch: impl Iterator<Item = Option<Outgoing>>) -> Result<(), Failure> {
+    #[inline(never)]
+    pub(super) fn submit(&self, batch: Vec<Option<Outgoing>>) -> Result<(), Failure> {
         let mut inner = self.lock();
         if !inner.gave_up {
             for outgoing in batch {
@@ -327,13 +328,15 @@ impl Delivery {
     }
 
     /// As [`Delivery::submit`], and keeps the records for `commit_record`.
+    #[inline(never)]
     pub(super) fn submit_retaining(
         &self,
-        batch: impl Iterator<Item = (SourceRecord, Option<Outgoing>)>,
+        records: Vec<SourceRecord>,
+        batch: Vec<Option<Outgoing>>,
     ) -> Result<(), Failure> {
         let mut inner = self.lock();
         if !inner.gave_up {
-            for (record, outgoing) in batch {
+            for (record, outgoing) in records.into_iter().zip(batch) {
                 let ticket = inner.submit(outgoing);
                 inner.upstream.retained.push_back(Retained { ticket, record });
             }
@@ -765,7 +768,7 @@ mod tests {
             source_offset: Arc::new(FieldMap::new().with("position", number)),
             is_copy: false,
         };
-        delivery.submit((0..3).map(|number| Some(outgoing(number))))?;
+        delivery.submit((0..3).map(|number| Some(outgoing(number))).collect())?;
         while !delivery.is_idle() {
             delivery.progress()?;
         }

@@ -3,6 +3,10 @@
 //!
 //! A source goes poll, transform, convert, send, acknowledgement, offset write, upstream commit; a sink goes read,
 //! convert, transform, put, flush, commit. Whole batches everywhere: no message, lock or wait per record.
+//!
+//! The futures of pumps are compiled by the crate that polls them, and that one is optimised for size. So a loop over
+//! records stands in a function without generic parameters, and `#[inline(never)]` keeps it out of the future. There
+//! each move of a record would be a `rep movsb`, for a twelfth of the CPU of a sink.
 
 mod chain_settings;
 mod control;

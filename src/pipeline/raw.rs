@@ -20,6 +20,11 @@ pub(super) fn outgoing(SourceRecord { source_partition, source_offset, record }:
     Outgoing { record, source_partition, source_offset, is_copy: false }
 }
 
+#[inline(never)]
+pub(super) fn all_outgoing(records: Vec<SourceRecord>) -> Vec<Option<Outgoing>> {
+    records.into_iter().map(outgoing).map(Some).collect()
+}
+
 fn bytes(data: SchemaAndValue) -> Option<Bytes> {
     if let Value::Bytes(bytes) = data.value { Some(bytes) } else { None }
 }

@@ -385,8 +385,8 @@ impl SourcePump {
         self.enter(Phase::Send);
         self.metrics.set_active(0);
         match retained {
-            Some(retained) => self.delivery.submit_retaining(retained.into_iter().zip(batch)),
-            None => self.delivery.submit(batch.into_iter()),
+            Some(retained) => self.delivery.submit_retaining(retained, batch),
+            None => self.delivery.submit(batch),
         }
     }
 
@@ -395,7 +395,7 @@ impl SourcePump {
     async fn convert(&mut self, records: Vec<SourceRecord>) -> Result<Option<Vec<Option<Outgoing>>>, Failure> {
         let converted = match &mut self.converter {
             Chain::Here(here) if self.errors.is_off() => Some(here.convert(records, &self.control.phase)?),
-            Chain::InTask => Some(records.into_iter().map(raw::outgoing).map(Some).collect()),
+            Chain::InTask => Some(raw::all_outgoing(records)),
             Chain::Here(_) | Chain::Elsewhere(_) => self.convert_each(records).await?,
         };
         if converted.is_none() || self.control.directive() == Directive::Run {

@@ -84,7 +84,7 @@ impl DeadLetterQueue {
         self.is_open.store(true, Ordering::Release);
         let (source_partition, source_offset) = (self.place.clone(), self.place.clone());
         let outgoing = Outgoing { record: copy, source_partition, source_offset, is_copy: false };
-        self.delivery.submit(std::iter::once(Some(outgoing))).map_err(|failure| self.named(failure))?;
+        self.delivery.submit(vec![Some(outgoing)]).map_err(|failure| self.named(failure))?;
         Failpoint::DeadLetterSent.pass();
         Ok(())
     }
