@@ -1,6 +1,10 @@
 //! How long the allocator keeps free memory before it gives it back to the system.
 
+use std::cell::Cell;
 use std::ffi::{c_int, c_long};
+use std::time::{Duration, Instant};
+
+use tokio::runtime::Builder;
 
 /// Options of mimalloc 2, by their places in its header. Its crate has no names for these.
 const PURGE_DELAY: c_int = 15;
@@ -10,8 +14,12 @@ const ARENA_PURGE_MULT: c_int = 24;
 /// each batch anew, page by page, for a seventh of its CPU.
 const DELAY_MS: c_long = 100;
 
+/// A thread gives its free memory back when it has worked for so long since the last time, which takes far less.
+const WORK: Duration = Duration::from_millis(20);
+
 unsafe extern "C" {
     fn mi_option_set_default(option: c_int, value: c_long);
+    fn mi_collect(force: bool);
 }
 
 /// No other thread may run yet. Variables such as `MIMALLOC_PURGE_DELAY` win.
@@ -24,9 +32,29 @@ pub fn keep_memory_between_batches() {
     }
 }
 
+/// For threads that rest most of the time. The allocator looks at the clock only when a thread asks it for memory, so
+/// these would keep all that their last work has freed: 20 MiB after a list of 10,000 connectors.
+pub fn give_memory_back_before_rest(threads: &mut Builder) -> &mut Builder {
+    thread_local! {
+        static WOKEN: Cell<Instant> = Cell::new(Instant::now());
+        static WORKED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    }
+    let woken = || WOKEN.set(Instant::now());
+    threads.on_thread_start(woken).on_thread_unpark(woken).on_thread_park(|| {
+        let worked = WORKED.take() + WOKEN.get().elapsed();
+        if worked < WORK {
+            return WORKED.set(worked);
+        }
+        // SAFETY: any thread may call it, and it touches nothing but free memory.
+        unsafe { mi_collect(true) };
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use std::ffi::{CStr, c_char, c_void};
+    use std::fs::File;
+    use std::os::unix::fs::FileExt;
 
     use super::*;
 
@@ -35,6 +63,7 @@ mod tests {
     unsafe extern "C" {
         fn mi_register_output(output: Option<Output>, argument: *mut c_void);
         fn mi_options_print();
+        safe fn getpagesize() -> c_int;
     }
 
     /// Another version of the allocator may have other options at these places.
@@ -53,5 +82,31 @@ mod tests {
         }
         let said = SAID.lock().unwrap().clone();
         assert!(said.contains("'purge_delay': 100 ") && said.contains("'arena_purge_mult': 1 "), "{said}");
+    }
+
+    /// Whether the system has memory behind this address.
+    fn is_resident(pages: &File, address: usize) -> bool {
+        let mut entry = [0; 8];
+        pages.read_exact_at(&mut entry, (address / getpagesize() as usize * 8) as u64).unwrap();
+        u64::from_ne_bytes(entry) >> 63 == 1
+    }
+
+    #[test]
+    fn a_thread_that_rests_keeps_no_free_memory() {
+        keep_memory_between_batches();
+        let threads = give_memory_back_before_rest(Builder::new_multi_thread().worker_threads(1)).build().unwrap();
+        let work = threads.spawn(async {
+            let began = Instant::now();
+            let blocks: Vec<Vec<u8>> = (0..16_000).map(|_| vec![1; 1000]).collect();
+            while began.elapsed() < WORK {
+                std::hint::black_box(&blocks);
+            }
+            blocks.iter().map(|block| block.as_ptr().addr()).collect::<Vec<usize>>()
+        });
+        let (freed, pages) = (threads.block_on(work).unwrap(), File::open("/proc/self/pagemap").unwrap());
+        let began = Instant::now();
+        while freed.iter().filter(|address| is_resident(&pages, **address)).count() > freed.len() / 4 {
+            assert!(began.elapsed() < Duration::from_secs(10), "the thread has kept its memory");
+        }
     }
 }

@@ -162,7 +162,7 @@ impl Node {
         let [backend, internal] = open_clusters(&config, cluster, in_cluster)?;
         let (offset_file, replay) = place.parts();
         let pump_threads = pump::pump_runtime()?;
-        let rest = Builder::new_multi_thread().worker_threads(REST_THREADS).thread_name("rest").enable_all().build()?;
+        let rest = rest_runtime()?;
         let (herder, requests) = HerderHandle::channel();
         let (shutdown, stopped) = (Shutdown::default(), Stopped::default());
         let (whereabouts, shown) = watch::channel(Whereabouts::nowhere(&config.bootstrap_servers));
@@ -335,6 +335,12 @@ fn serve(rest: &Runtime, listener: std::net::TcpListener, state: RestState) -> R
 fn check_advertised(rest: &Runtime, client: Client, identity: &Identity) {
     let (identity, span) = (identity.clone(), worker_span(identity));
     rest.spawn(async move { advertised::check(&client, &identity).await }.instrument(span).boxed());
+}
+
+fn rest_runtime() -> std::io::Result<Runtime> {
+    let mut threads = Builder::new_multi_thread();
+    threads.worker_threads(REST_THREADS).thread_name("rest").enable_all();
+    crate::allocator::give_memory_back_before_rest(&mut threads).build()
 }
 
 /// The span of this worker: all lines of the log that are about it begin with its name.
