@@ -139,7 +139,7 @@ class Postgres:
         return {
             "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
             # connect-node has a connector of this class itself. With a setting that begins so it takes that of the jar.
-            "java.options": "-Xmx256m",
+            "java.options": "-XX:+UseSerialGC",
             **self.login(),
             "plugin.name": "pgoutput",
             "slot.name": prefix,

@@ -26,9 +26,16 @@ const KAFKA_MIN: (u32, u32) = (3, 6);
 /// The heap of a process, unless options speak of it.
 const HEAP: &str = "-Xmx256m";
 
+/// Its first size. On a large machine Java would begin with all of it, and new objects would wander through 70 MiB.
+const FIRST_HEAP: &str = "-XX:InitialHeapSize=64m";
+
 /// Beginnings of the options that say how large a heap is at first, and how large it may get.
 const FIRST_SIZES: [&str; 4] = ["-Xms", "-XX:InitialHeapSize", "-XX:MinHeapSize", "-XX:InitialRAM"];
 const LARGEST_SIZES: [&str; 3] = ["-Xmx", "-XX:MaxHeapSize", "-XX:MaxRAM"];
+
+/// Beginnings of options that may not go with [`FIRST_HEAP`]: a size of the part with new objects, which Java would cut
+/// down to it, and files or quotes, which may hide a smaller heap.
+const OTHER_SIZES: [&str; 7] = ["-Xmn", "-XX:NewSize", "@", "-XX:VMOptionsFile", "-XX:Flags", "\"", "'"];
 
 /// The first size of a heap whose largest one somebody else has set later: Java does not start where that is less.
 const FIRST_SIZE: &str = "-Xms16m";
@@ -279,6 +286,7 @@ fn all_options<'a>(of_environment: &[String], of_worker: &'a [String], of_connec
         options.push(COLLECTOR);
     }
     if first.or(largest).is_none() {
+        options.extend(last(&OTHER_SIZES).is_none().then_some(FIRST_HEAP));
         options.push(HEAP);
     }
     options.extend(given().filter(|option| !COLLECTORS.contains(option)));
@@ -306,18 +314,19 @@ mod tests {
     fn later_options_win_and_java_gets_one_collector() {
         let own = ["-Xshare:auto", "-XX:+ExitOnOutOfMemoryError"];
         for (worker, connector, expected) in [
-            ("", "", "-XX:+UseSerialGC -Xmx256m"),
-            ("-Da=1", "-Da=2", "-XX:+UseSerialGC -Xmx256m -Da=1 -Da=2"),
+            ("", "", "-XX:+UseSerialGC -XX:InitialHeapSize=64m -Xmx256m"),
+            ("-Da=1", "-Da=2", "-XX:+UseSerialGC -XX:InitialHeapSize=64m -Xmx256m -Da=1 -Da=2"),
+            ("", "-Xmn128m", "-XX:+UseSerialGC -Xmx256m -Xmn128m"),
             ("-Xmx1g", "-Xmx2g", "-XX:+UseSerialGC -Xmx1g -Xmx2g"),
             ("-XX:MaxRAMPercentage=50", "", "-XX:+UseSerialGC -XX:MaxRAMPercentage=50"),
             ("-Xms2g -Xmx2g", "", "-XX:+UseSerialGC -Xms2g -Xmx2g"),
             ("-Xms2g -Xmx2g", "-Xmx1g", "-XX:+UseSerialGC -Xms2g -Xmx2g -Xmx1g -Xms16m"),
             ("-Xms2g -Xmx2g", "-Xms1g -Xmx1g", "-XX:+UseSerialGC -Xms2g -Xmx2g -Xms1g -Xmx1g"),
-            ("-XX:+UseG1GC -Da=1", "-XX:+UseZGC", "-Xmx256m -Da=1 -XX:+UseZGC"),
+            ("-XX:+UseG1GC -Da=1", "-XX:+UseZGC", "-XX:InitialHeapSize=64m -Xmx256m -Da=1 -XX:+UseZGC"),
             (
                 "-XX:+UnlockExperimentalVMOptions -XX:+UseEpsilonGC",
                 "",
-                "-Xmx256m -XX:+UnlockExperimentalVMOptions -XX:+UseEpsilonGC",
+                "-XX:InitialHeapSize=64m -Xmx256m -XX:+UnlockExperimentalVMOptions -XX:+UseEpsilonGC",
             ),
         ] {
             let split = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
@@ -331,10 +340,11 @@ mod tests {
     #[test]
     fn options_of_the_environment_take_the_place_of_defaults() {
         for (variable, text, connector, expected) in [
-            ("JAVA_TOOL_OPTIONS", "-Da=1 -XX:+UseG1GC", "-Da=2", "-Xmx256m -Da=2"),
+            ("JAVA_TOOL_OPTIONS", "-Da=1 -XX:+UseG1GC", "-Da=2", "-XX:InitialHeapSize=64m -Xmx256m -Da=2"),
             ("JDK_JAVA_OPTIONS", "-XX:MaxRAMPercentage=50", "-Da=2", "-XX:+UseSerialGC -Da=2"),
             ("JAVA_TOOL_OPTIONS", "-Xms2g -Xmx2g", "-Xmx1g", "-XX:+UseSerialGC -Xmx1g -Xms16m"),
-            ("KAFKA_HEAP_OPTS", "-Xmx4g", "-Da=2", "-XX:+UseSerialGC -Xmx256m -Da=2"),
+            ("_JAVA_OPTIONS", "'-Xmx48m'", "-Da=2", "-XX:+UseSerialGC -Xmx256m -Da=2"),
+            ("KAFKA_HEAP_OPTS", "-Xmx4g", "-Da=2", "-XX:+UseSerialGC -XX:InitialHeapSize=64m -Xmx256m -Da=2"),
         ] {
             let of_environment = options_of_java(&[(variable.to_owned(), text.to_owned())].into());
             let connector = connector.split(' ').map(str::to_owned).collect::<Vec<_>>();

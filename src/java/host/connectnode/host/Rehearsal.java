@@ -6,22 +6,26 @@ import java.net.UnixDomainSocketAddress;
 import java.nio.channels.ServerSocketChannel;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigDef;
 import org.apache.kafka.connect.connector.Task;
 import org.apache.kafka.connect.data.Schema;
 import org.apache.kafka.connect.errors.ConnectException;
+import org.apache.kafka.connect.sink.SinkRecord;
+import org.apache.kafka.connect.sink.SinkTask;
 import org.apache.kafka.connect.source.SourceConnector;
 import org.apache.kafka.connect.source.SourceRecord;
 import org.apache.kafka.connect.source.SourceTask;
 
 /**
- * Plays the worker for a source of its own, from the check of its configuration to its first record, and then does what
- * {@link Describe} does, with the same arguments. So this process has loaded what a connector needs when it ends, and
- * archives it: see `src/java/catalog/archive.rs`. Without the play there is less in the archive.
+ * Plays the worker for a source and a sink task of its own, from the check of a configuration to their first records,
+ * and then does what {@link Describe} does, with the same arguments. So this process has loaded what a connector needs
+ * when it ends, and archives it: see `src/java/catalog/archive.rs`. Without the play there is less in the archive.
  */
 public final class Rehearsal {
     /** It takes half a second. */
@@ -102,7 +106,23 @@ public final class Rehearsal {
                 ask(task, new Out().begin(Kind.STOP), Kind.STOPPED);
                 ask(connector, new Out().begin(Kind.STOP), Kind.STOPPED);
             }
+            try (Line task = open(control, 3)) {
+                playSink(task);
+            }
         }
+    }
+
+    private void playSink(Line task) {
+        Map<String, String> about = new HashMap<>(this.about);
+        about.putAll(Map.of("task.class", Writer.class.getName(), "value.config.schemas.enable", "false"));
+        TopicPartition partition = new TopicPartition(NAME, 0);
+        ask(task, new Out().begin(Kind.START_SINK).props(about), Kind.STARTED);
+        ask(task, new Out().begin(Kind.OPEN).partitions(List.of(partition)), Kind.DONE);
+        Out groupInFrame = new Out().begin(Kind.PUT).i32(1).partition(partition).i32(1).i32(-1);
+        // Offset, time and its type, key, value, and no headers.
+        ask(task, groupInFrame.i64(0).i64(0).u8(1).text(NAME).text("{}").i32(0), Kind.DONE);
+        ask(task, new Out().begin(Kind.PRE_COMMIT).i32(1).partition(partition).i64(1), Kind.COMMITTABLE);
+        ask(task, new Out().begin(Kind.STOP), Kind.STOPPED);
     }
 
     private Line open(Line control, int number) throws IOException {
@@ -178,6 +198,28 @@ public final class Rehearsal {
         @Override
         public List<SourceRecord> poll() {
             return List.of(new SourceRecord(PARTITION, Map.of("line", 1L), NAME, Schema.STRING_SCHEMA, "a line"));
+        }
+
+        @Override
+        public void stop() {
+            // Nothing is open.
+        }
+
+        @Override
+        public String version() {
+            return "1";
+        }
+    }
+
+    static final class Writer extends SinkTask {
+        @Override
+        public void start(Map<String, String> config) {
+            // Nothing is opened.
+        }
+
+        @Override
+        public void put(Collection<SinkRecord> records) {
+            // The way here is all that counts.
         }
 
         @Override

@@ -60,10 +60,14 @@ final class SinkRecords {
             int partition = in.i32();
             int count = in.i32();
             int place = in.i32();
-            In records = place < 0 ? in : window.at(place);
-            for (int i = 0; i < count; i++) {
-                next.accept(record(topic, partition, records));
-            }
+            group(topic, partition, count, place < 0 ? in : window.at(place), next);
+        }
+    }
+
+    /** Java compiles a method with a hot loop twice, and with all that it calls. So this one has nothing else. */
+    private void group(String topic, int partition, int count, In in, Consumer<SinkRecord> next) {
+        for (int i = 0; i < count; i++) {
+            next.accept(record(topic, partition, in));
         }
     }
 
