@@ -199,9 +199,13 @@ impl StringConverter {
         })
     }
 
+    #[inline(always)]
     fn read(&self, bytes: Option<&Bytes>) -> SchemaAndValue {
-        let value = bytes.map_or(Value::Null, |bytes| Value::String(self.encoding.decode(bytes)));
-        SchemaAndValue::new(LazyLock::force(&schema::OPTIONAL_STRING).clone(), value)
+        let schema = Some(LazyLock::force(&schema::OPTIONAL_STRING).clone());
+        match bytes {
+            None => SchemaAndValue { schema, value: Value::Null },
+            Some(bytes) => SchemaAndValue { schema, value: Value::String(self.encoding.decode(bytes)) },
+        }
     }
 }
 

@@ -201,14 +201,17 @@ impl SinkConverter {
         phase.enter(Phase::Convert);
         let topics: Vec<ByteString> = read.partitions.iter().map(|origin| ByteString::from(&*origin.topic)).collect();
         records.clear();
-        records.reserve(read.records.len());
-        // They are dropped where they are: each move of a record is a copy of it.
-        for record in read.records.drain(..).as_slice() {
-            let source = record.source as usize;
-            let origin = &read.partitions[source];
-            match self.decode(record, origin, &topics[source]) {
-                Ok(decoded) => records.push(placed(decoded, record, origin)),
-                Err(refusal) => return Err(refusal.of_sink(origin, record.offset, records)),
+        // A record is large, and each move is a copy of it. So all are made, filled and dropped where they stay.
+        let consumed = read.records.drain(..);
+        records.extend(consumed.as_slice().iter().map(|record| {
+            let origin = &read.partitions[record.source as usize];
+            placed(without_data(record, origin, &topics[record.source as usize]), record, origin)
+        }));
+        for (at, record) in consumed.as_slice().iter().enumerate() {
+            let origin = &read.partitions[record.source as usize];
+            if let Err(refusal) = self.decode_into(record, origin, &mut records[at].record) {
+                records.truncate(at);
+                return Err(refusal.of_sink(origin, record.offset, records));
             }
         }
         if !self.chain.is_empty() {
@@ -292,44 +295,55 @@ impl SinkConverter {
     }
 
     /// The record with data. `topic` is the text of `origin.topic`.
-    #[inline(always)]
     fn decode(
         &mut self,
         record: &ConsumerRecord,
         origin: &TopicPartition,
         topic: &ByteString,
     ) -> Result<Record, Refusal> {
-        let restored;
-        let (record, origin, topic) = match &self.replay {
-            None => (record, origin, topic),
-            Some(replay) => {
-                let (origin, record) = replay.restore(origin, record);
-                restored = (ByteString::from(&*origin.topic), record, origin);
-                (&restored.1, &restored.2, &restored.0)
-            }
-        };
+        let mut decoded = without_data(record, origin, topic);
+        self.decode_into(record, origin, &mut decoded).map(|()| decoded)
+    }
+
+    /// Gives its data to a record that is [`without_data`].
+    #[inline]
+    fn decode_into(&mut self, record: &ConsumerRecord, from: &TopicPartition, to: &mut Record) -> Result<(), Refusal> {
+        let Some(replay) = &self.replay else { return self.decode_as_it_is(record, to) };
+        let (origin, record) = replay.restore(from, record);
+        *to = without_data(&record, &origin, &ByteString::from(&*origin.topic));
+        self.decode_as_it_is(&record, to)
+    }
+
+    fn decode_as_it_is(&mut self, record: &ConsumerRecord, to: &mut Record) -> Result<(), Refusal> {
         let Converters { key, value, header } = &mut self.converters;
-        let data = |converter: &mut dyn Converter, bytes| converter.to_connect_data(topic, &record.headers, bytes);
-        let key = data(&mut **key, record.key.as_ref()).map_err(refused("key"))?;
-        let value = data(&mut **value, record.value.as_ref()).map_err(refused("value"))?;
-        let mut headers = Vec::with_capacity(record.headers.len());
-        for (name, bytes) in &record.headers {
+        let (topic, headers) = (&to.topic, &record.headers);
+        to.key = key.to_connect_data(topic, headers, record.key.as_ref()).map_err(refused("key"))?;
+        to.value = value.to_connect_data(topic, headers, record.value.as_ref()).map_err(refused("value"))?;
+        to.headers.reserve_exact(headers.len());
+        for (name, bytes) in headers {
             let data = header.to_connect_header(topic, name, bytes.as_ref()).map_err(refused("header"))?;
-            headers.push(Header { key: name.clone(), value: data });
+            to.headers.push(Header { key: name.clone(), value: data });
         }
-        Ok(Record {
-            topic: topic.clone(),
-            kafka_partition: Some(origin.partition),
-            kafka_offset: Some(record.offset),
-            key,
-            value,
-            timestamp: (record.timestamp >= 0).then_some(record.timestamp),
-            headers,
-        })
+        Ok(())
+    }
+}
+
+/// A record without key, value and headers. `topic` is the text of `origin.topic`.
+#[inline(always)]
+fn without_data(record: &ConsumerRecord, origin: &TopicPartition, topic: &ByteString) -> Record {
+    Record {
+        kafka_partition: Some(origin.partition),
+        kafka_offset: Some(record.offset),
+        timestamp: (record.timestamp >= 0).then_some(record.timestamp),
+        topic: topic.clone(),
+        key: SchemaAndValue::NULL,
+        value: SchemaAndValue::NULL,
+        headers: Vec::new(),
     }
 }
 
 /// The record with the place where it was read.
+#[inline(always)]
 fn placed(record: Record, read: &ConsumerRecord, origin: &TopicPartition) -> SinkRecord {
     SinkRecord { record, timestamp_type: read.timestamp_type, original: origin.clone(), original_offset: read.offset }
 }

@@ -6,7 +6,7 @@
 //!
 //! The futures of pumps are compiled by the crate that polls them, and that one is optimised for size. So a loop over
 //! records stands in a function without generic parameters, and `#[inline(never)]` keeps it out of the future. There
-//! each move of a record would be a `rep movsb`, for a twelfth of the CPU of a sink.
+//! each move of a record would be a `rep movsb`, which is slow for so few bytes.
 
 mod chain_settings;
 mod control;
