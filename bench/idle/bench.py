@@ -63,7 +63,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--scenarios", default=",".join(SCENARIOS),
                         help=f"which, and in which order (default {','.join(SCENARIOS)})")
     parser.add_argument("--java", dest="sides", action="store_const", const=["node", "java"], default=["node"],
-                        help="measures Kafka's worker too: without connectors, and in slow_sinks and latency")
+                        help="measures Kafka's worker too: without connectors, in slow_sinks, latency, posts and sinks")
     parser.add_argument("--rounds", type=int, default=1, help="rounds of each scenario (default 1)")
     parser.add_argument("--seconds", type=float, default=20, help="how long each figure is taken (default 20)")
     parser.add_argument("--node", default=str(ROOT / "target/release/connect-node"), help="the connect-node to measure")

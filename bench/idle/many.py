@@ -9,6 +9,8 @@ from rest import cpu_percents
 from worker import PHASE_SECONDS, Worker
 
 CLIENTS = 16
+# Kafka's worker has three threads for each connector.
+JAVA_CONNECTORS_MAX = 1_000
 # A look at thousands of connectors costs the worker something.
 LOOK_SECONDS = 1
 TITLES = {"cpu": ("CPU", "% of a core"), "mib": ("memory", "MiB"), "threads": ("threads", "")}
@@ -25,8 +27,13 @@ class Many:
                         for key, (title, unit) in TITLES.items()]
 
     def run(self, bench, name: str) -> dict:
+        if self.count > JAVA_CONNECTORS_MAX:
+            return {"node": self.measure(bench, "node", name)}
+        return bench.each_side(name, self.measure)
+
+    def measure(self, bench, side: str, name: str) -> dict:
         bench.broker.create_topic(name)
-        with bench.worker(name) as worker:
+        with bench.worker(name, side=side) as worker:
             files = bench.work / name / "files"
             files.mkdir()
             configs = {f"{name}-{number}": self.config(name, files / str(number)) for number in range(self.count)}
@@ -35,9 +42,8 @@ class Many:
                 list(clients.map(worker.create, configs.keys(), configs.values()))
             await_running(worker, self.count)
             process = worker.process
-            figures = {"cpu": cpu_percents(bench.seconds, process), "mib": [process.memory_mib("VmRSS")],
-                       "threads": [process.status("Threads")]}
-        return {"node": figures}
+            return {"cpu": cpu_percents(bench.seconds, process), "mib": [process.memory_mib("VmRSS")],
+                    "threads": [process.status("Threads")]}
 
     def config(self, topic: str, file) -> dict:
         file.touch()

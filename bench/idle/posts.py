@@ -3,7 +3,7 @@
 import statistics
 import time
 
-from common import expect
+from worker import Worker
 
 CONNECTORS = 200
 FIGURES = [
@@ -13,15 +13,21 @@ FIGURES = [
 
 
 def run(bench, name: str) -> dict:
+    return bench.each_side(name, measure)
+
+
+def measure(bench, side: str, name: str) -> dict:
     bench.broker.create_topic(name)
-    with bench.worker(name) as worker:
-        taken = [post_ms(worker.port, f"{name}-{number}", name) for number in range(CONNECTORS)]
+    file = bench.work / f"{name}.txt"
+    file.touch()
+    config = {"connector.class": "FileStreamSource", "topic": name, "file": file}
+    with bench.worker(name, side=side) as worker:
+        taken = [post_ms(worker, f"{name}-{number}", config) for number in range(CONNECTORS)]
     hundredths = statistics.quantiles(taken, n=100, method="inclusive")
-    return {"node": {"post_p50_ms": [hundredths[49]], "post_p99_ms": [hundredths[98]]}}
+    return {"post_p50_ms": [hundredths[49]], "post_p99_ms": [hundredths[98]]}
 
 
-def post_ms(port: int, name: str, topic: str) -> float:
-    config = {"connector.class": "DatagenSource", "topic": topic, "template": "orders", "rate": "1"}
+def post_ms(worker: Worker, name: str, config: dict) -> float:
     begin = time.monotonic()
-    expect(201, port, "POST", "/connectors", {"name": name, "config": config})
+    worker.create(name, config)
     return 1000 * (time.monotonic() - begin)

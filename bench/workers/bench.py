@@ -65,13 +65,13 @@ def main():
 
 
 def turns(options):
-    """Each scenario, by the name of its run: once, or in turn with another connect-node. The first to run has the
-    broker at its slowest, so the other one begins each second turn."""
+    """Each scenario, by the name of its run: once, several times, or in turn with another connect-node. The first to
+    run has the broker at its slowest, so the other one begins each second turn."""
     scenarios = options.scenarios.split(",")
-    if not options.beside:
+    if not options.beside and not options.turns:
         return {name: (name, options.node) for name in scenarios}
-    sides = [("", options.node), (" beside", options.beside)]
-    return {f"{name}{side} {turn + 1}": (name, node) for name in scenarios for turn in range(options.turns)
+    sides = [("", options.node), *([(" beside", options.beside)] if options.beside else [])]
+    return {f"{name}{side} {turn + 1}": (name, node) for name in scenarios for turn in range(options.turns or 4)
             for side, node in (sides if turn % 2 else reversed(sides))}
 
 
@@ -102,7 +102,7 @@ def parse_options():
     parser.add_argument("--exactly-once", action="store_true", help="sources write in transactions, and no record of theirs may come twice")
     parser.add_argument("--node", default=str(ROOT / "target/release/connect-node"), help="the connect-node to measure")
     parser.add_argument("--beside", help="another one, such as a former release, that runs each scenario in turn with it on the same broker")
-    parser.add_argument("--turns", type=int, default=4, help="of both, with --beside (default 4)")
+    parser.add_argument("--turns", type=int, help="of each scenario, on the same broker (default 1, and 4 with --beside)")
     parser.add_argument("--keep-logs", action="store_true", help="keep the workers' logs; CONNECT_NODE_LOG says what they hold")
     parser.add_argument("--json", default=str(ROOT / "target/workers.json"), help="where all figures go")
     return parser.parse_args()
@@ -159,6 +159,9 @@ def writers(options, group):
     group.settle()
     group.claims()
     names = [f"w{n}" for n in range(500)]
+    calm = sum(group.cpu_seconds().values())
+    time.sleep(CALM_SECONDS)
+    calm = (sum(group.cpu_seconds().values()) - calm) / CALM_SECONDS
     begin, cpu_before = time.monotonic(), group.cpu_seconds()
     with concurrent.futures.ThreadPoolExecutor(20) as clients:
         answers = list(clients.map(lambda name: group.post(name, random.randrange(5), group.idle()), names))
@@ -173,6 +176,7 @@ def writers(options, group):
     statuses = [status for status, _ in answers]
     return {"answers 201": statuses.count(201), "other answers": sorted(set(statuses) - {201}), "POST p50, ms": percentile(taken, 50),
             "POST p99, ms": percentile(taken, 99), "all created, s": created - begin, **cpu, "all running, s": running - begin,
+            "cores that workers and broker take without POSTs": calm,
             **split(group.claims(), names), **gaps(group, [])}
 
 
@@ -245,6 +249,8 @@ SCENARIOS = {"join": join, "leave": death.leave, "kill": death.kill, "rolling": 
 RELAYED = ["cut_gossip", "cut_kafka", "cut_both", "loss", "flood", "soak"]
 # Workers of these.
 CUT_WORKERS = 3
+# How long the CPU is taken before the writers begin.
+CALM_SECONDS = 3
 
 
 if __name__ == "__main__":

@@ -1,0 +1,88 @@
+"""One table of all marks, from the figures that bench/marks/run has written: table.py FOLDER PROGRAM"""
+
+import json
+import pathlib
+import statistics
+import sys
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from common import number
+
+# The broker compiles its code for transactions during so many turns of the writers.
+COLD_TURNS = 2
+
+
+class Row(NamedTuple):
+    title: str
+    node: float
+    mark: float | None = None
+    java: float | None = None
+    client: float | None = None
+
+    def __str__(self) -> str:
+        is_missed = self.mark is not None and self.node > self.mark
+        node = f"**{number(self.node)}**" if is_missed else number(self.node)
+        others = ["" if value is None else number(value) for value in (self.mark, self.java, self.client)]
+        return f"| {' | '.join([self.title, node, *others])} |"
+
+
+def idle(scenarios: dict) -> Iterator[Row]:
+    def row(title: str, scenario: str, key: str, mark: float | None = None) -> Row:
+        sides = scenarios[scenario]["medians"]
+        return Row(title, sides["node"][key], mark, sides.get("java", {}).get(key))
+
+    client = scenarios["records"]["medians"]["node"]["client_record_us"]
+    title = "a source with 50 records a second, µs of CPU per record"
+    yield row(title, "records", "one_record_us", 30)._replace(client=client)
+    yield row("a hundred of them", "records", "hundred_record_us", 30)
+    yield row("a worker without connectors, % of a core", "records", "idle_cpu", 0.5)
+    yield row("10,000 idle sources, % of a core", "sources", "cpu", 5)
+    yield row("their MiB", "sources", "mib", 250)
+    yield row("1,000 idle sinks of one topic, % of a core", "sinks", "cpu", 5)
+    yield row("their MiB", "sinks", "mib", 200)
+    yield row("their threads", "sinks", "threads", 100)
+    yield row("the cost of 30 idle workers for the broker, % of a core", "group", "workers_cpu", 10)
+    yield row("one POST after the other, p50, ms", "posts", "post_p50_ms", 30)
+    yield row("the first panic of a plug-in, MiB", "panic", "panic_mib", 10)
+
+
+def bulk(sides: dict) -> Iterator[Row]:
+    def cpu(way: str) -> list[float]:
+        return [sides[side][f"{way}_cpu_seconds_per_million"] for side in ("node", "java", "floor")]
+
+    node, java, client = cpu("source")
+    yield Row("a source in bulk, CPU seconds per million lines", node, None, java, client)
+    yield Row("its ratio to the bare client", node / client, 1.3)
+    node, java, client = cpu("sink")
+    yield Row("a sink in bulk, CPU seconds per million lines", node, None, java, client)
+    yield Row("its ratio to the bare client", node / client, 1.5)
+    yield Row("its ratio to the bare client that writes the file", node / sides["copy"]["sink_cpu_seconds_per_million"])
+    yield Row("its ratio to Kafka's worker, %", 100 * node / java, 12.5)
+    yield Row("peak memory in bulk, MiB", sides["node"]["peak_mib"], 80, sides["java"]["peak_mib"])
+
+
+def writers(turns: list[dict]) -> Iterator[Row]:
+    for broker, some in [("new", turns[:1]), ("warm", turns[COLD_TURNS:])]:
+        for part, mark in [("p50", 100), ("p99", 400)]:
+            taken = statistics.median(turn[f"POST {part}, ms"] for turn in some)
+            yield Row(f"500 POSTs by 20 clients at five workers, {broker} broker, {part}, ms", taken, mark)
+
+
+def kill(figures: dict) -> Iterator[Row]:
+    for kind in ("source", "sink"):
+        [spread] = [text for what, text in figures.items() if what.startswith(f"{kind}s: silence of a moved task")]
+        yield Row(f"`kill -9` of a worker until a {kind} goes on, median, s", float(spread.split(" / ")[0]), 0.8)
+
+
+def main() -> None:
+    folder, program = map(pathlib.Path, sys.argv[1:])
+    figures = {file.stem: json.loads(file.read_text()) for file in folder.glob("*.json")}
+    print("| | connect-node | wanted at most | Kafka's worker | bare client |\n| --- | ---: | ---: | ---: | ---: |")
+    print(*idle(figures["idle"]["scenarios"]), *bulk(figures["bulk"]["medians"]),
+          *writers(list(figures["writers"].values())), *kill(figures["kill"]["kill"]),
+          Row("the program, MB", program.stat().st_size / 1e6, 25), sep="\n")
+
+
+if __name__ == "__main__":
+    main()
