@@ -1,4 +1,7 @@
-"""One table of all marks, from the figures that bench/marks/run has written: table.py FOLDER PROGRAM"""
+"""One table of all marks, from the figures that bench/marks/run has written: table.py FOLDER PROGRAM
+
+The scenarios of bench/idle have their own marks.
+"""
 
 import json
 import pathlib
@@ -7,6 +10,7 @@ import sys
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from bench import SCENARIOS
 from common import number
 
 # The broker compiles its code for transactions during so many turns of the writers.
@@ -28,23 +32,24 @@ class Row(NamedTuple):
 
 
 def idle(scenarios: dict) -> Iterator[Row]:
-    def row(title: str, scenario: str, key: str, mark: float | None = None) -> Row:
+    def row(title: str, scenario: str, key: str) -> Row:
+        [(_, _, mark)] = [wanted for name, _, _, wanted in SCENARIOS[scenario].FIGURES if name == key]
         sides = scenarios[scenario]["medians"]
         return Row(title, sides["node"][key], mark, sides.get("java", {}).get(key))
 
     client = scenarios["records"]["medians"]["node"]["client_record_us"]
     title = "a source with 50 records a second, µs of CPU per record"
-    yield row(title, "records", "one_record_us", 30)._replace(client=client)
-    yield row("a hundred of them", "records", "hundred_record_us", 30)
-    yield row("a worker without connectors, % of a core", "records", "idle_cpu", 0.5)
-    yield row("10,000 idle sources, % of a core", "sources", "cpu", 5)
-    yield row("their MiB", "sources", "mib", 250)
-    yield row("1,000 idle sinks of one topic, % of a core", "sinks", "cpu", 5)
-    yield row("their MiB", "sinks", "mib", 200)
-    yield row("their threads", "sinks", "threads", 100)
-    yield row("the cost of 30 idle workers for the broker, % of a core", "group", "workers_cpu", 10)
-    yield row("one POST after the other, p50, ms", "posts", "post_p50_ms", 30)
-    yield row("the first panic of a plug-in, MiB", "panic", "panic_mib", 10)
+    yield row(title, "records", "one_record_us")._replace(client=client)
+    yield row("a hundred of them", "records", "hundred_record_us")
+    yield row("a worker without connectors, % of a core", "records", "idle_cpu")
+    yield row("10,000 idle sources, % of a core", "sources", "cpu")
+    yield row("their MiB", "sources", "mib")
+    yield row("1,000 idle sinks of one topic, % of a core", "sinks", "cpu")
+    yield row("their MiB", "sinks", "mib")
+    yield row("their threads", "sinks", "threads")
+    yield row("the cost of 30 idle workers for the broker, % of a core", "group", "workers_cpu")
+    yield row("one POST after the other, p50, ms", "posts", "post_p50_ms")
+    yield row("the first panic of a plug-in, MiB", "panic", "panic_mib")
 
 
 def bulk(sides: dict) -> Iterator[Row]:

@@ -102,7 +102,8 @@ def parse_options():
     parser.add_argument("--exactly-once", action="store_true", help="sources write in transactions, and no record of theirs may come twice")
     parser.add_argument("--node", default=str(ROOT / "target/release/connect-node"), help="the connect-node to measure")
     parser.add_argument("--beside", help="another one, such as a former release, that runs each scenario in turn with it on the same broker")
-    parser.add_argument("--turns", type=int, help="of each scenario, on the same broker (default 1, and 4 with --beside)")
+    parser.add_argument("--turns", type=int,
+                        help="of each scenario, on the same broker (default 1, and 4 with --beside)")
     parser.add_argument("--keep-logs", action="store_true", help="keep the workers' logs; CONNECT_NODE_LOG says what they hold")
     parser.add_argument("--json", default=str(ROOT / "target/workers.json"), help="where all figures go")
     return parser.parse_args()
