@@ -74,7 +74,8 @@ def build_plugins(work):
     place = work / "plugins/bench"
     place.mkdir(parents=True)
     libraries = ":".join(str(jar) for name in ["connect-api", "kafka-clients"] for jar in LIB.glob(f"{name}-*.jar"))
-    subprocess.run(["javac", "--release", "17", "-cp", libraries, "-d", work / "classes",
+    # Java would otherwise make classes for the text of a report, amid the measurement.
+    subprocess.run(["javac", "--release", "17", "-XDstringConcat=inline", "-cp", libraries, "-d", work / "classes",
                     *SOURCES.glob("bench/*.java")], check=True)
     subprocess.run(["jar", "--create", "--file", place / "bench.jar", "-C", work / "classes", "bench",
                     "-C", SOURCES, "META-INF"], check=True)

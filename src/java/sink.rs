@@ -366,8 +366,8 @@ fn batches_of_runs(batches: &[Vec<Run<'_>>], window: &Window) -> Result<Pieces> 
         for run in runs {
             out.partition(run.partition).count(run.count);
             match window.place_of(run.block) {
-                Some(place) => _ = out.count(place),
-                None => blocks.push((out.i32(IN_FRAME).size(), run.block)),
+                Some(place) => _ = out.count(place).count(run.block.len()),
+                None => blocks.push((out.i32(IN_FRAME).count(run.block.len()).size(), run.block)),
             }
         }
     }
@@ -389,20 +389,23 @@ pub(super) fn with_records(mut out: Out, records: &[SinkRecord]) -> Result<Bytes
     out.count(records.chunk_by(same).count());
     for group in records.chunk_by(same) {
         out.partition(&group[0].original).count(group.len()).i32(IN_FRAME);
-        for record in group {
-            let timestamp_type = match record.timestamp_type {
-                TimestampType::NoTimestamp => 0,
-                TimestampType::CreateTime => 1,
-                TimestampType::LogAppendTime => 2,
-            };
-            out.i64(record.original_offset).i64(record.timestamp.unwrap_or(-1)).u8(timestamp_type);
-            out.bytes(raw(&record.key)?).bytes(raw(&record.value)?).count(record.headers.len());
-            for header in &record.headers {
-                out.text(&header.key).bytes(raw(&header.value)?);
-            }
-        }
+        out.with_length(|out| group.iter().try_for_each(|record| write_record(out, record)))?;
     }
     out.end_long()
+}
+
+fn write_record(out: &mut Out, record: &SinkRecord) -> Result<()> {
+    let timestamp_type = match record.timestamp_type {
+        TimestampType::NoTimestamp => 0,
+        TimestampType::CreateTime => 1,
+        TimestampType::LogAppendTime => 2,
+    };
+    out.i64(record.original_offset).i64(record.timestamp.unwrap_or(-1)).u8(timestamp_type);
+    out.bytes(raw(&record.key)?).bytes(raw(&record.value)?).count(record.headers.len());
+    for header in &record.headers {
+        out.text(&header.key).bytes(raw(&header.value)?);
+    }
+    Ok(())
 }
 
 /// The worker's converters leave data as it is in Kafka.

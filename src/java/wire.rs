@@ -26,7 +26,7 @@
 //! | Levels | props logger and level | |
 //! | AlterOffsets | i32 question, props as Validate, u8 0 and list of fields, fields; or u8 1 and list of tp, i64 (-1: none) | Altered |
 //! | Open, Close | list of tp | Done or Failed |
-//! | Put | list of: tp, i32 records, i32 where they are in the window of `window.rs` (-1: they follow here). Each has i64 offset, i64 timestamp, u8 its type, bytes key, bytes value, list of: text, bytes. More such lists may follow, each for one more call that the process may make | Done or Failed, behind Passed where there were several calls |
+//! | Put | list of: tp, i32 records, i32 where they are in the window of `window.rs` (-1: they follow here), i32 their bytes. Each has i64 offset, i64 timestamp, u8 its type, bytes key, bytes value, list of: text, bytes. More such lists may follow, each for one more call that the process may make | Done or Failed, behind Passed where there were several calls |
 //! | Prepare | u8 1 where the process forgets those that it has kept, u8 1 where the first record was refused and goes on, then as Put: the process keeps what comes of them | Prepared or Failed |
 //! | PutAgain | i32 how many of the records that the process has kept, from the front on (-1: all) | Done or Failed |
 //! | PreCommit | list of tp, i64 | Committable or Failed |
@@ -278,6 +278,15 @@ impl Out {
         self.i32(value.map_or(-1, |value| length(value.len())));
         self.0.put_slice(value.unwrap_or_default());
         self
+    }
+
+    /// All that `write` adds, with its length in front.
+    pub fn with_length(&mut self, write: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let begin = self.i32(0).size();
+        write(self)?;
+        let written = length(self.size() - begin);
+        self.0[begin - 4..begin].copy_from_slice(&written.to_le_bytes());
+        Ok(())
     }
 
     pub fn text(&mut self, value: &str) -> &mut Self {

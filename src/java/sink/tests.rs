@@ -133,6 +133,7 @@ fn records_stand_together_with_those_of_their_partition() {
         let partition = group.partition()?;
         let count = group.i32()?;
         assert_eq!(group.i32(), Ok(IN_FRAME));
+        assert_eq!(group.i32(), Ok(if partition == orders(0) { 34 + 44 } else { 29 }));
         let mut records = Vec::new();
         for _ in 0..count {
             let data = (group.i64()?, group.i64()?, group.u8()?, group.bytes()?, group.bytes()?);
@@ -166,8 +167,9 @@ async fn a_block_stays_in_the_window_until_the_process_has_answered() {
 
     let mut frame = process.hears(Ask::Put).await;
     assert_eq!(frame.i32(), Ok(2));
-    for place in [0, IN_FRAME] {
-        assert_eq!((frame.partition(), frame.i32(), frame.i32()), (Ok(orders(0)), Ok(3), Ok(place)));
+    for (place, bytes) in [(0, 1 << 20), (IN_FRAME, 1)] {
+        assert_eq!((frame.partition(), frame.i32()), (Ok(orders(0)), Ok(3)));
+        assert_eq!((frame.i32(), frame.i32()), (Ok(place), Ok(bytes)));
     }
     assert_eq!((frame.u8(), frame.is_over()), (Ok(9), true));
     assert_eq!(window.place_of(&block()), Some(1 << 20));
@@ -196,8 +198,8 @@ async fn the_process_says_how_many_batches_it_has_put_and_keeps_the_one_that_is_
     assert_eq!((count, last.unwrap_err().is_retriable()), (1, true));
     let mut frame = process.hears(Ask::Put).await;
     for place in [0, 1 << 20, 2 << 20] {
-        let runs = frame.list(12, |run| Ok((run.partition()?, run.i32()?, run.i32()?)));
-        assert_eq!(runs, Ok(vec![(orders(0), 1, place)]));
+        let runs = frame.list(12, |run| Ok((run.partition()?, run.i32()?, run.i32()?, run.i32()?)));
+        assert_eq!(runs, Ok(vec![(orders(0), 1, place, 1 << 20)]));
     }
     assert!(frame.is_over(), "the next one is not in the window");
 

@@ -71,11 +71,18 @@ public class BenchSink extends SinkConnector {
         @Override
         public void put(Collection<SinkRecord> records) {
             long before = seen;
-            for (SinkRecord record : records) bytes += ((String) record.value()).length();
+            bytes += bytesOf(records);
             seen += records.size();
             for (long mark : new long[] {count / 2, count}) {
                 if (before < mark && seen >= mark) write(seen + " " + bytes + "\n");
             }
+        }
+
+        /** Java compiles `put` anew at the first report, which begins the second half. This loop is spared that. */
+        private static long bytesOf(Collection<SinkRecord> records) {
+            long bytes = 0;
+            for (SinkRecord record : records) bytes += ((String) record.value()).length();
+            return bytes;
         }
 
         private void write(String line) {

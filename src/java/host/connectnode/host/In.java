@@ -13,11 +13,8 @@ import org.apache.kafka.common.TopicPartition;
 /** A frame that was read. It counts until its line reads the next one. */
 final class In {
     private static final char REPLACEMENT = '\uFFFD';
-    private static final int SCRATCH_BYTES = 16 << 10;
 
     private ByteBuffer payload;
-    /** A string is made from an array, which it copies. Null until one is needed. */
-    private byte[] scratch;
     private int kind;
 
     In() {
@@ -100,19 +97,9 @@ final class In {
         return text.indexOf(REPLACEMENT) < 0 ? text : strict(bytes);
     }
 
-    /** Bytes as Java reads UTF-8, whatever they are. */
-    String anyText() {
-        int length = i32();
-        if (length < 0) {
-            return null;
-        }
-        need(length);
-        if (scratch == null) {
-            scratch = new byte[SCRATCH_BYTES];
-        }
-        byte[] bytes = length <= SCRATCH_BYTES ? scratch : new byte[length];
-        payload.get(bytes, 0, length);
-        return new String(bytes, 0, length, StandardCharsets.UTF_8);
+    /** Copies so many bytes to the front of an array. */
+    void copy(int length, byte[] to) {
+        need(length).get(to, 0, length);
     }
 
     private String strict(byte[] bytes) {

@@ -119,7 +119,8 @@ public final class Rehearsal {
         ask(task, new Out().begin(Kind.START_SINK).props(about), Kind.STARTED);
         ask(task, new Out().begin(Kind.OPEN).partitions(List.of(partition)), Kind.DONE);
         Out groupInFrame = new Out().begin(Kind.PUT).i32(1).partition(partition).i32(1).i32(-1);
-        // Offset, time and its type, key, value, and no headers.
+        // The bytes of the record, then its offset, time and the type of that, key, value, and no headers.
+        groupInFrame.i32(8 + 8 + 1 + (4 + NAME.length()) + (4 + 2) + 4);
         ask(task, groupInFrame.i64(0).i64(0).u8(1).text(NAME).text("{}").i32(0), Kind.DONE);
         ask(task, new Out().begin(Kind.PRE_COMMIT).i32(1).partition(partition).i64(1), Kind.COMMITTABLE);
         ask(task, new Out().begin(Kind.STOP), Kind.STOPPED);

@@ -1,5 +1,6 @@
 package connectnode.host;
 
+import java.lang.ref.WeakReference;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Consumer;
@@ -13,18 +14,20 @@ import org.apache.kafka.connect.sink.SinkRecord;
 
 /** Reads the records of a sink task, converts and transforms them. */
 final class SinkRecords {
-    private static final int LEAST_GROUP_BYTES = 16;
+    private static final int LEAST_GROUP_BYTES = 20;
     /** Records have it since Kafka 3.6. With older jars nobody asks for it. */
     private static final boolean HAVE_PLACES = havePlaces();
 
     private final Chain<SinkRecord> chain;
     /** See {@link Window}. Null: there is none. */
     private final In window;
-    /** Texts are made through one array for all: a new one for each would double the garbage. */
+    /** Texts are made straight from the array of their group: one of their own would double the garbage. */
     private final boolean hasTextKeys;
     private final boolean hasTextValues;
     /** Used for all records that have none. */
     private RecordHeaders noHeaders = new RecordHeaders();
+    /** The array of the last group. The next one has it again, unless the heap was short of room in between. */
+    private WeakReference<byte[]> array = new WeakReference<>(null);
 
     SinkRecords(Chain<SinkRecord> chain, In window) {
         this.window = window;
@@ -60,23 +63,34 @@ final class SinkRecords {
             int partition = in.i32();
             int count = in.i32();
             int place = in.i32();
-            group(topic, partition, count, place < 0 ? in : window.at(place), next);
+            int length = in.i32();
+            group(topic, partition, count, copy(place < 0 ? in : window.at(place), length), next);
         }
     }
 
+    private Packed copy(In from, int length) {
+        byte[] bytes = array.get();
+        if (bytes == null || bytes.length < length) {
+            bytes = new byte[length];
+            array = new WeakReference<>(bytes);
+        }
+        from.copy(length, bytes);
+        return new Packed(bytes, length);
+    }
+
     /** Java compiles a method with a hot loop twice, and with all that it calls. So this one has nothing else. */
-    private void group(String topic, int partition, int count, In in, Consumer<SinkRecord> next) {
+    private void group(String topic, int partition, int count, Packed in, Consumer<SinkRecord> next) {
         for (int i = 0; i < count; i++) {
             next.accept(record(topic, partition, in));
         }
     }
 
-    private SinkRecord record(String topic, int partition, In in) {
+    private SinkRecord record(String topic, int partition, Packed in) {
         long offset = in.i64();
         long timestamp = in.i64();
         TimestampType type = timestampType(in.u8());
-        Object keyData = hasTextKeys ? in.anyText() : in.bytes();
-        Object valueData = hasTextValues ? in.anyText() : in.bytes();
+        Object keyData = hasTextKeys ? in.text() : in.bytes();
+        Object valueData = hasTextValues ? in.text() : in.bytes();
         RecordHeaders headers = headers(in);
         if (chain.hasStopped()) {
             return readAt(topic, partition, offset, chain.goOn());
@@ -119,8 +133,8 @@ final class SinkRecords {
         }
     }
 
-    private RecordHeaders headers(In in) {
-        int count = in.count(8);
+    private RecordHeaders headers(Packed in) {
+        int count = in.i32();
         RecordHeaders headers = count == 0 ? noHeaders : new RecordHeaders();
         for (int i = 0; i < count; i++) {
             headers.add(in.text(), in.bytes());
