@@ -195,7 +195,11 @@ impl Process {
         if let Some(held) = before.holder().filter(|held| Some(held.incarnation) != own)
             && !matches!(&register, Register::Ours(next) if next.same_claim(held))
         {
-            self.traces.contested.insert(unit, until);
+            let is_over = self.members.iter().all(|member| member.incarnation != held.incarnation);
+            let promised = self.traces.promised.get(&held.incarnation).filter(|_| is_over);
+            let earliest = promised.map_or(until, |lease_ms| self.local(now).plus(*lease_ms));
+            let before = self.traces.contested.get(&unit).map_or(earliest, |ends| *ends.start());
+            self.traces.contested.insert(unit, earliest.max(before)..=until);
         }
         if let Register::Ours(fields) = register {
             self.traces.folded = self.traces.folded.max(Some(fields.at));

@@ -100,6 +100,7 @@ impl World {
                         Member { plugins, lease_ms, ..member.clone() }
                     };
                     process.members = process.fold.members.iter().map(told).collect();
+                    process.traces.read_members(&process.members, self.setup.fence_ms);
                 }
             }
             let tell = if process.opened { record.is_some() } else { offset + 1 == to };

@@ -2,8 +2,8 @@
 //! true.
 //!
 //! The true reason is worked out from what a process has read, written and been told, beside its control plane. Facts
-//! that only a control plane knows, the worker that it has assigned a unit to, since when the older set is over and how
-//! long others have promised their leases to last, are taken as it says them.
+//! that only a control plane knows, the worker that it has assigned a unit to and since when the older set is over, are
+//! taken as it says them.
 
 use std::fmt::Write;
 
@@ -169,11 +169,9 @@ impl View<'_> {
             Waiting::SecondChoice(ms) => self.is_free(unit) && takers > 1 && self.looks_again(*ms),
             Waiting::ClaimNotRead => traces.claims.get(&unit).is_some_and(|claim| !self.is_own_claim(unit, *claim)),
             Waiting::NoLease => !self.leased[partition_of(unit)],
-            // No longer than the fence time; how much shorter is for the control plane to know.
             Waiting::Contested(ms) => {
-                let until = traces.contested.get(&unit);
-                let is_long_enough = until.is_some_and(|until| self.now.plus(*ms) <= *until);
-                self.is_own(unit) && is_long_enough && self.looks_again(*ms)
+                let is_right = traces.contested.get(&unit).is_some_and(|ends| ends.contains(&self.now.plus(*ms)));
+                self.is_own(unit) && is_right && self.looks_again(*ms)
             }
             Waiting::Behind => {
                 let position = process.positions[CONFIG] as i64;
@@ -201,7 +199,7 @@ impl View<'_> {
 
     /// Whether a unit may keep another one of its connector, of this set, from running.
     fn closes(&self, unit: UnitNumber, other: UnitNumber, set: i64) -> bool {
-        let is_contested = self.process.traces.contested.get(&unit).is_some_and(|until| self.now < *until);
+        let is_contested = self.process.traces.contested.get(&unit).is_some_and(|ends| self.now < *ends.end());
         let runs = self.process.running.get(&unit).is_some_and(|running| running.set < set);
         let is_quiet = match self.last(unit) {
             Register::Ours(fields) if fields.held => fields.set >= set,

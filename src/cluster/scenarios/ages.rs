@@ -47,7 +47,7 @@ fn tells_how_old_the_last_replacement_is_that_it_has_read() {
     let for_ms = |worker: &Scenario| worker.plane.aged().map(|aged| aged.for_ms);
     worker.wait(2000);
     let before = for_ms(&worker).unwrap();
-    assert!(before >= 1500);
+    assert!(before >= 2000);
     worker.read("connector-c", held(3, 1));
     assert_eq!(for_ms(&worker), Some(before), "it replaces nothing");
     worker.read("connector-c", held(4, 1));
