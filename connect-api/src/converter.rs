@@ -30,6 +30,20 @@ pub trait Converter: Send {
 
     /// The data that bytes stand for.
     fn to_connect_data(&mut self, topic: &str, headers: &[RawHeader], bytes: Option<&Bytes>) -> Result<SchemaAndValue>;
+
+    /// Sinks call this in the place of [`Converter::to_connect_data`], whose result it has to leave in `data`. That may
+    /// hold the data of an earlier record. An implementation pays only where a conversion is as cheap as a clone: it
+    /// can keep a schema that is there, and make the value of `bytes` themselves.
+    fn to_connect_data_in_place(
+        &mut self,
+        topic: &str,
+        headers: &[RawHeader],
+        bytes: Option<Bytes>,
+        data: &mut SchemaAndValue,
+    ) -> Result<()> {
+        *data = self.to_connect_data(topic, headers, bytes.as_ref())?;
+        Ok(())
+    }
 }
 
 /// A header as it stands in a topic.

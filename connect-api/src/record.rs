@@ -26,6 +26,14 @@ impl SchemaAndValue {
     pub fn new(schema: impl Into<Option<SchemaRef>>, value: impl Into<Value>) -> Self {
         SchemaAndValue { schema: schema.into(), value: value.into() }
     }
+
+    /// Takes a clone of the schema unless it has this very one. All threads write to the count of a shared schema.
+    #[inline]
+    pub fn set_schema(&mut self, schema: &SchemaRef) {
+        if !self.schema.as_ref().is_some_and(|present| Arc::ptr_eq(present, schema)) {
+            self.schema = Some(schema.clone());
+        }
+    }
 }
 
 /// One header; names may repeat and the order counts.

@@ -65,6 +65,18 @@ impl Converter for ByteArrayConverter {
     ) -> Result<SchemaAndValue> {
         Ok(read(bytes))
     }
+
+    fn to_connect_data_in_place(
+        &mut self,
+        _topic: &str,
+        _headers: &[RawHeader],
+        bytes: Option<Bytes>,
+        data: &mut SchemaAndValue,
+    ) -> Result<()> {
+        data.set_schema(&schema::OPTIONAL_BYTES);
+        data.value = bytes.map_or(Value::Null, Value::Bytes);
+        Ok(())
+    }
 }
 
 #[cfg(test)]

@@ -31,3 +31,25 @@ pub const PLUGINS: &[Plugin] = &[
     simple_header::PLUGIN,
     string::PLUGIN,
 ];
+
+#[cfg(test)]
+mod tests {
+    use connect_api::{Bytes, Converter, SchemaAndValue, schema};
+
+    use super::byte_array::ByteArrayConverter;
+    use super::string::StringConverter;
+
+    #[test]
+    fn data_is_the_same_in_the_place_of_any_other() {
+        let converters: [Box<dyn Converter>; 2] =
+            [Box::<StringConverter>::default(), Box::<ByteArrayConverter>::default()];
+        for mut converter in converters {
+            let mut data = SchemaAndValue::new(schema::INT32.clone(), 7);
+            for bytes in [Some(&b"text"[..]), None, Some(b""), Some(b"\xff"), Some("é".as_bytes())] {
+                let bytes = bytes.map(Bytes::copy_from_slice);
+                converter.to_connect_data_in_place("t", &[], bytes.clone(), &mut data).unwrap();
+                assert_eq!(data, converter.to_connect_data("t", &[], bytes.as_ref()).unwrap(), "{bytes:?}");
+            }
+        }
+    }
+}

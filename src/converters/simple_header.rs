@@ -46,7 +46,7 @@ impl HeaderConverter for SimpleHeaderConverter {
 
     fn to_connect_header(&mut self, _topic: &str, _key: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::NULL) };
-        let text = decode_utf8(bytes);
+        let text = decode_utf8(bytes.clone());
         let guessed = parse_string(&text);
         if self.strict && !is_same(&guessed, &text) {
             return Ok(SchemaAndValue::new(LazyLock::force(&schema::STRING).clone(), text));

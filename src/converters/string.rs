@@ -1,7 +1,5 @@
 //! `org.apache.kafka.connect.storage.StringConverter`: text in a chosen encoding, for keys, values and headers.
 
-use std::sync::LazyLock;
-
 use connect_api::converter::RawHeader;
 use connect_api::{
     ByteString, Bytes, ConfigDef, ConfigKey, ConnectError, Converter, Header, Importance, Plugin, Props, Result,
@@ -75,7 +73,7 @@ impl Encoding {
         }
     }
 
-    fn decode(self, bytes: &Bytes) -> ByteString {
+    fn decode(self, bytes: Bytes) -> ByteString {
         match self {
             Encoding::Utf8 => decode_utf8(bytes),
             Encoding::Latin1 => bytes.iter().map(|&byte| char::from(byte)).collect::<String>().into(),
@@ -89,9 +87,9 @@ impl Encoding {
                 [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
                 rest => decode_utf16(rest, u16::from_be_bytes),
             },
-            Encoding::Utf16Be => decode_utf16(bytes, u16::from_be_bytes),
-            Encoding::Utf16Le => decode_utf16(bytes, u16::from_le_bytes),
-            Encoding::Web(encoding) => decode_web(encoding, bytes).into(),
+            Encoding::Utf16Be => decode_utf16(&bytes, u16::from_be_bytes),
+            Encoding::Utf16Le => decode_utf16(&bytes, u16::from_le_bytes),
+            Encoding::Web(encoding) => decode_web(encoding, &bytes).into(),
         }
     }
 }
@@ -122,14 +120,30 @@ fn is_lacking(encoding: &'static encoding_rs::Encoding, char: char) -> bool {
     matches!(char, '\u{80}'..='\u{9f}' | '\u{5ba}') && encoding.name().starts_with("windows-")
 }
 
-/// Valid text is a slice of the same memory. Elsewhere one replacement character stands for each malformed part, cut as
-/// Java cuts it: like the Unicode standard recommends, except that a surrogate in three bytes is one part.
-pub(super) fn decode_utf8(bytes: &Bytes) -> ByteString {
-    if let Ok(text) = ByteString::try_from(bytes.clone()) {
-        return text;
+/// Valid text is the same memory.
+#[inline(always)]
+pub(super) fn decode_utf8(bytes: Bytes) -> ByteString {
+    if is_ascii(&bytes) || std::str::from_utf8(&bytes).is_ok() {
+        // SAFETY: they are UTF-8. The checked way would drop them where they are not.
+        return unsafe { ByteString::from_bytes_unchecked(bytes) };
     }
+    mend_utf8(&bytes)
+}
+
+/// The checks of the standard library end with single bytes, which take longer than all others of a short text.
+#[inline(always)]
+fn is_ascii(bytes: &[u8]) -> bool {
+    let Some(last) = bytes.last_chunk::<16>() else { return bytes.is_ascii() };
+    let all = bytes.as_chunks().0.iter().chain([last]).fold(0, |all, chunk| all | u128::from_ne_bytes(*chunk));
+    all & u128::from_ne_bytes([0x80; 16]) == 0
+}
+
+/// One replacement character stands for each malformed part, cut as Java cuts it: like the Unicode standard recommends,
+/// except that a surrogate in three bytes is one part.
+#[cold]
+fn mend_utf8(bytes: &[u8]) -> ByteString {
     let mut text = String::with_capacity(bytes.len() + 8);
-    let mut rest = bytes.as_ref();
+    let mut rest = bytes;
     loop {
         let error = match std::str::from_utf8(rest) {
             Ok(valid) => {
@@ -199,12 +213,20 @@ impl StringConverter {
         })
     }
 
-    #[inline(always)]
     fn read(&self, bytes: Option<&Bytes>) -> SchemaAndValue {
-        let schema = Some(LazyLock::force(&schema::OPTIONAL_STRING).clone());
+        let mut data = SchemaAndValue::NULL;
+        self.read_into(bytes.cloned(), &mut data);
+        data
+    }
+
+    #[inline(always)]
+    fn read_into(&self, bytes: Option<Bytes>, data: &mut SchemaAndValue) {
+        data.set_schema(&schema::OPTIONAL_STRING);
         match bytes {
-            None => SchemaAndValue { schema, value: Value::Null },
-            Some(bytes) => SchemaAndValue { schema, value: Value::String(self.encoding.decode(bytes)) },
+            None => data.value = Value::Null,
+            // Without a call, whose result would take the way through memory.
+            Some(bytes) if self.encoding == Encoding::Utf8 => data.value = Value::String(decode_utf8(bytes)),
+            Some(bytes) => data.value = Value::String(self.encoding.decode(bytes)),
         }
     }
 }
@@ -244,6 +266,17 @@ impl Converter for StringConverter {
     ) -> Result<SchemaAndValue> {
         Ok(self.read(bytes))
     }
+
+    fn to_connect_data_in_place(
+        &mut self,
+        _topic: &str,
+        _headers: &[RawHeader],
+        bytes: Option<Bytes>,
+        data: &mut SchemaAndValue,
+    ) -> Result<()> {
+        self.read_into(bytes, data);
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -267,6 +300,18 @@ mod tests {
         let read = converter.read(Some(&bytes)).value;
         assert_eq!(read.as_str().unwrap().as_ptr(), bytes.as_ptr());
         assert_eq!(converter.write(&read).unwrap().unwrap().as_ptr(), bytes.as_ptr());
+    }
+
+    /// Text that is not UTF-8 would be undefined behaviour.
+    #[test]
+    fn a_malformed_byte_is_found_at_each_place() {
+        for (length, at) in (0..70).flat_map(|length| (0..length).map(move |at| (length, at))) {
+            let mut bytes = vec![b'a'; length];
+            assert!(is_ascii(&bytes));
+            bytes[at] = 0x80;
+            let text = decode_utf8(bytes.clone().into());
+            assert_eq!(text.as_bytes(), String::from_utf8_lossy(&bytes).as_bytes(), "{at} of {length}");
+        }
     }
 
     #[test]

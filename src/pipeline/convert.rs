@@ -8,8 +8,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use bytestring::ByteString;
+use connect_api::converter::RawHeader;
 use connect_api::{
     ConnectError, Converter, Header, HeaderConverter, Record, SchemaAndValue, SinkRecord, SourceRecord, TopicPartition,
+    Value,
 };
 
 use super::outgoing::Outgoing;
@@ -182,12 +184,30 @@ pub struct SinkConverter {
     converters: Converters,
     /// Where the records come from a dead letter queue.
     pub(super) replay: Option<Arc<Replay>>,
+    /// Records that were put, without their values. They are filled again: a record is large, and most of what it has
+    /// is counted by atomic operations, although the next one has the same topic, partition and schemas.
+    spare: Vec<SinkRecord>,
 }
 
 impl SinkConverter {
     /// Configured transformations and converters.
     pub fn new(chain: TransformChain, converters: Converters) -> Self {
-        SinkConverter { chain, converters, replay: None }
+        SinkConverter { chain, converters, replay: None, spare: Vec::new() }
+    }
+
+    /// Empties `records`, and lets go of their bytes.
+    #[inline(never)]
+    pub(super) fn take_back(&mut self, records: &mut Vec<SinkRecord>) {
+        // A transformation may have changed any part of them.
+        if self.chain.is_empty() && !records.is_empty() {
+            for SinkRecord { record, .. } in records.iter_mut() {
+                record.key.value = Value::Null;
+                record.value.value = Value::Null;
+                record.headers.clear();
+            }
+            std::mem::swap(records, &mut self.spare);
+        }
+        records.clear();
     }
 
     /// Makes `records` of the batch that was read, without those that a transformation dropped.
@@ -199,21 +219,24 @@ impl SinkConverter {
         phase: &PhaseCell,
     ) -> Result<(), Failure> {
         phase.enter(Phase::Convert);
-        let topics: Vec<ByteString> = read.partitions.iter().map(|origin| ByteString::from(&*origin.topic)).collect();
-        records.clear();
-        // A record is large, and each move is a copy of it. So all are made, filled and dropped where they stay.
-        let consumed = read.records.drain(..);
-        records.extend(consumed.as_slice().iter().map(|record| {
+        self.take_back(records);
+        if !self.spare.is_empty() {
+            std::mem::swap(records, &mut self.spare);
+        }
+        records.truncate(read.records.len());
+        let mut topic = TopicText::default();
+        for (at, record) in read.records.iter_mut().enumerate() {
             let origin = &read.partitions[record.source as usize];
-            placed(without_data(record, origin, &topics[record.source as usize]), record, origin)
-        }));
-        for (at, record) in consumed.as_slice().iter().enumerate() {
-            let origin = &read.partitions[record.source as usize];
+            match records.get_mut(at) {
+                Some(spare) => place_again(spare, record, origin, &mut topic),
+                None => records.push(placed(without_data(record, origin, topic.of(origin)), record, origin)),
+            }
             if let Err(refusal) = self.decode_into(record, origin, &mut records[at].record) {
                 records.truncate(at);
                 return Err(refusal.of_sink(origin, record.offset, records));
             }
         }
+        read.records.clear();
         if !self.chain.is_empty() {
             phase.enter(Phase::Transform);
             let decoded = std::mem::take(records);
@@ -250,14 +273,10 @@ impl SinkConverter {
         }
         phase.enter(Phase::Convert);
         let (mut done, mut refused) = (0, Ok(()));
-        // The text of a topic is made once for records that follow each other.
-        let mut topic = (u32::MAX, ByteString::new());
+        let mut topic = TopicText::default();
         for record in &read.records {
             let origin = &read.partitions[record.source as usize];
-            if topic.0 != record.source {
-                topic = (record.source, ByteString::from(&*origin.topic));
-            }
-            match self.convert_one(record, origin, &topic.1, phase, retry.keeps) {
+            match self.convert_one(record, origin, topic.of(origin), phase, retry.keeps) {
                 Ok(converted) => records.extend(converted.map(|converted| placed(converted, record, origin))),
                 Err(refusal) => {
                     refused = Err(refusal);
@@ -301,24 +320,43 @@ impl SinkConverter {
         origin: &TopicPartition,
         topic: &ByteString,
     ) -> Result<Record, Refusal> {
-        let mut decoded = without_data(record, origin, topic);
-        self.decode_into(record, origin, &mut decoded).map(|()| decoded)
+        let Some(replay) = &self.replay else {
+            let mut decoded = without_data(record, origin, topic);
+            self.decode_parts(record.key.clone(), record.value.clone(), &record.headers, &mut decoded)?;
+            return Ok(decoded);
+        };
+        let (origin, record) = replay.restore(origin, record);
+        let mut decoded = without_data(&record, &origin, &ByteString::from(&*origin.topic));
+        self.decode_parts(record.key, record.value, &record.headers, &mut decoded)?;
+        Ok(decoded)
     }
 
-    /// Gives its data to a record that is [`without_data`].
-    #[inline]
-    fn decode_into(&mut self, record: &ConsumerRecord, from: &TopicPartition, to: &mut Record) -> Result<(), Refusal> {
-        let Some(replay) = &self.replay else { return self.decode_as_it_is(record, to) };
-        let (origin, record) = replay.restore(from, record);
-        *to = without_data(&record, &origin, &ByteString::from(&*origin.topic));
-        self.decode_as_it_is(&record, to)
+    /// Gives its data to a record that has its place. The one that was read may lose its key and value.
+    #[inline(always)]
+    fn decode_into(
+        &mut self,
+        read: &mut ConsumerRecord,
+        from: &TopicPartition,
+        to: &mut Record,
+    ) -> Result<(), Refusal> {
+        if self.replay.is_some() {
+            *to = self.decode(read, from, &to.topic)?;
+            return Ok(());
+        }
+        self.decode_parts(read.key.take(), read.value.take(), &read.headers, to)
     }
 
-    fn decode_as_it_is(&mut self, record: &ConsumerRecord, to: &mut Record) -> Result<(), Refusal> {
-        let Converters { key, value, header } = &mut self.converters;
-        let (topic, headers) = (&to.topic, &record.headers);
-        to.key = key.to_connect_data(topic, headers, record.key.as_ref()).map_err(refused("key"))?;
-        to.value = value.to_connect_data(topic, headers, record.value.as_ref()).map_err(refused("value"))?;
+    #[inline(always)]
+    fn decode_parts(
+        &mut self,
+        key: Option<Bytes>,
+        value: Option<Bytes>,
+        headers: &[RawHeader],
+        to: &mut Record,
+    ) -> Result<(), Refusal> {
+        let (Converters { key: of_keys, value: of_values, header }, topic) = (&mut self.converters, &to.topic);
+        of_keys.to_connect_data_in_place(topic, headers, key, &mut to.key).map_err(refused("key"))?;
+        of_values.to_connect_data_in_place(topic, headers, value, &mut to.value).map_err(refused("value"))?;
         to.headers.reserve_exact(headers.len());
         for (name, bytes) in headers {
             let data = header.to_connect_header(topic, name, bytes.as_ref()).map_err(refused("header"))?;
@@ -326,6 +364,34 @@ impl SinkConverter {
         }
         Ok(())
     }
+}
+
+/// The name of a topic as records have it, made once for those that follow each other.
+#[derive(Default)]
+struct TopicText(ByteString);
+
+impl TopicText {
+    fn of(&mut self, origin: &TopicPartition) -> &ByteString {
+        if *self.0 != *origin.topic {
+            self.0 = ByteString::from(&*origin.topic);
+        }
+        &self.0
+    }
+}
+
+/// As [`placed`] for a record of an earlier batch.
+#[inline(always)]
+fn place_again(spare: &mut SinkRecord, read: &ConsumerRecord, origin: &TopicPartition, topic: &mut TopicText) {
+    if !Arc::ptr_eq(&spare.original.topic, &origin.topic) {
+        spare.original.topic = origin.topic.clone();
+        spare.record.topic = topic.of(origin).clone();
+    }
+    spare.original.partition = origin.partition;
+    spare.original_offset = read.offset;
+    spare.timestamp_type = read.timestamp_type;
+    spare.record.kafka_partition = Some(origin.partition);
+    spare.record.kafka_offset = Some(read.offset);
+    spare.record.timestamp = (read.timestamp >= 0).then_some(read.timestamp);
 }
 
 /// A record without key, value and headers. `topic` is the text of `origin.topic`.
@@ -377,6 +443,94 @@ mod tests {
                 _ => Ok(Some(record)),
             }
         }
+    }
+
+    /// Leaves bytes as they are. Null has no schema.
+    struct AsBytes;
+
+    impl Converter for AsBytes {
+        fn config(&self) -> ConfigDef {
+            ConfigDef::new()
+        }
+        fn configure(&mut self, _: &Props, _: bool) -> connect_api::Result<()> {
+            Ok(())
+        }
+        fn from_connect_data(
+            &mut self,
+            _: &str,
+            _: &[Header],
+            _: Option<&connect_api::Schema>,
+            _: &Value,
+        ) -> connect_api::Result<Option<Bytes>> {
+            Ok(None)
+        }
+        fn to_connect_data(
+            &mut self,
+            _: &str,
+            _: &[RawHeader],
+            bytes: Option<&Bytes>,
+        ) -> connect_api::Result<SchemaAndValue> {
+            Ok(SchemaAndValue::new(bytes.map(|_| connect_api::schema::BYTES.clone()), bytes.cloned()))
+        }
+    }
+
+    fn without_chain() -> SinkConverter {
+        let converters = Converters { key: Box::new(AsBytes), value: Box::new(AsBytes), ..plain::converters() };
+        SinkConverter::new(TransformChain::default(), converters)
+    }
+
+    #[test]
+    fn a_record_that_is_used_again_has_nothing_of_the_one_before() {
+        let partitions = [("a", 0), ("a", 1), ("b", 0)].map(|(topic, number)| TopicPartition::new(topic, number));
+        let (mut random, mut used, mut records) = (fastrand::Rng::with_seed(1), without_chain(), Vec::new());
+        for _ in 0..200 {
+            let count = random.usize(..6);
+            let record = |_| {
+                let mut bytes = || random.bool().then(|| Bytes::from(vec![random.u8(..)]));
+                ConsumerRecord {
+                    key: bytes(),
+                    value: bytes(),
+                    headers: Vec::from_iter(bytes().map(|value| ("h".into(), Some(value)))),
+                    source: random.u32(..3),
+                    offset: random.i64(..100),
+                    timestamp: random.i64(-1..2),
+                    timestamp_type: [TimestampType::CreateTime, TimestampType::LogAppendTime][random.usize(..2)],
+                }
+            };
+            let read: Vec<_> = (0..count).map(record).collect();
+            let read = || ReadBatch { partitions: partitions.to_vec(), records: read.clone(), ..ReadBatch::default() };
+            let (phase, mut fresh) = (PhaseCell::default(), Vec::new());
+            let once = Retry { goes_on: false, keeps: false };
+            assert!(without_chain().convert_some(&mut read(), &mut fresh, &phase, once).is_ok());
+            used.convert(&mut read(), &mut records, &phase).unwrap();
+            assert_eq!(records, fresh);
+            if random.bool() {
+                used.take_back(&mut records);
+            }
+        }
+    }
+
+    /// A single slice would keep the memory of a whole batch for as long as the sink is idle.
+    #[test]
+    fn spare_records_have_no_bytes() {
+        let block = Bytes::from(vec![7]);
+        let record = ConsumerRecord {
+            source: 0,
+            offset: 0,
+            timestamp: -1,
+            timestamp_type: TimestampType::NoTimestamp,
+            key: Some(block.clone()),
+            value: Some(block.clone()),
+            headers: vec![(ByteString::try_from(block.clone()).unwrap(), None)],
+        };
+        let partitions = vec![TopicPartition::new("orders", 0)];
+        let mut read = ReadBatch { partitions, records: vec![record], ..ReadBatch::default() };
+        let (mut converter, mut records) = (without_chain(), Vec::new());
+        converter.convert(&mut read, &mut records, &PhaseCell::default()).unwrap();
+        assert!(!block.is_unique());
+        converter.take_back(&mut records);
+        assert!(block.is_unique() && records.is_empty());
+        assert_eq!(converter.spare.len(), 1);
     }
 
     /// The failure at records with these partitions, offsets and values.

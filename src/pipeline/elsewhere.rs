@@ -118,6 +118,14 @@ impl<T> Chain<T> {
 }
 
 impl Chain<SinkConverter> {
+    /// Empties `records`, which nobody needs any more.
+    pub(super) fn take_back(&mut self, records: &mut Vec<SinkRecord>) {
+        match self {
+            Chain::Here(here) => here.take_back(records),
+            Chain::Elsewhere(_) | Chain::InTask => records.clear(),
+        }
+    }
+
     /// Makes `records` of the batch that was read, without those that a transformation dropped.
     pub(super) async fn convert(
         &mut self,

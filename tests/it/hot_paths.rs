@@ -7,6 +7,7 @@
 
 mod profile;
 mod records;
+mod sink;
 mod units;
 
 use std::path::Path;
@@ -16,11 +17,12 @@ use records::RECORDS;
 use units::UNITS;
 
 /// Each path, the function that it is with all that it calls, and for how many things that was called.
-const PATHS: [(&str, &str, u64); 7] = [
+const PATHS: [(&str, &str, u64); 8] = [
     ("convert a record of a source", "connect_pipeline::convert::SourceConverter::convert", RECORDS),
     ("submit a record", "connect_pipeline::delivery::Delivery::submit", RECORDS),
     ("acknowledge a record", "connect_pipeline::delivery::Delivery::absorb", RECORDS),
     ("convert a record for a sink", "it::hot_paths::records::read_record", RECORDS),
+    ("convert a text for a sink", "connect_pipeline::convert::SinkConverter::convert", RECORDS),
     ("fold an offset", "connect_storage::offset_store::State::apply", RECORDS),
     ("fold a configuration", "connect_storage::fold::fold", RECORDS),
     ("compare a unit", "connect_cluster::control_plane::ControlPlane::step", UNITS),
@@ -85,4 +87,5 @@ async fn the_work() {
     records::read();
     units::compare();
     records::pump(offsets).await;
+    sink::pump(directory.path()).await;
 }

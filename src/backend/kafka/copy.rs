@@ -3,7 +3,7 @@
 //! Records are copied once, into one block that all their keys, values and headers are slices of. So the client's
 //! buffers are free at once, and a caller that keeps a record keeps those that came with it.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use bytestring::ByteString;
 use connect_api::TimestampType;
 
@@ -16,7 +16,8 @@ const NO_NAME: &str = "\u{fffd}";
 
 /// Adds records of one partition to the batch.
 pub(super) fn one_by_one(run: &[Message<'_>], source: u32, batch: &mut ReadBatch) {
-    let mut block = BytesMut::with_capacity(size_of_data(run));
+    // All copies come first. Each slice is counted by an atomic operation, which would wait for the copy before it.
+    let (mut block, has_headers) = block_of(run);
     batch.records.extend(run.iter().map(|message| {
         let (timestamp_type, timestamp) = message.timestamp();
         ConsumerRecord {
@@ -24,11 +25,38 @@ pub(super) fn one_by_one(run: &[Message<'_>], source: u32, batch: &mut ReadBatch
             offset: message.offset(),
             timestamp,
             timestamp_type,
-            key: message.key().map(|key| append(&mut block, key)),
-            value: message.value().map(|value| append(&mut block, value)),
-            headers: headers_of(message, &mut block),
+            key: message.key().map(|key| block.split_to(key.len())),
+            value: message.value().map(|value| block.split_to(value.len())),
+            headers: if has_headers { headers_of(message, &mut block) } else { Vec::new() },
         }
     }));
+}
+
+/// Key, value, and names and values of the headers of each record, and whether any has a header.
+fn block_of(run: &[Message<'_>]) -> (Bytes, bool) {
+    let (mut block, mut has_headers) = (Vec::with_capacity(size_of_data(run)), false);
+    for message in run {
+        if let Some(key) = message.key() {
+            block.extend_from_slice(key);
+        }
+        block.extend_from_slice(message.value().unwrap_or_default());
+        message.headers(|name, value| {
+            has_headers = true;
+            block.extend_from_slice(name);
+            block.extend_from_slice(value.unwrap_or_default());
+        });
+    }
+    (block.into(), has_headers)
+}
+
+/// Takes them from the front of the block.
+fn headers_of(message: &Message<'_>, block: &mut Bytes) -> Vec<Header> {
+    let mut headers = Vec::new();
+    message.headers(|name, value| {
+        let name = ByteString::try_from(block.split_to(name.len())).unwrap_or(ByteString::from_static(NO_NAME));
+        headers.push((name, value.map(|value| block.split_to(value.len()))));
+    });
+    headers
 }
 
 impl Packable for Message<'_> {
@@ -52,21 +80,4 @@ impl Packable for Message<'_> {
     fn headers(&self, mut each: impl FnMut(&str, Option<&[u8]>)) {
         Message::headers(self, |name, value| each(str::from_utf8(name).unwrap_or(NO_NAME), value));
     }
-}
-
-/// The bytes, as a slice of the block.
-#[inline]
-fn append(block: &mut BytesMut, bytes: &[u8]) -> Bytes {
-    block.extend_from_slice(bytes);
-    block.split().freeze()
-}
-
-#[inline]
-fn headers_of(message: &Message<'_>, block: &mut BytesMut) -> Vec<Header> {
-    let mut headers = Vec::new();
-    message.headers(|name, value| {
-        let name = ByteString::try_from(append(block, name)).unwrap_or_else(|_| ByteString::from_static(NO_NAME));
-        headers.push((name, value.map(|value| append(block, value))));
-    });
-    headers
 }

@@ -203,7 +203,7 @@ impl Batch {
             // To drop thousands of records takes time, which the next batch would wait for if it is there already.
             // These are dropped when the one behind that is made.
             if !self.ahead.is_there() {
-                self.load.records.clear();
+                self.converter.take_back(&mut self.load.records);
             }
             self.load.packed.clear();
             self.show_lag();

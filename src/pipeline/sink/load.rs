@@ -42,7 +42,8 @@ impl Load {
         read: &mut ReadBatch,
         phase: &PhaseCell,
     ) -> Result<(), Failure> {
-        self.clear();
+        converter.take_back(&mut self.records);
+        self.packed.clear();
         if read.packed.is_empty() {
             return converter.convert(read, &mut self.records, phase).await;
         }

@@ -34,7 +34,7 @@ pub const RECORDS: u64 = 500;
 const BATCH: usize = 250;
 const TOPIC: &str = "orders";
 /// Much longer than it takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Texts as keys, and objects without a schema as values.
 fn converters() -> Converters {

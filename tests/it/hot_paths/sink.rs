@@ -1,0 +1,97 @@
+//! Texts on their way from a topic to a sink task. Their converter takes next to nothing, so the pump's part shows.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connect_api::{Bytes, Props, SinkRecord, SinkTask, SinkTaskContext, async_trait};
+use connect_node::backend::{ClientSettings, Isolation, NewTopic, ProducerRecord, embedded};
+use connect_node::converters::simple_header::SimpleHeaderConverter;
+use connect_node::converters::string::StringConverter;
+use connect_node::metrics::{Metrics, TaskKind};
+use connect_node::pipeline::{
+    Control, Converters, Directive, ErrorHandling, GroupSharing, Reset, Selection, SinkConverter, SinkPump,
+    SinkSettings, TopicTracker, Topics, TransformChain,
+};
+use connect_node::storage::offset_file::FileOffsetStore;
+use connect_node::storage::offset_store::ConnectorOffsets;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::records::{PATIENCE, RECORDS};
+
+const TOPIC: &str = "lines";
+/// Most records are of later batches than the first one, as in any sink that is busy.
+const BATCH: usize = 50;
+
+/// Ends its pump when it has all records.
+struct Lines {
+    count: u64,
+    directive: watch::Sender<Directive>,
+}
+
+#[async_trait]
+impl SinkTask for Lines {
+    async fn initialize(&mut self, _: SinkTaskContext) -> connect_api::Result<()> {
+        Ok(())
+    }
+
+    async fn start(&mut self, _: Props) -> connect_api::Result<()> {
+        Ok(())
+    }
+
+    async fn put(&mut self, records: &[SinkRecord]) -> connect_api::Result<()> {
+        self.count += records.len() as u64;
+        if self.count == RECORDS {
+            self.directive.send_replace(Directive::Stop { deadline: Instant::now() + PATIENCE, commit: false });
+        }
+        Ok(())
+    }
+
+    async fn stop(&mut self) -> connect_api::Result<()> {
+        Ok(())
+    }
+}
+
+/// A sink task gets all records of a topic.
+pub async fn pump(directory: &Path) {
+    let backend = embedded::open(&directory.join("topics")).unwrap();
+    let topic = NewTopic { name: TOPIC.into(), partitions: 1, replication_factor: 1, config: Default::default() };
+    backend.admin().create_topic(&topic).await.unwrap();
+    let line = |number: u64| ProducerRecord::keyed(TOPIC, number.to_string(), Some(Bytes::from(vec![b'x'; 100])));
+    let writer = backend.writer(&ClientSettings::new(), 1 << 20).unwrap();
+    assert_eq!(writer.send(&(0..RECORDS).map(line).collect::<Vec<_>>()).unwrap() as u64, RECORDS);
+    writer.flush(PATIENCE).await.unwrap();
+
+    let text = Box::<StringConverter>::default;
+    let converters = Converters { key: text(), value: text(), header: Box::<SimpleHeaderConverter>::default() };
+    let copies = Arc::new(FileOffsetStore::open(&directory.join("copies")).unwrap());
+    let metrics = Metrics::new().register_task(TOPIC, 0, TaskKind::Sink).metrics();
+    let (directive, directives) = watch::channel(Directive::Run);
+    let pump = SinkPump {
+        task: Box::new(Lines { count: 0, directive }),
+        packed_put: None,
+        props: Props::new(),
+        converter: SinkConverter::new(TransformChain::default(), converters).into(),
+        topics: TopicTracker::off(),
+        reader: backend.reader(&ClientSettings::new(), Isolation::ReadUncommitted).unwrap(),
+        committed: backend.committed_offsets(),
+        sharing: GroupSharing::new(|| None),
+        copies: Arc::new(ConnectorOffsets::new(copies, TOPIC)),
+        admin: backend.admin(),
+        selection: Arc::new(Selection::new(Topics::Listed(vec![TOPIC.into()]), 0, 1)),
+        settings: SinkSettings {
+            group: TOPIC.into(),
+            reset: Reset::Earliest,
+            max_poll_records: BATCH,
+            refresh_interval: Duration::from_secs(300),
+            commit_timeout: PATIENCE,
+        },
+        errors: ErrorHandling::off(metrics.clone()),
+        put_tolerance: None,
+        commit: Arc::default(),
+        control: Control::new(directives, Arc::default(), Box::new(|| PATIENCE), Box::new(|_| ())),
+        metrics,
+    };
+    pump.run().await.unwrap();
+}
