@@ -116,6 +116,29 @@ async fn a_sink_that_is_behind_steers_as_well() {
     probe.worker.eventually("the memory is given back", async || !is_window_used()).await;
 }
 
+/// The process reads them through an array of 64 KiB, whose end may be anywhere in a record.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_of_all_sizes_arrive_whole() {
+    let Some(probe) = Probe::new("sizes").await else { return };
+    probe.write(&[]).await;
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut text = |size: usize| format!("é{}", (2..size).map(|_| random.lowercase()).collect::<String>());
+    let around = [0, 9, 1000, 4090, 30_000, 65_535, 65_536, 65_537, 70_000];
+    let sizes = around.iter().flat_map(|value| around.map(|header| (*value, header)));
+    let parts: Vec<_> = sizes.map(|(value, header)| (text(value), text(header))).collect();
+    let record = |(value, header): &(String, String)| ProducerRecord {
+        headers: vec![("h".into(), Some(header.clone().into()))],
+        ..ProducerRecord::keyed(probe.topic.clone(), "key", Some(value.clone().into()))
+    };
+    probe.cluster().write(&parts.iter().map(record).collect::<Vec<_>>()).await;
+    probe.put(SINK, &[]).await;
+    probe.notes(&format!("record {}", parts.len() - 1)).await;
+    let expected =
+        parts.iter().enumerate().map(|(offset, (value, header))| format!("{offset} key: {value} h={header}"));
+    assert!(probe.journal.of("record").into_iter().eq(expected));
+    probe.ask("DELETE", "").await;
+}
+
 /// The process makes several calls of `put` for one word of the worker, but none behind one that asks or fails.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quick_sink_is_heard_after_each_batch() {

@@ -69,7 +69,15 @@ final class In {
 
     /** How many things follow, each of at least `bytes` bytes: a wrong count must not make room for millions. */
     int count(int bytes) {
-        int count = i32();
+        return checked(i32(), bytes);
+    }
+
+    /** The same number, if so many bytes follow. */
+    int length(int length) {
+        return checked(length, 1);
+    }
+
+    private int checked(int count, int bytes) {
         if (count < 0 || (long) count * bytes > payload.remaining()) {
             throw new WireError("a frame of the kind " + kind + " is too short for the " + count + " things in it");
         }
@@ -97,9 +105,8 @@ final class In {
         return text.indexOf(REPLACEMENT) < 0 ? text : strict(bytes);
     }
 
-    /** Copies so many bytes to the front of an array. */
-    void copy(int length, byte[] to) {
-        need(length).get(to, 0, length);
+    void copy(byte[] to, int at, int length) {
+        need(length).get(to, at, length);
     }
 
     private String strict(byte[] bytes) {

@@ -1,6 +1,5 @@
 package connectnode.host;
 
-import java.lang.ref.WeakReference;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Consumer;
@@ -21,13 +20,13 @@ final class SinkRecords {
     private final Chain<SinkRecord> chain;
     /** See {@link Window}. Null: there is none. */
     private final In window;
-    /** Texts are made straight from the array of their group: one of their own would double the garbage. */
+    /** Texts are made straight from the array of {@link Packed}: one of their own would double the garbage. */
     private final boolean hasTextKeys;
     private final boolean hasTextValues;
     /** Used for all records that have none. */
     private RecordHeaders noHeaders = new RecordHeaders();
-    /** The array of the last group. The next one has it again, unless the heap was short of room in between. */
-    private WeakReference<byte[]> array = new WeakReference<>(null);
+    /** Null until there are records. */
+    private Packed packed;
 
     SinkRecords(Chain<SinkRecord> chain, In window) {
         this.window = window;
@@ -64,23 +63,19 @@ final class SinkRecords {
             int count = in.i32();
             int place = in.i32();
             int length = in.i32();
-            group(topic, partition, count, copy(place < 0 ? in : window.at(place), length), next);
+            if (packed == null) {
+                packed = new Packed();
+            }
+            packed.begin(place < 0 ? in : window.at(place), length);
+            group(topic, partition, count, packed, next);
+            packed.end();
         }
-    }
-
-    private Packed copy(In from, int length) {
-        byte[] bytes = array.get();
-        if (bytes == null || bytes.length < length) {
-            bytes = new byte[length];
-            array = new WeakReference<>(bytes);
-        }
-        from.copy(length, bytes);
-        return new Packed(bytes, length);
     }
 
     /** Java compiles a method with a hot loop twice, and with all that it calls. So this one has nothing else. */
     private void group(String topic, int partition, int count, Packed in, Consumer<SinkRecord> next) {
         for (int i = 0; i < count; i++) {
+            in.beginRecord();
             next.accept(record(topic, partition, in));
         }
     }
