@@ -6,12 +6,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use connect_extent::{has_turn, has_turn_of, is_chosen};
+use connect_node::backend::ProducerRecord;
 use serde_json::json;
 
 use super::{Config, Probe, is_complete, jars, numbers, started};
 use crate::support::docs::assert_generated;
 use crate::support::group::Group;
-use crate::support::java_plugins::{self, CONVERTER, Journal, PREDICATE, SINK, SOURCE, TRANSFORMATION, lives};
+use crate::support::java_plugins::{
+    self, CONVERTER, HEADER_CONVERTER, Journal, PREDICATE, SINK, SOURCE, TRANSFORMATION, lives,
+};
 use crate::support::kafka_lib;
 use crate::support::process::{PATIENCE, Worker, holds_within};
 use crate::support::unique;
@@ -47,6 +50,9 @@ const THROWN: &[(&str, &str, Effect)] = &[
     ("SourceConnector.start", "throw", Effect::ConnectorFails),
     ("SourceConnector.taskConfigs", "throw", Effect::ConnectorFails),
     ("SourceConnector.stop", "throw", Effect::Ends),
+    ("SinkConnector.start", "throw", Effect::ConnectorFails),
+    ("SinkConnector.taskConfigs", "throw", Effect::ConnectorFails),
+    ("SinkConnector.stop", "throw", Effect::Ends),
     ("SourceTask.start", "throw", Effect::TaskFails),
     ("SourceTask.poll", "error", Effect::TaskFails),
     ("SourceTask.poll", "retriable", Effect::GoesOn),
@@ -64,6 +70,9 @@ const THROWN: &[(&str, &str, Effect)] = &[
     ("Converter.configure", "throw", Effect::TaskFails),
     ("Converter.fromConnectData", "data", Effect::TaskFails),
     ("Converter.toConnectData", "data", Effect::TaskFails),
+    ("HeaderConverter.configure", "throw", Effect::TaskFails),
+    ("HeaderConverter.fromConnectHeader", "data", Effect::TaskFails),
+    ("HeaderConverter.toConnectHeader", "data", Effect::TaskFails),
     ("Transformation.configure", "throw", Effect::TaskFails),
     ("Transformation.apply", "data", Effect::TaskFails),
     ("Predicate.configure", "throw", Effect::TaskFails),
@@ -123,6 +132,9 @@ fn faulty(probe: &Probe, call: &str, kind: &str) -> Config {
     let transformation = [("transforms", "t"), ("transforms.t.type", TRANSFORMATION)];
     match call.split('.').next() {
         Some("Converter") => config.with("", &[("value.converter", CONVERTER)]).with("value.converter.", &fault),
+        Some("HeaderConverter") => {
+            config.with("", &[("header.converter", HEADER_CONVERTER)]).with("header.converter.", &fault)
+        }
         Some("Transformation") => config.with("", &transformation).with("transforms.t.", &fault),
         Some("Predicate") => config
             .with("", &transformation)
@@ -149,9 +161,11 @@ async fn each_call_may_throw() {
 
 async fn throws(healthy: &Probe, call: &str, kind: &str, effect: Effect) {
     let probe = Probe::on(&healthy.worker, &call.to_lowercase().replace('.', "-"));
-    let is_sink = call.starts_with("Sink") || call == "Converter.toConnectData";
+    let is_sink = call.starts_with("Sink") || call.contains(".toConnect");
     if is_sink {
         probe.write(&["a", "b"]).await;
+        let with_header = ProducerRecord::keyed(probe.topic.clone(), "key", None);
+        probe.cluster().write(&[ProducerRecord { headers: vec![("h".into(), None)], ..with_header }]).await;
     }
     probe.put(if is_sink { SINK } else { SOURCE }, &faulty(&probe, call, kind).pairs()).await;
     if effect == Effect::Ends {
