@@ -49,14 +49,23 @@ pub(crate) fn size_of_data(run: &[impl Packable]) -> usize {
     run.iter().map(|record| record.key().map_or(0, <[u8]>::len) + record.value().map_or(0, <[u8]>::len)).sum()
 }
 
+/// How many headers there are, and the bytes of their names and values.
+pub(crate) fn size_of_headers(run: &[impl Packable]) -> (usize, usize) {
+    let (mut count, mut size) = (0, 0);
+    for record in run {
+        record.headers(|name, value| {
+            count += 1;
+            size += name.len() + value.map_or(0, <[u8]>::len);
+        });
+    }
+    (count, size)
+}
+
 impl PackedRecords {
     /// There has to be one at least.
     pub(crate) fn of(run: &[impl Packable], partition: TopicPartition, blocks: &dyn Blocks) -> PackedRecords {
-        let (count, size, mut headers) = (run.len(), size_of_data(run), 0);
-        for record in run {
-            record.headers(|name, value| headers += HEADER_BYTES + name.len() + value.map_or(0, <[u8]>::len));
-        }
-        let block = blocks.block(count * RECORD_BYTES + size + headers, &mut |block| {
+        let (count, size, (headers, of_headers)) = (run.len(), size_of_data(run), size_of_headers(run));
+        let block = blocks.block(count * RECORD_BYTES + size + headers * HEADER_BYTES + of_headers, &mut |block| {
             let mut packer = Packer::new(block);
             for record in run {
                 packer.record(record.offset(), record.timestamp(), record.key(), record.value());

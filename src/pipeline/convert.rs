@@ -185,27 +185,27 @@ pub struct SinkConverter {
     /// Where the records come from a dead letter queue.
     pub(super) replay: Option<Arc<Replay>>,
     /// Records that were put, without their values. They are filled again: a record is large, and most of what it has
-    /// is counted by atomic operations, although the next one has the same topic, partition and schemas.
-    spare: Vec<SinkRecord>,
+    /// is counted by atomic operations, although the next one has the same topic, partition and schemas. `None`
+    /// where records are made anew.
+    spare: Option<Vec<SinkRecord>>,
 }
 
 impl SinkConverter {
     /// Configured transformations and converters.
     pub fn new(chain: TransformChain, converters: Converters) -> Self {
-        SinkConverter { chain, converters, replay: None, spare: Vec::new() }
+        SinkConverter { chain, converters, replay: None, spare: None }
     }
 
     /// Empties `records`, and lets go of their bytes.
     #[inline(never)]
     pub(super) fn take_back(&mut self, records: &mut Vec<SinkRecord>) {
-        // A transformation may have changed any part of them.
-        if self.chain.is_empty() && !records.is_empty() {
+        if let Some(spare) = self.spare.as_mut().filter(|_| !records.is_empty()) {
             for SinkRecord { record, .. } in records.iter_mut() {
                 record.key.value = Value::Null;
                 record.value.value = Value::Null;
                 record.headers.clear();
             }
-            std::mem::swap(records, &mut self.spare);
+            std::mem::swap(records, spare);
         }
         records.clear();
     }
@@ -220,8 +220,9 @@ impl SinkConverter {
     ) -> Result<(), Failure> {
         phase.enter(Phase::Convert);
         self.take_back(records);
-        if !self.spare.is_empty() {
-            std::mem::swap(records, &mut self.spare);
+        // A transformation may change any part of a record.
+        if self.chain.is_empty() {
+            std::mem::swap(records, self.spare.get_or_insert_default());
         }
         records.truncate(read.records.len());
         let mut topic = TopicText::default();
@@ -233,7 +234,9 @@ impl SinkConverter {
             }
             if let Err(refusal) = self.decode_into(record, origin, &mut records[at].record) {
                 records.truncate(at);
-                return Err(refusal.of_sink(origin, record.offset, records));
+                let failure = refusal.of_sink(origin, record.offset, records);
+                read.records.clear();
+                return Err(failure);
             }
         }
         read.records.clear();
@@ -422,7 +425,7 @@ fn refused(part: &'static str) -> impl Fn(ConnectError) -> Refusal {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use connect_api::{ConfigDef, Props, TimestampType, Transformation};
+    use connect_api::{ConfigDef, Props, TimestampType, Transformation, schema};
 
     use super::*;
     use crate::plain::{self, BAD};
@@ -445,38 +448,12 @@ mod tests {
         }
     }
 
-    /// Leaves bytes as they are. Null has no schema.
-    struct AsBytes;
-
-    impl Converter for AsBytes {
-        fn config(&self) -> ConfigDef {
-            ConfigDef::new()
-        }
-        fn configure(&mut self, _: &Props, _: bool) -> connect_api::Result<()> {
-            Ok(())
-        }
-        fn from_connect_data(
-            &mut self,
-            _: &str,
-            _: &[Header],
-            _: Option<&connect_api::Schema>,
-            _: &Value,
-        ) -> connect_api::Result<Option<Bytes>> {
-            Ok(None)
-        }
-        fn to_connect_data(
-            &mut self,
-            _: &str,
-            _: &[RawHeader],
-            bytes: Option<&Bytes>,
-        ) -> connect_api::Result<SchemaAndValue> {
-            Ok(SchemaAndValue::new(bytes.map(|_| connect_api::schema::BYTES.clone()), bytes.cloned()))
-        }
-    }
-
+    /// Its converters leave bytes as they are. Null has no schema.
     fn without_chain() -> SinkConverter {
-        let converters = Converters { key: Box::new(AsBytes), value: Box::new(AsBytes), ..plain::converters() };
-        SinkConverter::new(TransformChain::default(), converters)
+        let as_bytes =
+            |bytes: Option<&Bytes>| SchemaAndValue::new(bytes.map(|_| schema::BYTES.clone()), bytes.cloned());
+        let (key, value) = (Box::new(plain::Reads(as_bytes)), Box::new(plain::Reads(as_bytes)));
+        SinkConverter::new(TransformChain::default(), Converters { key, value, ..plain::converters() })
     }
 
     #[test]
@@ -530,7 +507,7 @@ mod tests {
         assert!(!block.is_unique());
         converter.take_back(&mut records);
         assert!(block.is_unique() && records.is_empty());
-        assert_eq!(converter.spare.len(), 1);
+        assert_eq!(converter.spare.unwrap().len(), 1);
     }
 
     /// The failure at records with these partitions, offsets and values.

@@ -203,3 +203,32 @@ impl<F: FnMut() -> connect_api::Result<()> + Send> Converter for Asks<F> {
         (self.0)().map(|()| SchemaAndValue::NULL)
     }
 }
+
+/// Reads what the test makes of the bytes, and writes nothing.
+pub(super) struct Reads<F>(pub F);
+
+impl<F: FnMut(Option<&Bytes>) -> SchemaAndValue + Send> Converter for Reads<F> {
+    fn config(&self) -> ConfigDef {
+        ConfigDef::new()
+    }
+    fn configure(&mut self, _: &Props, _: bool) -> connect_api::Result<()> {
+        Ok(())
+    }
+    fn from_connect_data(
+        &mut self,
+        _: &str,
+        _: &[Header],
+        _: Option<&Schema>,
+        _: &Value,
+    ) -> connect_api::Result<Option<Bytes>> {
+        Ok(None)
+    }
+    fn to_connect_data(
+        &mut self,
+        _: &str,
+        _: &[RawHeader],
+        bytes: Option<&Bytes>,
+    ) -> connect_api::Result<SchemaAndValue> {
+        Ok((self.0)(bytes))
+    }
+}

@@ -8,7 +8,7 @@ use bytestring::ByteString;
 use connect_api::TimestampType;
 
 use super::native::Message;
-use crate::packed::{Packable, size_of_data};
+use crate::packed::{Packable, size_of_data, size_of_headers};
 use crate::{ConsumerRecord, Header, ReadBatch};
 
 /// In the place of the name of a header that is no UTF-8.
@@ -34,19 +34,21 @@ pub(super) fn one_by_one(run: &[Message<'_>], source: u32, batch: &mut ReadBatch
 
 /// Key, value, and names and values of the headers of each record, and whether any has a header.
 fn block_of(run: &[Message<'_>]) -> (Bytes, bool) {
-    let (mut block, mut has_headers) = (Vec::with_capacity(size_of_data(run)), false);
+    let (headers, of_headers) = size_of_headers(run);
+    let mut block = Vec::with_capacity(size_of_data(run) + of_headers);
     for message in run {
         if let Some(key) = message.key() {
             block.extend_from_slice(key);
         }
         block.extend_from_slice(message.value().unwrap_or_default());
-        message.headers(|name, value| {
-            has_headers = true;
-            block.extend_from_slice(name);
-            block.extend_from_slice(value.unwrap_or_default());
-        });
+        if headers > 0 {
+            message.headers(|name, value| {
+                block.extend_from_slice(name);
+                block.extend_from_slice(value.unwrap_or_default());
+            });
+        }
     }
-    (block.into(), has_headers)
+    (block.into(), headers > 0)
 }
 
 /// Takes them from the front of the block.

@@ -140,7 +140,7 @@ impl Ahead {
             }
             let tally = Tally::of(&self.read, |partition| partitions.known_end(partition));
             if tally.is_empty() {
-                return self.spare.clear();
+                return self.drop_spare();
             }
             let (phase, mut load) = (&control.phase, std::mem::take(&mut self.spare));
             // These chains wait for nothing.
@@ -149,6 +149,11 @@ impl Ahead {
             let is_spoilt = !matches!(converted, Some(Ok(())));
             self.batches.push_back(Waiting { tally, load, is_spoilt });
         }
+    }
+
+    /// The sink may be idle from now on, and the records would keep their bytes.
+    pub(super) fn drop_spare(&mut self) {
+        self.spare.clear();
     }
 
     /// Whether there is such a batch.

@@ -204,6 +204,7 @@ impl Batch {
             // These are dropped when the one behind that is made.
             if !self.ahead.is_there() {
                 self.converter.take_back(&mut self.load.records);
+                self.ahead.drop_spare();
             }
             self.load.packed.clear();
             self.show_lag();

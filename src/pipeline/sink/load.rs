@@ -42,11 +42,11 @@ impl Load {
         read: &mut ReadBatch,
         phase: &PhaseCell,
     ) -> Result<(), Failure> {
-        converter.take_back(&mut self.records);
         self.packed.clear();
         if read.packed.is_empty() {
             return converter.convert(read, &mut self.records, phase).await;
         }
+        self.records.clear();
         self.packed.append(&mut read.packed);
         Ok(())
     }

@@ -11,6 +11,13 @@ pub(super) const GUARDS: &[Guard] = &[
         test: "pipeline::sink::tests::only_what_pre_commit_allows_and_what_was_put_is_committed",
     },
     Guard {
+        name: "a sink record that is used again has no header of an earlier one",
+        file: "src/pipeline/convert.rs",
+        guard: "record.headers.clear();",
+        removed: "",
+        test: "pipeline::convert::tests::a_record_that_is_used_again_has_nothing_of_the_one_before",
+    },
+    Guard {
         name: "a sink commits only what its task allows",
         file: "src/pipeline/sink/commits.rs",
         guard: "allowed.retain(|partition, offset| {",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use connect_api::ConnectError;
+use connect_api::{Bytes, ConnectError, SchemaAndValue, Value};
 use tokio::time::Instant;
 
 use super::SECOND;
@@ -60,6 +60,21 @@ async fn the_next_batch_is_converted_while_put_waits() {
         let lines = rig.series(series);
         assert!(lines[0].ends_with(&format!(" {value}")), "{lines:?}");
     }
+    rig.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sink_that_has_caught_up_keeps_no_data() {
+    let (mut rig, _) = rig().await;
+    // The second batch is too small to have another one made beside it.
+    rig.max_poll_records = 5;
+    let data = Arc::<Vec<Value>>::default();
+    let weak = Arc::downgrade(&data);
+    let value = move |_: Option<&Bytes>| SchemaAndValue::new(None, Value::Array(weak.upgrade().unwrap()));
+    rig.converters = Some(Converters { value: Box::new(plain::Reads(value)), ..plain::converters() });
+    rig.start();
+    rig.until_committed("t", 0, 6).await;
+    assert_eq!(Arc::strong_count(&data), 1);
     rig.stop().await;
 }
 
