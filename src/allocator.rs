@@ -35,14 +35,30 @@ pub fn keep_memory_between_batches() {
 /// For threads that rest most of the time. The allocator looks at the clock only when a thread asks it for memory, so
 /// these would keep all that their last work has freed: 20 MiB after a list of 10,000 connectors.
 pub fn give_memory_back_before_rest(threads: &mut Builder) -> &mut Builder {
+    give_memory_back(threads, Duration::ZERO)
+}
+
+/// For threads that rest between batches, and need the same memory for the next one. They give it back at their first
+/// work behind a longer rest: 20 to 40 MiB after the backlog of a source.
+pub fn give_memory_back_after_rest(threads: &mut Builder) -> &mut Builder {
+    give_memory_back(threads, Duration::from_millis(DELAY_MS as u64))
+}
+
+/// When a thread that had rested for so long is done with its work.
+fn give_memory_back(threads: &mut Builder, least_rest: Duration) -> &mut Builder {
     thread_local! {
-        static WOKEN: Cell<Instant> = Cell::new(Instant::now());
+        /// When it was woken, or began to rest.
+        static SINCE: Cell<Instant> = Cell::new(Instant::now());
+        static RESTED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
         static WORKED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     }
-    let woken = || WOKEN.set(Instant::now());
-    threads.on_thread_start(woken).on_thread_unpark(woken).on_thread_park(|| {
-        let worked = WORKED.take() + WOKEN.get().elapsed();
-        if worked < WORK {
+    let lap = || {
+        let now = Instant::now();
+        now.saturating_duration_since(SINCE.replace(now))
+    };
+    threads.on_thread_start(move || _ = lap()).on_thread_unpark(move || RESTED.set(lap())).on_thread_park(move || {
+        let worked = WORKED.take() + lap();
+        if worked < WORK || RESTED.get() < least_rest {
             return WORKED.set(worked);
         }
         // SAFETY: any thread may call it, and it touches nothing but free memory.
@@ -55,6 +71,8 @@ mod tests {
     use std::ffi::{CStr, c_char, c_void};
     use std::fs::File;
     use std::os::unix::fs::FileExt;
+
+    use tokio::runtime::Runtime;
 
     use super::*;
 
@@ -91,10 +109,11 @@ mod tests {
         u64::from_ne_bytes(entry) >> 63 == 1
     }
 
-    #[test]
-    fn a_thread_that_rests_keeps_no_free_memory() {
+    /// Waits until the thread of a runtime has given back most of what it has freed. `meanwhile` is called again and
+    /// again.
+    fn gives_back(when: fn(&mut Builder) -> &mut Builder, meanwhile: impl Fn(&Runtime)) {
         keep_memory_between_batches();
-        let threads = give_memory_back_before_rest(Builder::new_multi_thread().worker_threads(1)).build().unwrap();
+        let threads = when(Builder::new_multi_thread().worker_threads(1)).enable_time().build().unwrap();
         let work = threads.spawn(async {
             let began = Instant::now();
             let blocks: Vec<Vec<u8>> = (0..16_000).map(|_| vec![1; 1000]).collect();
@@ -107,6 +126,18 @@ mod tests {
         let began = Instant::now();
         while freed.iter().filter(|address| is_resident(&pages, **address)).count() > freed.len() / 4 {
             assert!(began.elapsed() < Duration::from_secs(10), "the thread has kept its memory");
+            meanwhile(&threads);
         }
+    }
+
+    #[test]
+    fn a_thread_that_rests_keeps_no_free_memory() {
+        gives_back(give_memory_back_before_rest, |_| ());
+    }
+
+    #[test]
+    fn a_thread_of_batches_keeps_none_behind_a_longer_rest() {
+        let rest = || async { tokio::time::sleep(2 * Duration::from_millis(DELAY_MS as u64)).await };
+        gives_back(give_memory_back_after_rest, |threads| threads.block_on(threads.spawn(rest())).unwrap());
     }
 }

@@ -163,6 +163,7 @@ pub const LONG_FUNCTIONS: &[(&str, &str, usize)] = &[];
 pub const SLEEPS: &[(&str, usize, &str)] = &[
     ("examples/own-worker/tests/worker.rs", 1, "between two looks at a file of another process"),
     ("src/actors/pump.rs", 2, "the timers are what is tested"),
+    ("src/allocator.rs", 1, "the length of a thread's rest is what is tested"),
     ("src/actors/supervision.rs", 1, "no time at all: lets the messages of a stopped actor be handled"),
     ("src/cluster/assignment/tests.rs", 1, "a measurement for the docs, which asserts nothing"),
     ("src/backend/kafka/hurry.rs", 1, "the time for which a producer is quiet is what is tested"),
