@@ -14,6 +14,8 @@ import time
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 LIB = ROOT / "target/kafka/lib"
 EXAMPLES = ROOT / "target/release/examples"
+# Below those that Linux gives to connections. Each is handed out once, from a place that differs between runs.
+PORTS = iter(range(10_000 + os.getpid() % 100 * 100, 32_768))
 START_SECONDS = 90
 STOP_SECONDS = 30
 # As long as a worker takes to give up on a request.
@@ -36,9 +38,12 @@ def raise_open_files():
 
 
 def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    """One that no connection takes before a program listens there."""
+    for port in PORTS:
+        with socket.socket() as probe, contextlib.suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            return port
+    raise RuntimeError("no port is free")
 
 
 def class_path(without=()):
