@@ -32,8 +32,8 @@ pub use traits::{
     RecordReader, RecordWriter, StartOffset, TopicAdmin, TopicDescription, TransactionalWriter,
 };
 
-/// Returns whether the backend already exists, without opening it (opening would create a missing embedded store).
-/// Always `true` for other backends; brokers are not contacted.
+/// Returns `false` if `bootstrap_servers` names an embedded store that does not exist yet, and which [`open`] would
+/// create. Returns `true` for all other backends, without contacting any broker.
 pub fn exists(bootstrap_servers: &str) -> bool {
     bootstrap_servers.strip_prefix("embedded:").is_none_or(|directory| embedded::is_store(directory.as_ref()))
 }

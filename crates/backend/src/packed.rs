@@ -68,8 +68,8 @@ impl PackedRecords {
         partition: TopicPartition,
         blocks: &dyn BlockAllocator,
     ) -> PackedRecords {
-        let (count, size, (header_count, header_bytes)) =
-            (records.len(), key_and_value_bytes(records), header_count_and_bytes(records));
+        let (count, size) = (records.len(), key_and_value_bytes(records));
+        let (header_count, header_bytes) = header_count_and_bytes(records);
         let block = blocks.block(
             count * RECORD_OVERHEAD_BYTES + size + header_count * HEADER_OVERHEAD_BYTES + header_bytes,
             &mut |block| {
@@ -89,41 +89,43 @@ impl PackedRecords {
 /// Writes records into a block that is large enough for all of them.
 struct Packer<'a> {
     remaining: &'a mut [u8],
-    /// The header count field of the last record, and its current value.
-    headers: (&'a mut [u8], i32),
+    /// The bytes of the block that hold the last record's header count.
+    header_count_field: &'a mut [u8],
+    header_count: i32,
 }
 
 impl<'a> Packer<'a> {
     fn new(block: &'a mut [u8]) -> Self {
-        Packer { remaining: block, headers: (&mut [], 0) }
+        Packer { remaining: block, header_count_field: &mut [], header_count: 0 }
     }
 
     #[inline(always)]
     fn record(&mut self, offset: i64, time: (TimestampType, i64), key: Option<&[u8]>, value: Option<&[u8]>) {
-        let kind = match time.0 {
+        let (timestamp_type, timestamp) = time;
+        let type_code = match timestamp_type {
             TimestampType::NoTimestamp => 0,
             TimestampType::CreateTime => 1,
             TimestampType::LogAppendTime => 2,
         };
         self.put(&offset.to_le_bytes());
-        self.put(&time.1.max(-1).to_le_bytes());
-        self.put(&[kind]);
-        self.bytes(key);
-        self.bytes(value);
-        self.headers = (self.put(&0_i32.to_le_bytes()), 0);
+        self.put(&timestamp.max(-1).to_le_bytes());
+        self.put(&[type_code]);
+        self.put_with_length(key);
+        self.put_with_length(value);
+        self.header_count_field = self.put(&0_i32.to_le_bytes());
+        self.header_count = 0;
     }
 
     /// Adds a header to the last record.
     fn header(&mut self, name: &str, value: Option<&[u8]>) {
-        let (target, count) = &mut self.headers;
-        *count += 1;
-        target.copy_from_slice(&count.to_le_bytes());
-        self.bytes(Some(name.as_bytes()));
-        self.bytes(value);
+        self.header_count += 1;
+        self.header_count_field.copy_from_slice(&self.header_count.to_le_bytes());
+        self.put_with_length(Some(name.as_bytes()));
+        self.put_with_length(value);
     }
 
     #[inline]
-    fn bytes(&mut self, bytes: Option<&[u8]>) {
+    fn put_with_length(&mut self, bytes: Option<&[u8]>) {
         // Kafka's lengths are 32-bit too, so the cast cannot overflow.
         self.put(&bytes.map_or(-1, |bytes| bytes.len() as i32).to_le_bytes());
         if let Some(bytes) = bytes {

@@ -112,8 +112,8 @@ pub struct ReadBatch {
     pub partitions: Vec<TopicPartition>,
     /// The records in order of arrival, and in offset order within each partition.
     pub records: Vec<ConsumerRecord>,
-    /// Records copied into contiguous blocks. This field is used instead of `records` by a reader that has
-    /// [packing](super::RecordReader::enable_packing) enabled.
+    /// Records copied into contiguous blocks. A reader that has [packing](super::RecordReader::enable_packing) enabled
+    /// may fill this field instead of `records`.
     pub packed: Vec<PackedRecords>,
     /// End-of-partition events, each with the end position. The events are not ordered relative to `records`. An event
     /// is reported each time the reader reaches the end.

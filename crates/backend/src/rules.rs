@@ -16,9 +16,9 @@ const MAX_PARTITIONS: i32 = 100_000;
 /// Maximum length of a topic name, as in Kafka.
 const MAX_TOPIC_NAME: usize = 249;
 /// The record size limit if `message.max.bytes` is not set. Matches Java's default `max.request.size`.
-const MAX_RECORD_BYTES: usize = 1_048_576;
-/// The topic settings supported without a broker, and their defaults. These match Kafka's except for `retention.ms`:
-/// Kafka's default is seven days, but an embedded store may hold the only copy of the data.
+const DEFAULT_MAX_RECORD_BYTES: usize = 1_048_576;
+/// The topic settings supported without a broker, and their defaults. These match Kafka's, except that `retention.ms`
+/// is unlimited instead of seven days, because an embedded store may hold the only copy of the data.
 const TOPIC_SETTING_DEFAULTS: &[(&str, &str)] = &[
     ("cleanup.policy", "delete"),
     ("delete.retention.ms", "86400000"),
@@ -36,7 +36,7 @@ pub(super) fn now_ms() -> i64 {
 /// Returns the record size limit in these settings, in bytes.
 pub(super) fn max_record_bytes(settings: &ClientSettings) -> Result<usize> {
     match settings.get("message.max.bytes") {
-        None => Ok(MAX_RECORD_BYTES),
+        None => Ok(DEFAULT_MAX_RECORD_BYTES),
         Some(text) => text.parse().map_err(|_| {
             BackendError::Rejected(format!("message.max.bytes must be a number of bytes, but is '{text}'"))
         }),
@@ -57,8 +57,8 @@ pub(super) fn record_error(record: &ProducerRecord, max_record_bytes: usize) -> 
         .map(|timestamp| BackendError::Rejected(format!("a record for {topic} has the negative timestamp {timestamp}")))
 }
 
-/// Validates a new topic's name and partition count, and returns the count to use. -1 selects the default.
-pub(super) fn partition_count(name: &str, partitions: i32) -> Result<i32> {
+/// Validates a topic's name and partition count, and returns the count to use. -1 selects the default.
+pub(super) fn validate_topic(name: &str, partitions: i32) -> Result<i32> {
     let is_valid_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if name.is_empty() || name == "." || name == ".." || name.len() > MAX_TOPIC_NAME || !name.chars().all(is_valid_char)
     {
@@ -83,7 +83,7 @@ pub(super) fn raised_partition_count(name: &str, count: i32, requested: i32) -> 
         true => Err(BackendError::Rejected(format!(
             "topic {name} has {count} partitions and cannot have {requested}: as in Kafka, partitions can only be added"
         ))),
-        false => partition_count(name, requested),
+        false => validate_topic(name, requested),
     }
 }
 
@@ -144,11 +144,11 @@ pub(super) fn unknown_partition_error(partition: &TopicPartition) -> BackendErro
     BackendError::UnknownPartition(format!("partition {partition} does not exist"))
 }
 
-pub(super) fn not_assigned(partition: &TopicPartition) -> BackendError {
+pub(super) fn not_assigned_error(partition: &TopicPartition) -> BackendError {
     BackendError::Rejected(format!("{partition} is not assigned to this reader"))
 }
 
-pub(super) fn already_assigned(partition: &TopicPartition) -> BackendError {
+pub(super) fn already_assigned_error(partition: &TopicPartition) -> BackendError {
     BackendError::Rejected(format!("{partition} is already assigned to this reader"))
 }
 
@@ -156,7 +156,7 @@ pub(super) fn topic_recreated_error(partition: &TopicPartition) -> BackendError 
     BackendError::OffsetOutOfRange(format!("the topic of partition {partition} was deleted and recreated"))
 }
 
-pub(super) fn out_of_range(partition: &TopicPartition, start: i64, end: i64, position: i64) -> BackendError {
+pub(super) fn out_of_range_error(partition: &TopicPartition, start: i64, end: i64, position: i64) -> BackendError {
     BackendError::OffsetOutOfRange(format!(
         "{partition} has offsets {start} to {end}, so offset {position} is out of range"
     ))

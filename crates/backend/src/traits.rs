@@ -64,7 +64,7 @@ pub trait Backend: Send + Sync {
 
     /// Returns the backend for the other cluster that these settings point to. Callers with identical settings share
     /// it, and its clients are closed when the last reference is dropped. Returns `None` if this backend cannot reach
-    /// other clusters, in which case callers use this backend for those settings too.
+    /// other clusters. Callers then keep using this backend.
     fn other_cluster(&self, _settings: &ClientSettings) -> Option<Arc<dyn Backend>> {
         None
     }
@@ -87,13 +87,14 @@ pub enum Isolation {
 #[async_trait]
 pub trait RecordWriter: Send + Sync {
     /// Queues records from the front of `records` until a limit is reached, and returns how many were accepted. `Ok(0)`
-    /// means that the queue is full; wait for [`RecordWriter::changed`]. An error refers to the first record, and no
-    /// records are accepted. If a later record is invalid, the call returns `Ok` with the count before it, and the next
-    /// call returns the error.
+    /// means that the queue is full; wait for [`RecordWriter::changed`].
+    ///
+    /// An error always refers to the first record, and means that none was accepted. If a later record is invalid, the
+    /// call accepts the records before it. The next call starts with that record and returns the error.
     fn send(&self, records: &[ProducerRecord]) -> Result<usize>;
 
     /// Moves all acknowledgements that have arrived into `acks`. Deliveries are in order within a partition. Failures,
-    /// including purges, may not be, so sort by sequence number before resending.
+    /// including purges, can be out of order, so sort them by sequence number before resending.
     fn take_acks(&self, acks: &mut Vec<Ack>);
 
     /// Waits until acknowledgements may be available. Returns immediately if one has arrived since the last
@@ -106,8 +107,8 @@ pub trait RecordWriter: Send + Sync {
         self.changed().await;
     }
 
-    /// Returns the number of accepted records without an acknowledgement. A record stops counting as soon as its
-    /// acknowledgement arrives, even before `take_acks`.
+    /// Returns the number of accepted records without an acknowledgement. A record is no longer counted once its
+    /// acknowledgement has arrived, even before `take_acks`.
     fn in_flight(&self) -> usize;
 
     /// Returns the error if the brokers have rejected the client's credentials since this handle was opened. The client
@@ -123,8 +124,8 @@ pub trait RecordWriter: Send + Sync {
         None
     }
 
-    /// Describes why records may be stalled: the client's last connection error if no record has been stored since, or
-    /// otherwise a hint on what to check.
+    /// Describes why records may be stalled. This is the client's last connection error, unless a record has been
+    /// stored since then. Without such an error, it is a hint on what to check.
     fn stall_reason(&self) -> Option<String> {
         None
     }
@@ -165,8 +166,8 @@ pub trait TransactionalWriter: Send + Sync {
     /// Purges queued records and aborts the transaction. Does nothing if no transaction is open.
     async fn abort(&self, timeout: Duration) -> Result<()>;
 
-    /// Returns the backend's own non-waiting writer for use by [`pipelined_writer()`](crate::pipelined_writer()), if it
-    /// has one.
+    /// Returns a [`RecordWriter`] that sends in this writer's transactions, if the backend provides one itself. Used by
+    /// [`pipelined_writer()`](crate::pipelined_writer()).
     fn record_writer(&self, _max_bytes: usize) -> Option<Result<Arc<dyn RecordWriter>>> {
         None
     }
@@ -233,9 +234,9 @@ pub trait RecordReader: Send {
     /// Allows later reads to fill [`ReadBatch::packed`] instead of [`ReadBatch::records`] when that is cheaper.
     fn enable_packing(&mut self, _blocks: Arc<dyn BlockAllocator>) {}
 
-    /// Returns the offset after the last record that [`RecordReader::read`] delivered from the partition, or the start
-    /// offset if there was none. The position moves past a trailing transaction marker only with the end-of-partition
-    /// event.
+    /// Returns the offset after the last record that [`RecordReader::read`] delivered from the partition. Before the
+    /// first record, this is the offset at which reading started. If the log ends with a transaction marker, the
+    /// position moves past it only with the end-of-partition event.
     fn position(&self, partition: &TopicPartition) -> Option<i64>;
 
     /// Returns the partition's end offset as of the last read, without sending a request.
@@ -379,9 +380,9 @@ pub trait TopicAdmin: Send + Sync {
     /// Creates a topic. Succeeds if it already exists.
     async fn create_topic(&self, topic: &NewTopic) -> Result<()>;
 
-    /// Rejects options that `create_topic` would silently ignore. `create_topic` must be lenient, because a worker
-    /// config that was written for Kafka should also work on other backends. However, a user who creates a topic
-    /// manually should get an error. The default accepts everything, since brokers do their own validation.
+    /// Rejects options that `create_topic` would silently ignore, so that a user who creates a topic manually gets an
+    /// error. `create_topic` itself must be lenient, because a worker config that was written for Kafka should also
+    /// work on other backends. The default implementation accepts everything, since brokers do their own validation.
     fn check_new_topic(&self, _topic: &NewTopic) -> Result<()> {
         Ok(())
     }

@@ -40,7 +40,7 @@ impl TransactionState {
         }
     }
 
-    /// Begins a transaction. `start` notifies the underlying client, if necessary.
+    /// Begins a transaction. `start` begins it in the underlying client, if there is one.
     pub(super) fn begin(&self, start: impl FnOnce() -> Result<()>) -> Result<()> {
         let mut phase = self.phase.lock();
         if *phase != Phase::Idle {

@@ -126,9 +126,10 @@ pub fn is_secret(name: &str) -> bool {
     ["password", "secret", "jaas", ".key", ".pem", "passphrase"].iter().any(|part| name.contains(part))
 }
 
-/// Returns the names of the known settings for a client kind. For [`ClientKind::Admin`] that is all of them. For
-/// producers and consumers, it omits the settings that they treat the same way as the admin client. A name ending in a
-/// dot is a prefix.
+/// Returns the names of the known settings for a client kind. A name ending in a dot is a prefix.
+///
+/// The list for [`ClientKind::Admin`] includes the common and security settings. The lists for producers and consumers
+/// omit every setting whose support level and note are the same as for the admin client.
 pub fn client_names(kind: ClientKind) -> Vec<&'static str> {
     let names = table::rules(kind).map(|rule| rule.java);
     match kind {
@@ -285,20 +286,20 @@ fn reconcile_dependent_settings(settings: &mut BTreeMap<String, String>) {
     /// The headroom that librdkafka requires above `fetch.max.bytes`.
     const RESPONSE_OVERHEAD_BYTES: i64 = 512;
     const DEFAULT_RECEIVE_BYTES: i64 = 100_000_000;
-    /// The default initial and maximum reconnect backoff. `backend` uses a shorter initial backoff for some clients.
-    const DEFAULT_RECONNECT_MS: (i64, i64) = (500, 1000);
+    /// The `backend` crate uses a shorter initial backoff for some clients.
+    const DEFAULT_INITIAL_BACKOFF_MS: i64 = 500;
+    const DEFAULT_MAX_BACKOFF_MS: i64 = 1000;
     let read = |settings: &BTreeMap<String, String>, name: &str| -> Option<i64> { settings.get(name)?.parse().ok() };
     if let Some(fetch_bytes) = read(settings, "fetch.max.bytes")
         && fetch_bytes + RESPONSE_OVERHEAD_BYTES > DEFAULT_RECEIVE_BYTES
     {
         settings.insert("receive.message.max.bytes".to_owned(), (fetch_bytes + RESPONSE_OVERHEAD_BYTES).to_string());
     }
-    let (default_initial, default_max) = DEFAULT_RECONNECT_MS;
     match (read(settings, "reconnect.backoff.ms"), read(settings, "reconnect.backoff.max.ms")) {
-        (Some(initial), max) if initial > max.unwrap_or(default_max) => {
+        (Some(initial), max) if initial > max.unwrap_or(DEFAULT_MAX_BACKOFF_MS) => {
             settings.insert("reconnect.backoff.max.ms".to_owned(), initial.to_string());
         }
-        (None, Some(max)) if max < default_initial => {
+        (None, Some(max)) if max < DEFAULT_INITIAL_BACKOFF_MS => {
             settings.insert("reconnect.backoff.ms".to_owned(), max.to_string());
         }
         _ => {}

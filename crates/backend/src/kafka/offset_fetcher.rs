@@ -10,8 +10,8 @@ use super::AdminClient;
 use super::native::{Client, ListOffsetsOutcome, OffsetSpec};
 use crate::{BackendError, Result};
 
-/// Maximum number of concurrent offset requests from a backend's pooled readers, of which a worker may have thousands.
-/// Each request occupies a thread. Time spent waiting for a permit counts towards the caller's timeout.
+/// Maximum number of concurrent offset requests from a backend's pooled readers. A worker may have thousands of such
+/// readers, and each request occupies a thread. Time spent waiting for a permit counts towards the caller's timeout.
 pub(super) const MAX_CONCURRENT_OFFSET_REQUESTS: usize = 8;
 
 /// Fetches offsets through the admin client for one isolation level.
@@ -104,7 +104,7 @@ mod tests {
         (cluster, OffsetFetcher::new(client, Arc::new(Semaphore::new(1))))
     }
 
-    /// Fetches the end offset. Panics if the call hangs, whatever `timeout` is.
+    /// Fetches the end offset. Panics if the call ignores `timeout` and hangs.
     async fn fetch_end_offset(fetcher: &OffsetFetcher, timeout: Duration) -> Result<Vec<i64>> {
         let partition = TopicPartition::new("t", 0);
         tokio::time::timeout(TIMEOUT * 2, fetcher.fetch(&[partition], OffsetSpec::End, timeout))

@@ -1,5 +1,5 @@
 //! Manages a pool of librdkafka consumers that readers with identical settings share. A reader with a large backlog may
-//! temporarily get a consumer of its own, which is called dedicated.
+//! temporarily get a "dedicated" consumer, which no other reader uses.
 //!
 //! A consumer can be assigned each partition only once. If two readers need the same partition, the second gets it from
 //! another consumer in the pool, unless both are at the same position and can use a `shared_fetch`. The pool therefore
@@ -7,15 +7,17 @@
 //!
 //! Sharing relies on these behaviours of librdkafka 2.12.1:
 //!
-//! * Removing a partition increments its version before the call returns. Records prefetched under an older version are
-//!   dropped when polled, even from another reader's queue.
+//! * librdkafka keeps a version number for each partition, and increments it before a call that removes the partition
+//!   returns. Records prefetched under an older version are dropped when polled, even from another reader's queue.
 //! * A pause outlives the assignment, so a reader resumes partitions before releasing them.
-//! * Prefetch limits apply to the queue that a partition is forwarded to (`attachments`). Completing a removal resets
-//!   the forwarding, so each partition is forwarded twice (`native::Consumer::add_into`).
+//! * A partition's messages can be forwarded to a reader's own queue, and the prefetch limits then apply to that queue
+//!   (see `attachments`). A removal resets the forwarding when it completes, so forwarding is set up both before and
+//!   after a partition is added (`native::Consumer::add_into`).
 //! * Unknown assigned topics are looked up only once per second, so a reader triggers an immediate lookup
 //!   (`native::Consumer::request_metadata`).
-//! * A fetch response stays in memory until its last record is consumed, and a broker holds a fetch while its
-//!   partitions are idle. Pooled consumers use lower limits for both than dedicated ones (`client_config`).
+//! * A fetch response stays in memory until its last record is consumed, and a broker delays the response while the
+//!   partitions are idle. Pooled consumers therefore use a smaller fetch size and a shorter fetch wait
+//!   (`client_config`).
 
 use std::collections::HashSet;
 use std::sync::{Arc, Weak};
@@ -40,7 +42,7 @@ const MAX_CLIENT_EVENTS: usize = 100;
 pub(super) struct ConsumerPool {
     settings: ClientSettings,
     clients: Mutex<Vec<PoolEntry>>,
-    dedicated: Arc<Semaphore>,
+    dedicated_permits: Arc<Semaphore>,
     pub(super) shared_fetches: SharedFetches,
 }
 
@@ -50,9 +52,9 @@ struct PoolEntry {
     assigned: HashSet<TopicPartition>,
 }
 
-/// A consumer shared by several readers. It is closed when the last of them drops it.
+/// A pooled or dedicated consumer. It is closed when the last reader that uses it drops it.
 pub(super) struct SharedConsumer {
-    open: BackgroundDrop<ConsumerWithEvents>,
+    inner: BackgroundDrop<ConsumerWithEvents>,
     /// Held if this is a dedicated consumer outside the pool.
     _dedicated_permit: Option<OwnedSemaphorePermit>,
 }
@@ -73,15 +75,15 @@ fn consumer_indexes(partitions: &[TopicPartition], assigned: &[&HashSet<TopicPar
 
 impl ConsumerPool {
     pub(super) fn new(settings: ClientSettings) -> ConsumerPool {
-        let dedicated = Arc::new(Semaphore::new(MAX_DEDICATED));
-        ConsumerPool { settings, clients: Mutex::default(), dedicated, shared_fetches: SharedFetches::default() }
+        let dedicated_permits = Arc::new(Semaphore::new(MAX_DEDICATED));
+        ConsumerPool { settings, clients: Mutex::default(), dedicated_permits, shared_fetches: SharedFetches::default() }
     }
 
-    fn open(&self, dedicated: Option<OwnedSemaphorePermit>) -> Result<Arc<SharedConsumer>> {
+    fn open(&self, dedicated_permit: Option<OwnedSemaphorePermit>) -> Result<Arc<SharedConsumer>> {
         let consumer = Consumer::new(&self.settings)?;
         let events = Mutex::new(consumer.main_queue()?);
-        let open = BackgroundDrop::new(ConsumerWithEvents { events, consumer });
-        Ok(Arc::new(SharedConsumer { open, _dedicated_permit: dedicated }))
+        let inner = BackgroundDrop::new(ConsumerWithEvents { events, consumer });
+        Ok(Arc::new(SharedConsumer { inner, _dedicated_permit: dedicated_permit }))
     }
 
     /// Returns any consumer in the pool, creating one if the pool is empty.
@@ -102,7 +104,7 @@ impl ConsumerPool {
 
     /// Creates a dedicated consumer, unless the limit has been reached.
     pub(super) fn dedicated(&self) -> Result<Arc<SharedConsumer>> {
-        let permit = Arc::clone(&self.dedicated).try_acquire_owned();
+        let permit = Arc::clone(&self.dedicated_permits).try_acquire_owned();
         let permit = permit.map_err(|_| {
             BackendError::Retriable(format!("{MAX_DEDICATED} readers already have a dedicated consumer"))
         })?;
@@ -160,15 +162,16 @@ impl ConsumerPool {
 
 impl SharedConsumer {
     pub(super) fn consumer(&self) -> &Consumer {
-        &self.open.consumer
+        &self.inner.consumer
     }
 
-    /// Drains the consumer's client-level events, which nothing else polls. Returns the latest client-level failure if
-    /// there have been more than `seen`, and updates `seen`.
-    pub(super) fn poll_error(&self, seen: &mut u64) -> Option<BackendError> {
+    /// Drains the consumer's client-level events, which nothing else polls. `seen_failures` is the client's failure
+    /// count at the caller's previous call, and is updated. Returns the latest client-level failure if the count has
+    /// grown.
+    pub(super) fn poll_error(&self, seen_failures: &mut u64) -> Option<BackendError> {
         let client = self.consumer().client();
         // Skip this if another reader is already draining the queue.
-        if let Some(mut events) = self.open.events.try_lock()
+        if let Some(mut events) = self.inner.events.try_lock()
             && !events.is_empty()
         {
             events.take(MAX_CLIENT_EVENTS, |messages| {
@@ -184,7 +187,7 @@ impl SharedConsumer {
                 }
             });
         }
-        let previously_seen = std::mem::replace(seen, client.failure_count());
+        let previously_seen = std::mem::replace(seen_failures, client.failure_count());
         client.failure_since(previously_seen)
     }
 }

@@ -1,5 +1,5 @@
 //! Keeps track of the Kafka producers for one cluster. Each task writes through its own "handle", and handles with
-//! identical settings share one producer. A producer is replaced if the brokers reject what it sends.
+//! identical settings share one producer. A shared producer is replaced after a fatal error.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -147,9 +147,9 @@ mod tests {
         let servers = ClientSettings::from([("bootstrap.servers".to_owned(), cluster.bootstrap_servers())]);
         let settings_for = |id: &str| client_config::transactional(&servers, id);
         let prepared = producers.prepare(&settings_for("mine")).unwrap();
-        let others = producers.dedicated(&settings_for("another")).unwrap();
+        let unrelated = producers.dedicated(&settings_for("another")).unwrap();
         let [first, second] = [(); 2].map(|()| producers.dedicated(&settings_for("mine")).unwrap());
-        let is_prepared = [others, first, second].map(|producer| Arc::ptr_eq(&producer, &prepared));
+        let is_prepared = [unrelated, first, second].map(|producer| Arc::ptr_eq(&producer, &prepared));
         assert_eq!(is_prepared, [false, true, false]);
         drop(producers.prepare(&settings_for("mine")).unwrap());
         assert!(producers.prepared.lock().upgrade().is_none());
@@ -162,12 +162,12 @@ mod tests {
             let user = user.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
             client_config::batch_bytes(&producers.fit_transactional_batch_size(id, user))
         };
-        let (first, mut sizes) = (size("a", &[]), Vec::new());
+        let (initial, mut sizes) = (size("a", &[]), Vec::new());
         while producers.shrink_batches("a", size("a", &[])) {
             sizes.push(size("a", &[]));
         }
-        assert_eq!((first, sizes), (1_000_000, vec![62_500, 3906, 244]));
+        assert_eq!((initial, sizes), (1_000_000, vec![62_500, 3906, 244]));
         assert_eq!((size("a", &[("batch.size", "9000")]), size("a", &[("batch.size", "17")])), (244, 17));
-        assert_eq!(size("b", &[]), first, "other transactional IDs are unaffected");
+        assert_eq!(size("b", &[]), initial, "other transactional IDs are unaffected");
     }
 }

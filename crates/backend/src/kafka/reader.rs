@@ -51,8 +51,12 @@ enum TruncationCheck {
 
 impl AssignedPartition {
     fn starting_at(start: StartOffset) -> AssignedPartition {
+        let position = match start {
+            StartOffset::At(offset) => Some(offset),
+            StartOffset::Beginning | StartOffset::End => None,
+        };
         AssignedPartition {
-            position: to_native_offset(start).1,
+            position,
             paused: false,
             failed: false,
             epoch: LeaderEpoch::Unknown,
@@ -61,8 +65,8 @@ impl AssignedPartition {
 }
 
 /// Errors that are waiting to be returned to the caller. They must be kept, because librdkafka reports each only once.
-/// One error of each kind is enough, because the caller reacts to an error by checking all of its partitions. Every
-/// truncation error is kept, because each carries its own partition's offset.
+/// In general one error of each kind is enough, because the caller reacts by checking all of its partitions. Truncation
+/// errors are the exception: all are kept, because each carries its own partition's offset.
 #[derive(Default)]
 struct PendingErrors(VecDeque<BackendError>);
 
@@ -82,7 +86,7 @@ pub(super) struct KafkaReader {
     offset_fetcher: OffsetFetcher,
     assigned: HashMap<TopicPartition, AssignedPartition>,
     /// Errors that followed records in the same batch and are returned by a later read.
-    delayed_errors: PendingErrors,
+    pending_errors: PendingErrors,
     /// Decides whether a pooled reader should move to a dedicated consumer.
     catch_up: CatchUpDetector,
     /// The allocator for packed records, or `None` if packing is disabled.
@@ -110,7 +114,7 @@ impl KafkaReader {
             wake,
             offset_fetcher,
             assigned: HashMap::new(),
-            delayed_errors: PendingErrors::default(),
+            pending_errors: PendingErrors::default(),
             catch_up: CatchUpDetector::new(Instant::now()),
             blocks: None,
         }
@@ -149,7 +153,11 @@ impl KafkaReader {
         let now = Instant::now();
         let dedicated = match self.catch_up.decide(now) {
             Migration::Stay => return,
-            Migration::ToDedicated if !attachments.shares_consumer() => return self.catch_up.reset(false, now),
+            // The reader already has its pooled consumers to itself, so a move would gain nothing.
+            Migration::ToDedicated if !attachments.shares_consumer() => {
+                let is_dedicated = false;
+                return self.catch_up.reset(is_dedicated, now);
+            }
             Migration::ToDedicated => true,
             Migration::ToPool => false,
         };
@@ -223,17 +231,18 @@ impl KafkaReader {
         Ok(false)
     }
 
-    /// Polls the available messages and returns whether there were any.
+    /// Polls the available messages and returns whether there were any. The batch may still be empty, because some
+    /// messages are discarded.
     fn fill(&mut self, batch: &mut ReadBatch, max: usize) -> Result<bool> {
         // The records that preceded these errors were delivered by the previous call.
-        if let Some(error) = self.delayed_errors.0.pop_front() {
+        if let Some(error) = self.pending_errors.0.pop_front() {
             return Err(error);
         }
-        let (assigned, delayed_errors) = (&mut self.assigned, &mut self.delayed_errors);
+        let (assigned, pending_errors) = (&mut self.assigned, &mut self.pending_errors);
         let (blocks, mut truncation_checks) = (self.blocks.as_deref(), Vec::new());
         let taken = self
             .message_source
-            .take(max, |messages| deliver(messages, batch, blocks, assigned, delayed_errors, &mut truncation_checks));
+            .take(max, |messages| deliver(messages, batch, blocks, assigned, pending_errors, &mut truncation_checks));
         for (partition, check) in truncation_checks {
             let started = match check {
                 TruncationCheck::Probe => self.message_source.reassign_at(&[(partition.clone(), BEGINNING)]),
@@ -244,31 +253,31 @@ impl KafkaReader {
             };
             if let Err(error) = started {
                 // Records were discarded pending this check. Continuing would skip them, so fail the reader.
-                self.delayed_errors
+                self.pending_errors
                     .add(BackendError::Fatal(format!("cannot validate the position in {partition}: {error}")));
             }
         }
         if let Some(error) = self.message_source.poll_error() {
-            self.delayed_errors.add(error);
+            self.pending_errors.add(error);
         }
-        match self.delayed_errors.0.pop_front_if(|_| batch.is_empty()) {
+        match self.pending_errors.0.pop_front_if(|_| batch.is_empty()) {
             Some(error) => Err(error),
             None => Ok(taken > 0),
         }
     }
 }
 
-fn to_native_offset(start: StartOffset) -> (i64, Option<i64>) {
+fn to_native_offset(start: StartOffset) -> i64 {
     match start {
-        StartOffset::Beginning => (BEGINNING, None),
-        StartOffset::End => (END, None),
-        StartOffset::At(offset) => (offset, Some(offset)),
+        StartOffset::Beginning => BEGINNING,
+        StartOffset::End => END,
+        StartOffset::At(offset) => offset,
     }
 }
 
 /// Converts start positions to librdkafka offsets.
 fn to_native_offsets(partitions: &[(TopicPartition, StartOffset)]) -> Vec<(TopicPartition, i64)> {
-    partitions.iter().map(|(partition, start)| (partition.clone(), to_native_offset(*start).0)).collect()
+    partitions.iter().map(|(partition, start)| (partition.clone(), to_native_offset(*start))).collect()
 }
 
 /// Copies messages into the batch and advances the positions.
@@ -336,7 +345,7 @@ impl RecordReader for KafkaReader {
     fn assign(&mut self, partitions: &[(TopicPartition, StartOffset)]) -> Result<()> {
         self.resume_matching(|_| true)?;
         self.message_source.assign(&to_native_offsets(partitions))?;
-        self.delayed_errors = PendingErrors::default();
+        self.pending_errors = PendingErrors::default();
         self.assigned = partitions
             .iter()
             .map(|(partition, start)| (partition.clone(), AssignedPartition::starting_at(*start)))
@@ -465,8 +474,8 @@ mod tests {
     fn reader_without_partitions_creates_no_consumer() {
         // The invalid setting causes an error only when a client is created.
         let settings = ClientSettings::from([("no.such.setting".into(), "1".into())]);
-        let offset_fetcher = AdminClient::new(&ClientSettings::new(), Isolation::ReadCommitted);
-        let mut reader = KafkaReader::new(settings, OffsetFetcher::new(offset_fetcher, Arc::new(Semaphore::new(1))));
+        let admin_client = AdminClient::new(&ClientSettings::new(), Isolation::ReadCommitted);
+        let mut reader = KafkaReader::new(settings, OffsetFetcher::new(admin_client, Arc::new(Semaphore::new(1))));
         reader.assign(&[]).unwrap();
         reader.add(&[]).unwrap();
         assert!(reader.assign(&[(TopicPartition::new("t", 0), StartOffset::Beginning)]).is_err());

@@ -78,7 +78,8 @@ impl SharedReader {
     /// Starts reading. Joins a shared fetch if the partitions are already being read in the pool. The reader must not
     /// have any partitions yet.
     fn start_reading(&mut self, starts: &[(TopicPartition, StartOffset)]) -> Result<()> {
-        match to_positions(starts).filter(|positions| self.pool.min_consumer_count(positions.keys()) > 0) {
+        let is_already_read = |positions: &Positions| self.pool.min_consumer_count(positions.keys()) > 0;
+        match to_positions(starts).filter(is_already_read) {
             Some(positions) => {
                 self.subscription = Some(
                     self.pool
@@ -108,10 +109,11 @@ impl SharedReader {
             self.subscription = newer.or(self.subscription.take());
             return Ok(());
         }
+        // This reader's own consumer counts too, so a count above 1 means that another reader has the partition.
         let positions =
             self.own_reader.positions().filter(|positions| self.pool.min_consumer_count(positions.keys()) > 1);
         if let Some(positions) = positions {
-            // Use a fresh reader, so that the old one does not keep its consumers open.
+            // Use a fresh reader, because the old one would keep its consumers open.
             let mut own_reader = KafkaReader::shared(Arc::clone(&self.pool), self.offset_fetcher.clone())?;
             if let Some(blocks) = self.blocks.clone() {
                 own_reader.enable_packing(blocks);

@@ -60,20 +60,20 @@ pub(super) struct SharedFetch {
 struct State {
     upstream: Box<dyn UpstreamReader>,
     buffer: FetchBuffer,
-    /// Whether a poll of the upstream reader returned a full batch.
-    is_busy: bool,
+    /// Whether a poll of the upstream reader has returned a full batch since the last [`COALESCE_DELAY`].
+    had_full_batch: bool,
     /// Whether the upstream reader has returned an error. It may deliver nothing more, so no new subscriber may join.
     has_failed: bool,
 }
 
 impl State {
     /// Moves the upstream reader's available records into the buffer. Returns whether anything was added.
-    fn fetch(&mut self, max: usize) -> bool {
+    fn poll_upstream(&mut self, max: usize) -> bool {
         let mut batch = ReadBatch::default();
         let result = self.upstream.try_read(&mut batch, max);
         let has_data = !matches!(result, Ok(false));
         if has_data {
-            self.is_busy |= batch.records.len() >= max;
+            self.had_full_batch |= batch.records.len() >= max;
             self.has_failed |= result.is_err();
             self.buffer.push(result.map(|_| batch));
         }
@@ -89,7 +89,7 @@ impl SharedFetch {
     /// Creates a shared fetch for an upstream reader that is positioned at `start` and notifies `wake` when data
     /// arrives.
     fn new(upstream: Box<dyn UpstreamReader>, wake: Arc<Notify>, start: Positions) -> Arc<SharedFetch> {
-        let state = Mutex::new(State { upstream, buffer: FetchBuffer::default(), is_busy: false, has_failed: false });
+        let state = Mutex::new(State { upstream, buffer: FetchBuffer::default(), had_full_batch: false, has_failed: false });
         Arc::new(SharedFetch { start, started_at: Instant::now(), state, wake, new_data: Notify::new() })
     }
 
@@ -114,7 +114,7 @@ impl SharedFetch {
         let mut state = self.state.lock();
         loop {
             let outcome = state.buffer.take(cursor, batch, max)?;
-            if outcome != BufferRead::Empty || !state.fetch(max) {
+            if outcome != BufferRead::Empty || !state.poll_upstream(max) {
                 return Ok(outcome);
             }
             self.new_data.notify_waiters();
@@ -122,14 +122,15 @@ impl SharedFetch {
     }
 
     /// Polls the upstream reader. Called by the one subscriber that was woken.
-    async fn fetch(&self, max: usize) {
+    async fn poll_after_wakeup(&self, max: usize) {
         let mut guard = WakeupGuard(Some(&self.wake));
-        if std::mem::take(&mut self.state.lock().is_busy) {
+        if std::mem::take(&mut self.state.lock().had_full_batch) {
             tokio::time::sleep(COALESCE_DELAY).await;
         }
-        if self.state.lock().fetch(max) {
+        if self.state.lock().poll_upstream(max) {
             self.new_data.notify_waiters();
         }
+        // The poll has completed, so there is no wakeup to pass on.
         guard.0 = None;
     }
 }
@@ -185,7 +186,7 @@ impl Subscriber {
                 () = new_data => {}
                 // Only this subscriber was woken, so it must poll for the others even if it still has buffered records
                 // to read.
-                () = self.shared_fetch.wake.notified() => self.shared_fetch.fetch(max).await,
+                () = self.shared_fetch.wake.notified() => self.shared_fetch.poll_after_wakeup(max).await,
                 () = tokio::time::sleep_until(deadline) => break,
             }
         }
@@ -290,14 +291,14 @@ mod tests {
         waiting: Mutex<VecDeque<Result<Range<i64>>>>,
         /// An end-of-partition event to return with the next poll, at an offset before that poll's last record.
         stale_end: Mutex<Option<i64>>,
-        next: Mutex<i64>,
+        next_offset: Mutex<i64>,
         wake: Arc<Notify>,
     }
 
     impl UpstreamReader for Arc<FakeUpstream> {
         fn try_read(&mut self, batch: &mut ReadBatch, _max: usize) -> Result<bool> {
             let Some(offsets) = self.waiting.lock().pop_front().transpose()? else { return Ok(false) };
-            *self.next.lock() = offsets.end;
+            *self.next_offset.lock() = offsets.end;
             batch.ends.extend(self.stale_end.lock().take().map(|end| (partition(), end)));
             let partition_index = batch.partition_index(&partition());
             batch.records.extend(offsets.map(|offset| ConsumerRecord {
@@ -313,7 +314,7 @@ mod tests {
         }
 
         fn position(&self, _: &TopicPartition) -> Option<i64> {
-            Some(*self.next.lock())
+            Some(*self.next_offset.lock())
         }
 
         fn known_end(&self, _: &TopicPartition) -> Option<i64> {

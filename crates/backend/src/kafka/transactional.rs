@@ -67,7 +67,7 @@ impl KafkaTransactionalWriter {
 
     async fn send_all(&self, records: &[ProducerRecord]) -> Result<Vec<(i32, i64)>> {
         let _send_guard = self.send_lock.lock().await;
-        let base = self.writer.next_sequence();
+        let first_sequence = self.writer.next_sequence();
         let mut positions = vec![(-1, -1); records.len()];
         let (mut sent, mut acks, mut first_error) = (0, Vec::new(), None);
         while sent < records.len() || self.writer.in_flight() > 0 {
@@ -89,18 +89,17 @@ impl KafkaTransactionalWriter {
                 })?;
             }
             self.writer.take_acks(&mut acks);
-            acks.drain(..).for_each(|ack| apply_ack(ack, base, &mut positions, &mut first_error));
+            acks.drain(..).for_each(|ack| apply_ack(ack, first_sequence, &mut positions, &mut first_error));
         }
         self.writer.take_acks(&mut acks);
-        acks.drain(..).for_each(|ack| apply_ack(ack, base, &mut positions, &mut first_error));
+        acks.drain(..).for_each(|ack| apply_ack(ack, first_sequence, &mut positions, &mut first_error));
         let first_error = first_error.map(|error| match error {
             BackendError::Purged => self.purge_reason(records),
             error => error,
         });
         match first_error {
             None => Ok(positions),
-            // Report the error as permanent. Callers of `send` cannot reduce the batch size, so a retry would fail the
-            // same way.
+            // Report the error as permanent. This writer's batch size is fixed, so a retry would fail the same way.
             Some(BackendError::BatchTooLarge(reason)) => Err(BackendError::Rejected(reason)),
             Some(error) => Err(error),
         }
@@ -127,26 +126,26 @@ fn init(client: &Client, timeout: Duration) -> Result<()> {
     let call = |wait: Duration| client.init_transactions(wait.min(timeout.saturating_sub(started_at.elapsed())));
     let should_retry =
         |result: &Result<()>| matches!(result, Err(BackendError::Fenced(_) | BackendError::Retriable(_)));
-    let first = call(FIRST_INIT_TIMEOUT);
-    if !should_retry(&first) {
-        return first;
+    let first_result = call(FIRST_INIT_TIMEOUT);
+    if !should_retry(&first_result) {
+        return first_result;
     }
-    let next = INIT_RETRY_TIMEOUTS.into_iter().map(call).find(|result| !should_retry(result));
-    next.unwrap_or_else(|| call(timeout))?;
+    let retry_result = INIT_RETRY_TIMEOUTS.into_iter().map(call).find(|result| !should_retry(result));
+    retry_result.unwrap_or_else(|| call(timeout))?;
     // If the response arrived just as a call started, the client may not be ready yet. One more call completes the
     // initialization, and fails harmlessly if it was already complete.
     _ = call(timeout);
     Ok(())
 }
 
-/// Records the partition and offset of delivered records, or the first failure. Acknowledgements left over from a
-/// cancelled `send` in the same transaction have a sequence below `base`. Such leftover deliveries are ignored, but
-/// leftover failures are still recorded.
-fn apply_ack(ack: Ack, base: u64, positions: &mut [(i32, i64)], first_error: &mut Option<BackendError>) {
+/// Stores the partition and offset of delivered records, or the first failure. A cancelled `send` in the same
+/// transaction may have left acknowledgements with a sequence number below `first_sequence`. Of those, deliveries are
+/// ignored, but failures still count.
+fn apply_ack(ack: Ack, first_sequence: u64, positions: &mut [(i32, i64)], first_error: &mut Option<BackendError>) {
     match ack {
         Ack::Delivered { first, count, partition, offset } => {
             for i in 0..count {
-                let slot = (first + i).checked_sub(base).and_then(|index| positions.get_mut(index as usize));
+                let slot = (first + i).checked_sub(first_sequence).and_then(|index| positions.get_mut(index as usize));
                 if let Some(position) = slot {
                     *position = (partition, offset + i as i64);
                 }

@@ -7,10 +7,11 @@
 //!
 //! # Purging
 //!
-//! A purge removes queued records, but not those in flight. As measured with an idempotent producer
-//! (tests/it/kafka_client.rs), purged records leave a gap in the producer's sequence numbers, so the producer waits for
-//! requests in flight, bumps its epoch and continues. If the caller then resends the purged records in sequence order,
-//! each appears in the log exactly once and in order. Purge reports arrive in no particular order.
+//! A purge removes queued records, but not those that are already on their way to a broker. With an idempotent
+//! producer, purged records leave a gap in Kafka's sequence numbers. The producer then waits for its requests in
+//! flight, bumps its epoch and continues (see tests/it/kafka_client.rs). If the caller resends the purged records in
+//! their original order, each appears in the log exactly once and in order. Purge reports arrive in no particular
+//! order.
 //!
 //! Two races could still reorder records:
 //!
@@ -54,14 +55,16 @@ const STALL_HINT: &str = "no broker has reported an error; check that the partit
                           min.insync.replicas in-sync replicas";
 /// How often a running purge removes records that have returned to the queue.
 const PURGE_INTERVAL: Duration = Duration::from_millis(10);
-/// Timeout of each blocking flush call, which bounds how long it can outlive the `flush` that started it.
+/// Timeout of each blocking flush call. Such a call can keep running for this long after the async `flush` has
+/// returned.
 const FLUSH_CALL_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long the report thread flushes to bypass `linger.ms`. No reports are dispatched during this time.
 const LINGER_BYPASS_TIMEOUT: Duration = Duration::from_millis(1);
-/// Timeout of a topic metadata refresh, followed by the delay before the next one.
+/// Timeout of a topic metadata refresh.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Minimum delay between two topic metadata refreshes.
 const REFRESH_BACKOFF: Duration = Duration::from_secs(1);
-/// Maximum number of topic handles cached per writer. The cache is cleared when it is full.
+/// Maximum number of librdkafka topic objects cached per handle. The cache is cleared when it is full.
 const MAX_CACHED_TOPICS: usize = 1000;
 
 /// The per-record overhead, in bytes, that librdkafka adds to the key, value and headers. librdkafka would reject an
@@ -120,8 +123,8 @@ pub(super) struct Producer {
 
 impl Producer {
     pub(super) fn start(settings: &ClientSettings) -> Result<Arc<Producer>> {
-        let (original_settings, (settings, max_bytes)) =
-            (settings.clone(), client_config::extract_queue_limit(settings));
+        let original_settings = settings.clone();
+        let (settings, max_bytes) = client_config::extract_queue_limit(settings);
         let client = Client::new(ClientKind::Producer, &settings)?;
         let queue = Arc::new(client.main_queue()?);
         let is_transactional = settings.contains_key("transactional.id");
@@ -146,7 +149,7 @@ impl Producer {
         let (thread_shared, thread_queue) = (Arc::clone(&shared), Arc::clone(&queue));
         std::thread::Builder::new()
             .name("kafka-reports".into())
-            .spawn(move || thread_shared.run(thread_queue))
+            .spawn(move || thread_shared.run_report_loop(thread_queue))
             .map_err(|error| BackendError::Retriable(format!("cannot spawn the delivery report thread: {error}")))?;
         // librdkafka has already validated this value.
         let max_record_bytes = settings.get("message.max.bytes").and_then(|text| text.parse().ok());
@@ -189,7 +192,7 @@ impl Drop for Producer {
 }
 
 impl ProducerState {
-    fn run(self: Arc<Self>, queue: Arc<Queue>) {
+    fn run_report_loop(self: Arc<Self>, queue: Arc<Queue>) {
         while !self.is_shutting_down.load(Ordering::SeqCst) {
             queue.deliveries(REPORT_WAIT, |deliveries| self.dispatch(deliveries));
             // Queue capacity becomes available only now that the reports have been freed.
@@ -301,8 +304,8 @@ impl ProducerState {
         self.purge_gate.try_read()
     }
 
-    /// Dispatches reports to their handles, locking each inbox once for each sequence of consecutive reports for that
-    /// handle.
+    /// Dispatches reports to their handles. Consecutive reports for one handle are applied under a single lock of its
+    /// inbox.
     fn dispatch(&self, deliveries: &[Delivery<'_>]) {
         self.record_partitions(deliveries);
         let mut has_orphan_reports = false;
@@ -352,9 +355,10 @@ impl ProducerState {
         }
     }
 
-    /// Refreshes the metadata of a topic that the client considers missing. librdkafka retries every second while it
-    /// has no partitions for the topic. But if the partitions arrive while the topic is still marked as missing (for
-    /// `topic.metadata.propagation.max.ms`), librdkafka stops retrying and does not refresh the topic for five minutes.
+    /// Refreshes the metadata of a topic that the client considers missing. librdkafka normally does this itself every
+    /// second, until it learns the topic's partitions. However, a topic stays marked as missing for
+    /// `topic.metadata.propagation.max.ms`. If the partitions arrive during that time, the mark remains and librdkafka
+    /// does not refresh the topic for five minutes.
     fn refresh_topic(self: &Arc<Self>, topic: &Arc<Topic>) {
         if self.refreshing_topic.swap(true, Ordering::SeqCst) {
             return;
@@ -478,15 +482,15 @@ impl KafkaWriter {
             Ok(topic) => topic,
             Err(error) => return (0, StopReason::Rejected(error)),
         };
-        let Some(_send_guard) = self.producer.shared.try_begin_send() else { return (0, StopReason::ClientFull) };
-        let (first, count, stop_reason) = match self.reserve(records) {
+        let Some(_send_guard) = self.producer.shared.try_begin_send() else { return (0, StopReason::ProducerFull) };
+        let (first_sequence, count, reserve_stop) = match self.reserve(records) {
             Ok(reserved) => reserved,
             Err(error) => return (0, StopReason::Rejected(error)),
         };
-        let tag = |index: usize| (self.slot << SEQUENCE_BITS) | ((first + index as u64) & SEQUENCE_MASK) as usize;
+        let tag = |index: usize| (self.slot << SEQUENCE_BITS) | ((first_sequence + index as u64) & SEQUENCE_MASK) as usize;
         let (taken, stop) = match topic.produce(&records[..count], &mut sending.scratch, tag) {
-            ProduceOutcome::Queued => (count, stop_reason),
-            ProduceOutcome::Full(taken) => (taken, StopReason::ClientFull),
+            ProduceOutcome::Queued => (count, reserve_stop),
+            ProduceOutcome::Full(taken) => (taken, StopReason::ProducerFull),
             ProduceOutcome::Rejected(taken, error) => {
                 if let BackendError::UnknownPartition(_) = error {
                     self.producer.shared.refresh_topic(&topic);
@@ -509,9 +513,9 @@ impl KafkaWriter {
         if state.revoked() {
             return Err(BackendError::Revoked);
         }
-        let (first, handle_bytes) = (state.next_sequence(), state.bytes());
+        let (first_sequence, handle_bytes) = (state.next_sequence(), state.bytes());
         if state.has_returned_records() {
-            return Ok((first, 0, StopReason::HandleFull));
+            return Ok((first_sequence, 0, StopReason::HandleFull));
         }
         let (mut count, mut bytes, mut stop) = (0, 0, StopReason::Completed);
         for record in records {
@@ -529,15 +533,16 @@ impl KafkaWriter {
         }
         let budget = &self.producer.shared.budget;
         let granted = budget.reserve(handle_bytes, bytes);
-        // A record that exceeds all limits is still sent, but alone.
+        // Give up the records that exceed the producer's budget. If the handle has nothing in flight, keep one record
+        // regardless, so that a record larger than the budget is still sent.
         while bytes > granted && (count > 1 || handle_bytes > 0) {
             let size = records[count - 1].size();
             state.unreserve(1, size);
-            (count, bytes, stop) = (count - 1, bytes - size, StopReason::ClientFull);
+            (count, bytes, stop) = (count - 1, bytes - size, StopReason::ProducerFull);
         }
         budget.release(granted.saturating_sub(bytes));
         budget.force_reserve(bytes.saturating_sub(granted));
-        Ok((first, count, stop))
+        Ok((first_sequence, count, stop))
     }
 
     fn find_record_error(&self, record: &ProducerRecord, size: usize) -> Option<BackendError> {
@@ -560,10 +565,10 @@ impl KafkaWriter {
 /// The reason why sending records to a topic stopped.
 enum StopReason {
     Completed,
-    /// The handle's byte limit was reached.
+    /// The handle's byte limit was reached, or it has failed records that must be resent first.
     HandleFull,
     /// The producer's byte limit was reached, or a purge is running.
-    ClientFull,
+    ProducerFull,
     Rejected(BackendError),
 }
 
@@ -589,7 +594,7 @@ impl RecordWriter for KafkaWriter {
         let mut taken = 0;
         for run in records.chunk_by(|one, next| one.topic == next.topic) {
             let (mut accepted, mut stop) = self.send_to_topic(&mut sending, run);
-            if let StopReason::ClientFull = stop {
+            if let StopReason::ProducerFull = stop {
                 // Set the flag and then retry, so that capacity freed in between is either used now or triggers a
                 // wakeup.
                 self.producer.shared.has_blocked_handles.store(true, Ordering::SeqCst);
@@ -599,7 +604,7 @@ impl RecordWriter for KafkaWriter {
             taken += accepted;
             match stop {
                 StopReason::Completed => {}
-                StopReason::HandleFull | StopReason::ClientFull => break,
+                StopReason::HandleFull | StopReason::ProducerFull => break,
                 StopReason::Rejected(error) if taken == 0 => {
                     return Err(match error {
                         BackendError::Revoked => error,
@@ -675,7 +680,7 @@ impl RecordWriter for KafkaWriter {
     fn revoke(&self) {
         self.inbox.revoke();
         self.release_share();
-        // The client is shared, so avoid purging other handles' records unnecessarily.
+        // A purge also removes the records of the other handles, so skip it if this handle has none.
         if self.inbox.in_flight() > 0 {
             self.purge();
         }

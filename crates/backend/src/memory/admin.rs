@@ -43,20 +43,20 @@ impl MemoryAdmin {
 
     /// Queues a commit and waits until the test releases it.
     async fn commit_when_released(&self, group: &str, offsets: &[(TopicPartition, OffsetAndMetadata)]) -> Result<()> {
-        let number = {
+        let id = {
             let mut state = self.cluster.lock();
-            let number = state.next_id();
+            let id = state.next_id();
             let (group, offsets) = (group.to_owned(), offsets.to_vec());
-            state.faults.held_commits.push(HeldCommit { number, group, offsets });
-            number
+            state.faults.held_commits.push(HeldCommit { id, group, offsets });
+            id
         };
-        let is_held = |state: &State| state.faults.held_commits.iter().any(|held| held.number == number);
+        let is_held = |state: &State| state.faults.held_commits.iter().any(|held| held.id == id);
         self.request("committing offsets", |state| (!is_held(state)).then_some(Ok(()))).await
     }
 }
 
 fn check_no_members(name: &str, group: &Group) -> Result<()> {
-    match &group.members {
+    match &group.description {
         Some(description) if description.members > 0 => {
             let count = description.members;
             Err(BackendError::Rejected(format!(
@@ -210,7 +210,7 @@ impl TopicAdmin for MemoryAdmin {
     async fn describe_group(&self, group: &str) -> Result<Option<GroupDescription>> {
         let query = |state: &mut State| {
             let empty = || GroupDescription { state: "Empty".into(), protocol_type: String::new(), members: 0 };
-            Some(Ok(state.groups.get(group).map(|group| group.members.clone().unwrap_or_else(empty))))
+            Some(Ok(state.groups.get(group).map(|group| group.description.clone().unwrap_or_else(empty))))
         };
         self.request("describing a group", query).await
     }

@@ -15,7 +15,7 @@ use super::faults::{FaultState, HeldCommit};
 use super::log::{PartitionLog, StoredRecord, TransactionId};
 use crate::inbox::Inbox;
 use crate::rules::{
-    AUTO_CREATED_PARTITIONS, choose_partition, is_compacted, missing_key_error, now_ms, partition_count,
+    AUTO_CREATED_PARTITIONS, choose_partition, is_compacted, missing_key_error, now_ms, validate_topic,
 };
 use crate::{BackendError, ClientSettings, GroupDescription, OffsetAndMetadata, ProducerRecord, Result};
 
@@ -53,6 +53,7 @@ struct PendingAck {
     inbox: Arc<Inbox>,
     sequence: u64,
     size: usize,
+    /// The record's partition and offset, or the error.
     result: Result<(i32, i64)>,
     due: Instant,
 }
@@ -69,6 +70,7 @@ pub(super) struct TransactionalId {
 pub(super) struct OpenTransaction {
     pub id: TransactionId,
     pub partitions: Vec<TopicPartition>,
+    /// The offsets to commit, each with its group and partition.
     pub offsets: Vec<(String, TopicPartition, i64)>,
 }
 
@@ -77,7 +79,7 @@ pub(super) struct OpenTransaction {
 pub(super) struct Group {
     pub offsets: BTreeMap<TopicPartition, OffsetAndMetadata>,
     /// The description set by a test, if any.
-    pub members: Option<GroupDescription>,
+    pub description: Option<GroupDescription>,
 }
 
 /// The state protected by a [`Cluster`]'s lock.
@@ -121,7 +123,7 @@ impl State {
 
     /// Creates a topic unless it already exists.
     pub(super) fn create_topic(&mut self, name: &str, partitions: i32, config: BTreeMap<String, String>) -> Result<()> {
-        let partitions = partition_count(name, partitions)?;
+        let partitions = validate_topic(name, partitions)?;
         if !self.topics.contains_key(name) {
             let id = self.next_id();
             let partitions = (0..partitions).map(|_| PartitionLog::default()).collect();
@@ -150,7 +152,7 @@ impl State {
         choose_partition(record, self.topics[name].partitions.len() as i32, &mut self.round_robin)
     }
 
-    /// Stores a record, or returns the error that a broker would.
+    /// Stores a record and returns its partition and offset, or the error that a broker would return.
     pub(super) fn append(
         &mut self,
         record: &ProducerRecord,
@@ -323,7 +325,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until `check` returns a value for the cluster state, or until `timeout` elapses.
+    /// Waits until the cluster is up and `check` returns a value, or until `timeout` elapses.
     pub(super) async fn wait_for<T>(
         &self,
         timeout: Duration,

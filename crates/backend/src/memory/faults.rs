@@ -58,7 +58,7 @@ pub(super) struct FaultState {
 #[derive(Debug)]
 pub(super) struct HeldCommit {
     /// Identifies the commit to the caller that is waiting for it.
-    pub number: u64,
+    pub id: u64,
     pub group: String,
     pub offsets: Vec<(TopicPartition, OffsetAndMetadata)>,
 }

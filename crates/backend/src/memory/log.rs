@@ -78,8 +78,9 @@ impl PartitionLog {
         })
     }
 
-    /// Compacts the log as Kafka's cleaner compacts a closed segment: removes aborted records and all but the last
-    /// record of each key, and optionally tombstones. Records at or after the last stable offset are kept.
+    /// Compacts the log as Kafka's cleaner compacts a closed segment. Removes aborted records and keeps only the last
+    /// record of each key. With `remove_tombstones`, that record is removed too if it is a tombstone. Records at or
+    /// after the last stable offset are always kept.
     pub(super) fn compact(&mut self, remove_tombstones: bool) {
         let last_stable_offset = self.end(Isolation::ReadCommitted);
         let aborted = std::mem::take(&mut self.aborted);
@@ -119,6 +120,10 @@ impl PartitionLog {
 mod tests {
     use super::*;
 
+    const ABORT: bool = false;
+    const KEEP_TOMBSTONES: bool = false;
+    const REMOVE_TOMBSTONES: bool = true;
+
     fn record(key: &'static str, value: Option<&'static str>, transaction: Option<TransactionId>) -> StoredRecord {
         StoredRecord {
             offset: -1,
@@ -142,29 +147,30 @@ mod tests {
         log.append(record("c", Some("1"), None));
         assert_eq!(offsets(&log, Isolation::ReadCommitted), [0]);
         assert_eq!(log.end(Isolation::ReadCommitted), 1);
-        log.end_transaction(1, false);
+        log.end_transaction(1, ABORT);
         assert_eq!(offsets(&log, Isolation::ReadCommitted), [0, 2]);
         assert_eq!(offsets(&log, Isolation::ReadUncommitted), [0, 1, 2]);
         assert_eq!(log.end(Isolation::ReadCommitted), 4);
         // Ending the transaction again writes no second marker.
-        log.end_transaction(1, false);
+        log.end_transaction(1, ABORT);
         assert_eq!(log.end(Isolation::ReadUncommitted), 4);
     }
 
     #[test]
     fn compaction_keeps_latest_and_unstable_records() {
         let mut log = PartitionLog::default();
+        // The comments give the offsets.
         log.append(record("a", Some("1"), None)); // 0
         log.append(record("a", Some("2"), None)); // 1
         log.append(record("b", Some("1"), None)); // 2
         log.append(record("b", None, None)); // 3
         log.append(record("a", Some("3"), Some(7))); // 4
-        log.end_transaction(7, false); // 5
+        log.end_transaction(7, ABORT); // 5
         log.append(record("c", Some("1"), Some(8))); // 6
         log.append(record("a", Some("4"), None)); // 7
-        log.compact(false);
+        log.compact(KEEP_TOMBSTONES);
         assert_eq!(offsets(&log, Isolation::ReadUncommitted), [1, 3, 6, 7]);
-        log.compact(true);
+        log.compact(REMOVE_TOMBSTONES);
         assert_eq!(offsets(&log, Isolation::ReadUncommitted), [1, 6, 7]);
         assert_eq!(log.append(record("d", None, None)), 8);
     }

@@ -73,12 +73,14 @@ impl Hooks {
     /// Compacts all partitions of a topic, regardless of its `cleanup.policy`. Keeps the last record of each key, even
     /// if it is a tombstone.
     pub fn compact(&self, topic: &str) {
-        self.compact_with(topic, false);
+        let remove_tombstones = false;
+        self.compact_with(topic, remove_tombstones);
     }
 
     /// Compacts and removes tombstones as well, as Kafka does after `delete.retention.ms`.
     pub fn compact_tombstones(&self, topic: &str) {
-        self.compact_with(topic, true);
+        let remove_tombstones = true;
+        self.compact_with(topic, remove_tombstones);
     }
 
     fn compact_with(&self, topic: &str, remove_tombstones: bool) {
@@ -120,7 +122,7 @@ impl Hooks {
 
     /// Overrides a group's description, for example to simulate members. `None` removes the override.
     pub fn set_group(&self, group: &str, description: Option<GroupDescription>) {
-        self.cluster.lock().groups.entry(group.to_owned()).or_default().members = description;
+        self.cluster.lock().groups.entry(group.to_owned()).or_default().description = description;
     }
 }
 

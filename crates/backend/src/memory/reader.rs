@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::cluster::{Cluster, State};
 use super::faults::Request;
 use super::log::PartitionLog;
-use crate::rules::{already_assigned, not_assigned, out_of_range, topic_recreated_error, unknown_partition_error};
+use crate::rules::{already_assigned_error, not_assigned_error, out_of_range_error, topic_recreated_error, unknown_partition_error};
 use crate::{BackendError, BlockAllocator, ConsumerRecord, Isolation, ReadBatch, RecordReader, Result, StartOffset};
 
 /// The state of one partition of a reader.
@@ -71,7 +71,7 @@ impl MemoryReader {
         change: impl Fn(&mut AssignedPartition),
     ) -> Result<()> {
         for partition in partitions {
-            let index = *self.index.get(partition).ok_or_else(|| not_assigned(partition))?;
+            let index = *self.index.get(partition).ok_or_else(|| not_assigned_error(partition))?;
             change(&mut self.assigned[index]);
         }
         self.wake.notify_one();
@@ -93,7 +93,7 @@ impl MemoryReader {
                 if batch.records.is_empty() && batch.ends.is_empty() {
                     return Err(error);
                 }
-                // Deliver the records read so far. The next read reports the error.
+                // Deliver the records read so far. Mark the error as unreported, so that the next read returns it.
                 (assigned.reported_unknown, assigned.reported_out_of_range) = (false, false);
                 assigned.reported_unauthorized = false;
                 self.wake.notify_one();
@@ -158,7 +158,8 @@ impl AssignedPartition {
             return Ok(());
         }
         let is_denied = state.faults.unreadable.as_ref() == Some(&self.partition.topic);
-        if std::mem::replace(&mut self.reported_unauthorized, is_denied) && is_denied {
+        let was_reported = std::mem::replace(&mut self.reported_unauthorized, is_denied);
+        if is_denied && was_reported {
             return Ok(());
         }
         if is_denied {
@@ -181,7 +182,7 @@ impl AssignedPartition {
             return match std::mem::replace(&mut self.reported_out_of_range, true) {
                 true => Ok(()),
                 false if recreated => Err(topic_recreated_error(partition)),
-                false => Err(out_of_range(partition, start, end, position)),
+                false => Err(out_of_range_error(partition, start, end, position)),
             };
         }
         let mut partition_index = None;
@@ -224,7 +225,7 @@ impl RecordReader for MemoryReader {
 
     fn add(&mut self, partitions: &[(TopicPartition, StartOffset)]) -> Result<()> {
         if let Some((partition, _)) = partitions.iter().find(|(partition, _)| self.index.contains_key(partition)) {
-            return Err(already_assigned(partition));
+            return Err(already_assigned_error(partition));
         }
         let cluster = Arc::clone(&self.cluster);
         let mut state = cluster.lock();
@@ -242,7 +243,7 @@ impl RecordReader for MemoryReader {
 
     fn remove(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         if let Some(partition) = partitions.iter().find(|partition| !self.index.contains_key(partition)) {
-            return Err(not_assigned(partition));
+            return Err(not_assigned_error(partition));
         }
         self.assigned.retain(|assigned| !partitions.contains(&assigned.partition));
         self.reindex();
@@ -264,7 +265,7 @@ impl RecordReader for MemoryReader {
             return Err(error);
         }
         for (partition, offset) in offsets {
-            let index = *self.index.get(partition).ok_or_else(|| not_assigned(partition))?;
+            let index = *self.index.get(partition).ok_or_else(|| not_assigned_error(partition))?;
             let topic_id = state.topics.get(&partition.topic).ok_or_else(|| unknown_partition_error(partition))?.id;
             let assigned = &mut self.assigned[index];
             assigned.position = Some(*offset);

@@ -31,7 +31,8 @@ impl MemoryTransactionalWriter {
         timeout: Duration,
     ) -> Result<MemoryTransactionalWriter> {
         let take_over = |state: &mut State| {
-            state.end_transaction(id, false);
+            let commit = false;
+            state.end_transaction(id, commit);
             let id_state = state.transactional_ids.entry(id.to_owned()).or_default();
             id_state.epoch += 1;
             Some(id_state.epoch)
@@ -134,12 +135,14 @@ impl TransactionalWriter for MemoryTransactionalWriter {
 
     async fn commit(&self, timeout: Duration) -> Result<()> {
         self.transaction.check_begun()?;
-        self.end(true, timeout).await
+        let commit = true;
+        self.end(commit, timeout).await
     }
 
     async fn abort(&self, timeout: Duration) -> Result<()> {
         if self.transaction.check_open()? {
-            self.end(false, timeout).await?;
+            let commit = false;
+            self.end(commit, timeout).await?;
         }
         Ok(())
     }

@@ -2,9 +2,9 @@
 
 use std::net::Ipv6Addr;
 
-/// Checks a server list for entries that are not `host:port`. Returns an error if no entry is usable, and a warning if
-/// at least one is. A scheme such as `http://`, a trailing slash and a missing port (which defaults to Kafka's) are
-/// accepted.
+/// Checks a server list for entries that are not `host:port`, and describes the first one. The description is an error
+/// if no entry is usable, and otherwise a warning (`Ok(Some(..))`). A scheme such as `http://`, a trailing slash and a
+/// missing port (which defaults to Kafka's) are accepted.
 pub fn check(servers: &str) -> Result<Option<String>, String> {
     if matches!(servers.trim_start().split_once(':'), Some(("embedded" | "memory", _))) {
         return Ok(None);

@@ -40,8 +40,9 @@ fn openssl_name(name: &str) -> Option<String> {
         return Some(format!("{exchange}CHACHA20-POLY1305"));
     }
     let (bits, mode) = cipher.strip_prefix("AES_")?.split_once('_')?;
-    let hash = mode.strip_prefix("CBC_").or(Some(mode).filter(|mode| mode.starts_with("GCM_")))?;
-    Some(format!("{exchange}AES{bits}-{}", hash.replace('_', "-")))
+    // OpenSSL names include `GCM`, but omit `CBC`.
+    let suffix = mode.strip_prefix("CBC_").or(Some(mode).filter(|mode| mode.starts_with("GCM_")))?;
+    Some(format!("{exchange}AES{bits}-{}", suffix.replace('_', "-")))
 }
 
 #[cfg(test)]
@@ -67,8 +68,8 @@ mod tests {
 
     #[test]
     fn translated_list_adds_no_weaker_suites() {
-        let both = "TLS_AES_256_GCM_SHA384, TLS_RSA_WITH_AES_256_CBC_SHA,TLS_RSA_WITH_AES_128_CBC_SHA,x,";
-        assert_eq!(translate(both), (Some("AES256-SHA:AES128-SHA".to_owned()), vec!["x"]));
+        let mixed = "TLS_AES_256_GCM_SHA384, TLS_RSA_WITH_AES_256_CBC_SHA,TLS_RSA_WITH_AES_128_CBC_SHA,x,";
+        assert_eq!(translate(mixed), (Some("AES256-SHA:AES128-SHA".to_owned()), vec!["x"]));
         let tls13_only = format!("TLS_AES_256_GCM_SHA384,{RENEGOTIATION_SCSV}");
         assert_eq!(translate(&tls13_only), (Some(STRONG_TLS12_SUITES.to_owned()), vec![]));
         assert_eq!(translate("x,y"), (None, vec!["x", "y"]));

@@ -32,7 +32,9 @@ const A: u8 = 4;
 
 /// The default value of a setting.
 enum Default {
+    /// There is no default, and the setting must be given.
     Required,
+    /// There is no default, and the setting is optional.
     Absent,
     Is(&'static str),
 }

@@ -31,8 +31,9 @@ enum Token {
     Symbol(char),
 }
 
-/// Parses a login module. If that fails, retries after removing properties-file escapes, because Kafka Connect
-/// container images copy environment variables into a properties file, so values written for them are already escaped.
+/// Parses a login module. If that fails, retries after removing properties-file escapes. Values written for Kafka
+/// Connect container images often have such escapes, because those images copy environment variables into a properties
+/// file.
 pub fn parse(text: &str) -> Result<LoginModule, &'static str> {
     let text = text.trim_start_matches('\u{feff}');
     parse_module(text).or_else(|reason| unescape(text).and_then(|text| parse_module(&text).ok()).ok_or(reason))
@@ -56,13 +57,13 @@ pub fn parse_section(text: &str, section_name: &str) -> Result<(String, BTreeMap
             return Err("a section must start with its name followed by {");
         };
         let mut modules = Vec::new();
-        let end = loop {
+        let closing_tokens = loop {
             match tokens.next() {
                 Some(Token::Word(class)) => modules.push((class, read_options(&mut tokens)?)),
-                end => break (end, tokens.next()),
+                other => break (other, tokens.next()),
             }
         };
-        if end != (Some(Token::Symbol('}')), Some(Token::Symbol(';'))) {
+        if closing_tokens != (Some(Token::Symbol('}')), Some(Token::Symbol(';'))) {
             return Err("a section must end with };");
         }
         if name == section_name {

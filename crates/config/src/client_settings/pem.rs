@@ -30,7 +30,7 @@ pub fn normalize(text: &str) -> Result<String, &'static str> {
     let mut normalized = String::new();
     let mut rest = text.as_str();
     while let Some(begin) = rest.find("-----BEGIN ") {
-        let (label, after) = rest[begin + 11..].split_once("-----").ok_or(NOT_PEM_ERROR)?;
+        let (label, after) = rest[begin + "-----BEGIN ".len()..].split_once("-----").ok_or(NOT_PEM_ERROR)?;
         let end = format!("-----END {label}-----");
         let (body, after) = after.split_once(&end).ok_or(NOT_PEM_ERROR)?;
         normalized.push_str(&format!("-----BEGIN {label}-----\n"));
@@ -65,9 +65,11 @@ pub fn normalize_bytes(content: &[u8]) -> Result<String, String> {
     normalize(&text).map_err(str::to_owned)
 }
 
-/// Returns the normalized PEM blocks of a file that OpenSSL cannot parse as is. Returns `None` if the file needs no
-/// changes. Also returns `None` if the file is unreadable or not a regular file, and leaves the error reporting to
-/// OpenSSL. `required_labels` lists the suffixes of the block labels that must be present.
+/// Returns the normalized PEM blocks of a file that OpenSSL cannot parse as is, or `None` if the file needs no changes.
+/// Also returns `None` if the file is unreadable or not a regular file, and leaves the error reporting to OpenSSL.
+///
+/// For each of `required_labels`, the file must have a block whose label ends with it. For example, `PRIVATE KEY` also
+/// matches `RSA PRIVATE KEY`.
 pub fn normalize_file(path: &str, required_labels: &[&str]) -> Result<Option<String>, String> {
     let path = Path::new(path);
     // Skip pipes. A pipe can be read only once, and OpenSSL still has to read it.
@@ -77,6 +79,7 @@ pub fn normalize_file(path: &str, required_labels: &[&str]) -> Result<Option<Str
     let Ok(content) = text::read(path) else { return Ok(None) };
     // Comments around the blocks may use any encoding.
     let (text, _) = text::decode_or_latin1(&content).map_err(|error| format!("the file {error}"))?;
+    // The length changes if decoding removed a byte order mark or converted the encoding.
     let is_well_formed = text.len() == content.len() && is_well_formed(&text);
     let normalized = (!is_well_formed).then(|| normalize(&text)).transpose()?;
     match required_labels.iter().find(|label| !text.contains(&format!("{label}-----"))) {
@@ -127,9 +130,9 @@ mod tests {
         {
             assert_eq!(normalize(&pasted).as_ref(), Ok(&expected), "{pasted}");
         }
-        let old = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nQUE=\n-----END RSA PRIVATE KEY-----\n";
-        assert_eq!(normalize(old).as_deref(), Ok(old));
-        assert_eq!(normalize(&old.replace('\n', "\r\n  ")).as_deref(), Ok(old));
+        let legacy = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nQUE=\n-----END RSA PRIVATE KEY-----\n";
+        assert_eq!(normalize(legacy).as_deref(), Ok(legacy));
+        assert_eq!(normalize(&legacy.replace('\n', "\r\n  ")).as_deref(), Ok(legacy));
     }
 
     #[test]

@@ -230,23 +230,23 @@ impl<'a> SecurityTranslator<'a> {
         }
     }
 
-    /// Returns whether `location` is set to a path. Records an error if it contains PEM data, which belongs in
+    /// Returns whether `location_setting` holds a path. Records an error if it contains PEM data, which belongs in
     /// `inline_settings`.
-    fn validate_path(&mut self, location: &str, inline_settings: &[&str]) -> bool {
-        let Some(path) = self.get(location) else { return false };
+    fn validate_path(&mut self, location_setting: &str, inline_settings: &[&str]) -> bool {
+        let Some(path) = self.get(location_setting) else { return false };
         match pem::inline_pem_error(path, inline_settings) {
             Some(reason) => {
-                self.reject(location, &reason);
+                self.reject(location_setting, &reason);
                 false
             }
             None => true,
         }
     }
 
-    /// Returns the contents of the file at `location` if it is a Java key store. Any other file is treated as PEM, and
-    /// the client reports an error if it cannot read it.
-    fn read_java_store(&self, location: &str) -> Option<Vec<u8>> {
-        let path = Path::new(self.get(location)?);
+    /// Reads the file that `location_setting` points to, if it is a JKS or PKCS12 store. Any other file is treated as
+    /// PEM, and the client reports an error if it cannot read it.
+    fn read_java_store(&self, location_setting: &str) -> Option<Vec<u8>> {
+        let path = Path::new(self.get(location_setting)?);
         // Skip pipes. A pipe can be read only once, and the client still has to read it.
         if !path.is_file() {
             return None;
@@ -258,66 +258,66 @@ impl<'a> SecurityTranslator<'a> {
     fn set_from_store(
         &mut self,
         extracted_pem: Result<String, StoreError>,
-        [location, password]: [&str; 2],
+        [location_setting, password_setting]: [&str; 2],
         names: &[&str],
     ) {
         match extracted_pem {
             Ok(text) => names.iter().for_each(|name| self.set(name, &text)),
             Err(error) => {
                 let name = match error {
-                    StoreError::Password => password,
+                    StoreError::Password => password_setting,
                     StoreError::KeyPassword => "ssl.key.password",
-                    StoreError::Content(_) => location,
+                    StoreError::Content(_) => location_setting,
                 };
-                let path = self.get(location).unwrap_or_default();
+                let path = self.get(location_setting).unwrap_or_default();
                 self.reject(name, &format!("cannot load {path}: {error}"));
             }
         }
     }
 
     fn translate_trust_store(&mut self) {
-        let [location, password] = ["ssl.truststore.location", "ssl.truststore.password"];
-        if !self.validate_path(location, &["ssl.truststore.certificates"]) {
+        let [location_setting, password_setting] = ["ssl.truststore.location", "ssl.truststore.password"];
+        if !self.validate_path(location_setting, &["ssl.truststore.certificates"]) {
             return;
         }
         if self.translated.settings.contains_key("ssl.ca.pem") {
-            return self.reject(location, "cannot be set together with ssl.truststore.certificates");
+            return self.reject(location_setting, "cannot be set together with ssl.truststore.certificates");
         }
-        match self.read_java_store(location) {
-            None => self.set_pem_file(location, &["CERTIFICATE"], &["ssl.ca.location"], &["ssl.ca.pem"]),
+        match self.read_java_store(location_setting) {
+            None => self.set_pem_file(location_setting, &["CERTIFICATE"], &["ssl.ca.location"], &["ssl.ca.pem"]),
             Some(store) => {
-                let extracted_pem = trusted(&store, self.get(password).unwrap_or_default());
-                self.set_from_store(extracted_pem, [location, password], &["ssl.ca.pem"]);
+                let extracted_pem = trusted(&store, self.get(password_setting).unwrap_or_default());
+                self.set_from_store(extracted_pem, [location_setting, password_setting], &["ssl.ca.pem"]);
             }
         }
     }
 
     fn translate_key_store(&mut self) {
-        let [location, password] = ["ssl.keystore.location", "ssl.keystore.password"];
-        if !self.validate_path(location, &["ssl.keystore.key", "ssl.keystore.certificate.chain"]) {
+        let [location_setting, password_setting] = ["ssl.keystore.location", "ssl.keystore.password"];
+        if !self.validate_path(location_setting, &["ssl.keystore.key", "ssl.keystore.certificate.chain"]) {
             return;
         }
         if self.translated.settings.contains_key("ssl.key.pem") {
-            return self.reject(location, "cannot be set together with ssl.keystore.key");
+            return self.reject(location_setting, "cannot be set together with ssl.keystore.key");
         }
         let inline_properties = ["ssl.certificate.pem", "ssl.key.pem"];
-        match self.read_java_store(location) {
+        match self.read_java_store(location_setting) {
             None => self.set_pem_file(
-                location,
+                location_setting,
                 &["PRIVATE KEY", "CERTIFICATE"],
                 &["ssl.certificate.location", "ssl.key.location"],
                 &inline_properties,
             ),
             Some(store) => {
                 let secret = |name| self.get(name).unwrap_or_default();
-                let extracted_pem = identity(&store, secret(password), secret("ssl.key.password"));
-                self.set_from_store(extracted_pem, [location, password], &inline_properties);
+                let extracted_pem = identity(&store, secret(password_setting), secret("ssl.key.password"));
+                self.set_from_store(extracted_pem, [location_setting, password_setting], &inline_properties);
                 // Also pass on the path of a PKCS12 file. librdkafka reads such a file itself and prefers it to the PEM
                 // strings. A client that is recreated later with the same settings therefore picks up a renewed
                 // certificate.
-                if is_pkcs12(&store) && self.get(password).is_some() {
-                    self.copy(location, &[location]);
-                    self.copy(password, &[password]);
+                if is_pkcs12(&store) && self.get(password_setting).is_some() {
+                    self.copy(location_setting, &[location_setting]);
+                    self.copy(password_setting, &[password_setting]);
                 }
             }
         }

@@ -27,7 +27,7 @@ pub enum Action {
     SocketBuffer(&'static str),
     /// Sets the limit on bytes waiting to be sent.
     BufferMemory,
-    /// Sets the maximum batch size.
+    /// Sets the maximum number of records in one sink batch.
     MaxPollRecords,
     /// Sets the start position for partitions without a committed offset.
     OffsetReset,
@@ -40,7 +40,7 @@ pub enum Action {
     Fixed(&'static [&'static str], &'static str),
     /// Has no effect and logs a warning with the given reason.
     Ignored(&'static str),
-    /// Rejects the setting, because ignoring the setting would change the behaviour that the user requested.
+    /// Rejects any value except an empty one or `false`, because ignoring it would change the requested behaviour.
     Rejected(&'static str),
 }
 
@@ -59,10 +59,10 @@ const fn number_rule(java: &'static str, names: &'static [&'static str], min: i6
     Rule { java, action: Action::Number { names, min, max } }
 }
 
-const MAX: i64 = i32::MAX as i64;
+const INT_MAX: i64 = i32::MAX as i64;
 /// The maximum metadata age. librdkafka 2.12.1 stores it as 32-bit microseconds, so one hour overflows and the client
 /// immediately discards every partition leader.
-const METADATA_AGE_MAX_MS: i64 = MAX / 1000;
+const METADATA_AGE_MAX_MS: i64 = INT_MAX / 1000;
 /// The minimum delay between requests or connection attempts. Java allows 0, which would make the client busy-loop.
 const WAIT_MIN_MS: i64 = 10;
 /// The minimum metadata age. Sinks rescan for their topics at this interval.
@@ -104,7 +104,7 @@ const COMMON: &[Rule] = &[
     new_rule("client.dns.lookup", Action::OneOf(&["use_all_dns_ips", "resolve_canonical_bootstrap_servers_only"])),
     new_rule("enable.metrics.push", Action::Boolean),
     new_rule("metadata.recovery.strategy", Action::OneOf(&["none", "rebootstrap"])),
-    number_rule("metadata.recovery.rebootstrap.trigger.ms", &["metadata.recovery.rebootstrap.trigger.ms"], 0, MAX),
+    number_rule("metadata.recovery.rebootstrap.trigger.ms", &["metadata.recovery.rebootstrap.trigger.ms"], 0, INT_MAX),
     number_rule("metadata.max.age.ms", &["metadata.max.age.ms"], METADATA_AGE_MIN_MS, METADATA_AGE_MAX_MS),
     new_rule("send.buffer.bytes", Action::SocketBuffer("socket.send.buffer.bytes")),
     new_rule("receive.buffer.bytes", Action::SocketBuffer("socket.receive.buffer.bytes")),
@@ -113,13 +113,13 @@ const COMMON: &[Rule] = &[
     number_rule("retry.backoff.ms", &["retry.backoff.ms"], WAIT_MIN_MS, 300_000),
     number_rule("retry.backoff.max.ms", &["retry.backoff.max.ms"], WAIT_MIN_MS, 300_000),
     number_rule("request.timeout.ms", &["socket.timeout.ms"], 10, 300_000),
-    number_rule("socket.connection.setup.timeout.ms", &["socket.connection.setup.timeout.ms"], 1000, MAX),
+    number_rule("socket.connection.setup.timeout.ms", &["socket.connection.setup.timeout.ms"], 1000, INT_MAX),
     new_rule(
         "socket.connection.setup.timeout.max.ms",
         Action::NoEffect("librdkafka uses a single connection setup timeout, without backoff."),
     ),
     // "Never" is -1 in Java and 0 in librdkafka.
-    number_rule("connections.max.idle.ms", &["connections.max.idle.ms"], 0, MAX),
+    number_rule("connections.max.idle.ms", &["connections.max.idle.ms"], 0, INT_MAX),
     new_rule("metric.reporters", Action::Ignored(METRICS_NOTE)),
     new_rule("metrics.sample.window.ms", Action::NoEffect(METRICS_NOTE)),
     new_rule("metrics.num.samples", Action::NoEffect(METRICS_NOTE)),
@@ -130,7 +130,7 @@ const COMMON: &[Rule] = &[
 
 const PRODUCER: &[Rule] = &[
     new_rule("acks", Action::Fixed(&["all", "-1"], DURABILITY_NOTE)),
-    number_rule("batch.size", &["batch.size"], 1, MAX),
+    number_rule("batch.size", &["batch.size"], 1, INT_MAX),
     number_rule("linger.ms", &["linger.ms"], 0, 900_000),
     new_rule("delivery.timeout.ms", Action::Fixed(&["2147483647"], RETRIES_NOTE)),
     number_rule("request.timeout.ms", &["request.timeout.ms", "socket.timeout.ms"], 10, 300_000),
@@ -146,7 +146,7 @@ const PRODUCER: &[Rule] = &[
     new_rule("enable.idempotence", Action::Fixed(&["true"], DURABILITY_NOTE)),
     new_rule("transactional.id", Action::Ignored("the runtime generates transactional IDs")),
     // Applies to exactly-once sources. librdkafka's minimum is one second.
-    number_rule("transaction.timeout.ms", &["transaction.timeout.ms"], 1000, MAX),
+    number_rule("transaction.timeout.ms", &["transaction.timeout.ms"], 1000, INT_MAX),
     new_rule("transaction.two.phase.commit.enable", Action::Rejected("two-phase commit is not supported")),
     new_rule("compression.type", Action::OneOf(&["none", "gzip", "snappy", "lz4", "zstd"])),
     new_rule("compression.gzip.level", Action::CompressionLevel("gzip", 9)),

@@ -78,8 +78,8 @@ fn limits_and_warnings_are_returned() {
     let weaker =
         client_settings(ClientKind::Producer, &props(&[("acks", "1"), ("enable.idempotence", "false")])).unwrap();
     assert_eq!(weaker.warnings.len(), 2);
-    let text = [("max.poll.records", "7"), ("foo", "1"), ("interceptor.classes", "x.Y")];
-    let consumer = client_settings(ClientKind::Consumer, &props(&text)).unwrap();
+    let pairs = [("max.poll.records", "7"), ("foo", "1"), ("interceptor.classes", "x.Y")];
+    let consumer = client_settings(ClientKind::Consumer, &props(&pairs)).unwrap();
     assert_eq!((consumer.max_poll_records, consumer.warnings.len()), (Some(7), 2));
 }
 
@@ -189,9 +189,9 @@ fn inline_key_in_path_setting_is_rejected_and_hidden() {
 #[test]
 fn unsupported_cipher_suites_are_skipped() {
     let suites = |list| [("security.protocol", "SSL"), ("ssl.cipher.suites", list)];
-    let both = suites("TLS_RSA_WITH_AES_256_CBC_SHA,TLS_DHE_DSS_WITH_AES_128_CBC_SHA");
-    check(ClientKind::Admin, &both, "security.protocol=ssl ssl.cipher.suites=AES256-SHA");
-    let translated = client_settings(ClientKind::Admin, &props(&both)).unwrap();
+    let partly_supported = suites("TLS_RSA_WITH_AES_256_CBC_SHA,TLS_DHE_DSS_WITH_AES_128_CBC_SHA");
+    check(ClientKind::Admin, &partly_supported, "security.protocol=ssl ssl.cipher.suites=AES256-SHA");
+    let translated = client_settings(ClientKind::Admin, &props(&partly_supported)).unwrap();
     assert!(
         translated.warnings.len() == 1 && translated.warnings[0].reason.contains("DHE_DSS"),
         "{:?}",
@@ -213,15 +213,15 @@ fn login_module_must_match_mechanism() {
         "org.apache.kafka.common.security.plain.PlainLoginModule",
         "org.apache.kafka.common.security.scram.ScramLoginModule",
     );
-    let both = r#"username="u" password="hunter2""#;
+    let credentials = r#"username="u" password="hunter2""#;
     for (mechanism, jaas, error) in [
-        ("PLAIN", format!("{plain} required {both};"), None),
-        ("SCRAM-SHA-256", format!("{scram} required {both};"), None),
-        ("PLAIN", format!("{scram} required {both};"), Some("the login module for PLAIN")),
-        ("SCRAM-SHA-512", format!("com.example.Module required {both};"), Some("the login module for SCRAM-SHA-512")),
-        ("SCRAM-SHA-256", format!("{scram} required {both} tokenauth=\"true\";"), Some("delegation tokens")),
+        ("PLAIN", format!("{plain} required {credentials};"), None),
+        ("SCRAM-SHA-256", format!("{scram} required {credentials};"), None),
+        ("PLAIN", format!("{scram} required {credentials};"), Some("the login module for PLAIN")),
+        ("SCRAM-SHA-512", format!("com.example.Module required {credentials};"), Some("the login module for SCRAM-SHA-512")),
+        ("SCRAM-SHA-256", format!("{scram} required {credentials} tokenauth=\"true\";"), Some("delegation tokens")),
         ("PLAIN", format!("{plain} required password=\"hunter2\";"), Some("username and password")),
-        ("PLAIN", format!("{plain} required {both}"), Some("semicolon")),
+        ("PLAIN", format!("{plain} required {credentials}"), Some("semicolon")),
         ("OAUTHBEARER", String::new(), Some("OAUTHBEARER is not supported")),
     ] {
         let translated = client_settings(ClientKind::Consumer, &sasl_settings(mechanism, &jaas).into_iter().collect());

@@ -24,10 +24,11 @@ use crate::{BackendError, FoundTopic, GroupDescription, NewTopic, OffsetAndMetad
 /// How long to keep waiting after a request's timeout. librdkafka normally reports the timeout itself before then.
 const RESPONSE_GRACE: Duration = Duration::from_secs(5);
 
-/// The timeout given to librdkafka for coordinator requests, which is the maximum it accepts. If it expires while no
-/// coordinator is reachable, librdkafka (at least up to 2.12.1, issue 3663) frees the request but still completes it
-/// when the coordinator returns, and the process aborts on a failed assertion. This timeout must therefore never
-/// expire: the caller gives up earlier and the client is replaced.
+/// The timeout given to librdkafka for coordinator requests. It is the maximum that librdkafka accepts, because it must
+/// never expire. The caller gives up earlier, and the client is then replaced.
+///
+/// If the timeout expires while no coordinator is reachable, librdkafka (at least up to 2.12.1, issue 3663) frees the
+/// request. It still completes the request when the coordinator returns, and the process aborts on a failed assertion.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The options of an admin request.
@@ -80,7 +81,7 @@ impl Response {
         self.0.as_ptr()
     }
 
-    /// Checks the request-level error. Returns `true` on success and `false` for the `ignored_code` code.
+    /// Checks the request-level error. Returns `true` on success and `false` for `ignored_code`.
     fn check(&self, ignored_code: Code, what: &str) -> Result<bool> {
         // SAFETY: the event and its error string are valid.
         let (code, text) = unsafe {
@@ -95,8 +96,8 @@ struct PendingRequest {
     queue: Queue,
     what: String,
     timeout: Duration,
-    /// The client of a coordinator request that has no response yet. If the request is dropped, the client would still
-    /// send it later, so the client is marked as stuck and gets replaced.
+    /// The client, while a coordinator request has no response yet. Dropping the `PendingRequest` does not stop the
+    /// client from sending the request later, so the drop marks the client as stuck, which gets it replaced.
     awaiting_client: Option<Client>,
 }
 
@@ -109,7 +110,8 @@ impl Drop for PendingRequest {
 }
 
 impl PendingRequest {
-    /// Runs `call`, which must submit a request that responds on the given queue.
+    /// Runs `call`, which must submit a request whose response goes to the given queue. `what` names the request in
+    /// errors.
     fn start(
         client: &Client,
         op: Op,
@@ -144,7 +146,7 @@ impl PendingRequest {
         response.ok_or_else(|| BackendError::Retriable(format!("{what}: no response")))
     }
 
-    /// Waits for the response. Returns `None` if the request failed with the `ignored_code` code.
+    /// Waits for the response. Returns `None` if the request failed with `ignored_code`.
     async fn response_ignoring(mut self, ignored_code: Code) -> Result<Option<Response>> {
         let notify = Arc::<Notify>::default();
         self.queue.enable_wake(&notify);
@@ -202,7 +204,7 @@ unsafe fn pointer_slice<'a, T>(array: *const *const T, count: usize) -> &'a [*co
     unsafe { std::slice::from_raw_parts(array, count) }
 }
 
-/// Returns `true` on success, `false` for the `ignored_code` code, and an error otherwise.
+/// Returns `true` on success, `false` for `ignored_code`, and an error otherwise.
 fn check_code(code: AnyCode, ignored_code: Code, what: &str, detail: &str) -> Result<bool> {
     if code == Code::RD_KAFKA_RESP_ERR_NO_ERROR {
         return Ok(true);
@@ -211,8 +213,8 @@ fn check_code(code: AnyCode, ignored_code: Code, what: &str, detail: &str) -> Re
 }
 
 impl Client {
-    /// Fetches the group's stable committed offsets for these partitions, or for all partitions if `None`. Each
-    /// partition has its own result.
+    /// Fetches the group's committed offsets for these partitions, or for all partitions if `None`. Each partition has
+    /// its own result. Only stable offsets are returned, meaning those that no open transaction is about to change.
     pub(in crate::kafka) async fn list_group_offsets(
         &self,
         group: &str,
@@ -309,8 +311,8 @@ impl Client {
             }
             Ok(())
         })?;
-        let unknown = Code::RD_KAFKA_RESP_ERR_GROUP_ID_NOT_FOUND;
-        let Some(response) = pending.response_ignoring(unknown).await? else { return Ok(()) };
+        let unknown_group = Code::RD_KAFKA_RESP_ERR_GROUP_ID_NOT_FOUND;
+        let Some(response) = pending.response_ignoring(unknown_group).await? else { return Ok(()) };
         // SAFETY: the response is valid and owns all the data read here.
         unsafe {
             let mut count = 0;
@@ -320,7 +322,7 @@ impl Client {
                 let error = rd::rd_kafka_group_result_error(*group);
                 if !error.is_null() {
                     let detail = copy_c_string(rd::rd_kafka_error_string(error));
-                    if !check_code(ffi::rd_kafka_error_code(error), unknown, &what, &detail)? {
+                    if !check_code(ffi::rd_kafka_error_code(error), unknown_group, &what, &detail)? {
                         return Ok(());
                     }
                 }
@@ -393,8 +395,8 @@ impl Client {
                 if !error.is_null() {
                     let (what, detail) =
                         (format!("describing topic {name}"), copy_c_string(rd::rd_kafka_error_string(error)));
-                    let unknown = Code::RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART;
-                    if !check_code(ffi::rd_kafka_error_code(error), unknown, &what, &detail)? {
+                    let unknown_topic = Code::RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART;
+                    if !check_code(ffi::rd_kafka_error_code(error), unknown_topic, &what, &detail)? {
                         continue;
                     }
                 }
@@ -440,9 +442,9 @@ impl Client {
                     // topic as missing, whereas `Operation::Request` would make it a permanent error.
                     return Err(error_from_code(code, Operation::Consume, &what, &detail));
                 }
-                let mut entries = 0;
-                let configs = rd::rd_kafka_ConfigResource_configs(*resource, &mut entries);
-                for entry in pointer_slice(configs.cast_const(), entries) {
+                let mut entry_count = 0;
+                let configs = rd::rd_kafka_ConfigResource_configs(*resource, &mut entry_count);
+                for entry in pointer_slice(configs.cast_const(), entry_count) {
                     let value = rd::rd_kafka_ConfigEntry_value(*entry);
                     if !value.is_null() {
                         settings.insert(copy_c_string(rd::rd_kafka_ConfigEntry_name(*entry)), copy_c_string(value));
@@ -546,7 +548,8 @@ impl Client {
         let mut metadata = ptr::null();
         // SAFETY: the client is valid. On success we own the metadata and free it after use.
         unsafe {
-            let code = ffi::rd_kafka_metadata(self.ptr(), 1, ptr::null_mut(), &mut metadata, milliseconds(timeout));
+            let all_topics = 1;
+            let code = ffi::rd_kafka_metadata(self.ptr(), all_topics, ptr::null_mut(), &mut metadata, milliseconds(timeout));
             check(code, Operation::Request, "listing topics")?;
             let topics = (0..(*metadata).topic_cnt as usize).map(|index| &*(*metadata).topics.add(index));
             let valid_topics =
@@ -562,7 +565,8 @@ impl Client {
         let mut metadata = ptr::null();
         // SAFETY: the client is valid. On success we own the metadata and free it once.
         unsafe {
-            let code = ffi::rd_kafka_metadata(self.ptr(), 0, ptr::null_mut(), &mut metadata, milliseconds(timeout));
+            let only_known_topics = 0;
+            let code = ffi::rd_kafka_metadata(self.ptr(), only_known_topics, ptr::null_mut(), &mut metadata, milliseconds(timeout));
             check(code, Operation::Request, "connecting")?;
             rd::rd_kafka_metadata_destroy(metadata);
         }
@@ -642,7 +646,7 @@ fn new_topic(topic: &NewTopic) -> Result<Owned<rd::rd_kafka_NewTopic_t>> {
     Ok(native)
 }
 
-/// Checks the result of a single-topic request. Returns `false` for the `ignored_code` code.
+/// Checks the result of a single-topic request. Returns `false` for `ignored_code`.
 ///
 /// # Safety
 /// `topics` must point to `count` valid results.

@@ -5,9 +5,10 @@
 //! due and polls its socket in a loop with a zero timeout. A source producing 2,000 records per second to a broker with
 //! 20 ms latency would use two thirds of a core.
 //!
-//! No setting or callback affects that loop, and the library is linked unmodified. However, every event that ends the
-//! loop also wakes its `poll` call. This module therefore overrides `poll` so that these threads wait briefly after
-//! several empty polls. On all other threads it behaves like the system's `poll`.
+//! No setting or callback affects that loop, and the library is linked unmodified. This module therefore overrides
+//! `poll`, so that these threads wait briefly after several empty polls. The wait does not delay the end of the loop,
+//! because every event that ends it also wakes `poll`. On all other threads the override behaves like the system's
+//! `poll`.
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_void};
@@ -104,12 +105,12 @@ mod tests {
         writer.flush(60 * ROUND_TRIP).await.unwrap();
 
         cluster.broker_round_trip_time(BROKER, ROUND_TRIP).unwrap();
-        let (started_at, before) = (Instant::now(), broker_cpu_time());
+        let (started_at, cpu_before) = (Instant::now(), broker_cpu_time());
         assert_eq!(writer.send(&records).unwrap(), records.len());
         writer.flush(60 * ROUND_TRIP).await.unwrap();
         writer.take_acks(&mut acks);
         assert!(acks.iter().all(|ack| matches!(ack, Ack::Delivered { .. })), "{acks:?}");
         assert!(started_at.elapsed() > 2 * ROUND_TRIP, "librdkafka no longer holds records back");
-        assert!(broker_cpu_time() - before < started_at.elapsed() / 4, "{:?}", broker_cpu_time() - before);
+        assert!(broker_cpu_time() - cpu_before < started_at.elapsed() / 4, "{:?}", broker_cpu_time() - cpu_before);
     }
 }

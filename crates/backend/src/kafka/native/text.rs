@@ -30,8 +30,8 @@ pub(super) fn buffer_to_string(buffer: &[c_char; ERROR_TEXT_BYTES]) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Converts a timeout to milliseconds. A non-zero timeout becomes at least 1, because 0 means no wait and -1 means
-/// forever.
+/// Converts a timeout to milliseconds. A non-zero timeout becomes at least 1, because 0 means no wait. A very long one
+/// saturates, because wrapping could yield -1, which means forever.
 pub(super) fn milliseconds(wait: Duration) -> c_int {
     let ms = c_int::try_from(wait.as_millis()).unwrap_or(c_int::MAX);
     if wait.is_zero() { 0 } else { ms.max(1) }

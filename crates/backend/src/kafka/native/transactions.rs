@@ -1,4 +1,4 @@
-//! Wraps librdkafka's transaction calls. All except `begin_transaction` block until the brokers respond.
+//! Wraps librdkafka's transaction calls. Those that take a `wait` block until the brokers respond.
 
 use std::ptr::NonNull;
 use std::time::Duration;

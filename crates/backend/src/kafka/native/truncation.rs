@@ -29,7 +29,7 @@ fn truncation_point(reason: &str) -> Option<i64> {
 mod tests {
     use super::*;
 
-    fn refined(reason: &str) -> BackendError {
+    fn classify(reason: &str) -> BackendError {
         detect_log_truncation(BackendError::OffsetOutOfRange(reason.into()), Some(TopicPartition::new("orders", 0)))
     }
 
@@ -37,9 +37,9 @@ mod tests {
     fn truncation_point_is_read_from_the_error() {
         let known = "Partition log truncation detected at offset 10 (leader epoch 0): broker end offset is 5 (offset \
                      leader epoch 0)";
-        assert!(matches!(refined(known), BackendError::LogTruncated { offset: Some(5), .. }));
+        assert!(matches!(classify(known), BackendError::LogTruncated { offset: Some(5), .. }));
         let unknown = "broker end offset is -1 (offset leader epoch -1): Local: Partition log truncation detected";
-        assert!(matches!(refined(unknown), BackendError::LogTruncated { offset: None, .. }));
-        assert!(matches!(refined("Broker: Offset out of range"), BackendError::OffsetOutOfRange(_)));
+        assert!(matches!(classify(unknown), BackendError::LogTruncated { offset: None, .. }));
+        assert!(matches!(classify("Broker: Offset out of range"), BackendError::OffsetOutOfRange(_)));
     }
 }

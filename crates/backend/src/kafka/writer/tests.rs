@@ -50,11 +50,12 @@ async fn revoked_handle_releases_its_budget_share() {
     let producer = Producer::start(&client_config::producer(&settings)).unwrap();
     let writers = [(); 2].map(|()| KafkaWriter::new(Arc::clone(&producer), 1000).unwrap());
     let budget = &producer.shared.budget;
-    let all = budget.reserve(0, usize::MAX);
-    assert_eq!(budget.reserve(0, usize::MAX), all / 2, "each of two handles gets half");
+    let in_flight_bytes = 0;
+    let whole_budget = budget.reserve(in_flight_bytes, usize::MAX);
+    assert_eq!(budget.reserve(in_flight_bytes, usize::MAX), whole_budget / 2, "each of two handles gets half");
     writers[0].revoke();
     writers[0].revoke();
-    assert_eq!(budget.reserve(0, usize::MAX), all, "the remaining handle gets the whole budget");
+    assert_eq!(budget.reserve(in_flight_bytes, usize::MAX), whole_budget, "the remaining handle gets the whole budget");
 }
 
 #[tokio::test]
@@ -89,7 +90,7 @@ async fn stalled_handles_do_not_block_others() {
     };
     let stuck = vec![record(0); 100];
     let taken = [one.send(&stuck).unwrap(), two.send(&stuck).unwrap()];
-    assert_eq!(taken, [TASK_BYTES / 1003; 2], "each handle should fill its own limit");
+    assert_eq!(taken, [TASK_BYTES / stuck[0].size(); 2], "each handle should fill its own limit");
     let mut acks = Vec::new();
     for _ in 0..50 {
         assert_eq!(other.send(&vec![record(1); 10]).unwrap(), 10);
@@ -130,10 +131,10 @@ async fn paused_producer_sends_nothing_until_resumed() {
 async fn invalid_records_are_rejected_before_queueing() {
     let backend: Arc<dyn Backend> = open(UNREACHABLE, &ClientSettings::new()).unwrap();
     let writer = backend.writer(&ClientSettings::new(), 1000).unwrap();
-    let negative = ProducerRecord { timestamp: Some(-1), ..ProducerRecord::keyed("topic", "key", None) };
+    let negative_timestamp = ProducerRecord { timestamp: Some(-1), ..ProducerRecord::keyed("topic", "key", None) };
     let header = ("a\0b".into(), None);
-    let zero = ProducerRecord { headers: vec![header], ..ProducerRecord::keyed("topic", "key", None) };
-    for record in [negative, zero] {
+    let nul_in_header_name = ProducerRecord { headers: vec![header], ..ProducerRecord::keyed("topic", "key", None) };
+    for record in [negative_timestamp, nul_in_header_name] {
         let sent = writer.send(&[record]);
         assert!(matches!(sent, Err(BackendError::Rejected(_))), "{sent:?}");
     }
