@@ -25,7 +25,7 @@ use crate::runtime::plugin_runtime::{default_converters, select};
 use crate::runtime::prepared::{PreparedRunner, UnitChannels};
 use connect_backend::{BackendError, NewTopic};
 use connect_config::WorkerConfig;
-use connect_config::connector::{TopicCreationGroups, put_tolerance};
+use connect_config::connector::{TopicCreationGroups, max_consecutive_put_skips};
 use connect_config::worker::ConverterConfig;
 use connect_metrics::{TaskKind, TaskMetrics};
 use connect_pipeline::{
@@ -315,7 +315,7 @@ fn prepare_sink(
     let skipped = control.phase.skipped.clone();
     let errors = error_handling::for_sink(deps, &id, &connector_props, make_reader, metrics.clone(), skipped);
     let (errors, max_consecutive_skips) =
-        (errors.map_err(config_failure)?, put_tolerance(&connector_props).map_err(config_failure)?);
+        (errors.map_err(config_failure)?, max_consecutive_put_skips(&connector_props).map_err(config_failure)?);
     let put_tolerance =
         max_consecutive_skips.map(|max_consecutive_skips| PutTolerance { create_task: make, max_consecutive_skips });
     let channels = UnitChannels::Sink(errors.queue.as_deref().map(DeadLetterQueue::delivery));

@@ -23,7 +23,7 @@ use crate::runtime::sink_groups::may_be_sink;
 use crate::runtime::unsupported::unsupported_setting;
 use crate::service::{HerderError, HerderResult};
 use connect_config::connector::{
-    CONNECTOR_VERSION, ConfigInfos, ConnectorKind, ConnectorPlugin, NestedKind, NestedPlugin, PluginSettings,
+    CONNECTOR_VERSION, ConfigInfos, ConnectorKind, ConnectorPlugin, NestedKind, NestedPlugin, PluginLookup,
     TopicCreationGroups, WorkerDefaults, invalid_topic_errors, java_definition, reject_missing_version,
     shared_definition, validate_connector,
 };
@@ -349,7 +349,7 @@ impl<'a> AvailablePlugins<'a> {
     }
 }
 
-impl PluginSettings for AvailablePlugins<'_> {
+impl PluginLookup for AvailablePlugins<'_> {
     fn find(&self, kind: NestedKind, name: &str, version: Option<&String>) -> Result<NestedPlugin, String> {
         let plugin = self.choose(kind, name, version)?;
         let definition = definition(plugin).map_err(|error| error.to_string())?;

@@ -1,7 +1,7 @@
 //! Defines the settings common to all connectors, and validates a complete connector config (Java: `ConnectorConfig`,
 //! `SourceConnectorConfig`, `SinkConnectorConfig`, `AbstractHerder.validateConnectorConfig`).
 //!
-//! Installed plugins are looked up through [`PluginSettings`].
+//! Installed plugins are looked up through [`PluginLookup`].
 
 mod definitions;
 mod java;
@@ -26,8 +26,8 @@ pub use java::{NAMES as JAVA_SETTINGS, definition as java_definition, prefers_ja
 pub use java_options::connector_options;
 pub use limits::{TASK_CONFIGS_BYTES_MAX, TASKS_MAX, allowed_tasks, config_bytes, explain_allowed_tasks};
 pub use nested::aliases;
-pub use plugins::{CONNECTOR_VERSION, ConnectorKind, ConnectorPlugin, NestedKind, NestedPlugin, PluginSettings};
-pub use put_errors::{definition as put_errors_definition, put_tolerance};
+pub use plugins::{CONNECTOR_VERSION, ConnectorKind, ConnectorPlugin, NestedKind, NestedPlugin, PluginLookup};
+pub use put_errors::{definition as put_errors_definition, max_consecutive_put_skips};
 pub use restart::{RestartOnFailure, definition as restart_definition};
 use results::ValidationResults;
 pub use results::{ConfigInfo, ConfigInfos};
@@ -42,7 +42,7 @@ pub fn validate_connector(
     plugin: ConnectorPlugin,
     props: &Props,
     nulls: &[String],
-    plugins: &dyn PluginSettings,
+    plugins: &dyn PluginLookup,
     worker: &WorkerDefaults,
 ) -> ConfigInfos {
     let shared = shared_definition(plugin.kind, Some(worker));
@@ -58,15 +58,15 @@ pub fn validate_connector(
     results.add_if_set(&crate::runtime::connector_definition(), props);
     results.add_if_set(&retriable_errors::definition(), props);
     rules::reject_nulls(&mut results, nulls);
-    results.add(&plugin.definition, rules::with_nulls(&plugin.definition, plugin.values, props, nulls));
+    results.add(&plugin.definition, rules::adjust_for_nulls(&plugin.definition, plugin.values, props, nulls));
     match plugin.kind {
         ConnectorKind::Sink => {
             put_errors::check(&mut results, props);
-            rules::check_sink(&mut results, props);
+            rules::check_sink_topics(&mut results, props);
         }
         ConnectorKind::Source => {
-            results.add_if_set(&definitions::dead_letter_queue(ConfigDef::new()), props);
-            rules::check_source(
+            results.add_if_set(&definitions::add_dead_letter_queue_settings(ConfigDef::new()), props);
+            rules::check_exactly_once(
                 &mut results,
                 props,
                 worker,
@@ -77,7 +77,7 @@ pub fn validate_connector(
     }
     rules::check_client_overrides(&mut results, plugin.kind, props, worker);
     if plugin.kind == ConnectorKind::Sink {
-        rules::check_group(&mut results, props, worker);
+        rules::check_consumer_group(&mut results, props, worker);
     }
     results.into_infos(props.get("connector.class").cloned().unwrap_or_default())
 }
@@ -86,7 +86,8 @@ pub fn validate_connector(
 /// common settings are validated (Java: `AbstractHerder.validateConnectorConfig`, KIP-891). `installed` lists the
 /// available versions, newest first.
 pub fn reject_missing_version(props: &Props, nulls: &[String], reason: &str, installed: &[String]) -> ConfigInfos {
-    let shared = definitions::base_definition(None);
+    let worker_defaults = None;
+    let shared = definitions::base_definition(worker_defaults);
     let mut results = ValidationResults::default();
     results.add(&shared, shared.validate(props));
     restart::check(&mut results, props);

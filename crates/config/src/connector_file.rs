@@ -1,9 +1,11 @@
 //! Parses the connector files that are passed on the command line in standalone mode (Java:
 //! `ConnectStandalone.parseConnectorConfigurationFile`).
 //!
-//! The format is detected from the contents, not the file name. These formats are tried in order: a JSON object of
-//! settings; a JSON object with `name`, `config` and an optional `initial_state`, as for `POST /connectors`; Java
-//! properties.
+//! The format is detected from the contents, not the file name. These formats are tried in order:
+//!
+//! * A JSON object of settings.
+//! * A JSON object with `name`, `config` and an optional `initial_state`, as for `POST /connectors`.
+//! * Java properties.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -72,6 +74,7 @@ impl ConnectorFile {
     pub fn read_with_optional_name(path: &Path) -> Result<ConnectorFile, String> {
         let content = text::read(path)?;
         let (file, warnings) = ConnectorFile::parse_with_warnings(&content).or_else(|cause| {
+            // Retry with an empty name added. If that fails too, report the original error.
             let (settings, is_latin1) = text::decode_or_latin1(&content).unwrap_or_default();
             let with_empty_name = match settings.trim_start() {
                 "" => return Err(cause),
@@ -94,7 +97,7 @@ impl ConnectorFile {
     }
 
     fn parse_with_warnings(content: &[u8]) -> Result<(ConnectorFile, Vec<String>), String> {
-        let (json, json_error) = match text::decode(content) {
+        let (decoded, json_error) = match text::decode(content) {
             Ok(text) => match from_json(&text) {
                 Ok(Ok(file)) => {
                     let trailing_warning = has_trailing_content(&text).then(|| TRAILING_CONTENT_WARNING.to_owned());
@@ -112,12 +115,12 @@ impl ConnectorFile {
             Err(error) => return Err(format!("the file {error}")),
         };
         // Detect a Strimzi resource first. Its YAML would parse as properties, but with meaningless setting names.
-        if let Some(hint) = text::strimzi_hint(&json) {
+        if let Some(hint) = text::strimzi_hint(&decoded) {
             return Err(format!("the file {hint}"));
         }
         // If the file looks like JSON, report the JSON error. Java would parse it as properties instead, and report an
         // unrelated error.
-        if is_meant_as_json(&json) {
+        if is_meant_as_json(&decoded) {
             return Err(json_error);
         }
         let raw_settings = settings_file::parse(content)?;
@@ -151,8 +154,8 @@ fn has_trailing_content(text: &str) -> bool {
     values.next().is_some_and(|first| first.is_ok()) && !text[values.byte_offset()..].trim().is_empty()
 }
 
-/// Returns whether `text` was probably meant as JSON: it starts with a brace, possibly inside an array, after comments
-/// (which JSON does not allow) or after a Markdown code fence.
+/// Returns whether `text` was probably meant as JSON, because it starts with `{` or with an array of objects. Leading
+/// comments (which JSON does not allow) and Markdown code fences are skipped.
 fn is_meant_as_json(text: &str) -> bool {
     let mut rest = text.trim_start();
     while rest.starts_with(['#', '/', '*', '`']) {
@@ -171,11 +174,11 @@ fn is_meant_as_json(text: &str) -> bool {
 /// error means that it is in one of the formats, but is invalid.
 fn from_json(content: &str) -> Result<Result<ConnectorFile, String>, String> {
     let fields: BTreeMap<String, Box<RawValue>> = first_value(content)?;
-    let map_error = match to_settings(&fields) {
+    let flat_format_error = match to_settings(&fields) {
         Ok(config) => return Ok(from_settings(config)),
         Err(reason) => reason,
     };
-    let Some(config) = fields.get("config") else { return Err(map_error) };
+    let Some(config) = fields.get("config") else { return Err(flat_format_error) };
     let config: BTreeMap<String, Box<RawValue>> = serde_json::from_str(config.get()).map_err(|error| {
         let error = text::json_error(&error);
         format!("config must be a JSON object of settings: {error}")
@@ -186,12 +189,12 @@ fn from_json(content: &str) -> Result<Result<ConnectorFile, String>, String> {
         fields.get("initial_state").map(|state| scalar_to_string("initial_state", state)).transpose()?.flatten();
     let initial_state = initial_state.as_deref().map(InitialState::parse).transpose()?;
     match config.get(NAME) {
-        Some(other) if other.is_none() || *other != name => {
+        Some(name_in_config) if name_in_config.is_none() || *name_in_config != name => {
             let describe = |name: &Option<String>| name.as_ref().map_or("null".to_owned(), |name| format!("{name:?}"));
             return Ok(Err(format!(
                 "the name is {} at the top level but {} in config",
                 describe(&name),
-                describe(other)
+                describe(name_in_config)
             )));
         }
         Some(_) => {}

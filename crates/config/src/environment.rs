@@ -58,21 +58,22 @@ pub fn read(variables: &BTreeMap<String, String>) -> RawSettings {
     let mut raw_settings = RawSettings { props: worker_settings(variables), ..RawSettings::default() };
     for variable in variables.keys() {
         let setting = setting_for_variable(variable);
-        let has_wrong_case = has_lowercase_prefix(variable);
+        let has_wrong_case = has_wrong_case_prefix(variable);
         let variable = names::printable(variable, None);
         if has_wrong_case {
             raw_settings.warnings.push(format!("environment variable {variable}: {LOWERCASE_WARNING}"));
         }
         let Some(name) = setting else { continue };
         let Some(value) = raw_settings.props.get(&name) else {
+            // `worker_settings` skipped the variable because of invalid Unicode.
             raw_settings.warnings.push(format!("environment variable {variable}: {NOT_UTF8_WARNING}"));
             continue;
         };
-        // Escapes of `:`, `=`, `#`, `!` and space have already been removed, except in secrets and in
-        // `GROUP_WIDE_SETTINGS`, which must be identical on all workers. Warn about the escapes that remain.
+        // Warn about the escapes that `worker_settings` has kept. It removes those of `:`, `=`, `#`, `!` and space from
+        // most values, but not from secrets or `GROUP_WIDE_SETTINGS`.
         let is_escapable = |c: char| "\\ntrfu:=#! ".contains(c);
-        // PEM and JAAS values are also accepted with the escapes that container images require.
-        let escape_warning = (!warnings::has_own_escapes(&name, value) && warnings::has_escape(value, is_escapable))
+        // PEM and JAAS values need no warning, because they are accepted with or without the escapes.
+        let escape_warning = (!warnings::is_pem_or_jaas(&name, value) && warnings::has_escape(value, is_escapable))
             .then_some(ESCAPE_WARNING);
         let value_warnings = warnings::for_value(&name, value).chain(escape_warning);
         raw_settings
@@ -112,7 +113,7 @@ fn setting_for_variable(variable: &str) -> Option<String> {
 }
 
 /// Returns whether the variable has the `CONNECT_` prefix in the wrong letter case.
-fn has_lowercase_prefix(variable: &str) -> bool {
+fn has_wrong_case_prefix(variable: &str) -> bool {
     variable.get(..PREFIX.len()).is_some_and(|start| start != PREFIX && start.eq_ignore_ascii_case(PREFIX))
 }
 
@@ -124,6 +125,7 @@ fn without_escapes(value: &str, is_secret: bool) -> String {
     let mut chars = value.chars().peekable();
     while let Some(c) = chars.next() {
         match (c, chars.peek().copied()) {
+            // A line continuation: skip the line break and the indentation.
             ('\\', Some('\n')) => while chars.next_if(|c| c.is_ascii_whitespace()).is_some() {},
             ('\\', Some(escaped @ (':' | '=' | '#' | '!' | ' '))) if !is_secret => {
                 chars.next();
@@ -140,9 +142,9 @@ fn without_escapes(value: &str, is_secret: bool) -> String {
     unescaped
 }
 
-fn setting_name(variable: &str) -> String {
-    let mut name = String::with_capacity(variable.len());
-    let mut rest = variable;
+fn setting_name(unprefixed_variable: &str) -> String {
+    let mut name = String::with_capacity(unprefixed_variable.len());
+    let mut rest = unprefixed_variable;
     while let Some(c) = rest.chars().next() {
         let (consumed_bytes, output_char) = match rest {
             _ if rest.starts_with("___") => (3, '-'),

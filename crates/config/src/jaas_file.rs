@@ -1,5 +1,5 @@
 //! Reads credentials from the JAAS file named by a JVM option, for clients without `sasl.jaas.config`. The worker is
-//! not a JVM, but looks for the option where Kafka's scripts take it: in `KAFKA_OPTS`.
+//! not a JVM, so it looks for the option in the environment variables that a Java worker would get it from.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,10 +10,10 @@ use super::client_settings::jaas;
 use super::text;
 
 /// The variables that hold JVM options. The first one that contains the option wins.
-const VARIABLES: [&str; 2] = ["KAFKA_OPTS", "JAVA_TOOL_OPTIONS"];
+const JVM_OPTION_VARIABLES: [&str; 2] = ["KAFKA_OPTS", "JAVA_TOOL_OPTIONS"];
 
-/// The JVM option that names the JAAS file.
-pub const OPTION: &str = "-Djava.security.auth.login.config=";
+/// The JVM option that names the JAAS file, up to and including the `=`.
+pub const JAAS_FILE_OPTION_PREFIX: &str = "-Djava.security.auth.login.config=";
 
 /// The section that holds the Kafka client credentials.
 const CLIENT_SECTION: &str = "KafkaClient";
@@ -21,14 +21,14 @@ const CLIENT_SECTION: &str = "KafkaClient";
 const JAAS_CONFIG: &str = "sasl.jaas.config";
 
 /// The prefixes of client settings in a worker config.
-const PREFIXES: [&str; 4] = ["", "producer.", "consumer.", "admin."];
+const CLIENT_PREFIXES: [&str; 4] = ["", "producer.", "consumer.", "admin."];
 
-/// Returns the path of the JAAS file. The option value may be a `file:` URL, and may start with a second `=` to exclude
-/// other JAAS files.
+/// Returns the path of the JAAS file. The option value may be a `file:` URL. Java's `==FILE` form, which means "use
+/// only this file", is accepted too.
 pub fn path(variables: &BTreeMap<String, String>) -> Option<String> {
-    let options = VARIABLES.iter().filter_map(|name| shlex::split(variables.get(*name)?));
+    let options = JVM_OPTION_VARIABLES.iter().filter_map(|name| shlex::split(variables.get(*name)?));
     let mut files = options.filter_map(|options| {
-        let option = options.iter().rev().find_map(|option| option.strip_prefix(OPTION));
+        let option = options.iter().rev().find_map(|option| option.strip_prefix(JAAS_FILE_OPTION_PREFIX));
         option.map(|file| file.trim_start_matches('=').to_owned())
     });
     let file = files.next()?;
@@ -50,7 +50,7 @@ pub fn with_jaas_credentials(mut settings: Props, variables: &BTreeMap<String, S
         let setting = |name: &str| settings.get(&format!("{prefix}{name}")).map_or("", |text| text.trim());
         setting("security.protocol").to_ascii_uppercase().starts_with("SASL_") && setting(JAAS_CONFIG).is_empty()
     };
-    let prefixes_without_credentials: Vec<&str> = PREFIXES.into_iter().filter(lacks_credentials).collect();
+    let prefixes_without_credentials: Vec<&str> = CLIENT_PREFIXES.into_iter().filter(lacks_credentials).collect();
     let file = if prefixes_without_credentials.is_empty() { None } else { path(variables) };
     let Some(file) = file else { return Ok(settings) };
     let (class, options) = login_module(&file, CLIENT_SECTION).map_err(|reason| {
@@ -83,7 +83,7 @@ mod tests {
         let (worker, file) = (directory.path().join("worker.properties"), directory.path().join("jaas.conf"));
         std::fs::write(&worker, format!("{SETTINGS}{lines}")).unwrap();
         std::fs::write(&file, jaas).unwrap();
-        let options = format!("-Xmx1g {OPTION}{}", file.display());
+        let options = format!("-Xmx1g {JAAS_FILE_OPTION_PREFIX}{}", file.display());
         WorkerConfig::load(Some(&worker), &BTreeMap::from([("KAFKA_OPTS".to_owned(), options)]))
     }
 

@@ -9,10 +9,10 @@ use super::names::{self, LineNumbers};
 use super::settings_file::{self, RawSettings};
 use super::{environment, properties, text};
 
-/// Settings that must be byte-identical on all workers of a group. Kafka Connect and connect-node 0.1.0 decode a UTF-8
-/// file as ISO-8859-1. These settings are still decoded that way, and their environment variables are used verbatim. If
-/// the decoding changed, a worker that replaces one of those older workers could join a different group or derive a
-/// different gossip key.
+/// Settings that must be byte-identical on all workers of a group, including Kafka Connect and connect-node 0.1.0
+/// workers. Those decode a UTF-8 file as ISO-8859-1, so these settings are still decoded that way. Their environment
+/// variables are used verbatim. Otherwise an upgraded worker could join a different group or derive a different gossip
+/// key.
 pub(crate) const GROUP_WIDE_SETTINGS: [&str; 2] = ["group.id", "cluster.secret"];
 
 /// Loads the settings and converts them with `parse`. Also returns warnings about likely mistakes. If parsing fails,

@@ -10,12 +10,13 @@ pub type LineNumbers = BTreeMap<String, usize>;
 /// The maximum length of a name. Kafka Connect and its connectors use far shorter ones.
 const MAX_CHARS: usize = 100;
 
-/// The minimum length of a dot-separated part that may be a token, such as base64 or a long number.
+/// A random token, such as a key in base64, has at least this many characters. Each dot-separated part of a name is
+/// checked separately.
 const MIN_TOKEN_CHARS: usize = 16;
 
-/// A string looks like a random token if, on average, it switches between letters and digits, or from lowercase to
-/// uppercase, at least once per this many characters. Ordinary words switch less often.
-const MAX_TOKEN_RUN: usize = 5;
+/// A transition is a switch between digits and other characters, or from lowercase to uppercase. A string looks like a
+/// random token if it averages one transition per this many characters or fewer. Ordinary words have fewer transitions.
+const MAX_CHARS_PER_TRANSITION: usize = 5;
 
 /// Returns `name` if it looks like a setting name rather than a secret. Otherwise returns its length and, if known, its
 /// line number.
@@ -53,7 +54,7 @@ fn looks_like_token(part: &str) -> bool {
         before.is_ascii_digit() != after.is_ascii_digit() || before.is_lowercase() && after.is_uppercase()
     };
     let transitions = chars.windows(2).filter(|pair| is_transition(pair[0], pair[1])).count();
-    chars.len() >= MIN_TOKEN_CHARS && transitions * MAX_TOKEN_RUN >= chars.len()
+    chars.len() >= MIN_TOKEN_CHARS && transitions * MAX_CHARS_PER_TRANSITION >= chars.len()
 }
 
 #[cfg(test)]

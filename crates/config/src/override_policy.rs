@@ -22,9 +22,9 @@ pub enum OverridePolicy {
 }
 
 /// The short policy names.
-const NAMES: [&str; 4] = ["All", "None", "Principal", "Allowlist"];
+const SHORT_NAMES: [&str; 4] = ["All", "None", "Principal", "Allowlist"];
 /// The class name suffix that Java's aliases may omit.
-const SUFFIX: &str = "ConnectorClientConfigOverridePolicy";
+const CLASS_SUFFIX: &str = "ConnectorClientConfigOverridePolicy";
 const PACKAGE: &str = "org.apache.kafka.connect.connector.policy.";
 /// The settings that Java's `Principal` policy allows.
 const PRINCIPAL_SETTINGS: [&str; 3] = ["sasl.jaas.config", "sasl.mechanism", "security.protocol"];
@@ -34,8 +34,8 @@ impl OverridePolicy {
     /// the valid names.
     pub fn from_props(props: &Props) -> Result<Self, String> {
         let text = props.get("connector.client.config.override.policy").map_or("All", |text| text.trim());
-        let simple = text.strip_prefix(PACKAGE).filter(|name| name.ends_with(SUFFIX)).unwrap_or(text);
-        match simple.strip_suffix(SUFFIX).unwrap_or(simple) {
+        let simple = text.strip_prefix(PACKAGE).filter(|name| name.ends_with(CLASS_SUFFIX)).unwrap_or(text);
+        match simple.strip_suffix(CLASS_SUFFIX).unwrap_or(simple) {
             "All" => Ok(OverridePolicy::All),
             "None" => Ok(OverridePolicy::None),
             "Principal" => Ok(OverridePolicy::Principal),
@@ -43,7 +43,7 @@ impl OverridePolicy {
                 let list = props.get("connector.client.config.override.allowlist").map_or("", String::as_str);
                 Ok(OverridePolicy::Allowlist(elements(list).map(str::to_owned).collect()))
             }
-            _ => Err(format!("must be one of {}, but is {text:?}", NAMES.join(", "))),
+            _ => Err(format!("must be one of {}, but is {text:?}", SHORT_NAMES.join(", "))),
         }
     }
 
@@ -60,10 +60,10 @@ impl OverridePolicy {
     /// Returns the short name.
     pub fn name(&self) -> &'static str {
         match self {
-            OverridePolicy::All => NAMES[0],
-            OverridePolicy::None => NAMES[1],
-            OverridePolicy::Principal => NAMES[2],
-            OverridePolicy::Allowlist(_) => NAMES[3],
+            OverridePolicy::All => SHORT_NAMES[0],
+            OverridePolicy::None => SHORT_NAMES[1],
+            OverridePolicy::Principal => SHORT_NAMES[2],
+            OverridePolicy::Allowlist(_) => SHORT_NAMES[3],
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use connect_api::PluginKind;
 
-/// The kinds of plugin that a config can reference.
+/// The categories of plugin that a config can reference. Unlike `PluginKind`, this does not tell sources from sinks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PluginCategory {
     /// A source or a sink.
@@ -24,11 +24,11 @@ pub enum LookupError {
     /// No plugin has this name.
     #[error("unknown {wanted} {name:?}; installed: {installed}")]
     Unknown {
-        /// The kind of plugin requested, such as "connector" or "converter".
+        /// The category requested, such as "connector" or "converter".
         wanted: &'static str,
         /// The requested name.
         name: String,
-        /// The class names of all installed plugins of that kind.
+        /// The class names of all installed plugins of that category.
         installed: String,
     },
     /// Several plugins have this name.
@@ -54,13 +54,13 @@ impl PluginCategory {
         }
     }
 
-    /// Prefixes a plugin name with its kind, so that it is unique across kinds.
+    /// Prefixes a plugin name with its category, so that it is unique across categories.
     pub fn qualify(self, name: &str) -> String {
         format!("{} {}", self.as_str(), name.trim())
     }
 
-    /// Returns the aliases of a class: its simple name, with and without the kind suffix. As in Java, nested classes
-    /// (`Cast$Value`) have no aliases.
+    /// Returns the aliases of a class: its simple name, with and without a suffix such as `Connector`. As in Java,
+    /// nested classes (`Cast$Value`) have no aliases.
     pub fn aliases(self, class: &str) -> impl Iterator<Item = &str> {
         let suffixes: &[&str] = match self {
             PluginCategory::Connector => &["Connector"],
@@ -87,9 +87,9 @@ impl From<&PluginKind> for PluginCategory {
     }
 }
 
-/// Returns the first plugin whose class name or alias is `name`. All `plugins` must be of the given kind.
+/// Returns the first plugin whose class name or alias is `name`. All `plugins` must belong to `category`.
 pub fn search<'a, P>(
-    kind: PluginCategory,
+    category: PluginCategory,
     name: &str,
     plugins: impl Iterator<Item = (&'a str, P)> + Clone,
 ) -> Result<P, LookupError> {
@@ -97,10 +97,10 @@ pub fn search<'a, P>(
     if let Some(plugin) = find_exact(name, plugins.clone()) {
         return Ok(plugin);
     }
-    let mut matching = plugins.clone().filter(|(class, _)| kind.aliases(class).any(|alias| alias == name.trim()));
+    let mut matching = plugins.clone().filter(|(class, _)| category.aliases(class).any(|alias| alias == name.trim()));
     let classes = distinct_classes(matching.clone());
     match matching.next() {
-        None => Err(unknown_plugin_error(kind.as_str(), name, plugins)),
+        None => Err(unknown_plugin_error(category.as_str(), name, plugins)),
         Some((_, plugin)) if classes.len() == 1 => Ok(plugin),
         Some(_) => Err(LookupError::Ambiguous { name: name.to_owned(), classes: classes.join(", ") }),
     }

@@ -192,8 +192,8 @@ impl Version {
         while !rest.is_empty() {
             let is_number = rest.starts_with(is_digit);
             let end = rest.find(|next| matches!(next, '.' | '-') || is_digit(next) != is_number);
-            let (run, tail) = rest.split_at(end.unwrap_or(rest.len()));
-            let token = Token::new(run, tail.starts_with(is_digit));
+            let (token_text, tail) = rest.split_at(end.unwrap_or(rest.len()));
+            let token = Token::new(token_text, tail.starts_with(is_digit));
             // `1.0.rc1` equals `1.0-rc1`, but `1.0.rc.1` does not equal `1.0-rc.1`.
             let follows_dot = tokens.last().is_some_and(|last| *last != Token::Hyphen);
             if matches!(token, Token::Qualifier(_)) && follows_dot && !tail.starts_with(['.', '-']) {
@@ -205,6 +205,7 @@ impl Version {
             }
             rest = tail.strip_prefix(['.', '-']).unwrap_or(tail);
         }
+        // Trailing zeros, release qualifiers and hyphens do not affect the order.
         while tokens.pop_if(|last| *last == last.padding()).is_some() {}
         Version(tokens)
     }

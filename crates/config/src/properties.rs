@@ -1,8 +1,8 @@
 //! Parses `.properties` files exactly as `java.util.Properties` does. See `settings_file` for a more lenient parser.
 //!
-//! The `java-properties` crate (2.0) is not used because it differs from Java in 5 of the 119 recorded cases: it drops
-//! a last line that ends in a backslash, rejects escaped surrogate pairs, skips a byte order mark, and decodes Latin-1
-//! as Windows-1252.
+//! The `java-properties` crate (2.0) is not used because it fails 5 of the 119 test cases recorded from Java.
+//! It drops a last line that ends in a backslash, rejects escaped surrogate pairs, skips a byte order mark, and decodes
+//! Latin-1 as Windows-1252.
 
 use connect_api::Props;
 
@@ -45,7 +45,7 @@ fn is_blank(c: char) -> bool {
 pub(crate) fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines = Vec::new();
     let mut pending_line: Option<(usize, String)> = None;
-    for (number, line) in (1..).zip(natural_lines(text)) {
+    for (number, line) in (1..).zip(physical_lines(text)) {
         let line = line.trim_start_matches(is_blank);
         let is_blank_or_comment = line.is_empty() || line.starts_with(['#', '!']);
         // A comment cannot be continued, and `#` does not start a comment on a continuation line.
@@ -54,11 +54,11 @@ pub(crate) fn logical_lines(text: &str) -> Vec<(usize, String)> {
         }
         let backslashes = line.len() - line.trim_end_matches('\\').len();
         let is_continued = backslashes % 2 == 1;
-        let (first_number, mut logical) = pending_line.take().unwrap_or_else(|| (number, String::new()));
+        let (first_line_number, mut logical) = pending_line.take().unwrap_or_else(|| (number, String::new()));
         logical.push_str(&line[..line.len() - usize::from(is_continued)]);
         match is_continued {
-            true => pending_line = Some((first_number, logical)),
-            false => lines.push((first_number, logical)),
+            true => pending_line = Some((first_line_number, logical)),
+            false => lines.push((first_line_number, logical)),
         }
     }
     lines.extend(pending_line);
@@ -67,7 +67,7 @@ pub(crate) fn logical_lines(text: &str) -> Vec<(usize, String)> {
 }
 
 /// Splits `text` into physical lines (Java's "natural lines"), which end at `\n`, `\r` or `\r\n`.
-fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
+fn physical_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = Some(text);
     std::iter::from_fn(move || {
         let text = rest?;
@@ -107,7 +107,7 @@ pub(crate) fn unescape(text: &str) -> Option<String> {
                 Some('u') => {
                     let digits = chars.as_str().get(..4).filter(|four| four.bytes().all(|b| b.is_ascii_hexdigit()))?;
                     units.push(u16::from_str_radix(digits, 16).ok()?);
-                    chars.nth(3);
+                    chars.nth(3); // Skip the four digits.
                     continue;
                 }
                 Some('t') => '\t',

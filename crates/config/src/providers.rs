@@ -107,7 +107,7 @@ impl Providers {
     }
 
     /// Returns a warning for each unusable provider, and for each environment provider without an allowlist. As in
-    /// Java, the latter lets connectors read every environment variable.
+    /// Java, a provider without an allowlist lets connectors read every environment variable.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let unusable = self.by_name.values().filter_map(|provider| provider.unusable_reason());
         let unusable =
@@ -159,15 +159,16 @@ impl Providers {
         let results = self.fetch(unresolved);
         let (mut secrets, mut errors) = (Secrets::default(), ResolveErrors::new());
         let mut value_of =
-            |setting: &str, text: &str, reference: Reference<'_>| match lookup_value(&results, setting, reference)? {
+            |setting: &str, setting_text: &str, reference: Reference<'_>| match lookup_value(&results, setting, reference)? {
                 Ok(value) => {
                     if should_redact(value.trim(), setting, reference) {
                         secrets.insert(value.trim(), reference.text);
-                        if register_secret(value, setting, reference) {
+                        let is_new = register_secret(value, setting, reference);
+                        if is_new {
                             log_warnings(setting, value.trim(), reference);
                         }
                     }
-                    Some(trim_embedded_newline(value, reference, text).to_owned())
+                    Some(trim_embedded_newline(value, reference, setting_text).to_owned())
                 }
                 Err(reason) => {
                     let message = format!("{}: {reason}", names::printable(setting, None));
@@ -194,8 +195,9 @@ impl Providers {
             keys_by_location.entry((provider, path)).or_default().insert(key);
         }
         let result = |(location, keys): ((&'a str, &'a str), BTreeSet<&'a str>)| {
-            let provider = self.by_name.get(location.0)?;
-            Some((location, provider.get(location.1, &keys)))
+            let (provider_name, path) = location;
+            let provider = self.by_name.get(provider_name)?;
+            Some((location, provider.get(path, &keys)))
         };
         keys_by_location.into_iter().filter_map(result).collect()
     }
@@ -232,9 +234,9 @@ fn log_warnings(setting: &str, value: &str, reference: Reference<'_>) {
 /// Returns the value to substitute for a reference. If the reference is embedded in other text, strips the trailing
 /// newline that `echo` adds to a single-line value. Java keeps the newline, which breaks a URL that contains such a
 /// password.
-fn trim_embedded_newline<'a>(value: &'a str, reference: Reference<'_>, text: &str) -> &'a str {
+fn trim_embedded_newline<'a>(value: &'a str, reference: Reference<'_>, setting_text: &str) -> &'a str {
     let line = value.trim_end_matches(['\r', '\n']);
-    if text.trim() == reference.text || line.contains('\n') { value } else { line }
+    if setting_text.trim() == reference.text || line.contains('\n') { value } else { line }
 }
 
 fn is_provider_setting(setting: &str) -> bool {
@@ -247,7 +249,7 @@ fn provider_names(settings: &Props) -> impl Iterator<Item = &str> {
 }
 
 fn provider(name: &str, settings: &Props, variables: &BTreeMap<String, String>) -> Result<Box<dyn Provider>> {
-    let class = format!("{PROVIDERS_SETTING}.{name}.class");
+    let class_setting = format!("{PROVIDERS_SETTING}.{name}.class");
     let parameter = |param_name: &str| {
         settings.get(&format!("{PROVIDERS_SETTING}.{name}.param.{param_name}")).map(|text| text.trim())
     };
@@ -258,16 +260,16 @@ fn provider(name: &str, settings: &Props, variables: &BTreeMap<String, String>) 
         AllowedPaths::parse(parameter(PATHS_PARAM).unwrap_or_default())
             .map_err(|reason| param_error(PATHS_PARAM, reason))
     };
-    let provider: Box<dyn Provider> = match settings.get(&class).map_or("", |class| class.trim()) {
+    let provider: Box<dyn Provider> = match settings.get(&class_setting).map_or("", |class| class.trim()) {
         FILE_CLASS => Box::new(FileProvider(paths()?)),
         DIRECTORY_CLASS => Box::new(DirectoryProvider(paths()?)),
         ENV_VAR_CLASS => Box::new(
             EnvVarProvider::new(variables, parameter(PATTERN_PARAM))
                 .map_err(|reason| param_error(PATTERN_PARAM, reason))?,
         ),
-        "" => Box::new(UnusableProvider(format!("{class} is not set"))),
+        "" => Box::new(UnusableProvider(format!("{class_setting} is not set"))),
         other => Box::new(UnusableProvider(format!(
-            "{class} is {other}, which is not supported; connect-node supports FileConfigProvider, \
+            "{class_setting} is {other}, which is not supported; connect-node supports FileConfigProvider, \
              DirectoryConfigProvider and EnvVarConfigProvider from org.apache.kafka.common.config.provider"
         ))),
     };

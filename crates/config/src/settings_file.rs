@@ -70,10 +70,12 @@ pub fn parse(content: &[u8]) -> Result<RawSettings, String> {
 /// first line and parse the other lines, which may contain a key, as setting names.
 fn with_joined_pem(text: &str) -> Result<String, String> {
     let lines: Vec<&str> = text.split('\n').collect();
-    let next_line_starts_pem = next_line_starts_pem(&lines);
+    let precedes_pem = next_line_starts_pem(&lines);
     let mut joined = String::with_capacity(text.len());
-    // The line on which the currently open PEM block started, and whether the previous line continues on this one.
-    let (mut pem_start, mut is_continuation) = (None, false);
+    // The number of the line on which the currently open PEM block started.
+    let mut pem_start = None;
+    // Whether this line continues the previous one.
+    let mut is_continuation = false;
     // Lines before this index belong to a comment.
     let mut comment_end = 0;
     for (index, line) in lines.iter().enumerate() {
@@ -89,9 +91,10 @@ fn with_joined_pem(text: &str) -> Result<String, String> {
             (None, None) => pem_start,
             _ => None,
         };
-        let may_continue =
+        // A new block joins the value if it follows the previous block or a name without a value.
+        let pem_may_follow =
             line.contains(PEM_END) || line.trim_end().ends_with(['=', ':']) || is_continuation && is_blank_line(line);
-        let continues_on_next_line = pem_start.is_some() || may_continue && next_line_starts_pem[index];
+        let continues_on_next_line = pem_start.is_some() || pem_may_follow && precedes_pem[index];
         joined.push_str(line);
         if continues_on_next_line && !line.ends_with('\\') {
             joined.push_str("\\n\\");

@@ -14,11 +14,11 @@ use super::{environment, loader};
 /// The only setting specific to standalone mode.
 const OFFSET_FILE: &str = "offset.storage.file.filename";
 
-/// Identifies the worker's clients in broker logs. No group with this name is created.
-const CLIENT_NAME: &str = "connect-standalone";
+/// The group ID of a standalone worker. It only identifies the worker's clients in broker logs; no group is created.
+const PLACEHOLDER_GROUP_ID: &str = "connect-standalone";
 
 /// Distributed-mode settings. They are accepted and ignored, because many users keep one file for both modes.
-const DISTRIBUTED_KEYS: &[&str] =
+const DISTRIBUTED_SETTINGS: &[&str] =
     &["group.id", "exactly.once.source.support", "worker.fence.timeout.ms", "scheduled.rebalance.max.delay.ms"];
 const DISTRIBUTED_PREFIXES: &[&str] = &["config.storage.", "offset.storage.", "status.storage.", "cluster."];
 
@@ -60,7 +60,7 @@ impl StandaloneConfig {
             )));
         }
         let offset_file = PathBuf::from(offset_file);
-        worker.group_id = CLIENT_NAME.to_owned();
+        worker.group_id = PLACEHOLDER_GROUP_ID.to_owned();
         worker.exactly_once_source = ExactlyOnceSource::Disabled;
         // Standalone mode has no group or storage topics, so their defaults need not be reported.
         worker.defaulted.clear();
@@ -80,7 +80,7 @@ pub fn support_level(name: &str, distributed: SupportLevel) -> SupportLevel {
 }
 
 fn is_distributed_only_setting(name: &str) -> bool {
-    DISTRIBUTED_KEYS.contains(&name) || DISTRIBUTED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+    DISTRIBUTED_SETTINGS.contains(&name) || DISTRIBUTED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
 #[cfg(test)]

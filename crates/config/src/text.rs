@@ -66,7 +66,7 @@ pub fn read(path: &Path) -> Result<Vec<u8>, String> {
 /// Decodes UTF-8 or UTF-16 and strips the byte order mark. Valid input never contains U+0000, so a zero in the first
 /// two bytes identifies UTF-16 even without a byte order mark.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextDecodeError> {
-    reject_known_formats(bytes)?;
+    reject_rtf_and_compressed(bytes)?;
     match bytes {
         [0xff, 0xfe, 0, 0, ..] | [_, 0, 0, 0, ..] | [0, 0, ..] => Err(TextDecodeError::UnsupportedEncoding("UTF-32")),
         [0xfe, 0xff, ..] | [0, ..] => from_utf16(bytes, u16::from_be_bytes).map(Cow::Owned),
@@ -89,10 +89,11 @@ pub fn decode_or_latin1(bytes: &[u8]) -> Result<(Cow<'_, str>, bool), TextDecode
     }
 }
 
-/// Returns the length of the byte order mark at the start of line-oriented input. The lines may contain any bytes.
-/// Fails if the input cannot be split into lines, for example because it is compressed or UTF-16.
+/// Checks the first bytes of input that will be read line by line, and returns the length of its byte order mark. The
+/// lines need not be valid UTF-8. Fails if the input cannot be split into lines, for example because it is compressed
+/// or UTF-16.
 pub fn byte_order_mark_len(head: &[u8]) -> Result<usize, TextDecodeError> {
-    reject_known_formats(head)?;
+    reject_rtf_and_compressed(head)?;
     match head {
         [0xef, 0xbb, 0xbf, ..] => Ok(3),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err(TextDecodeError::UnsupportedEncoding("UTF-16")),
@@ -125,7 +126,7 @@ pub fn json_hint(text: &str, error: &serde_json::Error) -> &'static str {
     let line_start = lines.map(str::len).sum::<usize>();
     let error_offset = text.len().min(line_start + error.column());
     let (consumed, after) = text.as_bytes().split_at(error_offset);
-    // The error position may be the first byte of a three-byte typographic quote.
+    // Take two more bytes, because the error may be at the first byte of a three-byte typographic quote.
     let line_up_to_error = String::from_utf8_lossy(&text.as_bytes()[line_start..text.len().min(error_offset + 2)]);
     let message = error.to_string();
     match consumed {
@@ -166,12 +167,12 @@ fn is_latin1_text_byte(byte: u8) -> bool {
     byte.is_ascii_graphic() || matches!(byte, b' ' | b'\t' | b'\n' | b'\r' | 0xa0..)
 }
 
-fn reject_known_formats(bytes: &[u8]) -> Result<(), TextDecodeError> {
+fn reject_rtf_and_compressed(bytes: &[u8]) -> Result<(), TextDecodeError> {
     if bytes.starts_with(RTF_MAGIC) {
         return Err(TextDecodeError::Rtf);
     }
     let compressed = COMPRESSION_MAGICS.iter().find(|(head, _)| bytes.starts_with(head));
-    compressed.map_or(Ok(()), |&(_, program)| Err(TextDecodeError::Compressed(program)))
+    compressed.map_or(Ok(()), |&(_, format)| Err(TextDecodeError::Compressed(format)))
 }
 
 fn from_utf16(bytes: &[u8], convert: fn([u8; 2]) -> u16) -> Result<String, TextDecodeError> {

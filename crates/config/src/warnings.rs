@@ -62,7 +62,7 @@ pub(crate) const PEM_BEGIN: &str = "-----BEGIN ";
 const QUOTED_RULES_SETTING: &str = "response.http.headers.config";
 
 /// Returns whether a value is PEM or JAAS data, which have their own backslash rules.
-pub(crate) fn has_own_escapes(name: &str, value: &str) -> bool {
+pub(crate) fn is_pem_or_jaas(name: &str, value: &str) -> bool {
     name.ends_with("jaas.config") || value.contains(PEM_BEGIN)
 }
 
@@ -113,13 +113,14 @@ pub(crate) fn for_continuations(lines: &[&str]) -> Option<&'static str> {
     if is_yaml_block(first, second) {
         return Some(YAML_BLOCK_WARNING);
     }
-    if is_continued(first) && is_one_word(first.trim_end_matches('\\')) && looks_like_setting(second) {
+    if is_continued(first) && has_one_word_value(first.trim_end_matches('\\')) && looks_like_setting(second) {
         return Some(SWALLOWED_SETTING_WARNING);
     }
     for pair in lines.windows(2) {
         let (line, next) = (pair[0], pair[1].trim_start());
         if !is_continued(line) {
-            let is_cut_off = is_continued(line.trim_end()) && next.len() < pair[1].len() && !next.is_empty();
+            let is_next_indented = next.len() < pair[1].len();
+            let is_cut_off = is_continued(line.trim_end()) && is_next_indented && !next.is_empty();
             return is_cut_off.then_some(BROKEN_CONTINUATION_WARNING);
         }
         if next.starts_with('#') {
@@ -139,14 +140,15 @@ pub(crate) fn has_leading_word(line: &str) -> bool {
 
 /// Returns whether the value continues on the following lines as a YAML block scalar or list.
 fn is_yaml_block(line: &str, next: &str) -> bool {
-    let value = properties::split(line.trim_start()).1.trim();
+    let (_, value) = properties::split(line.trim_start());
+    let value = value.trim();
     let is_block_scalar = matches!(value, "|" | "|-" | "|+" | ">" | ">-" | ">+") && next.starts_with([' ', '\t']);
     is_block_scalar && !next.trim().is_empty() || value.is_empty() && next.trim_start().starts_with("- ")
 }
 
 /// Returns whether the value on a line is a single word. A value with several words may be an SQL query, whose next
 /// line, such as `c=1`, can look like a setting without being one.
-fn is_one_word(line: &str) -> bool {
+fn has_one_word_value(line: &str) -> bool {
     let (_, value) = properties::split(line.trim_start());
     let value = value.trim_end();
     let mut from_end = value.chars().rev();
@@ -175,8 +177,8 @@ pub(crate) fn has_escape(text: &str, is_match: impl Fn(char) -> bool) -> bool {
     false
 }
 
-/// Returns whether text decoded as ISO-8859-1 was probably written in another encoding: it is valid UTF-8, or it
-/// contains C1 control characters, which Windows code pages use for letters and quotes.
+/// Returns whether text decoded as ISO-8859-1 was probably written in another encoding. Either its non-ASCII bytes form
+/// valid UTF-8, or it contains C1 control characters, which Windows code pages use for letters and quotes.
 pub(crate) fn is_probably_not_latin1(text: &str) -> bool {
     let bytes: Vec<u8> = text.chars().filter_map(|c| u8::try_from(c).ok()).collect();
     text.contains(|c: char| ('\u{80}'..='\u{9f}').contains(&c))
@@ -195,8 +197,8 @@ fn is_bidi_control(c: char) -> bool {
     matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Returns whether a `#` appears to start a comment: it follows whitespace, is outside quotes and is followed by words.
-/// Words are required because `#` also stands for a digit in number formats.
+/// Returns whether a `#` appears to start a comment. It must be outside quotes and follow whitespace, or start the
+/// value and precede whitespace. A letter must come later, because `#` also stands for a digit in number formats.
 fn has_comment(value: &str) -> bool {
     let is_blank = |c: char| c == ' ' || c == '\t';
     let (mut previous, mut in_quotes) = (None, false);
@@ -258,7 +260,7 @@ fn has_variable(value: &str) -> bool {
 /// character counts. In other values, tabs and line breaks count only if they split a word, like the `\t` in
 /// `DOMAIN\tom`. A value without letters or digits may be a delimiter and is exempt.
 fn has_stray_control(name: &str, value: &str) -> bool {
-    if has_own_escapes(name, value) || !value.contains(char::is_alphanumeric) {
+    if is_pem_or_jaas(name, value) || !value.contains(char::is_alphanumeric) {
         return false;
     }
     let is_unusual = |c: char| c.is_ascii_control() && !matches!(c, '\t' | '\n' | '\r');

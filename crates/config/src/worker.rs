@@ -1,8 +1,9 @@
 //! Parses and validates the worker config (Java: `DistributedConfig`).
 //!
-//! Setting names, types and defaults match Java, with two exceptions. The group ID and the three internal topics
-//! default to the names in Kafka's example file. connect-node also adds its own settings, which are not listed in
-//! `table.rs`.
+//! Setting names, types and defaults match Java, with two exceptions:
+//!
+//! * Java requires the group ID and the three internal topics. Here they default to the names in Kafka's example file.
+//! * connect-node adds its own settings. `table.rs` lists only Java's.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -118,9 +119,9 @@ pub struct WorkerConfig {
     pub topic_tracking_allow_reset: bool,
     /// The policy that decides which client settings connectors may override.
     pub client_override_policy: OverridePolicy,
-    /// The maximum time that a worker may keep running tasks after it loses contact with the cluster. Each worker
-    /// publishes how long it may keep running (its lease duration), and other workers wait that long before they take
-    /// over its tasks.
+    /// The maximum lease duration: how long a worker may keep running tasks after it loses contact with the cluster.
+    /// Each worker publishes its actual lease duration, and other workers wait at least that long before they take over
+    /// its tasks.
     pub worker_fence_timeout: Duration,
     /// How long the connectors and tasks of a lost worker stay unassigned in case it returns. Must be the same on all
     /// workers.
@@ -229,7 +230,7 @@ impl WorkerConfig {
         let props = jaas_file::with_jaas_credentials(providers.resolve(&unresolved)?.into_settings(), variables)?;
         let definition = definition();
         let config = definition.parse(&without_empty_port(&props))?;
-        let (clients, problems, client_warnings) = check_clients(&props);
+        let (clients, problems, client_warnings) = build_client_props(&props);
         if !problems.is_empty() {
             return Err(ConnectError::config(problems.join("; ")));
         }
@@ -240,7 +241,7 @@ impl WorkerConfig {
             .chain(rest::collect_warnings(&config, &props, &listeners));
         let warnings = ignored_setting_warnings(&props).chain(value_warnings).chain(client_warnings).collect();
         let storage =
-            |store_name: &str, partitions: Option<i32>| storage_topic(&config, &props, store_name, partitions);
+            |store_name: &str, fixed_partitions: Option<i32>| storage_topic(&config, &props, store_name, fixed_partitions);
         let converter = |name: &str| ConverterConfig {
             class: config.class(name).to_owned(),
             props: with_prefix(&props, &format!("{name}.")),
@@ -328,7 +329,7 @@ struct AllClientProps {
 }
 
 /// Returns the settings of all clients, followed by their errors and warnings.
-fn check_clients(props: &Props) -> (AllClientProps, Vec<String>, Vec<String>) {
+fn build_client_props(props: &Props) -> (AllClientProps, Vec<String>, Vec<String>) {
     let worker: Props = props
         .iter()
         .filter(|(name, _)| table::is_client_setting(name))
@@ -355,9 +356,9 @@ fn check_clients(props: &Props) -> (AllClientProps, Vec<String>, Vec<String>) {
         // Errors in top-level settings are reported only once, without a prefix.
         let is_not_duplicate = |problem: &&SettingProblem| prefix.is_empty() || !worker_errors.contains(*problem);
         problems.extend(errors.iter().filter(is_not_duplicate).map(|problem| format!("{prefix}{problem}")));
-        let is_explicit =
+        let is_set_for_this_client =
             |warning: &&SettingProblem| prefix.is_empty() || props.contains_key(&format!("{prefix}{}", warning.name));
-        warnings.extend(translated.warnings.iter().filter(is_explicit).map(|warning| format!("{prefix}{warning}")));
+        warnings.extend(translated.warnings.iter().filter(is_set_for_this_client).map(|warning| format!("{prefix}{warning}")));
     }
     (clients, problems, warnings)
 }
@@ -368,8 +369,8 @@ pub fn brokers(client: &Props) -> BTreeSet<&str> {
 }
 
 /// Returns the settings for one kind of connector client: the worker's client settings, overridden by the settings with
-/// `prefix`. A client with its own brokers or security protocol inherits no security settings. In Java, producers and
-/// consumers inherit only the brokers.
+/// `prefix`. If those include `bootstrap.servers` or `security.protocol`, no security settings are inherited. Java
+/// differs: its producers and consumers inherit only the brokers.
 fn connector_client_props(worker: &Props, props: &Props, prefix: &str) -> Props {
     let mut prefixed_props = with_prefix(props, prefix);
     // `admin.listeners` is a REST setting.
@@ -416,7 +417,7 @@ fn unknown_provider_warnings<'a>(
     })
 }
 
-fn storage_topic(config: &ParsedConfig, props: &Props, store_name: &str, partitions: Option<i32>) -> StorageTopic {
+fn storage_topic(config: &ParsedConfig, props: &Props, store_name: &str, fixed_partitions: Option<i32>) -> StorageTopic {
     let prefix = format!("{store_name}.storage.");
     let mut settings = with_prefix(props, &prefix);
     // These names are either not topic settings, or are enforced by the worker. `file.filename` belongs to standalone
@@ -425,7 +426,7 @@ fn storage_topic(config: &ParsedConfig, props: &Props, store_name: &str, partiti
     settings.retain(|name, _| !reserved_names.contains(&name.as_str()));
     StorageTopic {
         name: config.string(&format!("{prefix}topic")).to_owned(),
-        partitions: partitions.or_else(|| Some(config.int(&format!("{prefix}partitions"))).filter(|&count| count > 0)),
+        partitions: fixed_partitions.or_else(|| Some(config.int(&format!("{prefix}partitions"))).filter(|&count| count > 0)),
         replication_factor: Some(config.short(&format!("{prefix}replication.factor"))).filter(|&count| count > 0),
         settings,
     }

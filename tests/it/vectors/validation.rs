@@ -18,7 +18,7 @@ fn worker() -> WorkerDefaults {
         key_converter: json(),
         value_converter: json(),
         header_converter: Some("org.apache.kafka.connect.storage.SimpleHeaderConverter".into()),
-        in_group: false,
+        is_distributed: false,
         group_id: "connect-cluster".into(),
         exactly_once_enabled: false,
         client_override_policy: OverridePolicy::All,

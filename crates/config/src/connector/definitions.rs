@@ -4,9 +4,10 @@ use connect_api::java_text::rust_pattern;
 use connect_api::{ConfigDef, ConfigKey, Importance, ParsedValue, Type, Validator, Width};
 use fancy_regex::Regex;
 
-use super::limits::alias_list;
+use super::limits::alias_list_validator;
 use super::{ConnectorKind, WorkerDefaults};
 
+// The groups under which a UI shows the settings.
 const COMMON: &str = "Common";
 const TRANSFORMS: &str = "Transforms";
 const PREDICATES: &str = "Predicates";
@@ -27,10 +28,10 @@ pub fn shared_definition(kind: ConnectorKind, worker: Option<&WorkerDefaults>) -
 
 /// Returns the settings common to sources and sinks.
 pub fn base_definition(worker: Option<&WorkerDefaults>) -> ConfigDef {
-    add_error_settings(add_nested_plugin_settings(common_settings(worker)))
+    add_error_settings(add_nested_plugin_settings(general_settings(worker)))
 }
 
-fn common_settings(worker: Option<&WorkerDefaults>) -> ConfigDef {
+fn general_settings(worker: Option<&WorkerDefaults>) -> ConfigDef {
     use Importance::*;
     let key = ConfigKey::new;
     let definition = ConfigDef::new()
@@ -65,6 +66,7 @@ fn common_settings(worker: Option<&WorkerDefaults>) -> ConfigDef {
         ("value.converter", "Value converter", worker.and_then(|worker| worker.value_converter.as_ref())),
         ("header.converter", "Header converter", worker.and_then(|worker| worker.header_converter.as_ref())),
     ];
+    // Each converter takes two positions in the group: one for its class and one for its version.
     (6..).step_by(2).zip(converters).fold(definition, |definition, (order, (name, display, class))| {
         let key = key(name, Type::Class, Low, "The converter class. Defaults to the worker's converter.")
             .optional()
@@ -77,8 +79,8 @@ fn common_settings(worker: Option<&WorkerDefaults>) -> ConfigDef {
 /// Defines a `*.plugin.version` setting. If no installed version matches, `connector.plugin.version` fails validation,
 /// whereas the version setting of a converter, transformation or predicate is ignored.
 fn plugin_version(prefix: &str, order: i32) -> ConfigKey {
-    let (name, importance) = (format!("{prefix}.plugin.version"), Importance::Low);
-    let importance = if prefix == "connector" { Importance::Medium } else { importance };
+    let name = format!("{prefix}.plugin.version");
+    let importance = if prefix == "connector" { Importance::Medium } else { Importance::Low };
     ConfigKey::new(&name, Type::String, importance, "The plugin version, or a version range such as [1.0,2.0).")
         .optional()
         .group(COMMON, order, Width::Short, "Plug-in version")
@@ -95,13 +97,13 @@ fn add_nested_plugin_settings(definition: ConfigDef) -> ConfigDef {
                 "The aliases of the transformations, in the order in which they are applied.",
             )
             .default_value("")
-            .validator(alias_list())
+            .validator(alias_list_validator())
             .group(TRANSFORMS, 12, Width::Long, "Transformations"),
         )
         .define(
             key("predicates", Type::List, Importance::Low, "The aliases of the predicates used by transformations.")
                 .default_value("")
-                .validator(alias_list())
+                .validator(alias_list_validator())
                 .group(PREDICATES, 13, Width::Long, "Predicates"),
         )
         .define(
@@ -161,7 +163,7 @@ fn add_source_settings(definition: ConfigDef) -> ConfigDef {
                 "The names of the topic groups. Topics in the same group are created with the same settings.",
             )
             .default_value("")
-            .validator(alias_list())
+            .validator(alias_list_validator())
             .group(TOPIC_CREATION, 1, Width::Long, "Topic groups"),
         )
         .define(
@@ -221,11 +223,11 @@ fn add_sink_settings(definition: ConfigDef) -> ConfigDef {
                 }))
                 .group(COMMON, 4, Width::Long, "Pattern of topics"),
         );
-    dead_letter_queue(definition)
+    add_dead_letter_queue_settings(definition)
 }
 
 /// Adds the dead letter queue settings, which Java defines only for sinks.
-pub(super) fn dead_letter_queue(definition: ConfigDef) -> ConfigDef {
+pub(super) fn add_dead_letter_queue_settings(definition: ConfigDef) -> ConfigDef {
     use Importance::Medium;
     let key = ConfigKey::new;
     definition

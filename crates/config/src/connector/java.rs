@@ -40,7 +40,8 @@ pub fn definition() -> ConfigDef {
         )
 }
 
-/// Returns whether the config selects the Java plugin when a built-in plugin has the same class name.
+/// Returns whether the config has any `java.*` setting. Such a setting selects the Java plugin when a built-in plugin
+/// has the same class name.
 pub fn prefers_java_plugin(props: &Props) -> bool {
     props.keys().any(|name| name.starts_with("java."))
 }
@@ -87,13 +88,14 @@ mod tests {
     #[test]
     fn settings_are_listed_only_for_java_plugins() {
         let none = || Vec::<String>::new();
-        assert_eq!(listed_and_invalid_names(&[("name", "a")], false), (none(), none()));
+        let (with_jar, without_jar) = (true, false);
+        assert_eq!(listed_and_invalid_names(&[("name", "a")], without_jar), (none(), none()));
         assert_eq!(
-            listed_and_invalid_names(&[("name", "a")], true),
+            listed_and_invalid_names(&[("name", "a")], with_jar),
             (vec![OPTIONS.to_owned(), PROCESS.to_owned()], none())
         );
         assert_eq!(
-            listed_and_invalid_names(&[(PROCESS, "plugin")], false),
+            listed_and_invalid_names(&[(PROCESS, "plugin")], without_jar),
             (vec![PROCESS.to_owned()], vec![PROCESS.to_owned()])
         );
     }
@@ -108,7 +110,8 @@ mod tests {
             (PROCESS, "Plugin", false),
             (PROCESS, "worker", true),
         ] {
-            let errors = listed_and_invalid_names(&[(name, value)], true).1;
+            let has_jar = true;
+            let (_, errors) = listed_and_invalid_names(&[(name, value)], has_jar);
             assert_eq!(errors.len(), usize::from(is_invalid), "{name}={value}: {errors:?}");
         }
     }

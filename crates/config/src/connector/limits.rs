@@ -51,8 +51,7 @@ pub(super) fn check_tasks(results: &mut ValidationResults, props: &Props) {
     }
 }
 
-/// Validates a list of aliases.
-pub(super) fn alias_list() -> Validator {
+pub(super) fn alias_list_validator() -> Validator {
     let length_limit = Validator::new(format!("a list of at most {ALIASES_MAX} names"), |_, value| match value {
         Some(ParsedValue::List(names)) if names.len() > ALIASES_MAX => Err(too_many_aliases(names.len())),
         _ => Ok(()),

@@ -4,11 +4,11 @@ use connect_api::config_def::ParsedValues;
 use connect_api::{ConfigDef, ConfigKey, ConfigValue, Importance, ParsedValue, Props, Recommender, Type, Width};
 
 use super::limits::ALIASES_MAX;
-use super::{ConfigInfo, NestedKind, NestedPlugin, PluginSettings, ValidationResults};
+use super::{ConfigInfo, NestedKind, NestedPlugin, PluginLookup, ValidationResults};
 use crate::worker::with_prefix;
 
 /// Validates the converters set by the connector. The worker's converters are validated at startup.
-pub fn check_converters(results: &mut ValidationResults, props: &Props, plugins: &dyn PluginSettings) {
+pub fn check_converters(results: &mut ValidationResults, props: &Props, plugins: &dyn PluginLookup) {
     for (name, kind, converter_type) in [
         ("key.converter", NestedKind::Converter, "key"),
         ("value.converter", NestedKind::Converter, "value"),
@@ -32,13 +32,13 @@ pub fn check_converters(results: &mut ValidationResults, props: &Props, plugins:
             let mut converter_props = with_prefix(props, &format!("{name}."));
             converter_props.entry("converter.type".to_owned()).or_insert_with(|| converter_type.to_owned());
             converter_props.remove("plugin.version");
-            add_prefixed(results, &format!("{name}."), &plugin.definition, &converter_props);
+            check_converter_settings(results, &format!("{name}."), &plugin.definition, &converter_props);
         }
     }
 }
 
-/// Adds a converter's settings under `prefix`, keeping their original groups.
-fn add_prefixed(results: &mut ValidationResults, prefix: &str, definition: &ConfigDef, converter_props: &Props) {
+/// Validates a converter's settings and adds them to `results` under `prefix`, keeping their original groups.
+fn check_converter_settings(results: &mut ValidationResults, prefix: &str, definition: &ConfigDef, converter_props: &Props) {
     let prefixed = |mut value: ConfigValue| {
         let key = definition.key(&value.name).cloned().map(|mut key| {
             key.name.insert_str(0, prefix);
@@ -59,9 +59,11 @@ fn add_prefixed(results: &mut ValidationResults, prefix: &str, definition: &Conf
     );
 }
 
-/// Records an error for an unusable class. Java reports a null value for a class that does not exist, but keeps the
-/// value if the class exists and is the wrong type. The worker has no JVM to ask, so it assumes that a class exists
-/// only if it is a JDK class or the outer class of a plugin, such as `Cast` for `Cast$Value`.
+/// Records an error for an unusable class, and sets the value that the response shows for the setting.
+///
+/// Java shows null if the class does not exist, and the class name if it exists but has the wrong type. Without a JVM,
+/// the worker has to guess. It assumes that only JDK classes and the outer classes of plugins exist, such as `Cast` for
+/// `Cast$Value`.
 fn reject_class(results: &mut ValidationResults, name: &str, class: &str, reason: &str, classes: &[String]) {
     let is_nested_in_class = |plugin: &String| plugin.strip_prefix(class).is_some_and(|rest| rest.starts_with('$'));
     if let Some(value) = results.value_mut(name) {
@@ -73,7 +75,7 @@ fn reject_class(results: &mut ValidationResults, name: &str, class: &str, reason
 
 /// Adds `predicate` and `negate` to a transformation's settings. As in Java, they shadow any settings of the same names
 /// that the transformation defines.
-fn with_predicate(plugin_definition: &ConfigDef) -> connect_api::Result<ConfigDef> {
+fn with_predicate_settings(plugin_definition: &ConfigDef) -> connect_api::Result<ConfigDef> {
     let key = |name, setting_type, documentation| ConfigKey::new(name, setting_type, Importance::Medium, documentation);
     let predicate_settings = ConfigDef::new()
         .define(
@@ -89,7 +91,7 @@ fn with_predicate(plugin_definition: &ConfigDef) -> connect_api::Result<ConfigDe
 }
 
 /// Validates `transforms.<alias>.*`.
-pub fn check_transforms(results: &mut ValidationResults, props: &Props, plugins: &dyn PluginSettings) {
+pub fn check_transforms(results: &mut ValidationResults, props: &Props, plugins: &dyn PluginLookup) {
     for alias in aliases_to_check(props, "transforms") {
         let prefix = format!("transforms.{alias}.");
         let group = format!("Transforms: {alias}");
@@ -98,10 +100,10 @@ pub fn check_transforms(results: &mut ValidationResults, props: &Props, plugins:
             .map(|class| plugins.find(NestedKind::Transformation, class, props.get(&format!("{prefix}plugin.version"))))
             .map(|lookup| {
                 let plugin = lookup?;
-                let definition = with_predicate(&plugin.definition).map_err(|error| error.to_string())?;
+                let definition = with_predicate_settings(&plugin.definition).map_err(|error| error.to_string())?;
                 Ok(NestedPlugin { definition, ..plugin })
             });
-        add_nested(results, props, &prefix, &group, plugins.classes(NestedKind::Transformation), lookup);
+        check_aliased_plugin(results, props, &prefix, &group, plugins.classes(NestedKind::Transformation), lookup);
         let is_set = |setting: &str| props.contains_key(&format!("{prefix}{setting}"));
         if is_set("negate") && !is_set("predicate") {
             results.error(&format!("{prefix}type"), "negate requires a predicate");
@@ -110,21 +112,21 @@ pub fn check_transforms(results: &mut ValidationResults, props: &Props, plugins:
 }
 
 /// Validates `predicates.<alias>.*`.
-pub fn check_predicates(results: &mut ValidationResults, props: &Props, plugins: &dyn PluginSettings) {
+pub fn check_predicates(results: &mut ValidationResults, props: &Props, plugins: &dyn PluginLookup) {
     for alias in aliases_to_check(props, "predicates") {
         let prefix = format!("predicates.{alias}.");
         let lookup = props
             .get(&format!("{prefix}type"))
             .map(|class| plugins.find(NestedKind::Predicate, class, props.get(&format!("{prefix}plugin.version"))));
         let classes = plugins.classes(NestedKind::Predicate);
-        add_nested(results, props, &prefix, &format!("Predicates: {alias}"), classes, lookup);
+        check_aliased_plugin(results, props, &prefix, &format!("Predicates: {alias}"), classes, lookup);
     }
 }
 
 /// Returns the distinct, non-empty aliases in a list setting, or nothing if the list cannot be parsed.
-pub fn aliases(props: &Props, list: &str) -> Vec<String> {
+pub fn aliases(props: &Props, list_setting: &str) -> Vec<String> {
     let Some(Ok(ParsedValue::List(mut names))) =
-        props.get(list).map(|text| connect_api::config_def::parse_type(Type::List, text))
+        props.get(list_setting).map(|text| connect_api::config_def::parse_type(Type::List, text))
     else {
         return Vec::new();
     };
@@ -136,8 +138,8 @@ pub fn aliases(props: &Props, list: &str) -> Vec<String> {
 
 /// Returns the aliases to validate, or none if the list is too long. Such a list is already reported as an error, and
 /// validating each alias would add kilobytes to the response.
-fn aliases_to_check(props: &Props, list: &str) -> Vec<String> {
-    Some(aliases(props, list)).filter(|names| names.len() <= ALIASES_MAX).unwrap_or_default()
+fn aliases_to_check(props: &Props, list_setting: &str) -> Vec<String> {
+    Some(aliases(props, list_setting)).filter(|names| names.len() <= ALIASES_MAX).unwrap_or_default()
 }
 
 struct ClassRecommender(Vec<String>);
@@ -148,8 +150,9 @@ impl Recommender for ClassRecommender {
     }
 }
 
-/// Validates `type`, `plugin.version` and, if the class is usable, the plugin's own settings.
-fn add_nested(
+/// Validates one transformation or predicate: `type`, `plugin.version` and, if the class is usable, the plugin's own
+/// settings. `lookup` is the result of looking up `type`, or `None` if `type` is not set.
+fn check_aliased_plugin(
     results: &mut ValidationResults,
     props: &Props,
     prefix: &str,
@@ -174,15 +177,16 @@ fn add_nested(
             .optional()
             .group(group, 1, Width::Long, "Plug-in version"),
         );
+    let first_plugin_setting_order = 2;
     let embed_plugin_settings =
-        |plugin: NestedPlugin| match definition.clone().embed(prefix, group, 2, &plugin.definition) {
+        |plugin: NestedPlugin| match definition.clone().embed(prefix, group, first_plugin_setting_order, &plugin.definition) {
             Ok(definition) => (definition, Ok(plugin.class)),
             Err(error) => (definition.clone(), Err(error.to_string())),
         };
     let (definition, class) = match lookup {
         Some(Ok(plugin)) => embed_plugin_settings(plugin),
         Some(Err(reason)) => (definition, Err(reason)),
-        // A missing type is reported separately.
+        // The empty class stands for a missing `type`, which `validate` reports below.
         None => (definition, Ok(String::new())),
     };
     results.add(&definition, definition.validate(props));

@@ -36,7 +36,7 @@ pub struct NestedPlugin {
 }
 
 /// Looks up installed plugins.
-pub trait PluginSettings {
+pub trait PluginLookup {
     /// Finds a plugin by class name or alias, preferring a matching version. The error explains why no plugin was
     /// found.
     fn find(&self, kind: NestedKind, name: &str, version: Option<&String>) -> Result<NestedPlugin, String>;

@@ -1,6 +1,6 @@
 //! Defines the `errors.put.*` settings, which let a sink skip records that make `put` fail permanently. Kafka Connect
-//! has no such settings, so they are omitted from the listed definitions and appear in a validation response only if
-//! set.
+//! has no such settings, so they appear in a validation response only if set, and are not part of the shared
+//! definition.
 
 use connect_api::{ConfigDef, ConfigKey, ConnectError, Importance, Props, Type, Validator, Width};
 
@@ -40,7 +40,7 @@ pub fn definition() -> ConfigDef {
 
 /// Returns how many consecutive records a sink may skip because `put` fails. `None` means that the first error fails
 /// the task, as in Java.
-pub fn put_tolerance(props: &Props) -> Result<Option<u32>, ConnectError> {
+pub fn max_consecutive_put_skips(props: &Props) -> Result<Option<u32>, ConnectError> {
     let parsed = definition().parse(props)?;
     if parsed.string(TOLERANCE) != "all" {
         return Ok(None);
@@ -78,8 +78,8 @@ pub(super) fn check(results: &mut ValidationResults, props: &Props) {
 mod tests {
     use super::*;
 
-    const ALL: (&str, &str) = (TOLERANCE, "all");
-    const TOLERANT: (&str, &str) = ("errors.tolerance", "all");
+    const PUT_TOLERANCE_ALL: (&str, &str) = (TOLERANCE, "all");
+    const ERRORS_TOLERANCE_ALL: (&str, &str) = ("errors.tolerance", "all");
     const QUEUE: (&str, &str) = (DEAD_LETTER_QUEUE, "letters");
 
     fn props(pairs: &[(&str, &str)]) -> Props {
@@ -88,27 +88,27 @@ mod tests {
 
     #[test]
     fn put_error_fails_task_by_default() {
-        for none in
-            [&[][..], &[TOLERANT, QUEUE], &[TOLERANT, QUEUE, (TOLERANCE, "none"), (CONSECUTIVE_MAX_SETTING, "7")]]
+        for settings in
+            [&[][..], &[ERRORS_TOLERANCE_ALL, QUEUE], &[ERRORS_TOLERANCE_ALL, QUEUE, (TOLERANCE, "none"), (CONSECUTIVE_MAX_SETTING, "7")]]
         {
-            assert_eq!(put_tolerance(&props(none)).unwrap(), None, "{none:?}");
+            assert_eq!(max_consecutive_put_skips(&props(settings)).unwrap(), None, "{settings:?}");
         }
-        assert_eq!(put_tolerance(&props(&[TOLERANT, QUEUE, ALL])).unwrap(), Some(100));
-        let seven = [TOLERANT, QUEUE, (TOLERANCE, " all "), (CONSECUTIVE_MAX_SETTING, "7")];
-        assert_eq!(put_tolerance(&props(&seven)).unwrap(), Some(7));
+        assert_eq!(max_consecutive_put_skips(&props(&[ERRORS_TOLERANCE_ALL, QUEUE, PUT_TOLERANCE_ALL])).unwrap(), Some(100));
+        let seven = [ERRORS_TOLERANCE_ALL, QUEUE, (TOLERANCE, " all "), (CONSECUTIVE_MAX_SETTING, "7")];
+        assert_eq!(max_consecutive_put_skips(&props(&seven)).unwrap(), Some(7));
     }
 
     #[test]
     fn invalid_value_is_reported_on_its_setting() {
         for (settings, invalid_setting) in [
-            (&[TOLERANT, QUEUE, (TOLERANCE, "some")][..], TOLERANCE),
-            (&[TOLERANT, ALL], TOLERANCE),
-            (&[QUEUE, ALL], TOLERANCE),
-            (&[TOLERANT, QUEUE, ALL, (CONSECUTIVE_MAX_SETTING, "0")], CONSECUTIVE_MAX_SETTING),
-            (&[TOLERANT, QUEUE, ALL, (CONSECUTIVE_MAX_SETTING, "many")], CONSECUTIVE_MAX_SETTING),
+            (&[ERRORS_TOLERANCE_ALL, QUEUE, (TOLERANCE, "some")][..], TOLERANCE),
+            (&[ERRORS_TOLERANCE_ALL, PUT_TOLERANCE_ALL], TOLERANCE),
+            (&[QUEUE, PUT_TOLERANCE_ALL], TOLERANCE),
+            (&[ERRORS_TOLERANCE_ALL, QUEUE, PUT_TOLERANCE_ALL, (CONSECUTIVE_MAX_SETTING, "0")], CONSECUTIVE_MAX_SETTING),
+            (&[ERRORS_TOLERANCE_ALL, QUEUE, PUT_TOLERANCE_ALL, (CONSECUTIVE_MAX_SETTING, "many")], CONSECUTIVE_MAX_SETTING),
         ] {
             let props = props(settings);
-            assert!(put_tolerance(&props).is_err(), "{settings:?}");
+            assert!(max_consecutive_put_skips(&props).is_err(), "{settings:?}");
             let mut results = ValidationResults::default();
             check(&mut results, &props);
             let infos = results.into_infos(String::new());
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn unset_settings_are_not_listed() {
         let mut results = ValidationResults::default();
-        check(&mut results, &props(&[TOLERANT, QUEUE]));
+        check(&mut results, &props(&[ERRORS_TOLERANCE_ALL, QUEUE]));
         assert!(results.into_infos(String::new()).configs.is_empty());
     }
 }

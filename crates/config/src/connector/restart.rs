@@ -1,6 +1,5 @@
 //! Defines the `restart.*` settings, which control automatic restarts of a failed connector or task. Kafka Connect has
-//! no such settings, so they are omitted from the listed definitions. Like client overrides, they appear in a
-//! validation response only if set.
+//! no such settings, so they appear in a validation response only if set, and are not part of the shared definition.
 
 use connect_api::{ConfigDef, ConfigKey, ConnectError, Importance, Props, Type, Validator, Width};
 
@@ -16,18 +15,19 @@ const WINDOW_SETTING: &str = "restart.window.ms";
 /// The `restart.policy` value that enables automatic restarts.
 const ON_FAILURE: &str = "on-failure";
 
-/// The lower bound for a backoff, in ms. Each failure logs a stack trace, so faster restarts would flood the log.
-const BACKOFF_FLOOR_MS: f64 = 100.0;
+/// The lower bound for a backoff and for the window. Each failure logs a stack trace, so faster restarts would flood
+/// the log.
+const DURATION_LOWER_BOUND_MS: f64 = 100.0;
 
 /// The upper bound for a backoff, in ms: one day.
-const BACKOFF_LIMIT_MS: f64 = 86_400_000.0;
+const BACKOFF_UPPER_BOUND_MS: f64 = 86_400_000.0;
 
 /// The upper bound for the window, in ms: one week.
-const WINDOW_LIMIT_MS: f64 = 604_800_000.0;
+const WINDOW_UPPER_BOUND_MS: f64 = 604_800_000.0;
 
 /// The upper bound for `restart.max.attempts`. The worker remembers up to this many failures for each connector or
 /// task.
-const ATTEMPTS_LIMIT: f64 = 1000.0;
+const ATTEMPTS_UPPER_BOUND: f64 = 1000.0;
 
 /// The parameters of `restart.policy=on-failure`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,8 +71,8 @@ fn backoff_order_error(initial_ms: u64, max_ms: u64) -> Option<String> {
         .then(|| format!("the maximum backoff ({max_ms} ms) is less than the initial backoff ({initial_ms} ms)"))
 }
 
-/// Returns the definitions of the `restart.*` settings. With the defaults, automatic restarts outlast a 44-minute
-/// outage of the external system, and stop after 89 minutes of a permanent outage.
+/// Returns the definitions of the `restart.*` settings. With the defaults, a connector recovers from any outage of up
+/// to 44 minutes. In a longer outage, restarts stop after 44 to 89 minutes.
 pub fn definition() -> ConfigDef {
     let key = |name, setting_type, documentation| ConfigKey::new(name, setting_type, Importance::Medium, documentation);
     ConfigDef::new()
@@ -89,13 +89,13 @@ pub fn definition() -> ConfigDef {
                 "The delay before the first restart, in milliseconds. It doubles after each failure.",
             )
             .default_value(1000)
-            .validator(Validator::between(BACKOFF_FLOOR_MS, BACKOFF_LIMIT_MS))
+            .validator(Validator::between(DURATION_LOWER_BOUND_MS, BACKOFF_UPPER_BOUND_MS))
             .group(GROUP, 2, Width::Medium, "Initial backoff"),
         )
         .define(
             key(BACKOFF_MAX_SETTING, Type::Long, "The maximum delay before a restart, in milliseconds.")
                 .default_value(300_000)
-                .validator(Validator::between(BACKOFF_FLOOR_MS, BACKOFF_LIMIT_MS))
+                .validator(Validator::between(DURATION_LOWER_BOUND_MS, BACKOFF_UPPER_BOUND_MS))
                 .group(GROUP, 3, Width::Medium, "Maximum backoff"),
         )
         .define(
@@ -106,13 +106,13 @@ pub fn definition() -> ConfigDef {
                  restarts.",
             )
             .default_value(25)
-            .validator(Validator::between(1, ATTEMPTS_LIMIT))
+            .validator(Validator::between(1, ATTEMPTS_UPPER_BOUND))
             .group(GROUP, 4, Width::Short, "Maximum restarts"),
         )
         .define(
             key(WINDOW_SETTING, Type::Long, "The time window in which failures are counted, in milliseconds.")
                 .default_value(7_200_000)
-                .validator(Validator::between(BACKOFF_FLOOR_MS, WINDOW_LIMIT_MS))
+                .validator(Validator::between(DURATION_LOWER_BOUND_MS, WINDOW_UPPER_BOUND_MS))
                 .group(GROUP, 5, Width::Medium, "Failure window"),
         )
 }
@@ -160,8 +160,8 @@ mod tests {
 
     #[test]
     fn restarts_are_disabled_by_default() {
-        for none in [&[][..], &[("restart.policy", "never")], &[("restart.max.attempts", "5")]] {
-            assert_eq!(RestartOnFailure::from_props(&props(none)).unwrap(), None);
+        for settings in [&[][..], &[("restart.policy", "never")], &[("restart.max.attempts", "5")]] {
+            assert_eq!(RestartOnFailure::from_props(&props(settings)).unwrap(), None);
         }
         let on = RestartOnFailure::from_props(&props(&[("restart.policy", " on-failure ")])).unwrap();
         let expected = RestartOnFailure {

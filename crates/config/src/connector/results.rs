@@ -36,7 +36,8 @@ impl ConfigInfos {
     }
 
     /// Merges the results of the plugins' own validation. If a setting already has errors, the plugin's errors for it
-    /// are dropped, because they would describe the same problems.
+    /// are dropped, because they would describe the same problems. Results for settings that are not listed yet are
+    /// ignored.
     pub fn merge_plugin_results(&mut self, plugin_values: Vec<ConfigValue>) {
         for ConfigValue { name, recommended_values, errors, visible, .. } in plugin_values {
             let Some(info) = self.configs.iter_mut().find(|info| info.value.name == name) else { continue };
@@ -135,6 +136,7 @@ impl ValidationResults {
         }
     }
 
+    /// Recommends `versions`, newest first, for `connector.plugin.version`. If it is not set, it shows the newest one.
     pub(super) fn set_available_versions(&mut self, versions: &[String]) {
         if let Some(value) = self.value_mut(CONNECTOR_VERSION) {
             value.value = value.value.take().or_else(|| versions.first().cloned());
@@ -150,17 +152,18 @@ impl ValidationResults {
         self.infos.get_mut(name).map(|info| &mut info.value)
     }
 
+    /// Adds an error to a setting. Does nothing if the setting has not been added yet.
     pub(super) fn error(&mut self, name: &str, reason: impl Into<String>) {
         if let Some(value) = self.value_mut(name) {
             value.errors.push(format!("{name}: {}", reason.into()));
         }
     }
 
-    pub(super) fn into_infos(mut self, name: String) -> ConfigInfos {
+    pub(super) fn into_infos(mut self, connector_class: String) -> ConfigInfos {
         add_groups(&mut self.groups, self.converter_groups);
         let names = self.order.iter().chain(&self.converter_order);
         let configs: Vec<ConfigInfo> = names.filter_map(|name| self.infos.remove(name)).collect();
         let error_count = configs.iter().map(|info| info.value.errors.len()).sum();
-        ConfigInfos { name, error_count, groups: self.groups, configs }
+        ConfigInfos { name: connector_class, error_count, groups: self.groups, configs }
     }
 }

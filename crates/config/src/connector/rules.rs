@@ -27,7 +27,7 @@ pub fn null_error(name: &str) -> String {
 }
 
 /// Adds an error for each null value, even if the setting is unknown or has other errors. For the plugin's own
-/// settings, [`with_nulls`] later replaces this result (Java: `AbstractHerder.addNullValuedErrors`).
+/// settings, [`adjust_for_nulls`] later replaces this result (Java: `AbstractHerder.addNullValuedErrors`).
 pub fn reject_nulls(results: &mut ValidationResults, nulls: &[String]) {
     for name in nulls {
         let existing = results.infos.get(name).cloned();
@@ -41,7 +41,7 @@ pub fn reject_nulls(results: &mut ValidationResults, nulls: &[String]) {
     }
 }
 
-/// Validates a setting that was sent as null, which is neither missing nor set to its default.
+/// Runs a setting's validator on null. Unlike a missing setting, a null one does not get the default value.
 fn null_value(name: &str, definition: Option<&ConfigKey>) -> ConfigValue {
     let rejection = definition.and_then(|key| key.validator.as_ref()?.ensure_valid(name, None).err());
     let errors = rejection.map(|reason| format!("{name}: {reason}"));
@@ -50,7 +50,7 @@ fn null_value(name: &str, definition: Option<&ConfigKey>) -> ConfigValue {
 
 /// Corrects a plugin's validation results for null settings, which the plugin saw as missing. Errors that only arise
 /// because the setting is missing are removed, and errors from the plugin's custom validation are kept.
-pub fn with_nulls(
+pub fn adjust_for_nulls(
     definition: &ConfigDef,
     mut values: Vec<ConfigValue>,
     props: &Props,
@@ -62,10 +62,10 @@ pub fn with_nulls(
     let results_if_missing = definition.validate(props);
     let nulls: HashSet<&String> = nulls.iter().collect();
     for value in values.iter_mut().filter(|value| nulls.contains(&value.name)) {
-        let missing = results_if_missing.iter().find(|missing| missing.name == value.name);
+        let if_missing = results_if_missing.iter().find(|result| result.name == value.name);
         let custom_errors = std::mem::take(&mut value.errors);
         let custom_errors =
-            custom_errors.into_iter().filter(|error| !missing.is_some_and(|missing| missing.errors.contains(error)));
+            custom_errors.into_iter().filter(|error| !if_missing.is_some_and(|result| result.errors.contains(error)));
         let null = null_value(&value.name, definition.key(&value.name));
         (value.value, value.errors) = (null.value, null.errors.into_iter().chain(custom_errors).collect());
     }
@@ -73,7 +73,7 @@ pub fn with_nulls(
 }
 
 /// Checks that a sink sets exactly one of `topics` and `topics.regex` and does not consume its own dead letter queue.
-pub fn check_sink(results: &mut ValidationResults, props: &Props) {
+pub fn check_sink_topics(results: &mut ValidationResults, props: &Props) {
     let text = |name: &str| props.get(name).map_or("", |text| text.trim());
     let (topics, pattern, dead_letter_topic) = (text(TOPICS), text(TOPICS_REGEX), text(DEAD_LETTER_QUEUE));
     if topics.is_empty() == pattern.is_empty() {
@@ -100,17 +100,16 @@ pub fn check_sink(results: &mut ValidationResults, props: &Props) {
     }
 }
 
-/// Checks that a sink's consumer group differs from the worker group. The error may be reported on
-/// `consumer.override.group.id`, so this must run after [`check_client_overrides`] has added that setting to the
-/// results.
-pub fn check_group(results: &mut ValidationResults, props: &Props, worker: &WorkerDefaults) {
+/// Checks that a sink's consumer group differs from the worker group. Call this after [`check_client_overrides`], which
+/// adds `consumer.override.group.id` to the results. Otherwise an error on that setting would be lost.
+pub fn check_consumer_group(results: &mut ValidationResults, props: &Props, worker: &WorkerDefaults) {
     const GROUP: &str = "consumer.override.group.id";
     let text = |name: &str| props.get(name).map(|text| text.trim());
     let (setting, group) = match text(GROUP) {
         Some(group) => (GROUP, group.to_owned()),
         None => ("name", format!("connect-{}", text("name").unwrap_or_default())),
     };
-    if worker.in_group && group == worker.group_id {
+    if worker.is_distributed && group == worker.group_id {
         results.error(setting, format!("the consumer group {group} conflicts with the worker's group.id"));
     }
 }
@@ -142,14 +141,14 @@ fn matches_whole(pattern: &str, text: &str) -> bool {
 
 /// Checks that the worker and the plugin meet a source's exactly-once requirements. As in Java,
 /// `transaction.boundary=connector` requires plugin support even if the worker does not use transactions yet.
-pub fn check_source(
+pub fn check_exactly_once(
     results: &mut ValidationResults,
     props: &Props,
     worker: &WorkerDefaults,
     support: ExactlyOnceSupport,
     can_define_boundaries: bool,
 ) {
-    if !worker.in_group {
+    if !worker.is_distributed {
         return;
     }
     let has_value = |name: &str, word: &str| props.get(name).is_some_and(|text| text.trim().eq_ignore_ascii_case(word));
@@ -183,11 +182,12 @@ pub fn check_source(
 
 /// Validates the overrides for the clients that the connector uses.
 ///
-/// A source uses a producer, plus an admin client if it has `topic.creation.*` settings or a dead letter queue. A sink
-/// uses a consumer, or all three clients if it has a dead letter queue. In Java, a source with exactly-once delivery or
-/// its own offsets topic also creates a consumer and an admin client. Those clients do not exist here, so their
-/// overrides are checked only for their type and against the override policy. All other overrides have no effect and
-/// are not listed.
+/// * A source uses a producer, plus an admin client if it has `topic.creation.*` settings or a dead letter queue.
+/// * A sink uses a consumer, or all three clients if it has a dead letter queue.
+///
+/// In Java, a source with exactly-once delivery or its own offsets topic also creates a consumer and an admin client.
+/// connect-node does not create them, so it checks their overrides only for their type and against the override policy.
+/// Overrides for any other client have no effect and are left out of the results.
 pub fn check_client_overrides(
     results: &mut ValidationResults,
     kind: ConnectorKind,
@@ -242,7 +242,7 @@ pub fn check_client_overrides(
 /// Returns whether Java would give the source separate offset clients (`connectorUsesSeparateOffsetsTopicClients`).
 fn has_own_offset_clients(props: &Props, worker: &WorkerDefaults) -> bool {
     let has_offsets_topic = || props.get("offsets.storage.topic").is_some_and(|topic| !topic.trim().is_empty());
-    worker.in_group && (worker.exactly_once_enabled || has_offsets_topic())
+    worker.is_distributed && (worker.exactly_once_enabled || has_offsets_topic())
 }
 
 /// Validates the type of an override. The result has no definition if the Java client does not define the setting. Java
@@ -261,8 +261,8 @@ fn validate_override(client: ClientKind, full_name: &str, name: &str, text: &str
     ConfigInfo { definition, value }
 }
 
-/// Validates security overrides. They are merged with the worker's settings, so a missing setting is not an error if
-/// the worker could supply it.
+/// Validates a client's security overrides together, if they include `security.protocol`. All errors are reported on
+/// that setting.
 fn check_security(
     results: &mut ValidationResults,
     client: ClientKind,

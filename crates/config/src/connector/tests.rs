@@ -20,7 +20,7 @@ fn regex_validator() -> Validator {
     Validator::text("a regular expression", |text| fancy_regex::Regex::new(text).is_ok())
 }
 
-fn transform(class: &str) -> Option<ConfigDef> {
+fn transform_definition(class: &str) -> Option<ConfigDef> {
     let high = |name: &str| ConfigKey { importance: connect_api::Importance::High, ..string_key(name) };
     let boolean = |name: &str| ConfigKey { setting_type: connect_api::Type::Boolean, ..string_key(name) };
     let definition = ConfigDef::new();
@@ -50,7 +50,7 @@ fn transform(class: &str) -> Option<ConfigDef> {
     })
 }
 
-impl PluginSettings for RecordedPlugins {
+impl PluginLookup for RecordedPlugins {
     fn find(&self, kind: NestedKind, name: &str, _version: Option<&String>) -> Result<NestedPlugin, String> {
         let known = |classes: &[(&str, ConfigDef)]| {
             let found = classes.iter().find(|(class, _)| *class == name || class.rsplit('.').next() == Some(name));
@@ -59,9 +59,9 @@ impl PluginSettings for RecordedPlugins {
                 .ok_or_else(|| format!("there is no {name}"))
         };
         let boolean = |name: &str| ConfigKey { setting_type: connect_api::Type::Boolean, ..string_key(name) };
-        let kind_of_converter = string_key("converter.type").validator(Validator::one_of(&["key", "value", "header"]));
+        let converter_type = string_key("converter.type").validator(Validator::one_of(&["key", "value", "header"]));
         let json = ConfigDef::new()
-            .define(kind_of_converter.clone())
+            .define(converter_type.clone())
             .define(
                 string_key("decimal.format")
                     .default_value("BASE64")
@@ -73,13 +73,13 @@ impl PluginSettings for RecordedPlugins {
             .define(string_key("schemas.cache.size").default_value(1000))
             .define(boolean("schemas.enable").default_value(true).group("Schemas", 0, connect_api::Width::Medium, "x"));
         let text = ConfigDef::new()
-            .define(kind_of_converter.clone())
+            .define(converter_type.clone())
             .define(string_key("converter.encoding").default_value("UTF-8"));
         let pattern_definition = ConfigDef::new().define(string_key("pattern").validator(regex_validator()));
         match kind {
             NestedKind::Transformation => {
                 let full = if name.contains('.') { name.to_owned() } else { format!("{TRANSFORMS}{name}") };
-                let definition = transform(&full).ok_or_else(|| format!("there is no {name}"))?;
+                let definition = transform_definition(&full).ok_or_else(|| format!("there is no {name}"))?;
                 Ok(NestedPlugin { class: full, definition })
             }
             NestedKind::Predicate => {
@@ -105,7 +105,7 @@ fn worker() -> WorkerDefaults {
         key_converter: Some("org.apache.kafka.connect.json.JsonConverter".into()),
         value_converter: Some("org.apache.kafka.connect.json.JsonConverter".into()),
         header_converter: Some("org.apache.kafka.connect.storage.SimpleHeaderConverter".into()),
-        in_group: true,
+        is_distributed: true,
         group_id: "connect-cluster".into(),
         exactly_once_enabled: false,
         client_override_policy: OverridePolicy::All,
@@ -115,7 +115,7 @@ fn worker() -> WorkerDefaults {
 
 /// Returns the defaults of a standalone worker, like the one that was recorded.
 fn standalone_worker() -> WorkerDefaults {
-    WorkerDefaults { in_group: false, ..worker() }
+    WorkerDefaults { is_distributed: false, ..worker() }
 }
 
 /// Validates `props` against stand-ins for the file connectors.
@@ -272,13 +272,14 @@ fn definitions_match_java() {
     }
 }
 
+/// Returns a valid sink config with `pairs` applied on top.
 fn props(pairs: &[(&str, &str)]) -> Props {
     let base = [("name", "n"), ("connector.class", "FileStreamSink"), ("topics", "t")];
     base.iter().chain(pairs).map(|&(name, text)| (name.to_owned(), text.to_owned())).collect()
 }
 
 /// Returns the names of the settings that have errors.
-fn errors_in(pairs: &[(&str, &str)]) -> Vec<String> {
+fn invalid_settings(pairs: &[(&str, &str)]) -> Vec<String> {
     let infos = validate(&props(pairs));
     let wrong = infos.configs.iter().filter(|info| !info.value.errors.is_empty());
     wrong.map(|info| info.value.name.clone()).collect()
@@ -296,7 +297,7 @@ fn converter_errors_use_prefixed_setting_name() {
 #[test]
 fn predicate_setting_hides_transformation_setting() {
     let chooser = [("transforms", "c"), ("transforms.c.type", "Chooser")];
-    assert_eq!(errors_in(&chooser), ["transforms.c.field"]);
+    assert_eq!(invalid_settings(&chooser), ["transforms.c.field"]);
 }
 
 /// Some plugins return results from `validate` for settings that they do not define. Java workers accept such plugins.
@@ -349,21 +350,21 @@ fn converter_settings_are_listed_last() {
 #[test]
 fn names_overrides_and_groups_are_validated() {
     let none: [&str; 0] = [];
-    assert_eq!(errors_in(&[]), none);
-    assert_eq!(errors_in(&[("name", "a\tb")]), ["name"]);
-    assert_eq!(errors_in(&[("name", "a/b%c\\d")]), none);
-    assert_eq!(errors_in(&[("name", "cluster")]), ["name"]);
+    assert_eq!(invalid_settings(&[]), none);
+    assert_eq!(invalid_settings(&[("name", "a\tb")]), ["name"]);
+    assert_eq!(invalid_settings(&[("name", "a/b%c\\d")]), none);
+    assert_eq!(invalid_settings(&[("name", "cluster")]), ["name"], "connect-cluster is the worker's group");
     let group = "consumer.override.group.id";
-    assert_eq!(errors_in(&[(group, "connect-cluster")]), [group]);
-    assert_eq!(errors_in(&[("name", "cluster"), (group, "another")]), none);
-    assert_eq!(errors_in(&[("consumer.override.fetch.min.bytes", "x")]), ["consumer.override.fetch.min.bytes"]);
-    assert_eq!(errors_in(&[("consumer.override.interceptor.classes", "x")]), none, "the setting has no effect");
+    assert_eq!(invalid_settings(&[(group, "connect-cluster")]), [group]);
+    assert_eq!(invalid_settings(&[("name", "cluster"), (group, "another")]), none);
+    assert_eq!(invalid_settings(&[("consumer.override.fetch.min.bytes", "x")]), ["consumer.override.fetch.min.bytes"]);
+    assert_eq!(invalid_settings(&[("consumer.override.interceptor.classes", "x")]), none, "the setting has no effect");
     assert_eq!(
-        errors_in(&[("producer.override.linger.ms", "x")]),
+        invalid_settings(&[("producer.override.linger.ms", "x")]),
         none,
         "a sink without a dead letter queue has no producer"
     );
-    assert_eq!(errors_in(&[("topics", "a,,b")]), ["topics"]);
+    assert_eq!(invalid_settings(&[("topics", "a,,b")]), ["topics"]);
     // Secrets are also hidden in settings that no client defines, such as interceptor settings.
     for name in ["sasl.jaas.config", "my.interceptor.password"] {
         let secret = validate(&props(&[(&format!("consumer.override.{name}"), "hunter2")]));
@@ -376,10 +377,10 @@ fn names_overrides_and_groups_are_validated() {
 fn store_password_may_come_from_worker_config() {
     const STORE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../keystores/testdata/old.p12");
     let protocol = "consumer.override.security.protocol";
-    let named = [(protocol, "SSL"), ("consumer.override.ssl.keystore.location", STORE)];
-    assert!(errors_in(&named).is_empty());
+    let without_password = [(protocol, "SSL"), ("consumer.override.ssl.keystore.location", STORE)];
+    assert!(invalid_settings(&without_password).is_empty());
     let wrong = ("consumer.override.ssl.keystore.password", "hunter2");
-    assert_eq!(errors_in(&[&named[..], &[wrong]].concat()), [protocol]);
+    assert_eq!(invalid_settings(&[&without_password[..], &[wrong]].concat()), [protocol]);
 }
 
 /// Connectors with their own credentials usually share the worker's SASL mechanism.
@@ -388,10 +389,10 @@ fn sasl_mechanism_may_come_from_worker_config() {
     let protocol = "consumer.override.security.protocol";
     let login = r#"x.ScramLoginModule required username="orders" password="hunter2";"#;
     let own = [(protocol, "SASL_SSL"), ("consumer.override.sasl.jaas.config", login)];
-    assert!(errors_in(&own).is_empty());
+    assert!(invalid_settings(&own).is_empty());
     // A client for different brokers inherits none of the worker's authentication settings.
     let other_brokers = ("consumer.override.bootstrap.servers", "b:9092");
-    assert_eq!(errors_in(&[&own[..], &[other_brokers]].concat()), [protocol]);
+    assert_eq!(invalid_settings(&[&own[..], &[other_brokers]].concat()), [protocol]);
 }
 
 /// Overriding the brokers with the worker's own is equivalent to no override.
@@ -399,7 +400,8 @@ fn sasl_mechanism_may_come_from_worker_config() {
 fn override_with_worker_brokers_inherits_authentication() {
     let settings = [("bootstrap.servers", "a:1,b:2"), ("key.converter", "x.Y"), ("value.converter", "x.Y")];
     let config = WorkerConfig::from_props(connect_api::testing::props(settings)).unwrap();
-    let worker = WorkerDefaults { brokers: WorkerDefaults::new(&config, true).brokers, ..worker() };
+    let is_distributed = true;
+    let worker = WorkerDefaults { brokers: WorkerDefaults::new(&config, is_distributed).brokers, ..worker() };
     let login = r#"x.ScramLoginModule required username="orders" password="hunter2";"#;
     for (brokers, errors) in [("b:2, a:1", 0), ("", 0), ("b:2", 1)] {
         let overrides = [
@@ -429,9 +431,10 @@ fn nulls_are_errors_except_in_plugin_settings() {
         let infos = validate_with_nulls(&props, &[name.to_owned()], &worker());
         let info = infos.configs.iter().find(|info| info.value.name == name).expect("the setting");
         assert_eq!(info.value.value, None, "{name}");
-        (info.definition.is_some(), info.value.errors.len(), infos.error_count)
+        let (is_defined, setting_errors) = (info.definition.is_some(), info.value.errors.len());
+        (is_defined, setting_errors, infos.error_count)
     };
-    assert_eq!(errors("tasks.max"), (true, 2, 2));
+    assert_eq!(errors("tasks.max"), (true, 2, 2), "the setting's validator also rejects null");
     assert_eq!(errors("name"), (true, 1, 1));
     assert_eq!(errors("key.converter"), (true, 1, 1));
     assert_eq!(errors("unknown"), (false, 1, 1));

@@ -18,7 +18,7 @@ use crate::worker::with_prefix;
 const GROUPS: &str = "topic.creation.groups";
 
 /// The group for topics that match no other group. It exists even if `topic.creation.groups` does not list it.
-const DEFAULT: &str = "default";
+const DEFAULT_GROUP: &str = "default";
 
 const INCLUDE: &str = "include";
 const EXCLUDE: &str = "exclude";
@@ -59,16 +59,16 @@ impl TopicCreationGroups {
     /// setting.
     pub fn from_props(props: &Props) -> Result<Option<TopicCreationGroups>> {
         let names = aliases(props, GROUPS);
-        if names.is_empty() && with_prefix(props, &setting_name(DEFAULT, "")).is_empty() {
+        if names.is_empty() && with_prefix(props, &setting_name(DEFAULT_GROUP, "")).is_empty() {
             return Ok(None);
         }
         if names.len() > ALIASES_MAX {
             return Err(ConnectError::config(format!("{GROUPS}: {}", too_many_aliases(names.len()))));
         }
         // The default group ignores include and exclude patterns.
-        let default = parse_group(props, DEFAULT, None)?;
+        let default = parse_group(props, DEFAULT_GROUP, None)?;
         let mut by_pattern = Vec::new();
-        for name in names.iter().filter(|name| *name != DEFAULT) {
+        for name in names.iter().filter(|name| *name != DEFAULT_GROUP) {
             let (include, exclude) = (
                 compile_patterns(props, &setting_name(name, INCLUDE))?,
                 compile_patterns(props, &setting_name(name, EXCLUDE))?,
@@ -78,15 +78,15 @@ impl TopicCreationGroups {
         Ok(Some(TopicCreationGroups { by_pattern, default }))
     }
 
-    /// Returns the name of a `topic.creation.*` setting, if any. Call this for a source without topic groups, where
-    /// such a setting has no effect. Java rejects the setting, but version 0.1.0 accepted it, so it is not an error
-    /// here.
+    /// Returns the first `topic.creation.*` setting other than the group list. Call this if `from_props` returned
+    /// `None`, in which case the setting has no effect. Java rejects such a setting, but connect-node 0.1.0 accepted
+    /// it, so it is not an error here.
     pub fn ineffective_setting(props: &Props) -> Option<&str> {
         let is_ineffective = |name: &&str| name.starts_with("topic.creation.") && *name != GROUPS;
         props.keys().map(String::as_str).find(is_ineffective)
     }
 
-    /// Returns the first group that includes the topic and does not exclude it.
+    /// Returns the first group that includes the topic and does not exclude it, or else the default group.
     pub fn group_for(&self, topic: &str) -> &TopicCreationGroup {
         // A pattern that takes too long to evaluate does not match.
         let matches = |pattern: &Regex| pattern.is_match(topic).unwrap_or(false);
@@ -101,7 +101,8 @@ fn setting_name(group: &str, name: &str) -> String {
     format!("topic.creation.{group}.{name}")
 }
 
-/// Parses a group. The partition count and replication factor fall back to the `default` group, which must set them.
+/// Parses a group. The partition count and replication factor fall back to those of `default`. Pass `None` to parse the
+/// default group itself, which must set both.
 fn parse_group(props: &Props, name: &str, default: Option<&TopicCreationGroup>) -> Result<TopicCreationGroup> {
     let mut settings = with_prefix(props, &setting_name(name, ""));
     settings.retain(|name, _| ![INCLUDE, EXCLUDE, PARTITIONS, REPLICATION_FACTOR].contains(&name.as_str()));

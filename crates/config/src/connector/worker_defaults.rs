@@ -9,6 +9,7 @@ use crate::client_settings::ClientKind;
 use crate::override_policy::OverridePolicy;
 use crate::worker::brokers;
 
+/// The worker settings that supply defaults to connectors or restrict them.
 #[derive(Debug, Clone, Default)]
 pub struct WorkerDefaults {
     /// The key converter class used when the connector sets none.
@@ -19,7 +20,7 @@ pub struct WorkerDefaults {
     pub header_converter: Option<String>,
     /// Whether the worker runs in distributed mode. The group ID and exactly-once settings are ignored in standalone
     /// mode.
-    pub in_group: bool,
+    pub is_distributed: bool,
     /// The worker group, which sinks must not use as their consumer group.
     pub group_id: String,
     /// Whether sources may use transactions.
@@ -32,13 +33,13 @@ pub struct WorkerDefaults {
 
 impl WorkerDefaults {
     /// Extracts the defaults from a worker config.
-    pub fn new(config: &WorkerConfig, in_group: bool) -> Self {
+    pub fn new(config: &WorkerConfig, is_distributed: bool) -> Self {
         let broker_set = |client: &Props| brokers(client).into_iter().map(str::to_owned).collect::<BTreeSet<String>>();
         WorkerDefaults {
             key_converter: Some(config.key_converter.class.clone()),
             value_converter: Some(config.value_converter.class.clone()),
             header_converter: Some(config.header_converter.class.clone()),
-            in_group,
+            is_distributed,
             group_id: config.group_id.clone(),
             exactly_once_enabled: config.has_exactly_once_sources(),
             client_override_policy: config.client_override_policy.clone(),

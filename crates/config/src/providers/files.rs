@@ -66,12 +66,12 @@ fn normalized(path: &str) -> PathBuf {
 
 /// Reads a regular file. Pipes are rejected because they can be read only once and may block.
 fn read(path: &Path) -> Result<Vec<u8>, String> {
-    let read = match fs::metadata(path) {
+    let content = match fs::metadata(path) {
         Ok(file) if file.is_file() => text::read(path),
         Ok(_) => Err("not a regular file".to_owned()),
         Err(error) => Err(error.to_string()),
     };
-    read.map_err(|reason| format!("{} cannot be read: {reason}", path.display()))
+    content.map_err(|reason| format!("{} cannot be read: {reason}", path.display()))
 }
 
 /// Kafka's `FileConfigProvider`: reads keys from a properties file.
@@ -145,8 +145,8 @@ mod tests {
     /// each update.
     #[test]
     fn symlinks_in_allowed_dir_are_followed() {
-        let temp_path = tempfile::tempdir().unwrap();
-        let (mounted, elsewhere) = (temp_path.path().join("mounted"), temp_path.path().join("elsewhere"));
+        let root = tempfile::tempdir().unwrap();
+        let (mounted, elsewhere) = (root.path().join("mounted"), root.path().join("elsewhere"));
         fs::create_dir(&mounted).unwrap();
         fs::create_dir(&elsewhere).unwrap();
         fs::write(elsewhere.join("db"), "password=hunter2").unwrap();

@@ -72,9 +72,9 @@ fn with_escapes(text: &str) -> String {
 /// the surrounding text.
 fn passwords(line: &str) -> impl Iterator<Item = &str> {
     /// Matches both `password=` and `Password=`.
-    const LABEL: &str = "assword=";
-    let labelled = line.match_indices(LABEL).filter_map(move |(start, _)| {
-        let after = &line[start + LABEL.len()..];
+    const PASSWORD_LABEL_TAIL: &str = "assword=";
+    let labelled = line.match_indices(PASSWORD_LABEL_TAIL).filter_map(move |(start, _)| {
+        let after = &line[start + PASSWORD_LABEL_TAIL.len()..];
         match after.strip_prefix('"') {
             Some(quoted) => quoted.split('"').next(),
             None => after.split(|c: char| c.is_whitespace() || "&;,".contains(c)).next(),
@@ -92,7 +92,7 @@ mod tests {
     use super::super::reference::references;
     use super::*;
 
-    /// Registers the value of a reference in a setting whose name does not suggest a secret.
+    /// Registers the value of a reference, for a setting whose name does not suggest a secret.
     fn register_for_test(reference: &str, value: &str) {
         let reference = references(reference).next().unwrap();
         register_secret(value, "setting", reference);

@@ -95,8 +95,8 @@ impl ResolvedConfig {
     }
 
     /// Restores the references in a task config that the connector derived from this config, so that the task config
-    /// can be stored without secrets. Java matches only on setting names, so it stores a secret in plain text if the
-    /// connector copied it to another setting.
+    /// can be stored without secrets. A secret is replaced even if the connector copied it to another setting. Java
+    /// matches only on setting names, so it stores such a copy in plain text.
     pub fn restore_references(&self, task: Props) -> Props {
         let restored = |(name, text): (String, String)| {
             let is_unchanged = self.settings.get(&name).is_some_and(|value| value.trim() == text.trim());

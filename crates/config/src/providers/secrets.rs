@@ -1,10 +1,12 @@
 //! Redacts the values that config providers have resolved, by replacing each with its reference, such as
 //! `${env:PASSWORD}`. This is needed because plugins quote their settings in errors, and Java plugins log all of them.
 //!
-//! Redacting every value, such as a topic name, would make too many messages unreadable. A plain word or number is
-//! therefore redacted only if the setting name, the reference's key or a label before the reference (such as
-//! `password=`) suggests a secret, and only where it appears as a whole word. Addresses are never redacted, because
-//! they are needed for troubleshooting.
+//! Redacting every value, such as a topic name, would make too many messages unreadable. There are three exceptions:
+//!
+//! * Addresses are never redacted, because they are needed for troubleshooting.
+//! * A public constant, such as a SASL mechanism, is not redacted.
+//! * A plain word or number is redacted only if a name suggests a secret: the setting name, the reference's key or a
+//!   label such as `password=` before the reference. Even then, it is not redacted inside a longer word.
 //!
 //! Every log line and dead letter queue record passes through this module. Each string is scanned once regardless of
 //! the number of secrets, and most bytes cost only a [`PrefixFilter`] lookup.
@@ -25,7 +27,8 @@ const WORD_MAX_BYTES: usize = 12;
 /// The last name segment of settings that hold addresses.
 const ADDRESS_SUFFIXES: [&str; 5] = ["servers", "listeners", "hostname", "host", "port"];
 
-/// The last name segment of settings that select one of a few public constants or classes, such as `USER_INFO`.
+/// The last name segment of "selector" settings, which select one of a few public constants or classes, such as
+/// `USER_INFO`.
 const SELECTOR_SUFFIXES: [&str; 10] =
     ["source", "mechanism", "protocol", "algorithm", "type", "class", "converter", "strategy", "mode", "level"];
 
@@ -121,7 +124,7 @@ impl PrefixFilter {
     /// thirty.
     const HASH_BITS: u32 = 15;
 
-    /// Returns the word index and bit mask for a prefix.
+    /// Returns the index of the `u64` that holds a prefix's bit, and the mask for that bit.
     fn bit_position(prefix: SecretPrefix) -> (usize, u64) {
         // Every input byte affects the upper bits of the product.
         let hash = u32::from_le_bytes(prefix).wrapping_mul(0x9e37_79b1) >> (u32::BITS - Self::HASH_BITS);
@@ -152,8 +155,8 @@ pub fn should_redact(text: &str, setting: &str, reference: Reference<'_>) -> boo
         let last = name.rsplit(['.', '_', '-']).next().unwrap_or_default();
         SELECTOR_SUFFIXES.iter().any(|selector| last.eq_ignore_ascii_case(selector))
     };
-    // A "selector" setting picks one of a few public constants, which need no redaction. Check the reference's key too,
-    // so that a password is still redacted if such a setting references it by mistake.
+    // A selector's value is public. Check the reference's key too, so that a password is still redacted if a selector
+    // references it by mistake.
     let is_constant = is_selector(setting)
         && (is_selector(reference.key) || !is_secret_name(reference.key))
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.$+".contains(c));

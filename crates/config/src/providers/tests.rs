@@ -8,10 +8,10 @@ fn props(pairs: &[(&str, &str)]) -> Props {
 
 /// Returns an environment provider, two unusable providers and any configured by `extra_settings`.
 fn providers(extra_settings: &[(&str, &str)]) -> Providers {
-    let own = [("config.providers", "env, vault,none"), ("config.providers.env.class", ENV_VAR_CLASS)];
+    let base = [("config.providers", "env, vault,none"), ("config.providers.env.class", ENV_VAR_CLASS)];
     let vault = [("config.providers.vault.class", "com.example.Vault")];
     let variables = props(&[("DB_PASSWORD", "hunter2-of-tests"), ("N", "3")]);
-    Providers::new(&props(&[&own[..], &vault, extra_settings].concat()), &variables).unwrap()
+    Providers::new(&props(&[&base[..], &vault, extra_settings].concat()), &variables).unwrap()
 }
 
 #[test]

@@ -30,26 +30,30 @@ pub fn definition() -> ConfigDef {
     let definition = define_storage_topic(definition, "config", "connect-configs", None);
     let definition = define_storage_topic(definition, "offset", "connect-offsets", Some(25));
     let definition = define_storage_topic(definition, "status", "connect-status", Some(5));
-    let definition = super::rest::define(define_connector_features(define_listeners(define_timeouts(
-        define_converters(definition),
-    ))));
-    super::java::define(super::gossip::define(definition))
+    let definition = define_converters(definition);
+    let definition = define_timeouts(definition);
+    let definition = define_listeners(definition);
+    let definition = define_connector_features(definition);
+    let definition = super::rest::define(definition);
+    let definition = super::gossip::define(definition);
+    super::java::define(definition)
 }
 
-/// Defines the settings of one internal topic. If `partitions` is `None`, the topic always has one partition.
-fn define_storage_topic(definition: ConfigDef, store_name: &str, topic: &str, partitions: Option<i32>) -> ConfigDef {
+/// Defines the settings of one internal topic. If `default_partitions` is `None`, the topic always has one partition
+/// and gets no `partitions` setting.
+fn define_storage_topic(definition: ConfigDef, store_name: &str, default_topic: &str, default_partitions: Option<i32>) -> ConfigDef {
     let key = |name: &str, setting_type, importance, documentation| {
         ConfigKey::new(&format!("{store_name}.storage.{name}"), setting_type, importance, documentation)
     };
-    let topic = key("topic", Type::String, Importance::High, "The name of the internal topic.").default_value(topic);
+    let topic = key("topic", Type::String, Importance::High, "The name of the internal topic.").default_value(default_topic);
     let replicas =
         key("replication.factor", Type::Short, Importance::Low, "The replication factor used to create the topic.");
     let definition = definition
         .define(topic.validator(Validator::non_empty()))
-        .define(replicas.default_value(3).validator(count_or_default()));
-    let Some(partitions) = partitions else { return definition };
+        .define(replicas.default_value(3).validator(count_or_broker_default()));
+    let Some(partitions) = default_partitions else { return definition };
     let count = key("partitions", Type::Int, Importance::Low, "The number of partitions used to create the topic.");
-    definition.define(count.default_value(partitions).validator(count_or_default()))
+    definition.define(count.default_value(partitions).validator(count_or_broker_default()))
 }
 
 /// Requires at least one non-empty element. Duplicates are accepted, because they are harmless here and should not
@@ -63,7 +67,7 @@ fn non_empty_list() -> Validator {
     })
 }
 
-fn count_or_default() -> Validator {
+fn count_or_broker_default() -> Validator {
     const EXPECTED: &str = "at least 1, or -1 for the broker default";
     Validator::new(EXPECTED, |_, value| match value {
         Some(ParsedValue::Int(-1 | 1..) | ParsedValue::Short(-1 | 1..)) => Ok(()),

@@ -118,8 +118,8 @@ fn load_secret(inline: Option<&str>, file: Option<&str>) -> Result<Option<String
             let origin = format!("cluster.secret.file={path}");
             let content = text::read(Path::new(path));
             let secret = content.and_then(|content| match text::decode(&content) {
-                // Keep the byte order mark, because workers of version 0.1.0 derive their key from the secret including
-                // it. Gossip accepts the keys derived with and without the mark.
+                // Put back the byte order mark that `decode` removed, because workers of version 0.1.0 include it when
+                // they derive their key. Gossip accepts the keys derived with and without the mark.
                 Ok(text) if content.starts_with(b"\xef\xbb\xbf") => Ok(format!("\u{feff}{}", without_line_end(&text))),
                 Ok(text) => Ok(without_line_end(&text).to_owned()),
                 Err(error) => Err(format!("the file {error}")),

@@ -12,7 +12,7 @@ use crate::providers::Providers;
 use crate::runtime::{self, PLUGIN_RUNTIME, PluginRuntime};
 
 /// The valid values of `java.process`.
-const PROCESSES: [&str; 2] = ["connector", "plugin"];
+const PROCESS_VALUES: [&str; 2] = ["connector", "plugin"];
 
 /// How plugins are discovered in JARs (Java: `PluginDiscoveryMode`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -179,7 +179,7 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
                  a plugin. Connectors can override this setting.",
             )
             .default_value("connector")
-            .validator(Validator::one_of_ignoring_case(&PROCESSES)),
+            .validator(Validator::one_of_ignoring_case(&PROCESS_VALUES)),
         )
         .define(
             key(
@@ -198,12 +198,12 @@ pub(super) fn discovery_warning(config: &ParsedConfig) -> Option<String> {
     let text = config.string("plugin.discovery");
     let valid_values = PluginDiscovery::ALL.map(PluginDiscovery::as_str).join(", ");
     let default = PluginDiscovery::default().as_str();
-    let discovery_warning = || {
+    let warning = || {
         format!(
             "plugin.discovery has the unknown value {text:?}, so {default} is used; valid values are {valid_values}"
         )
     };
-    PluginDiscovery::parse(text).is_none().then(discovery_warning)
+    PluginDiscovery::parse(text).is_none().then(warning)
 }
 
 pub(super) fn parse(config: &ParsedConfig) -> Result<JavaConfig> {

@@ -62,13 +62,13 @@ impl RestListener {
     }
 }
 
-/// Parses the listener URLs of the setting `key`.
-pub(super) fn parse_listeners(key: &str, urls: &[String]) -> Result<Vec<RestListener>> {
+/// Parses the listener URLs of the given setting.
+pub(super) fn parse_listeners(setting: &str, urls: &[String]) -> Result<Vec<RestListener>> {
     without_empty(urls)
         .into_iter()
         .map(|url| {
             parse_listener(url)
-                .map_err(|reason| ConnectError::config(format!("{key}: {url:?} is not a valid listener: {reason}")))
+                .map_err(|reason| ConnectError::config(format!("{setting}: {url:?} is not a valid listener: {reason}")))
         })
         .collect()
 }

@@ -29,7 +29,7 @@ const HEADERS: &str = "response.http.headers.config";
 const BASIC_AUTH_EXTENSION: &str = "org.apache.kafka.connect.rest.basic.auth.extension.BasicAuthSecurityRestExtension";
 
 /// Packages of extensions that only add UI or monitoring endpoints. Ignoring them does not weaken security.
-const HARMLESS_EXTENSIONS: [&str; 3] = [
+const HARMLESS_EXTENSION_PACKAGES: [&str; 3] = [
     "com.loobpack.data.kafka.connect.healthcheck.",
     "io.confluent.connect.replicator.monitoring.",
     // Used by the Debezium UI.
@@ -138,7 +138,7 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
 
 pub(super) fn parse(config: &ParsedConfig, props: &Props, listeners: &[RestListener]) -> Result<RestConfig> {
     let extensions = without_empty(config.list("rest.extension.classes"));
-    if let Some(class) = extensions.iter().find(|class| !is_basic_auth_extension(class) && !is_harmless(class)) {
+    if let Some(class) = extensions.iter().find(|class| !is_basic_auth_extension(class) && !is_harmless_extension(class)) {
         return Err(ConnectError::config(format!(
             "rest.extension.classes: {class} is not supported. The REST server cannot load Java classes, and ignoring \
              this one could leave the API unprotected. Use an authenticating proxy or {BASIC_AUTH_EXTENSION} \
@@ -147,6 +147,7 @@ pub(super) fn parse(config: &ParsedConfig, props: &Props, listeners: &[RestListe
     }
     let uses_basic_auth = extensions.iter().any(|class| is_basic_auth_extension(class));
     reject_unsupported_authentication(props, uses_basic_auth)?;
+    // Invalid admin listeners, origins and header rules become empty lists. `collect_warnings` reports them.
     let (admin_listeners, admin_tls) =
         parse_admin_listeners(config, props, listeners).map(Result::unwrap_or_default).unzip();
     Ok(RestConfig {
@@ -167,11 +168,11 @@ pub(super) fn parse(config: &ParsedConfig, props: &Props, listeners: &[RestListe
 /// Fails if a setting requires authentication that the worker cannot provide, because ignoring it would leave the API
 /// open.
 fn reject_unsupported_authentication(props: &Props, uses_basic_auth: bool) -> Result<()> {
-    let is_provided = |name: &str| {
+    let is_enforced = |name: &str| {
         let is_basic = props.get(name).is_some_and(|method| method.trim().eq_ignore_ascii_case("basic"));
         name == table::AUTHENTICATION_METHOD && is_basic && uses_basic_auth
     };
-    match table::rejected_settings(props).find(|setting| !is_provided(setting.name)) {
+    match table::rejected_settings(props).find(|setting| !is_enforced(setting.name)) {
         None => Ok(()),
         Some(table::WorkerSetting { name, .. }) => Err(ConnectError::config(format!(
             "{name} is not supported, and ignoring it could leave the REST API open to everyone. Protect the API with \
@@ -181,7 +182,8 @@ fn reject_unsupported_authentication(props: &Props, uses_basic_auth: bool) -> Re
     }
 }
 
-/// Parses the `/admin` listeners and the TLS config of the ones that are not also in `main_listeners`.
+/// Parses the `/admin` listeners and the TLS config of the ones that are not also in `main_listeners`. Returns `None`
+/// if `admin.listeners` is not set.
 fn parse_admin_listeners(
     config: &ParsedConfig,
     props: &Props,
@@ -203,12 +205,13 @@ pub(super) fn collect_warnings(
     props: &Props,
     listeners: &[RestListener],
 ) -> impl Iterator<Item = String> {
-    let (admin, admin_warning) = match parse_admin_listeners(config, props, listeners) {
+    let (admin_listeners, admin_warning) = match parse_admin_listeners(config, props, listeners) {
         Some(Err(reason)) => (vec![], Some(format!("{}. The /admin endpoints are disabled", reason.message()))),
-        admin => (admin.and_then(Result::ok).unwrap_or_default().0, None),
+        Some(Ok((admin_listeners, _))) => (admin_listeners, None),
+        None => (vec![], None),
     };
     let tls_warnings =
-        [tls::warnings(listeners, props, HTTPS_PREFIX), tls::warnings(&admin, props, ADMIN_HTTPS_PREFIX)].concat();
+        [tls::warnings(listeners, props, HTTPS_PREFIX), tls::warnings(&admin_listeners, props, ADMIN_HTTPS_PREFIX)].concat();
     let no_effect_warning =
         |name, reason: Option<String>| reason.map(|reason| format!("{name} has no effect: {reason}"));
     let unusable = [
@@ -216,7 +219,7 @@ pub(super) fn collect_warnings(
         no_effect_warning(ORIGINS, parse_origins(config.string(ORIGINS)).err()),
         no_effect_warning(HEADERS, headers::parse(config.string(HEADERS)).err()),
     ];
-    let classes = without_empty(config.list("rest.extension.classes")).into_iter().filter(|class| is_harmless(class));
+    let classes = without_empty(config.list("rest.extension.classes")).into_iter().filter(|class| is_harmless_extension(class));
     unusable.into_iter().flatten().chain(tls_warnings).chain(classes.map(|class| {
         format!(
             "rest.extension.classes: {class} has no effect: it adds endpoints to a Java worker's REST server. Use \
@@ -230,8 +233,8 @@ fn is_basic_auth_extension(class: &str) -> bool {
     class == BASIC_AUTH_EXTENSION || BASIC_AUTH_EXTENSION.rsplit('.').next() == Some(class)
 }
 
-fn is_harmless(class: &str) -> bool {
-    HARMLESS_EXTENSIONS.iter().any(|package| class.starts_with(package))
+fn is_harmless_extension(class: &str) -> bool {
+    HARMLESS_EXTENSION_PACKAGES.iter().any(|package| class.starts_with(package))
 }
 
 fn parse_origins(text: &str) -> std::result::Result<Vec<OriginPattern>, String> {
@@ -278,8 +281,8 @@ mod tests {
         let both = "listeners=http://:8083,https://:8443\nlisteners.https.ssl.keystore.location=/a\n\
                     admin.listeners=https://:8444\nadmin.listeners.https.ssl.keystore.location=/b\n";
         let rest = read(both).unwrap().rest;
-        let key_store = |tls: Option<TlsConfig>| tls.map(|tls| tls.key_store == StoreSource::File("/a".to_owned()));
-        assert_eq!((key_store(rest.tls), key_store(rest.admin_tls)), (Some(true), Some(false)));
+        let uses_main_key_store = |tls: Option<TlsConfig>| tls.map(|tls| tls.key_store == StoreSource::File("/a".to_owned()));
+        assert_eq!((uses_main_key_store(rest.tls), uses_main_key_store(rest.admin_tls)), (Some(true), Some(false)));
         let shared =
             "listeners=https://:8443\nadmin.listeners=https://:8443\nlisteners.https.ssl.keystore.location=/a\n";
         let config = read(shared).unwrap();

@@ -44,13 +44,10 @@ fn split_rules(text: &str) -> Result<Vec<String>, String> {
             Some(quoted) => {
                 let (rule, after) = read_quoted(quoted).ok_or("a quote is not closed")?;
                 let after = after.trim_start();
-                let is_terminated = after.is_empty() || after.starts_with(',');
-                (
-                    rule,
-                    is_terminated
-                        .then(|| after.trim_start_matches(','))
-                        .ok_or("a comma must follow the closing quote")?,
-                )
+                if !after.is_empty() && !after.starts_with(',') {
+                    return Err("a comma must follow the closing quote".to_owned());
+                }
+                (rule, after.trim_start_matches(','))
             }
         };
         rules.extend(Some(rule.trim().to_owned()).filter(|rule| !rule.is_empty()));
@@ -59,7 +56,7 @@ fn split_rules(text: &str) -> Result<Vec<String>, String> {
     Ok(rules)
 }
 
-/// Returns the unescaped text before the closing quote and the remaining input.
+/// Splits `text` at the closing quote. Returns the unescaped text before it, and the input after it.
 fn read_quoted(text: &str) -> Option<(String, &str)> {
     let (mut rule, mut chars) = (String::new(), text.chars());
     loop {

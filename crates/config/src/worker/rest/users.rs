@@ -7,7 +7,7 @@ use std::path::Path;
 
 use connect_api::{ConnectError, Result};
 
-use crate::jaas_file::{self, OPTION};
+use crate::jaas_file::{self, JAAS_FILE_OPTION_PREFIX};
 use crate::{settings_file, text};
 
 /// The JAAS file section for the REST API.
@@ -33,7 +33,7 @@ impl Users {
         let jaas_file = jaas_file::path(variables).ok_or_else(|| {
             ConnectError::config(format!(
                 "rest.extension.classes enables password authentication, but no JAAS file is configured; set the \
-                 environment variable KAFKA_OPTS={OPTION}FILE, as for Kafka Connect"
+                 environment variable KAFKA_OPTS={JAAS_FILE_OPTION_PREFIX}FILE, as for Kafka Connect"
             ))
         })?;
         let to_error =
@@ -84,7 +84,7 @@ mod tests {
             let text = format!("KafkaConnect {{\n  {module} required file=\"{}\";\n}};\n", path("users"));
             fs::write(path("jaas.conf"), text).unwrap();
         };
-        let options = format!("-Xmx1g \"{OPTION}{}\"", path("jaas.conf"));
+        let options = format!("-Xmx1g \"{JAAS_FILE_OPTION_PREFIX}{}\"", path("jaas.conf"));
         write_jaas_file(MODULE);
         fs::write(path("users"), "# people\nann=hunter2\nbob : a b\n").unwrap();
         let users = load(&options).unwrap();
@@ -93,13 +93,13 @@ mod tests {
             assert!(!users.authenticate(name, password), "{name}:{password}");
         }
         assert!(!format!("{users:?}").contains("hunter2"));
-        assert_eq!(load(&format!("{OPTION}=file://{}", path("jaas.conf"))).unwrap(), users);
+        assert_eq!(load(&format!("{JAAS_FILE_OPTION_PREFIX}=file://{}", path("jaas.conf"))).unwrap(), users);
 
         fs::write(path("users"), "").unwrap();
         assert!(load(&options).unwrap_err().message().contains("is empty"));
         write_jaas_file("com.example.Ldap");
         assert!(load(&options).unwrap_err().message().contains("com.example.Ldap"));
-        assert!(load(&format!("{OPTION}{}", path("none"))).unwrap_err().message().contains(&path("none")));
+        assert!(load(&format!("{JAAS_FILE_OPTION_PREFIX}{}", path("none"))).unwrap_err().message().contains(&path("none")));
         assert!(load("-Xmx1g").unwrap_err().message().contains("KAFKA_OPTS="));
     }
 }
