@@ -11,10 +11,10 @@ use std::sync::Arc;
 use connect_api::TopicPartition;
 use tokio::sync::oneshot;
 
-use super::meta::{Effect, Meta, PartitionRef, Topic, TransactionId};
-use super::policy::{CleanupPolicy, has_explicit_retention, set_explicit_retention};
+use super::meta::{Effect, Meta, NO_TRANSACTION, PartitionRef, Topic, TransactionId};
+use super::policy::{CleanupPolicy, NO_DELETE_HORIZON, has_explicit_retention, set_explicit_retention};
 use super::wire::{Row, RowBuilder};
-use crate::rules::{AUTO_CREATED_PARTITIONS, is_compacted, missing_key_error, partition_count, raised_partition_count};
+use crate::rules::{AUTO_CREATED_PARTITIONS, is_compacted, missing_key_error, validate_topic, raised_partition_count};
 use crate::{BackendError, Result};
 
 /// The reply channel of a command.
@@ -113,7 +113,7 @@ pub(super) struct Planner {
     pub effects: Vec<Effect>,
     /// The effects of a commit that failed with an I/O error and may or may not have been stored.
     pub in_doubt: Vec<Effect>,
-    /// Whether the store may still be in the state that the previous process left it in.
+    /// Whether the changes of [`Planner::recover_previous_state`] have yet to be stored.
     pub needs_recovery: bool,
 }
 
@@ -192,7 +192,7 @@ impl Planner {
     }
 
     fn create_topic(&mut self, name: &str, partitions: i32, mut config: BTreeMap<String, String>) -> Result<()> {
-        let partitions = partition_count(name, partitions)?;
+        let partitions = validate_topic(name, partitions)?;
         CleanupPolicy::parse(name, &config)?;
         set_explicit_retention(&mut config);
         if !self.meta.topics.contains_key(name) {
@@ -243,7 +243,7 @@ impl Planner {
     /// Appends a row and returns its base offset. Creates the topic if it does not exist.
     pub(super) fn append(&mut self, row: NewRow) -> Result<i64> {
         let partition_ref = self.resolve_or_create_partition(&row)?;
-        self.append_at(partition_ref, row.records, 0)
+        self.append_at(partition_ref, row.records, NO_TRANSACTION)
     }
 
     /// Returns the partition to which a row is appended, or an error if the row is rejected.
@@ -260,7 +260,7 @@ impl Planner {
         if row.keyless && is_compacted(&topic.config) {
             return Err(missing_key_error(&row.topic));
         }
-        Ok(PartitionRef { topic: Arc::clone(&row.topic), id: topic.id, partition: row.partition })
+        Ok(PartitionRef { topic: Arc::clone(&row.topic), topic_id: topic.id, partition: row.partition })
     }
 
     fn append_at(
@@ -270,7 +270,7 @@ impl Planner {
         transaction: TransactionId,
     ) -> Result<i64> {
         let base = self.meta.resolve(&partition_ref).map_or(0, |partition| partition.end);
-        let row = Row::without_checksum_check(base, records.finish(transaction, 0)).map_err(|error| {
+        let row = Row::without_checksum_check(base, records.finish(transaction, NO_DELETE_HORIZON)).map_err(|error| {
             BackendError::Rejected(format!("cannot build a row for {}: {error}", partition_ref.name()))
         })?;
         self.emit(Effect::Appended { partition_ref, row });
@@ -278,7 +278,8 @@ impl Planner {
     }
 
     fn bump_epoch(&mut self, transactional_id: String) -> u64 {
-        self.end_transaction(&transactional_id, false);
+        let commit = false;
+        self.end_transaction(&transactional_id, commit);
         let epoch = self.meta.transactional_ids.get(&transactional_id).map_or(0, |id_state| id_state.epoch) + 1;
         self.emit(Effect::EpochBumped { transactional_id, epoch });
         epoch
@@ -322,7 +323,7 @@ impl Planner {
             if let Some(topic) = self.meta.topics.get(&topic_partition.topic) {
                 let partition_ref = PartitionRef {
                     topic: Arc::clone(&topic_partition.topic),
-                    id: topic.id,
+                    topic_id: topic.id,
                     partition: topic_partition.partition,
                 };
                 self.emit(Effect::Marker { partition_ref, transaction: open.id, commit });
@@ -332,7 +333,7 @@ impl Planner {
         self.emit(Effect::TransactionEnded { transactional_id: transactional_id.to_owned(), offsets });
     }
 
-    /// Cleans up the state left by the previous process. The cleanup is planned again with every commit group until a
+    /// Repairs the state left by the previous process. The repair is planned again with every commit group until a
     /// group is stored successfully. Until then, every open transaction belongs to the previous process and can safely
     /// be aborted.
     pub(super) fn recover_previous_state(&mut self) {
@@ -357,10 +358,10 @@ impl Planner {
     /// Aborts the transactions that were open when the previous process exited, since their writers are gone.
     fn abort_orphaned_transactions(&mut self) {
         let open_transactions_of = |(name, topic): (&Arc<str>, &Topic)| {
-            let (name, id) = (Arc::clone(name), topic.id);
+            let (name, topic_id) = (Arc::clone(name), topic.id);
             let numbered = topic.partitions.iter().enumerate();
             let open = numbered.flat_map(|(index, partition)| partition.open.keys().map(move |id| (index as i32, *id)));
-            open.map(|(partition, transaction)| (PartitionRef { topic: Arc::clone(&name), id, partition }, transaction))
+            open.map(|(partition, transaction)| (PartitionRef { topic: Arc::clone(&name), topic_id, partition }, transaction))
                 .collect::<Vec<_>>()
         };
         let open: Vec<_> = self.meta.topics.iter().flat_map(open_transactions_of).collect();

@@ -17,7 +17,7 @@ use super::open_store::OpenStore;
 use super::read_buffer::{BufferReservation, ReadBufferUsage};
 use super::view::View;
 use super::wire::{RecordDecoder, Row, RowRecord};
-use crate::rules::{already_assigned, not_assigned, out_of_range, topic_recreated_error, unknown_partition_error};
+use crate::rules::{already_assigned_error, not_assigned_error, out_of_range_error, topic_recreated_error, unknown_partition_error};
 use crate::{BackendError, ConsumerRecord, Isolation, ReadBatch, RecordReader, Result, StartOffset};
 
 /// Bytes of rows to read from the store per fetch. A single row may exceed this. When the read buffer is full, only one
@@ -43,11 +43,11 @@ struct AssignedPartition {
     /// not block other partitions.
     reported_out_of_range: bool,
     /// The row that is being delivered.
-    records: Option<RecordDecoder>,
+    current_row: Option<RecordDecoder>,
     /// The rows after the current one. All can be delivered, because they were below this reader's end offset when
     /// fetched.
     buffered_rows: VecDeque<Row>,
-    /// Accounts for the size of `records` and `buffered_rows`.
+    /// Accounts for the size of `current_row` and `buffered_rows`.
     reservation: Option<BufferReservation>,
     /// Whether the buffered rows came from the cache of recent rows, which makes them cheap to fetch again.
     is_from_cache: bool,
@@ -55,12 +55,12 @@ struct AssignedPartition {
 
 /// The result of filling a batch from one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum PollOutcome {
+pub(super) enum FillOutcome {
     /// The partition needs no store read for this batch.
     Done,
     /// The partition's next rows are not cached and must be read from the store.
     NeedsStoreRead {
-        id: u64,
+        topic_id: u64,
         from: i64,
         to: i64,
         /// The offset up to which the log had been compacted at the time the rows were requested.
@@ -72,13 +72,14 @@ pub(super) struct EmbeddedReader {
     engine: Arc<OpenStore>,
     isolation: Isolation,
     assigned: Vec<AssignedPartition>,
-    index: HashMap<TopicPartition, usize>,
+    /// The index of each partition in `assigned`.
+    index_by_partition: HashMap<TopicPartition, usize>,
     /// Index of the partition that the next read serves first.
     next_partition: usize,
     wake: Arc<Notify>,
     /// A store read that was deferred because the last `read` had other records to deliver. It runs first in the next
     /// `read`, so that partitions with new records cannot starve a partition with old ones.
-    deferred_read: Option<(usize, PollOutcome)>,
+    deferred_read: Option<(usize, FillOutcome)>,
 }
 
 impl EmbeddedReader {
@@ -87,7 +88,7 @@ impl EmbeddedReader {
             engine,
             isolation,
             assigned: Vec::new(),
-            index: HashMap::new(),
+            index_by_partition: HashMap::new(),
             next_partition: 0,
             wake: Arc::new(Notify::new()),
             deferred_read: None,
@@ -96,7 +97,7 @@ impl EmbeddedReader {
 
     fn reindex(&mut self) {
         self.deferred_read = None;
-        self.index = self.assigned.iter().enumerate().map(|(index, entry)| (entry.partition.clone(), index)).collect();
+        self.index_by_partition = self.assigned.iter().enumerate().map(|(index, entry)| (entry.partition.clone(), index)).collect();
     }
 
     fn update_partitions(
@@ -105,7 +106,7 @@ impl EmbeddedReader {
         change: impl Fn(&mut AssignedPartition),
     ) -> Result<()> {
         for partition in partitions {
-            let index = *self.index.get(partition).ok_or_else(|| not_assigned(partition))?;
+            let index = *self.index_by_partition.get(partition).ok_or_else(|| not_assigned_error(partition))?;
             change(&mut self.assigned[index]);
         }
         self.wake.notify_one();
@@ -114,7 +115,7 @@ impl EmbeddedReader {
 
     /// Fills the batch from memory and returns the partitions that need a store read. Returns an error only if nothing
     /// was delivered.
-    pub(super) fn fill(&mut self, batch: &mut ReadBatch, max_records: usize) -> Result<Vec<(usize, PollOutcome)>> {
+    pub(super) fn fill(&mut self, batch: &mut ReadBatch, max_records: usize) -> Result<Vec<(usize, FillOutcome)>> {
         let count = self.assigned.len();
         let mut store_reads = Vec::new();
         for step in 0..count {
@@ -122,7 +123,7 @@ impl EmbeddedReader {
             let capacity = max_records.saturating_sub(batch.records.len());
             let assigned = &mut self.assigned[index];
             match assigned.fill(&self.engine, self.isolation, batch, capacity) {
-                Ok(PollOutcome::Done) => {}
+                Ok(FillOutcome::Done) => {}
                 Ok(outcome) => store_reads.push((index, outcome)),
                 Err(error) => {
                     if batch.records.is_empty() && batch.ends.is_empty() {
@@ -140,17 +141,18 @@ impl EmbeddedReader {
     }
 
     /// Reads rows of one partition from the store on a blocking thread.
-    async fn read_from_store(&mut self, index: usize, outcome: PollOutcome) -> Result<()> {
-        let PollOutcome::NeedsStoreRead { id, from, to, .. } = outcome else { return Ok(()) };
+    async fn read_from_store(&mut self, index: usize, outcome: FillOutcome) -> Result<()> {
+        let FillOutcome::NeedsStoreRead { topic_id, from, to, .. } = outcome else { return Ok(()) };
         if self.assigned[index].paused {
             return Ok(());
         }
         let engine = Arc::clone(&self.engine);
-        let number = self.assigned[index].partition.partition;
+        let partition = self.assigned[index].partition.partition;
+        // A read always returns a whole row, so a limit of one byte selects a single row.
         let max_bytes = if engine.read_buffer.is_full() { 1 } else { READ_AHEAD_BYTES };
         // Reserve the bytes before reading, because other readers may be about to read too.
         let _reservation = engine.read_buffer.reserve(max_bytes);
-        let read = move || engine.read(|store| store.rows(id, number, from, to, max_bytes));
+        let read = move || engine.read(|store| store.rows(topic_id, partition, from, to, max_bytes));
         let rows = tokio::task::spawn_blocking(read).await;
         let rows = rows.map_err(|error| BackendError::Fatal(format!("the store read task failed: {error}")))??;
         self.buffer_rows_if_still_valid(index, outcome, rows);
@@ -159,13 +161,13 @@ impl EmbeddedReader {
 
     /// Buffers rows read from the store if they are still valid. If retention or compaction changed the log during the
     /// read, discards the rows, and the next `fill` requests them again or reports an error.
-    pub(super) fn buffer_rows_if_still_valid(&mut self, index: usize, outcome: PollOutcome, rows: Vec<Row>) {
-        let PollOutcome::NeedsStoreRead { id, from, to, cleaned } = outcome else { return };
+    pub(super) fn buffer_rows_if_still_valid(&mut self, index: usize, outcome: FillOutcome, rows: Vec<Row>) {
+        let FillOutcome::NeedsStoreRead { topic_id, from, to, cleaned } = outcome else { return };
         let assigned = &mut self.assigned[index];
         let view = self.engine.view();
         // Retention may have removed the rows in the meantime. The next `fill` then reports the position as out of
         // range.
-        let topic = view.meta.topics.get(&assigned.partition.topic).filter(|topic| topic.id == id);
+        let topic = view.meta.topics.get(&assigned.partition.topic).filter(|topic| topic.id == topic_id);
         // Rows that were compacted in the meantime must be read again, because compaction discards the list of aborted
         // transactions.
         let is_unchanged = |log: &Partition| log.start <= from && (log.cleaned <= from || log.cleaned == cleaned);
@@ -207,7 +209,7 @@ impl AssignedPartition {
             reported_end: None,
             reported_unknown: false,
             reported_out_of_range: false,
-            records: None,
+            current_row: None,
             buffered_rows: VecDeque::new(),
             reservation: None,
             is_from_cache: false,
@@ -238,12 +240,12 @@ impl AssignedPartition {
     }
 
     fn has_rows(&self) -> bool {
-        self.records.is_some() || !self.buffered_rows.is_empty()
+        self.current_row.is_some() || !self.buffered_rows.is_empty()
     }
 
     /// Drops the buffered rows. They can be fetched again from `position`.
     fn clear_buffer(&mut self) {
-        self.records = None;
+        self.current_row = None;
         self.buffered_rows.clear();
         self.reservation = None;
     }
@@ -273,14 +275,14 @@ impl AssignedPartition {
         isolation: Isolation,
         batch: &mut ReadBatch,
         capacity: usize,
-    ) -> Result<PollOutcome> {
+    ) -> Result<FillOutcome> {
         let mut remaining = capacity;
         loop {
             if self.position.is_none() {
                 self.resolve_start(&engine.view(), isolation);
             }
             if self.paused {
-                return Ok(PollOutcome::Done);
+                return Ok(FillOutcome::Done);
             }
             // Delivering buffered rows does not need the shared lock.
             self.deliver(batch, &mut remaining)?;
@@ -288,22 +290,22 @@ impl AssignedPartition {
                 if self.is_from_cache && engine.read_buffer.is_full() {
                     self.clear_buffer();
                 }
-                return Ok(PollOutcome::Done);
+                return Ok(FillOutcome::Done);
             }
             let view = engine.view();
-            let Some((id, log, position)) = self.validate_position(&view, isolation)? else {
-                return Ok(PollOutcome::Done);
+            let Some((topic_id, log, position)) = self.validate_position(&view, isolation)? else {
+                return Ok(FillOutcome::Done);
             };
             let end = log.end(isolation);
             if position >= end {
                 self.report_end(batch, position);
-                return Ok(PollOutcome::Done);
+                return Ok(FillOutcome::Done);
             }
             if remaining == 0 {
-                return Ok(PollOutcome::Done);
+                return Ok(FillOutcome::Done);
             }
-            let Some(recent) = view.cached_rows_from(id, self.partition.partition, position) else {
-                return Ok(PollOutcome::NeedsStoreRead { id, from: position, to: end, cleaned: log.cleaned });
+            let Some(recent) = view.cached_rows_from(topic_id, self.partition.partition, position) else {
+                return Ok(FillOutcome::NeedsStoreRead { topic_id, from: position, to: end, cleaned: log.cleaned });
             };
             let readable_rows = recent.take_while(|row| row.base < end).take(READ_AHEAD_ROWS);
             self.is_from_cache = true;
@@ -333,7 +335,7 @@ impl AssignedPartition {
             return match std::mem::replace(&mut self.reported_out_of_range, true) {
                 true => Ok(None),
                 false if recreated => Err(topic_recreated_error(partition)),
-                false => Err(out_of_range(partition, log.start, log.end, position)),
+                false => Err(out_of_range_error(partition, log.start, log.end, position)),
             };
         }
         Ok(Some((topic.id, log, position)))
@@ -358,10 +360,10 @@ impl AssignedPartition {
         let mut partition_index = None;
         while *remaining > 0 {
             let Some(position) = self.position else { return Ok(()) };
-            let records = match &mut self.records {
+            let records = match &mut self.current_row {
                 Some(records) => records,
                 None => match self.buffered_rows.pop_front() {
-                    Some(row) => self.records.insert(row.record_decoder()),
+                    Some(row) => self.current_row.insert(row.record_decoder()),
                     None => return Ok(()),
                 },
             };
@@ -374,7 +376,7 @@ impl AssignedPartition {
             match next_record {
                 None => {
                     self.position = Some(position.max(records.next_offset()));
-                    self.records = None;
+                    self.current_row = None;
                 }
                 Some(record) if record.offset < position => {}
                 Some(record) => {
@@ -387,8 +389,8 @@ impl AssignedPartition {
             }
         }
         // Drop a fully delivered row, so that the position moves past it.
-        if self.records.as_ref().is_some_and(RecordDecoder::is_done) {
-            self.position = self.position.max(self.records.take().map(|records| records.next_offset()));
+        if self.current_row.as_ref().is_some_and(RecordDecoder::is_done) {
+            self.position = self.position.max(self.current_row.take().map(|records| records.next_offset()));
         }
         if !self.has_rows() {
             self.reservation = None;
@@ -422,13 +424,13 @@ impl RecordReader for EmbeddedReader {
     fn assign(&mut self, partitions: &[(TopicPartition, StartOffset)]) -> Result<()> {
         self.unwatch(|_| true);
         self.assigned.clear();
-        self.index.clear();
+        self.index_by_partition.clear();
         self.add(partitions)
     }
 
     fn add(&mut self, partitions: &[(TopicPartition, StartOffset)]) -> Result<()> {
-        if let Some((partition, _)) = partitions.iter().find(|(partition, _)| self.index.contains_key(partition)) {
-            return Err(already_assigned(partition));
+        if let Some((partition, _)) = partitions.iter().find(|(partition, _)| self.index_by_partition.contains_key(partition)) {
+            return Err(already_assigned_error(partition));
         }
         let mut view = self.engine.view();
         for (partition, start) in partitions {
@@ -444,8 +446,8 @@ impl RecordReader for EmbeddedReader {
     }
 
     fn remove(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        if let Some(partition) = partitions.iter().find(|partition| !self.index.contains_key(partition)) {
-            return Err(not_assigned(partition));
+        if let Some(partition) = partitions.iter().find(|partition| !self.index_by_partition.contains_key(partition)) {
+            return Err(not_assigned_error(partition));
         }
         self.unwatch(|partition| partitions.contains(partition));
         self.assigned.retain(|assigned| !partitions.contains(&assigned.partition));
@@ -471,7 +473,7 @@ impl RecordReader for EmbeddedReader {
         self.deferred_read = None;
         let view = self.engine.view();
         for (partition, offset) in offsets {
-            let index = *self.index.get(partition).ok_or_else(|| not_assigned(partition))?;
+            let index = *self.index_by_partition.get(partition).ok_or_else(|| not_assigned_error(partition))?;
             let topic_id = view.meta.topics.get(&partition.topic).ok_or_else(|| unknown_partition_error(partition))?.id;
             self.assigned[index].seek_to(*offset, topic_id);
         }
@@ -516,7 +518,7 @@ impl RecordReader for EmbeddedReader {
     }
 
     fn position(&self, partition: &TopicPartition) -> Option<i64> {
-        self.assigned[*self.index.get(partition)?].position
+        self.assigned[*self.index_by_partition.get(partition)?].position
     }
 
     async fn end_offsets(&self, partitions: &[TopicPartition], _timeout: Duration) -> Result<Vec<i64>> {
