@@ -153,32 +153,33 @@ async fn main() -> Result<()> {
     let mut arguments = std::env::args().skip(1);
     let bootstrap = arguments.next().context("usage: backend_speed BOOTSTRAP [RECORDS] [BYTES]")?;
     let records: usize = arguments.next().map_or(Ok(1_000_000), |text| text.parse()).context("RECORDS")?;
-    let size: usize = arguments.next().map_or(Ok(100), |text| text.parse()).context("BYTES")?;
+    let value_bytes: usize = arguments.next().map_or(Ok(100), |text| text.parse()).context("BYTES")?;
     let backend = kafka::open(&bootstrap, &ClientSettings::new())?;
-    let topic = format!("backend-speed-{}", std::process::id());
+    let prefix = format!("backend-speed-{}", std::process::id());
     let config = [("retention.ms".to_owned(), "600000".to_owned())].into();
-    let topics = ["stamped", "plain", "raw"].map(|kind| format!("{topic}-{kind}"));
+    let topics = ["stamped", "plain", "raw"].map(|kind| format!("{prefix}-{kind}"));
+    let [stamped_topic, plain_topic, rdkafka_topic] = &topics;
     for name in &topics {
         let new_topic =
             NewTopic { name: name.clone(), partitions: 1, replication_factor: 1, config: Clone::clone(&config) };
         backend.admin().create_topic(&new_topic).await?;
     }
-    println!("{records} records of {size} bytes, one partition");
-    let value = Bytes::from(vec![b'x'; size]);
+    println!("{records} records of {value_bytes} bytes, one partition");
+    let value = Bytes::from(vec![b'x'; value_bytes]);
     let record = |topic: &str, timestamp| ProducerRecord {
         partition: Some(0),
         timestamp,
         ..ProducerRecord::keyed(topic.to_owned(), Bytes::from_static(b"key"), Some(value.clone()))
     };
-    let stamped: Vec<_> = (0..BATCH).map(|index| record(&topics[0], Some(1_700_000_000_000 + index as i64))).collect();
-    write(&*backend, &topics[0], records, &stamped, "writer, explicit timestamps").await?;
-    let plain: Vec<_> = (0..BATCH).map(|_| record(&topics[1], None)).collect();
-    write(&*backend, &topics[1], records, &plain, "writer, client-assigned timestamps").await?;
-    let (raw_bootstrap, raw_topic) = (bootstrap.clone(), topics[2].clone());
-    tokio::task::spawn_blocking(move || write_with_rdkafka(&raw_bootstrap, &raw_topic, records, &value)).await??;
-    read(&*backend, &topics[0], records).await?;
-    let raw_topic = topics[0].clone();
-    tokio::task::spawn_blocking(move || read_with_rdkafka(&bootstrap, &raw_topic, records)).await??;
+    let stamped: Vec<_> = (0..BATCH).map(|index| record(stamped_topic, Some(1_700_000_000_000 + index as i64))).collect();
+    write(&*backend, stamped_topic, records, &stamped, "writer, explicit timestamps").await?;
+    let plain: Vec<_> = (0..BATCH).map(|_| record(plain_topic, None)).collect();
+    write(&*backend, plain_topic, records, &plain, "writer, client-assigned timestamps").await?;
+    let (owned_bootstrap, owned_topic) = (bootstrap.clone(), rdkafka_topic.clone());
+    tokio::task::spawn_blocking(move || write_with_rdkafka(&owned_bootstrap, &owned_topic, records, &value)).await??;
+    read(&*backend, stamped_topic, records).await?;
+    let owned_topic = stamped_topic.clone();
+    tokio::task::spawn_blocking(move || read_with_rdkafka(&bootstrap, &owned_topic, records)).await??;
     for name in &topics {
         backend.admin().delete_topic(name).await?;
     }

@@ -1,12 +1,12 @@
 //! Measures the embedded backend, which stores topics in a local directory instead of Kafka. Reports how fast it
 //! appends 100-byte records, each acknowledged after fsync, and how fast it reads them back.
 //!
-//!     cargo run --release --example bench_embedded -- DIR [records] [append|read|tail|all]
+//!     cargo run --release --example bench_embedded -- DIR [records] [append|read|tail|all] [kill]
 //!
-//! `append` writes through the writer handle, `read` reads everything from the beginning, and `tail` reads while
-//! writing. Prints records per second, CPU seconds per million records, peak memory and the size of the directory. With
-//! `kill` after `append`, the process aborts without closing the store, and the next `read` reports how long the store
-//! takes to open.
+//! `append` writes, `read` reads from the beginning, `tail` reads while writing, and `all` runs `append` and then
+//! `read`. Prints records per second, CPU seconds per million records, peak memory and the size of the directory. With
+//! the argument `kill`, the process ends by aborting without closing the store. The next run then shows how long the
+//! store takes to open after a crash.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -46,8 +46,8 @@ fn directory_megabytes(path: &Path) -> u64 {
     files.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.blocks() * 512).sum::<u64>() / 1_000_000
 }
 
-fn report(mode: &str, records: usize, started_at: Instant, cpu: f64, path: &Path) {
-    let (seconds, cpu) = (started_at.elapsed().as_secs_f64(), cpu_seconds() - cpu);
+fn report(mode: &str, records: usize, started_at: Instant, cpu_at_start: f64, path: &Path) {
+    let (seconds, cpu) = (started_at.elapsed().as_secs_f64(), cpu_seconds() - cpu_at_start);
     println!(
         "{mode:<8} {:>9.0} records/s   {:.2} CPU-s per million   peak {} MB   directory {} MB",
         records as f64 / seconds,
@@ -109,18 +109,18 @@ async fn main() -> Result<()> {
         let topic = NewTopic { name: TOPIC.into(), partitions: 1, replication_factor: 1, config };
         backend.admin().create_topic(&topic).await?;
     }
-    let (started_at, cpu) = (Instant::now(), cpu_seconds());
+    let (started_at, cpu_at_start) = (Instant::now(), cpu_seconds());
     match &*mode {
         "append" | "all" => append(&*backend, records).await?,
         "read" => read(&*backend, records).await?,
         "tail" => drop(tokio::try_join!(append(&*backend, records), read(&*backend, records))?),
         other => bail!("unknown mode `{other}`; expected append, read, tail or all"),
     }
-    report(if mode == "all" { "append" } else { &mode }, records, started_at, cpu, path);
+    report(if mode == "all" { "append" } else { &mode }, records, started_at, cpu_at_start, path);
     if mode == "all" {
-        let (started_at, cpu) = (Instant::now(), cpu_seconds());
+        let (started_at, cpu_at_start) = (Instant::now(), cpu_seconds());
         read(&*backend, records).await?;
-        report("read", records, started_at, cpu, path);
+        report("read", records, started_at, cpu_at_start, path);
     }
     if kill {
         std::process::abort();

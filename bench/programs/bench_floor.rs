@@ -185,7 +185,8 @@ fn count_committed(brokers: &str, topic: &str) -> BenchResult {
         if !records.is_empty() {
             println!("{count}");
         }
-        Ok(true)
+        let keep_reading = true;
+        Ok(keep_reading)
     })
 }
 
@@ -214,27 +215,29 @@ fn read_batches(brokers: &str, topic: &str, mut on_batch: impl FnMut(&Records) -
     partitions.add_partition_offset(topic, 0, Offset::Beginning)?;
     consumer.assign(&partitions)?;
     let mut messages = vec![std::ptr::null_mut(); BATCH];
+    let timeout_ms = 100;
     // SAFETY: the client outlives the queue handle, which holds its own reference and is destroyed below.
     let queue = unsafe { bindings::rd_kafka_queue_get_consumer(consumer.client().native_ptr()) };
-    let mut outcome = Ok(true);
-    while matches!(outcome, Ok(true)) {
+    let mut keep_reading = Ok(true);
+    while matches!(keep_reading, Ok(true)) {
         // SAFETY: `messages` has capacity for BATCH pointers. The call initializes the first `filled` of them.
-        let filled = unsafe { bindings::rd_kafka_consume_batch_queue(queue, 100, messages.as_mut_ptr(), BATCH) };
+        let filled = unsafe { bindings::rd_kafka_consume_batch_queue(queue, timeout_ms, messages.as_mut_ptr(), BATCH) };
         let filled = &messages[..usize::try_from(filled).unwrap_or(0)];
         // SAFETY: each pointer written by the call is a valid message until it is destroyed below.
         let received = filled.iter().map(|&message| unsafe { &*message });
         let no_error = bindings::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
-        outcome = on_batch(&received.filter(|message| message.err == no_error).collect::<Vec<_>>());
+        keep_reading = on_batch(&received.filter(|message| message.err == no_error).collect::<Vec<_>>());
         // SAFETY: no references to the messages remain, and each is destroyed exactly once.
         filled.iter().for_each(|&message| unsafe { bindings::rd_kafka_message_destroy(message) });
     }
     // SAFETY: the queue is not used after this point.
     unsafe { bindings::rd_kafka_queue_destroy(queue) };
-    outcome.map(drop)
+    keep_reading.map(drop)
 }
 
 fn end_offset(consumer: &BaseConsumer, topic: &str) -> BenchResult<i64> {
-    Ok(consumer.fetch_watermarks(topic, 0, REQUEST_TIMEOUT)?.1)
+    let (_low, high) = consumer.fetch_watermarks(topic, 0, REQUEST_TIMEOUT)?;
+    Ok(high)
 }
 
 /// Returns as soon as the partition holds `count` records.
@@ -260,8 +263,8 @@ fn await_end(brokers: &str, topic: &str, count: i64) -> BenchResult {
 /// Writes lines to PREFIX-0, PREFIX-1 and so on until standard input is closed, then prints the number of lines per
 /// topic. Verifies that each line was written exactly once, so that any loss or duplication can be attributed to the
 /// sink.
-fn feed(brokers: &str, prefix: &str, topics: usize, rate: u64) -> BenchResult {
-    let names: Vec<String> = (0..topics).map(|number| format!("{prefix}-{number}")).collect();
+fn feed(brokers: &str, prefix: &str, topic_count: usize, rate: u64) -> BenchResult {
+    let names: Vec<String> = (0..topic_count).map(|index| format!("{prefix}-{index}")).collect();
     for name in &names {
         create(brokers, name)?;
     }
@@ -273,15 +276,15 @@ fn feed(brokers: &str, prefix: &str, topics: usize, rate: u64) -> BenchResult {
         .set("reconnect.backoff.max.ms", "100")
         .create()?;
     println!("ready");
-    let (stdin_closed, start, mut number) = (watch_for_stdin_close(), Instant::now(), 0);
+    let (stdin_closed, start, mut lines_sent) = (watch_for_stdin_close(), Instant::now(), 0);
     while !stdin_closed.load(Ordering::Relaxed) {
-        while number < start.elapsed().as_millis() as u64 * rate / 1000 {
+        while lines_sent < start.elapsed().as_millis() as u64 * rate / 1000 {
             let time = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();
-            let line = format!("{{\"seqno\":{number},\"time_ms\":{time}}}");
+            let line = format!("{{\"seqno\":{lines_sent},\"time_ms\":{time}}}");
             for name in &names {
                 producer.send(BaseRecord::<(), [u8]>::to(name).payload(line.as_bytes())).map_err(|(error, _)| error)?;
             }
-            number += 1;
+            lines_sent += 1;
         }
         producer.poll(FEED_INTERVAL);
         std::thread::sleep(FEED_INTERVAL);
@@ -290,11 +293,11 @@ fn feed(brokers: &str, prefix: &str, topics: usize, rate: u64) -> BenchResult {
     let consumer = consumer(brokers)?;
     for name in &names {
         let end = end_offset(&consumer, name)?;
-        if end != number as i64 {
-            return Err(format!("{name} has {end} lines, expected {number}").into());
+        if end != lines_sent as i64 {
+            return Err(format!("{name} has {end} lines, expected {lines_sent}").into());
         }
     }
-    println!("{number}");
+    println!("{lines_sent}");
     Ok(())
 }
 

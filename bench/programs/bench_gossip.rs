@@ -28,6 +28,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Delay between the attacker's bursts of datagrams.
 const BURST_INTERVAL: Duration = Duration::from_millis(1);
+/// The maximum UDP payload over IPv4.
+const DATAGRAM_MAX_BYTES: usize = 65_507;
+/// Positions in the frame header, which is defined in crates/gossip/src/wire.rs. The length field comes last.
+const COUNTER_START: usize = 29;
+const LENGTH_START: usize = 38;
+const HEADER_BYTES: usize = 46;
 
 #[derive(Parser)]
 struct Options {
@@ -109,7 +115,7 @@ async fn main() -> BenchResult {
 
 #[derive(Default)]
 struct Bench {
-    nodes: BTreeMap<usize, Gossip>,
+    workers: BTreeMap<usize, Gossip>,
     false_suspicions: u64,
     /// Number of times that the heartbeats of a live worker were late.
     late_heartbeats: u64,
@@ -132,14 +138,14 @@ impl Bench {
             generation: SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as u64,
             listen: "127.0.0.1:0".parse()?,
             advertised: "127.0.0.1:0".to_owned(),
-            seeds: self.nodes.values().map(|node| node.address().to_string()).collect(),
+            seeds: self.workers.values().map(|worker| worker.address().to_string()).collect(),
             keys: GossipKeys::from_secret(SECRET, GROUP),
             timing: options.timing(),
         };
         let loss = options.loss.unwrap_or(0.0);
         let wrap_transport = |transport: SealedTransport| -> Box<dyn Transport> { transport.drop_message(loss) };
         let metadata = NodeMetadata { nonce: 1, version: "0.1.0".to_owned(), ..NodeMetadata::default() };
-        self.nodes.insert(number, Gossip::start_with_transport(settings, metadata, wrap_transport).await?);
+        self.workers.insert(number, Gossip::start_with_transport(settings, metadata, wrap_transport).await?);
         while !self.has_converged() {
             if started_at.elapsed() > CONVERGENCE_TIMEOUT {
                 return Err(format!("{} did not appear in all views", worker_id(number)).into());
@@ -151,17 +157,17 @@ impl Bench {
     }
 
     async fn tick(&self) {
-        self.nodes.values().for_each(Gossip::keep_alive);
+        self.workers.values().for_each(Gossip::keep_alive);
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 
-    fn visible_peers(&self, view: &PeerView, observer: usize) -> usize {
-        self.nodes.keys().filter(|number| **number != observer && view.peers.contains_key(&worker_id(**number))).count()
+    fn visible_peer_count(&self, view: &PeerView, observer: usize) -> usize {
+        self.workers.keys().filter(|number| **number != observer && view.peers.contains_key(&worker_id(**number))).count()
     }
 
     fn has_converged(&self) -> bool {
-        let others = self.nodes.len() - 1;
-        self.nodes.iter().all(|(number, node)| self.visible_peers(&node.view().borrow(), *number) == others)
+        let others = self.workers.len() - 1;
+        self.workers.iter().all(|(number, worker)| self.visible_peer_count(&worker.view().borrow(), *number) == others)
     }
 
     /// Counts live workers that disappear from views, and periodically kills a worker.
@@ -172,9 +178,9 @@ impl Bench {
         let mut late = BTreeSet::new();
         while start.elapsed() < Duration::from_secs(options.seconds) {
             self.tick().await;
-            for (observer, node) in &self.nodes {
-                let view = node.view();
-                for other in self.nodes.keys().filter(|other| *other != observer) {
+            for (observer, worker) in &self.workers {
+                let view = worker.view();
+                for other in self.workers.keys().filter(|other| *other != observer) {
                     if !view.borrow().late.contains(&worker_id(*other)) {
                         late.remove(&(*observer, *other));
                     } else if late.insert((*observer, *other)) {
@@ -201,18 +207,19 @@ impl Bench {
     }
 
     async fn kill_and_restart_worker(&mut self, options: &Options) -> BenchResult {
-        let count = self.nodes.len();
+        let count = self.workers.len();
+        let kills_so_far = self.detection_times_ms.len();
         // Worker 0 is the attacker's target and is never killed.
-        let number = 1 + self.detection_times_ms.len() % (count - 1);
-        let killed = Instant::now();
-        drop(self.nodes.remove(&number));
-        while self.nodes.values().any(|node| node.view().borrow().peers.contains_key(&worker_id(number))) {
-            if killed.elapsed() > CONVERGENCE_TIMEOUT {
+        let number = 1 + kills_so_far % (count - 1);
+        let killed_at = Instant::now();
+        drop(self.workers.remove(&number));
+        while self.workers.values().any(|worker| worker.view().borrow().peers.contains_key(&worker_id(number))) {
+            if killed_at.elapsed() > CONVERGENCE_TIMEOUT {
                 return Err("a killed worker was not detected as dead".into());
             }
             self.tick().await;
         }
-        self.detection_times_ms.push(killed.elapsed().as_millis());
+        self.detection_times_ms.push(killed_at.elapsed().as_millis());
         self.start(options, number).await
     }
 
@@ -231,8 +238,8 @@ impl Bench {
             median(&self.join_times_ms),
             self.join_times_ms.last().unwrap_or(&0),
         );
-        for (number, node) in &self.nodes {
-            let counters: Vec<_> = node.counters().all().into_iter().filter(|(_, count)| *count > 0).collect();
+        for (number, worker) in &self.workers {
+            let counters: Vec<_> = worker.counters().all().into_iter().filter(|(_, count)| *count > 0).collect();
             println!("{number}: {counters:?}");
         }
     }
@@ -249,7 +256,7 @@ impl Attacker {
     /// Starts the attacker. It first captures one valid datagram by becoming a seed of worker 1.
     async fn start(bench: &Bench, rate: u64) -> BenchResult<Attacker> {
         let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await?;
-        let (target, sender) = (bench.nodes[&0].address(), &bench.nodes[&1]);
+        let (target, sender) = (bench.workers[&0].address(), &bench.workers[&1]);
         sender.set_seeds(vec![socket.local_addr()?.to_string()]);
         let mut captured = vec![0; 65_536];
         let length = tokio::time::timeout(CONVERGENCE_TIMEOUT, socket.recv(&mut captured)).await??;
@@ -282,14 +289,14 @@ fn attack(
     sent: &AtomicU64,
 ) -> std::io::Result<f64> {
     let mut random = fastrand::Rng::new();
-    let mut noise = vec![0; 65_507];
+    let mut noise = vec![0; DATAGRAM_MAX_BYTES];
     random.fill(&mut noise);
     // The header is valid and has an unused counter, which forces the receiver to compute the authentication tag.
     let mut forged = captured.to_vec();
-    forged[29..37].copy_from_slice(&(1u64 << 40).to_le_bytes());
-    let mut huge = noise.clone();
-    huge[..38].copy_from_slice(&forged[..38]);
-    huge[38..46].copy_from_slice(&(65_507u64 - 46).to_le_bytes());
+    forged[COUNTER_START..COUNTER_START + 8].copy_from_slice(&(1u64 << 40).to_le_bytes());
+    let mut forged_max_size = noise.clone();
+    forged_max_size[..LENGTH_START].copy_from_slice(&forged[..LENGTH_START]);
+    forged_max_size[LENGTH_START..HEADER_BYTES].copy_from_slice(&((DATAGRAM_MAX_BYTES - HEADER_BYTES) as u64).to_le_bytes());
     let start = Instant::now();
     let mut count = 0;
     while running.load(Ordering::Relaxed) {
@@ -298,7 +305,7 @@ fn attack(
                 0 => &noise[..random.usize(0..1400)],
                 1 => &captured[..random.usize(0..captured.len())],
                 2 => &noise[..],
-                3 => &huge[..],
+                3 => &forged_max_size[..],
                 4 => &forged[..],
                 _ => captured,
             };

@@ -49,17 +49,18 @@ impl Bench {
         let mut converter: Box<dyn Converter> = match settings.get(AVRO_SCHEMA_SETTING) {
             None => Box::<JsonConverter>::default(),
             Some(schema) => {
-                let schemas = fake::FakeRegistry::start();
-                schemas.add(&format!("{TOPIC}-value"), schema, Object::new());
-                converter_props.insert("schema.registry.url".to_owned(), schemas.url());
+                let schema_registry = fake::FakeRegistry::start();
+                schema_registry.add(&format!("{TOPIC}-value"), schema, Object::new());
+                converter_props.insert("schema.registry.url".to_owned(), schema_registry.url());
                 Box::<AvroConverter>::default()
             }
         };
-        converter.configure(&converter_props, false)?;
-        let registry = Registry::built_in();
+        let is_key = false;
+        converter.configure(&converter_props, is_key)?;
+        let plugins = Registry::built_in();
         let chain = TransformChain::from_props(
             &settings,
-            |class, _| match registry.find_transformation(class).map(|plugin| plugin.kind) {
+            |class, _| match plugins.find_transformation(class).map(|plugin| plugin.kind) {
                 Ok(PluginKind::Transformation(make)) => Ok(make()),
                 _ => Err(ConnectError::config(format!("unknown transformation {class}"))),
             },

@@ -159,7 +159,7 @@ impl ConfigDef {
         if self.key(&key.name).is_some() {
             return fail("it is already defined".to_owned());
         }
-        let default = match &key.default_value {
+        let default_to_validate = match &key.default_value {
             DefaultValue::Required => None,
             DefaultValue::Absent => Some(None),
             DefaultValue::Text(text) => match parse_type(key.setting_type, text) {
@@ -167,7 +167,7 @@ impl ConfigDef {
                 Err(error) => return fail(format!("invalid default value: {error}")),
             },
         };
-        if let (Some(default), Some(validator)) = (default, &key.validator)
+        if let (Some(default), Some(validator)) = (default_to_validate, &key.validator)
             && let Err(error) = validator.ensure_valid(&key.name, default.as_ref())
         {
             return fail(format!("invalid default value: {error}"));
@@ -199,8 +199,9 @@ impl ConfigDef {
 
     /// Adds the settings of `child`, prepending `prefix` to their names (Java: `ConfigDef.embed`).
     ///
-    /// The settings are placed in `group`, or in `group: child group` if they already have a group, and are numbered
-    /// starting at `first_order`. Their validators and recommenders still receive the unprefixed names.
+    /// The settings are placed in `group`. A setting that already has a group keeps it as a suffix: `Place` embedded in
+    /// `Home` becomes `Home: Place`. Their `order_in_group` counts up from `first_order`. Their validators and
+    /// recommenders still receive the unprefixed names.
     pub fn embed(self, prefix: &str, group: &str, first_order: i32, child: &ConfigDef) -> Result<Self> {
         (first_order..).zip(child.sorted_keys()).try_fold(self, |definition, (order, key)| {
             let mut key = key.clone();
@@ -243,7 +244,8 @@ impl ConfigDef {
     /// can have two errors. Unlike in Java, a setting is validated only once even if several settings list it in
     /// `dependents`.
     pub fn validate(&self, props: &Props) -> Vec<ConfigValue> {
-        let (parsed, mut values) = self.parse_all(props, true);
+        let validate_unparsable = true;
+        let (parsed, mut values) = self.parse_all(props, validate_unparsable);
         let undefined = self.undefined_dependents();
         for (key, value) in self.keys.iter().zip(&mut values) {
             if let Some(recommender) = &key.recommender {
@@ -261,7 +263,8 @@ impl ConfigDef {
 
     /// Parses a configuration into typed values. On failure, returns a single error that lists every problem.
     pub fn parse(&self, props: &Props) -> Result<ParsedConfig> {
-        let (parsed, values) = self.parse_all(props, false);
+        let validate_unparsable = false;
+        let (parsed, values) = self.parse_all(props, validate_unparsable);
         let errors: Vec<&str> = values.iter().flat_map(|value| &value.errors).map(String::as_str).collect();
         match errors.as_slice() {
             [] => Ok(ParsedConfig { values: parsed }),

@@ -125,8 +125,9 @@ pub trait SourceConnector: Connector {
 
     /// Called when a user alters the offsets of the stopped connector. The connector is not started for this call.
     ///
-    /// Return an error to reject the change. Return `false` if the connector does not handle offset changes; the
-    /// offsets are still written. The method may be called several times for the same change.
+    /// Return `true` if the connector has handled the change, or `false` if it does not handle offset changes. The
+    /// offsets are written in both cases. Return an error to reject the change. The method may be called several times
+    /// for the same change.
     async fn alter_offsets(&mut self, _props: &Props, _offsets: &[SourceOffsetChange]) -> Result<bool> {
         Ok(false)
     }

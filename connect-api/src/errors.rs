@@ -10,8 +10,8 @@ pub type Result<T> = std::result::Result<T, ConnectError>;
 /// The category of an error, which determines how the runtime reacts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
-    /// The same call may succeed later. The runtime calls a failed `put` again with the same batch, and a failed `poll`
-    /// again. A conversion or transformation is retried within `errors.retry.timeout`. (Java: `RetriableException`.)
+    /// The same call may succeed later. The runtime retries a failed `poll`, and retries a failed `put` with the same
+    /// batch. A conversion or transformation is retried within `errors.retry.timeout`. (Java: `RetriableException`.)
     Retriable,
     /// A setting is invalid, and only a configuration change can fix it. (Java: `ConfigException`.)
     Config,

@@ -37,8 +37,8 @@
 //! * [`SourceTask::commit`] and [`SourceTask::commit_record`] are called only after the offset is durable. A task that
 //!   needs earlier notification can use [`SourceTask::acknowledgements`].
 //! * A source task can advance its offsets without producing a record: see [`SourceTask::reached`].
-//! * A task that defines its own transaction boundaries identifies the last record of a transaction by its index in the
-//!   batch (see [`TransactionContext`]).
+//! * A task that defines its own transaction boundaries gives the number of records in the batch that precede each
+//!   boundary (see [`TransactionContext`]).
 
 pub mod config_def;
 pub mod connector;

@@ -25,6 +25,7 @@ enum Fields {
     /// Fields shared through a [`FieldMapTemplate`].
     Shared {
         template: FieldMapTemplate,
+        /// The value of the template's varying field.
         value: Value,
     },
 }
@@ -108,7 +109,7 @@ impl FieldMap {
             Fields::Shared { template, value } => (&*template.fields, Some((template.varying_index, value))),
         };
         fields.iter().enumerate().map(move |(index, (name, value))| match varying {
-            Some((varying, value)) if varying == index => (&**name, value),
+            Some((varying_index, varying_value)) if varying_index == index => (&**name, varying_value),
             _ => (&**name, value),
         })
     }

@@ -48,10 +48,10 @@ const fn default_version(class: &str) -> &'static str {
     }
 }
 
-/// A plugin that is compiled into the worker binary. Its version defaults to the connect-node version; use
-/// [`Plugin::version`] to override it.
+/// A plugin that is compiled into the worker binary. Its version defaults to the connect-node version, or to the
+/// compatible Kafka version for an `org.apache.kafka.*` class. Use [`Plugin::version`] to override it.
 ///
-/// Constructors must not block, because all connectors and tasks are constructed on a single worker thread. Slow work,
+/// Constructors must not block, because all connectors and tasks are constructed on one shared thread. Slow work,
 /// such as connecting or spawning a process, belongs in `start`, or in `configure` for plugins without `start`.
 #[derive(Clone, Copy)]
 pub struct Plugin {

@@ -43,8 +43,8 @@ pub enum SchemaType {
     String,
     /// A byte array.
     Bytes,
-    /// An array with the given element schema. `None` allows elements of any type. `None` only occurs when types are
-    /// inferred, as for a header such as `[1, "a"]`.
+    /// An array with the given element schema. `None` allows elements of any type. It only occurs in inferred schemas,
+    /// for example that of the header value `[1, "a"]`.
     Array(Option<SchemaRef>),
     /// A map with the given key and value schemas. `None` has the same meaning as for [`SchemaType::Array`].
     Map(Option<SchemaRef>, Option<SchemaRef>),
@@ -79,8 +79,8 @@ pub struct Schema {
     pub(crate) order: ParameterOrder,
     /// Set when the schema is built.
     pub(crate) field_index: FieldIndex,
-    /// The `Value` variant that is always valid for this schema, used as a fast path in validation. Derived from the
-    /// type and name.
+    /// The `Value` variant that is always valid for this schema, used as a fast path in validation. `None` for arrays,
+    /// maps, structs and logical types.
     pub(crate) always_valid_variant: Option<Discriminant<Value>>,
 }
 

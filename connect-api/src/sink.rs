@@ -22,7 +22,7 @@ pub type Offsets = BTreeMap<TopicPartition, i64>;
 pub struct SinkRequests {
     /// Offsets to seek to before the next read.
     pub rewinds: Offsets,
-    /// The delay before a failed `put` is retried.
+    /// The delay before the next `put`. See [`SinkTaskContext::timeout`].
     pub timeout: Option<Duration>,
     /// Whether to commit as soon as the current batch is done.
     pub commit: bool,
@@ -52,8 +52,9 @@ struct ContextState {
 /// Tracks the progress of writing reported records to the dead letter queue.
 #[derive(Default)]
 struct DeadLetterProgress {
-    /// The number of reported records that the runtime has taken (`taken`) and durably written (`stored`).
+    /// The number of reported records that the runtime has taken.
     taken: u64,
+    /// How many of those it has written durably.
     stored: u64,
     /// Whether a write has failed permanently.
     has_failed: bool,
@@ -123,8 +124,8 @@ impl ErrantRecordReporter {
         self.context.update_dead_letters(|shared| shared.dead_letters.flush_requested = true);
     }
 
-    /// Waits for dead letter writes. Of the records reported since this reporter was created, returns how many are
-    /// durable in the dead letter queue, as soon as that number exceeds `known`. Returns `None` if a write has failed
+    /// Waits until more than `known` reported records are durable in the dead letter queue, and returns their number.
+    /// Only records reported since this reporter was created are counted. Returns `None` if a write has failed
     /// permanently, which fails the task.
     pub async fn stored(&self, known: u64) -> Option<u64> {
         let check = |progress: &DeadLetterProgress| match progress.stored.saturating_sub(self.reported_before) {
@@ -146,9 +147,11 @@ impl SinkTaskContext {
         self.lock().requests.rewinds.extend(offsets);
     }
 
-    /// Sets the delay before a `put` that failed with a retriable error is retried. After a successful `put`, this
-    /// method instead sets how long the runtime waits for new records before it calls `put` with an empty batch. That
-    /// wait defaults to ten seconds. (Java: `timeout`.)
+    /// Sets the delay before the next `put` (Java: `timeout`). Its meaning depends on the result of the current `put`:
+    ///
+    /// * After a retriable error, it is the delay before the retry.
+    /// * After a success, it is how long the runtime waits for new records before it calls `put` with an empty batch.
+    ///   The default and maximum is ten seconds.
     pub fn timeout(&self, timeout: Duration) {
         self.lock().requests.timeout = Some(timeout);
     }
@@ -253,7 +256,7 @@ impl SinkTaskContext {
         std::mem::take(&mut self.lock().requests)
     }
 
-    /// Runtime use only. Takes the requested retry delay, if any, and leaves the other requests pending.
+    /// Runtime use only. Takes the requested `put` delay, if any, and leaves the other requests pending.
     pub fn take_timeout(&self) -> Option<Duration> {
         self.lock().requests.timeout.take()
     }

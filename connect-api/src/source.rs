@@ -65,15 +65,15 @@ pub trait Acknowledgements: Send + Sync {
     /// because Kafka partitions acknowledge independently.
     ///
     /// Each number is reported at most once. A record that was dropped before reaching Kafka still uses a number, which
-    /// is never reported.
+    /// is never passed to this method.
     ///
     /// The runtime calls this from any thread, including threads that other work depends on. It must not block, and
     /// should only update a counter or send to a channel. A panic is logged and does not fail the task.
     fn acknowledged(&self, records: &[(u64, RecordMetadata)]);
 
-    /// Called for records that were skipped because the connector tolerates errors: they were too large for Kafka, or
-    /// have been written to the dead letter queue. The same rules apply as for [`Acknowledgements::acknowledged`],
-    /// which is not called for these records.
+    /// Called with the sequence numbers of records that were skipped because the connector tolerates errors. They were
+    /// too large for Kafka, or have been written to the dead letter queue. The same rules apply as for
+    /// [`Acknowledgements::acknowledged`], which is not called for these records.
     fn left_out(&self, _records: &[u64]) {}
 }
 
@@ -101,9 +101,12 @@ pub trait SourceTask: Send {
     ///
     /// The offset of an acknowledged record is not yet durable, so after a crash the record may be read again if the
     /// upstream system still has it. To release records only after their offsets are durable, use
-    /// [`SourceTask::commit`]. With exactly-once delivery, the listener is notified when the record's transaction
-    /// commits. If `poll` blocks its thread, notifications are delayed, because the runtime processes acknowledgements
-    /// on the same thread.
+    /// [`SourceTask::commit`].
+    ///
+    /// Notification comes later in two cases:
+    ///
+    /// * With exactly-once delivery, it comes when the record's transaction commits.
+    /// * If `poll` blocks its thread, it is delayed, because the runtime processes acknowledgements on that thread.
     fn acknowledgements(&self) -> Option<Arc<dyn Acknowledgements>> {
         None
     }
@@ -165,8 +168,8 @@ pub trait SourceTask: Send {
         None
     }
 
-    /// Returns records that the task has already consumed and cannot read again, after the runtime cancelled a `poll`
-    /// to stop the task.
+    /// Returns records that the task has already consumed and cannot read again. A task can be left with such records
+    /// when the runtime cancels a `poll` to stop it.
     ///
     /// Called once all earlier records are committed, and then repeatedly until it returns an empty batch. The runtime
     /// sends and commits the returned records, calls [`SourceTask::commit`] and finally [`SourceTask::stop`].
@@ -180,8 +183,9 @@ pub trait SourceTask: Send {
 
     /// Signals that the task can release all upstream data whose offsets are now durable.
     ///
-    /// Called after each offset flush, even if there was nothing to flush, but not while records returned by `poll` are
-    /// held up in the pipeline, for example by a converter retry. Errors are logged and do not fail the task.
+    /// Called after each offset flush, even if there was nothing to flush. It is not called while records returned by
+    /// `poll` are held up in the pipeline, for example by a converter retry. Errors are logged and do not fail the
+    /// task.
     async fn commit(&mut self) -> Result<()> {
         Ok(())
     }

@@ -31,9 +31,9 @@ impl Struct {
     /// Creates a struct from one value per field, in schema order, and validates it like [`Struct::validate`]. This is
     /// cheaper than calling `put` for each field.
     pub fn from_values(schema: SchemaRef, values: Vec<Value>) -> Result<Self> {
-        let (fields, found) = (schema.fields().len(), values.len());
-        if fields != found {
-            return Err(ConnectError::data(format!("the struct has {fields} fields, but {found} values were given")));
+        let (field_count, value_count) = (schema.fields().len(), values.len());
+        if field_count != value_count {
+            return Err(ConnectError::data(format!("the struct has {field_count} fields, but {value_count} values were given")));
         }
         let mut new = Struct { schema, values, is_valid: false };
         new.validate()?;

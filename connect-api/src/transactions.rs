@@ -45,7 +45,7 @@ pub struct TransactionContext {
 
 #[derive(Debug, Clone, Copy)]
 struct BoundaryRequest {
-    /// The number of records in the batch before the boundary, or `None` for the whole batch.
+    /// The boundary comes after this many records of the batch, or after the whole batch if `None`.
     after: Option<usize>,
     end: TransactionEnd,
 }
@@ -65,8 +65,8 @@ impl TransactionContext {
         self.request(None, TransactionEnd::Commit);
     }
 
-    /// Commits the transaction after the first `records` records of the next batch. With 0, the batch starts a new
-    /// transaction.
+    /// Commits the transaction after the first `records` records of the next batch. With 0, the transaction ends
+    /// before that batch.
     pub fn commit_transaction_behind(&self, records: usize) {
         self.request(Some(records), TransactionEnd::Commit);
     }
@@ -76,8 +76,8 @@ impl TransactionContext {
         self.request(None, TransactionEnd::Abort);
     }
 
-    /// Aborts the transaction after the first `records` records of the next batch. With 0, the batch starts a new
-    /// transaction.
+    /// Aborts the transaction after the first `records` records of the next batch. With 0, the transaction ends
+    /// before that batch.
     pub fn abort_transaction_behind(&self, records: usize) {
         self.request(Some(records), TransactionEnd::Abort);
     }

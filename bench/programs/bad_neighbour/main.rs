@@ -79,20 +79,22 @@ fn cpu_seconds() -> Result<f64> {
     Ok(fields.filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() * TICK_SECONDS)
 }
 
-/// Results of one measurement period: records per second of the sources and the sink, cores used, and sorted REST
-/// latencies.
+/// Results of one measurement period.
 struct Measurement {
+    /// Records per second, as `[sources, sink]`.
     rates: [f64; 2],
+    /// The average number of cores in use.
     cores: f64,
+    /// REST latencies, sorted.
     latencies: Vec<Duration>,
 }
 
 impl Measurement {
-    fn measure(url: &str, time: Duration) -> Result<Measurement> {
+    fn measure(url: &str, period: Duration) -> Result<Measurement> {
         thread::sleep(WARM_UP);
         let (started_at, before, cpu_before) = (Instant::now(), record_totals(url)?, cpu_seconds()?);
         let mut latencies = Vec::new();
-        while started_at.elapsed() < time {
+        while started_at.elapsed() < period {
             let sent_at = Instant::now();
             http_request(url, "GET", "/connectors/ok-0/status", None)?;
             latencies.push(sent_at.elapsed());
@@ -100,7 +102,7 @@ impl Measurement {
         }
         latencies.sort_unstable();
         let (after, seconds) = (record_totals(url)?, started_at.elapsed().as_secs_f64());
-        let rates = [0, 1].map(|kind| (after[kind] - before[kind]) / seconds);
+        let rates = [0, 1].map(|index| (after[index] - before[index]) / seconds);
         Ok(Measurement { rates, cores: (cpu_seconds()? - cpu_before) / seconds, latencies })
     }
 
@@ -119,19 +121,19 @@ impl Measurement {
 }
 
 /// Measures the worker with a neighbour of the given kind, with a baseline before and after.
-fn measure_with_neighbour(url: &str, kind: &str, time: Duration) -> Result<()> {
-    let before = Measurement::measure(url, time)?;
+fn measure_with_neighbour(url: &str, kind: &str, period: Duration) -> Result<()> {
+    let before = Measurement::measure(url, period)?;
     STOP_MISBEHAVING.store(false, Ordering::Relaxed);
     let tasks = NEIGHBOUR_TASKS.to_string();
     // The restart window expires before the next failure, so the task is restarted indefinitely.
     let policy = [("restart.policy", "on-failure"), ("restart.window.ms", "100")];
     let backoff = [("restart.backoff.initial.ms", "100"), ("restart.backoff.max.ms", "100")];
     create_connector(url, kind, &[&[("kind", kind), ("tasks.max", &tasks)], &policy[..], &backoff[..]].concat())?;
-    let during = Measurement::measure(url, time)?;
+    let during = Measurement::measure(url, period)?;
     STOP_MISBEHAVING.store(true, Ordering::Relaxed);
     http_request(url, "DELETE", &format!("/connectors/{kind}"), None)?;
-    let after = Measurement::measure(url, time)?;
-    let retained_pct =
+    let after = Measurement::measure(url, period)?;
+    let [sources_retained_pct, sink_retained_pct] =
         [0, 1].map(|index| 100.0 * during.rates[index] / ((before.rates[index] + after.rates[index]) / 2.0));
     // The scheduler shares the CPU equally among runnable threads. `fair_share` is the percentage of their baseline
     // throughput that the healthy tasks would keep if they ran on one thread, competing with the spinning tasks.
@@ -143,7 +145,7 @@ fn measure_with_neighbour(url: &str, kind: &str, time: Duration) -> Result<()> {
         _ => 100.0,
     };
     before.print("without", "");
-    during.print(kind, &format!("{:.1} / {:.1} / {fair_share:.0} %", retained_pct[0], retained_pct[1]));
+    during.print(kind, &format!("{sources_retained_pct:.1} / {sink_retained_pct:.1} / {fair_share:.0} %"));
     after.print("without", "");
     Ok(())
 }
@@ -162,15 +164,15 @@ fn main() -> Result<()> {
         return run_worker(&arguments.next().context("missing argument: worker properties file")?);
     }
     connect_node::logging::init(Some("off"))?;
-    let mut number = |default: u64| arguments.next().map_or(Ok(default), |text| text.parse());
-    let (sources, rate, seconds) = (number(4)?, number(20_000)?, number(20)?);
+    let mut next_number_or = |default: u64| arguments.next().map_or(Ok(default), |text| text.parse());
+    let (sources, rate, seconds) = (next_number_or(4)?, next_number_or(20_000)?, next_number_or(20)?);
     let kinds = arguments.next().unwrap_or_else(|| "panics,blocks,spins".to_owned());
     let converter = "org.apache.kafka.connect.storage.StringConverter";
-    let replicas = ["config", "offset", "status"].map(|topic| format!("{topic}.storage.replication.factor"));
+    let replication_settings = ["config", "offset", "status"].map(|topic| format!("{topic}.storage.replication.factor"));
     let settings =
         [("bootstrap.servers", &*bootstrap), ("listeners", "http://127.0.0.1:0"), ("key.converter", converter)];
     let settings = settings.into_iter().chain([("value.converter", converter)]);
-    let settings = settings.chain(replicas.iter().map(|name| (&**name, "1")));
+    let settings = settings.chain(replication_settings.iter().map(|name| (&**name, "1")));
     let props: Props = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let node = Node::start(WorkerConfig::from_props(props)?, neighbour::registry())?;
     let url = node.url().to_owned();

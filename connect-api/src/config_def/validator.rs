@@ -69,22 +69,25 @@ impl Validator {
 
     /// Requires one of the given strings (Java: `ValidString`). An absent value is an error.
     pub fn one_of(texts: &[&str]) -> Self {
-        Self::allowed_strings(texts, "one of", |text, allowed| text == allowed, false)
+        let allow_absent = false;
+        Self::allowed_strings(texts, "one of", |text, allowed| text == allowed, allow_absent)
     }
 
     /// Requires one of the given strings, but allows an absent value.
     pub fn one_of_or_absent(texts: &[&str]) -> Self {
-        Self::allowed_strings(texts, "one of", |text, allowed| text == allowed, true)
+        let allow_absent = true;
+        Self::allowed_strings(texts, "one of", |text, allowed| text == allowed, allow_absent)
     }
 
     /// Requires one of the given strings, ignoring case (Java: `CaseInsensitiveValidString`). An absent value is an
     /// error.
     pub fn one_of_ignoring_case(texts: &[&str]) -> Self {
+        let allow_absent = false;
         Self::allowed_strings(
             texts,
             "one of (case-insensitive)",
             |text, allowed| text.eq_ignore_ascii_case(allowed),
-            false,
+            allow_absent,
         )
     }
 
@@ -116,19 +119,22 @@ impl Validator {
     /// Requires a list with no empty or duplicate elements, but allows an absent value (Java:
     /// `ValidList.anyNonDuplicateValues`).
     pub fn list() -> Self {
-        Self::list_validator("a list without empty or duplicate elements", true, |_| true)
+        let may_be_empty = true;
+        Self::list_validator("a list without empty or duplicate elements", may_be_empty, |_| true)
     }
 
     /// Like [`Validator::list`], but also requires at least one element.
     pub fn non_empty_list() -> Self {
-        Self::list_validator("a non-empty list without empty or duplicate elements", false, |_| true)
+        let may_be_empty = false;
+        Self::list_validator("a non-empty list without empty or duplicate elements", may_be_empty, |_| true)
     }
 
     /// Requires a list, possibly empty, that contains only the given strings and no duplicates (Java: `ValidList.in`).
     pub fn list_of(texts: &[&str]) -> Self {
         let allowed_values: Vec<String> = texts.iter().map(|&text| text.to_owned()).collect();
         let expected = format!("a list of distinct values from {}", allowed_values.join(", "));
-        Self::list_validator(&expected, true, move |element| allowed_values.iter().any(|allowed| allowed == element))
+        let may_be_empty = true;
+        Self::list_validator(&expected, may_be_empty, move |element| allowed_values.iter().any(|allowed| allowed == element))
     }
 
     fn list_validator(

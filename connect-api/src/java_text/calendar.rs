@@ -3,6 +3,9 @@
 
 /// 15 October 1582, in days since 1970.
 pub const FIRST_GREGORIAN_DAY: i64 = -141_427;
+/// Days from 1 March of year 0 to the start of 1970, in each calendar.
+const JULIAN_DAYS_TO_1970: i64 = 719_470;
+const GREGORIAN_DAYS_TO_1970: i64 = 719_468;
 
 /// Converts days since 1970 to a year, month (starting at 1) and day. Uses the Gregorian calendar from 15 October 1582
 /// and the Julian calendar before that. Year 0 is 1 BC.
@@ -10,7 +13,8 @@ pub fn civil_date(days: i64) -> (i64, i64, i64) {
     if days >= FIRST_GREGORIAN_DAY {
         return gregorian_date(days);
     }
-    let days = days + 719_470;
+    // As in `gregorian_date`, but with 4-year eras.
+    let days = days + JULIAN_DAYS_TO_1970;
     let (era, day_of_era) = (days.div_euclid(1_461), days.rem_euclid(1_461));
     let year = (day_of_era - day_of_era / 1_460) / 365;
     date_from_march_year(era * 4 + year, day_of_era - 365 * year)
@@ -19,7 +23,7 @@ pub fn civil_date(days: i64) -> (i64, i64, i64) {
 /// Like [`civil_date`], but uses the proleptic Gregorian calendar, as ISO 8601 does.
 pub fn gregorian_date(days: i64) -> (i64, i64, i64) {
     // Count days since 1 March of year 0, in 400-year eras. Starting the year in March puts the leap day last.
-    let days = days + 719_468;
+    let days = days + GREGORIAN_DAYS_TO_1970;
     let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
     let year = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     date_from_march_year(era * 400 + year, day_of_era - (365 * year + year / 4 - year / 100))
@@ -40,13 +44,14 @@ pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
     let month = (month - 3).rem_euclid(12);
     let day_of_year = (153 * month + 2) / 5 + day - 1;
     let julian = year * 365 + year.div_euclid(4) + day_of_year;
-    let gregorian = julian - year.div_euclid(100) + year.div_euclid(400) - 719_468;
-    if gregorian >= FIRST_GREGORIAN_DAY { gregorian } else { julian - 719_470 }
+    let gregorian = julian - year.div_euclid(100) + year.div_euclid(400) - GREGORIAN_DAYS_TO_1970;
+    if gregorian >= FIRST_GREGORIAN_DAY { gregorian } else { julian - JULIAN_DAYS_TO_1970 }
 }
 
 /// Formats milliseconds since 1970 like `java.util.Date.toString`, for example `Thu Jan 01 00:00:00 UTC 1970`.
 /// `utc_offset_seconds` is the UTC offset at that instant and `zone` is the time zone abbreviation.
 pub fn date_text(millis: i64, utc_offset_seconds: i64, zone: &str) -> String {
+    // 1 January 1970 was a Thursday.
     const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
     const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
     const DAY_SECONDS: i64 = 24 * 60 * 60;

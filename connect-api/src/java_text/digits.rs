@@ -43,7 +43,7 @@ pub fn java_float(number: f32) -> String {
 /// The number is rounded to six decimal places. If that decimal converts back to the same double, it is also what Java
 /// prints, because two different decimals of up to 15 digits never convert to the same double.
 fn try_write_fast(out: &mut Vec<u8>, number: f64) -> bool {
-    // The type is signed because converting a double to or from `i64` takes one instruction, but ten for `u64`.
+    // The type is signed because converting a double to or from `i64` takes one instruction; `u64` takes ten.
     const MILLION: i64 = 1_000_000;
     let magnitude = number.abs();
     if !PLAIN_RANGE.contains(&magnitude) {

@@ -25,11 +25,11 @@ fn write_over_eight_digits(out: &mut Vec<u8>, number: u64) {
     if high >= EIGHT_DIGIT_LIMIT {
         write_up_to_eight_digits(out, high / EIGHT_DIGIT_LIMIT);
         high %= EIGHT_DIGIT_LIMIT;
-        out.extend_from_slice(&(digits(high) | ASCII_ZEROS).to_le_bytes());
-        out.extend_from_slice(&(digits(low) | ASCII_ZEROS).to_le_bytes());
+        out.extend_from_slice(&(packed_digits(high) | ASCII_ZEROS).to_le_bytes());
+        out.extend_from_slice(&(packed_digits(low) | ASCII_ZEROS).to_le_bytes());
         return;
     }
-    let [high_text, low_text] = [high, low].map(|part| u128::from(digits(part) | ASCII_ZEROS));
+    let [high_text, low_text] = [high, low].map(|part| u128::from(packed_digits(part) | ASCII_ZEROS));
     let count = digit_count(high);
     let end = out.len() + count + 8;
     out.extend_from_slice(&((high_text | low_text << 64) >> (8 * (8 - count))).to_le_bytes());
@@ -42,7 +42,7 @@ pub(super) fn write_up_to_eight_digits(out: &mut Vec<u8>, number: u64) {
     let count = digit_count(number);
     let end = out.len() + count;
     // Drop the leading zeros, but keep at least one digit.
-    out.extend_from_slice(&((digits(number) | ASCII_ZEROS) >> (8 * (8 - count))).to_le_bytes());
+    out.extend_from_slice(&((packed_digits(number) | ASCII_ZEROS) >> (8 * (8 - count))).to_le_bytes());
     out.truncate(end);
 }
 
@@ -59,7 +59,7 @@ fn digit_count(number: u64) -> usize {
 #[inline]
 pub(super) fn write_millionths(out: &mut Vec<u8>, number: u64) {
     // Scale to eight digits, of which the first six are the fraction.
-    let digits = digits(number * 100);
+    let digits = packed_digits(number * 100);
     let count = match number % 10_000 {
         // Most record data has at most two decimal places. In that case, count them from `number`, so that the CPU does
         // not have to wait for `digits`.
@@ -72,10 +72,10 @@ pub(super) fn write_millionths(out: &mut Vec<u8>, number: u64) {
 }
 
 /// Returns the eight digits of a number below [`EIGHT_DIGIT_LIMIT`], one per byte, with the first digit in the lowest
-/// byte. The number is split into two halves packed side by side, so that one multiplication divides both. The halves
-/// are then split in the same way.
+/// byte. The number is split into two groups of four digits, held in one word so that one multiplication divides both.
+/// The groups are split in the same way into pairs, and then into single digits.
 #[inline]
-fn digits(number: u64) -> u64 {
+fn packed_digits(number: u64) -> u64 {
     let four_digit_groups = (number / 10_000) | ((number % 10_000) << 32);
     // Up to 9999, x / 100 is x * 10486 / 2^20.
     let hundreds = ((four_digit_groups * 10_486) >> 20) & 0x0000_007f_0000_007f;
@@ -117,8 +117,8 @@ mod tests {
 
     #[test]
     fn all_four_digit_groups_are_formatted() {
-        for four in 0..10_000u64 {
-            let number = four * 10_000 + (9_999 - four);
+        for group in 0..10_000u64 {
+            let number = group * 10_000 + (9_999 - group);
             assert_eq!(text(|out| write_up_to_eight_digits(out, number)), number.to_string());
         }
     }

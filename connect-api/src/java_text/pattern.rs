@@ -62,7 +62,7 @@ fn class_opening_len(text: &str) -> usize {
 }
 
 /// Translates the escape sequence at the start of `text`. Returns its length in `text` and whether it denotes a
-/// character set.
+/// character set, as `\d` and `\p{L}` do.
 fn write_escape(pattern: &mut String, text: &str) -> (usize, bool) {
     let after_backslash = &text[1..];
     let Some(letter) = after_backslash.chars().next() else {
@@ -89,7 +89,8 @@ fn write_escape(pattern: &mut String, text: &str) -> (usize, bool) {
     (length, true)
 }
 
-/// Returns the contents of the character class for an escape, ignoring the negation implied by an upper-case letter.
+/// Returns the contents of the character class for an escape, such as `[:digit:]` for `d`. An upper-case letter negates
+/// the class, but that is left to the caller.
 /// Returns `None` if the escape is not a character set or needs no translation.
 fn class_for_escape(escape: &str) -> Option<Cow<'static, str>> {
     Some(match escape {

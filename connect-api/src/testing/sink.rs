@@ -104,7 +104,8 @@ impl<T: SinkTask> SinkRunner<T> {
         if !setting("errors.deadletterqueue.topic.name").is_empty()
             || setting("errors.log.enable").eq_ignore_ascii_case("true")
         {
-            self.context.accept_errant_records(setting("errors.tolerance") == "all");
+            let tolerates = setting("errors.tolerance") == "all";
+            self.context.accept_errant_records(tolerates);
         }
         self.task.initialize(self.context.clone()).await?;
         self.task.start(props).await?;
@@ -131,8 +132,8 @@ impl<T: SinkTask> SinkRunner<T> {
     /// If the task has uncommitted records, calls its `pre_commit`, which by default calls its `flush`. Returns the
     /// offsets that a worker would commit.
     ///
-    /// After an error, a worker would redeliver the records since the last commit. Seeks that the task requests through
-    /// its context are ignored.
+    /// After an error, a worker would redeliver the records since the last commit, so the runner forgets that they were
+    /// put. The runner ignores seeks that the task requests through its context.
     pub async fn flush(&mut self) -> Result<Offsets> {
         if self.accepted == self.committed {
             return Ok(Offsets::new());

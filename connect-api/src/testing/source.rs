@@ -217,8 +217,8 @@ impl<T: SourceTask> SourceRunner<T> {
     }
 
     /// Commits as a worker does once Kafka has stored all records: writes the offsets, calls `commit_record` for each
-    /// record if the task opted in, and finally calls `commit`. Like a worker, it continues after an error from these
-    /// callbacks. It then returns the first error.
+    /// record if the task opted in, and finally calls `commit`. All of these calls are made even if one fails, and the
+    /// first error is returned.
     pub async fn commit(&mut self) -> Result<()> {
         let records = std::mem::take(&mut self.uncommitted);
         for (partition, offset) in self.pending_offsets.drain(..) {
@@ -278,9 +278,9 @@ fn simulated_metadata(number: u64, record: &SourceRecord) -> RecordMetadata {
     RecordMetadata { partition: record.kafka_partition.unwrap_or(0), offset: number as i64 }
 }
 
-fn timeout_error(records: usize, last_error: Option<ConnectError>) -> ConnectError {
+fn timeout_error(record_count: usize, last_error: Option<ConnectError>) -> ConnectError {
     let error = ConnectError::fatal(format!(
-        "timed out waiting for the expected records: the task produced {records} records in {} s",
+        "timed out waiting for the expected records: the task produced {record_count} records in {} s",
         POLL_TIMEOUT.as_secs()
     ));
     match last_error {

@@ -78,10 +78,10 @@ impl SinkTask for RecordingSink {
     }
 }
 
-/// Starts a sink with the first `partitions` partitions of a topic.
-async fn start_sink(calls: &CallLog, partitions: i32) -> Result<SinkRunner<RecordingSink>> {
+/// Starts a sink with the first `partition_count` partitions of a topic.
+async fn start_sink(calls: &CallLog, partition_count: i32) -> Result<SinkRunner<RecordingSink>> {
     let task = RecordingSink { calls: calls.clone(), context: SinkTaskContext::default() };
-    let partitions: Vec<_> = (0..partitions).map(words_partition).collect();
+    let partitions: Vec<_> = (0..partition_count).map(words_partition).collect();
     SinkRunner::start(task, props([]), &partitions).await
 }
 
@@ -217,8 +217,8 @@ impl SourceTask for RecordingSource {
 
     async fn drain(&mut self) -> Result<Vec<SourceRecord>> {
         self.0.record_call("drain")?;
-        let calls = self.0.entries.lock().unwrap().iter().filter(|call| *call == "drain").count();
-        if calls == 1 { self.poll().await } else { Ok(Vec::new()) }
+        let drain_calls = self.0.entries.lock().unwrap().iter().filter(|call| *call == "drain").count();
+        if drain_calls == 1 { self.poll().await } else { Ok(Vec::new()) }
     }
 
     async fn commit(&mut self) -> Result<()> {
@@ -315,7 +315,7 @@ async fn transaction_boundaries_are_visible_to_tests() -> Result<()> {
 /// A source with a one-hour poll interval that only produces a record after `changed` has completed.
 #[derive(Default)]
 struct NotifiedSource {
-    is_awake: bool,
+    is_notified: bool,
 }
 
 #[async_trait]
@@ -331,7 +331,7 @@ impl SourceTask for NotifiedSource {
     async fn poll(&mut self) -> Result<Vec<SourceRecord>> {
         let record = Record::new("t", SchemaAndValue::NULL);
         let record = SourceRecord { source_partition: Arc::default(), source_offset: Arc::default(), record };
-        Ok(vec![record; usize::from(self.is_awake)])
+        Ok(vec![record; usize::from(self.is_notified)])
     }
 
     fn poll_interval(&self) -> Duration {
@@ -339,7 +339,7 @@ impl SourceTask for NotifiedSource {
     }
 
     async fn changed(&mut self) {
-        self.is_awake = true;
+        self.is_notified = true;
     }
 
     async fn stop(&mut self) -> Result<()> {

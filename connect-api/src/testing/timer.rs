@@ -15,8 +15,8 @@ pub(super) struct Timer {
 }
 
 impl Timer {
-    pub(super) fn new(time: Duration) -> Self {
-        Timer { deadline: Instant::now() + time, waker: None }
+    pub(super) fn new(duration: Duration) -> Self {
+        Timer { deadline: Instant::now() + duration, waker: None }
     }
 
     pub(super) fn is_expired(&self) -> bool {

@@ -53,6 +53,7 @@ impl Hash for Value {
             Value::String(value) => value.hash(state),
             Value::Bytes(value) => value.hash(state),
             Value::Array(value) => value.hash(state),
+            // Sum the hashes of the entries, so that their order does not matter.
             Value::Map(entries) => {
                 let sum = entries.iter().fold(0u64, |sum, entry| sum.wrapping_add(hash_one(entry)));
                 (entries.len(), sum).hash(state);

@@ -17,13 +17,13 @@ fn equality_matches_java() {
     assert_ne!(Value::from(0.0f32), Value::from(-0.0f32));
     assert_ne!(Value::from(1i32), Value::from(1i64));
     assert_ne!(Value::from(Decimal::new(10, 1)), Value::from(Decimal::new(1, 0)));
-    for entries in [3, 100] {
-        let forward = map((0..entries).map(|i| (i, i * i)));
-        let backward = map((0..entries).rev().map(|i| (i, i * i)));
+    for size in [3, 100] {
+        let forward = map((0..size).map(|i| (i, i * i)));
+        let backward = map((0..size).rev().map(|i| (i, i * i)));
         assert_eq!(forward, backward);
         assert_eq!(HashSet::from([forward.clone(), backward]).len(), 1);
-        assert_ne!(forward, map((0..entries).map(|i| (i, i))));
-        assert_ne!(forward, map((0..entries - 1).map(|i| (i, i * i))));
+        assert_ne!(forward, map((0..size).map(|i| (i, i))));
+        assert_ne!(forward, map((0..size - 1).map(|i| (i, i * i))));
     }
 }
 
@@ -41,7 +41,7 @@ fn display_matches_java() {
         (1e10.into(), "1.0E10"),
         (Value::from(vec![1i32.into(), "a".into(), Value::Null]), "[1, a, null]"),
         (map([(1, 2), (3, 4)]), "{1=2, 3=4}"),
-        (address.expect("fits").into(), "Struct{city=Bern,alt=540}"),
+        (address.expect("the values should match the schema").into(), "Struct{city=Bern,alt=540}"),
         (Value::from(Bytes::from_static(&[0, 255])), "00ff"),
         (Value::Date(-1), "1969-12-31"),
         (Value::Date(11_016), "2000-02-29"),

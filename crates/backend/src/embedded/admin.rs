@@ -19,7 +19,7 @@ use crate::{
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct EmbeddedAdmin {
-    pub engine: Arc<OpenStore>,
+    pub store: Arc<OpenStore>,
 }
 
 impl EmbeddedAdmin {
@@ -33,7 +33,7 @@ impl EmbeddedAdmin {
             let has_pending_offsets = view.meta.has_pending_offsets(group);
             (!has_pending_offsets).then(|| extract(view.meta.groups.get(group)))
         };
-        self.engine.wait_for(REQUEST_TIMEOUT, "reading committed offsets", stable_offsets).await
+        self.store.wait_for(REQUEST_TIMEOUT, "reading committed offsets", stable_offsets).await
     }
 }
 
@@ -56,24 +56,24 @@ impl CommittedOffsets for EmbeddedAdmin {
         }
         let (group, offsets) = (group.to_owned(), offsets.to_vec());
         let commit = |reply| Command::CommitOffsets { group, offsets, reply };
-        self.engine.request(REQUEST_TIMEOUT, "committing offsets", commit).await
+        self.store.request(REQUEST_TIMEOUT, "committing offsets", commit).await
     }
 
     async fn delete(&self, group: &str, partitions: &[TopicPartition]) -> Result<()> {
         let (group, partitions) = (group.to_owned(), partitions.to_vec());
         let delete = |reply| Command::DeleteOffsets { group, partitions, reply };
-        self.engine.request(REQUEST_TIMEOUT, "deleting offsets", delete).await
+        self.store.request(REQUEST_TIMEOUT, "deleting offsets", delete).await
     }
 }
 
 #[async_trait]
 impl TopicAdmin for EmbeddedAdmin {
     async fn cluster_id(&self) -> Result<String> {
-        Ok(self.engine.store.cluster_id())
+        Ok(self.store.engine.store.cluster_id())
     }
 
     async fn describe_topic(&self, name: &str) -> Result<Option<TopicDescription>> {
-        let view = self.engine.view();
+        let view = self.store.view();
         Ok(view.meta.topics.get(name).map(|topic| TopicDescription {
             name: name.to_owned(),
             partitions: topic.partitions.len() as i32,
@@ -82,7 +82,7 @@ impl TopicAdmin for EmbeddedAdmin {
     }
 
     async fn find_topics(&self, names: &[String]) -> Result<BTreeMap<String, FoundTopic>> {
-        let view = self.engine.view();
+        let view = self.store.view();
         let found = names.iter().filter_map(|name| {
             let topic = view.meta.topics.get(name.as_str())?;
             Some((name.clone(), FoundTopic { id: topic.id.into(), partitions: topic.partitions.len() as i32 }))
@@ -91,7 +91,7 @@ impl TopicAdmin for EmbeddedAdmin {
     }
 
     async fn list_topics(&self) -> Result<BTreeMap<String, i32>> {
-        let view = self.engine.view();
+        let view = self.store.view();
         let topics = view.meta.topics.iter();
         Ok(topics.map(|(name, topic)| (name.to_string(), topic.partitions.len() as i32)).collect())
     }
@@ -99,7 +99,7 @@ impl TopicAdmin for EmbeddedAdmin {
     async fn create_topic(&self, topic: &NewTopic) -> Result<()> {
         let NewTopic { name, partitions, config, .. } = topic.clone();
         let create = |reply| Command::CreateTopic { name, partitions, config, reply };
-        self.engine.request(REQUEST_TIMEOUT, "creating a topic", create).await
+        self.store.request(REQUEST_TIMEOUT, "creating a topic", create).await
     }
 
     fn check_new_topic(&self, topic: &NewTopic) -> Result<()> {
@@ -121,17 +121,17 @@ impl TopicAdmin for EmbeddedAdmin {
         check_setting_names(name, config)?;
         let (name, config) = (name.to_owned(), config.clone());
         let alter = |reply| Command::AlterTopic { name, partitions, config, reply };
-        self.engine.request(REQUEST_TIMEOUT, "altering a topic", alter).await
+        self.store.request(REQUEST_TIMEOUT, "altering a topic", alter).await
     }
 
     async fn delete_topic(&self, name: &str) -> Result<()> {
         let name = name.to_owned();
         let delete = |reply| Command::DeleteTopic { name, reply };
-        self.engine.request(REQUEST_TIMEOUT, "deleting a topic", delete).await
+        self.store.request(REQUEST_TIMEOUT, "deleting a topic", delete).await
     }
 
     async fn describe_group(&self, group: &str) -> Result<Option<GroupDescription>> {
         let empty = |_| GroupDescription { state: "Empty".into(), protocol_type: String::new(), members: 0 };
-        Ok(self.engine.view().meta.groups.get(group).map(empty))
+        Ok(self.store.view().meta.groups.get(group).map(empty))
     }
 }

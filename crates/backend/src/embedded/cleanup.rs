@@ -25,7 +25,7 @@ const STEP_ROWS: usize = 64;
 /// Bytes of rows that one compaction step reads and writes.
 const STEP_BYTES: usize = 1 << 20;
 /// Maximum size of the offset map in one compaction pass. Additional keys are handled in further passes.
-const MAX_KEY_BYTES: usize = 32 << 20;
+const MAX_OFFSET_MAP_BYTES: usize = 32 << 20;
 
 /// Determines when a partition is compacted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,8 +77,8 @@ impl LogCleaner {
         for (partition_ref, config) in all_partitions(engine) {
             outcome = outcome.and(self.clean_partition(engine, &partition_ref, &config, now, mode));
         }
-        let deleted: Vec<u64> = engine.view().meta.deleted.keys().copied().collect();
-        for id in deleted {
+        let deleted_topic_ids: Vec<u64> = engine.view().meta.deleted.keys().copied().collect();
+        for id in deleted_topic_ids {
             outcome = outcome.and(self.purge_deleted_topic(engine, id));
         }
         outcome
@@ -110,15 +110,15 @@ impl LogCleaner {
         while !self.is_stopping() {
             let Some(partition) = partition_snapshot(engine, partition_ref) else { return Ok(()) };
             let row_infos = engine.read(|store| {
-                store.row_infos(partition_ref.id, partition_ref.partition, partition.start, partition.end, max_rows)
+                store.row_infos(partition_ref.topic_id, partition_ref.partition, partition.start, partition.end, max_rows)
             })?;
             let expired = &row_infos[..policy.count_expired_rows(&partition, &row_infos, now)];
-            let Some(last) = expired.last() else { return Ok(()) };
+            let Some(last_expired) = expired.last() else { return Ok(()) };
             let bytes = expired.iter().map(|info| info.bytes).sum();
             let rows = expired.iter().map(|info| info.base).collect();
             self.submit(
                 engine,
-                Effect::Truncated { partition_ref: partition_ref.clone(), start: last.next, rows, bytes },
+                Effect::Truncated { partition_ref: partition_ref.clone(), start: last_expired.next, rows, bytes },
             )?;
             max_rows = STEP_ROWS;
         }
@@ -140,11 +140,11 @@ impl LogCleaner {
             if !should_compact || partition.cleaned >= partition.end(Isolation::ReadCommitted) {
                 return Ok(());
             }
-            let (offset_map, limit) = self.build_offset_map(engine, partition_ref, &partition, policy, now)?;
-            if limit <= partition.cleaned {
+            let (offset_map, pass_end) = self.build_offset_map(engine, partition_ref, &partition, policy, now)?;
+            if pass_end <= partition.cleaned {
                 return Ok(());
             }
-            self.rewrite(engine, partition_ref, &partition, policy, now, &offset_map, limit)?;
+            self.rewrite(engine, partition_ref, &partition, policy, now, &offset_map, pass_end)?;
         }
         Ok(())
     }
@@ -160,30 +160,30 @@ impl LogCleaner {
         policy: &CleanupPolicy,
         now: i64,
     ) -> Result<(OffsetMap, i64)> {
-        let (mut offset_map, mut limit) = (OffsetMap::default(), partition.cleaned);
+        let (mut offset_map, mut pass_end) = (OffsetMap::default(), partition.cleaned);
         let last_stable_offset = partition.end(Isolation::ReadCommitted);
         while !self.is_stopping() {
             let rows = engine.read(|store| {
-                store.rows(partition_ref.id, partition_ref.partition, limit, last_stable_offset, STEP_BYTES)
+                store.rows(partition_ref.topic_id, partition_ref.partition, pass_end, last_stable_offset, STEP_BYTES)
             })?;
             if rows.is_empty() {
                 return Ok((offset_map, last_stable_offset));
             }
             for row in rows {
-                let is_full = offset_map.bytes() >= MAX_KEY_BYTES;
+                let is_full = offset_map.bytes() >= MAX_OFFSET_MAP_BYTES;
                 if is_full || policy.is_within_compaction_lag(row.header.max_timestamp, now) {
-                    return Ok((offset_map, limit));
+                    return Ok((offset_map, pass_end));
                 }
                 if !partition.hides_transaction(row.header.transaction, Isolation::ReadCommitted) {
                     offset_map.add_row(&row).map_err(|error| corrupt_row_error(partition_ref, &row, &error))?;
                 }
-                limit = row.next_offset();
+                pass_end = row.next_offset();
             }
         }
         Ok((offset_map, partition.cleaned))
     }
 
-    /// Replaces all rows below `limit` with their compacted form.
+    /// Replaces all rows below `pass_end` with their compacted form.
     #[allow(clippy::too_many_arguments)] // a parameter struct for a single call site would only repeat these names
     fn rewrite(
         &self,
@@ -193,7 +193,7 @@ impl LogCleaner {
         policy: &CleanupPolicy,
         now: i64,
         offset_map: &OffsetMap,
-        limit: i64,
+        pass_end: i64,
     ) -> Result<()> {
         let (mut from, mut clean_bytes) = (partition.start, 0);
         loop {
@@ -201,7 +201,7 @@ impl LogCleaner {
                 return Ok(());
             }
             let rows =
-                engine.read(|store| store.rows(partition_ref.id, partition_ref.partition, from, limit, STEP_BYTES))?;
+                engine.read(|store| store.rows(partition_ref.topic_id, partition_ref.partition, from, pass_end, STEP_BYTES))?;
             let Some(newest) = rows.last() else { break };
             from = newest.next_offset();
             let compacted = compact_rows(&rows, partition, offset_map, policy, now);
@@ -221,7 +221,8 @@ impl LogCleaner {
                 self.submit(engine, effect)?;
             }
         }
-        let cleaned = Some((limit, clean_bytes));
+        // A final effect changes no rows and only records how far the pass got.
+        let cleaned = Some((pass_end, clean_bytes));
         let (removed, added) = (Vec::new(), Vec::new());
         self.submit(
             engine,
@@ -255,7 +256,7 @@ fn all_partitions(engine: &Engine) -> Vec<(PartitionRef, BTreeMap<String, String
     for (name, topic) in &view.meta.topics {
         for partition in 0..topic.partitions.len() as i32 {
             all_partitions
-                .push((PartitionRef { topic: Arc::clone(name), id: topic.id, partition }, topic.config.clone()));
+                .push((PartitionRef { topic: Arc::clone(name), topic_id: topic.id, partition }, topic.config.clone()));
         }
     }
     all_partitions

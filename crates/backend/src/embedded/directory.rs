@@ -11,7 +11,7 @@ const LOCK_FILE_NAME: &str = "lock";
 /// The database file.
 const STORE_FILE_NAME: &str = "store.redb";
 /// Maximum number of bytes read from the lock file.
-const MAX_HOLDER_BYTES: u64 = 64;
+const MAX_LOCK_FILE_BYTES: u64 = 64;
 
 /// A store directory locked by this process. The lock is released on drop, or when the process exits for any reason.
 #[derive(Debug)]
@@ -49,8 +49,8 @@ pub(super) fn create_and_canonicalize(path: &Path) -> Result<PathBuf> {
 impl LockedDirectory {
     /// Locks the directory. If it is already locked, the error names the process that holds the lock.
     pub(super) fn lock(path: PathBuf) -> Result<LockedDirectory> {
-        let file = path.join(LOCK_FILE_NAME);
-        let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&file);
+        let lock_path = path.join(LOCK_FILE_NAME);
+        let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&lock_path);
         let mut lock = opened.map_err(|error| directory_error(&path, "cannot be locked", &error))?;
         match lock.try_lock() {
             Ok(()) => {}
@@ -79,14 +79,14 @@ impl Drop for LockedDirectory {
 }
 
 fn already_locked_error(path: &Path, lock: &mut File) -> BackendError {
-    let mut holder = String::new();
-    let read = lock.take(MAX_HOLDER_BYTES).read_to_string(&mut holder);
-    let owner = match (read, holder.trim()) {
+    let mut content = String::new();
+    let read = lock.take(MAX_LOCK_FILE_BYTES).read_to_string(&mut content);
+    let holder = match (read, content.trim()) {
         (Ok(_), pid) if !pid.is_empty() => format!("process {pid}"),
         _ => "another process".into(),
     };
     BackendError::Rejected(format!(
-        "embedded backend directory {} is held by {owner}; only one process can use it at a time, so stop that \
+        "embedded backend directory {} is held by {holder}; only one process can use it at a time, so stop that \
          process or choose another directory",
         path.display()
     ))

@@ -23,7 +23,7 @@ use crate::{BackendError, Result};
 /// Maximum number of queued commands. Further callers wait for capacity.
 pub(super) const MAX_COMMANDS: usize = 1024;
 /// The target size of a commit group. Once a group holds this many record bytes, no further writer queue is added to
-/// it. The last queue can exceed the target by at most its writer's `max_bytes`.
+/// it. A queue is always taken whole, so the group can exceed the target by up to one writer's `max_bytes`.
 const GROUP_BYTES: usize = 8 << 20;
 /// Delay before a failed group's batches are reported as failed, so that a caller that retries immediately does not
 /// spin or flood the log. It is also the delay before an idle store is reopened after an I/O error. It is short in
@@ -56,7 +56,7 @@ pub(super) struct Engine {
     work_available: Condvar,
 }
 
-/// Work that is stored together in one transaction.
+/// Work that is stored together in one database transaction.
 #[derive(Default)]
 struct CommitGroup {
     /// The queues that the batches came from, without duplicates.
@@ -197,6 +197,7 @@ impl Engine {
     pub(super) fn run(&self) {
         let _exit_guard = ExitGuard(self);
         let mut planner = Planner::new(self.view().meta.clone());
+        // Start with an empty group, so that recovery does not have to wait for the first write.
         let mut group = CommitGroup::default();
         loop {
             self.commit_group(&mut planner, group);
@@ -218,6 +219,7 @@ impl Engine {
             if self.store.is_open() {
                 self.work_available.wait(&mut pending);
             } else if self.work_available.wait_for(&mut pending, ERROR_PAUSE).timed_out() {
+                // Return an empty group, so that `commit_group` tries to reopen the store.
                 break;
             }
         }
@@ -237,9 +239,9 @@ impl Engine {
     /// occur after the write that makes the commit durable. In that case the group is made visible to readers now. The
     /// group's writers have already received a failure and will resend, as they would with a broker.
     fn reopen_after_error(&self, planner: &mut Planner) -> Result<()> {
-        let is_stored = self.store.reopen()?;
+        let failed_commit_was_stored = self.store.reopen()?;
         let in_doubt = std::mem::take(&mut planner.in_doubt);
-        if is_stored {
+        if failed_commit_was_stored {
             tracing::warn!(
                 "store {}: a commit that failed with an I/O error was stored anyway",
                 self.store.path().display()
@@ -295,14 +297,14 @@ impl Engine {
 
     /// Plans, stores and publishes a commit group, then sends the replies.
     fn commit_group(&self, planner: &mut Planner, group: CommitGroup) {
-        let recovered = self.reopen_after_error(planner);
+        let reopened = self.reopen_after_error(planner);
         planner.recover_previous_state();
         let PlannedGroup { appended, mut unwritten, responders, disk_space } =
             self.plan(planner, group.batches, group.commands);
         let effects = std::mem::take(&mut planner.effects);
         let stored = match effects.is_empty() {
             true => Ok(()),
-            false => recovered.clone().and_then(|()| {
+            false => reopened.clone().and_then(|()| {
                 let committed = self.store.commit(&effects, &planner.meta);
                 committed.inspect_err(|_| planner.in_doubt.clone_from(&effects))
             }),
@@ -327,7 +329,7 @@ impl Engine {
             if !unwritten.is_empty() {
                 fail_and_purge(&group.queues, unwritten.into_iter(), &error);
             }
-        } else if let Err(error) = recovered {
+        } else if let Err(error) = reopened {
             tracing::warn!("{error}");
         }
     }

@@ -13,8 +13,12 @@ use connect_api::TopicPartition;
 use super::wire::Row;
 use crate::Isolation;
 
-/// Identifies a transaction within the store. 0 means no transaction.
+/// Identifies one transaction within the store. In contrast, a transactional ID is the name under which a writer runs
+/// all of its transactions.
 pub(super) type TransactionId = u64;
+
+/// The transaction ID of a row that belongs to no transaction.
+pub(super) const NO_TRANSACTION: TransactionId = 0;
 
 /// The metadata of a partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -108,7 +112,8 @@ pub(super) enum Effect {
         name: Arc<str>,
         id: u64,
     },
-    /// Rows of a deleted topic, `bytes` in total, were removed. `last` is set if none are left.
+    /// Rows of a deleted topic, `bytes` in total, were removed. `rows` holds their partitions and base offsets.
+    /// `last` is set if none are left.
     TopicPurged {
         id: u64,
         rows: Vec<(i32, i64)>,
@@ -157,15 +162,15 @@ pub(super) enum Effect {
         group: String,
         partitions: Vec<TopicPartition>,
     },
-    /// Retention removed the oldest rows.
+    /// Retention removed the oldest rows. `rows` holds their base offsets, and `start` is the new log start offset.
     Truncated {
         partition_ref: PartitionRef,
         start: i64,
         rows: Vec<i64>,
         bytes: u64,
     },
-    /// Compaction replaced some rows. `cleaned` is set at the end of a pass, to the offset reached and the size of the
-    /// rows below it.
+    /// Compaction replaced the rows whose base offsets are in `removed`. `cleaned` is set only at the end of a pass. It
+    /// holds the new values of [`Partition::cleaned`] and [`Partition::clean_bytes`].
     Rewritten {
         partition_ref: PartitionRef,
         removed: Vec<i64>,
@@ -179,7 +184,7 @@ pub(super) enum Effect {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PartitionRef {
     pub topic: Arc<str>,
-    pub id: u64,
+    pub topic_id: u64,
     pub partition: i32,
 }
 
@@ -196,19 +201,19 @@ impl Meta {
 
     /// Returns the partition, unless its topic has been deleted or recreated.
     pub(super) fn resolve(&self, target: &PartitionRef) -> Option<&Partition> {
-        let topic = self.topics.get(&target.topic).filter(|topic| topic.id == target.id)?;
+        let topic = self.topics.get(&target.topic).filter(|topic| topic.id == target.topic_id)?;
         topic.partitions.get(usize::try_from(target.partition).ok()?)
     }
 
     fn resolve_mut(&mut self, target: &PartitionRef) -> Option<&mut Partition> {
-        let topic = self.topics.get_mut(&target.topic).filter(|topic| topic.id == target.id)?;
+        let topic = self.topics.get_mut(&target.topic).filter(|topic| topic.id == target.topic_id)?;
         topic.partitions.get_mut(usize::try_from(target.partition).ok()?)
     }
 
     /// Returns whether an open transaction will change offsets of `group`.
     pub(super) fn has_pending_offsets(&self, group: &str) -> bool {
-        let open = self.transactional_ids.values().filter_map(|id| id.open.as_ref());
-        open.flat_map(|open| &open.offsets).any(|(name, _, _)| name == group)
+        let open = self.transactional_ids.values().filter_map(|id_state| id_state.open.as_ref());
+        open.flat_map(|open| &open.offsets).any(|(pending_group, _, _)| pending_group == group)
     }
 
     fn get_or_open_transaction(&mut self, transactional_id: &str, transaction: TransactionId) -> &mut OpenTransaction {

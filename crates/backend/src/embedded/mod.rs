@@ -1,13 +1,15 @@
 //! Implements the embedded backend, which stores topics durably in a local directory, without Kafka
 //! (`bootstrap.servers=embedded:DIR`). It serves a single process and has no network port or protocol.
 //!
-//! Data is fsynced before it is acknowledged, committed or visible to readers. A dedicated writer thread takes all
-//! queued work as one batch, called a commit group, stores it in one transaction and then replies (`engine`). Pure
-//! functions plan the changes (`planner`, `meta`), and `store` writes them to `tables`. Records are stored, and passed
-//! from writers to readers, in batches called rows (`wire`). Retention and compaction run in the background in bounded
-//! steps (`cleanup`).
+//! Data is fsynced before it is acknowledged, committed or visible to readers. The work is divided as follows:
 //!
-//! Like `memory`, this backend behaves like Kafka as far as callers can observe, with these differences:
+//! * `engine` runs the writer thread. It takes all queued work as one "commit group", stores the group in one database
+//!   transaction and then replies.
+//! * `planner` and `meta` plan the changes without I/O, and `store` writes them to `tables`.
+//! * `wire` encodes rows. A row is a batch of records, the unit in which they are stored and passed to readers.
+//! * `cleanup` runs retention and compaction in the background, in bounded steps.
+//!
+//! As with the in-memory backend, callers observe Kafka's behaviour. This backend differs from Kafka in these ways:
 //!
 //! * There are no segments, so retention and compaction also apply to the newest row.
 //! * An open transaction is aborted when its writer is dropped or the process exits, not after a timeout.
@@ -117,10 +119,10 @@ impl Backend for EmbeddedBackend {
     }
 
     fn committed_offsets(&self) -> Arc<dyn CommittedOffsets> {
-        Arc::new(EmbeddedAdmin { engine: Arc::clone(&self.store) })
+        Arc::new(EmbeddedAdmin { store: Arc::clone(&self.store) })
     }
 
     fn admin(&self) -> Arc<dyn TopicAdmin> {
-        Arc::new(EmbeddedAdmin { engine: Arc::clone(&self.store) })
+        Arc::new(EmbeddedAdmin { store: Arc::clone(&self.store) })
     }
 }

@@ -51,18 +51,18 @@ pub(super) struct OpenStore {
 
 impl OpenStore {
     pub(super) fn start(disk: Box<dyn Disk>, directory: Option<(PathBuf, LockedDirectory)>) -> Result<OpenStore> {
-        let (database, meta) = Store::open(disk)?;
-        let engine = Arc::new(Engine::new(database, meta));
+        let (store, meta) = Store::open(disk)?;
+        let engine = Arc::new(Engine::new(store, meta));
         let cleaner = Arc::new(LogCleaner::default());
-        // Set `directory` only once both threads run. If spawning fails, `drop` would need the `OPEN_STORES` lock to
-        // release it, and the caller holds that lock.
-        let mut store = OpenStore { engine, cleaner, threads: Vec::new(), directory: None };
-        let engine = Arc::clone(&store.engine);
-        store.spawn("embedded-writer", move || engine.run())?;
-        let (engine, cleaner) = (Arc::clone(&store.engine), Arc::clone(&store.cleaner));
-        store.spawn("embedded-upkeep", move || cleaner.run_until_stopped(&engine))?;
-        store.directory = directory;
-        Ok(store)
+        // Set `directory` only once both threads run. Otherwise a failed spawn would deadlock: `drop` takes the
+        // `OPEN_STORES` lock to release the directory, and the caller already holds that lock.
+        let mut opened = OpenStore { engine, cleaner, threads: Vec::new(), directory: None };
+        let engine = Arc::clone(&opened.engine);
+        opened.spawn("embedded-writer", move || engine.run())?;
+        let (engine, cleaner) = (Arc::clone(&opened.engine), Arc::clone(&opened.cleaner));
+        opened.spawn("embedded-upkeep", move || cleaner.run_until_stopped(&engine))?;
+        opened.directory = directory;
+        Ok(opened)
     }
 
     fn spawn(&mut self, name: &str, run: impl FnOnce() + Send + 'static) -> Result<()> {

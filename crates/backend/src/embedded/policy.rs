@@ -5,13 +5,16 @@ use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 
-use super::meta::Partition;
+use super::meta::{NO_TRANSACTION, Partition};
 use super::store::RowInfo;
 use super::wire::{Row, RowBuilder, WireError};
 use crate::rules::setting;
 use crate::{BackendError, Isolation, Result};
 
-const RETENTION: &str = "retention.ms";
+const RETENTION_MS_SETTING: &str = "retention.ms";
+/// A row's delete horizon is the time from which its tombstones may be removed, as in Kafka. This value means that the
+/// row has no tombstones, or that compaction has not reached it yet.
+pub(super) const NO_DELETE_HORIZON: i64 = 0;
 
 /// The topic settings that control cleanup, named as in Kafka.
 #[derive(Debug, Clone, PartialEq)]
@@ -40,17 +43,17 @@ impl CleanupPolicy {
             }
         }
         let at_least = |name: &str, min: i64| parse_integer_setting(topic, config, name, min);
-        let text = setting(config, "min.cleanable.dirty.ratio");
-        let ratio = text.parse::<f64>().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
+        let ratio_text = setting(config, "min.cleanable.dirty.ratio");
+        let ratio = ratio_text.parse::<f64>().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
         Ok(CleanupPolicy {
             delete,
             compact,
-            retention_ms: at_least(RETENTION, -1)?,
+            retention_ms: at_least(RETENTION_MS_SETTING, -1)?,
             retention_bytes: at_least("retention.bytes", -1)?,
             min_compaction_lag_ms: at_least("min.compaction.lag.ms", 0)?,
             delete_retention_ms: at_least("delete.retention.ms", 0)?,
             min_cleanable_dirty_ratio: ratio
-                .ok_or_else(|| invalid_setting(topic, "min.cleanable.dirty.ratio", text, "a number from 0 to 1"))?,
+                .ok_or_else(|| invalid_setting(topic, "min.cleanable.dirty.ratio", ratio_text, "a number from 0 to 1"))?,
         })
     }
 
@@ -96,14 +99,14 @@ fn parse_integer_setting(topic: &str, config: &BTreeMap<String, String>, name: &
 
 /// Returns whether the topic sets `retention.ms` explicitly.
 pub(super) fn has_explicit_retention(config: &BTreeMap<String, String>) -> bool {
-    config.contains_key(RETENTION)
+    config.contains_key(RETENTION_MS_SETTING)
 }
 
-/// Stores the effective `retention.ms` in the topic's settings. Version 0.1.0 defaults to seven days, so without an
-/// explicit value a downgrade would delete older records.
+/// Stores the effective `retention.ms` in the topic's settings. Without an explicit value, a downgrade to
+/// connect-node 0.1.0 would delete older records, because that version defaults to seven days.
 pub(super) fn set_explicit_retention(config: &mut BTreeMap<String, String>) {
-    let value = setting(config, RETENTION).to_owned();
-    config.insert(RETENTION.to_owned(), value);
+    let value = setting(config, RETENTION_MS_SETTING).to_owned();
+    config.insert(RETENTION_MS_SETTING.to_owned(), value);
 }
 
 /// Maps each key in the uncompacted part of a partition to its latest offset. The caller limits its size in bytes.
@@ -152,7 +155,7 @@ pub(super) fn compact_rows(
     policy: &CleanupPolicy,
     now: i64,
 ) -> Result<Option<Vec<Row>>, WireError> {
-    let (mut out, mut builder) = (Vec::new(), PendingRow::default());
+    let (mut compacted, mut builder) = (Vec::new(), PendingRow::default());
     let mut changed = false;
     for row in rows {
         if partition.hides_transaction(row.header.transaction, Isolation::ReadCommitted) {
@@ -163,7 +166,7 @@ pub(super) fn compact_rows(
         let mut records = row.record_decoder();
         while let Some(record) = records.next()? {
             let is_tombstone = record.key.is_some() && record.value.is_none();
-            let tombstone_expired = is_tombstone && horizon != 0 && now >= horizon;
+            let tombstone_expired = is_tombstone && horizon != NO_DELETE_HORIZON && now >= horizon;
             if tombstone_expired || record.key.as_ref().is_some_and(|key| offset_map.is_superseded(key, record.offset))
             {
                 changed = true;
@@ -171,26 +174,26 @@ pub(super) fn compact_rows(
             }
             // A tombstone's retention period starts when compaction first reaches it.
             let new_horizon = match is_tombstone {
-                true if horizon == 0 => now.saturating_add(policy.delete_retention_ms).max(1),
+                true if horizon == NO_DELETE_HORIZON => now.saturating_add(policy.delete_retention_ms).max(1),
                 true => horizon,
-                false => 0,
+                false => NO_DELETE_HORIZON,
             };
             changed |= new_horizon != horizon && is_tombstone;
             if !builder.can_append(record.offset, new_horizon) {
-                out.extend(builder.finish()?);
+                compacted.extend(builder.finish()?);
             }
             builder.push(record, new_horizon);
         }
     }
-    out.extend(builder.finish()?);
-    Ok((changed || out.len() < rows.len()).then_some(out))
+    compacted.extend(builder.finish()?);
+    Ok((changed || compacted.len() < rows.len()).then_some(compacted))
 }
 
 /// An output row of compaction that is still being built.
 #[derive(Default)]
 struct PendingRow {
     base: i64,
-    /// The time from which the row's tombstones may be removed (Kafka's delete horizon), or 0 if it has no tombstones.
+    /// The row's delete horizon, or [`NO_DELETE_HORIZON`] if it has no tombstones.
     horizon: i64,
     records: RowBuilder,
 }
@@ -198,8 +201,8 @@ struct PendingRow {
 impl PendingRow {
     fn can_append(&self, offset: i64, horizon: i64) -> bool {
         let delta_fits = u32::try_from(offset - self.base).is_ok();
-        let same_horizon = horizon == 0 || self.horizon == 0 || horizon == self.horizon;
-        self.records.is_empty() || delta_fits && same_horizon && !self.records.is_full()
+        let horizons_agree = horizon == NO_DELETE_HORIZON || self.horizon == NO_DELETE_HORIZON || horizon == self.horizon;
+        self.records.is_empty() || delta_fits && horizons_agree && !self.records.is_full()
     }
 
     fn push(&mut self, record: super::wire::RowRecord, horizon: i64) {
@@ -215,7 +218,7 @@ impl PendingRow {
         let PendingRow { base, horizon, records } = std::mem::take(self);
         match records.is_empty() {
             true => Ok(None),
-            false => Row::without_checksum_check(base, records.finish(0, horizon)).map(Some),
+            false => Row::without_checksum_check(base, records.finish(NO_TRANSACTION, horizon)).map(Some),
         }
     }
 }

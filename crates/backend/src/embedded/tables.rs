@@ -183,19 +183,19 @@ fn write_rows(transaction: &WriteTransaction, effects: &[Effect]) -> StoreResult
     for effect in effects {
         match effect {
             Effect::Appended { partition_ref, row } => {
-                rows.insert((partition_ref.id, partition_ref.partition, row.base), &*row.bytes)?;
+                rows.insert((partition_ref.topic_id, partition_ref.partition, row.base), &*row.bytes)?;
             }
             Effect::Truncated { partition_ref, rows: removed, .. } => {
                 for base in removed {
-                    rows.remove((partition_ref.id, partition_ref.partition, *base))?;
+                    rows.remove((partition_ref.topic_id, partition_ref.partition, *base))?;
                 }
             }
             Effect::Rewritten { partition_ref, removed, added, .. } => {
                 for base in removed {
-                    rows.remove((partition_ref.id, partition_ref.partition, *base))?;
+                    rows.remove((partition_ref.topic_id, partition_ref.partition, *base))?;
                 }
                 for row in added {
-                    rows.insert((partition_ref.id, partition_ref.partition, row.base), &*row.bytes)?;
+                    rows.insert((partition_ref.topic_id, partition_ref.partition, row.base), &*row.bytes)?;
                 }
             }
             Effect::TopicPurged { id, rows: removed, .. } => {
@@ -280,9 +280,9 @@ fn write_partitions(transaction: &WriteTransaction, effects: &[Effect], meta: &M
         match effect {
             Effect::PartitionAddedToTransaction { partition_ref, transaction: id, .. }
             | Effect::Marker { partition_ref, transaction: id, .. } => {
-                changed.insert((&partition_ref.topic, partition_ref.id, partition_ref.partition));
+                changed.insert((&partition_ref.topic, partition_ref.topic_id, partition_ref.partition));
                 let mut transactions = transaction.open_table(TRANSACTIONS)?;
-                let key = (partition_ref.id, partition_ref.partition, *id);
+                let key = (partition_ref.topic_id, partition_ref.partition, *id);
                 match meta.resolve(partition_ref).and_then(|partition| transaction_value(partition, *id)) {
                     Some(value) => drop(transactions.insert(key, &*encode_value(&value))?),
                     None => drop(transactions.remove(key)?),
@@ -290,9 +290,9 @@ fn write_partitions(transaction: &WriteTransaction, effects: &[Effect], meta: &M
                 transaction.open_table(NUMBERS)?.insert("last id", meta.last_id)?;
             }
             Effect::Truncated { partition_ref, .. } | Effect::Rewritten { partition_ref, .. } => {
-                changed.insert((&partition_ref.topic, partition_ref.id, partition_ref.partition));
-                let range = (partition_ref.id, partition_ref.partition, 0)
-                    ..=(partition_ref.id, partition_ref.partition, u64::MAX);
+                changed.insert((&partition_ref.topic, partition_ref.topic_id, partition_ref.partition));
+                let range = (partition_ref.topic_id, partition_ref.partition, 0)
+                    ..=(partition_ref.topic_id, partition_ref.partition, u64::MAX);
                 let current = meta.resolve(partition_ref);
                 let mut transactions = transaction.open_table(TRANSACTIONS)?;
                 transactions.retain_in(range, |(_, _, id), _| {
@@ -300,7 +300,7 @@ fn write_partitions(transaction: &WriteTransaction, effects: &[Effect], meta: &M
                 })?;
             }
             Effect::Appended { partition_ref, .. } => {
-                changed.insert((&partition_ref.topic, partition_ref.id, partition_ref.partition));
+                changed.insert((&partition_ref.topic, partition_ref.topic_id, partition_ref.partition));
             }
             Effect::TopicCreated { .. }
             | Effect::TopicAltered { .. }
@@ -315,11 +315,11 @@ fn write_partitions(transaction: &WriteTransaction, effects: &[Effect], meta: &M
     }
     let mut partitions = transaction.open_table(PARTITIONS)?;
     for (topic, id, partition) in changed {
-        let partition_ref = PartitionRef { topic: Arc::clone(topic), id, partition };
+        let partition_ref = PartitionRef { topic: Arc::clone(topic), topic_id: id, partition };
         if let Some(partition) = meta.resolve(&partition_ref) {
             let Partition { start, end, bytes, cleaned, clean_bytes, .. } = *partition;
             let value = PartitionValue { start, end, bytes, cleaned, clean_bytes };
-            partitions.insert((partition_ref.id, partition_ref.partition), &*encode_value(&value))?;
+            partitions.insert((partition_ref.topic_id, partition_ref.partition), &*encode_value(&value))?;
         }
     }
     Ok(())

@@ -47,12 +47,12 @@ impl View {
                 }
                 Effect::Marker { partition_ref, .. } => self.wake(&partition_ref.topic, partition_ref.partition),
                 Effect::Truncated { partition_ref, start, .. } => {
-                    self.evict((partition_ref.id, partition_ref.partition), *start);
+                    self.evict((partition_ref.topic_id, partition_ref.partition), *start);
                     self.wake(&partition_ref.topic, partition_ref.partition);
                 }
                 Effect::Rewritten { partition_ref, removed, .. } => {
                     if let Some(last) = removed.last() {
-                        self.evict((partition_ref.id, partition_ref.partition), last + 1);
+                        self.evict((partition_ref.topic_id, partition_ref.partition), last + 1);
                     }
                 }
                 Effect::TopicCreated { name, .. } | Effect::TopicAltered { name, .. } => self.wake_topic(name),
@@ -83,7 +83,7 @@ impl View {
     }
 
     fn cache_row(&mut self, partition_ref: &PartitionRef, row: &Row) {
-        let key = (partition_ref.id, partition_ref.partition);
+        let key = (partition_ref.topic_id, partition_ref.partition);
         self.recent.entry(key).or_default().push_back(row.clone());
         self.eviction_queue.push_back((key, row.base));
         self.recent_bytes += row.bytes.len();

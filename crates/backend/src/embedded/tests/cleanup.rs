@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::super::cleanup::CompactionMode;
 use super::super::meta::Effect;
-use super::super::reader::{EmbeddedReader, PollOutcome};
+use super::super::reader::{EmbeddedReader, FillOutcome};
 use super::super::store::Store;
 use super::*;
 use crate::RecordReader;
@@ -127,10 +127,10 @@ async fn aborted_records_stay_hidden_during_concurrent_compaction() {
     reader.assign(&[(TopicPartition::new(TOPIC, 0), StartOffset::Beginning)]).unwrap();
     let mut batch = ReadBatch::default();
     let (partition_index, outcome) = reader.fill(&mut batch, 10).unwrap()[0];
-    let PollOutcome::NeedsStoreRead { id, from, to, .. } = outcome else {
+    let FillOutcome::NeedsStoreRead { topic_id, from, to, .. } = outcome else {
         panic!("expected a store read, got {outcome:?}")
     };
-    let rows = backend.store.read(|store| store.rows(id, 0, from, to, usize::MAX)).unwrap();
+    let rows = backend.store.read(|store| store.rows(topic_id, 0, from, to, usize::MAX)).unwrap();
     run_cleanup(&backend, NOW).await;
     reader.buffer_rows_if_still_valid(partition_index, outcome, rows);
     reader.read(&mut batch, 10, TIMEOUT).await.unwrap();
