@@ -1,6 +1,6 @@
 //! Defines failpoints: places in the code at which tests can kill the process or cause a panic. There is one before and
-//! after every durable write, and one in every actor. In their descriptions, a unit is a connector instance or a task,
-//! which a worker claims before running it and releases afterwards.
+//! after every durable write, and one in every actor. In their descriptions, a unit is a connector or a task. A worker
+//! claims a unit before running it, and releases it afterwards.
 //!
 //! Failpoints are active only with the `failpoints` Cargo feature, and enabling it in a release build is a compile
 //! error. Without the feature, [`Failpoint::hit`] is a no-op.

@@ -5,6 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::seal::RejectReason;
 
 /// Counters since startup. In a healthy network, only `received`, `sent` and `silenced` should increase.
+///
+/// chitchat (the gossip library) encodes and decodes messages through loopback sockets, so a message can also be lost
+/// inside this process.
 #[derive(Debug, Default)]
 pub struct GossipCounters {
     /// Datagrams received, valid or not.
@@ -71,8 +74,7 @@ impl GossipCounters {
 
     /// Returns the number of datagrams that were dropped as invalid.
     pub fn dropped(&self) -> u64 {
-        let rejected = ["oversized", "truncated", "foreign_version", "malformed", "foreign_cluster", "wrong_key"];
-        let rejected = [&rejected[..], &["forged", "replayed", "own", "undecodable"]].concat();
+        let rejected = ["oversized", "truncated", "foreign_version", "malformed", "foreign_cluster", "wrong_key", "forged", "replayed", "own", "undecodable"];
         self.all().iter().filter(|(name, _)| rejected.contains(name)).map(|(_, count)| count).sum()
     }
 

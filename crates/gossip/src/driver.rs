@@ -92,12 +92,12 @@ impl Driver {
         let is_leaving = entries.iter().any(|(name, value)| *name == LEAVING && value == YES);
         let apply_entries = |node: &mut Chitchat| {
             let state = node.self_node_state();
-            let announces_leave = is_leaving && state.get(LEAVING) != Some(YES);
+            let just_started_leaving = is_leaving && state.get(LEAVING) != Some(YES);
             for (name, value) in &entries {
                 state.set(name, value);
             }
-            let live = node.live_nodes().filter(|_| announces_leave).filter(|id| *id != node.self_chitchat_id());
-            live.map(|id| id.gossip_advertise_addr).collect::<Vec<SocketAddr>>()
+            let peers_to_notify = node.live_nodes().filter(|_| just_started_leaving).filter(|id| *id != node.self_chitchat_id());
+            peers_to_notify.map(|id| id.gossip_advertise_addr).collect::<Vec<SocketAddr>>()
         };
         for address in self.handle.with_chitchat(apply_entries).await {
             if self.handle.gossip(address).is_err() {
@@ -125,6 +125,7 @@ impl Driver {
             .fetch_add(unparsable_count.saturating_sub(self.unparsable_count), Ordering::Relaxed);
         self.unparsable_count = unparsable_count;
         if self.view.borrow().peers.is_empty() {
+            // There are no ticks without peers, and that gap must not be mistaken for a stall.
             self.stalls = StallDetector::new(now);
         }
         self.view.send_if_modified(|current| {

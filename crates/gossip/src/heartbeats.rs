@@ -60,6 +60,7 @@ mod tests {
             let changed = heartbeats.check(BTreeMap::from([("a".into(), a), ("b".into(), b)]));
             (changed, heartbeats.is_late("a"), heartbeats.is_late("b"))
         };
+        // The arguments are the heartbeat numbers of `a` and `b`. The result is (changed, `a` is late, `b` is late).
         assert_eq!(check(1, 1), (false, false, false));
         for b in 2..=u64::from(LATE_AFTER_CHECKS) {
             assert_eq!(check(1, b), (false, false, false));

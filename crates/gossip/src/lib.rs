@@ -1,5 +1,6 @@
 //! Discovers live workers and their metadata through gossip. The result is only a hint, so callers must confirm it by
-//! other means before they act on it. Seeds are the addresses that a node contacts to find its first peers.
+//! other means before they act on it. A node is one worker's gossip endpoint, and its peers are the other nodes. Seeds
+//! are the addresses that a node contacts to find its first peers.
 //!
 //! The protocol is [chitchat](https://docs.rs/chitchat) over UDP. Every datagram is encrypted and authenticated with
 //! the cluster's key (see [`GossipKeys`]), so only workers that have the key can take part. See
@@ -12,8 +13,9 @@
 //!   on the loopback interface (`loopback`).
 //! * It accepts seeds only at startup, but its handle can gossip with any address, which lets this crate change seeds
 //!   at runtime (`seeds`).
-//! * Its mean heartbeat interval becomes very short in large clusters. A small sample window keeps the assumed initial
-//!   interval significant in that mean, so that a brief stall is not mistaken for a failure ([`WINDOW_SAMPLES`]).
+//! * It suspects a peer after a multiple of the mean heartbeat interval, and that mean becomes very short in large
+//!   clusters. This crate averages only a few samples, so that a brief stall is not mistaken for a failure
+//!   ([`WINDOW_SAMPLES`]).
 //! * An oversized value silently blocks all later updates from its node, so metadata values are size-limited
 //!   ([`VALUE_MAX_BYTES`]).
 
@@ -62,15 +64,15 @@ use watchdog::Watchdog;
 
 /// Milliseconds between gossip rounds. In each round a worker contacts three peers.
 pub const GOSSIP_INTERVAL_MS: u64 = 100;
-/// The assumed heartbeat interval of a new peer, in milliseconds. In the mean interval, this assumed value counts as
-/// much as five observed intervals.
+/// The heartbeat interval that is assumed for a new peer, in milliseconds. It remains part of the peer's mean interval,
+/// with the weight of five observed intervals.
 pub const INITIAL_INTERVAL_MS: u64 = 200;
 /// The failure detector's threshold: a worker is suspected to be dead after this many mean intervals without a
 /// heartbeat. See bench/gossip for measurements.
 pub const PHI_THRESHOLD: f64 = 8.0;
 /// The number of observed heartbeat intervals that are averaged together with [`INITIAL_INTERVAL_MS`]. In a large or
-/// busy cluster heartbeats arrive very often, so a larger window would make the mean so short that a brief stall looks
-/// like a failure.
+/// busy cluster, heartbeats arrive very often. More samples would outweigh the assumed interval, and make the mean so
+/// short that a brief stall looks like a failure.
 pub const WINDOW_SAMPLES: usize = 10;
 /// The longest heartbeat interval that is included in the mean.
 const INTERVAL_MAX: Duration = Duration::from_secs(4);
@@ -82,13 +84,13 @@ const DELETION_GRACE: Duration = Duration::from_secs(60);
 /// The maximum number of workers in a cluster.
 ///
 /// Every message starts with a digest that lists all workers and must fit in a 65,507-byte datagram. 128 IDs of maximum
-/// length take 41 kB uncompressed, and the rest is reserved for workers that died in the last 30 s. Gossip would fail
-/// silently beyond that size, so callers must reject further joins.
+/// length take 41 kB uncompressed, and the rest is reserved for workers that died in the last 30 s. With more workers,
+/// gossip could fail silently, so callers must reject further joins.
 pub const NODES_MAX: usize = 128;
 /// The maximum length of a worker ID in bytes, enough for a DNS host name, a colon and a port.
 pub const ID_MAX_BYTES: usize = 264;
 /// The cluster ID given to chitchat. It is constant because the encryption layer already separates clusters.
-const CLUSTER: &str = "connect-node";
+const CHITCHAT_CLUSTER_ID: &str = "connect-node";
 /// How long to wait for chitchat to shut down.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -121,7 +123,7 @@ impl Default for GossipTiming {
 pub struct GossipSettings {
     /// The ID of this worker. It must be unique in the cluster and at most [`ID_MAX_BYTES`] long.
     pub worker_id: String,
-    /// The name of the cluster.
+    /// The `group.id` of the workers. Each group is a separate gossip cluster.
     pub group_id: String,
     /// A number that must increase with every restart of the worker. Use the start time in milliseconds since the Unix
     /// epoch.
@@ -175,11 +177,11 @@ impl Gossip {
         let shared = Arc::new(TransportState { sealer, counters: Arc::default(), watchdog: Watchdog::new() });
         let (transport, listen, receive_task) = SealedTransport::bind(settings.listen, shared.clone()).await?;
         let address = resolve_advertised(&settings.advertised, listen).await?;
-        let initial = entries.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
+        let initial_entries = entries.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
         let mut tasks = JoinSet::new();
         tasks.spawn(receive_task.boxed());
         let handle =
-            spawn_chitchat(chitchat_config(&settings, listen, address), initial, &*wrap_transport(transport)).await?;
+            spawn_chitchat(chitchat_config(&settings, listen, address), initial_entries, &*wrap_transport(transport)).await?;
         let handle = Arc::new(handle);
         let (published, published_rx) = watch::channel(entries);
         let (view_tx, view) = watch::channel(PeerView::default());
@@ -219,8 +221,8 @@ impl Gossip {
         self.shared.watchdog.reset();
     }
 
-    /// Returns a channel with the current live peers. The channel closes when gossip ends. Apart from
-    /// [`stop`](Self::stop), that happens only if the socket or a background task fails, and the cause is logged.
+    /// Returns a channel with the current live peers. The channel closes after [`stop`](Self::stop), or if the socket
+    /// or a background task fails. The cause of a failure is logged.
     pub fn view(&self) -> watch::Receiver<PeerView> {
         self.view.clone()
     }
@@ -249,9 +251,9 @@ impl Gossip {
     /// Stops all tasks and releases the port. Publish `leaving` first, or peers will treat the stop as a crash.
     pub async fn stop(mut self) {
         // `initiate_shutdown` fails only if chitchat has already stopped.
-        let ended = self.handle.initiate_shutdown().is_err()
+        let has_stopped = self.handle.initiate_shutdown().is_err()
             || timeout(STOP_TIMEOUT, self.handle.termination_watcher()).await.is_ok();
-        if !ended {
+        if !has_stopped {
             tracing::warn!("gossip did not stop within {STOP_TIMEOUT:?}; aborting it");
             self.handle.abort();
         }
@@ -278,14 +280,14 @@ fn limit_seeds(mut seeds: Vec<String>) -> Vec<String> {
 
 /// Resolves the advertised address, preferring the address family of the listener. A dual-stack listener prefers IPv4,
 /// because peers may support only IPv4.
-async fn resolve_advertised(value: &str, listen: SocketAddr) -> anyhow::Result<SocketAddr> {
-    let addresses = seeds::resolve(value)
+async fn resolve_advertised(advertised: &str, listen: SocketAddr) -> anyhow::Result<SocketAddr> {
+    let addresses = seeds::resolve(advertised)
         .await
         .context("cannot resolve this worker's gossip address; check cluster.advertised.listener")?;
     let wants_ipv4 = listen.is_ipv4() || listen.ip().is_unspecified();
     let preferred = addresses.iter().find(|address| address.is_ipv4() == wants_ipv4);
     let mut address =
-        *preferred.or(addresses.first()).with_context(|| format!("{value} did not resolve to any address"))?;
+        *preferred.or(addresses.first()).with_context(|| format!("{advertised} did not resolve to any address"))?;
     if address.port() == 0 {
         address.set_port(listen.port());
     }
@@ -297,7 +299,7 @@ fn chitchat_config(settings: &GossipSettings, listen: SocketAddr, address: Socke
     let is_staying = |state: &NodeState| state.get(metadata::LEAVING) != Some(metadata::YES);
     ChitchatConfig {
         chitchat_id: ChitchatId::new(settings.worker_id.as_str(), settings.generation, address),
-        cluster_id: CLUSTER.to_owned(),
+        cluster_id: CHITCHAT_CLUSTER_ID.to_owned(),
         gossip_interval: timing.gossip_interval,
         listen_addr: listen,
         // The `seeds` task contacts the seeds instead, because they can change at runtime.

@@ -13,12 +13,12 @@ pub const VALUE_MAX_BYTES: usize = 1024;
 pub struct NodeMetadata {
     /// The random number that identifies this worker process. It is also stored in the worker's `worker-*` record.
     pub nonce: u64,
-    /// The offset of the record with which the worker joined the cluster (`joined`), which identifies this run of the
-    /// worker. `None` until the worker has read that record back.
+    /// The config topic offset of the worker's `joined` record, which identifies this period of its membership. `None`
+    /// until the worker has read that record back.
     pub incarnation: Option<i64>,
     /// Whether the worker holds a lease, the time-limited permission to run connectors and tasks.
     pub leased: bool,
-    /// The number of units (connector instances and tasks) that the worker runs.
+    /// The number of units (connectors and tasks) that the worker runs.
     pub load: u32,
     /// The worker's software version.
     pub version: String,
@@ -45,7 +45,7 @@ pub struct ValueTooLarge {
     pub bytes: usize,
 }
 
-/// The key that removes a worker from its peers' views before its process exits.
+/// The metadata key that a worker sets to [`YES`] before it exits, so that peers remove it from their views.
 pub(super) const LEAVING: &str = "leaving";
 pub(super) const YES: &str = "1";
 const NO: &str = "0";
@@ -93,12 +93,12 @@ fn encode_list(numbers: &[i64]) -> String {
 /// Parses a peer's metadata, and also returns the number of unparsable values, which are replaced by defaults. The
 /// metadata is `None` until the nonce has arrived, because the peer cannot be identified without it.
 pub(super) fn read<'a>(lookup: impl Fn(&str) -> Option<&'a str>) -> (Option<NodeMetadata>, u64) {
-    let mut reader = MetadataReader { lookup, unreadable: 0 };
+    let mut reader = MetadataReader { lookup, unparsable_count: 0 };
     let nonce = reader.number(NONCE);
     let metadata = NodeMetadata {
         nonce: nonce.unwrap_or_default(),
         incarnation: reader
-            .read_value("incarnation", |text| if text.is_empty() { Some(None) } else { Some(Some(number(text)?)) })
+            .read_value("incarnation", |text| if text.is_empty() { Some(None) } else { Some(Some(parse_number(text)?)) })
             .flatten(),
         leased: reader.flag("leased"),
         load: reader.number("load").unwrap_or_default(),
@@ -106,15 +106,15 @@ pub(super) fn read<'a>(lookup: impl Fn(&str) -> Option<&'a str>) -> (Option<Node
         rest_url: reader.string("rest_url"),
         plugins: reader.number("plugins").unwrap_or_default(),
         config_end: reader.number("config_end").unwrap_or_default(),
-        status_ends: reader.read_value("status_ends", list).unwrap_or_default(),
+        status_ends: reader.read_value("status_ends", parse_list).unwrap_or_default(),
         leaving: reader.flag(LEAVING),
     };
-    (nonce.map(|_| metadata), reader.unreadable)
+    (nonce.map(|_| metadata), reader.unparsable_count)
 }
 
 struct MetadataReader<F> {
     lookup: F,
-    unreadable: u64,
+    unparsable_count: u64,
 }
 
 impl<'a, F: Fn(&str) -> Option<&'a str>> MetadataReader<F> {
@@ -122,12 +122,12 @@ impl<'a, F: Fn(&str) -> Option<&'a str>> MetadataReader<F> {
     fn read_value<T>(&mut self, name: &str, parse: impl FnOnce(&'a str) -> Option<T>) -> Option<T> {
         let text = (self.lookup)(name)?;
         let value = Some(text).filter(|text| text.len() <= VALUE_MAX_BYTES).and_then(parse);
-        self.unreadable += u64::from(value.is_none());
+        self.unparsable_count += u64::from(value.is_none());
         value
     }
 
     fn number<N: FromStr>(&mut self, name: &str) -> Option<N> {
-        self.read_value(name, number)
+        self.read_value(name, parse_number)
     }
 
     fn flag(&mut self, name: &str) -> bool {
@@ -146,12 +146,12 @@ impl<'a, F: Fn(&str) -> Option<&'a str>> MetadataReader<F> {
     }
 }
 
-fn number<N: FromStr>(text: &str) -> Option<N> {
+fn parse_number<N: FromStr>(text: &str) -> Option<N> {
     text.parse().ok()
 }
 
-fn list(text: &str) -> Option<Vec<i64>> {
-    text.split(',').filter(|_| !text.is_empty()).map(number).collect()
+fn parse_list(text: &str) -> Option<Vec<i64>> {
+    text.split(',').filter(|_| !text.is_empty()).map(parse_number).collect()
 }
 
 #[cfg(test)]
@@ -203,6 +203,7 @@ mod tests {
     fn status_ends_are_truncated_to_fit() {
         let many = NodeMetadata { status_ends: vec![i64::MAX; 1000], ..metadata() };
         let (Some(read), 0) = read_back(&many.to_entries().unwrap()) else { panic!("the metadata should be readable") };
+        // Each number takes 19 digits and a comma.
         assert_eq!(read.status_ends, vec![i64::MAX; VALUE_MAX_BYTES / 20]);
     }
 

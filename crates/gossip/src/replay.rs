@@ -25,6 +25,7 @@ struct ReplayWindow {
 }
 
 impl ReplayWindow {
+    /// Returns the index of the frame's word in `seen`, and the mask of its bit in that word.
     fn bit_position(counter: u64) -> (usize, u64) {
         let index = counter % WINDOW_FRAMES;
         ((index / WORD_BITS) as usize, 1 << (index % WORD_BITS))
@@ -57,6 +58,7 @@ impl ReplayWindow {
 #[derive(Debug, Default)]
 pub struct ReplayFilter {
     sessions: HashMap<Session, ReplayWindow>,
+    /// A logical clock, which advances with each recorded frame.
     clock: u64,
 }
 
@@ -71,7 +73,9 @@ impl ReplayFilter {
         self.clock += 1;
         if self.sessions.len() >= SESSIONS_MAX && !self.sessions.contains_key(&session) {
             let oldest = self.sessions.iter().min_by_key(|(_, window)| window.last_used).map(|(session, _)| *session);
-            oldest.and_then(|oldest| self.sessions.remove(&oldest));
+            if let Some(oldest) = oldest {
+                self.sessions.remove(&oldest);
+            }
         }
         let window = self.sessions.entry(session).or_default();
         window.last_used = self.clock;

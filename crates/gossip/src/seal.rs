@@ -66,14 +66,14 @@ impl GossipKeys {
     /// (BOM).
     ///
     /// Version 0.1.0 treated a leading BOM as part of the secret, so its workers accept only the key derived from their
-    /// exact file content. This function encrypts with that key and accepts the keys with and without a BOM, so current
-    /// workers can communicate regardless of how their files were saved.
+    /// exact file content. The returned keys therefore encrypt with that key. They accept the secret both with and
+    /// without a BOM, so that current workers can communicate regardless of how their files were saved.
     pub fn from_stored_secret(secret: &str, group_id: &str) -> Self {
         let bom_toggled = secret.strip_prefix('\u{feff}').map_or_else(|| format!("\u{feff}{secret}"), str::to_owned);
         GossipKeys::from_secret(secret, group_id).replacing(&GossipKeys::from_secret(&bom_toggled, group_id))
     }
 
-    /// Returns keys that encrypt with this key and also accept the newest key of `older`.
+    /// Adds the newest key of `older`, for decryption only. Encryption still uses the newest key of `self`.
     pub fn replacing(mut self, older: &GossipKeys) -> Self {
         let own_ids: Vec<KeyId> = self.keys.iter().map(|key| key.id).collect();
         self.keys.extend(older.keys.iter().filter(|key| !own_ids.contains(&key.id)).cloned());
@@ -216,6 +216,7 @@ fn random<const N: usize>() -> anyhow::Result<[u8; N]> {
 pub struct Opener {
     sealer: Arc<Sealer>,
     replay_filter: ReplayFilter,
+    /// The first halves that wait for their second half: session, frame counter and plaintext.
     first_halves: VecDeque<(Session, u64, Vec<u8>)>,
 }
 
@@ -256,7 +257,10 @@ impl Opener {
         match header.part {
             MessagePart::Whole => Some(plain),
             MessagePart::First => {
-                first_half_index.and_then(|index| self.first_halves.remove(index));
+                // Discard the session's earlier first half, whose second half never arrived.
+                if let Some(index) = first_half_index {
+                    self.first_halves.remove(index);
+                }
                 if self.first_halves.len() >= FIRST_HALVES_MAX {
                     self.first_halves.pop_front();
                 }
@@ -397,9 +401,10 @@ mod tests {
             let mut opener = opener();
             prop_assert!(opener.open(&bytes).is_err());
             // The same bytes after a valid header.
-            let header = single_frame(&new_sealer(SECRET, "g"), &vec![0; bytes.len()]);
-            let header_len = header.len() - bytes.len() - 16;
-            prop_assert!(opener.open(&[&header[..header_len], &bytes[..], &[0; 16]].concat()).is_err());
+            let valid_frame = single_frame(&new_sealer(SECRET, "g"), &vec![0; bytes.len()]);
+            let tag = [0_u8; 16];
+            let header_len = valid_frame.len() - bytes.len() - tag.len();
+            prop_assert!(opener.open(&[&valid_frame[..header_len], &bytes[..], &tag[..]].concat()).is_err());
         }
     }
 }

@@ -17,7 +17,7 @@ pub const SEEDS_MAX: usize = 256;
 /// Interval between attempts to contact seeds that are not live. When the list changes, its seeds are contacted
 /// immediately.
 const SEED_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of randomly chosen seeds contacted in each attempt.
+/// The number of randomly chosen seeds contacted in each periodic attempt.
 const SEED_FANOUT: usize = 3;
 /// How long a resolved address is cached.
 const DNS_CACHE_TTL: Duration = Duration::from_secs(30);

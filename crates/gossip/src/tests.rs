@@ -41,7 +41,7 @@ async fn start(id: &str, nonce: u64, seeds: &[&Gossip]) -> Gossip {
     Gossip::start(settings(id, seeds), metadata(nonce)).await.unwrap()
 }
 
-/// Waits until the observer's view satisfies the condition, while keeping `nodes` alive.
+/// Waits until the observer's view satisfies the condition. Meanwhile, calls `keep_alive` on `nodes`.
 async fn wait_for_view(nodes: &[&Gossip], observer: &Gossip, condition: impl Fn(&PeerView) -> bool) {
     let mut view = observer.view();
     let waiting = async {
@@ -61,7 +61,7 @@ fn ids(view: &PeerView) -> Vec<&str> {
     view.peers.keys().map(String::as_str).collect()
 }
 
-/// Waits until a counter reaches `at_least`, while keeping `nodes` alive.
+/// Waits until a counter reaches `at_least`. Meanwhile, calls `keep_alive` on `nodes`.
 async fn wait_for_counter(nodes: &[&Gossip], counter: impl Fn() -> u64, at_least: u64) {
     let mut poll = tokio::time::interval(POLL_INTERVAL);
     let counting = async {
@@ -145,6 +145,8 @@ async fn bad_datagrams_change_counters_only() {
             .expect("the counter exists")
     };
     let counters = a.counters();
+    // The positions of header fields in a datagram.
+    let (cluster_at, key_at, length_at) = (1, 9, 38);
     let cases = [
         ("truncated", valid_datagram[..20].to_vec()),
         ("truncated", valid_datagram[..length - 1].to_vec()),
@@ -154,10 +156,10 @@ async fn bad_datagrams_change_counters_only() {
         ("malformed", vec![1; 65_507]),
         ("malformed", [valid_datagram.clone(), vec![0]].concat()),
         // Impossible lengths.
-        ("malformed", with_bytes_at(38, &u64::MAX.to_le_bytes())),
-        ("malformed", with_bytes_at(38, &(1u64 << 60).to_le_bytes())),
-        ("foreign_cluster", with_bytes_at(1, &[valid_datagram[1] ^ 1])),
-        ("wrong_key", with_bytes_at(9, &[valid_datagram[9] ^ 1])),
+        ("malformed", with_bytes_at(length_at, &u64::MAX.to_le_bytes())),
+        ("malformed", with_bytes_at(length_at, &(1u64 << 60).to_le_bytes())),
+        ("foreign_cluster", with_bytes_at(cluster_at, &[valid_datagram[cluster_at] ^ 1])),
+        ("wrong_key", with_bytes_at(key_at, &[valid_datagram[key_at] ^ 1])),
         ("forged", with_bytes_at(length - 1, &[valid_datagram[length - 1] ^ 1])),
         ("received", valid_datagram.clone()),
         ("replayed", valid_datagram.clone()),

@@ -50,17 +50,17 @@ impl SealedTransport {
         listen: SocketAddr,
         shared: Arc<TransportState>,
     ) -> anyhow::Result<(Self, SocketAddr, impl Future<Output = ()> + Send + use<>)> {
-        let udp = open(listen).await.with_context(|| format!("cannot bind the gossip listener to {listen} (UDP)"))?;
+        let udp = bind_udp(listen).await.with_context(|| format!("cannot bind the gossip listener to {listen} (UDP)"))?;
         let udp = Arc::new(udp);
         let address = udp.local_addr()?;
-        let (sender, received) = mpsc::channel(QUEUE_MESSAGES);
+        let (to_chitchat, received) = mpsc::channel(QUEUE_MESSAGES);
         let receiver = ReceiveTask {
             udp: udp.clone(),
             opener: Opener::new(shared.sealer.clone()),
             decoder: LoopbackCodec::default(),
             counters: shared.counters.clone(),
             logged: LoggedSenders::default(),
-            sender,
+            to_chitchat,
         };
         let socket = SealedSocket { udp, address, encoder: LoopbackCodec::default(), shared, received };
         Ok((SealedTransport { socket: Mutex::new(Some(socket)) }, address, receiver.run()))
@@ -68,7 +68,7 @@ impl SealedTransport {
 }
 
 /// Binds a UDP socket. The IPv6 wildcard address also accepts IPv4, regardless of the system default.
-async fn open(listen: SocketAddr) -> io::Result<UdpSocket> {
+async fn bind_udp(listen: SocketAddr) -> io::Result<UdpSocket> {
     if listen.ip() != Ipv6Addr::UNSPECIFIED {
         return UdpSocket::bind(listen).await;
     }
@@ -157,14 +157,14 @@ struct ReceiveTask {
     decoder: LoopbackCodec,
     counters: Arc<GossipCounters>,
     logged: LoggedSenders,
-    sender: mpsc::Sender<RecvOutcome>,
+    to_chitchat: mpsc::Sender<RecvOutcome>,
 }
 
 impl ReceiveTask {
     async fn run(mut self) {
         // One byte more than the IPv4 maximum, to detect the longer datagrams that IPv6 can carry.
         let mut buffer = vec![0; super::wire::DATAGRAM_MAX_BYTES + 1];
-        while !self.sender.is_closed() {
+        while !self.to_chitchat.is_closed() {
             match self.udp.recv_from(&mut buffer).await {
                 // An IPv6 socket reports IPv4 senders in mapped form. Unmap them here; `map_destination` maps them
                 // again for sending.
@@ -199,7 +199,7 @@ impl ReceiveTask {
             }
         };
         let outcome = RecvOutcome { from_addr: from, envelope, num_bytes_received: datagram.len() };
-        if self.sender.try_send(outcome).is_err() {
+        if self.to_chitchat.try_send(outcome).is_err() {
             increment(&self.counters.overflowed);
         }
     }
@@ -209,24 +209,24 @@ impl ReceiveTask {
 /// datagrams.
 #[derive(Debug, Default)]
 struct LoggedSenders {
-    clusters: BTreeSet<IpAddr>,
-    keys: BTreeSet<IpAddr>,
-    versions: BTreeSet<IpAddr>,
+    foreign_cluster: BTreeSet<IpAddr>,
+    wrong_key: BTreeSet<IpAddr>,
+    foreign_version: BTreeSet<IpAddr>,
 }
 
 impl LoggedSenders {
     fn log_rejection(&mut self, reason: RejectReason, from: SocketAddr) {
         let is_first = |logged: &mut BTreeSet<IpAddr>| logged.len() < LOGGED_SENDERS_MAX && logged.insert(from.ip());
         match reason {
-            RejectReason::ForeignCluster if is_first(&mut self.clusters) => tracing::warn!(
+            RejectReason::ForeignCluster if is_first(&mut self.foreign_cluster) => tracing::warn!(
                 %from, "dropping gossip from a cluster with a different group.id; check the sender's cluster.seeds"
             ),
-            RejectReason::WrongKey if is_first(&mut self.keys) => tracing::warn!(
+            RejectReason::WrongKey if is_first(&mut self.wrong_key) => tracing::warn!(
                 %from,
                 "dropping gossip from this cluster that uses a different key; check that all workers have the same \
                  cluster.secret and the same config topic. This can also happen briefly after a key change"
             ),
-            RejectReason::ForeignVersion(version) if is_first(&mut self.versions) => tracing::warn!(
+            RejectReason::ForeignVersion(version) if is_first(&mut self.foreign_version) => tracing::warn!(
                 %from, version, "dropping gossip with an unknown protocol version"
             ),
             _ => {}
@@ -248,14 +248,14 @@ mod tests {
                 logged.log_rejection(RejectReason::Forged, from);
             }
         }
-        assert_eq!((logged.clusters.len(), logged.keys.len()), (LOGGED_SENDERS_MAX, 0));
+        assert_eq!((logged.foreign_cluster.len(), logged.wrong_key.len()), (LOGGED_SENDERS_MAX, 0));
     }
 
     #[test]
     fn ipv6_socket_maps_ipv4_destinations() {
-        let (four, six) = ("10.0.0.1:5".parse().unwrap(), "[::1]:6".parse().unwrap());
-        assert_eq!(map_destination(four, six), "[::ffff:10.0.0.1]:5".parse().unwrap());
-        assert_eq!(map_destination(four, four), four);
-        assert_eq!(map_destination(six, six), six);
+        let (ipv4, ipv6) = ("10.0.0.1:5".parse().unwrap(), "[::1]:6".parse().unwrap());
+        assert_eq!(map_destination(ipv4, ipv6), "[::ffff:10.0.0.1]:5".parse().unwrap());
+        assert_eq!(map_destination(ipv4, ipv4), ipv4);
+        assert_eq!(map_destination(ipv6, ipv6), ipv6);
     }
 }

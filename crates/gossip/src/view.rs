@@ -27,18 +27,18 @@ pub struct PeerView {
 /// restarted worker, the latest generation wins.
 pub fn build_view(live: &BTreeMap<ChitchatId, NodeState>, own_id: &str) -> (PeerView, u64) {
     let mut view = PeerView::default();
-    let mut unreadable = 0;
+    let mut unparsable_count = 0;
     // IDs are sorted by worker and then by generation.
     for (id, state) in live.iter().filter(|(id, _)| *id.node_id != *own_id) {
         let (metadata, count) = metadata::read(|name| state.get(name));
-        unreadable += count;
+        unparsable_count += count;
         match metadata {
             Some(metadata) if !metadata.leaving => drop(view.peers.insert(id.node_id.to_string(), metadata)),
             Some(_) => drop(view.peers.remove(&*id.node_id)),
             None => {}
         }
     }
-    (view, unreadable)
+    (view, unparsable_count)
 }
 
 /// Detects that this process was stalled, for example by a lack of CPU time.
@@ -54,7 +54,7 @@ impl StallDetector {
     }
 
     /// Checks for a stall since the previous call. Must be called at an interval well below the stall threshold.
-    /// Returns whether the view must be recomputed because a recovery period is active or has just ended.
+    /// Returns `true` if a recovery period is active or has just ended. The view must then be recomputed.
     pub fn tick(&mut self, now: Instant) -> bool {
         if now.duration_since(self.last_tick) >= STALL_THRESHOLD {
             self.recovering_until = Some(now + RECOVERY_PERIOD);

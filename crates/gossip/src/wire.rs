@@ -1,8 +1,8 @@
 //! Encodes and parses gossip frames. A frame is one datagram with a version byte, a fixed-width plaintext header and
 //! the ciphertext. Parsing works on slices with bounds checks, and never allocates based on a length from the datagram.
 //!
-//! bincode 2 is unmaintained (RUSTSEC-2025-0141), and version 3.0.0 is an empty release. It can be replaced by another
-//! crate under a new version byte.
+//! The header is encoded with bincode 2, which is unmaintained (RUSTSEC-2025-0141); its version 3.0.0 is an empty
+//! release. Another crate can replace bincode under a new version byte.
 
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
 use bincode::error::DecodeError;
@@ -161,6 +161,7 @@ mod tests {
 
     #[test]
     fn invalid_frames_return_specific_errors() {
+        let (part_offset, length_offset) = (37, 38);
         let good = frame(100);
         for length in 0..good.len() {
             assert_eq!(read(&good[..length]), Err(WireError::Truncated), "{length}");
@@ -177,9 +178,9 @@ mod tests {
         );
         assert_eq!(read(&with_bytes_at(0, &[0])), Err(WireError::Version(0)));
         assert_eq!(read(&with_bytes_at(0, &[255])), Err(WireError::Version(255)));
-        assert_eq!(read(&with_bytes_at(37, &[3])), Err(WireError::Malformed), "an invalid part number");
+        assert_eq!(read(&with_bytes_at(part_offset, &[3])), Err(WireError::Malformed), "an invalid part number");
         for length in [0, 15, PLAIN_MAX_BYTES as u64 + 17, 1 << 40, u64::MAX] {
-            assert_eq!(read(&with_bytes_at(38, &length.to_le_bytes())), Err(WireError::Malformed), "{length}");
+            assert_eq!(read(&with_bytes_at(length_offset, &length.to_le_bytes())), Err(WireError::Malformed), "{length}");
         }
     }
 

@@ -11,8 +11,8 @@ pub fn sort<T>(items: &mut [T], key: impl Fn(&T) -> &str) {
     sort_by_hash(items, DEFAULT_CAPACITY, |item| string_hash(key(item)));
 }
 
-/// Sorts items by the `hashCode` of their keys, for a map whose initial capacity is the given power of two. Items in
-/// the same bucket keep their order.
+/// Sorts items as a `HashMap` would iterate over them. `hash` returns the `hashCode` of an item's key, and
+/// `initial_capacity` must be a power of two. Items in the same bucket keep their order.
 pub fn sort_by_hash<T>(items: &mut [T], initial_capacity: usize, hash: impl Fn(&T) -> u32) {
     // The table doubles whenever it is more than three quarters full.
     let capacity = (items.len() * 4).div_ceil(3).next_power_of_two().max(initial_capacity);
@@ -22,7 +22,8 @@ pub fn sort_by_hash<T>(items: &mut [T], initial_capacity: usize, hash: impl Fn(&
     });
 }
 
-/// Returns the entries in the order of a default `HashMap`, or in their original order if a key has no known hash.
+/// Returns the entries in the order of a default `HashMap`. If `hash` returns `None` for any key, all entries keep
+/// their original order.
 pub fn entries<K, V>(entries: &[(K, V)], hash: impl Fn(&K) -> Option<u32>) -> Vec<&(K, V)> {
     let hashed: Option<Vec<_>> = entries.iter().map(|entry| Some((hash(&entry.0)?, entry))).collect();
     let Some(mut hashed) = hashed else { return entries.iter().collect() };

@@ -13,11 +13,15 @@ use super::wire::{FrameBuilder, ToHost};
 /// flight.
 const QUEUED_MAX: usize = 1 << 20;
 
-/// Maximum number of acknowledgements per frame. Each takes 20 bytes.
+/// Maximum number of acknowledgements per frame.
 const ACKS_PER_FRAME: usize = 1 << 16;
+
+/// Encoded size of an acknowledgement: sequence number, partition and offset.
+const ACK_BYTES: usize = 8 + 4 + 8;
 
 #[derive(Default)]
 pub struct AckQueue {
+    /// The sequence number of each record, and where it was written.
     queue: Mutex<Vec<(u64, RecordMetadata)>>,
     notify: Notify,
 }
@@ -48,7 +52,7 @@ impl AckQueue {
         if count == 0 {
             return None;
         }
-        let mut out = FrameBuilder::with_capacity(ToHost::Ack, 4 + 20 * count);
+        let mut out = FrameBuilder::with_capacity(ToHost::Ack, size_of::<i32>() + ACK_BYTES * count);
         out.count(count);
         for (sequence, RecordMetadata { partition, offset }) in queue.drain(..count) {
             out.i64(sequence as i64).i32(partition).i64(offset);

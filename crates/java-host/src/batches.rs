@@ -6,9 +6,14 @@
 //! run), `i32` index of the source partition in the list, offset fields, text topic, `i32` partition (-1: none), `i64`
 //! timestamp (-1: none), key, value, and a list of headers.
 //!
-//! The last record of each source partition takes the offset from the list. An earlier record may omit its offset and
-//! inherit the previous record's, possibly from the previous frame. This is safe because an offset is committed only
-//! after all earlier records are written. If a record is never written, every record since the last explicit offset is
+//! A record's offset is determined as follows:
+//!
+//! * The last record of each source partition takes the offset from the list.
+//! * An earlier record has an explicit offset, or omits it and inherits the previous record's, possibly from the
+//!   previous frame.
+//!
+//! Inheriting is safe because the inherited offset is never ahead of the record, and an offset is committed only after
+//! all earlier records are written. If a record is never written, every record since the last explicit offset is
 //! redelivered. To limit that, every 1,000th record has an explicit offset. In the first frame for a source partition,
 //! all records have one.
 
@@ -21,8 +26,8 @@ use connect_api::{Header, Record, SchemaAndValue, SourceOffset, SourcePartition,
 
 use super::wire::{BadFrame, Payload, canonical_fields};
 
-/// Minimum number of source partitions whose offsets are cached. The host assumes that the last 10,000 are cached, and
-/// sends every offset for the others.
+/// The number of recently used source partitions whose offsets are sure to be cached. The host omits offsets only for
+/// the last 10,000 or so partitions, so this leaves a margin.
 const CACHED_PARTITIONS: usize = 20_000;
 
 /// Minimum encoded size of a source partition with its offset, of a record, and of a header.
@@ -58,9 +63,10 @@ struct PartitionProgress {
 }
 
 impl OffsetCache {
-    /// Looks up a source partition by its canonical encoding. The entry stays in the cache, because a frame may look it
-    /// up twice: `{"shard": 1}` may appear once with an `Integer` and once with a `Long`, which Java treats as
-    /// different partitions.
+    /// Looks up a source partition by its canonical encoding.
+    ///
+    /// A frame may look up the same entry twice. For example, Java treats `{"shard": 1}` with an `Integer` and with a
+    /// `Long` as different partitions, but both have the same encoding.
     fn get(&self, cache_key: &[u8]) -> Option<(Bytes, PartitionProgress)> {
         let entry = self.new.get_key_value(cache_key).or_else(|| self.old.get_key_value(cache_key));
         entry.map(|(cache_key, progress)| (cache_key.clone(), progress.clone()))
@@ -92,16 +98,16 @@ struct FramePartition {
 
 impl FramePartition {
     fn read(frame: &mut Payload, cache: &OffsetCache) -> Result<Self, BadFrame> {
-        let mut fields = frame.clone();
+        let mut partition_start = frame.clone();
         let cache_key = canonical_fields(frame.encoded_fields()?)?;
         let offset = frame.fields()?;
-        // A task without offsets sends null, which is treated as an empty offset.
-        let empty_offset = offset.is_none().then(SourceOffset::default);
+        // A task without offsets sends null. Its records get an empty offset, which they may inherit from the start.
+        let initial_offset = offset.is_none().then(SourceOffset::default);
         let offset = Arc::new(offset.unwrap_or_default());
         let (cache_key, partition, previous_offset) = match cache.get(&cache_key) {
             Some((cache_key, progress)) => (cache_key, progress.partition, Some(progress.offset)),
             // Copy, because a slice would keep the whole frame alive.
-            None => (Bytes::copy_from_slice(&cache_key), fields.shared_fields()?, empty_offset),
+            None => (Bytes::copy_from_slice(&cache_key), partition_start.shared_fields()?, initial_offset),
         };
         Ok(FramePartition {
             cache_key,
@@ -113,12 +119,12 @@ impl FramePartition {
         })
     }
 
-    /// Returns the offset of the partition's next record, which is at `position` in the frame.
-    fn next_offset(&mut self, position: usize, explicit: Option<SourceOffset>) -> Result<SourceOffset, BadFrame> {
+    /// Returns the offset of the partition's next record, whose index in the frame is `record_index`.
+    fn next_offset(&mut self, record_index: usize, explicit: Option<SourceOffset>) -> Result<SourceOffset, BadFrame> {
         if self.must_be_last_record {
             return Err(BadFrame("a record without an offset for a source partition that has no previous offset"));
         }
-        self.last_record = Some(position);
+        self.last_record = Some(record_index);
         self.previous_offset = explicit.or(self.previous_offset.take());
         self.must_be_last_record = self.previous_offset.is_none();
         Ok(self.previous_offset.clone().unwrap_or_else(|| self.offset.clone()))
@@ -129,10 +135,10 @@ impl BatchDecoder {
     /// Decodes the records of the next frame.
     pub fn read(&mut self, mut frame: Payload) -> Result<Vec<SourceRecord>, BadFrame> {
         let mut partitions = frame.list(MIN_PARTITION_BYTES, |frame| FramePartition::read(frame, &self.cache))?;
-        let mut position = 0;
+        let mut record_index = 0;
         let mut records = frame.list(MIN_RECORD_BYTES, |frame| {
-            let record = self.record(frame, &mut partitions, position)?;
-            position += 1;
+            let record = self.record(frame, &mut partitions, record_index)?;
+            record_index += 1;
             Ok(record)
         })?;
         for partition in &partitions {
@@ -150,7 +156,7 @@ impl BatchDecoder {
         &mut self,
         frame: &mut Payload,
         partitions: &mut [FramePartition],
-        position: usize,
+        record_index: usize,
     ) -> Result<SourceRecord, BadFrame> {
         if frame.i64()? != self.decoded_count {
             return Err(BadFrame("a record that is out of order"));
@@ -158,7 +164,7 @@ impl BatchDecoder {
         self.decoded_count += 1;
         let partition = usize::try_from(frame.i32()?).ok().and_then(|partition| partitions.get_mut(partition));
         let partition = partition.ok_or(BadFrame("a record with an invalid source partition index"))?;
-        let source_offset = partition.next_offset(position, frame.fields()?.map(Arc::new))?;
+        let source_offset = partition.next_offset(record_index, frame.fields()?.map(Arc::new))?;
         Ok(SourceRecord {
             source_partition: partition.partition.clone(),
             source_offset,
@@ -167,11 +173,12 @@ impl BatchDecoder {
     }
 }
 
-/// Decodes records that the JVM converts later, on request. Only their source partitions, offsets and topics are sent.
+/// Decodes an `Unconverted` frame, which has only the source partition, offset and topic of each record. The JVM keeps
+/// the records, and serializes them when the worker sends `ConvertPolled`.
 pub fn read_unconverted(mut frame: Payload) -> Result<Vec<SourceRecord>, BadFrame> {
     let partitions = frame.list(MIN_FIELDS_BYTES, Payload::shared_fields)?;
     frame.list(MIN_UNCONVERTED_BYTES, |frame| {
-        let partition = usize::try_from(frame.i32()?).ok().and_then(|position| partitions.get(position));
+        let partition = usize::try_from(frame.i32()?).ok().and_then(|index| partitions.get(index));
         let source_partition = partition.ok_or(BadFrame("a record with an invalid source partition index"))?.clone();
         let (source_offset, topic) = (frame.shared_fields()?, frame.text()?.unwrap_or_default());
         Ok(SourceRecord { source_partition, source_offset, record: Record::new(topic, SchemaAndValue::NULL) })

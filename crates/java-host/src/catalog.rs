@@ -38,7 +38,7 @@ use selection::select_plugin;
 
 /// The host class that scans plugin locations.
 const DESCRIBE_CLASS: &str = "connectnode.host.Describe";
-/// The host class that starts a dummy connector and then scans.
+/// The host class that starts a dummy connector and then scans, so that the class archive covers both.
 const WARM_UP_CLASS: &str = "connectnode.host.Rehearsal";
 /// Package prefix of Kafka's own classes.
 const KAFKA_PACKAGE: &str = "org.apache.kafka.";
@@ -83,7 +83,7 @@ impl Catalog {
             return Ok(None);
         }
         let mut launcher = Launcher::find(config)?;
-        // Each step may launch a JVM, so run them in parallel.
+        // Opening the archive and scanning may each launch a JVM, so run them in parallel.
         let (catalog, archive) = thread::scope(|scope| {
             let archive = scope.spawn(|| open_archive(config, &launcher));
             (Catalog::open(config, location_files, Some(&launcher), retry_failed), archive.join().unwrap_or_default())
@@ -94,19 +94,21 @@ impl Catalog {
 
     /// Returns the plugins cached by earlier starts.
     pub(super) fn from_cache(config: &JavaConfig) -> Catalog {
-        Catalog::open(config, locations::find(&config.plugin_path).0, None, false)
+        let (location_files, _warnings) = locations::find(&config.plugin_path);
+        let (launcher, retry_failed) = (None, false);
+        Catalog::open(config, location_files, launcher, retry_failed)
     }
 
     /// Finds a converter, transformation or predicate by class name or alias. As in Java, a plugin in the connector's
     /// own location takes precedence.
     pub(super) fn find_chain_plugin(
         &self,
-        connector: Option<&PluginLocation>,
+        connector_location: Option<&PluginLocation>,
         kind: JavaPluginKind,
         name: &str,
         version: Option<&str>,
     ) -> Result<&DiscoveredPlugin> {
-        let plugin = select_plugin(&self.plugins, connector, kind, name, version)?;
+        let plugin = select_plugin(&self.plugins, connector_location, kind, name, version)?;
         match &plugin.error {
             None => Ok(plugin),
             Some(error) => {
@@ -116,10 +118,14 @@ impl Catalog {
         }
     }
 
-    /// Maps each plugin class outside the class path to the location of its newest version. Kafka's own classes are
-    /// excluded and load from the class path, because many locations bundle an old, incompatible `JsonConverter`. For
-    /// other classes in Kafka's package, a location's loader delegates to the class path first, so listing them here
-    /// would cause endless recursion.
+    /// Maps each plugin class outside the class path to the location of its newest version.
+    ///
+    /// Classes in Kafka's package are excluded, for two reasons:
+    ///
+    /// * Kafka's own classes must load from the class path, because many locations bundle an old, incompatible
+    ///   `JsonConverter`.
+    /// * For any other class in that package, a location's loader delegates to the class path first. Listing the class
+    ///   here would cause endless recursion.
     pub(super) fn class_locations(&self) -> Props {
         let is_isolated = |plugin: &&DiscoveredPlugin| {
             plugin.error.is_none()
@@ -141,7 +147,7 @@ impl Catalog {
     pub(super) fn aliases(&self) -> Props {
         let mut classes_by_alias: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for plugin in self.plugins.iter().filter(|plugin| plugin.error.is_none()) {
-            for alias in plugin.kind.config_kind().into_iter().flat_map(|kind| kind.aliases(&plugin.class)) {
+            for alias in plugin.kind.category().into_iter().flat_map(|category| category.aliases(&plugin.class)) {
                 classes_by_alias.entry(alias).or_default().insert(&plugin.class);
             }
         }
@@ -166,7 +172,7 @@ impl Catalog {
         let scan_environment = command.as_ref().map(ScanEnvironment::from_command);
         let locations =
             location_files.into_iter().map(|LocationFiles { path, jars }| (PluginLocation::Path(path), jars));
-        // The class path entry lists no jars, because the scan environment in every key already includes them.
+        // The class path is scanned like a location. Its key lists no jars, because `scan_environment` has them.
         let (locations, keys): (Vec<PluginLocation>, Vec<CacheKey>) = locations
             .chain([(PluginLocation::ClassPath, Vec::new())])
             .map(|(location, jars)| {
@@ -186,13 +192,13 @@ impl Catalog {
                 scan_and_cache(&keys, &cache, &|locations| scan_command(launcher, config.discovery, locations));
             uncached.iter().zip(results).for_each(|(&index, result)| descriptors[index] = result);
         }
-        let descriptors = || {
+        let located_descriptors = || {
             locations.iter().zip(&descriptors).flat_map(|(location, descriptors)| {
                 descriptors.iter().flatten().map(move |descriptor| (location, descriptor))
             })
         };
         let plugins: Vec<DiscoveredPlugin> =
-            descriptors().filter_map(|(location, descriptor)| descriptor.to_plugin(location)).collect();
+            located_descriptors().filter_map(|(location, descriptor)| descriptor.to_plugin(location)).collect();
         if launcher.is_some() {
             tracing::info!(
                 "found {} plugins in {} locations; scanned {} new or changed locations in {:.1} s",
@@ -203,7 +209,7 @@ impl Catalog {
             );
         }
         // Use a set to remove duplicates, because a class may appear under several kinds and in several locations.
-        let without_manifest: BTreeSet<&String> = descriptors()
+        let without_manifest: BTreeSet<&String> = located_descriptors()
             .filter(|(_, descriptor)| descriptor.manifest == Some(false))
             .map(|(_, descriptor)| &descriptor.class)
             .collect();
@@ -215,7 +221,7 @@ impl Catalog {
 
 impl JavaEnvironment {
     fn from_command(command: &Command, cache: &ScanCache) -> Self {
-        // The first jar is the host jar.
+        // The first jar is the host's, and the second is one of Kafka's.
         let libs = cache::class_path(command).nth(1).and_then(|jar| Some(jar.parent()?.to_owned()));
         JavaEnvironment { java: command.get_program().into(), libs: libs.unwrap_or_default(), cache: cache.0.clone() }
     }
@@ -227,7 +233,8 @@ fn open_archive(config: &JavaConfig, launcher: &Launcher) -> Option<ClassArchive
     // This run loads all Kafka plugins and every class that a connector needs up to its first record.
     let make_command = |archive: &Path| {
         let mut command = launcher.archive_command(archive, WARM_UP_CLASS);
-        command.args([PluginDiscovery::ServiceLoad.as_str(), "true"]);
+        let includes_class_path = "true";
+        command.args([PluginDiscovery::ServiceLoad.as_str(), includes_class_path]);
         command
     };
     let opened = ClassArchive::open(&dir, &launcher.command(&[], DESCRIBE_CLASS), &make_command);

@@ -51,11 +51,11 @@ impl PluginSpec {
         name: &str,
         kind: JavaPluginKind,
         catalog: &Catalog,
-        connector: Option<&PluginLocation>,
+        connector_location: Option<&PluginLocation>,
     ) -> Result<Props> {
         let version = self.props.get("plugin.version").map(String::as_str);
-        let plugin =
-            catalog.find_chain_plugin(connector.filter(|_| !self.from_worker_config), kind, &self.class, version)?;
+        let preferred_location = connector_location.filter(|_| !self.from_worker_config);
+        let plugin = catalog.find_chain_plugin(preferred_location, kind, &self.class, version)?;
         let settings = self.props.iter();
         let mut props: Props =
             settings.map(|(setting, value)| (format!("{name}.config.{setting}"), value.clone())).collect();
@@ -66,13 +66,14 @@ impl PluginSpec {
 }
 
 impl ChainSettings {
-    /// Returns the class, location and settings of every plugin as host properties. Plugins in the connector's location
-    /// take precedence, except for converters from the worker configuration: as in Java, these never resolve to a
-    /// possibly outdated copy that the connector bundles.
-    pub(crate) fn to_props(&self, catalog: &Catalog, connector: Option<&PluginLocation>) -> Result<Props> {
+    /// Returns the class, location and settings of every plugin as host properties.
+    ///
+    /// Plugins in the connector's location take precedence. As in Java, this does not apply to converters from the
+    /// worker configuration, because a copy that the connector bundles may be outdated.
+    pub(crate) fn to_props(&self, catalog: &Catalog, connector_location: Option<&PluginLocation>) -> Result<Props> {
         let mut props = Props::new();
         let mut add = |name: &str, kind: JavaPluginKind, setting: &str, plugin: &PluginSpec| -> Result<()> {
-            let plugin_props = plugin.to_props(name, kind, catalog, connector).map_err(|error| {
+            let plugin_props = plugin.to_props(name, kind, catalog, connector_location).map_err(|error| {
                 let message = format!("{setting} is '{}', which cannot be used", plugin.class);
                 ConnectError::new(error.kind(), message).caused_by(error)
             })?;

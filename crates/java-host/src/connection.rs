@@ -1,9 +1,10 @@
 //! Manages the connection to one unit (a connector or task) in a JVM. The other end is the host, the Java program that
 //! runs plugins.
 //!
-//! A background task owns the socket, so callbacks can be cancelled at any time without losing a frame or leaving one
-//! half written. The background task also serves offset requests, such as those that a plugin makes inside `stop`. If
-//! callbacks stop consuming frames, the background task stops reading, the socket fills up and the plugin blocks.
+//! A callback is a method that the worker calls on the unit, such as `poll` or `put`. A background task owns the
+//! socket, so callbacks can be cancelled at any time without losing a frame or leaving one half written. The background
+//! task also serves offset requests, such as those that a plugin makes inside `stop`. If callbacks stop consuming
+//! frames, the background task stops reading, the socket fills up and the plugin blocks.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -104,9 +105,9 @@ impl UnitConnection {
         let (out, outgoing) = mpsc::channel(WRITE_QUEUE_FRAMES);
         let (incoming, frames) = mpsc::channel(READ_QUEUE_FRAMES);
         let (is_stopping, acks) = (Arc::<AtomicBool>::default(), Arc::<AckQueue>::default());
-        let reader = ReaderTask { handlers, incoming, out: out.clone(), is_stopping: is_stopping.clone() };
+        let background = BackgroundTask { handlers, incoming, out: out.clone(), is_stopping: is_stopping.clone() };
         let writer = Arc::new(FrameWriter::new(socket.writer));
-        let task = AbortOnDrop::spawn(reader.run(socket.frames, writer.clone(), outgoing, acks.clone(), exit));
+        let task = AbortOnDrop::spawn(background.run(socket.frames, writer.clone(), outgoing, acks.clone(), exit));
         let (stop_sent, has_stopped) = (false, false);
         UnitConnection {
             out,
@@ -139,7 +140,7 @@ impl UnitConnection {
 
     /// Like [`Self::send_request`], but for sink records. Writes directly to the socket if it has capacity, because
     /// passing the request to the background task takes as long as processing a hundred records. The request may
-    /// overtake earlier one-way frames, but never another request.
+    /// overtake frames queued by [`Self::send`], but never another request.
     pub async fn send_request_direct(&mut self, request: FrameChunks) {
         if self.pending_responses > 0 {
             return self.send_request(request.concat().into()).await;
@@ -148,7 +149,7 @@ impl UnitConnection {
         self.pending_responses += 1;
         self.writer.push(request);
         if self.writer.try_flush().is_err() {
-            // Wake the background task, which writes the rest or detects that the JVM has exited.
+            // An empty frame wakes the background task, which writes the rest or detects that the JVM has exited.
             permit.send(Bytes::new());
         }
     }
@@ -169,8 +170,10 @@ impl UnitConnection {
     }
 
     /// Returns the next response and whether it belongs to the latest request. Earlier responses belong to cancelled
-    /// calls. An error means that the connection closed, or that the latest call failed; in the second case further
-    /// calls are possible.
+    /// calls.
+    ///
+    /// Fails if the connection has closed, or if the latest call failed. After a failed call, the connection is still
+    /// usable.
     pub async fn next_response(&mut self) -> Result<(Frame, bool)> {
         let mut frame = self.next_frame().await?;
         if frame.kind == FromHost::PutsSucceeded {
@@ -190,7 +193,8 @@ impl UnitConnection {
     /// Returns the response to the latest request.
     pub async fn last_response(&mut self) -> Result<Frame> {
         loop {
-            if let (frame, true) = self.next_response().await? {
+            let (frame, is_latest) = self.next_response().await?;
+            if is_latest {
                 return Ok(frame);
             }
         }
@@ -242,14 +246,14 @@ impl UnitConnection {
 }
 
 /// The background task of a connection.
-struct ReaderTask {
+struct BackgroundTask {
     handlers: EventHandlers,
     incoming: mpsc::Sender<std::result::Result<Frame, JvmError>>,
     out: mpsc::Sender<Bytes>,
     is_stopping: Arc<AtomicBool>,
 }
 
-impl ReaderTask {
+impl BackgroundTask {
     async fn run(
         self,
         mut frames: FrameReader<OwnedReadHalf>,
@@ -310,7 +314,7 @@ impl ReaderTask {
 
     /// Reports an error to the connector's context, because there may be no callback waiting for a frame.
     fn raise(&self, reason: &JvmError) {
-        // An error raised during or after the stop would fail the connector's next run.
+        // Skip this once the connector is stopping, because the error would then fail the connector's next run.
         if let Some(context) = &self.handlers.context
             && !self.is_stopping.load(Ordering::Relaxed)
         {
@@ -320,7 +324,8 @@ impl ReaderTask {
 
     async fn serve_offsets(&self, mut request: Payload) -> Result<Bytes> {
         let request_id = request.i32()?;
-        let partitions = request.list(4, Payload::shared_fields)?;
+        let min_partition_bytes = 4;
+        let partitions = request.list(min_partition_bytes, Payload::shared_fields)?;
         let offsets = self.read_offsets(&partitions).await?;
         let mut out = FrameBuilder::request(ToHost::Offsets);
         out.count(offsets.len());

@@ -19,6 +19,14 @@ use super::{DiscoveredPlugin, JavaRuntime};
 /// The task setting that names the task class.
 const TASK_CLASS: &str = "task.class";
 
+/// Connector types in an `AlterOffsets` request.
+const SOURCE: u8 = 0;
+const SINK: u8 = 1;
+
+/// Statuses in an `OffsetsAltered` response: the connector's `alterOffsets` returned `true`, or the call failed.
+const ALTER_RETURNED_TRUE: u8 = 1;
+pub(super) const ALTER_FAILED: u8 = 2;
+
 /// A Java source or sink connector. Its JVM is launched when the connector starts.
 pub struct JavaConnector {
     java: Arc<JavaRuntime>,
@@ -57,12 +65,13 @@ impl JavaConnector {
         request
     }
 
-    /// Sends the request to a new instance of the connector class, because this connector is not running.
+    /// Sends the request to the validation JVM, because this connector is not running. That JVM creates a new instance
+    /// of the connector class.
     async fn send_alter_offsets(&self, props: &Props, request: FrameBuilder) -> Result<bool> {
         let mut response = self.java.validator.send_request(&self.java, &self.class, props, &request).await?;
         match response.u8()? {
-            2 => Err(response.failure()?.to_connect_error()),
-            status => Ok(status == 1),
+            ALTER_FAILED => Err(response.failure()?.to_connect_error()),
+            status => Ok(status == ALTER_RETURNED_TRUE),
         }
     }
 }
@@ -92,7 +101,8 @@ impl Connector for JavaConnector {
         let mut request = FrameBuilder::new(ToHost::TaskConfigs);
         request.count(tasks_max);
         unit.connection.send_request(request.finish()).await;
-        let mut configs = unit.connection.expect_response(FromHost::Configs).await?.list(4, Payload::props)?;
+        let min_config_bytes = 4;
+        let mut configs = unit.connection.expect_response(FromHost::Configs).await?.list(min_config_bytes, Payload::props)?;
         if let Some(class) = &self.task_class {
             for config in &mut configs {
                 config.insert(TASK_CLASS.to_owned(), class.to_string());
@@ -113,7 +123,7 @@ impl Connector for JavaConnector {
 impl SourceConnector for JavaConnector {
     async fn alter_offsets(&mut self, props: &Props, offsets: &[SourceOffsetChange]) -> Result<bool> {
         let mut request = self.alter_offsets_request(props);
-        request.u8(0).count(offsets.len());
+        request.u8(SOURCE).count(offsets.len());
         for (partition, offset) in offsets {
             request.fields(partition.as_deref())?.fields(offset.as_deref())?;
         }
@@ -125,7 +135,7 @@ impl SourceConnector for JavaConnector {
 impl SinkConnector for JavaConnector {
     async fn alter_offsets(&mut self, props: &Props, offsets: &BTreeMap<TopicPartition, Option<i64>>) -> Result<bool> {
         let mut request = self.alter_offsets_request(props);
-        request.u8(1).count(offsets.len());
+        request.u8(SINK).count(offsets.len());
         for (partition, offset) in offsets {
             request.partition(partition).i64(offset.unwrap_or(-1));
         }

@@ -43,6 +43,7 @@ impl PendingRequests {
     fn add(&self) -> (i32, oneshot::Receiver<Payload>) {
         let (sender, response) = oneshot::channel();
         let mut pending = self.lock();
+        // If the connection has closed, `sender` is dropped. The receiver then fails at once, so any ID will do.
         let Some(pending) = pending.as_mut() else { return (0, response) };
         // Drop cancelled requests.
         pending.senders.retain(|_, sender| !sender.is_closed());
@@ -121,12 +122,12 @@ async fn run(
             }
         }
     };
-    let read = tokio::select! {
-        read = read => read,
+    let result = tokio::select! {
+        result = read => result,
         () = write => Ok(()),
     };
     *requests.lock() = None;
-    if let Err(reason) = read {
+    if let Err(reason) = result {
         process.kill(reason.to_connect_error().message());
     }
 }

@@ -32,8 +32,8 @@ const SCHEMAS_MAX: usize = 1_000;
 /// Maximum nesting depth of lists, maps and structs, the same as for JSON.
 const DEPTH_MAX: usize = 1_000;
 
-/// The number of levels that one nested schema counts towards [`DEPTH_MAX`]. A schema uses about that many times more
-/// stack than a value.
+/// Each nested schema counts as this many levels towards [`DEPTH_MAX`], because it uses about that many times more
+/// stack than a nested value.
 const DEPTH_PER_SCHEMA: usize = 10;
 
 /// Maximum number of elements to preallocate. Without this limit, nested lists that each declare a large length could
@@ -46,10 +46,13 @@ const MIN_FIELD_BYTES: usize = 8;
 /// Minimum encoded size of a record header: its name, schema and value.
 const MIN_HEADER_BYTES: usize = 9;
 
+/// Minimum encoded size of a value: its type tag.
+const MIN_VALUE_BYTES: usize = 1;
+
 /// Flags in a schema definition.
-const OPTIONAL: u8 = 1;
-const VERSION: u8 = 2;
-const DEFAULT: u8 = 4;
+const IS_OPTIONAL: u8 = 1;
+const HAS_VERSION: u8 = 2;
+const HAS_DEFAULT: u8 = 4;
 
 /// Type tags for values.
 mod tag {
@@ -141,7 +144,7 @@ impl DataEncoder {
     fn schema_definition(&mut self, out: &mut FrameBuilder, schema: &Schema, depth: usize) -> Result<()> {
         let default = schema.default_value().filter(|default| !default.is_null());
         let flags =
-            [(schema.is_optional(), OPTIONAL), (schema.version().is_some(), VERSION), (default.is_some(), DEFAULT)];
+            [(schema.is_optional(), IS_OPTIONAL), (schema.version().is_some(), HAS_VERSION), (default.is_some(), HAS_DEFAULT)];
         let flags = flags.into_iter().filter(|(is_set, _)| *is_set).fold(0, |all, (_, flag)| all | flag);
         out.u8(type_ordinal(schema.schema_type())).u8(flags);
         if let Some(version) = schema.version() {
@@ -313,11 +316,11 @@ impl DataDecoder {
 
     fn schema_definition(&mut self, frame: &mut Payload, depth: usize) -> Result<SchemaRef> {
         let (ordinal, flags) = (frame.u8()?, frame.u8()?);
-        let version = if flags & VERSION == 0 { None } else { Some(frame.i32()?) };
+        let version = if flags & HAS_VERSION == 0 { None } else { Some(frame.i32()?) };
         let (name, doc, parameters) = (read_owned_text(frame)?, read_owned_text(frame)?, frame.props()?);
         let schema_type = self.schema_type(ordinal, frame, depth)?;
         let mut builder = SchemaBuilder::new(schema_type);
-        if flags & OPTIONAL != 0 {
+        if flags & IS_OPTIONAL != 0 {
             builder = builder.optional();
         }
         if let Some(name) = name {
@@ -330,7 +333,7 @@ impl DataDecoder {
             builder = builder.doc(doc);
         }
         builder = parameters.into_iter().fold(builder, |builder, (name, value)| builder.parameter(name, value));
-        if flags & DEFAULT != 0 {
+        if flags & HAS_DEFAULT != 0 {
             builder = builder.default_value(copy_value(self.value(frame, depth)?));
         }
         builder.try_build()
@@ -370,7 +373,7 @@ impl DataDecoder {
         // Use plain loops, because iterator adapters would add stack frames at every nesting level.
         match frame.u8()? {
             tag::ARRAY => {
-                let (count, depth) = (frame.count(1)?, increase_depth(depth, 1)?);
+                let (count, depth) = (frame.count(MIN_VALUE_BYTES)?, increase_depth(depth, 1)?);
                 let mut elements = Vec::with_capacity(count.min(PREALLOCATED_MAX));
                 for _ in 0..count {
                     elements.push(self.value(frame, depth)?);
@@ -378,7 +381,7 @@ impl DataDecoder {
                 Ok(elements.into())
             }
             tag::MAP => {
-                let (count, depth) = (frame.count(2)?, increase_depth(depth, 1)?);
+                let (count, depth) = (frame.count(2 * MIN_VALUE_BYTES)?, increase_depth(depth, 1)?);
                 let mut entries = Vec::with_capacity(count.min(PREALLOCATED_MAX));
                 for _ in 0..count {
                     let key = self.value(frame, depth)?;
@@ -442,21 +445,21 @@ fn copy_value(value: Value) -> Value {
 
 /// Encodes values as they would appear in the first frame to a JVM.
 pub fn encode(values: &[SchemaAndValue]) -> Result<Bytes> {
-    let (mut writer, mut out) = (DataEncoder::default(), FrameBuilder::new(ToHost::Convert));
-    writer.begin(&mut out);
+    let (mut encoder, mut out) = (DataEncoder::default(), FrameBuilder::new(ToHost::Convert));
+    encoder.begin(&mut out);
     for data in values {
-        writer.write(&mut out, data)?;
+        encoder.write(&mut out, data)?;
     }
     Ok(out.finish().slice(HEADER_BYTES..))
 }
 
 /// Decodes the output of [`encode`].
 pub fn decode(bytes: Bytes) -> Result<Vec<SchemaAndValue>> {
-    let (mut reader, mut frame) = (DataDecoder::default(), Payload::from(bytes));
-    reader.begin(&mut frame)?;
+    let (mut decoder, mut frame) = (DataDecoder::default(), Payload::from(bytes));
+    decoder.begin(&mut frame)?;
     let mut values = Vec::new();
     while !frame.is_exhausted() {
-        values.push(reader.read(&mut frame)?);
+        values.push(decoder.read(&mut frame)?);
     }
     Ok(values)
 }

@@ -5,6 +5,7 @@ use bytes::{Buf, Bytes};
 use connect_api::Result;
 
 use super::batches::{self, BatchDecoder};
+use super::connector::ALTER_FAILED;
 use super::data::DataDecoder;
 use super::rejection::{ChainFailure, ChainResult, read_entries, record_failure};
 use super::sink::{CallResult, read_requests};
@@ -25,21 +26,21 @@ fn read(kind: FromHost, mut payload: Payload) -> Result<()> {
         FromHost::Configs => drop(payload.list(4, Payload::props)?),
         FromHost::Failed | FromHost::ErrorRaised | FromHost::RetriableError => drop(payload.failure()?),
         FromHost::Validated => {
-            payload.i32()?;
+            let _request_id = payload.i32()?;
             drop(validator::parse_validation(&payload.required_text()?)?);
         }
         FromHost::Metrics => {
-            payload.i32()?;
+            let _request_id = payload.i32()?;
             drop(payload.text()?);
         }
         FromHost::OffsetsAltered => {
-            payload.i32()?;
-            if payload.u8()? == 2 {
+            let _request_id = payload.i32()?;
+            if payload.u8()? == ALTER_FAILED {
                 drop(payload.failure()?);
             }
         }
         FromHost::ReadOffsets => {
-            payload.i32()?;
+            let _request_id = payload.i32()?;
             drop(payload.list(4, Payload::shared_fields)?);
         }
         FromHost::Batch => drop(BatchDecoder::default().read(payload)?),

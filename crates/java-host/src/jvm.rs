@@ -1,5 +1,5 @@
 //! Manages one JVM that runs plugins, and the Unix socket that the JVM connects to. The JVM opens one control
-//! connection, plus one connection for each connector and task. It exits when its last reference is dropped.
+//! connection, plus one connection for each connector and task. The process exits when its [`Jvm`] is dropped.
 //!
 //! A JVM's owner is the connector, plugin or validator that it was started for. "The host" is the Java program that the
 //! JVM runs.
@@ -75,6 +75,7 @@ impl HostListener {
                 );
                 return Err(JvmError::fatal(message));
             }
+            // The host sends the connection ID as the `line` property.
             if property("line") == connection_id.to_string() {
                 return Ok((connection, hello_props));
             }

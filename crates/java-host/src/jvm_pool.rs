@@ -80,7 +80,8 @@ impl JvmPool {
         started
     }
 
-    /// Returns the group of units that share the JVM for `key`. The caller must hold that JVM.
+    /// Returns the group of units that share the JVM for `key`. The caller must hold an `Arc` of that JVM, which keeps
+    /// its entry in the pool.
     pub fn group(&self, key: &JvmKey) -> Arc<JvmGroup> {
         self.0.lock().get(key).map(|entry| entry.group.clone()).unwrap_or_default()
     }

@@ -45,7 +45,7 @@ const REMOVED_NOTE: &str = "Kafka Connect removed this setting in 3.0.";
 const REPLACED_NOTE: &str =
     "Kafka Connect removed this setting in 3.0. Use `listeners` instead, for example listeners=http://:8083.";
 
-/// All worker settings, in the order of the Java documentation. [`entry`] also covers client settings.
+/// All worker settings, in the order of the Java documentation. [`support_level`] also covers client settings.
 pub const TABLE: &[WorkerSetting] = &[
     supported("bootstrap.servers", "Duplicate and empty elements are allowed."),
     supported(
@@ -223,8 +223,8 @@ pub fn is_client_setting(name: &str) -> bool {
 /// Returns the settings that neither Java nor `definition` defines.
 pub fn unknown_settings(props: &Props, definition: &ConfigDef) -> Vec<String> {
     let is_defined = |name: &str| definition.key(name).is_some() || support_level(name).is_some();
-    let known = |name: &str| is_defined(name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-    props.keys().filter(|name| !known(name)).cloned().collect()
+    let is_known = |name: &str| is_defined(name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+    props.keys().filter(|name| !is_known(name)).cloned().collect()
 }
 
 /// Returns the ignored settings that are set to a non-neutral value.

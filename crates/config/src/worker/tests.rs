@@ -61,8 +61,8 @@ fn prefixes_are_split_out() {
 /// Config templates often override `bootstrap.servers` with the same brokers that the worker uses.
 #[test]
 fn connector_using_worker_brokers_inherits_credentials() {
-    let login = "security.protocol=SSL\nssl.keystore.password=hunter2\n";
-    let config = WorkerConfig::from_props(props(&format!("{MINIMAL_CONFIG}{login}"))).unwrap();
+    let credentials = "security.protocol=SSL\nssl.keystore.password=hunter2\n";
+    let config = WorkerConfig::from_props(props(&format!("{MINIMAL_CONFIG}{credentials}"))).unwrap();
     for (brokers, is_same_brokers) in
         [("a:1, b:2", true), (" b:2,a:1,", true), ("", true), ("a:1", false), ("c:3", false)]
     {
@@ -163,11 +163,11 @@ fn ignored_setting_warns_once() {
         "{MINIMAL_CONFIG}metric.reporters=x.Y\nproducer.acks=1\nproducer.foo=1\nsasl.foo=1\ngroup.id=g\n"
     )));
     let config = config.unwrap();
-    let expected = ["metric.reporters ", "sasl.foo", "producer.acks: ", "producer.foo: "];
-    for name in expected {
+    // `sasl.foo` is reported as an unknown key instead of a warning.
+    for (name, warning_count) in [("metric.reporters ", 1), ("sasl.foo", 0), ("producer.acks: ", 1), ("producer.foo: ", 1)] {
         assert_eq!(
             config.warnings.iter().filter(|text| text.starts_with(name)).count(),
-            usize::from(name != "sasl.foo"),
+            warning_count,
             "{name}"
         );
     }

@@ -24,8 +24,8 @@ fn frame(partitions: &[(FieldMap, Option<i64>)], records: &[(i64, i32, Option<i6
         offset(&mut out, *final_offset);
     }
     out.count(records.len());
-    for (number, index, explicit) in records {
-        out.i64(*number).i32(*index);
+    for (sequence, index, explicit) in records {
+        out.i64(*sequence).i32(*index);
         offset(&mut out, *explicit);
         out.text("orders").i32(-1).i64(-1).bytes(None).bytes(Some(b"value")).i32(1).text("h").bytes(None);
     }
@@ -124,19 +124,19 @@ const HOST_CACHE_SIZE: usize = 10_000;
 #[ignore = "slow: runs in .ci/full"]
 fn eviction_keeps_offsets_that_host_relies_on() {
     let mut decoder = BatchDecoder::default();
-    let (mut number, mut next_table) = (0, 0);
+    let (mut sequence, mut next_table) = (0, 0);
     let mut host_cache = std::collections::HashSet::new();
-    for new in [1, 9_999, 30_000, 1, 5_000, 6_000, 25_000, 1, 12_000, 12_000, 12_000, 3] {
+    for new_count in [1, 9_999, 30_000, 1, 5_000, 6_000, 25_000, 1, 12_000, 12_000, 12_000, 3] {
         // New partitions, plus some that the host has cached.
-        let tables: Vec<i64> = host_cache.iter().copied().step_by(7).chain(next_table..next_table + new).collect();
-        next_table += new;
-        let partitions: Vec<_> = tables.iter().map(|table| (fields("table", *table), Some(number))).collect();
+        let tables: Vec<i64> = host_cache.iter().copied().step_by(7).chain(next_table..next_table + new_count).collect();
+        next_table += new_count;
+        let partitions: Vec<_> = tables.iter().map(|table| (fields("table", *table), Some(sequence))).collect();
         let mut records = Vec::new();
         for (index, table) in (0..).zip(&tables) {
             for _ in 0..2 {
-                let explicit = (!host_cache.contains(table)).then_some(number);
-                records.push((number, index, explicit));
-                number += 1;
+                let explicit = (!host_cache.contains(table)).then_some(sequence);
+                records.push((sequence, index, explicit));
+                sequence += 1;
             }
         }
         decoder.read(frame(&partitions, &records)).unwrap();

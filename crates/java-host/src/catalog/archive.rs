@@ -3,7 +3,8 @@
 //!
 //! A dedicated JVM writes the archive on exit, while the worker is scanning jars and has no connectors yet. The JVM
 //! ignores an incompatible archive, but does not check for corruption and crashes on a damaged one. The file name
-//! therefore contains a hash of the Java installation and jars, and a hash of the content.
+//! therefore contains two hashes: one of the Java installation and jars, and one of the archive's content, to detect
+//! damage.
 
 use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
@@ -20,7 +21,7 @@ use super::locations::FileStamp;
 use super::plugin::CLASS_PATH;
 use super::scan::{INTERRUPTED, scan_locations};
 
-/// Timeout for creating the archive. Only one worker start waits this long; later starts do not retry.
+/// Timeout for creating the archive. After a timeout, later worker starts do not try again.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// How often to retry the lock while another worker is creating the archive.
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -42,7 +43,7 @@ pub(crate) struct ClassArchive {
 
 impl ClassArchive {
     /// Opens the archive for the executable and class path of `command`, creating it if necessary. Returns `None` if
-    /// this JVM cannot create archives.
+    /// creation failed, now or at an earlier start.
     pub(super) fn open(
         dir: &Path,
         command: &Command,
@@ -179,14 +180,14 @@ mod tests {
         }
 
         fn try_open(&self, script: &str) -> io::Result<Option<ClassArchive>> {
-            let mut run = Command::new(self.path("java"));
-            run.arg("-cp").arg(self.path("a.jar"));
+            let mut java_command = Command::new(self.path("java"));
+            java_command.arg("-cp").arg(self.path("a.jar"));
             let make_command = |path: &Path| {
                 let mut command = Command::new("sh");
                 command.args(["-c", &format!("echo run >>\"$1\"; {script}")]).arg(path).arg(self.path("runs"));
                 command
             };
-            ClassArchive::open(&self.path("cache"), &run, &make_command)
+            ClassArchive::open(&self.path("cache"), &java_command, &make_command)
         }
 
         fn run_count(&self) -> usize {

@@ -72,16 +72,19 @@ pub(super) fn class_path(command: &Command) -> impl Iterator<Item = PathBuf> {
 impl CacheKey {
     pub(super) fn new(
         discovery: PluginDiscovery,
-        place: String,
+        location: String,
         jars: Vec<FileStamp>,
-        run: Option<ScanEnvironment>,
+        environment: Option<ScanEnvironment>,
     ) -> CacheKey {
-        CacheKey { format: FORMAT_VERSION, discovery: discovery.as_str().to_owned(), place, jars, run }
+        CacheKey { format: FORMAT_VERSION, discovery: discovery.as_str().to_owned(), place: location, jars, run: environment }
     }
 
-    /// Returns whether a result cached under this key is still valid for `current`. If no JVM is available to rescan,
-    /// the scan environment is not compared. A different Java executable invalidates only results that were empty or
-    /// had errors, because a scan with the new executable may succeed.
+    /// Returns whether a result cached under this key is still valid for `current`. The keys must be equal, with two
+    /// exceptions:
+    ///
+    /// * If no JVM is available to rescan, the scan environment is not compared.
+    /// * If the scan was successful (it found plugins and had no errors), the Java executable is not compared. Any
+    ///   other scan is repeated with a new executable, because it may then succeed.
     fn is_valid_for(&self, current: &CacheKey, was_successful: bool) -> bool {
         let environment_matches = match (&self.run, &current.run) {
             (_, None) => true,
@@ -126,12 +129,12 @@ impl ScanCache {
 
     /// Stores the descriptors for a location. The file is replaced atomically, so other workers never see a partial
     /// file.
-    pub(super) fn write(&self, key: &CacheKey, rows: &[String]) -> io::Result<()> {
+    pub(super) fn write(&self, key: &CacheKey, descriptor_lines: &[String]) -> io::Result<()> {
         let Some(dir) = &self.0 else { return Ok(()) };
-        let mut text = serde_json::to_string(&CacheHeader { key: key.clone(), rows: rows.len() })?;
-        for row in rows {
+        let mut text = serde_json::to_string(&CacheHeader { key: key.clone(), rows: descriptor_lines.len() })?;
+        for line in descriptor_lines {
             text.push('\n');
-            text.push_str(row);
+            text.push_str(line);
         }
         text.push('\n');
         let path = dir.join(file_name(&key.place));
@@ -159,8 +162,8 @@ pub(crate) fn resolve_cache_dir(config: &JavaConfig) -> Option<PathBuf> {
     let user_dir = user_cache_dirs(&environment::variables()).into_iter().find(is_usable);
     user_dir.or_else(|| {
         let user = rustix::process::getuid().as_raw();
-        let shared = std::env::temp_dir().join(format!("{DIR_NAME}-{user}"));
-        is_private(&shared, user).then_some(shared)
+        let temp_dir = std::env::temp_dir().join(format!("{DIR_NAME}-{user}"));
+        ensure_private_dir(&temp_dir, user).then_some(temp_dir)
     })
 }
 
@@ -173,7 +176,7 @@ fn user_cache_dirs(variables: &BTreeMap<String, String>) -> Vec<PathBuf> {
 
 /// Creates `dir` inside a world-writable directory and checks that only `user` can write to it. An existing directory
 /// may belong to another user, who could then control the code that we run.
-fn is_private(dir: &Path, user: u32) -> bool {
+fn ensure_private_dir(dir: &Path, user: u32) -> bool {
     // Ignore the error, because the directory may already exist.
     drop(DirBuilder::new().mode(0o700).create(dir));
     fs::symlink_metadata(dir)
@@ -283,11 +286,11 @@ mod tests {
     fn dir_writable_by_others_is_not_used() {
         let top = tempfile::tempdir().unwrap();
         let (dir, user) = (top.path().join("made"), rustix::process::getuid().as_raw());
-        assert!(is_private(&dir, user) && is_private(&dir, user));
-        assert!(!is_private(&dir, user + 1));
+        assert!(ensure_private_dir(&dir, user) && ensure_private_dir(&dir, user));
+        assert!(!ensure_private_dir(&dir, user + 1));
         fs::set_permissions(&dir, fs::Permissions::from_mode(0o777)).unwrap();
-        assert!(!is_private(&dir, user));
+        assert!(!ensure_private_dir(&dir, user));
         std::os::unix::fs::symlink("/", top.path().join("link")).unwrap();
-        assert!(!is_private(&top.path().join("link"), user));
+        assert!(!ensure_private_dir(&top.path().join("link"), user));
     }
 }

@@ -36,6 +36,7 @@ impl FileStamp {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct LocationFiles {
     pub path: PathBuf,
+    /// The jars, or the class files if the location has no jars.
     pub jars: Vec<FileStamp>,
 }
 
@@ -122,15 +123,15 @@ fn entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
 /// Returns all jars under a directory, or its class files if it has no jars. Follows symlinks and ignores dangling
 /// ones.
 fn collect_jars(root: &Path) -> io::Result<Vec<FileStamp>> {
-    let (mut archives, mut classes, mut visited) = (Vec::new(), Vec::new(), 0);
+    let (mut archives, mut classes, mut entry_count) = (Vec::new(), Vec::new(), 0);
     let (mut dirs, mut seen) = (vec![root.to_owned()], HashSet::new());
     while let Some(dir) = dirs.pop() {
         if !seen.insert(fs::canonicalize(&dir)?) {
             continue;
         }
         for path in entries(&dir)? {
-            visited += 1;
-            if visited > ENTRIES_MAX {
+            entry_count += 1;
+            if entry_count > ENTRIES_MAX {
                 return Err(io::Error::other(format!("the directory contains more than {ENTRIES_MAX} files")));
             }
             if path.is_dir() {

@@ -12,7 +12,7 @@ const END_SIGNATURE: &[u8] = b"PK\x05\x06";
 /// Size of a central directory entry before the file name.
 const ENTRY_BYTES: usize = 46;
 /// Maximum size of the end-of-central-directory record, including its trailing comment.
-const END_BYTES: u64 = 22 + 0xffff;
+const END_RECORD_BYTES_MAX: u64 = 22 + 0xffff;
 /// Limit on the central directory size, enough for several hundred thousand files.
 const DIRECTORY_BYTES_MAX: u64 = 64 << 20;
 
@@ -30,13 +30,14 @@ pub(super) fn declares_plugins(jar: &Path) -> io::Result<bool> {
 
 fn read_central_directory(mut jar: File) -> io::Result<Vec<u8>> {
     let invalid_jar = || io::Error::new(io::ErrorKind::InvalidData, "not a valid jar file");
-    let mut end = Vec::new();
-    jar.seek(SeekFrom::Start(jar.metadata()?.len().saturating_sub(END_BYTES)))?;
-    jar.by_ref().take(END_BYTES).read_to_end(&mut end)?;
+    let mut tail = Vec::new();
+    jar.seek(SeekFrom::Start(jar.metadata()?.len().saturating_sub(END_RECORD_BYTES_MAX)))?;
+    jar.by_ref().take(END_RECORD_BYTES_MAX).read_to_end(&mut tail)?;
     let record =
-        end.windows(END_SIGNATURE.len()).rposition(|bytes| bytes == END_SIGNATURE).map(|position| &end[position..]);
+        tail.windows(END_SIGNATURE.len()).rposition(|bytes| bytes == END_SIGNATURE).map(|position| &tail[position..]);
     let read_u32 =
         |position: usize| record?.get(position..position + 4)?.try_into().ok().map(u32::from_le_bytes).map(u64::from);
+    // The end record has the size of the central directory at byte 12, and its position in the file at byte 16.
     let (length, start) = read_u32(12).zip(read_u32(16)).ok_or_else(invalid_jar)?;
     let mut directory = Vec::new();
     jar.seek(SeekFrom::Start(start))?;
@@ -49,9 +50,9 @@ fn file_names(mut directory: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let entry = directory.get(..ENTRY_BYTES).filter(|entry| entry.starts_with(ENTRY_SIGNATURE))?;
         let length = |position: usize| usize::from(u16::from_le_bytes([entry[position], entry[position + 1]]));
-        let (name_length, extra_length) = (length(28), length(30) + length(32));
+        let (name_length, extra_length, comment_length) = (length(28), length(30), length(32));
         let file_name = directory.get(ENTRY_BYTES..ENTRY_BYTES + name_length)?;
-        directory = directory.get(ENTRY_BYTES + name_length + extra_length..).unwrap_or_default();
+        directory = directory.get(ENTRY_BYTES + name_length + extra_length + comment_length..).unwrap_or_default();
         Some(file_name)
     })
 }

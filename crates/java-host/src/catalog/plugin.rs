@@ -86,7 +86,7 @@ impl JavaPluginKind {
 
     /// Returns the category in which connector configurations look up plugins of this kind, or `None` if they cannot
     /// name such plugins.
-    pub(super) fn config_kind(self) -> Option<PluginCategory> {
+    pub(super) fn category(self) -> Option<PluginCategory> {
         match self {
             JavaPluginKind::Source | JavaPluginKind::Sink => Some(PluginCategory::Connector),
             JavaPluginKind::Converter => Some(PluginCategory::Converter),

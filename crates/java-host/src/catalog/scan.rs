@@ -39,7 +39,8 @@ pub(super) type ScanResult = Result<Vec<String>, String>;
 pub(super) type ScanCommand<'a> = &'a (dyn Fn(&[String]) -> Command + Sync);
 
 /// Scans all locations in one JVM. If that fails, scans each location in its own JVM, so that one broken location does
-/// not affect the others. Each scan may wait up to `limit` for a free slot, and then run for up to `limit`.
+/// not affect the others. Each scan may run for up to `limit`. Only [`CONCURRENT_SCANS_MAX`] run at a time, and the
+/// others wait up to `limit` to start.
 pub(super) fn scan_locations(locations: &[String], limit: Duration, make_command: ScanCommand<'_>) -> Vec<ScanResult> {
     let run_scans = || -> io::Result<Vec<ScanResult>> {
         Ok(Builder::new_current_thread().enable_all().build()?.block_on(scan_with_fallback(
@@ -86,17 +87,17 @@ async fn scan_with_fallback(locations: &[String], limit: Duration, make_command:
 async fn scan_separately(commands: Vec<Command>, limit: Duration) -> Vec<ScanResult> {
     let slots = Arc::new(Semaphore::new(CONCURRENT_SCANS_MAX));
     let mut scans = JoinSet::new();
-    for (number, command) in commands.into_iter().enumerate() {
+    for (index, command) in commands.into_iter().enumerate() {
         let slots = slots.clone();
         scans.spawn(async move {
             let Ok(Ok(_permit)) = timeout(limit, slots.acquire_owned()).await else {
-                return (number, Err("timed out waiting for other scans; the next start will retry".to_owned()));
+                return (index, Err("timed out waiting for other scans; the next start will retry".to_owned()));
             };
-            (number, run(command, limit).await.map(strip_locations))
+            (index, run(command, limit).await.map(strip_locations))
         });
     }
     let mut results = scans.join_all().await;
-    results.sort_by_key(|(number, _)| *number);
+    results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
 }
 
@@ -111,8 +112,8 @@ async fn run(command: Command, limit: Duration) -> Result<Vec<(String, String)>,
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().map_err(|error| format!("cannot start {name}: {error}"))?;
     let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
-    let mut errors = VecDeque::new();
-    let finished = async { tokio::try_join!(output(stdout), last_lines(stderr, &mut errors), child.wait()) };
+    let mut stderr_tail = VecDeque::new();
+    let finished = async { tokio::try_join!(read_output(stdout), read_last_lines(stderr, &mut stderr_tail), child.wait()) };
     match timeout(limit, finished).await {
         Ok(Ok((output, (), status))) if status.success() => Ok(output
             .lines()
@@ -120,7 +121,7 @@ async fn run(command: Command, limit: Duration) -> Result<Vec<(String, String)>,
             .collect()),
         Ok(Ok((_, (), status))) if is_interrupted(status) => Err(INTERRUPTED.to_owned()),
         Ok(Ok((_, (), status))) => {
-            Err(format!("{name} failed with {status}: {}", errors.into_iter().collect::<Vec<_>>().join("; ")))
+            Err(format!("{name} failed with {status}: {}", stderr_tail.into_iter().collect::<Vec<_>>().join("; ")))
         }
         Ok(Err(error)) => Err(format!("cannot read the output of {name}: {error}")),
         Err(_) => {
@@ -138,7 +139,7 @@ fn is_interrupted(status: ExitStatus) -> bool {
     [Signal::HUP, Signal::INT, Signal::TERM].iter().any(|termination| signal == Some(termination.as_raw()))
 }
 
-async fn output(stream: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
+async fn read_output(stream: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
     let mut bytes = Vec::new();
     if let Some(stream) = stream {
         stream.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes).await?;
@@ -150,7 +151,7 @@ async fn output(stream: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
 }
 
 /// Reads `stream` to the end and keeps its last lines.
-async fn last_lines(stream: Option<impl AsyncRead + Unpin>, lines: &mut VecDeque<String>) -> io::Result<()> {
+async fn read_last_lines(stream: Option<impl AsyncRead + Unpin>, lines: &mut VecDeque<String>) -> io::Result<()> {
     let Some(stream) = stream else { return Ok(()) };
     let mut reader = BufReader::new(stream);
     loop {
@@ -174,8 +175,8 @@ async fn last_lines(stream: Option<impl AsyncRead + Unpin>, lines: &mut VecDeque
     }
 }
 
-/// Returns the first line of a log message, without the prefix (log level, connector or task name, and logger name)
-/// that the host adds.
+/// Returns the first line of a message that the host logged. The host precedes a message with its log level, connector
+/// or task name and logger name, each followed by U+001F. It replaces line breaks with U+0002.
 fn message(line: &str) -> &str {
     let message = line.rsplit('\u{1f}').next().unwrap_or(line);
     message.split('\u{2}').next().unwrap_or(message)

@@ -6,23 +6,27 @@ use connect_config::plugin_version::{VersionRange, compare};
 
 use super::{DiscoveredPlugin, JavaPluginKind, PluginLocation};
 
-/// Selects a converter, transformation or predicate by class name or alias. The same class may be installed in several
-/// locations (jars or directories). The candidates are then ranked by these criteria, in order: can be instantiated,
-/// has the requested version, is in the connector's own location, is newer, was found first. A requested version that
-/// is not installed is ignored, as it is for built-in plugins.
+/// Selects a converter, transformation or predicate by class name or alias. If the class is installed in several
+/// locations (jars or directories), these criteria decide, in order:
+///
+/// 1. The plugin can be instantiated.
+/// 2. It has the requested version. A version that is not installed is ignored, as it is for built-in plugins.
+/// 3. It is in the connector's own location.
+/// 4. It is newer.
+/// 5. It was found first.
 pub(super) fn select_plugin<'a>(
     plugins: &'a [DiscoveredPlugin],
-    connector: Option<&PluginLocation>,
+    connector_location: Option<&PluginLocation>,
     kind: JavaPluginKind,
     name: &str,
     version: Option<&str>,
 ) -> Result<&'a DiscoveredPlugin> {
-    let config_kind = kind
-        .config_kind()
+    let category = kind
+        .category()
         .ok_or_else(|| ConnectError::config(format!("{name} is not a converter, transformation or predicate")))?;
     let candidates = plugins.iter().filter(|plugin| plugin.kind == kind);
     let first_match =
-        search(config_kind, name, candidates.clone().map(|plugin| (&*plugin.class, plugin))).map_err(|error| {
+        search(category, name, candidates.clone().map(|plugin| (&*plugin.class, plugin))).map_err(|error| {
             let hint = if matches!(error, LookupError::Unknown { .. }) {
                 ". Check that plugin.path includes the plugin's jars"
             } else {
@@ -33,13 +37,13 @@ pub(super) fn select_plugin<'a>(
     let range = version.and_then(|version| VersionRange::parse(version).ok());
     let rank = |plugin: &DiscoveredPlugin| {
         let has_requested_version = range.as_ref().is_some_and(|range| range.contains(&plugin.version));
-        (plugin.error.is_none(), has_requested_version, connector == Some(&plugin.location))
+        (plugin.error.is_none(), has_requested_version, connector_location == Some(&plugin.location))
     };
     let compare_rank = |one: &DiscoveredPlugin, other: &DiscoveredPlugin| {
         rank(one).cmp(&rank(other)).then_with(|| compare(&one.version, &other.version))
     };
-    let others = candidates.filter(|plugin| plugin.class == first_match.class);
-    Ok(others.fold(first_match, |best, next| if compare_rank(next, best).is_gt() { next } else { best }))
+    let same_class = candidates.filter(|plugin| plugin.class == first_match.class);
+    Ok(same_class.fold(first_match, |best, next| if compare_rank(next, best).is_gt() { next } else { best }))
 }
 
 #[cfg(test)]

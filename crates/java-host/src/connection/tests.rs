@@ -8,14 +8,19 @@ use tokio::io::AsyncWriteExt;
 use super::*;
 use crate::wire::tests::host_frame;
 
+/// Error kinds in a failure frame.
+const FATAL: u8 = 0;
+const DATA_ERROR: u8 = 2;
+const RETRIABLE: u8 = 3;
+
 /// The host's end of a connection.
 pub struct FakeHost(FramedSocket);
 
 impl FakeHost {
     /// Receives the next frame, which must be of this kind.
     pub async fn expect_frame(&mut self, kind: ToHost) -> Payload {
-        let (number, payload) = self.0.frames.next_raw().await.unwrap().expect("the worker closed the connection");
-        assert_eq!(number, kind as u8, "expected a {kind:?} frame");
+        let (actual_kind, payload) = self.0.frames.next_raw().await.unwrap().expect("the worker closed the connection");
+        assert_eq!(actual_kind, kind as u8, "expected a {kind:?} frame");
         payload
     }
 
@@ -94,7 +99,7 @@ async fn connector_events_and_exit_reach_context() {
     let (mut connection, mut host) =
         connection(EventHandlers { context: Some(requests.context()), ..EventHandlers::default() });
     let mut raised = host_frame(FromHost::ErrorRaised);
-    raised.u8(0).text("a.Gone").text("no table").bytes(None);
+    raised.u8(FATAL).text("a.Gone").text("no table").bytes(None);
     host.send(host_frame(FromHost::Reconfigure)).await;
     host.send(raised).await;
     host.send(host_frame(FromHost::Configs)).await;
@@ -118,7 +123,7 @@ async fn errant_records_are_reported_before_call_returns() {
     let (mut connection, mut host) =
         connection(EventHandlers { reports: context.errant_record_reporter(), ..EventHandlers::default() });
     let mut reported = host_frame(FromHost::ErrantRecord);
-    reported.text("orders").i32(2).i64(7).u8(2).text("a.Bad").text("no number").bytes(None);
+    reported.text("orders").i32(2).i64(7).u8(DATA_ERROR).text("a.Bad").text("no number").bytes(None);
     host.send(reported).await;
     host.send(host_frame(FromHost::AwaitingErrantRecords)).await;
     host.send(host_frame(FromHost::Done)).await;
@@ -136,7 +141,7 @@ async fn stopping_connector_raises_no_errors() {
         connection(EventHandlers { context: Some(requests.context()), ..EventHandlers::default() });
     let plugin = tokio::spawn(async move {
         host.expect_frame(ToHost::Stop).await;
-        host.send_failure(0, "the connection is closed").await;
+        host.send_failure(FATAL, "the connection is closed").await;
         host.send(host_frame(FromHost::Stopped)).await;
     });
     assert_eq!(connection.stop().await.unwrap_err().message(), "a.Oops: the connection is closed");
@@ -150,7 +155,7 @@ async fn stopping_connector_raises_no_errors() {
 async fn failed_call_leaves_connection_usable() {
     let (mut connection, mut host) = connection(EventHandlers::default());
     connection.send_request(FrameBuilder::new(ToHost::PutRetained).finish()).await;
-    host.send_failure(3, "no connection").await;
+    host.send_failure(RETRIABLE, "no connection").await;
     let error = connection.expect_response(FromHost::Done).await.unwrap_err();
     assert_eq!((error.message(), error.is_retriable()), ("a.Oops: no connection", false));
     connection.send_request(FrameBuilder::new(ToHost::PreCommit).finish()).await;
@@ -181,7 +186,8 @@ async fn calls_do_not_block_after_jvm_exit() {
 #[tokio::test]
 async fn unknown_frame_closes_connection() {
     let (mut connection, mut host) = connection(EventHandlers::default());
-    host.0.writer.write_all(&[1, 0, 0, 0, 99]).await.unwrap();
+    let unknown_kind = 99;
+    host.0.writer.write_all(&[1, 0, 0, 0, unknown_kind]).await.unwrap();
     let error = connection.next_frame().await.unwrap_err();
     assert_eq!(error.message(), "the Java process sent a frame of an unknown kind");
     drop(connection);

@@ -12,19 +12,19 @@ use crate::wire::tests::{host_frame, payload, payload_of};
 /// The stack size of the test thread. Deeply nested values need more than the default in unoptimized builds.
 const STACK_SIZE: usize = 64 << 20;
 
-/// Encodes the values into a frame, using the schemas that `writer` has already cached.
-fn frame(writer: &mut DataEncoder, values: &[SchemaAndValue]) -> Result<FrameBuilder> {
+/// Encodes the values into a frame, using the schemas that `encoder` has already cached.
+fn frame(encoder: &mut DataEncoder, values: &[SchemaAndValue]) -> Result<FrameBuilder> {
     let mut out = host_frame(FromHost::ConvertedForSink);
-    writer.begin(&mut out);
+    encoder.begin(&mut out);
     for data in values {
-        writer.write(&mut out, data)?;
+        encoder.write(&mut out, data)?;
     }
     Ok(out)
 }
 
-fn read(reader: &mut DataDecoder, mut frame: Payload, count: usize) -> Result<Vec<SchemaAndValue>> {
-    reader.begin(&mut frame)?;
-    let read = (0..count).map(|_| reader.read(&mut frame)).collect::<Result<Vec<_>>>()?;
+fn read(decoder: &mut DataDecoder, mut frame: Payload, count: usize) -> Result<Vec<SchemaAndValue>> {
+    decoder.begin(&mut frame)?;
+    let read = (0..count).map(|_| decoder.read(&mut frame)).collect::<Result<Vec<_>>>()?;
     assert!(frame.is_exhausted());
     Ok(read)
 }
@@ -76,41 +76,41 @@ fn encoding_matches_java_host() {
     let hex: String = include_str!("of_java.hex").split_whitespace().collect();
     let java_bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap());
     // Prepend a dummy frame header.
-    let java_bytes: Bytes = [0; 5].into_iter().chain(java_bytes).collect();
+    let java_bytes: Bytes = [0; HEADER_BYTES].into_iter().chain(java_bytes).collect();
     let rust_bytes = frame(&mut DataEncoder::default(), &sample()).unwrap().finish();
-    assert_eq!(rust_bytes[5..], java_bytes[5..]);
+    assert_eq!(rust_bytes[HEADER_BYTES..], java_bytes[HEADER_BYTES..]);
     assert_eq!(read(&mut DataDecoder::default(), payload_of(&java_bytes), 3).unwrap(), sample());
 }
 
 #[test]
 fn equal_schemas_are_sent_once() {
-    let (mut writer, mut reader) = (DataEncoder::default(), DataDecoder::default());
-    let first = frame(&mut writer, &sample()).unwrap();
-    let second = frame(&mut writer, &sample()).unwrap();
+    let (mut encoder, mut decoder) = (DataEncoder::default(), DataDecoder::default());
+    let first = frame(&mut encoder, &sample()).unwrap();
+    let second = frame(&mut encoder, &sample()).unwrap();
     assert!(second.size() < first.size() / 4, "second frame has {} bytes, first has {}", second.size(), first.size());
     for frame in [first, second] {
-        assert_eq!(read(&mut reader, payload(frame), 3).unwrap(), sample());
+        assert_eq!(read(&mut decoder, payload(frame), 3).unwrap(), sample());
     }
 }
 
 #[test]
 fn schema_caches_stay_in_sync() {
-    let (mut writer, mut reader) = (DataEncoder::default(), DataDecoder::default());
+    let (mut encoder, mut decoder) = (DataEncoder::default(), DataDecoder::default());
     for number in 0..2 * SCHEMAS_MAX + 100 {
         let inner = SchemaBuilder::new(SchemaType::Int8).name(format!("inner {}", number % 7)).build();
         let name = format!("outer {}", number % (SCHEMAS_MAX + 300));
         let outer = SchemaBuilder::array(inner).name(name).build();
         let data = [SchemaAndValue::new(outer, vec![Value::from(1_i8)])];
-        let frame = frame(&mut writer, &data).unwrap();
+        let frame = frame(&mut encoder, &data).unwrap();
         if number % 500 == 499 {
             // Simulate a lost frame.
-            writer.clear_schemas();
+            encoder.clear_schemas();
             continue;
         }
-        assert_eq!(read(&mut reader, payload(frame), 1).unwrap(), data);
-        assert!(reader.schema_count() <= SCHEMAS_MAX);
+        assert_eq!(read(&mut decoder, payload(frame), 1).unwrap(), data);
+        assert!(decoder.schema_count() <= SCHEMAS_MAX);
     }
-    let empty_frame = frame(&mut writer, &[]).unwrap();
+    let empty_frame = frame(&mut encoder, &[]).unwrap();
     assert!(DataDecoder::default().begin(&mut payload(empty_frame)).is_err(), "a new decoder has none of the schemas");
 }
 
@@ -199,10 +199,10 @@ proptest! {
         let with_schema = all.iter().map(|(schema, value)| SchemaAndValue::new(schema.clone(), value.clone()));
         let schemaless = all.iter().map(|(_, value)| SchemaAndValue::new(None, value.clone()));
         let all: Vec<_> = with_schema.chain(schemaless).collect();
-        let (mut writer, mut reader) = (DataEncoder::default(), DataDecoder::default());
+        let (mut encoder, mut decoder) = (DataEncoder::default(), DataDecoder::default());
         for _ in 0..2 {
-            let frame = frame(&mut writer, &all).unwrap();
-            prop_assert_eq!(&read(&mut reader, payload(frame), all.len()).unwrap(), &all);
+            let frame = frame(&mut encoder, &all).unwrap();
+            prop_assert_eq!(&read(&mut decoder, payload(frame), all.len()).unwrap(), &all);
         }
     }
 

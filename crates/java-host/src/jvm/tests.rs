@@ -113,13 +113,13 @@ async fn start_timeout_is_transient() {
 
 #[tokio::test]
 async fn jvm_receives_log_levels_and_updates() {
-    let (worker, process) = UnixStream::pair().unwrap();
+    let (worker, host) = UnixStream::pair().unwrap();
     let child = Process::start(sh("exec sleep 1000"), JvmLog::new("orders")).unwrap();
     let levels = watch::Sender::new(props([("", "INFO")]));
     let _control = ControlConnection::new(FramedSocket::new(worker), child.clone(), levels.subscribe());
-    let mut process = FramedSocket::new(process);
+    let mut host = FramedSocket::new(host);
     let mut next_levels = async || {
-        let (kind, mut payload) = process.frames.next_raw().await.unwrap().unwrap();
+        let (kind, mut payload) = host.frames.next_raw().await.unwrap().unwrap();
         assert_eq!(kind, ToHost::SetLogLevels as u8);
         payload.props().unwrap()
     };
@@ -134,33 +134,34 @@ async fn jvm_receives_log_levels_and_updates() {
 async fn control_responses_may_arrive_out_of_order() {
     use tokio::io::AsyncWriteExt;
 
-    let (worker, process) = UnixStream::pair().unwrap();
+    let (worker, host) = UnixStream::pair().unwrap();
     let child = Process::start(sh("exec sleep 1000"), JvmLog::new("orders")).unwrap();
     let control = ControlConnection::new(FramedSocket::new(worker), child.clone(), levels());
     let (first, second) = (FrameBuilder::request(ToHost::ReadMetrics), FrameBuilder::request(ToHost::ReadMetrics));
     let responder = tokio::spawn(async move {
-        let mut process = FramedSocket::new(process);
+        let mut host = FramedSocket::new(host);
         let mut request_ids = Vec::new();
         while request_ids.len() < 2 {
-            let (kind, mut request) = process.frames.next_raw().await.unwrap().unwrap();
+            let (kind, mut request) = host.frames.next_raw().await.unwrap().unwrap();
             if kind != ToHost::SetLogLevels as u8 {
                 request_ids.push(request.i32().unwrap());
             }
         }
-        for request_id in [request_ids[1], request_ids[0], 99] {
+        let unknown_id = 99;
+        for request_id in [request_ids[1], request_ids[0], unknown_id] {
             let mut response = host_frame(FromHost::Metrics);
             response.i32(request_id).text(&format!("answer {request_id}"));
-            process.writer.write_all(&response.finish()).await.unwrap();
+            host.writer.write_all(&response.finish()).await.unwrap();
         }
-        process
+        host
     });
-    let name = |payload: Result<Payload, JvmError>| payload.unwrap().required_text().unwrap().to_string();
+    let text = |payload: Result<Payload, JvmError>| payload.unwrap().required_text().unwrap().to_string();
     let (one, two) = futures_util::future::join(control.request(&first), control.request(&second)).await;
-    assert_eq!((name(one), name(two)), ("answer 1".to_owned(), "answer 2".to_owned()));
+    assert_eq!((text(one), text(two)), ("answer 1".to_owned(), "answer 2".to_owned()));
     // The loop below covers a request that is in flight when the process exits, and a request that is sent afterwards.
-    let process = responder.await.unwrap();
+    let host = responder.await.unwrap();
     child.kill("validation timed out");
-    drop(process);
+    drop(host);
     for _ in 0..2 {
         let error = control.request(&first).await.map(|_| ()).unwrap_err().to_connect_error();
         assert_eq!(error.message(), "the Java process was killed by the worker: validation timed out");

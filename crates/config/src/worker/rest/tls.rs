@@ -105,8 +105,8 @@ pub(super) fn parse(
         ));
     }
     let key_store = settings.store(KEY_STORE, &["ssl.keystore.key", "ssl.keystore.certificate.chain"])?;
-    let text = |name: &str| settings.get(name).unwrap_or_default().to_owned();
-    let key_store_password = text("ssl.keystore.password");
+    let get_or_empty = |name: &str| settings.get(name).unwrap_or_default().to_owned();
+    let key_store_password = get_or_empty("ssl.keystore.password");
     Ok(Some(TlsConfig {
         prefix: settings.prefix,
         key_store: key_store.ok_or_else(|| {
@@ -118,7 +118,7 @@ pub(super) fn parse(
         key_password: settings.get("ssl.key.password").unwrap_or(&key_store_password).to_owned(),
         key_store_password,
         trust_store: settings.store(TRUST_STORE, &["ssl.truststore.certificates"])?,
-        trust_store_password: text("ssl.truststore.password"),
+        trust_store_password: get_or_empty("ssl.truststore.password"),
         client_auth: settings.client_auth()?,
         versions: settings.versions()?,
         cipher_suites: settings.cipher_suites()?,
@@ -137,7 +137,7 @@ pub(super) fn warnings(listeners: &[RestListener], props: &Props, prefix: &'stat
         .filter(|name| !name.starts_with("ssl.") || support_level(ClientKind::Admin, name).is_none());
     let unknown = unknown.map(|name| format!("{prefix}{}: unknown setting", names::printable(name, None)));
     let settings = SslSettings::new(props, prefix);
-    let unsupported_suites = settings.get(CIPHER_SUITES).map(|list| ciphers::translate(list).1).unwrap_or_default();
+    let (_, unsupported_suites) = settings.get(CIPHER_SUITES).map(ciphers::translate).unwrap_or_default();
     let suite_warnings = unsupported_suites.into_iter().map(|name| {
         settings.error_message(CIPHER_SUITES, &format!("skipping cipher suite {name}, which OpenSSL does not support"))
     });
@@ -167,7 +167,8 @@ fn is_required(props: &Props, name: &str) -> bool {
     props.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("required"))
 }
 
-/// The effective `ssl.*` settings: the prefixed ones with the prefix removed, or the top-level ones if there are none.
+/// The effective `ssl.*` settings. These are the settings under the listener prefix, with the prefix removed. If no
+/// setting has that prefix, they are the top-level settings and `prefix` is empty.
 struct SslSettings {
     prefix: &'static str,
     props: Props,
@@ -220,7 +221,7 @@ impl SslSettings {
     }
 
     fn versions(&self) -> Result<(TlsVersion, TlsVersion), String> {
-        let newest = match self.get(PROTOCOL) {
+        let max_allowed = match self.get(PROTOCOL) {
             None | Some("TLS" | "TLSv1.3") => TlsVersion::V1_3,
             Some("TLSv1.2") => TlsVersion::V1_2,
             Some(_) => return Err(self.error_message(PROTOCOL, "must be TLSv1.2 or TLSv1.3")),
@@ -231,7 +232,7 @@ impl SslSettings {
                 "TLSv1.3" => Some(TlsVersion::V1_3),
                 _ => None,
             });
-        let enabled: Vec<TlsVersion> = enabled.filter(|version| *version <= newest).collect();
+        let enabled: Vec<TlsVersion> = enabled.filter(|version| *version <= max_allowed).collect();
         let bounds = enabled.iter().min().zip(enabled.iter().max());
         let bounds = bounds.map(|(oldest, newest)| (*oldest, *newest));
         bounds.ok_or_else(|| {

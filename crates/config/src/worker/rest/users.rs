@@ -38,22 +38,22 @@ impl Users {
         })?;
         let to_error =
             |reason: String| ConnectError::config(format!("the JAAS file {jaas_file} cannot be used: {reason}"));
-        let (class, options) = jaas_file::login_module(&jaas_file, SECTION).map_err(to_error)?;
+        let (class, module_options) = jaas_file::login_module(&jaas_file, SECTION).map_err(to_error)?;
         if class != MODULE {
             return Err(to_error(format!("{SECTION}: the login module is {class}, but only {MODULE} is supported")));
         }
-        let file = options.get("file").ok_or_else(|| to_error(format!("{SECTION}: the `file` option is missing")))?;
+        let file = module_options.get("file").ok_or_else(|| to_error(format!("{SECTION}: the `file` option is missing")))?;
         let to_error =
             |reason: String| ConnectError::config(format!("the password file {file} cannot be used: {reason}"));
-        let users = text::read(Path::new(file)).and_then(|content| settings_file::parse(&content)).map_err(to_error)?;
+        let password_file = text::read(Path::new(file)).and_then(|content| settings_file::parse(&content)).map_err(to_error)?;
         // Reject an empty password file. Java accepts such a file and then admits any credentials.
-        if users.props.is_empty() {
+        if password_file.props.is_empty() {
             return Err(to_error("the file is empty; add a NAME=PASSWORD line for each user".to_owned()));
         }
-        for warning in users.warnings {
+        for warning in password_file.warnings {
             tracing::warn!(%file, "{warning}");
         }
-        Ok(Users(users.props))
+        Ok(Users(password_file.props))
     }
 
     /// Returns whether the password is correct for this user. The comparison time does not reveal how much of the
@@ -93,6 +93,7 @@ mod tests {
             assert!(!users.authenticate(name, password), "{name}:{password}");
         }
         assert!(!format!("{users:?}").contains("hunter2"));
+        // Java also accepts a doubled `=`, and a URL instead of a path.
         assert_eq!(load(&format!("{JAAS_FILE_OPTION_PREFIX}=file://{}", path("jaas.conf"))).unwrap(), users);
 
         fs::write(path("users"), "").unwrap();

@@ -56,8 +56,8 @@ const VALUES: &[&str] = &[
 
 /// Returns a non-default value for a setting and the other settings that it needs.
 fn test_value(name: &str, key: Option<&ConfigKey>) -> (String, Props) {
-    let listed = VALUES.iter().map(|text| props(text)).find(|together| together.contains_key(name));
-    let mut companions = listed.unwrap_or_else(|| match name.split_once('.') {
+    let listed_group = VALUES.iter().map(|text| props(text)).find(|group| group.contains_key(name));
+    let mut companions = listed_group.unwrap_or_else(|| match name.split_once('.') {
         Some(("ssl", _)) => props("security.protocol=SSL"),
         Some(("sasl", _)) => props(VALUES[0]),
         _ => Props::new(),
@@ -101,11 +101,11 @@ fn effective_config(settings: &Props, is_standalone: bool) -> (Option<EffectiveC
         ClientSettings { warnings: vec![], ..translated }
     });
     let warnings = [std::mem::take(&mut config.warnings), std::mem::take(&mut config.unknown_keys)].concat();
-    // The raw strings have no effect by themselves.
+    // Exclude the unparsed settings from the comparison, because they differ even if a setting has no effect.
     config.defaulted.clear();
-    for texts in [&mut config.props, &mut config.client, &mut config.producer, &mut config.consumer, &mut config.admin]
+    for raw_props in [&mut config.props, &mut config.client, &mut config.producer, &mut config.consumer, &mut config.admin]
     {
-        texts.clear();
+        raw_props.clear();
     }
     (Some((config, offset_file, clients)), warnings)
 }
@@ -126,10 +126,10 @@ fn check(name: &str, support_level: SupportLevel, key: Option<&ConfigKey>, prefi
         SupportLevel::Ignored => starts && !changes && has_warning,
         SupportLevel::Rejected => !starts && without.is_some(),
     };
-    let word = support_level.label();
+    let label = support_level.label();
     assert!(
         is_as_documented,
-        "{name}={value} is not {word} (standalone: {is_standalone}): starts: {starts}, changes the config: \
+        "{name}={value} is not {label} (standalone: {is_standalone}): starts: {starts}, changes the config: \
          {changes}, warnings: {warnings:?}. If the setting needs a different test value, add it to VALUES"
     );
 }
@@ -151,8 +151,10 @@ fn worker_settings_behave_as_documented() {
         java_settings.chain(connect_node_settings(&definition).map(|key| (&*key.name, SupportLevel::Supported)))
     {
         let name = expand_prefix(name);
-        check(&name, support_level, definition.key(&name), "", false);
-        check(&name, standalone::support_level(&name, support_level), definition.key(&name), "", true);
+        let standalone_level = standalone::support_level(&name, support_level);
+        for (level, is_standalone) in [(support_level, false), (standalone_level, true)] {
+            check(&name, level, definition.key(&name), "", is_standalone);
+        }
     }
 }
 
@@ -170,8 +172,9 @@ fn client_settings_behave_as_documented() {
                 .filter(|_| !is_unprefixed || table::is_client_setting(&name));
             if let Some((support_level, _)) = support_level.filter(|_| !is_sink_brokers) {
                 let key = client_settings::definition(kind, &name);
-                check(&name, support_level, key.as_ref(), prefix, false);
-                check(&name, support_level, key.as_ref(), prefix, true);
+                for is_standalone in [false, true] {
+                    check(&name, support_level, key.as_ref(), prefix, is_standalone);
+                }
             }
         }
     }

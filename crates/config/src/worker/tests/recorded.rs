@@ -69,9 +69,9 @@ fn sample_values(java: &RecordedSetting) -> (Vec<String>, Vec<String>) {
             (texts(&[min, max]), vec![below.to_string()])
         }
         (words, _) => {
-            let any_case = words.strip_prefix("(case insensitive) ");
-            let listed = any_case.unwrap_or(words).trim_matches(['[', ']']).split(", ");
-            let accepted = listed.flat_map(|word| match any_case {
+            let case_insensitive_words = words.strip_prefix("(case insensitive) ");
+            let listed = case_insensitive_words.unwrap_or(words).trim_matches(['[', ']']).split(", ");
+            let accepted = listed.flat_map(|word| match case_insensitive_words {
                 Some(_) => vec![word.to_owned(), word.to_ascii_lowercase()],
                 None => vec![word.to_owned()],
             });
@@ -128,12 +128,12 @@ fn supported_settings_match_java_definitions() {
             continue;
         };
         assert_eq!(key.setting_type.as_str(), java.java_type, "{name}");
-        let default = match &key.default_value {
+        let (required, default) = match &key.default_value {
             DefaultValue::Required => (true, None),
             DefaultValue::Absent => (false, None),
             DefaultValue::Text(text) => (false, Some(text.clone())),
         };
-        if default != (java.required, java.default.clone()) {
+        if required != java.required || default != java.default {
             differences.insert((name.to_owned(), "default"));
         }
         let (accepted, rejected) = sample_values(java);
@@ -162,7 +162,7 @@ fn row(name: &str, support_level: SupportLevel, cells: &str) -> String {
 }
 
 /// Formats the cell with a setting's default.
-fn default(key: &ConfigKey) -> String {
+fn default_cell(key: &ConfigKey) -> String {
     let text = key.default_text().filter(|text| !text.is_empty());
     text.map(|text| format!("`{text}`")).unwrap_or_default()
 }
@@ -170,14 +170,14 @@ fn default(key: &ConfigKey) -> String {
 /// Formats the default, valid values and description of a setting specific to connect-node.
 fn cells(key: &ConfigKey) -> String {
     let values = key.validator.as_ref().map(ToString::to_string).unwrap_or_default();
-    format!("{} | {values} | {}", default(key), key.documentation)
+    format!("{} | {values} | {}", default_cell(key), key.documentation)
 }
 
 /// Returns the expected contents of docs/reference/worker-config.md.
 fn document() -> String {
     let definition = definition();
     let java_setting_row = |setting: &WorkerSetting| {
-        let default = definition.key(setting.name).map(default).unwrap_or_default();
+        let default = definition.key(setting.name).map(default_cell).unwrap_or_default();
         row(setting.name, setting.support_level, &format!("{default} | {}", setting.note.replace('|', "\\|")))
     };
     let worker: String = TABLE.iter().map(java_setting_row).collect();
