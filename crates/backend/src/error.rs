@@ -23,7 +23,8 @@ pub enum BackendError {
     /// The transaction timeout exceeds the maximum that the brokers allow.
     #[error("{0}")]
     TransactionTimeout(String),
-    /// The brokers have no transaction coordinator and did not start one on request. This may be transient.
+    /// The brokers have no transaction coordinator, because they have not created the transaction state topic. This may
+    /// be transient.
     #[error("{0}")]
     NoTransactionCoordinator(String),
     /// The topic's replication factor exceeds the number of brokers. This may be transient, for example while a cluster

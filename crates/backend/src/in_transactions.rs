@@ -15,14 +15,14 @@ use super::{Ack, BackendError, ProducerRecord, RecordWriter, Result, Transaction
 /// failed record fails the whole transaction. Must be called within a tokio runtime.
 pub fn pipelined_writer(writer: &Arc<dyn TransactionalWriter>, max_bytes: usize) -> Result<Arc<dyn RecordWriter>> {
     match writer.record_writer(max_bytes) {
-        Some(handle) => handle,
+        Some(built_in_handle) => built_in_handle,
         None => Ok(Arc::new(ForwardingWriter::new(Arc::clone(writer), max_bytes))),
     }
 }
 
-/// Records with the sequence number of the first one.
+/// Records with consecutive sequence numbers.
 struct Batch {
-    first: u64,
+    first_sequence: u64,
     records: Vec<ProducerRecord>,
 }
 
@@ -48,18 +48,18 @@ async fn forward_batches(
     mut queue: mpsc::UnboundedReceiver<Batch>,
     inbox: Arc<Inbox>,
 ) {
-    while let Some(Batch { first, records }) = queue.recv().await {
-        let is_revoked = inbox.lock().revoked();
+    while let Some(Batch { first_sequence, records }) = queue.recv().await {
+        let is_revoked = inbox.lock().is_revoked();
         let sent = if is_revoked { Err(BackendError::Revoked) } else { writer.send(&records).await };
         inbox.update(|state| match &sent {
             Ok(positions) => {
-                for ((sequence, record), (partition, offset)) in (first..).zip(&records).zip(positions) {
-                    state.delivered(sequence, record.size(), *partition, *offset);
+                for ((sequence, record), (partition, offset)) in (first_sequence..).zip(&records).zip(positions) {
+                    state.mark_delivered(sequence, record.size(), *partition, *offset);
                 }
             }
             Err(error) => {
-                for (sequence, record) in (first..).zip(&records) {
-                    state.failed(sequence, record.size(), error.clone());
+                for (sequence, record) in (first_sequence..).zip(&records) {
+                    state.mark_failed(sequence, record.size(), error.clone());
                 }
             }
         });
@@ -71,17 +71,17 @@ impl RecordWriter for ForwardingWriter {
     fn send(&self, records: &[ProducerRecord]) -> Result<usize> {
         // Hold the lock until the records are queued, so that the queue stays in sequence order.
         let mut state = self.inbox.lock();
-        if state.revoked() {
+        if state.is_revoked() {
             return Err(BackendError::Revoked);
         }
-        let (first, mut accepted, mut bytes) = (state.next_sequence(), 0, 0);
+        let (first_sequence, mut accepted, mut bytes) = (state.next_sequence(), 0, 0);
         while let Some(record) = records.get(accepted)
             && state.has_capacity(record.size(), self.inbox.max_bytes())
         {
             state.reserve(record.size());
             (accepted, bytes) = (accepted + 1, bytes + record.size());
         }
-        if accepted > 0 && self.batches.send(Batch { first, records: records[..accepted].to_vec() }).is_err() {
+        if accepted > 0 && self.batches.send(Batch { first_sequence, records: records[..accepted].to_vec() }).is_err() {
             state.unreserve(accepted, bytes);
             return Err(BackendError::Fatal("the task that sends the transaction's records has exited".into()));
         }
@@ -152,6 +152,7 @@ mod tests {
         let older = backend.transactional_writer(&settings, "id", TIMEOUT).await.unwrap();
         let handle = pipelined_writer(&older, 100).unwrap();
         older.begin().unwrap();
+        // Opening a second writer with the same ID fences the first.
         backend.transactional_writer(&settings, "id", TIMEOUT).await.unwrap();
         assert_eq!(handle.send(&[record("a")]).unwrap(), 1);
         handle.changed().await;

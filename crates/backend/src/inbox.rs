@@ -1,6 +1,6 @@
 //! Tracks the records that a writer has in flight, and holds their acknowledgements until the writer's owner collects
-//! them. All backends use this module. A "handle" is one task's `RecordWriter`. Several handles may share one Kafka
-//! producer, but each has its own [`Inbox`].
+//! them. An acknowledgement reports either a delivery or a failure. All backends use this module. A "handle" is one
+//! task's `RecordWriter`. Several handles may share one Kafka producer, but each has its own [`Inbox`].
 
 use std::time::Duration;
 
@@ -25,16 +25,17 @@ pub(super) struct Inbox {
 pub(super) struct InboxState {
     acks: Vec<Ack>,
     next_sequence: u64,
+    /// The number of records in flight.
     in_flight: usize,
+    /// The total size of those records.
     bytes: usize,
     revoked: bool,
     waits_for: WaitsFor,
     flush_waiters: usize,
     /// Set when capacity may have become available without an acknowledgement for this handle.
     capacity_freed: bool,
-    /// Whether records failed and were returned to the caller for resending, and the handle's owner has not yet taken
-    /// those acknowledgements.
-    has_returned_records: bool,
+    /// Whether `acks` contains failures of records that the handle's owner must resend.
+    has_records_to_resend: bool,
     /// Whether `acks` contains a failure of any kind.
     has_failures: bool,
 }
@@ -83,23 +84,23 @@ impl InboxState {
         self.next_sequence
     }
 
-    pub(super) fn revoked(&self) -> bool {
+    pub(super) fn is_revoked(&self) -> bool {
         self.revoked
     }
 
     /// Returns whether some records failed and must be resent, but the owner has not taken their acknowledgements yet.
     /// Records sent now would overtake them.
-    pub(super) fn has_returned_records(&self) -> bool {
-        self.has_returned_records
+    pub(super) fn has_records_to_resend(&self) -> bool {
+        self.has_records_to_resend
     }
 
-    /// Marks that records are being returned for resending.
-    pub(super) fn mark_returned(&mut self) {
-        self.has_returned_records = true;
+    /// Notes that some failed records must be resent. The next `take_acks` clears this.
+    pub(super) fn mark_resend_needed(&mut self) {
+        self.has_records_to_resend = true;
     }
 
     /// Records a successful delivery.
-    pub(super) fn delivered(&mut self, sequence: u64, size: usize, partition: i32, offset: i64) {
+    pub(super) fn mark_delivered(&mut self, sequence: u64, size: usize, partition: i32, offset: i64) {
         self.mark_range_delivered(sequence, 1, size, partition, offset);
     }
 
@@ -127,7 +128,7 @@ impl InboxState {
     }
 
     /// Records a failed delivery.
-    pub(super) fn failed(&mut self, sequence: u64, size: usize, error: BackendError) {
+    pub(super) fn mark_failed(&mut self, sequence: u64, size: usize, error: BackendError) {
         self.mark_range_failed(sequence, 1, size, &error);
     }
 
@@ -141,7 +142,7 @@ impl InboxState {
     }
 
     /// Returns whether the awaited event has occurred, and if so clears the wait.
-    fn should_wake(&mut self) -> bool {
+    fn end_wait_if_satisfied(&mut self) -> bool {
         let has_occurred = match self.waits_for {
             WaitsFor::Nothing => false,
             WaitsFor::AckOrCapacity => !self.acks.is_empty() || self.capacity_freed,
@@ -171,7 +172,7 @@ impl Inbox {
     pub(super) fn update(&self, apply: impl FnOnce(&mut InboxState)) {
         let mut state = self.lock();
         apply(&mut state);
-        let wake = state.should_wake();
+        let wake = state.end_wait_if_satisfied();
         let drained = state.flush_waiters > 0 && state.in_flight == 0;
         drop(state);
         if wake {
@@ -190,7 +191,7 @@ impl Inbox {
 
     pub(super) fn take_acks(&self, acks: &mut Vec<Ack>) {
         let mut state = self.lock();
-        (state.capacity_freed, state.has_returned_records, state.has_failures) = (false, false, false);
+        (state.capacity_freed, state.has_records_to_resend, state.has_failures) = (false, false, false);
         // Swap if the caller's vector is empty, so that both allocations are reused.
         if acks.is_empty() {
             std::mem::swap(acks, &mut state.acks);
@@ -257,7 +258,7 @@ impl Inbox {
     }
 }
 
-/// Counts a task as waiting in `drained` until it finishes or is cancelled.
+/// Counts a task as waiting in `wait_until_drained` until it finishes or is cancelled.
 struct FlushGuard<'a>(&'a Inbox);
 
 impl<'a> FlushGuard<'a> {
@@ -284,12 +285,13 @@ mod tests {
             for _ in 0..6 {
                 state.reserve(1);
             }
-            state.delivered(0, 1, 0, 10);
-            state.delivered(1, 1, 0, 11);
-            state.delivered(2, 1, 0, 13); // offset 12 is a transaction marker
-            state.delivered(3, 1, 1, 14); // another partition
-            state.failed(4, 1, BackendError::Purged);
-            state.delivered(5, 1, 1, 15);
+            // The arguments are the sequence number, size, partition and offset.
+            state.mark_delivered(0, 1, 0, 10);
+            state.mark_delivered(1, 1, 0, 11);
+            state.mark_delivered(2, 1, 0, 13); // offset 12 is a transaction marker
+            state.mark_delivered(3, 1, 1, 14); // another partition
+            state.mark_failed(4, 1, BackendError::Purged);
+            state.mark_delivered(5, 1, 1, 15);
         });
         let mut acks = Vec::new();
         inbox.take_acks(&mut acks);
@@ -317,15 +319,15 @@ mod tests {
         let inbox = Inbox::new(100);
         let second = Duration::from_secs(1);
         inbox.update(|state| _ = [(); 3].map(|()| state.reserve(1)));
-        let stored = async { inbox.update(|state| state.delivered(0, 1, 0, 10)) };
+        let stored = async { inbox.update(|state| state.mark_delivered(0, 1, 0, 10)) };
         let (waited, ()) = tokio::join!(tokio::time::timeout(second, inbox.wait_for_failure()), stored);
         assert!(waited.is_err());
-        let purged = async { inbox.update(|state| state.failed(1, 1, BackendError::Purged)) };
+        let purged = async { inbox.update(|state| state.mark_failed(1, 1, BackendError::Purged)) };
         let (waited, ()) = tokio::join!(tokio::time::timeout(second, inbox.wait_for_failure()), purged);
         assert!(waited.is_ok());
         inbox.take_acks(&mut Vec::new());
         assert!(tokio::time::timeout(second, inbox.wait_for_failure()).await.is_err(), "the failure was already taken");
-        inbox.update(|state| state.delivered(2, 1, 0, 11));
+        inbox.update(|state| state.mark_delivered(2, 1, 0, 11));
         assert!(tokio::time::timeout(second, inbox.changed()).await.is_ok());
     }
 
@@ -334,7 +336,7 @@ mod tests {
         let inbox = Inbox::new(100);
         inbox.update(|state| {
             state.reserve(1);
-            state.failed(0, 1, BackendError::Purged);
+            state.mark_failed(0, 1, BackendError::Purged);
         });
         inbox.changed().await;
         inbox.take_acks(&mut Vec::new());

@@ -118,7 +118,7 @@ impl LogCleaner {
             let rows = expired.iter().map(|info| info.base).collect();
             self.submit(
                 engine,
-                Effect::Truncated { partition_ref: partition_ref.clone(), start: last_expired.next, rows, bytes },
+                Effect::Truncated { partition_ref: partition_ref.clone(), start: last_expired.next_offset, rows, bytes },
             )?;
             max_rows = STEP_ROWS;
         }

@@ -81,7 +81,7 @@ impl CleanupPolicy {
             let too_large = u64::try_from(self.retention_bytes)
                 .is_ok_and(|max_bytes| remaining_bytes.checked_sub(info.bytes).is_some_and(|rest| rest >= max_bytes));
             remaining_bytes = remaining_bytes.saturating_sub(info.bytes);
-            info.next <= last_stable_offset && (too_old || too_large)
+            info.next_offset <= last_stable_offset && (too_old || too_large)
         };
         row_infos.iter().take_while(is_expired).count()
     }

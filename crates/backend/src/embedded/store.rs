@@ -9,7 +9,7 @@ use redb::{Database, ReadableDatabase};
 
 use super::disk::{BoxedStorage, Disk};
 use super::meta::{Effect, Meta};
-use super::tables::{ROWS, StoreError, StoreResult, corrupt, last_commit, load, prepare, write};
+use super::tables::{ROWS, StoreError, StoreResult, corrupt, create_tables, last_commit, load, write};
 use super::wire::{Row, decode_header};
 use crate::{BackendError, Result};
 
@@ -23,7 +23,7 @@ const RESERVED_BYTES: u64 = 4 << 20;
 pub(super) struct RowInfo {
     pub base: i64,
     /// The offset after its last record.
-    pub next: i64,
+    pub next_offset: i64,
     pub max_timestamp: i64,
     pub bytes: u64,
 }
@@ -47,7 +47,7 @@ impl Store {
         let (database, reopen_count, last_commit_number) = (RwLock::new(None), AtomicU64::new(0), AtomicU64::new(0));
         let mut store = Store { disk, database, reopen_count, cluster_id: 0, last_commit_number };
         let opened = store.open_database().and_then(|database| {
-            store.cluster_id = prepare(&database)?;
+            store.cluster_id = create_tables(&database)?;
             *store.last_commit_number.get_mut() = last_commit(&database)?;
             let meta = load(&database)?;
             *store.database.get_mut() = Some(database);
@@ -75,7 +75,7 @@ impl Store {
         BackendError::Retriable(format!("store {} {problem}: {error}", self.disk.path().display()))
     }
 
-    /// Adds context to a store error. Errors that a retry cannot fix become non-retriable.
+    /// Adds context to a store error. Corruption and an unsupported layout are not retriable; all other errors are.
     fn with_context(&self, problem: &str, error: &StoreError) -> BackendError {
         match error {
             StoreError::Corrupt { .. } | StoreError::Layout(_) => {
@@ -88,13 +88,13 @@ impl Store {
     /// Writes the effects in one transaction and returns once they are durable. `meta` is the state after the effects.
     /// On error, either all or none of them are stored, and [`Store::reopen`] reports which.
     pub(super) fn commit(&self, effects: &[Effect], meta: &Meta) -> Result<()> {
-        let number = self.last_commit_number.load(Ordering::Relaxed) + 1;
+        let commit_number = self.last_commit_number.load(Ordering::Relaxed) + 1;
         let database = self.database.read();
         let Some(open) = database.as_ref() else { return Err(self.closed_error()) };
-        let written = write(open, effects, meta, number);
+        let written = write(open, effects, meta, commit_number);
         drop(database);
         match written {
-            Ok(()) => self.last_commit_number.store(number, Ordering::Relaxed),
+            Ok(()) => self.last_commit_number.store(commit_number, Ordering::Relaxed),
             Err(error) => {
                 // redb is unusable after an I/O error. Committed data is available again once the store is reopened.
                 self.close();
@@ -110,21 +110,22 @@ impl Store {
         if row_bytes == 0 {
             return Ok(());
         }
-        let check_io = |result: std::io::Result<u64>| {
+        let or_retriable = |result: std::io::Result<u64>| {
             result.map_err(|error| self.retriable_error("cannot determine its available disk space", &error))
         };
         // Allow twice the size, because redb rounds each allocation up to a power of two and also copies the parent
         // pages in its B-tree.
         let needed = 2 * row_bytes as u64 + RESERVED_BYTES;
-        let free = check_io(self.disk.free_bytes())?;
+        let free = or_retriable(self.disk.free_bytes())?;
         if free >= needed {
             return Ok(());
         }
         let partitions = meta.topics.values().flat_map(|topic| &topic.partitions);
         let stored_bytes =
             partitions.map(|partition| partition.bytes).sum::<u64>() + meta.deleted.values().sum::<u64>();
+        // Estimate the used part of the file with the same factor. The rest consists of freed pages.
         let used = 2 * stored_bytes;
-        if check_io(self.disk.file_bytes())?.saturating_sub(used) >= needed {
+        if or_retriable(self.disk.file_bytes())?.saturating_sub(used) >= needed {
             return Ok(());
         }
         let problem = format!("cannot grow: {free} bytes are free on disk but {needed} are needed");
@@ -178,17 +179,17 @@ impl Store {
     }
 
     /// Returns about `max_bytes` of the rows that cover offsets `from..to`, and at least one row if any exists.
-    pub(super) fn rows(&self, id: u64, partition: i32, from: i64, to: i64, max_bytes: usize) -> Result<Vec<Row>> {
+    pub(super) fn rows(&self, topic_id: u64, partition: i32, from: i64, to: i64, max_bytes: usize) -> Result<Vec<Row>> {
         self.read(|database| {
             let table = database.begin_read()?.open_table(ROWS)?;
             // The preceding row may contain `from`.
-            let before = table.range((id, partition, i64::MIN)..(id, partition, from))?.next_back().transpose()?;
-            let following = table.range((id, partition, from)..(id, partition, to))?;
+            let preceding = table.range((topic_id, partition, i64::MIN)..(topic_id, partition, from))?.next_back().transpose()?;
+            let following = table.range((topic_id, partition, from)..(topic_id, partition, to))?;
             let (mut rows, mut bytes) = (Vec::new(), 0);
-            for entry in before.into_iter().map(Ok).chain(following) {
+            for entry in preceding.into_iter().map(Ok).chain(following) {
                 let (key, value) = entry?;
-                let base = key.value().2;
-                let describe_row = || format!("the row of topic {id}, partition {partition}, at offset {base}");
+                let (_, _, base) = key.value();
+                let describe_row = || format!("the row of topic {topic_id}, partition {partition}, at offset {base}");
                 let header = decode_header(value.value()).map_err(corrupt(describe_row()))?;
                 if base.saturating_add(i64::from(header.last_delta)) < from {
                     continue;
@@ -205,31 +206,32 @@ impl Store {
     }
 
     /// Returns the metadata of up to `max` rows whose base offset is in `from..to`.
-    pub(super) fn row_infos(&self, id: u64, partition: i32, from: i64, to: i64, max: usize) -> Result<Vec<RowInfo>> {
+    pub(super) fn row_infos(&self, topic_id: u64, partition: i32, from: i64, to: i64, max: usize) -> Result<Vec<RowInfo>> {
         self.read(|database| {
             let table = database.begin_read()?.open_table(ROWS)?;
-            let range = table.range((id, partition, from)..(id, partition, to))?;
+            let range = table.range((topic_id, partition, from)..(topic_id, partition, to))?;
             let to_row_info = |entry: std::result::Result<(redb::AccessGuard<_>, redb::AccessGuard<&[u8]>), _>| {
                 let (key, value) = entry?;
                 let (_, _, base): (u64, i32, i64) = key.value();
-                let describe_row = || format!("the row of topic {id}, partition {partition}, at offset {base}");
+                let describe_row = || format!("the row of topic {topic_id}, partition {partition}, at offset {base}");
                 let header = decode_header(value.value()).map_err(corrupt(describe_row()))?;
-                let next = base.saturating_add(i64::from(header.last_delta) + 1);
+                let next_offset = base.saturating_add(i64::from(header.last_delta) + 1);
                 let bytes = value.value().len() as u64;
-                Ok(RowInfo { base, next, max_timestamp: header.max_timestamp, bytes })
+                Ok(RowInfo { base, next_offset, max_timestamp: header.max_timestamp, bytes })
             };
             range.take(max).map(to_row_info).collect()
         })
     }
 
-    /// Returns the keys and total size of up to `max` remaining rows of a deleted topic.
-    pub(super) fn remaining_rows(&self, id: u64, max: usize) -> Result<(Vec<(i32, i64)>, u64)> {
+    /// Returns the partition and base offset of up to `max` remaining rows of a deleted topic, and their total size.
+    pub(super) fn remaining_rows(&self, topic_id: u64, max: usize) -> Result<(Vec<(i32, i64)>, u64)> {
         self.read(|database| {
             let table = database.begin_read()?.open_table(ROWS)?;
             let (mut rows, mut bytes) = (Vec::new(), 0);
-            for entry in table.range((id, i32::MIN, i64::MIN)..(id + 1, i32::MIN, i64::MIN))?.take(max) {
+            for entry in table.range((topic_id, i32::MIN, i64::MIN)..(topic_id + 1, i32::MIN, i64::MIN))?.take(max) {
                 let (key, value) = entry?;
-                rows.push((key.value().1, key.value().2));
+                let (_, partition, base) = key.value();
+                rows.push((partition, base));
                 bytes += value.value().len() as u64;
             }
             Ok((rows, bytes))

@@ -1,6 +1,6 @@
-//! Defines the redb tables of the embedded store, writes effects (state changes) to them in a single transaction, and
-//! loads the metadata at startup. A row is a stored batch of records from one partition, and a commit group is the set
-//! of changes that one transaction writes.
+//! Defines the redb tables of the embedded store, writes effects (state changes) to them and loads the metadata at
+//! startup. A row is a stored batch of records from one partition. A commit group is the set of effects that one redb
+//! transaction (`db_transaction`) writes. Otherwise, "transaction" means a transaction of a record writer, as in Kafka.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ const DELETED: TableDefinition<u64, ()> = TableDefinition::new("deleted");
 const NUMBERS: TableDefinition<&str, u64> = TableDefinition::new("numbers");
 
 /// The format version of these tables and their contents. Increment it on any format change, including a new version
-/// byte in `wire`: older releases check the layout when they open the store, but check the version byte only when they
-/// read a row.
+/// byte in `wire`. An older release then rejects the store when it opens it, instead of failing later when it reads a
+/// row.
 const LAYOUT: u64 = 1;
 pub(super) type StoreResult<T> = std::result::Result<T, StoreError>;
 
@@ -71,6 +71,7 @@ impl_from_redb_error!(
     redb::DatabaseError
 );
 
+/// Returns a function for `map_err` that reports a decoding error as corruption of `what`.
 pub(super) fn corrupt(what: String) -> impl FnOnce(WireError) -> StoreError {
     move |error| StoreError::Corrupt { what, error }
 }
@@ -81,10 +82,10 @@ fn deleted_bytes_key(id: u64) -> String {
 }
 
 /// Creates any missing tables and returns the cluster ID.
-pub(super) fn prepare(database: &Database) -> StoreResult<u64> {
-    let transaction = database.begin_write()?;
+pub(super) fn create_tables(database: &Database) -> StoreResult<u64> {
+    let db_transaction = database.begin_write()?;
     let cluster_id = {
-        let mut numbers = transaction.open_table(NUMBERS)?;
+        let mut numbers = db_transaction.open_table(NUMBERS)?;
         let layout = numbers.get("layout")?.map(|value| value.value());
         match layout {
             Some(LAYOUT) => {}
@@ -94,15 +95,15 @@ pub(super) fn prepare(database: &Database) -> StoreResult<u64> {
                 numbers.insert("cluster", fastrand::u64(..))?;
             }
         }
-        transaction.open_table(ROWS)?;
-        transaction.open_table(TOPICS)?;
-        transaction.open_table(PARTITIONS)?;
-        transaction.open_table(TRANSACTIONS)?;
-        transaction.open_table(OFFSETS)?;
-        transaction.open_table(DELETED)?;
+        db_transaction.open_table(ROWS)?;
+        db_transaction.open_table(TOPICS)?;
+        db_transaction.open_table(PARTITIONS)?;
+        db_transaction.open_table(TRANSACTIONS)?;
+        db_transaction.open_table(OFFSETS)?;
+        db_transaction.open_table(DELETED)?;
         numbers.get("cluster")?.map_or(0, |value| value.value())
     };
-    transaction.commit()?;
+    db_transaction.commit()?;
     Ok(cluster_id)
 }
 
@@ -113,27 +114,27 @@ pub(super) fn last_commit(database: &Database) -> StoreResult<u64> {
 }
 
 pub(super) fn load(database: &Database) -> StoreResult<Meta> {
-    let transaction = database.begin_read()?;
+    let db_transaction = database.begin_read()?;
     let mut meta = Meta::default();
-    for entry in transaction.open_table(TOPICS)?.iter()? {
+    for entry in db_transaction.open_table(TOPICS)?.iter()? {
         let (name, value) = entry?;
         let name = name.value();
         let topic: TopicValue = decode_value(value.value()).map_err(corrupt(format!("topic {name}")))?;
         let mut partitions = Vec::new();
         for partition in 0..topic.partitions as i32 {
-            partitions.push(load_partition(&transaction, topic.id, partition)?);
+            partitions.push(load_partition(&db_transaction, topic.id, partition)?);
         }
         meta.last_id = meta.last_id.max(topic.id);
         meta.topics.insert(name.into(), Topic { id: topic.id, config: topic.config.into_iter().collect(), partitions });
     }
-    for entry in transaction.open_table(OFFSETS)?.iter()? {
+    for entry in db_transaction.open_table(OFFSETS)?.iter()? {
         let (key, offset) = entry?;
         let (group, topic, partition) = key.value();
         let offsets = meta.groups.entry(group.to_owned()).or_default();
         offsets.insert(TopicPartition::new(topic, partition), offset.value());
     }
-    let numbers = transaction.open_table(NUMBERS)?;
-    for entry in transaction.open_table(DELETED)?.iter()? {
+    let numbers = db_transaction.open_table(NUMBERS)?;
+    for entry in db_transaction.open_table(DELETED)?.iter()? {
         let id = entry?.0.value();
         let bytes = numbers.get(&*deleted_bytes_key(id))?.map_or(0, |value| value.value());
         meta.deleted.insert(id, bytes);
@@ -143,9 +144,9 @@ pub(super) fn load(database: &Database) -> StoreResult<Meta> {
     Ok(meta)
 }
 
-fn load_partition(transaction: &redb::ReadTransaction, id: u64, number: i32) -> StoreResult<Partition> {
+fn load_partition(db_transaction: &redb::ReadTransaction, id: u64, number: i32) -> StoreResult<Partition> {
     let describe_partition = || format!("partition {number} of topic {id}");
-    let mut partition = match transaction.open_table(PARTITIONS)?.get((id, number))? {
+    let mut partition = match db_transaction.open_table(PARTITIONS)?.get((id, number))? {
         None => Partition::default(),
         Some(value) => {
             let value: PartitionValue = decode_value(value.value()).map_err(corrupt(describe_partition()))?;
@@ -153,33 +154,34 @@ fn load_partition(transaction: &redb::ReadTransaction, id: u64, number: i32) -> 
             Partition { start, end, bytes, cleaned, clean_bytes, ..Partition::default() }
         }
     };
-    for entry in transaction.open_table(TRANSACTIONS)?.range((id, number, 0)..=(id, number, u64::MAX))? {
+    for entry in db_transaction.open_table(TRANSACTIONS)?.range((id, number, 0)..=(id, number, u64::MAX))? {
         let (key, value) = entry?;
         let value: TransactionValue = decode_value(value.value()).map_err(corrupt(describe_partition()))?;
+        let (_, _, transaction_id) = key.value();
         match value.aborted_at {
-            None => drop(partition.open.insert(key.value().2, value.first)),
-            Some(marker) => drop(partition.aborted.insert(key.value().2, (value.first, marker))),
+            None => drop(partition.open.insert(transaction_id, value.first)),
+            Some(marker) => drop(partition.aborted.insert(transaction_id, (value.first, marker))),
         }
     }
     Ok(partition)
 }
 
-pub(super) fn write(database: &Database, effects: &[Effect], meta: &Meta, number: u64) -> StoreResult<()> {
-    let mut transaction = database.begin_write()?;
-    transaction
+pub(super) fn write(database: &Database, effects: &[Effect], meta: &Meta, commit_number: u64) -> StoreResult<()> {
+    let mut db_transaction = database.begin_write()?;
+    db_transaction
         .set_durability(Durability::Immediate)
         .map_err(|error| StoreError::Other(format!("cannot set durability: {error}")))?;
-    write_rows(&transaction, effects)?;
-    write_topics(&transaction, effects, meta)?;
-    write_partitions(&transaction, effects, meta)?;
-    write_offsets(&transaction, effects)?;
-    transaction.open_table(NUMBERS)?.insert("commits", number)?;
-    transaction.commit()?;
+    write_rows(&db_transaction, effects)?;
+    write_topics(&db_transaction, effects, meta)?;
+    write_partitions(&db_transaction, effects, meta)?;
+    write_offsets(&db_transaction, effects)?;
+    db_transaction.open_table(NUMBERS)?.insert("commits", commit_number)?;
+    db_transaction.commit()?;
     Ok(())
 }
 
-fn write_rows(transaction: &WriteTransaction, effects: &[Effect]) -> StoreResult<()> {
-    let mut rows = transaction.open_table(ROWS)?;
+fn write_rows(db_transaction: &WriteTransaction, effects: &[Effect]) -> StoreResult<()> {
+    let mut rows = db_transaction.open_table(ROWS)?;
     for effect in effects {
         match effect {
             Effect::Appended { partition_ref, row } => {
@@ -218,7 +220,7 @@ fn write_rows(transaction: &WriteTransaction, effects: &[Effect]) -> StoreResult
     Ok(())
 }
 
-fn write_topics(transaction: &WriteTransaction, effects: &[Effect], meta: &Meta) -> StoreResult<()> {
+fn write_topics(db_transaction: &WriteTransaction, effects: &[Effect], meta: &Meta) -> StoreResult<()> {
     for effect in effects {
         match effect {
             Effect::TopicCreated { name, .. } | Effect::TopicAltered { name, .. } => {
@@ -226,20 +228,20 @@ fn write_topics(transaction: &WriteTransaction, effects: &[Effect], meta: &Meta)
                 if let Some(topic) = meta.topics.get(name) {
                     let config = topic.config.clone().into_iter().collect();
                     let value = TopicValue { id: topic.id, partitions: topic.partitions.len() as u32, config };
-                    transaction.open_table(TOPICS)?.insert(&**name, &*encode_value(&value))?;
+                    db_transaction.open_table(TOPICS)?.insert(&**name, &*encode_value(&value))?;
                 }
             }
             Effect::TopicDeleted { name, id } => {
                 if !meta.topics.contains_key(name) {
-                    transaction.open_table(TOPICS)?.remove(&**name)?;
+                    db_transaction.open_table(TOPICS)?.remove(&**name)?;
                 }
-                write_deleted_topic(transaction, *id, meta)?;
-                let mut partitions = transaction.open_table(PARTITIONS)?;
+                write_deleted_topic(db_transaction, *id, meta)?;
+                let mut partitions = db_transaction.open_table(PARTITIONS)?;
                 partitions.retain_in((*id, i32::MIN)..=(*id, i32::MAX), |_, _| false)?;
-                let mut transactions = transaction.open_table(TRANSACTIONS)?;
+                let mut transactions = db_transaction.open_table(TRANSACTIONS)?;
                 transactions.retain_in((*id, i32::MIN, 0)..=(*id, i32::MAX, u64::MAX), |_, _| false)?;
             }
-            Effect::TopicPurged { id, .. } => write_deleted_topic(transaction, *id, meta)?,
+            Effect::TopicPurged { id, .. } => write_deleted_topic(db_transaction, *id, meta)?,
             Effect::Appended { .. }
             | Effect::PartitionAddedToTransaction { .. }
             | Effect::OffsetsAddedToTransaction { .. }
@@ -251,15 +253,15 @@ fn write_topics(transaction: &WriteTransaction, effects: &[Effect], meta: &Meta)
             | Effect::Truncated { .. }
             | Effect::Rewritten { .. } => continue,
         }
-        transaction.open_table(NUMBERS)?.insert("last id", meta.last_id)?;
+        db_transaction.open_table(NUMBERS)?.insert("last id", meta.last_id)?;
     }
     Ok(())
 }
 
 /// Writes the remaining size of a deleted topic, as of the end of the commit group.
-fn write_deleted_topic(transaction: &WriteTransaction, id: u64, meta: &Meta) -> StoreResult<()> {
-    let mut deleted = transaction.open_table(DELETED)?;
-    let mut numbers = transaction.open_table(NUMBERS)?;
+fn write_deleted_topic(db_transaction: &WriteTransaction, id: u64, meta: &Meta) -> StoreResult<()> {
+    let mut deleted = db_transaction.open_table(DELETED)?;
+    let mut numbers = db_transaction.open_table(NUMBERS)?;
     match meta.deleted.get(&id) {
         Some(bytes) => {
             deleted.insert(id, ())?;
@@ -274,29 +276,29 @@ fn write_deleted_topic(transaction: &WriteTransaction, id: u64, meta: &Meta) -> 
 }
 
 /// Writes the final state of each changed partition once.
-fn write_partitions(transaction: &WriteTransaction, effects: &[Effect], meta: &Meta) -> StoreResult<()> {
+fn write_partitions(db_transaction: &WriteTransaction, effects: &[Effect], meta: &Meta) -> StoreResult<()> {
     let mut changed: BTreeSet<(&Arc<str>, u64, i32)> = BTreeSet::new();
     for effect in effects {
         match effect {
-            Effect::PartitionAddedToTransaction { partition_ref, transaction: id, .. }
-            | Effect::Marker { partition_ref, transaction: id, .. } => {
+            Effect::PartitionAddedToTransaction { partition_ref, transaction: transaction_id, .. }
+            | Effect::Marker { partition_ref, transaction: transaction_id, .. } => {
                 changed.insert((&partition_ref.topic, partition_ref.topic_id, partition_ref.partition));
-                let mut transactions = transaction.open_table(TRANSACTIONS)?;
-                let key = (partition_ref.topic_id, partition_ref.partition, *id);
-                match meta.resolve(partition_ref).and_then(|partition| transaction_value(partition, *id)) {
+                let mut transactions = db_transaction.open_table(TRANSACTIONS)?;
+                let key = (partition_ref.topic_id, partition_ref.partition, *transaction_id);
+                match meta.resolve(partition_ref).and_then(|partition| transaction_value(partition, *transaction_id)) {
                     Some(value) => drop(transactions.insert(key, &*encode_value(&value))?),
                     None => drop(transactions.remove(key)?),
                 }
-                transaction.open_table(NUMBERS)?.insert("last id", meta.last_id)?;
+                db_transaction.open_table(NUMBERS)?.insert("last id", meta.last_id)?;
             }
             Effect::Truncated { partition_ref, .. } | Effect::Rewritten { partition_ref, .. } => {
                 changed.insert((&partition_ref.topic, partition_ref.topic_id, partition_ref.partition));
                 let range = (partition_ref.topic_id, partition_ref.partition, 0)
                     ..=(partition_ref.topic_id, partition_ref.partition, u64::MAX);
                 let current = meta.resolve(partition_ref);
-                let mut transactions = transaction.open_table(TRANSACTIONS)?;
-                transactions.retain_in(range, |(_, _, id), _| {
-                    current.is_some_and(|partition| transaction_value(partition, id).is_some())
+                let mut transactions = db_transaction.open_table(TRANSACTIONS)?;
+                transactions.retain_in(range, |(_, _, transaction_id), _| {
+                    current.is_some_and(|partition| transaction_value(partition, transaction_id).is_some())
                 })?;
             }
             Effect::Appended { partition_ref, .. } => {
@@ -313,7 +315,7 @@ fn write_partitions(transaction: &WriteTransaction, effects: &[Effect], meta: &M
             | Effect::OffsetsDeleted { .. } => {}
         }
     }
-    let mut partitions = transaction.open_table(PARTITIONS)?;
+    let mut partitions = db_transaction.open_table(PARTITIONS)?;
     for (topic, id, partition) in changed {
         let partition_ref = PartitionRef { topic: Arc::clone(topic), topic_id: id, partition };
         if let Some(partition) = meta.resolve(&partition_ref) {
@@ -325,31 +327,32 @@ fn write_partitions(transaction: &WriteTransaction, effects: &[Effect], meta: &M
     Ok(())
 }
 
-fn transaction_value(partition: &Partition, id: u64) -> Option<TransactionValue> {
-    let open = partition.open.get(&id).map(|first| TransactionValue { first: *first, aborted_at: None });
+/// Returns what to store for a transaction, or `None` if the partition does not list it as open or aborted.
+fn transaction_value(partition: &Partition, transaction_id: u64) -> Option<TransactionValue> {
+    let open = partition.open.get(&transaction_id).map(|first| TransactionValue { first: *first, aborted_at: None });
     let aborted = || {
-        partition.aborted.get(&id).map(|(first, marker)| TransactionValue { first: *first, aborted_at: Some(*marker) })
+        partition.aborted.get(&transaction_id).map(|(first, marker)| TransactionValue { first: *first, aborted_at: Some(*marker) })
     };
     open.or_else(aborted)
 }
 
-fn write_offsets(transaction: &WriteTransaction, effects: &[Effect]) -> StoreResult<()> {
+fn write_offsets(db_transaction: &WriteTransaction, effects: &[Effect]) -> StoreResult<()> {
     for effect in effects {
         match effect {
             Effect::OffsetsCommitted { group, offsets } => {
-                let mut table = transaction.open_table(OFFSETS)?;
+                let mut table = db_transaction.open_table(OFFSETS)?;
                 for (partition, offset) in offsets {
                     table.insert((&**group, &*partition.topic, partition.partition), *offset)?;
                 }
             }
             Effect::TransactionEnded { offsets, .. } => {
-                let mut table = transaction.open_table(OFFSETS)?;
+                let mut table = db_transaction.open_table(OFFSETS)?;
                 for (group, partition, offset) in offsets {
                     table.insert((&**group, &*partition.topic, partition.partition), *offset)?;
                 }
             }
             Effect::OffsetsDeleted { group, partitions } => {
-                let mut table = transaction.open_table(OFFSETS)?;
+                let mut table = db_transaction.open_table(OFFSETS)?;
                 for partition in partitions {
                     table.remove((&**group, &*partition.topic, partition.partition))?;
                 }

@@ -60,14 +60,14 @@ async fn evict_page_cache(backend: &EmbeddedBackend) {
     }
 }
 
-async fn create(backend: &EmbeddedBackend, settings: &[(&str, &str)]) {
+async fn create_topic(backend: &EmbeddedBackend, settings: &[(&str, &str)]) {
     let config = settings.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
     let topic = NewTopic { name: TOPIC.into(), partitions: 1, replication_factor: 1, config };
     backend.admin().create_topic(&topic).await.unwrap();
 }
 
 /// Returns the offset, key and value of every record visible to a reader.
-async fn all(backend: &EmbeddedBackend, isolation: Isolation) -> Vec<(i64, String, Option<String>)> {
+async fn read_records(backend: &EmbeddedBackend, isolation: Isolation) -> Vec<(i64, String, Option<String>)> {
     let partition = TopicPartition::new(TOPIC, 0);
     let mut reader = backend.reader(&ClientSettings::new(), isolation).unwrap();
     reader.assign(&[(partition.clone(), StartOffset::Beginning)]).unwrap();
@@ -84,14 +84,14 @@ async fn all(backend: &EmbeddedBackend, isolation: Isolation) -> Vec<(i64, Strin
 }
 
 async fn values(backend: &EmbeddedBackend, isolation: Isolation) -> Vec<String> {
-    all(backend, isolation).await.into_iter().filter_map(|(.., value)| value).collect()
+    read_records(backend, isolation).await.into_iter().filter_map(|(.., value)| value).collect()
 }
 
 #[tokio::test]
 async fn reopen_keeps_data_and_aborts_open_transactions() {
     let disk = SimulatedDisk::new();
     let backend = start(&disk).unwrap();
-    create(&backend, &[("retention.ms", "-1"), ("cleanup.policy", "delete")]).await;
+    create_topic(&backend, &[("retention.ms", "-1"), ("cleanup.policy", "delete")]).await;
     send(&writer(&backend), &[keyed("k", Some("plain"), 1)]).await;
     let (settings, partition) = (ClientSettings::new(), TopicPartition::new(TOPIC, 0));
     let committed_writer = backend.transactional_writer(&settings, "done", TIMEOUT).await.unwrap();
@@ -103,11 +103,11 @@ async fn reopen_keeps_data_and_aborts_open_transactions() {
     open_writer.begin().unwrap();
     open_writer.send(&[keyed("k", Some("open"), 3)]).await.unwrap();
     open_writer.send_offsets("group", &[(partition.clone(), 99)]).await.unwrap();
-    let cluster = backend.admin().cluster_id().await.unwrap();
+    let cluster_id = backend.admin().cluster_id().await.unwrap();
     let meta = backend.store.view().meta.clone();
     // Simulate a kill: the writer with the open transaction is not dropped first.
-    let backend = start(&disk.power_loss(|_| true)).unwrap();
-    assert_eq!(backend.admin().cluster_id().await.unwrap(), cluster);
+    let backend = start(&disk.after_kill()).unwrap();
+    assert_eq!(backend.admin().cluster_id().await.unwrap(), cluster_id);
     assert_eq!(values(&backend, Isolation::ReadCommitted).await, ["plain", "committed"]);
     assert_eq!(values(&backend, Isolation::ReadUncommitted).await, ["plain", "committed", "open"]);
     assert_eq!(backend.committed_offsets().committed("group", &[partition]).await.unwrap(), [Some(17)]);
@@ -123,7 +123,7 @@ async fn reopen_keeps_data_and_aborts_open_transactions() {
 async fn topic_changes_and_deletions_survive_kill() {
     let disk = SimulatedDisk::new();
     let backend = start(&disk).unwrap();
-    create(&backend, &[]).await;
+    create_topic(&backend, &[]).await;
     let (admin, offsets) = (backend.admin(), backend.committed_offsets());
     let (partition, other_partition) = (TopicPartition::new(TOPIC, 0), TopicPartition::new("beside", 0));
     offsets.commit("group", &[(partition.clone(), 17), (other_partition.clone(), 3)]).await.unwrap();
@@ -131,12 +131,12 @@ async fn topic_changes_and_deletions_survive_kill() {
     open_writer.begin().unwrap();
     open_writer.send_offsets("group", &[(partition.clone(), 99), (other_partition.clone(), 4)]).await.unwrap();
     let topic_names = [TOPIC.to_owned()];
-    let first = admin.find_topics(&topic_names).await.unwrap()[TOPIC];
+    let original_topic = admin.find_topics(&topic_names).await.unwrap()[TOPIC];
     admin.delete_topic(TOPIC).await.unwrap();
     open_writer.commit(TIMEOUT).await.unwrap();
-    create(&backend, &[]).await;
+    create_topic(&backend, &[]).await;
     admin.set_topic_setting(TOPIC, "min.compaction.lag.ms", "60000").await.unwrap();
-    let disk = disk.power_loss(|_| false);
+    let disk = disk.after_power_loss();
     let backend = start(&disk).unwrap();
     let admin = backend.admin();
     assert_eq!(
@@ -144,15 +144,15 @@ async fn topic_changes_and_deletions_survive_kill() {
         [(other_partition, 4)],
         "a recreated topic must not inherit offsets"
     );
-    assert_ne!(admin.find_topics(&topic_names).await.unwrap()[TOPIC].id, first.id);
+    assert_ne!(admin.find_topics(&topic_names).await.unwrap()[TOPIC].id, original_topic.id);
     let described = admin.describe_topic(TOPIC).await.unwrap().unwrap();
     assert_eq!(described.setting("min.compaction.lag.ms"), Some("60000"));
     assert_eq!(described.setting("cleanup.policy"), Some("delete"));
     // The ID of the most recently deleted topic is not reused.
     admin.delete_topic(TOPIC).await.unwrap();
     let deleted_topic_id = backend.store.view().meta.last_id;
-    let backend = start(&disk.power_loss(|_| false)).unwrap();
-    create(&backend, &[]).await;
+    let backend = start(&disk.after_power_loss()).unwrap();
+    create_topic(&backend, &[]).await;
     assert!(backend.admin().find_topics(&topic_names).await.unwrap()[TOPIC].id > deleted_topic_id.into());
 }
 
@@ -171,9 +171,9 @@ async fn dropping_writer_aborts_transaction() {
 async fn alter_topic_adds_partitions_and_is_atomic() {
     let disk = SimulatedDisk::new();
     let backend = start(&disk).unwrap();
-    create(&backend, &[]).await;
-    let (admin, number) = (backend.admin(), "604800000");
-    let change = |setting: &str| std::collections::BTreeMap::from([(setting.to_owned(), number.to_owned())]);
+    create_topic(&backend, &[]).await;
+    let (admin, week_ms) = (backend.admin(), "604800000");
+    let change = |setting: &str| std::collections::BTreeMap::from([(setting.to_owned(), week_ms.to_owned())]);
     admin.alter_topic(TOPIC, Some(3), &change("retention.ms")).await.unwrap();
     let rejected = [
         (4, "retention", "retention is not a supported setting"),
@@ -187,9 +187,9 @@ async fn alter_topic_adds_partitions_and_is_atomic() {
     }
     let acks = send(&writer(&backend), &[ProducerRecord { partition: Some(2), ..keyed("k", Some("v"), 1) }]).await;
     assert!(matches!(acks[..], [Ack::Delivered { partition: 2, .. }]), "{acks:?}");
-    let reopened = start(&disk.power_loss(|_| false)).unwrap();
+    let reopened = start(&disk.after_power_loss()).unwrap();
     let described = reopened.admin().describe_topic(TOPIC).await.unwrap().unwrap();
-    assert_eq!((described.partitions, described.setting("retention.ms")), (3, Some(number)));
+    assert_eq!((described.partitions, described.setting("retention.ms")), (3, Some(week_ms)));
     assert_eq!(described.setting("retention.bytes"), Some("-1"));
 }
 
@@ -210,7 +210,7 @@ async fn worker_topics_accept_broker_only_settings() {
 #[tokio::test]
 async fn invalid_settings_are_rejected() {
     let backend = start(&SimulatedDisk::new()).unwrap();
-    create(&backend, &[]).await;
+    create_topic(&backend, &[]).await;
     for (name, value) in [("cleanup.policy", "forget"), ("retention.ms", "soon"), ("min.cleanable.dirty.ratio", "2")] {
         let error = backend.admin().set_topic_setting(TOPIC, name, value).await.unwrap_err().to_string();
         assert!(error.contains(name) && error.contains(value), "{error}");

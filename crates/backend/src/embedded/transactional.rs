@@ -21,7 +21,7 @@ use crate::{ProducerRecord, Result, TransactionalWriter};
 const SEND_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) struct EmbeddedTransactionalWriter {
-    engine: Arc<OpenStore>,
+    store: Arc<OpenStore>,
     transaction: TransactionState,
     epoch: u64,
     max_record_bytes: usize,
@@ -36,25 +36,25 @@ struct GroupedRecords {
 impl EmbeddedTransactionalWriter {
     /// Takes over the transactional ID, aborting the previous writer's open transaction.
     pub(super) async fn open(
-        engine: Arc<OpenStore>,
+        store: Arc<OpenStore>,
         id: &str,
         max_record_bytes: usize,
         timeout: Duration,
     ) -> Result<EmbeddedTransactionalWriter> {
         let take_over = |reply| Command::InitTransactions { transactional_id: id.to_owned(), reply };
-        let epoch = engine.request(timeout, "taking over a transactional ID", take_over).await?;
-        Ok(EmbeddedTransactionalWriter { engine, transaction: TransactionState::new(id), epoch, max_record_bytes })
+        let epoch = store.request(timeout, "taking over a transactional ID", take_over).await?;
+        Ok(EmbeddedTransactionalWriter { store, transaction: TransactionState::new(id), epoch, max_record_bytes })
     }
 
-    fn id(&self) -> String {
+    fn transactional_id(&self) -> String {
         self.transaction.id().to_owned()
     }
 
     fn group_into_rows(&self, records: &[ProducerRecord]) -> Result<GroupedRecords> {
         let (mut rows, mut positions): (Vec<NewRow>, Vec<_>) = (Vec::new(), Vec::with_capacity(records.len()));
-        let mut open_rows: HashMap<(&str, i32), usize> = HashMap::new();
+        let mut filling_rows: HashMap<(&str, i32), usize> = HashMap::new();
         let (now, mut round_robin) = (now_ms(), 0);
-        let view = self.engine.view();
+        let view = self.store.view();
         for record in records {
             validate_record(record, self.max_record_bytes)?;
             let name: &str = &record.topic;
@@ -62,14 +62,14 @@ impl EmbeddedTransactionalWriter {
             let partition_count =
                 existing_topic.map_or(AUTO_CREATED_PARTITIONS, |(_, topic)| topic.partitions.len() as i32);
             let partition = choose_partition(record, partition_count, &mut round_robin)?;
-            let row_index = open_rows.get(&(name, partition)).copied();
+            let row_index = filling_rows.get(&(name, partition)).copied();
             let row_index = match row_index.filter(|row_index| !rows[*row_index].records.would_overflow(record.size()))
             {
                 Some(row_index) => row_index,
                 None => {
                     let topic = existing_topic.map_or_else(|| name.into(), |(name, _)| Arc::clone(name));
                     rows.push(NewRow { topic, partition, keyless: false, records: RowBuilder::default() });
-                    open_rows.insert((name, partition), rows.len() - 1);
+                    filling_rows.insert((name, partition), rows.len() - 1);
                     rows.len() - 1
                 }
             };
@@ -80,18 +80,19 @@ impl EmbeddedTransactionalWriter {
         Ok(GroupedRecords { rows, positions })
     }
 
+    /// Stores the records and returns the partition and offset of each.
     async fn append(&self, records: &[ProducerRecord]) -> Result<Vec<(i32, i64)>> {
         let GroupedRecords { rows, positions } = self.group_into_rows(records)?;
         let partitions: Vec<i32> = rows.iter().map(|row| row.partition).collect();
         let append =
-            |reply| Command::AppendInTransaction { transactional_id: self.id(), epoch: self.epoch, rows, reply };
-        let bases = self.engine.request(SEND_TIMEOUT, "appending records", append).await?;
-        Ok(positions.into_iter().map(|(row, position)| (partitions[row], bases[row] + position)).collect())
+            |reply| Command::AppendInTransaction { transactional_id: self.transactional_id(), epoch: self.epoch, rows, reply };
+        let base_offsets = self.store.request(SEND_TIMEOUT, "appending records", append).await?;
+        Ok(positions.into_iter().map(|(row, position)| (partitions[row], base_offsets[row] + position)).collect())
     }
 
     async fn end(&self, commit: bool, timeout: Duration) -> Result<()> {
-        let end = |reply| Command::EndTransaction { transactional_id: self.id(), epoch: self.epoch, commit, reply };
-        self.transaction.track_end(self.engine.request(timeout, "ending a transaction", end).await)
+        let end = |reply| Command::EndTransaction { transactional_id: self.transactional_id(), epoch: self.epoch, commit, reply };
+        self.transaction.track_end(self.store.request(timeout, "ending a transaction", end).await)
     }
 }
 
@@ -100,13 +101,13 @@ impl Drop for EmbeddedTransactionalWriter {
     fn drop(&mut self) {
         if let Ok(true) = self.transaction.check_open() {
             let end = |reply| Command::EndTransaction {
-                transactional_id: self.id(),
+                transactional_id: self.transactional_id(),
                 epoch: self.epoch,
                 commit: false,
                 reply,
             };
             // If the writer thread has already exited, the transaction is aborted when the store is next opened.
-            drop(self.engine.queue_command(end));
+            drop(self.store.queue_command(end));
         }
     }
 }
@@ -126,24 +127,26 @@ impl TransactionalWriter for EmbeddedTransactionalWriter {
     async fn send_offsets(&self, group: &str, offsets: &[(TopicPartition, i64)]) -> Result<()> {
         self.transaction.check_begun()?;
         let add = |reply| Command::AddOffsets {
-            transactional_id: self.id(),
+            transactional_id: self.transactional_id(),
             epoch: self.epoch,
             group: group.to_owned(),
             offsets: offsets.to_vec(),
             reply,
         };
-        let added = self.engine.request(SEND_TIMEOUT, "adding offsets", add).await;
+        let added = self.store.request(SEND_TIMEOUT, "adding offsets", add).await;
         self.transaction.track_result(added)
     }
 
     async fn commit(&self, timeout: Duration) -> Result<()> {
         self.transaction.check_begun()?;
-        self.end(true, timeout).await
+        let commit = true;
+        self.end(commit, timeout).await
     }
 
     async fn abort(&self, timeout: Duration) -> Result<()> {
         if self.transaction.check_open()? {
-            self.end(false, timeout).await?;
+            let commit = false;
+            self.end(commit, timeout).await?;
         }
         Ok(())
     }

@@ -12,21 +12,20 @@ use super::wire::Row;
 
 /// Total size of the cache of recent rows. It lets a reader at the end of the log avoid store reads.
 const RECENT_BYTES: usize = 32 << 20;
-/// The allowance for stale entries in `eviction_queue`. They are pruned once the queue is longer than `2 * recent_rows
-/// + EVICTION_QUEUE_SLACK`.
+/// Entries for removed rows are pruned from `eviction_queue` once its length exceeds twice the number of cached rows by
+/// more than this.
 const EVICTION_QUEUE_SLACK: usize = 1024;
 
 /// The durable state of the store. The writer thread updates it and readers query it, under one lock.
 #[derive(Debug, Default)]
 pub(super) struct View {
     pub meta: Meta,
-    /// The newest rows of each partition, contiguous up to the end of the log.
+    /// The newest rows by topic ID and partition, contiguous up to the end of the log.
     recent: HashMap<(u64, i32), VecDeque<Row>>,
-    /// The eviction queue: the partition and base offset of each row in `recent`, oldest first. May include rows that
-    /// were already removed.
+    /// The key and base offset of each row in `recent`, oldest first. May include rows that were already removed.
     eviction_queue: VecDeque<((u64, i32), i64)>,
     recent_bytes: usize,
-    recent_rows: usize,
+    recent_row_count: usize,
     /// Readers to wake, by topic and partition. The topic need not exist.
     watchers: HashMap<Arc<str>, HashMap<i32, Vec<Arc<Notify>>>>,
 }
@@ -51,13 +50,13 @@ impl View {
                     self.wake(&partition_ref.topic, partition_ref.partition);
                 }
                 Effect::Rewritten { partition_ref, removed, .. } => {
-                    if let Some(last) = removed.last() {
-                        self.evict((partition_ref.topic_id, partition_ref.partition), last + 1);
+                    if let Some(last_base) = removed.last() {
+                        self.evict((partition_ref.topic_id, partition_ref.partition), last_base + 1);
                     }
                 }
                 Effect::TopicCreated { name, .. } | Effect::TopicAltered { name, .. } => self.wake_topic(name),
                 Effect::TopicDeleted { name, id } => {
-                    let partitions: Vec<_> = self.recent.keys().filter(|(topic, _)| topic == id).copied().collect();
+                    let partitions: Vec<_> = self.recent.keys().filter(|(topic_id, _)| topic_id == id).copied().collect();
                     partitions.into_iter().for_each(|key| self.evict(key, i64::MAX));
                     self.wake_topic(name);
                 }
@@ -75,7 +74,7 @@ impl View {
         {
             self.evict(key, base + 1);
         }
-        if self.eviction_queue.len() > 2 * self.recent_rows + EVICTION_QUEUE_SLACK {
+        if self.eviction_queue.len() > 2 * self.recent_row_count + EVICTION_QUEUE_SLACK {
             let recent = &self.recent;
             let is_cached = |rows: &VecDeque<Row>, base: i64| rows.binary_search_by_key(&base, |row| row.base).is_ok();
             self.eviction_queue.retain(|(key, base)| recent.get(key).is_some_and(|rows| is_cached(rows, *base)));
@@ -87,7 +86,7 @@ impl View {
         self.recent.entry(key).or_default().push_back(row.clone());
         self.eviction_queue.push_back((key, row.base));
         self.recent_bytes += row.bytes.len();
-        self.recent_rows += 1;
+        self.recent_row_count += 1;
     }
 
     /// Evicts cached rows whose base offset is below `before`.
@@ -95,7 +94,7 @@ impl View {
         let Some(rows) = self.recent.get_mut(&key) else { return };
         while let Some(row) = rows.pop_front_if(|row| row.base < before) {
             self.recent_bytes -= row.bytes.len();
-            self.recent_rows -= 1;
+            self.recent_row_count -= 1;
         }
         if rows.is_empty() {
             self.recent.remove(&key);
@@ -106,11 +105,11 @@ impl View {
     /// store.
     pub(super) fn cached_rows_from(
         &self,
-        id: u64,
+        topic_id: u64,
         partition: i32,
         position: i64,
     ) -> Option<impl Iterator<Item = &Row>> {
-        let rows = self.recent.get(&(id, partition))?;
+        let rows = self.recent.get(&(topic_id, partition))?;
         rows.front().filter(|row| row.base <= position)?;
         let from = rows.partition_point(|row| row.next_offset() <= position);
         Some(rows.range(from..))
@@ -141,7 +140,7 @@ impl View {
     }
 
     #[cfg(test)]
-    pub(super) fn watchers(&self) -> usize {
+    pub(super) fn watcher_count(&self) -> usize {
         self.watchers.values().flat_map(HashMap::values).map(Vec::len).sum()
     }
 

@@ -1,13 +1,14 @@
-//! Defines the on-disk encoding of the embedded store's rows and metadata values. Each row or value starts with a
-//! version byte and is decoded under a size limit.
+//! Defines the on-disk encoding of the embedded store's rows and metadata values. Each row or metadata value starts
+//! with a version byte and is decoded under a size limit.
 //!
 //! A row is one batch of records for one partition: a fixed-width header followed by the records. Record offsets and
 //! timestamps are stored as deltas from the row's base offset and base timestamp. Decoding arbitrary bytes returns
 //! either a value or a [`WireError`], and never allocates memory based on a length field before checking that the input
 //! is that long.
 //!
-//! bincode 2 is unmaintained (RUSTSEC-2025-0141), and its 3.0.0 release is empty. It can be replaced by another crate:
-//! here and in gossip frames, all bincode data follows a version byte and is decoded from slices under a limit.
+//! bincode 2 is unmaintained (RUSTSEC-2025-0141), and its 3.0.0 release is empty. Replacing it remains possible,
+//! because all bincode data follows a version byte, both here and in gossip frames. The data is always decoded from
+//! slices and under a size limit.
 
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian, Varint};
 use bincode::{BorrowDecode, Decode, Encode};
@@ -16,12 +17,12 @@ use bytestring::ByteString;
 
 use crate::{Header, ProducerRecord};
 
-/// The version byte of rows and values. Changing it also requires a new layout version in `tables`.
+/// The version byte of rows and metadata values. Changing it also requires a new layout version in `tables`.
 const VERSION: u8 = 1;
 /// Maximum combined size of a record's key, value and headers, regardless of `message.max.bytes`.
 pub(super) const MAX_RECORD_BYTES: usize = 64 << 20;
 /// Maximum size of a metadata value, such as a topic's settings.
-const MAX_VALUE_BYTES: usize = 1 << 20;
+const MAX_METADATA_BYTES: usize = 1 << 20;
 /// Size of the row header, excluding the version byte.
 const HEADER_BYTES: usize = 44;
 /// The position of the first record in a row.
@@ -32,12 +33,12 @@ const CHECKSUMMED_START: usize = 5;
 /// stay just below a power of two.
 pub(super) const ROW_BYTES: usize = (128 << 10) - 256;
 
-const HEADER_ENCODING: Configuration<LittleEndian, Fixint, Limit<HEADER_BYTES>> =
+const ROW_HEADER_ENCODING: Configuration<LittleEndian, Fixint, Limit<HEADER_BYTES>> =
     bincode::config::standard().with_fixed_int_encoding().with_limit::<HEADER_BYTES>();
 const RECORD_ENCODING: Configuration<LittleEndian, Varint, Limit<{ MAX_RECORD_BYTES + 64 }>> =
     bincode::config::standard().with_limit::<{ MAX_RECORD_BYTES + 64 }>();
-const VALUE_ENCODING: Configuration<LittleEndian, Varint, Limit<MAX_VALUE_BYTES>> =
-    bincode::config::standard().with_limit::<MAX_VALUE_BYTES>();
+const METADATA_ENCODING: Configuration<LittleEndian, Varint, Limit<MAX_METADATA_BYTES>> =
+    bincode::config::standard().with_limit::<MAX_METADATA_BYTES>();
 
 /// An error from decoding stored bytes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -76,11 +77,11 @@ struct WireRecord<'a> {
     timestamp_delta: i64,
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
-    headers: u32,
+    header_count: u32,
 }
 
 #[derive(Encode, BorrowDecode)]
-struct WireHeader<'a> {
+struct WireRecordHeader<'a> {
     name: &'a [u8],
     value: Option<&'a [u8]>,
 }
@@ -153,10 +154,10 @@ impl RowBuilder {
         self.last_delta = delta;
         self.count += 1;
         let timestamp_delta = timestamp.wrapping_sub(self.base_timestamp);
-        let record = WireRecord { offset_delta: delta, timestamp_delta, key, value, headers: headers.len() as u32 };
+        let record = WireRecord { offset_delta: delta, timestamp_delta, key, value, header_count: headers.len() as u32 };
         append_encoded(&mut self.bytes, record);
         for (name, value) in headers {
-            append_encoded(&mut self.bytes, WireHeader { name: name.as_bytes(), value: value.as_deref() });
+            append_encoded(&mut self.bytes, WireRecordHeader { name: name.as_bytes(), value: value.as_deref() });
         }
     }
 
@@ -172,6 +173,7 @@ impl RowBuilder {
             delete_horizon,
         };
         self.bytes[0] = VERSION;
+        // The checksum covers the other header fields, so the header is written twice.
         write_header(&mut self.bytes, &header);
         header.checksum = crc32fast::hash(&self.bytes[CHECKSUMMED_START..]);
         write_header(&mut self.bytes, &header);
@@ -181,7 +183,7 @@ impl RowBuilder {
 
 fn write_header(bytes: &mut [u8], header: &RowHeader) {
     // The header's integers have a fixed width that adds up to exactly this size, which a test verifies.
-    bincode::encode_into_slice(header, &mut bytes[1..RECORDS_START], HEADER_ENCODING)
+    bincode::encode_into_slice(header, &mut bytes[1..RECORDS_START], ROW_HEADER_ENCODING)
         .expect("the header has a fixed width");
 }
 
@@ -195,7 +197,7 @@ pub(super) struct Row {
 }
 
 impl Row {
-    /// Validates the version, checksum and header. Use [`Row::records`] to decode the records.
+    /// Validates the version, checksum and header. Use [`Row::record_decoder`] to decode the records.
     pub(super) fn parse(base: i64, bytes: Bytes) -> Result<Row, WireError> {
         let row = Row::without_checksum_check(base, bytes)?;
         match crc32fast::hash(&row.bytes[CHECKSUMMED_START..]) == row.header.checksum {
@@ -233,7 +235,7 @@ pub(super) fn decode_header(bytes: &[u8]) -> Result<RowHeader, WireError> {
     }
     let header = bytes.get(1..RECORDS_START).ok_or(WireError::Short(bytes.len()))?;
     let (header, _): (RowHeader, usize) =
-        bincode::decode_from_slice(header, HEADER_ENCODING).map_err(|error| WireError::Malformed(error.to_string()))?;
+        bincode::decode_from_slice(header, ROW_HEADER_ENCODING).map_err(|error| WireError::Malformed(error.to_string()))?;
     Ok(header)
 }
 
@@ -257,7 +259,7 @@ impl RecordDecoder {
     }
 
     /// Decodes the next record. No further records can be read after an error.
-    // not an `Iterator`: an error ends the iteration and callers must handle it
+    // This is not an `Iterator`, because an error ends the iteration and callers must handle it.
     #[allow(clippy::should_implement_trait)]
     pub(super) fn next(&mut self) -> Result<Option<RowRecord>, WireError> {
         if self.remaining == 0 {
@@ -288,8 +290,8 @@ impl RecordDecoder {
             )));
         }
         let mut headers = Vec::new();
-        for _ in 0..record.headers {
-            let header: WireHeader = Self::read(bytes, &mut position)?;
+        for _ in 0..record.header_count {
+            let header: WireRecordHeader = Self::read(bytes, &mut position)?;
             let name = ByteString::try_from(bytes.slice_ref(header.name))
                 .map_err(|error| WireError::Malformed(format!("at byte {position}: invalid header name: {error}")))?;
             headers.push((name, header.value.map(|value| bytes.slice_ref(value))));
@@ -343,7 +345,7 @@ pub(super) fn decode_value<T: Decode<()>>(bytes: &[u8]) -> Result<T, WireError> 
     match bytes.split_first() {
         None => Err(WireError::Short(0)),
         Some((&VERSION, rest)) => {
-            let (value, length) = bincode::decode_from_slice(rest, VALUE_ENCODING)
+            let (value, length) = bincode::decode_from_slice(rest, METADATA_ENCODING)
                 .map_err(|error: bincode::error::DecodeError| WireError::Malformed(error.to_string()))?;
             match length == rest.len() {
                 true => Ok(value),
@@ -363,7 +365,8 @@ pub fn encode_row(records: &[ProducerRecord]) -> Bytes {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         row.push(delta, record.timestamp.unwrap_or_default(), key, value, &record.headers);
     }
-    row.finish(0, 0)
+    let (no_transaction, no_delete_horizon) = (0, 0);
+    row.finish(no_transaction, no_delete_horizon)
 }
 
 /// Decodes a row, ignoring its checksum, and returns the number of records.
@@ -403,13 +406,13 @@ mod tests {
         Ok(all)
     }
 
-    fn bytes() -> impl Strategy<Value = Option<Bytes>> {
+    fn optional_bytes() -> impl Strategy<Value = Option<Bytes>> {
         proptest::option::of(proptest::collection::vec(any::<u8>(), 0..40).prop_map(Bytes::from))
     }
 
     fn records() -> impl Strategy<Value = Vec<RowRecord>> {
-        let headers = proptest::collection::vec(("[a-zü]{0,4}".prop_map(ByteString::from), bytes()), 0..3);
-        let record = (0..5u32, any::<i64>(), bytes(), bytes(), headers);
+        let headers = proptest::collection::vec(("[a-zü]{0,4}".prop_map(ByteString::from), optional_bytes()), 0..3);
+        let record = (0..5u32, any::<i64>(), optional_bytes(), optional_bytes(), headers);
         proptest::collection::vec(record, 1..20).prop_map(|records| {
             let mut offset = 0;
             let assign_offset = |(gap, timestamp, key, value, headers)| {
@@ -467,7 +470,8 @@ mod tests {
         builder.push(0, 0, None, None, &[]);
         let mut bytes = builder.finish(0, 0).to_vec();
         bytes.truncate(RECORDS_START);
-        // A key of 2^60 bytes, then a record that claims four billion headers.
+        // The first record claims a key of 2^60 bytes, and the second claims four billion headers. In bincode, the byte
+        // 253 precedes a `u64` and 252 precedes a `u32`.
         let hostile = [
             [&[0, 0, 1, 253][..], &(1u64 << 60).to_le_bytes()].concat(),
             [&[0, 0, 0, 0, 252][..], &u32::MAX.to_le_bytes()].concat(),

@@ -18,17 +18,18 @@ use crate::inbox::{Inbox, InboxState};
 use crate::rules::{AUTO_CREATED_PARTITIONS, choose_partition, is_compacted, missing_key_error, now_ms, record_error};
 use crate::{Ack, BackendError, ProducerRecord, RecordWriter, Result};
 
-/// A row with the sequence numbers of its records. Reports a failure to its handle if it is dropped before being
-/// acknowledged.
+/// A row with the sequence numbers of its records. If it is dropped before its result has been reported to the inbox,
+/// it reports a failure.
 pub(super) struct Batch {
     inbox: Arc<Inbox>,
     topic: Arc<str>,
     partition: i32,
+    /// Whether any record has no key.
     keyless: bool,
     records: RowBuilder,
     /// The sequence numbers of the records, as consecutive ranges.
     sequence_ranges: Vec<SequenceRange>,
-    acknowledged: bool,
+    is_reported: bool,
 }
 
 /// A range of records with consecutive sequence numbers within one row.
@@ -48,7 +49,7 @@ impl Batch {
             keyless: false,
             records: RowBuilder::default(),
             sequence_ranges: Vec::with_capacity(1),
-            acknowledged: false,
+            is_reported: false,
         }
     }
 
@@ -77,7 +78,7 @@ impl Batch {
 
     /// Acknowledges the records as durable, starting at offset `base`.
     pub(super) fn delivered(mut self, base: i64) {
-        self.acknowledged = true;
+        self.is_reported = true;
         let mut offset = base;
         self.inbox.update(|state| {
             for range in &self.sequence_ranges {
@@ -93,7 +94,7 @@ impl Batch {
     }
 
     fn report_failure(&mut self, error: &BackendError, update_state: impl FnOnce(&mut InboxState)) {
-        if !std::mem::replace(&mut self.acknowledged, true) {
+        if !std::mem::replace(&mut self.is_reported, true) {
             self.inbox.update(|state| {
                 update_state(state);
                 for range in &self.sequence_ranges {
@@ -128,7 +129,7 @@ pub(super) struct WriterQueue {
 struct Pending {
     batches: Vec<Batch>,
     /// Index into `batches` of the batch being filled for each topic and partition.
-    open: HashMap<(Arc<str>, i32), usize>,
+    filling: HashMap<(Arc<str>, i32), usize>,
     bytes: usize,
     /// Whether the writer thread has been notified of this queue.
     notified: bool,
@@ -158,7 +159,7 @@ impl WriterQueue {
 
 impl Pending {
     fn drain_into(&mut self, batches: &mut Vec<Batch>) {
-        self.open.clear();
+        self.filling.clear();
         self.bytes = 0;
         batches.append(&mut self.batches);
     }
@@ -169,7 +170,7 @@ impl Pending {
 /// its owner has collected the failures with `take_acks`.
 pub(super) fn fail_and_purge(queues: &[Arc<WriterQueue>], batches: impl Iterator<Item = Batch>, error: &BackendError) {
     let mut locked_queues: Vec<_> = queues.iter().map(|queue| queue.pending.lock()).collect();
-    batches.for_each(|mut batch| batch.report_failure(error, InboxState::mark_returned));
+    batches.for_each(|mut batch| batch.report_failure(error, InboxState::mark_resend_needed));
     let mut queued_later = Vec::new();
     locked_queues.iter_mut().for_each(|pending| pending.drain_into(&mut queued_later));
     queued_later.into_iter().for_each(|batch| batch.failed(&BackendError::Purged));
@@ -206,18 +207,19 @@ pub(super) fn validate_record(record: &ProducerRecord, max_record_bytes: usize) 
 }
 
 pub(super) struct EmbeddedWriter {
-    engine: Arc<OpenStore>,
+    store: Arc<OpenStore>,
     queue: Arc<WriterQueue>,
     inbox: Arc<Inbox>,
     max_record_bytes: usize,
 }
 
 impl EmbeddedWriter {
-    pub(super) fn new(engine: Arc<OpenStore>, max_bytes: usize, max_record_bytes: usize) -> EmbeddedWriter {
-        EmbeddedWriter { engine, queue: Arc::default(), inbox: Arc::new(Inbox::new(max_bytes)), max_record_bytes }
+    pub(super) fn new(store: Arc<OpenStore>, max_bytes: usize, max_record_bytes: usize) -> EmbeddedWriter {
+        EmbeddedWriter { store, queue: Arc::default(), inbox: Arc::new(Inbox::new(max_bytes)), max_record_bytes }
     }
 
-    /// Queues one record. Returns `false` if the handle has no capacity for it.
+    /// Accepts one record. Returns `false` if the handle has no capacity for it. A record without a key for a compacted
+    /// topic is accepted, but is reported as failed instead of being queued.
     fn queue_one(
         &self,
         pending: &mut Pending,
@@ -234,23 +236,23 @@ impl EmbeddedWriter {
         let partition = choose_partition(record, topic.partitions, &mut pending.round_robin)?;
         let sequence = inbox.reserve(size);
         if topic.compacted && record.key.is_none() {
-            inbox.failed(sequence, size, missing_key_error(&topic.name));
+            inbox.mark_failed(sequence, size, missing_key_error(&topic.name));
             return Ok(true);
         }
-        let Pending { batches, open, bytes, .. } = pending;
+        let Pending { batches, filling, bytes, .. } = pending;
         *bytes += size;
         // Fast path: a record usually goes to the same row as the previous one.
         let continues_last_batch =
             batches.last().is_some_and(|batch| batch.partition == partition && *batch.topic == *topic.name);
         let batch_index = match continues_last_batch {
             true => Some(batches.len() - 1),
-            false => open.get(&(Arc::clone(&topic.name), partition)).copied(),
+            false => filling.get(&(Arc::clone(&topic.name), partition)).copied(),
         };
         let batch_index = match batch_index.filter(|batch_index| !batches[*batch_index].records.would_overflow(size)) {
             Some(batch_index) => batch_index,
             None => {
                 batches.push(Batch::new(&self.inbox, &topic.name, partition));
-                open.insert((Arc::clone(&topic.name), partition), batches.len() - 1);
+                filling.insert((Arc::clone(&topic.name), partition), batches.len() - 1);
                 batches.len() - 1
             }
         };
@@ -263,21 +265,21 @@ impl EmbeddedWriter {
 impl RecordWriter for EmbeddedWriter {
     fn send(&self, records: &[ProducerRecord]) -> Result<usize> {
         let Some(first) = records.first() else { return Ok(0) };
-        let mut cached_topic = CachedTopic::lookup(&self.engine, &first.topic);
+        let mut cached_topic = CachedTopic::lookup(&self.store, &first.topic);
         let now = now_ms();
         let (mut accepted, mut rejection) = (0, None);
         let mut pending = self.queue.pending.lock();
         let should_notify = {
             let mut inbox = self.inbox.lock();
-            if inbox.revoked() {
+            if inbox.is_revoked() {
                 return Err(BackendError::Revoked);
             }
-            if inbox.has_returned_records() {
+            if inbox.has_records_to_resend() {
                 return Ok(0);
             }
             for record in records {
                 if *record.topic != *cached_topic.name {
-                    cached_topic = CachedTopic::lookup(&self.engine, &record.topic);
+                    cached_topic = CachedTopic::lookup(&self.store, &record.topic);
                 }
                 match self.queue_one(&mut pending, &mut inbox, record, &cached_topic, now) {
                     Ok(true) => accepted += 1,
@@ -291,9 +293,9 @@ impl RecordWriter for EmbeddedWriter {
             !pending.batches.is_empty() && !std::mem::replace(&mut pending.notified, true)
         };
         drop(pending);
-        // Wake the waiter, since rejecting a record may already have produced an acknowledgement.
+        // An empty update wakes the handle's owner if `queue_one` has already reported a record as failed.
         self.inbox.update(|_| {});
-        if should_notify && let Err(error) = self.engine.notify_pending(&self.queue) {
+        if should_notify && let Err(error) = self.store.notify_pending(&self.queue) {
             self.queue.purge();
             return Err(error);
         }

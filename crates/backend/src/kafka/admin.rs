@@ -31,8 +31,8 @@ const CONNECTION_FAILURE_PHRASES: [&str; 3] = ["Connect to ", "Failed to resolve
 /// Adds a troubleshooting hint to a librdkafka connection error that has none.
 ///
 /// A broker that is contacted with the wrong security protocol just closes the connection. (librdkafka 2.12.1 has a
-/// hint for this case but no longer detects it.) Other kinds of servers send a response, and librdkafka misreads its
-/// first bytes as a length.
+/// hint for this case but no longer detects it.) A server that is not a broker sends a response, and librdkafka
+/// misreads its first bytes as a length.
 fn with_hint(connection_error: &str, bootstrap_servers: &str) -> String {
     if let Some((prefix, _)) = connection_error.split_once("Invalid response size") {
         return format!(
@@ -60,8 +60,8 @@ fn with_hint(connection_error: &str, bootstrap_servers: &str) -> String {
     connection_error.to_owned()
 }
 
-/// Returns whether the unreachable address was advertised by the brokers, such as `kafka:9092` in `kafka:9092/1: Failed
-/// to resolve`. A configured address either has no broker ID after the slash or appears in `bootstrap_servers`.
+/// Returns whether the unreachable address was advertised by the brokers, not configured by the user. An advertised
+/// address is missing from `bootstrap_servers` and is followed by a broker ID, as in `kafka:9092/1: Failed to resolve`.
 fn is_advertised_address(connection_error: &str, bootstrap_servers: &str) -> bool {
     let name = connection_error.split(": ").next().unwrap_or_default();
     let name = name.split_once("://").map_or(name, |(_, name)| name);
@@ -100,7 +100,8 @@ impl KafkaAdmin {
         self.group_clients[(hash % self.group_clients.len() as u64) as usize].get()
     }
 
-    /// Fetches a group's offsets, waiting until no open transaction can change them.
+    /// Fetches a group's offsets, waiting until no open transaction can change them. If `partitions` is `None`, fetches
+    /// all offsets of the group.
     async fn stable_offsets(
         &self,
         group: &str,
@@ -290,7 +291,7 @@ mod tests {
     async fn client_stuck_on_old_coordinator_is_replaced() {
         let cluster = MockCluster::new(1).unwrap();
         cluster.create_topic("t", 1, 1).unwrap();
-        // More errors than a client can consume in its first second.
+        // A client is replaced only after its first second, so inject enough errors to last longer than that.
         cluster.request_errors(RDKafkaApiKey::OffsetFetch, &[RD_KAFKA_RESP_ERR_NOT_COORDINATOR; 60]);
         let settings = ClientSettings::from([("bootstrap.servers".into(), cluster.bootstrap_servers())]);
         let client = AdminClient::new(&settings, Isolation::ReadCommitted);
@@ -336,7 +337,7 @@ mod tests {
 
     #[test]
     fn connection_errors_include_hint() {
-        let remedy = |connection_error: &str| {
+        let appended_hint = |connection_error: &str| {
             with_hint(connection_error, "localhost:9092,b:1").strip_prefix(connection_error).map(str::to_owned)
         };
         for (connection_error, expected_hint) in [
@@ -345,8 +346,8 @@ mod tests {
             ("kafka:9092/1: Failed to resolve 'kafka:9092': Name or service not known", "advertised.listeners"),
             ("ssl://kafka:9092/1: Connect to ipv4#127.0.0.1:9092 failed: refused", "advertised.listeners"),
         ] {
-            let remedy = remedy(connection_error).unwrap_or_default();
-            assert!(remedy.contains(expected_hint), "{connection_error}: {remedy}");
+            let hint = appended_hint(connection_error).unwrap_or_default();
+            assert!(hint.contains(expected_hint), "{connection_error}: {hint}");
         }
         for connection_error in [
             "a:1/bootstrap: SSL handshake failed",
@@ -354,12 +355,12 @@ mod tests {
             "localhost:9092/1: Connect to ipv4#127.0.0.1:9092 failed: refused",
             "kafka:9092/1: SASL authentication error",
         ] {
-            assert_eq!(remedy(connection_error).as_deref(), Some(""), "{connection_error}");
+            assert_eq!(appended_hint(connection_error).as_deref(), Some(""), "{connection_error}");
         }
         // The error caused by an HTTP server. Raising the size limit would not help.
-        let other = "a:80/bootstrap: Receive failed: Invalid response size 1213486160 (0..100000000): increase \
+        let http_error = "a:80/bootstrap: Receive failed: Invalid response size 1213486160 (0..100000000): increase \
                      receive.message.max.bytes";
-        let message = with_hint(other, "a:80");
+        let message = with_hint(http_error, "a:80");
         assert!(
             message.starts_with("a:80/bootstrap: Receive failed: the response") && !message.contains("increase"),
             "{message}"

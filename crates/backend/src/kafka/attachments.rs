@@ -19,8 +19,8 @@ use crate::{BackendError, Result};
 pub(super) struct PoolAttachments {
     /// Never empty, even with no partitions assigned, so that a consumer stays open.
     attachments: Vec<Attachment>,
-    /// The attachment that is polled first next time, so that none is starved.
-    next: usize,
+    /// An index into `attachments`, modulo its length. It advances on every poll, so that no attachment is starved.
+    first_to_poll: usize,
     wake: Arc<Notify>,
     pool: Arc<ConsumerPool>,
     /// Whether the only attachment is to a dedicated consumer.
@@ -51,7 +51,7 @@ impl Attachment {
     /// Starts reading these partitions. The consumer may not have metadata for their topics yet.
     fn add(&mut self, partitions: &[(TopicPartition, i64)]) -> Result<()> {
         let topics = partitions.iter().map(|(partition, _)| &*partition.topic).collect();
-        // Request metadata first: librdkafka treats assigned topics as already known.
+        // Request metadata first. Once a topic is assigned, librdkafka treats it as known and sends no request.
         let _topic_handles = self.client.consumer().request_metadata(&topics)?;
         self.add_without_metadata_request(partitions)
     }
@@ -89,7 +89,7 @@ impl PoolAttachments {
     /// Attaches to one of the pool's consumers, with no partitions.
     pub(super) fn new(pool: Arc<ConsumerPool>, wake: &Arc<Notify>) -> Result<PoolAttachments> {
         let attachment = Attachment::new(pool.any_consumer()?, wake)?;
-        Ok(PoolAttachments { attachments: vec![attachment], next: 0, wake: Arc::clone(wake), pool, dedicated: false })
+        Ok(PoolAttachments { attachments: vec![attachment], first_to_poll: 0, wake: Arc::clone(wake), pool, dedicated: false })
     }
 
     /// Replaces the assignment with these partitions.
@@ -108,6 +108,7 @@ impl PoolAttachments {
         let allocations = self.pool.allocate(&topic_partitions)?;
         let mut outcome = Ok(());
         for (client, allocated) in allocations {
+            // After a failure, release this allocation and all remaining ones.
             if outcome.is_ok() {
                 outcome = self.add_to_consumer(&client, &select_offsets(partitions, &allocated));
             }
@@ -140,7 +141,8 @@ impl PoolAttachments {
         }
     }
 
-    /// Releases these partitions. They must not be paused, because the next reader would unknowingly inherit the pause.
+    /// Releases these partitions to the pool. The caller must first resume any that are paused, because the next reader
+    /// would inherit the pause.
     pub(super) fn remove(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         self.attachments.iter_mut().try_for_each(|attachment| {
             let subset = attachment.assigned_subset(partitions);
@@ -186,7 +188,7 @@ impl PoolAttachments {
     pub(super) fn take(&mut self, max: usize, mut on_messages: impl FnMut(&[Message<'_>])) -> usize {
         let mut taken = 0;
         for step in 0..self.attachments.len() {
-            let index = (self.next + step) % self.attachments.len();
+            let index = (self.first_to_poll + step) % self.attachments.len();
             if taken < max {
                 let Attachment { messages, client, .. } = &mut self.attachments[index];
                 let received = messages.take(max - taken, &mut on_messages);
@@ -196,7 +198,7 @@ impl PoolAttachments {
                 taken += received;
             }
         }
-        self.next = self.next.wrapping_add(1);
+        self.first_to_poll = self.first_to_poll.wrapping_add(1);
         taken
     }
 

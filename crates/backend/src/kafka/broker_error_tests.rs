@@ -80,7 +80,8 @@ impl RequestOutcome {
 }
 
 /// For each code, runs the request against a cluster that returns the code [`INJECTED_ERROR_COUNT`] times, and asserts
-/// the expected outcome. `broker_only_cases` holds codes that librdkafka does not define.
+/// the expected outcome. An error message must contain `expected_name`. `broker_only_cases` holds codes that librdkafka
+/// does not define.
 async fn assert_outcomes<T, F: Future<Output = Result<T>>>(
     api: Api,
     expected_name: &str,
@@ -89,13 +90,13 @@ async fn assert_outcomes<T, F: Future<Output = Result<T>>>(
     request: impl Fn(Arc<dyn Backend>, Box<dyn FnOnce()>) -> F,
 ) {
     let run_case = async |(code, expected): (i32, RequestOutcome)| {
-        let brokers: Rc<BaseProducer> =
+        let mock_owner: Rc<BaseProducer> =
             Rc::new(ClientConfig::new().set("test.mock.num.brokers", "1").create().unwrap());
-        let cluster = brokers.client().mock_cluster().expect("the client has a mock cluster");
+        let cluster = mock_owner.client().mock_cluster().expect("the client has a mock cluster");
         cluster.create_topic("orders", 1, 1).unwrap();
         let backend: Arc<dyn Backend> = open(&cluster.bootstrap_servers(), &ClientSettings::new()).unwrap();
-        let mock_errors = Rc::clone(&brokers);
-        let inject_error = Box::new(move || push_mock_errors(mock_errors.client(), api, &[code; INJECTED_ERROR_COUNT]));
+        let injector = Rc::clone(&mock_owner);
+        let inject_error = Box::new(move || push_mock_errors(injector.client(), api, &[code; INJECTED_ERROR_COUNT]));
         let (found, text) = match tokio::time::timeout(TIMEOUT, request(backend, inject_error)).await {
             Ok(result) => {
                 (RequestOutcome::from_result(&result), result.err().map(|error| error.to_string()).unwrap_or_default())
@@ -195,10 +196,10 @@ async fn oversized_batch_is_retried_smaller_unless_single_record() {
 async fn transaction_reports_oversized_batch() {
     let (cluster, backend) = cluster();
     let writer = backend.transactional_writer(&ClientSettings::new(), TRANSACTIONAL_ID, TIMEOUT).await.unwrap();
-    let records = pipelined_writer(&writer, 1 << 20).unwrap();
+    let handle = pipelined_writer(&writer, 1 << 20).unwrap();
     writer.begin().unwrap();
     cluster.request_errors(Api::Produce, &[RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE]);
-    let reason = match write_with(&*records).await {
+    let reason = match write_with(&*handle).await {
         Err(BackendError::Purged) => writer.abort_reason(),
         written => written.err(),
     };
@@ -254,7 +255,7 @@ async fn writes_resume_after_topic_is_temporarily_unknown() {
     let frequent_refresh = frequent_refresh.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     let writer = backend.writer(&frequent_refresh, 1 << 20).unwrap();
     write_with(&*writer).await.unwrap();
-    for (topic_error, expected) in
+    for (topic_error, should_succeed) in
         [(RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART, false), (RD_KAFKA_RESP_ERR_NO_ERROR, true)]
     {
         cluster.topic_error("orders", topic_error).unwrap();
@@ -262,7 +263,7 @@ async fn writes_resume_after_topic_is_temporarily_unknown() {
             loop {
                 let written = write_with(&*writer).await;
                 assert!(written.as_ref().err().is_none_or(BackendError::is_retriable), "{written:?}");
-                if written.is_ok() == expected {
+                if written.is_ok() == should_succeed {
                     return;
                 }
                 // Poll with a timeout, because a metadata refresh triggers no notification.
@@ -325,24 +326,30 @@ async fn fetch_error_codes() {
     .await;
 }
 
-/// Runs a transaction with one record, and injects the error before initializing (step 0), sending (1) or committing
-/// (2). Transaction-level errors do not name a topic. In production, the caller (`TopicLog`) adds the topic names to
-/// the message.
-async fn transaction(backend: Arc<dyn Backend>, fail_at_step: usize, inject_error: Box<dyn FnOnce()>) -> Result<()> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TransactionStep {
+    Init,
+    Send,
+    Commit,
+}
+
+/// Runs a transaction with one record, and injects the error before `fail_at_step`. Transaction-level errors do not
+/// name a topic. In production, the caller (`TopicLog`) adds the topic names to the message.
+async fn transaction(backend: Arc<dyn Backend>, fail_at_step: TransactionStep, inject_error: Box<dyn FnOnce()>) -> Result<()> {
     let mut inject_error = Some(inject_error);
-    let mut step = |number| {
-        if number == fail_at_step
+    let mut inject_if_at = |step: TransactionStep| {
+        if step == fail_at_step
             && let Some(inject_error) = inject_error.take()
         {
             inject_error();
         }
     };
-    step(0);
+    inject_if_at(TransactionStep::Init);
     let writer = backend.transactional_writer(&ClientSettings::new(), TRANSACTIONAL_ID, TIMEOUT).await?;
     writer.begin()?;
-    step(1);
+    inject_if_at(TransactionStep::Send);
     writer.send(&[record()]).await?;
-    step(2);
+    inject_if_at(TransactionStep::Commit);
     writer.commit(TIMEOUT).await
 }
 
@@ -362,7 +369,7 @@ async fn init_producer_id_error_codes() {
         "",
         &cases,
         &[(TRANSACTION_ABORTABLE, Done)],
-        async |backend, inject_error| transaction(backend, 0, inject_error).await,
+        async |backend, inject_error| transaction(backend, TransactionStep::Init, inject_error).await,
     )
     .await;
 }
@@ -399,7 +406,7 @@ async fn add_partitions_to_txn_error_codes() {
     ];
     let broker_only_cases = [(TRANSACTION_ABORTABLE, Abortable), (TRANSACTIONAL_ID_NOT_FOUND, Rejected)];
     assert_outcomes(Api::AddPartitionsToTxn, "orders", &cases, &broker_only_cases, async |backend, inject_error| {
-        transaction(backend, 1, inject_error).await
+        transaction(backend, TransactionStep::Send, inject_error).await
     })
     .await;
 }
@@ -418,7 +425,7 @@ async fn end_txn_error_codes() {
     ];
     let broker_only_cases = [(TRANSACTION_ABORTABLE, Abortable), (TRANSACTIONAL_ID_NOT_FOUND, Rejected)];
     assert_outcomes(Api::EndTxn, "", &cases, &broker_only_cases, async |backend, inject_error| {
-        transaction(backend, 2, inject_error).await
+        transaction(backend, TransactionStep::Commit, inject_error).await
     })
     .await;
 }

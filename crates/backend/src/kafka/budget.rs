@@ -2,9 +2,9 @@
 //! "handle".
 //!
 //! All handles share the client's single queue. A few tasks whose partitions are unavailable (no leader, or too few
-//! replicas) could fill it and block all the others. Each handle may therefore always use its fair share of the limit,
-//! and may use more only while the total is below the limit. The total never exceeds twice the limit, plus one
-//! oversized record per handle.
+//! replicas) could fill it and block all the others. Each handle therefore has a fair share: the limit divided by the
+//! number of handles. It may always use that share, and may use more only while the total is below the limit. The total
+//! never exceeds twice the limit, plus one oversized record per handle.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -12,28 +12,28 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub(super) struct InFlightBudget {
     max_bytes: usize,
     reserved_bytes: AtomicUsize,
-    handles: AtomicUsize,
+    handle_count: AtomicUsize,
 }
 
 impl InFlightBudget {
     pub(super) fn new(max_bytes: usize) -> InFlightBudget {
-        InFlightBudget { max_bytes, reserved_bytes: AtomicUsize::new(0), handles: AtomicUsize::new(0) }
+        InFlightBudget { max_bytes, reserved_bytes: AtomicUsize::new(0), handle_count: AtomicUsize::new(0) }
     }
 
     /// Registers a handle.
     pub(super) fn add_handle(&self) {
-        self.handles.fetch_add(1, Ordering::Relaxed);
+        self.handle_count.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Unregisters a handle. Its bytes in flight are still released as usual.
     pub(super) fn remove_handle(&self) {
-        self.handles.fetch_sub(1, Ordering::Relaxed);
+        self.handle_count.fetch_sub(1, Ordering::Relaxed);
     }
 
     /// Reserves up to `wanted` bytes for a handle that already has `handle_bytes` bytes in flight. Returns the number
     /// granted.
     pub(super) fn reserve(&self, handle_bytes: usize, wanted: usize) -> usize {
-        let share = self.max_bytes / self.handles.load(Ordering::Relaxed).max(1);
+        let share = self.max_bytes / self.handle_count.load(Ordering::Relaxed).max(1);
         let (mut granted, unused_share) = (0, share.saturating_sub(handle_bytes));
         let reserve = |total_reserved: usize| {
             granted = wanted.min(unused_share.max(self.max_bytes.saturating_sub(total_reserved)));

@@ -12,14 +12,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Number of records a sink must read within [`WINDOW`] to count as having a backlog. This equals the prefetch limit
-/// (`queued.min.messages`); below it, the partition is part of every fetch request and cannot stall.
+/// (`queued.min.messages`); with fewer records, the prefetch queue never fills, so the partition is part of every fetch
+/// request and cannot stall.
 const BACKLOG_RECORDS: u64 = 20_000;
 /// The same threshold in bytes (`queued.max.messages.kbytes`).
 const BACKLOG_BYTES: u64 = 8 << 20;
 /// The period over which a sink's reads are measured.
 const WINDOW: Duration = Duration::from_secs(1);
 /// The part of [`WINDOW`] that must have passed before a sink moves. A brief burst does not justify a new client.
-const MIN_WINDOW: Duration = Duration::from_millis(200);
+const MIN_ELAPSED: Duration = Duration::from_millis(200);
 /// How full the sink's reads must be on average for it to move, as a percentage of the records that it asked for.
 const FILLED_PERCENT: u64 = 75;
 /// A read of this many bytes counts as full. With large records, the prefetch queue holds fewer records than one read
@@ -46,7 +47,7 @@ pub(super) struct CatchUpDetector {
     window_started_at: Instant,
     records: u64,
     bytes: u64,
-    capacity: u64,
+    requested_records: u64,
     last_full_read_at: Instant,
 }
 
@@ -57,21 +58,21 @@ impl CatchUpDetector {
             window_started_at: now,
             records: 0,
             bytes: 0,
-            capacity: 0,
+            requested_records: 0,
             last_full_read_at: now,
         }
     }
 
-    /// Records a read that returned `records` out of at most `capacity` records, totalling `bytes`.
-    pub(super) fn record_read(&mut self, records: usize, bytes: usize, capacity: usize, now: Instant) {
+    /// Records a read that returned `records` out of the `max_records` requested, totalling `bytes`.
+    pub(super) fn record_read(&mut self, records: usize, bytes: usize, max_records: usize, now: Instant) {
         if now.saturating_duration_since(self.window_started_at) > WINDOW {
-            (self.window_started_at, self.records, self.bytes, self.capacity) = (now, 0, 0, 0);
+            (self.window_started_at, self.records, self.bytes, self.requested_records) = (now, 0, 0, 0);
         }
-        let capacity = if bytes >= FULL_READ_BYTES { records } else { capacity };
+        let max_records = if bytes >= FULL_READ_BYTES { records } else { max_records };
         self.records += records as u64;
         self.bytes += bytes as u64;
-        self.capacity += capacity as u64;
-        if records >= capacity {
+        self.requested_records += max_records as u64;
+        if records >= max_records {
             self.last_full_read_at = now;
         }
     }
@@ -80,10 +81,10 @@ impl CatchUpDetector {
     /// prefetched records.
     pub(super) fn decide(&self, now: Instant) -> Migration {
         let elapsed = now.saturating_duration_since(self.window_started_at);
-        let reads_were_full = self.records * 100 >= self.capacity * FILLED_PERCENT;
+        let reads_were_full = self.records * 100 >= self.requested_records * FILLED_PERCENT;
         let has_backlog = self.records >= BACKLOG_RECORDS || self.bytes >= BACKLOG_BYTES;
         match self.dedicated {
-            false if has_backlog && reads_were_full && elapsed >= MIN_WINDOW && elapsed <= WINDOW => {
+            false if has_backlog && reads_were_full && elapsed >= MIN_ELAPSED && elapsed <= WINDOW => {
                 Migration::ToDedicated
             }
             true if now.saturating_duration_since(self.last_full_read_at) >= COOLDOWN => Migration::ToPool,
@@ -103,15 +104,15 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// Replays reads, given as milliseconds since the previous read, record count and capacity, and returns the
-    /// resulting decision.
+    /// Replays reads, given as milliseconds since the previous read, records returned and records requested, and
+    /// returns the resulting decision.
     fn decision_after(reads: impl IntoIterator<Item = (u32, usize, usize)>, dedicated: bool) -> Migration {
         let mut now = Instant::now();
         let mut detector = CatchUpDetector::new(now);
         detector.reset(dedicated, now);
-        for (since, records, capacity) in reads {
-            now += MS * since;
-            detector.record_read(records, 100 * records, capacity, now);
+        for (ms_since_previous, records, max_records) in reads {
+            now += MS * ms_since_previous;
+            detector.record_read(records, 100 * records, max_records, now);
         }
         detector.decide(now + MS)
     }

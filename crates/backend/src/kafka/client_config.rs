@@ -19,8 +19,8 @@ const FOREVER_MS: &str = "2147483647";
 /// drop idle connections (Azure's after four minutes), which would make the next request time out.
 const IDLE_MS: &str = "180000";
 /// How long a producer assumes that a missing topic is still being created. After that, its records fail and are resent
-/// until the topic exists. A topic wrongly reported as missing stays marked as missing for the same time, so
-/// librdkafka's default would stall a source for 30 s.
+/// until the topic exists. librdkafka also waits this long before it notices that a topic was wrongly reported as
+/// missing, so its default would stall a source for 30 s.
 const TOPIC_MISSING_MS: &str = "5000";
 /// Transaction timeouts to try in order if the brokers reject the configured one. The first is the brokers' default
 /// maximum, for sources that request more. The last is librdkafka's minimum, which is still enough for the worker's own
@@ -28,36 +28,38 @@ const TOPIC_MISSING_MS: &str = "5000";
 const FALLBACK_TRANSACTION_TIMEOUTS_MS: [&str; 4] = ["900000", "60000", "10000", "1000"];
 /// librdkafka's default of `transaction.timeout.ms`.
 const DEFAULT_TRANSACTION_TIMEOUT_MS: usize = 60_000;
-/// librdkafka's default `socket.timeout.ms` for non-transactional clients. It is applied to transactional clients too,
-/// whose default is the transaction timeout. With that default, a source with long transactions would wait for an
+/// librdkafka's default `socket.timeout.ms` for non-transactional clients. This module applies it to transactional
+/// clients too. They would otherwise use the transaction timeout, and a source with long transactions would wait for an
 /// unresponsive broker until its transaction expired.
 const REQUEST_TIMEOUT_MS: &str = "60000";
 /// librdkafka's default of `batch.size`.
 const DEFAULT_BATCH_BYTES: usize = 1_000_000;
-/// The setting that limits the client's queue, in KiB, followed by its maximum value.
+/// The setting that limits the client's queue, in KiB.
 const QUEUE_LIMIT_SETTING: &str = "queue.buffering.max.kbytes";
+/// The maximum value of that setting.
 const QUEUE_MAX_KIB: &str = "2147483647";
-/// When a topic rejects a batch, the batch size is divided by this factor, down to a size at which each record is sent
-/// alone.
+/// When a topic rejects a batch as too large, the batch size is divided by this factor.
 const BATCH_DIVISOR: usize = 16;
+/// A batch size at or below this is not reduced further, because each record is already sent alone.
 const SMALLEST_BATCH_BYTES: usize = 256;
 
 /// A placeholder group that is never joined. librdkafka requires a group ID before partitions can be assigned.
 const PLACEHOLDER_GROUP: &str = "connect-node-unused";
 
-/// Reconnect backoff. While all brokers are down and a connection is needed, librdkafka waits half of this between
-/// attempts, with no exponential growth. Java's initial 50 ms would mean 38 attempts per second per client and half a
-/// CPU core per worker.
-const RECONNECT_MS: &str = "500";
+/// The default reconnect backoff. Only admin clients use it, because producers and consumers have shorter defaults
+/// below. While all brokers are down and a connection is needed, librdkafka waits half of this between attempts, with
+/// no exponential growth. Java's initial 50 ms would mean 38 attempts per second per client and half a CPU core per
+/// worker.
+const RECONNECT_BACKOFF_MS: &str = "500";
 /// The maximum reconnect backoff, which is Java's default. This is the longest a client takes to notice that the
 /// brokers are back.
-const RECONNECT_MAX_MS: &str = "1000";
+const RECONNECT_BACKOFF_MAX_MS: &str = "1000";
 
 /// Defaults for both producers and consumers, following Java's clients.
 const COMMON_DEFAULTS: [(&str, &str); 6] = [
     ("client.id", "connect-node"),
-    ("reconnect.backoff.ms", RECONNECT_MS),
-    ("reconnect.backoff.max.ms", RECONNECT_MAX_MS),
+    ("reconnect.backoff.ms", RECONNECT_BACKOFF_MS),
+    ("reconnect.backoff.max.ms", RECONNECT_BACKOFF_MAX_MS),
     ("socket.keepalive.enable", "true"),
     ("connections.max.idle.ms", IDLE_MS),
     // Do not log when a broker closes an idle connection.
@@ -134,7 +136,7 @@ fn layer_settings(
 ) -> ClientSettings {
     let mut merged: ClientSettings = defaults.concat().into_iter().map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
     for (name, value) in settings {
-        let name = ALIASES.iter().find(|(alias, _)| alias == name).map_or(name.as_str(), |(_, name)| name);
+        let name = ALIASES.iter().find(|(alias, _)| alias == name).map_or(name.as_str(), |(_, canonical)| canonical);
         merged.insert(name.to_owned(), value.clone());
     }
     if let Some(servers) = merged.get_mut("bootstrap.servers") {
@@ -155,8 +157,8 @@ fn normalize_addresses(servers: &str) -> String {
     words.map(address).collect::<Vec<_>>().join(",")
 }
 
-/// Applies `settings` on top of the common connection settings. If `settings` name their own brokers they are used as
-/// is, so that credentials are never sent to the wrong cluster.
+/// Applies `settings` on top of the common connection settings. If `settings` contain `bootstrap.servers`, `common` is
+/// ignored, so that its credentials are never sent to another cluster.
 pub(super) fn with_overrides(common: &ClientSettings, settings: &ClientSettings) -> ClientSettings {
     if settings.contains_key("bootstrap.servers") {
         return settings.clone();
@@ -166,10 +168,10 @@ pub(super) fn with_overrides(common: &ClientSettings, settings: &ClientSettings)
 
 /// Returns the settings for a shared producer.
 pub(super) fn producer(settings: &ClientSettings) -> ClientSettings {
-    let forever = [("message.timeout.ms", FOREVER_MS)];
+    let no_message_timeout = [("message.timeout.ms", FOREVER_MS)];
     let mut merged = layer_settings(
         settings,
-        &[&COMMON_DEFAULTS, &PRODUCER_DEFAULTS, &forever],
+        &[&COMMON_DEFAULTS, &PRODUCER_DEFAULTS, &no_message_timeout],
         &[&COMMON_ENFORCED, &PRODUCER_ENFORCED],
     );
     merged.remove("transactional.id");
@@ -179,9 +181,9 @@ pub(super) fn producer(settings: &ClientSettings) -> ClientSettings {
 /// Returns the settings for a transactional producer. There is no message timeout, because records cannot outlive their
 /// transaction.
 pub(super) fn transactional(settings: &ClientSettings, transactional_id: &str) -> ClientSettings {
-    let (id, request) = ([("transactional.id", transactional_id)], [("socket.timeout.ms", REQUEST_TIMEOUT_MS)]);
+    let (id, request_timeout) = ([("transactional.id", transactional_id)], [("socket.timeout.ms", REQUEST_TIMEOUT_MS)]);
     let enforced: [&[_]; 3] = [&COMMON_ENFORCED, &PRODUCER_ENFORCED, &id];
-    let mut merged = layer_settings(settings, &[&COMMON_DEFAULTS, &PRODUCER_DEFAULTS, &request], &enforced);
+    let mut merged = layer_settings(settings, &[&COMMON_DEFAULTS, &PRODUCER_DEFAULTS, &request_timeout], &enforced);
     merged.remove("message.timeout.ms");
     merged
 }
@@ -191,8 +193,8 @@ fn numeric_setting(settings: &ClientSettings, name: &str, default: usize) -> usi
     settings.get(name).and_then(|text| text.trim().parse().ok()).unwrap_or(default)
 }
 
-/// Caps the transaction timeout at `timeout_ms`, if given. Also removes a longer request timeout, which librdkafka
-/// would reject.
+/// Caps the transaction timeout at `timeout_ms`, if given. Also removes `socket.timeout.ms` if it exceeds the
+/// transaction timeout, because librdkafka would reject it.
 pub(super) fn cap_transaction_timeout(settings: &ClientSettings, timeout_ms: Option<&str>) -> ClientSettings {
     let mut adjusted = settings.clone();
     let configured_ms = numeric_setting(&adjusted, "transaction.timeout.ms", DEFAULT_TRANSACTION_TIMEOUT_MS);
@@ -218,8 +220,8 @@ pub(super) fn shorter_transaction_timeout(settings: &ClientSettings) -> Option<&
     FALLBACK_TRANSACTION_TIMEOUTS_MS.into_iter().find(|ms| ms.parse::<usize>().is_ok_and(|ms| ms < rejected))
 }
 
-/// Disables idempotence, as Java's worker does, for a producer that is not authorized to use it. Allows only one
-/// request in flight, so that retries cannot reorder records.
+/// Disables idempotence for a producer that is not authorized to use it. The producers of Java's worker are not
+/// idempotent either. Allows only one request in flight, so that retries cannot reorder records.
 pub(super) fn without_idempotence(settings: &ClientSettings) -> ClientSettings {
     let mut adjusted = settings.clone();
     adjusted.insert("enable.idempotence".into(), "false".into());
@@ -299,11 +301,11 @@ fn consumer_with(settings: &ClientSettings, isolation: Isolation, extra_defaults
 }
 
 fn isolation_setting(isolation: Isolation) -> [(&'static str, &'static str); 1] {
-    let isolation_setting = match isolation {
+    let level = match isolation {
         Isolation::ReadCommitted => "read_committed",
         Isolation::ReadUncommitted => "read_uncommitted",
     };
-    [("isolation.level", isolation_setting)]
+    [("isolation.level", level)]
 }
 
 /// Enforced settings that make the admin client connect to all brokers. With sparse connections, librdkafka 2.12.1
@@ -439,8 +441,8 @@ mod tests {
         let none = ClientSettings::new();
         let consumer = consumer(&none, Isolation::ReadCommitted);
         let admin = |settings| admin(settings, Isolation::ReadCommitted);
-        for (merged, first) in [(consumer, "100"), (admin(&none), "500"), (producer(&none), "50")] {
-            assert_eq!((&*merged["reconnect.backoff.ms"], &*merged["reconnect.backoff.max.ms"]), (first, "1000"));
+        for (merged, initial_backoff) in [(consumer, "100"), (admin(&none), "500"), (producer(&none), "50")] {
+            assert_eq!((&*merged["reconnect.backoff.ms"], &*merged["reconnect.backoff.max.ms"]), (initial_backoff, "1000"));
         }
         assert_eq!(admin(&none)["enable.sparse.connections"], "false");
         assert_eq!(admin(&settings(&[("reconnect.backoff.ms", "50")]))["reconnect.backoff.ms"], "50");

@@ -16,8 +16,8 @@ const INVALID_HEADER_NAME: &str = "\u{fffd}";
 
 /// Appends the records of one partition to the batch.
 pub(super) fn append_records(messages: &[Message<'_>], partition_index: u32, batch: &mut ReadBatch) {
-    // Copy everything before slicing. Each slice needs an atomic reference count update, which would otherwise stall on
-    // the preceding copy.
+    // Copy everything before slicing. Each slice needs an atomic reference count update. If copying and slicing
+    // alternated, the CPU would wait for each copy to finish before that update.
     let (mut block, has_headers) = copy_to_block(messages);
     batch.records.extend(messages.iter().map(|message| {
         let (timestamp_type, timestamp) = message.timestamp();

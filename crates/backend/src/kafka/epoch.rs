@@ -6,9 +6,9 @@
 //! the epoch of its last record. If the first record after a reassignment has a newer epoch, the leader has changed in
 //! between, and the position must be validated before that record is delivered.
 //!
-//! If the log is now shorter than the position, no record arrives, and the client stops fetching. The client can
-//! validate a position only in a partition that it is fetching, so the reader first makes it fetch from the beginning
-//! of the log. This is called a probe.
+//! If the log now ends before the position, no record arrives, and the client stops fetching. The client can validate a
+//! position only in a partition that it is fetching, so the reader first makes it fetch from the beginning of the log.
+//! This is called a probe.
 
 /// A reader's view of the leader epoch of one partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub(super) enum LeaderEpoch {
     Unknown,
     /// The epoch of the last record. librdkafka tracks it too and validates the position automatically.
     Tracked(i32),
-    /// The epoch of the last record before a reassignment.
+    /// The epoch of the last record before a reassignment. librdkafka has forgotten it.
     Detached(i32),
     /// Like `Detached`, while the client fetches from the start of the log. The fetched messages are discarded.
     Probing(i32),
@@ -51,8 +51,8 @@ impl LeaderEpoch {
         Some(epoch)
     }
 
-    /// Handles consecutive records, given the epochs of the first and last. If the records must be discarded until the
-    /// position is validated, returns the epoch to validate against.
+    /// Handles consecutive records, given the epochs of the first and last. Returns `None` if they can be delivered.
+    /// Otherwise the caller must discard them and validate its position against the returned epoch.
     pub(super) fn observe(&mut self, first: Option<i32>, last: Option<i32>) -> Option<i32> {
         match *self {
             LeaderEpoch::Detached(previous) if first > Some(previous) => {

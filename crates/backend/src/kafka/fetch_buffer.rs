@@ -11,7 +11,8 @@ use bytes::Bytes;
 
 use crate::{BackendError, ReadBatch, Result};
 
-/// Fully consumed chunks are kept up to this size, for subscribers that join slightly later.
+/// Chunks that all subscribers have read are kept while the buffer is at most this size, for subscribers that join
+/// slightly later.
 const RETAINED_BYTES: usize = 64 << 10;
 /// Above this size the oldest chunk is dropped, even if subscribers still need it.
 const MAX_BYTES: usize = 4 << 20;
@@ -100,19 +101,20 @@ impl FetchBuffer {
         self.trim();
     }
 
-    /// Adds up to `max` records to the batch and advances the cursor. An error chunk is returned on its own.
+    /// Adds up to `max` records to the batch and advances the cursor. An error is never returned together with records:
+    /// the call stops before an error chunk, and the next call returns it.
     pub(super) fn take(&mut self, cursor: &mut Cursor, batch: &mut ReadBatch, max: usize) -> Result<BufferRead> {
         let max_len = batch.records.len() + max;
         let outcome = self.take_chunk(cursor, batch, max)?;
         // The fastest subscriber determines the chunk sizes, which may be one record each. Read several chunks at once,
         // so that a slow subscriber gets batches as large as it would on its own and can keep up.
-        while batch.records.len() < max_len && self.has_records_at(*cursor) {
+        while batch.records.len() < max_len && self.has_batch_at(*cursor) {
             self.take_chunk(cursor, batch, max_len - batch.records.len())?;
         }
         Ok(outcome)
     }
 
-    fn has_records_at(&self, cursor: Cursor) -> bool {
+    fn has_batch_at(&self, cursor: Cursor) -> bool {
         let index = cursor.chunk.checked_sub(self.first_chunk);
         index.and_then(|index| self.chunks.get(index as usize)).is_some_and(|chunk| chunk.content.is_ok())
     }
@@ -141,10 +143,10 @@ impl FetchBuffer {
 
     fn trim(&mut self) {
         while let Some(oldest) = self.chunks.front() {
-            let is_consumed = oldest.pending_subscribers == 0 && self.bytes > RETAINED_BYTES;
+            let is_unneeded = oldest.pending_subscribers == 0 && self.bytes > RETAINED_BYTES;
             // Always keep the newest chunk, since a single batch may exceed the limit.
             let is_over_limit = self.chunks.len() > 1 && self.bytes > MAX_BYTES;
-            if !is_consumed && !is_over_limit {
+            if !is_unneeded && !is_over_limit {
                 break;
             }
             self.bytes -= oldest.bytes;

@@ -19,7 +19,7 @@ pub(super) struct LingerBypass {
 }
 
 impl LingerBypass {
-    /// Records a send and returns whether it should be flushed immediately.
+    /// Notes the time of a send and returns whether it should be flushed immediately.
     pub(super) fn record_send(&self, now: Instant) -> bool {
         let was_idle = self.last_send.lock().replace(now).is_none_or(|last| now >= last + IDLE_THRESHOLD);
         if was_idle {
@@ -46,9 +46,9 @@ mod tests {
     #[test]
     fn flush_is_due_only_after_idle_period() {
         let (bypass, started_at) = (LingerBypass::default(), Instant::now());
-        for (ms, is_flush_due) in [(0, true), (9, false), (18, false), (28, true), (28, false), (5000, true)] {
-            assert_eq!(bypass.record_send(started_at + Duration::from_millis(ms)), is_flush_due, "{ms}");
-            assert_eq!([bypass.take_flush_due(), bypass.take_flush_due()], [is_flush_due, false], "{ms}");
+        for (sent_at_ms, is_flush_due) in [(0, true), (9, false), (18, false), (28, true), (28, false), (5000, true)] {
+            assert_eq!(bypass.record_send(started_at + Duration::from_millis(sent_at_ms)), is_flush_due, "{sent_at_ms}");
+            assert_eq!([bypass.take_flush_due(), bypass.take_flush_due()], [is_flush_due, false], "{sent_at_ms}");
         }
     }
 

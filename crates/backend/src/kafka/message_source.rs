@@ -30,7 +30,8 @@ pub(super) fn list_with_offsets(partitions: &[(TopicPartition, i64)]) -> Result<
 }
 
 pub(super) fn list_without_offsets(partitions: &[TopicPartition]) -> Result<PartitionList> {
-    PartitionList::new(partitions.iter().map(|partition| (partition, 0)))
+    let unused_offset = 0;
+    PartitionList::new(partitions.iter().map(|partition| (partition, unused_offset)))
 }
 
 impl MessageSource {
@@ -39,7 +40,7 @@ impl MessageSource {
         MessageSource::Unopened(settings, Arc::clone(wake))
     }
 
-    fn open(&mut self) -> Result<()> {
+    fn open_if_needed(&mut self) -> Result<()> {
         if let MessageSource::Unopened(settings, wake) = self {
             let consumer = Consumer::new(settings)?;
             let mut messages = consumer.main_queue()?;
@@ -57,7 +58,7 @@ impl MessageSource {
     /// Replaces the assignment with these partitions.
     pub(super) fn assign(&mut self, partitions: &[(TopicPartition, i64)]) -> Result<()> {
         if !partitions.is_empty() {
-            self.open()?;
+            self.open_if_needed()?;
         }
         match self {
             MessageSource::Unopened(..) => Ok(()),
@@ -68,7 +69,7 @@ impl MessageSource {
 
     pub(super) fn add(&mut self, partitions: &[(TopicPartition, i64)]) -> Result<()> {
         if !partitions.is_empty() {
-            self.open()?;
+            self.open_if_needed()?;
         }
         match self {
             MessageSource::Unopened(..) => Ok(()),

@@ -24,10 +24,10 @@
 //!
 //! The features `ssl`, `zstd`, `libz-static` and `tokio` provide TLS, PLAIN, SCRAM, OAUTHBEARER with caller-supplied
 //! tokens, and gzip, snappy, lz4 and zstd compression. Kerberos and OIDC would need libsasl2 and curl. The
-//! `cmake-build` feature is off: with it, version 2.12.1 does not compile without curl's headers, and the library's
-//! `configure` script does not need cmake. A fresh Debian 12 needs `gcc`, `g++` (required only by `configure`), `make`,
-//! `pkg-config` and `libssl-dev`. The binary links dynamically to libssl 3, libcrypto 3 and libc, and statically to
-//! zlib, zstd and lz4.
+//! `cmake-build` feature is off, because version 2.12.1 would then need curl's headers. The build uses the library's
+//! `configure` script instead, which does not need cmake. A fresh Debian 12 needs `gcc`, `g++` (required only by
+//! `configure`), `make`, `pkg-config` and `libssl-dev`. The binary links dynamically to libssl 3, libcrypto 3 and libc,
+//! and statically to zlib, zstd and lz4.
 
 mod admin;
 mod attachments;
@@ -79,8 +79,8 @@ use super::{
 
 /// The internal topic in which brokers store transaction state.
 const TRANSACTIONS_TOPIC: &str = "__transaction_state";
-/// Timeout for checking whether that topic exists. It is short because the caller's own timeout has already expired by
-/// then.
+/// Timeout for checking whether that topic exists. It is short because the check runs only after opening a
+/// transactional writer has already failed, usually by timing out.
 const TOPIC_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Number of clients for consumer group offset requests. A broker handles the requests on a connection one at a time,
@@ -104,12 +104,14 @@ struct AdminClient {
 impl AdminClient {
     /// Creates an admin client that connects on its first request. `settings` are the settings common to all clients.
     fn new(settings: &ClientSettings, isolation: Isolation) -> Arc<AdminClient> {
-        AdminClient::create(settings, isolation, false)
+        let is_temporary = false;
+        AdminClient::create(settings, isolation, is_temporary)
     }
 
     /// Like `new`, but for a client that is only needed temporarily.
     fn temporary(settings: &ClientSettings, isolation: Isolation) -> Arc<AdminClient> {
-        AdminClient::create(settings, isolation, true)
+        let is_temporary = true;
+        AdminClient::create(settings, isolation, is_temporary)
     }
 
     fn create(settings: &ClientSettings, isolation: Isolation, is_temporary: bool) -> Arc<AdminClient> {
@@ -169,7 +171,7 @@ struct KafkaBackend {
     /// Limits the number of concurrent offset requests from pooled readers.
     offset_request_permits: Arc<Semaphore>,
     /// The cap on `transaction.timeout.ms`, set once the brokers have rejected a longer timeout.
-    transaction_timeout: Mutex<Option<&'static str>>,
+    transaction_timeout_cap: Mutex<Option<&'static str>>,
 }
 
 impl KafkaBackend {
@@ -179,12 +181,12 @@ impl KafkaBackend {
         KafkaBackend::from_parts(settings, Arc::new(Producers::new()), AdminClient::new)
     }
 
-    fn from_parts(settings: ClientSettings, producers: Arc<Producers>, admin_client: MakeAdminClient) -> KafkaBackend {
-        let admin = admin_client(&settings, Isolation::ReadCommitted);
-        let uncommitted_admin = admin_client(&settings, Isolation::ReadUncommitted);
+    fn from_parts(settings: ClientSettings, producers: Arc<Producers>, make_admin_client: MakeAdminClient) -> KafkaBackend {
+        let admin = make_admin_client(&settings, Isolation::ReadCommitted);
+        let uncommitted_admin = make_admin_client(&settings, Isolation::ReadUncommitted);
         let group_clients = std::array::from_fn(|index| match index {
             0 => Arc::clone(&admin),
-            _ => admin_client(&settings, Isolation::ReadCommitted),
+            _ => make_admin_client(&settings, Isolation::ReadCommitted),
         });
         let offset_request_permits = Arc::new(Semaphore::new(MAX_CONCURRENT_OFFSET_REQUESTS));
         KafkaBackend {
@@ -197,7 +199,7 @@ impl KafkaBackend {
             custom_admins: Mutex::default(),
             other_clusters: Mutex::default(),
             offset_request_permits,
-            transaction_timeout: Mutex::default(),
+            transaction_timeout_cap: Mutex::default(),
         }
     }
 
@@ -220,7 +222,7 @@ impl KafkaBackend {
     fn transactional_settings(&self, settings: &ClientSettings, transactional_id: &str) -> ClientSettings {
         let settings = client_config::transactional(&self.merged_settings(settings), transactional_id);
         let settings = self.producers.fit_transactional_batch_size(transactional_id, settings);
-        client_config::cap_transaction_timeout(&settings, *self.transaction_timeout.lock())
+        client_config::cap_transaction_timeout(&settings, *self.transaction_timeout_cap.lock())
     }
 
     /// Returns whether the brokers confirm that the transaction state topic is missing. They normally create it for the
@@ -269,7 +271,7 @@ impl Backend for KafkaBackend {
             match (error, client_config::shorter_transaction_timeout(&settings)) {
                 (BackendError::TransactionTimeout(reason), Some(shorter)) => {
                     tracing::info!(reason, "limiting the transaction timeout to {shorter} ms");
-                    *self.transaction_timeout.lock() = Some(shorter);
+                    *self.transaction_timeout_cap.lock() = Some(shorter);
                 }
                 (BackendError::Retriable(reason), _) => {
                     let topic_missing = self.is_transaction_topic_missing().await;
@@ -291,8 +293,8 @@ impl Backend for KafkaBackend {
 
     fn reader(&self, settings: &ClientSettings, isolation: Isolation) -> Result<Box<dyn RecordReader>> {
         let settings = client_config::consumer(&self.merged_settings(settings), isolation);
-        // Each dedicated reader gets its own permit. There are few of them, and they must not wait for other readers
-        // because the worker uses these requests to renew its lease, and stops its tasks if the lease expires.
+        // Each dedicated reader gets its own permit. There are few of them, and their offset requests must not wait for
+        // other readers. The worker needs these requests to renew its lease (its right to run tasks).
         let offset_fetcher = self.offset_fetcher(isolation, Arc::new(Semaphore::new(1)));
         Ok(Box::new(KafkaReader::new(settings, offset_fetcher)))
     }

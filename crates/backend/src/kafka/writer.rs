@@ -194,7 +194,7 @@ impl Drop for Producer {
 impl ProducerState {
     fn run_report_loop(self: Arc<Self>, queue: Arc<Queue>) {
         while !self.is_shutting_down.load(Ordering::SeqCst) {
-            queue.deliveries(REPORT_WAIT, |deliveries| self.dispatch(deliveries));
+            queue.poll_deliveries(REPORT_WAIT, |deliveries| self.dispatch(deliveries));
             // Queue capacity becomes available only now that the reports have been freed.
             self.wake_blocked_handles();
             if self.linger_bypass.as_ref().is_some_and(LingerBypass::take_flush_due) {
@@ -324,14 +324,14 @@ impl ProducerState {
                         bytes += delivery.size();
                         let sequence = delivery.tag() as u64 & SEQUENCE_MASK;
                         let Some(error) = delivery.error(self.operation) else {
-                            state.delivered(sequence, delivery.size(), delivery.partition(), delivery.offset());
+                            state.mark_delivered(sequence, delivery.size(), delivery.partition(), delivery.offset());
                             continue;
                         };
                         let error = self.refine_error(error, delivery.size());
                         if error.is_retriable() || matches!(error, BackendError::BatchTooLarge(_)) {
-                            state.mark_returned();
+                            state.mark_resend_needed();
                         }
-                        state.failed(sequence, delivery.size(), error);
+                        state.mark_failed(sequence, delivery.size(), error);
                     }
                 });
                 self.budget.release(bytes);
@@ -510,11 +510,11 @@ impl KafkaWriter {
     /// for stopping.
     fn reserve(&self, records: &[ProducerRecord]) -> Result<(u64, usize, StopReason)> {
         let mut state = self.inbox.lock();
-        if state.revoked() {
+        if state.is_revoked() {
             return Err(BackendError::Revoked);
         }
         let (first_sequence, handle_bytes) = (state.next_sequence(), state.bytes());
-        if state.has_returned_records() {
+        if state.has_records_to_resend() {
             return Ok((first_sequence, 0, StopReason::HandleFull));
         }
         let (mut count, mut bytes, mut stop) = (0, 0, StopReason::Completed);

@@ -243,7 +243,7 @@ impl State {
         for queued in queue {
             if predicate(&queued) {
                 let size = queued.record.size();
-                queued.inbox.update(|state| state.failed(queued.sequence, size, error.clone()));
+                queued.inbox.update(|state| state.mark_failed(queued.sequence, size, error.clone()));
             } else {
                 self.queue.push_back(queued);
             }
@@ -294,8 +294,8 @@ impl State {
             }
             let PendingAck { inbox, sequence, size, result, .. } = ack;
             inbox.update(|state| match result {
-                Ok((partition, offset)) => state.delivered(sequence, size, partition, offset),
-                Err(error) => state.failed(sequence, size, error),
+                Ok((partition, offset)) => state.mark_delivered(sequence, size, partition, offset),
+                Err(error) => state.mark_failed(sequence, size, error),
             });
         }
         next

@@ -28,7 +28,7 @@ impl RecordWriter for MemoryWriter {
         {
             let mut state = self.cluster.lock();
             let mut inbox = self.inbox.lock();
-            if inbox.revoked() {
+            if inbox.is_revoked() {
                 return Err(BackendError::Revoked);
             }
             if self.client.broken.load(Ordering::SeqCst) {

@@ -32,7 +32,7 @@ fn offsets(records: &[(i64, String, Option<String>)]) -> Vec<i64> {
 #[tokio::test]
 async fn retention_by_time_and_size_removes_oldest_rows() {
     let backend = start(&SimulatedDisk::new()).unwrap();
-    create(&backend, &[("retention.ms", "1000")]).await;
+    create_topic(&backend, &[("retention.ms", "1000")]).await;
     for (value, timestamp) in [("old", 1), ("young", NOW), ("old but later in the log", 2)] {
         send(&writer(&backend), &[keyed("k", Some(value), timestamp)]).await;
     }
@@ -52,8 +52,8 @@ async fn retention_by_time_and_size_removes_oldest_rows() {
     assert_eq!(backend.store.view().meta.partition(&partitions[0]).unwrap().bytes, 0);
 }
 
-/// Version 0.1.0 stored `retention.ms` only if it was set explicitly, and deletes records after seven days if it is
-/// missing.
+/// Version 0.1.0 stored `retention.ms` only if it was set explicitly, and treats a missing value as seven days. Storing
+/// -1 keeps the records even if that version opens the store again.
 #[tokio::test]
 async fn topics_without_retention_get_explicit_unlimited_retention() {
     let disk = SimulatedDisk::new();
@@ -77,7 +77,7 @@ async fn topics_without_retention_get_explicit_unlimited_retention() {
 #[tokio::test]
 async fn reader_overtaken_by_retention_is_out_of_range() {
     let backend = start(&SimulatedDisk::new()).unwrap();
-    create(&backend, &[("retention.ms", "1000")]).await;
+    create_topic(&backend, &[("retention.ms", "1000")]).await;
     send(&writer(&backend), &[keyed("k", Some("old"), 1)]).await;
     let mut reader = backend.reader(&ClientSettings::new(), Isolation::ReadCommitted).unwrap();
     reader.assign(&[(TopicPartition::new(TOPIC, 0), StartOffset::Beginning)]).unwrap();
@@ -89,7 +89,7 @@ async fn reader_overtaken_by_retention_is_out_of_range() {
 #[tokio::test]
 async fn compaction_keeps_unexpired_tombstones_and_removes_aborted_records() {
     let backend = start(&SimulatedDisk::new()).unwrap();
-    create(&backend, &[("cleanup.policy", "compact"), ("delete.retention.ms", "500")]).await;
+    create_topic(&backend, &[("cleanup.policy", "compact"), ("delete.retention.ms", "500")]).await;
     let aborted = backend.transactional_writer(&ClientSettings::new(), "id", TIMEOUT).await.unwrap();
     aborted.begin().unwrap();
     aborted.send(&[keyed("a", Some("aborted"), 1)]).await.unwrap();
@@ -97,16 +97,16 @@ async fn compaction_keeps_unexpired_tombstones_and_removes_aborted_records() {
     let writer = writer(&backend);
     send(&writer, &[keyed("a", Some("1"), 1), keyed("b", Some("2"), 1), keyed("a", None, 1)]).await;
     run_cleanup(&backend, NOW).await;
-    let remaining = all(&backend, Isolation::ReadUncommitted).await;
+    let remaining = read_records(&backend, Isolation::ReadUncommitted).await;
     assert_eq!(offsets(&remaining), [3, 4]);
     assert!(backend.store.view().meta.partition(&TopicPartition::new(TOPIC, 0)).unwrap().aborted.is_empty());
     // This triggers another compaction pass, but the tombstone has not expired yet.
     send(&writer, &[keyed("c", Some("3"), 1)]).await;
     run_cleanup(&backend, NOW + 499).await;
-    assert_eq!(offsets(&all(&backend, Isolation::ReadCommitted).await), [3, 4, 5]);
+    assert_eq!(offsets(&read_records(&backend, Isolation::ReadCommitted).await), [3, 4, 5]);
     send(&writer, &[keyed("c", Some("4"), 1)]).await;
     run_cleanup(&backend, NOW + 500).await;
-    let remaining = all(&backend, Isolation::ReadCommitted).await;
+    let remaining = read_records(&backend, Isolation::ReadCommitted).await;
     assert_eq!(remaining, [(3, "b".into(), Some("2".into())), (6, "c".into(), Some("4".into()))]);
 }
 
@@ -114,7 +114,7 @@ async fn compaction_keeps_unexpired_tombstones_and_removes_aborted_records() {
 async fn aborted_records_stay_hidden_during_concurrent_compaction() {
     let disk = SimulatedDisk::new();
     let backend = start(&disk).unwrap();
-    create(&backend, &[("cleanup.policy", "compact")]).await;
+    create_topic(&backend, &[("cleanup.policy", "compact")]).await;
     let aborted = backend.transactional_writer(&ClientSettings::new(), "id", TIMEOUT).await.unwrap();
     aborted.begin().unwrap();
     aborted.send(&[keyed("a", Some("aborted"), 1)]).await.unwrap();
@@ -140,7 +140,7 @@ async fn aborted_records_stay_hidden_during_concurrent_compaction() {
 #[tokio::test]
 async fn open_transaction_is_not_compacted() {
     let backend = start(&SimulatedDisk::new()).unwrap();
-    create(&backend, &[("cleanup.policy", "compact")]).await;
+    create_topic(&backend, &[("cleanup.policy", "compact")]).await;
     let writer = writer(&backend);
     send(&writer, &[keyed("a", Some("1"), 1), keyed("a", Some("2"), 1)]).await;
     let open = backend.transactional_writer(&ClientSettings::new(), "id", TIMEOUT).await.unwrap();
@@ -148,10 +148,10 @@ async fn open_transaction_is_not_compacted() {
     open.send(&[keyed("a", Some("3"), 1)]).await.unwrap();
     send(&writer, &[keyed("a", Some("4"), 1)]).await;
     run_cleanup(&backend, NOW).await;
-    assert_eq!(offsets(&all(&backend, Isolation::ReadUncommitted).await), [1, 2, 3]);
+    assert_eq!(offsets(&read_records(&backend, Isolation::ReadUncommitted).await), [1, 2, 3]);
     open.commit(TIMEOUT).await.unwrap();
     run_cleanup(&backend, NOW).await;
-    assert_eq!(offsets(&all(&backend, Isolation::ReadUncommitted).await), [3]);
+    assert_eq!(offsets(&read_records(&backend, Isolation::ReadUncommitted).await), [3]);
 }
 
 #[tokio::test]
@@ -172,7 +172,7 @@ async fn rows_of_deleted_topic_are_purged() {
 #[ignore = "slow: runs in .ci/full"]
 async fn eviction_queue_drops_entries_of_removed_rows() {
     let backend = start(&SimulatedDisk::new()).unwrap();
-    create(&backend, &[("retention.ms", "1000")]).await;
+    create_topic(&backend, &[("retention.ms", "1000")]).await;
     for round in 0..30 {
         let writer = writer(&backend);
         for timestamp in 0..100 {
@@ -193,16 +193,16 @@ type RecordSpec = (u8, i64, bool, bool);
 async fn check_compaction(specs: Vec<RecordSpec>, lag: i64) -> Result<(), TestCaseError> {
     let disk = SimulatedDisk::new();
     let backend = start(&disk).unwrap();
-    create(&backend, &[("cleanup.policy", "compact"), ("min.compaction.lag.ms", &lag.to_string())]).await;
+    create_topic(&backend, &[("cleanup.policy", "compact"), ("min.compaction.lag.ms", &lag.to_string())]).await;
     let writer = writer(&backend);
     let mut written = Vec::new();
-    let (mut row, mut rows): (Vec<ProducerRecord>, _) = (Vec::new(), 0);
+    let (mut row, mut rows_sent): (Vec<ProducerRecord>, _) = (Vec::new(), 0);
     for (key, age, is_tombstone, starts_row) in specs {
         let (key, value) = (key.to_string(), (!is_tombstone).then(|| written.len().to_string()));
         if starts_row && !row.is_empty() {
             send(&writer, &std::mem::take(&mut row)).await;
-            rows += 1;
-            if rows % 4 == 3 {
+            rows_sent += 1;
+            if rows_sent % 4 == 3 {
                 run_cleanup(&backend, NOW).await;
             }
         }
@@ -211,10 +211,10 @@ async fn check_compaction(specs: Vec<RecordSpec>, lag: i64) -> Result<(), TestCa
     }
     send(&writer, &row).await;
     run_cleanup(&backend, NOW).await;
-    let (found, count) = (all(&backend, Isolation::ReadCommitted).await, written.len() as i64);
-    let last: BTreeMap<&String, i64> = written.iter().map(|(offset, key, ..)| (key, *offset)).collect();
+    let (found, count) = (read_records(&backend, Isolation::ReadCommitted).await, written.len() as i64);
+    let latest_offsets: BTreeMap<&String, i64> = written.iter().map(|(offset, key, ..)| (key, *offset)).collect();
     let kept: BTreeSet<i64> = found.iter().map(|(offset, ..)| *offset).collect();
-    prop_assert!(last.values().all(|offset| kept.contains(offset)), "the latest record of a key was removed");
+    prop_assert!(latest_offsets.values().all(|offset| kept.contains(offset)), "the latest record of a key was removed");
     prop_assert!(
         written.iter().all(|(offset, .., age)| *age >= lag || kept.contains(offset)),
         "a record within the compaction lag was removed"
@@ -225,7 +225,7 @@ async fn check_compaction(specs: Vec<RecordSpec>, lag: i64) -> Result<(), TestCa
         prop_assert_eq!((key, value), (key_written, value_written));
     }
     if lag == 0 {
-        prop_assert_eq!(kept, last.into_values().collect::<BTreeSet<_>>());
+        prop_assert_eq!(kept, latest_offsets.into_values().collect::<BTreeSet<_>>());
     }
     let acks = send(&writer, &[keyed("end", Some(""), NOW)]).await;
     prop_assert!(
@@ -233,8 +233,8 @@ async fn check_compaction(specs: Vec<RecordSpec>, lag: i64) -> Result<(), TestCa
         "compaction must not change the end offset"
     );
     // Check again after reopening, when no rows are cached.
-    let reopened = start(&disk.power_loss(|_| false)).unwrap();
-    prop_assert_eq!(&all(&reopened, Isolation::ReadCommitted).await[..found.len()], &found[..]);
+    let reopened = start(&disk.after_power_loss()).unwrap();
+    prop_assert_eq!(&read_records(&reopened, Isolation::ReadCommitted).await[..found.len()], &found[..]);
     prop_assert_eq!(&reopened.store.view().meta.topics, &backend.store.view().meta.topics);
     Ok(())
 }

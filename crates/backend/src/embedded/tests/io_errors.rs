@@ -23,7 +23,7 @@ fn group(number: usize) -> Vec<ProducerRecord> {
 
 /// Returns each record's offset and its value without the padding.
 async fn content(backend: &EmbeddedBackend) -> Vec<(i64, String)> {
-    let all = all(backend, Isolation::ReadCommitted).await;
+    let all = read_records(backend, Isolation::ReadCommitted).await;
     all.into_iter().map(|(offset, _, value)| (offset, value.unwrap().trim_end().to_owned())).collect()
 }
 
@@ -37,7 +37,7 @@ async fn run_with_failing_step(steps: usize, applied: bool) -> usize {
     let open = backend.transactional_writer(&ClientSettings::new(), "open", TIMEOUT).await.unwrap();
     open.begin().unwrap();
     open.send(&[keyed("k", Some("open"), 1)]).await.unwrap();
-    let disk = disk.power_loss(|_| true);
+    let disk = disk.after_kill();
     drop((writer, open, backend));
     disk.fail_after(steps, applied);
     let backend = match start(&disk) {
@@ -47,18 +47,18 @@ async fn run_with_failing_step(steps: usize, applied: bool) -> usize {
     let writer = backend.writer(&ClientSettings::new(), 8 << 20).unwrap();
     let (mut acknowledged, mut failures) = (Vec::new(), 0);
     for number in 0..GROUPS.len() {
-        let (records, mut sequence) = (group(number), 0);
+        let (records, mut records_seen) = (group(number), 0);
         for ack in send(&writer, &records).await {
             match ack {
                 Ack::Delivered { count, offset, .. } => {
                     let values =
-                        (0..count).map(|index| (offset + index as i64, format!("{number}-{}", sequence + index)));
+                        (0..count).map(|index| (offset + index as i64, format!("{number}-{}", records_seen + index)));
                     acknowledged.extend(values);
-                    sequence += count;
+                    records_seen += count;
                 }
                 Ack::Failed { error, .. } => {
                     assert!(error.is_retriable(), "{error:?}");
-                    (sequence, failures) = (sequence + 1, failures + 1);
+                    (records_seen, failures) = (records_seen + 1, failures + 1);
                 }
             }
         }
@@ -72,7 +72,7 @@ async fn run_with_failing_step(steps: usize, applied: bool) -> usize {
         acknowledged.iter().all(|known| found.contains(known)),
         "{context}: acknowledged {acknowledged:?}, found {found:?}"
     );
-    let reopened = start(&disk.power_loss(|_| true)).unwrap();
+    let reopened = start(&disk.after_kill()).unwrap();
     assert_eq!(content(&reopened).await, found, "{context}");
     assert_eq!(reopened.store.view().meta.topics, backend.store.view().meta.topics, "{context}");
     failures
@@ -86,7 +86,8 @@ async fn store_reopens_without_a_write() {
     drop(backend);
     // After reopening, no rows are cached.
     let backend = start(&disk).unwrap();
-    disk.fail_after(0, false);
+    let (steps, applied) = (0, false);
+    disk.fail_after(steps, applied);
     let commit = backend.committed_offsets().commit("group", &[(TopicPartition::new(TOPIC, 0), 1)]).await;
     assert!(commit.as_ref().is_err_and(BackendError::is_retriable), "{commit:?}");
     let mut reader = backend.reader(&ClientSettings::new(), Isolation::ReadCommitted).unwrap();

@@ -5,7 +5,7 @@ use super::*;
 
 const RECORDS: usize = 4000;
 /// Number of records per `send`.
-const BATCH: usize = 10;
+const RECORDS_PER_SEND: usize = 10;
 /// The limit on bytes in flight. It is small in order to produce many separate database commits.
 const MAX_BYTES: usize = 500;
 
@@ -13,15 +13,16 @@ const MAX_BYTES: usize = 500;
 /// more. Returns the number of failed records.
 async fn send_all(writer: &Arc<dyn RecordWriter>, disk: &SimulatedDisk, random: &mut fastrand::Rng) -> usize {
     let records: Vec<_> = (0..RECORDS).map(|number| keyed("k", Some(&number.to_string()), 1)).collect();
-    let (mut unsent, mut unacknowledged, mut failures) = ((0..RECORDS).collect::<Vec<_>>(), Vec::new(), 0);
+    let (mut unsent, mut sent, mut failures) = ((0..RECORDS).collect::<Vec<_>>(), Vec::new(), 0);
     let (mut acks, mut first_sequence, mut draining) = (Vec::new(), 0, false);
+    // `unsent` is a stack of record numbers. `sent` holds (record number, is stored), starting at `first_sequence`.
     unsent.reverse();
     // Keep looping after everything is sent, until the remaining acknowledgements have arrived.
-    while !unsent.is_empty() || draining || unacknowledged.iter().any(|(_, is_stored)| !is_stored) {
+    while !unsent.is_empty() || draining || sent.iter().any(|(_, is_stored)| !is_stored) {
         if !draining {
-            let batch: Vec<_> = unsent.iter().rev().take(BATCH).map(|number| records[*number].clone()).collect();
-            let taken = writer.send(&batch).unwrap();
-            unacknowledged.extend(unsent.drain(unsent.len() - taken..).rev().map(|number| (number, false)));
+            let batch: Vec<_> = unsent.iter().rev().take(RECORDS_PER_SEND).map(|number| records[*number].clone()).collect();
+            let accepted = writer.send(&batch).unwrap();
+            sent.extend(unsent.drain(unsent.len() - accepted..).rev().map(|number| (number, false)));
         }
         tokio::task::yield_now().await;
         // Read `in_flight` before taking the acknowledgements, so that an acknowledgement arriving in between is picked
@@ -32,7 +33,7 @@ async fn send_all(writer: &Arc<dyn RecordWriter>, disk: &SimulatedDisk, random: 
             match ack {
                 Ack::Delivered { first, count, .. } => {
                     let from = (first - first_sequence) as usize;
-                    unacknowledged[from..from + count as usize].iter_mut().for_each(|(_, is_stored)| *is_stored = true);
+                    sent[from..from + count as usize].iter_mut().for_each(|(_, is_stored)| *is_stored = true);
                 }
                 Ack::Failed { error, .. } => {
                     assert!(error.is_retriable() || matches!(error, crate::BackendError::Purged), "{error:?}");
@@ -41,8 +42,8 @@ async fn send_all(writer: &Arc<dyn RecordWriter>, disk: &SimulatedDisk, random: 
             }
         }
         if draining && all_acked {
-            first_sequence += unacknowledged.len() as u64;
-            let to_resend = unacknowledged.drain(..).filter(|(_, is_stored)| !is_stored).map(|(number, _)| number);
+            first_sequence += sent.len() as u64;
+            let to_resend = sent.drain(..).filter(|(_, is_stored)| !is_stored).map(|(number, _)| number);
             unsent.extend(to_resend.collect::<Vec<_>>().into_iter().rev());
             draining = false;
         }
@@ -78,7 +79,7 @@ async fn busy_partition_does_not_starve_uncached_partition() {
     send(&writer(&backend), &[keyed("k", Some("old"), 1)]).await;
     drop(backend);
     // No rows are cached now.
-    let backend = start(&disk.power_loss(|_| false)).unwrap();
+    let backend = start(&disk.after_power_loss()).unwrap();
     let live = writer(&backend);
     let new = || [ProducerRecord::keyed("live", "k", Some("new".into()))];
     send(&live, &new()).await;

@@ -15,8 +15,10 @@ use super::SimulatedDisk;
 const GROUPS: usize = 25;
 /// Number of simulated power losses per history.
 const POWER_LOSSES: usize = 60;
-/// Number of histories in a normal run and in a full run.
-const HISTORIES: (u64, u64) = (1, 4);
+/// Number of histories in a normal run.
+const DEFAULT_HISTORIES: u64 = 1;
+/// Number of histories in a full run.
+const HISTORIES: u64 = 4;
 
 /// The records of each partition, as offset and value. The value is the number of the record's commit group.
 type Content = Vec<Vec<(i64, usize)>>;
@@ -53,14 +55,15 @@ fn row(random: &mut fastrand::Rng, partition: i32, group: usize) -> NewRow {
 #[test]
 #[ignore = "slow: runs in .ci/full"]
 fn acknowledged_records_survive_power_loss_at_any_step() {
-    for seed in seeds(0..HISTORIES.1, HISTORIES.0) {
+    for seed in seeds(0..HISTORIES, DEFAULT_HISTORIES) {
         let mut random = fastrand::Rng::with_seed(seed);
         let disk = SimulatedDisk::new();
         let (store, meta) = Store::open(Box::new(disk.clone())).unwrap();
         let mut planner = Planner::new(meta);
         let (reply, _response) = tokio::sync::oneshot::channel();
         let (name, config) = ("topic".to_owned(), std::collections::BTreeMap::new());
-        drop(planner.plan(super::super::planner::Command::CreateTopic { name, partitions: 2, config, reply }, Ok(())));
+        let disk_space = Ok(());
+        drop(planner.plan(super::super::planner::Command::CreateTopic { name, partitions: 2, config, reply }, disk_space));
         // Pairs of a disk step count and the number of records acknowledged per partition by then.
         let mut acknowledged = vec![(0, [0, 0])];
         let mut sent: Content = vec![Vec::new(); 2];
@@ -76,7 +79,8 @@ fn acknowledged_records_survive_power_loss_at_any_step() {
             acknowledged.push((disk.steps(), [sent[0].len(), sent[1].len()]));
         }
         for _ in 0..POWER_LOSSES {
-            let loss_step = random.usize(acknowledged[1].0..=disk.steps());
+            let (first_commit_step, _) = acknowledged[1];
+            let loss_step = random.usize(first_commit_step..=disk.steps());
             let survival_chance = random.f64();
             let disk_after_loss = disk.power_loss_at(loss_step, |_| random.f64() < survival_chance);
             let (_, acknowledged_counts) = acknowledged.iter().rev().find(|(steps, _)| *steps <= loss_step).unwrap();

@@ -32,7 +32,7 @@ async fn start_with_records(disk: &SimulatedDisk) -> EmbeddedBackend {
 
 /// Reads all records in small batches, pausing partitions in between, and checks their order.
 async fn read_all_and_check_order(backend: &EmbeddedBackend) {
-    let before = backend.store.read_buffer.bytes();
+    let buffered_before = backend.store.read_buffer.bytes();
     let mut reader = backend.reader(&ClientSettings::new(), Isolation::ReadCommitted).unwrap();
     let all: Vec<_> = (0..PARTITIONS).map(|partition| TopicPartition::new(TOPIC, partition)).collect();
     let from: Vec<_> = all.iter().map(|topic_partition| (topic_partition.clone(), StartOffset::Beginning)).collect();
@@ -41,24 +41,24 @@ async fn read_all_and_check_order(backend: &EmbeddedBackend) {
     while all.iter().any(|topic_partition| reader.position(topic_partition) != Some(RECORDS)) {
         reader.read(&mut batch, 3, TIMEOUT).await.unwrap();
         assert!(!batch.records.is_empty() || !batch.ends.is_empty(), "the read returned nothing at positions {next:?}");
-        let mut read = Vec::new();
+        let mut served = Vec::new();
         for record in &batch.records {
             let topic_partition = batch.partition(record).clone();
             let next = next.entry(topic_partition.partition).or_insert(0);
             assert_eq!(record.offset, *next, "{topic_partition:?}");
             *next += 1;
-            read.push(topic_partition);
+            served.push(topic_partition);
         }
         let buffered = backend.store.read_buffer.bytes();
         assert!(buffered <= MAX_BUFFERED_BYTES + SLACK_BYTES, "{buffered} bytes are buffered");
         reader.resume(&all).unwrap();
         // Pause the partitions that were served until every partition has been served once.
         if next.len() < all.len() {
-            reader.pause(&read).unwrap();
+            reader.pause(&served).unwrap();
         }
     }
     drop(reader);
-    assert_eq!(backend.store.read_buffer.bytes(), before);
+    assert_eq!(backend.store.read_buffer.bytes(), buffered_before);
 }
 
 #[tokio::test]
@@ -103,7 +103,7 @@ fn creating_or_deleting_topic_wakes_its_readers() {
 #[tokio::test]
 async fn reader_resumes_when_its_partition_is_added() {
     let backend = start(&SimulatedDisk::new()).unwrap();
-    create(&backend, &[]).await;
+    create_topic(&backend, &[]).await;
     let (topic_partition, mut batch) = (TopicPartition::new(TOPIC, 1), ReadBatch::default());
     let mut reader = backend.reader(&ClientSettings::new(), Isolation::ReadCommitted).unwrap();
     reader.assign(&[(topic_partition.clone(), StartOffset::Beginning)]).unwrap();
@@ -123,9 +123,9 @@ async fn unassigned_partitions_are_unwatched() {
     let mut reader = backend.reader(&ClientSettings::new(), Isolation::ReadCommitted).unwrap();
     reader.assign(&[assignment(0), assignment(1), assignment(2)]).unwrap();
     reader.remove(&[assignment(1).0]).unwrap();
-    assert_eq!(backend.store.view().watchers(), 2);
+    assert_eq!(backend.store.view().watcher_count(), 2);
     reader.assign(&[assignment(7)]).unwrap();
-    assert_eq!(backend.store.view().watchers(), 1);
+    assert_eq!(backend.store.view().watcher_count(), 1);
     drop(reader);
-    assert_eq!(backend.store.view().watchers(), 0);
+    assert_eq!(backend.store.view().watcher_count(), 0);
 }

@@ -18,7 +18,7 @@ const SECTOR_BYTES: usize = 512;
 #[derive(Debug, Clone)]
 pub enum Step {
     Write { offset: u64, data: Vec<u8> },
-    Length(u64),
+    Resize(u64),
     Sync,
 }
 
@@ -36,7 +36,7 @@ struct State {
     failing_reads: usize,
     /// If set, the next sync notifies the test and blocks until its `SyncGuard` is dropped.
     hold: Option<(Arc<Notify>, mpsc::Receiver<()>)>,
-    free: u64,
+    free_bytes: u64,
 }
 
 /// Blocks the next sync until it is dropped.
@@ -65,7 +65,7 @@ fn apply(image: &mut Vec<u8>, step: &Step) {
             }
             image[at..at + data.len()].copy_from_slice(data);
         }
-        Step::Length(length) => image.resize(*length as usize, 0),
+        Step::Resize(length) => image.resize(*length as usize, 0),
         Step::Sync => {}
     }
 }
@@ -76,7 +76,7 @@ impl SimulatedDisk {
     }
 
     fn from_image(image: Vec<u8>) -> SimulatedDisk {
-        let state = State { initial_image: image.clone(), image, free: u64::MAX, ..State::default() };
+        let state = State { initial_image: image.clone(), image, free_bytes: u64::MAX, ..State::default() };
         SimulatedDisk(Arc::new(Mutex::new(state)))
     }
 
@@ -118,18 +118,22 @@ impl SimulatedDisk {
     }
 
     /// Sets the reported free space.
-    pub fn set_free(&self, free: u64) {
-        self.0.lock().free = free;
+    pub fn set_free_bytes(&self, free_bytes: u64) {
+        self.0.lock().free_bytes = free_bytes;
     }
 
-    /// Returns a copy of the disk after a power loss now. `survives` decides for each unsynced sector whether it was
-    /// written.
-    pub fn power_loss(&self, survives: impl FnMut(usize) -> bool) -> SimulatedDisk {
-        let steps = self.steps();
-        self.power_loss_at(steps, survives)
+    /// Returns a copy of the disk as if the process were killed now. Unsynced writes survive.
+    pub fn after_kill(&self) -> SimulatedDisk {
+        self.power_loss_at(self.steps(), |_| true)
     }
 
-    /// Like `power_loss`, but the power is lost after `count` steps.
+    /// Returns a copy of the disk as if the power were lost now. Unsynced writes are lost.
+    pub fn after_power_loss(&self) -> SimulatedDisk {
+        self.power_loss_at(self.steps(), |_| false)
+    }
+
+    /// Returns a copy of the disk as if the power had been lost after `count` steps. `survives` gets the size of each
+    /// unsynced sector and decides whether it was written.
     pub fn power_loss_at(&self, count: usize, mut survives: impl FnMut(usize) -> bool) -> SimulatedDisk {
         let state = self.0.lock();
         let steps = &state.steps[..count];
@@ -148,7 +152,7 @@ impl SimulatedDisk {
                 }
                 // Skip unsynced truncations: a real disk does not shrink a file before its old content has been
                 // released.
-                Step::Length(length) if (*length as usize) < image.len() => {}
+                Step::Resize(length) if (*length as usize) < image.len() => {}
                 step => apply(&mut image, step),
             }
         }
@@ -162,7 +166,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        Ok(self.0.lock().free)
+        Ok(self.0.lock().free_bytes)
     }
 
     fn file_bytes(&self) -> io::Result<u64> {
@@ -211,7 +215,7 @@ impl StorageBackend for SimulatedDisk {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.step(Step::Length(len))
+        self.step(Step::Resize(len))
     }
 
     fn sync_data(&self) -> io::Result<()> {

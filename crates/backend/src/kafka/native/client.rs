@@ -29,7 +29,7 @@ const RECOVERABLE_ERRORS: [&str; 6] = [
     // Writers of the config topic routinely take over its transactional ID, which fences the previous writer.
     "fenced by a newer instance",
     "old epoch",
-    // The next writer of an ID waits until the previous writer's transaction has been aborted.
+    // The next writer of a transactional ID waits until the previous writer's transaction has been aborted.
     "another concurrent operation on the same transaction",
     // Brokers expire a transactional ID after a week without use. The transaction is restarted.
     "Producer attempted to use a producer id",
@@ -84,14 +84,14 @@ struct Diagnostics {
     failures: ClientFailures,
 }
 
-/// Minimum age of a client before it is replaced because a coordinator moved.
+/// A client younger than this is not replaced when a coordinator moves.
 const MIN_CLIENT_AGE: Duration = Duration::from_secs(1);
 
-/// The log facility of failed or lost connections.
+/// The facility (librdkafka's category of a log line) for failed or lost connections.
 const CONNECTION_FAILURE_FACILITY: &[u8] = b"FAIL";
 
 /// Owns the native client, which is destroyed on drop.
-struct Handle {
+struct OwnedClient {
     client: NonNull<rd::rd_kafka_t>,
     /// The native client holds a pointer to this, so it is freed after the client.
     diagnostics: Box<Diagnostics>,
@@ -101,11 +101,11 @@ struct Handle {
 }
 
 // SAFETY: librdkafka's clients may be used from several threads at once.
-unsafe impl Send for Handle {}
+unsafe impl Send for OwnedClient {}
 // SAFETY: as above.
-unsafe impl Sync for Handle {}
+unsafe impl Sync for OwnedClient {}
 
-impl Drop for Handle {
+impl Drop for OwnedClient {
     fn drop(&mut self) {
         // SAFETY: this is the last reference, since queues also hold one. Skipping the consumer close is fine because
         // no group is ever joined.
@@ -115,7 +115,7 @@ impl Drop for Handle {
 
 /// A librdkafka client. Clones share the same client. Dropping the last clone blocks until its threads have exited.
 #[derive(Clone)]
-pub(in crate::kafka) struct Client(Arc<Handle>);
+pub(in crate::kafka) struct Client(Arc<OwnedClient>);
 
 /// Forwards a librdkafka log line to `tracing`. The lines need no redaction, because they never contain setting values.
 extern "C" fn log(client: *const rd::rd_kafka_t, level: c_int, facility: *const c_char, line: *const c_char) {
@@ -134,6 +134,7 @@ extern "C" fn log(client: *const rd::rd_kafka_t, level: c_int, facility: *const 
             *diagnostics.connection_error.lock() = Some(text.to_owned());
         }
     }
+    // These are syslog levels, so lower numbers are more severe.
     match level {
         _ if RECOVERABLE_ERRORS.iter().any(|phrase| line.contains(phrase)) => {
             tracing::debug!(target: "librdkafka", "{facility}: {line}")
@@ -255,7 +256,7 @@ impl Client {
         // The client now owns the configuration.
         std::mem::forget(config);
         let client =
-            Client(Arc::new(Handle { client, diagnostics, created_at: Instant::now(), stuck: AtomicBool::new(false) }));
+            Client(Arc::new(OwnedClient { client, diagnostics, created_at: Instant::now(), stuck: AtomicBool::new(false) }));
         if kind == ClientKind::Consumer {
             // SAFETY: the client is valid. From now on, all events arrive on the consumer queue.
             check(
@@ -371,28 +372,28 @@ impl Client {
     /// Returns the queue that receives delivery reports.
     pub(in crate::kafka) fn main_queue(&self) -> Result<Queue> {
         // SAFETY: the client is valid.
-        self.queue(unsafe { rd::rd_kafka_queue_get_main(self.ptr()) })
+        self.wrap_queue(unsafe { rd::rd_kafka_queue_get_main(self.ptr()) })
     }
 
     pub(super) fn consumer_queue(&self) -> Result<Queue> {
         // SAFETY: the client is valid.
-        self.queue(unsafe { rd::rd_kafka_queue_get_consumer(self.ptr()) })
+        self.wrap_queue(unsafe { rd::rd_kafka_queue_get_consumer(self.ptr()) })
     }
 
     /// Returns a consumer's queue for one partition.
     pub(super) fn partition_queue(&self, partition: &TopicPartition) -> Result<Queue> {
         let topic = c_string("the topic name", &partition.topic)?;
         // SAFETY: the client and name are valid, and the name is copied.
-        self.queue(unsafe { rd::rd_kafka_queue_get_partition(self.ptr(), topic.as_ptr(), partition.partition) })
+        self.wrap_queue(unsafe { rd::rd_kafka_queue_get_partition(self.ptr(), topic.as_ptr(), partition.partition) })
     }
 
     /// Creates a queue, for the response to one request or for the messages of some partitions.
     pub(super) fn new_queue(&self) -> Result<Queue> {
         // SAFETY: the client is valid.
-        self.queue(unsafe { rd::rd_kafka_queue_new(self.ptr()) })
+        self.wrap_queue(unsafe { rd::rd_kafka_queue_new(self.ptr()) })
     }
 
-    fn queue(&self, queue: *mut rd::rd_kafka_queue_t) -> Result<Queue> {
+    fn wrap_queue(&self, queue: *mut rd::rd_kafka_queue_t) -> Result<Queue> {
         let queue = NonNull::new(queue).ok_or_else(out_of_memory)?;
         Ok(Queue { queue, wake: None, client: self.clone() })
     }
@@ -401,7 +402,7 @@ impl Client {
 /// An event queue. It keeps its client alive.
 pub(in crate::kafka) struct Queue {
     queue: NonNull<rd::rd_kafka_queue_t>,
-    /// The `wake` callback holds a pointer to this.
+    /// The `on_queue_non_empty` callback holds a pointer to this.
     wake: Option<Arc<Notify>>,
     client: Client,
 }
@@ -412,7 +413,7 @@ unsafe impl Send for Queue {}
 unsafe impl Sync for Queue {}
 
 /// Called by librdkafka, under the queue's lock, when the queue becomes non-empty.
-unsafe extern "C" fn wake(_client: *mut rd::rd_kafka_t, notify: *mut c_void) {
+unsafe extern "C" fn on_queue_non_empty(_client: *mut rd::rd_kafka_t, notify: *mut c_void) {
     // SAFETY: the pointer comes from `Queue::wake`, which outlives the callback; see `Queue::drop`.
     unsafe { &*notify.cast::<Notify>() }.notify_one();
 }
@@ -430,7 +431,7 @@ impl Queue {
     pub(super) fn enable_wake(&mut self, notify: &Arc<Notify>) {
         // SAFETY: the queue is valid, and the `Notify` is kept until the callback is disabled. A previous `Notify` is
         // kept until its callback has been replaced.
-        unsafe { rd::rd_kafka_queue_cb_event_enable(self.ptr(), Some(wake), Arc::as_ptr(notify).cast_mut().cast()) };
+        unsafe { rd::rd_kafka_queue_cb_event_enable(self.ptr(), Some(on_queue_non_empty), Arc::as_ptr(notify).cast_mut().cast()) };
         self.wake = Some(Arc::clone(notify));
     }
 

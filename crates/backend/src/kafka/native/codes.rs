@@ -271,8 +271,8 @@ pub(super) fn broker_only_code_name(code: AnyCode) -> Option<&'static str> {
 
 /// Returns the class of an error code for the given kind of operation.
 pub(super) fn classify(code: AnyCode, operation: Operation) -> ErrorClass {
-    let library_codes = CODES.iter().find(|(known, _)| code == *known).map(|(_, classes)| classes);
-    let classes = library_codes.or_else(|| find_broker_only_code(code).map(|(.., classes)| classes));
+    let library_classes = CODES.iter().find(|(known, _)| code == *known).map(|(_, classes)| classes);
+    let classes = library_classes.or_else(|| find_broker_only_code(code).map(|(.., classes)| classes));
     classes.unwrap_or(&UNKNOWN)[operation as usize]
 }
 

@@ -24,14 +24,17 @@ use crate::{BackendError, ClientSettings, Result};
 
 /// The number of metadata requests that may be sent at once before the rate limit applies. Each request covers all
 /// topics that are still unresolved, which makes a large burst of requests slow. With 1,000 new topics and one request
-/// each, a bare client got its first record after 1.6 to 2.2 s, compared with 0.4 s under this limit. librdkafka
-/// repeats a request with unresolved topics after 0.1 s, 0.2 s and so on, which also resolves the topics added in the
-/// meantime.
+/// each, the first record arrived after 1.6 to 2.2 s, compared with 0.4 s under this limit. Skipping a request is safe:
+/// librdkafka repeats a request with unresolved topics after 0.1 s, 0.2 s and so on, which also resolves the topics
+/// added in the meantime.
 const METADATA_BURST: u32 = 10;
 const METADATA_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The smallest memory page size on any platform.
 const PAGE_BYTES: usize = 4096;
+
+/// The timeout that makes a librdkafka call return without waiting.
+const NO_WAIT_MS: i32 = 0;
 
 /// A consumer with manually assigned partitions.
 pub(in crate::kafka) struct Consumer {
@@ -39,18 +42,19 @@ pub(in crate::kafka) struct Consumer {
     limiter: Mutex<MetadataRateLimiter>,
 }
 
-/// Rate-limits unscheduled metadata requests to a burst of [`METADATA_BURST`], then one per [`METADATA_INTERVAL`].
+/// Limits the requests of [`Consumer::request_metadata`] to a burst of [`METADATA_BURST`], then one per
+/// [`METADATA_INTERVAL`].
 struct MetadataRateLimiter {
     /// The time at which the full burst is available again.
-    next: Instant,
+    refilled_at: Instant,
 }
 
 impl MetadataRateLimiter {
     fn try_acquire(&mut self, now: Instant) -> bool {
-        let next = self.next.max(now);
-        let is_allowed = next <= now + METADATA_INTERVAL * (METADATA_BURST - 1);
+        let refilled_at = self.refilled_at.max(now);
+        let is_allowed = refilled_at <= now + METADATA_INTERVAL * (METADATA_BURST - 1);
         if is_allowed {
-            self.next = next + METADATA_INTERVAL;
+            self.refilled_at = refilled_at + METADATA_INTERVAL;
         }
         is_allowed
     }
@@ -80,9 +84,9 @@ pub(in crate::kafka) enum MessageKind {
 }
 
 /// Frees the polled messages on drop.
-struct Batch<'a>(&'a mut Vec<*mut rd::rd_kafka_message_t>);
+struct PolledMessages<'a>(&'a mut Vec<*mut rd::rd_kafka_message_t>);
 
-impl Drop for Batch<'_> {
+impl Drop for PolledMessages<'_> {
     fn drop(&mut self) {
         for message in self.0.drain(..) {
             // SAFETY: we own the messages, and each is freed once.
@@ -94,7 +98,7 @@ impl Drop for Batch<'_> {
 impl Consumer {
     pub(in crate::kafka) fn new(settings: &ClientSettings) -> Result<Consumer> {
         let client = Client::new(ClientKind::Consumer, settings)?;
-        Ok(Consumer { client, limiter: Mutex::new(MetadataRateLimiter { next: Instant::now() }) })
+        Ok(Consumer { client, limiter: Mutex::new(MetadataRateLimiter { refilled_at: Instant::now() }) })
     }
 
     pub(in crate::kafka) fn client(&self) -> &Client {
@@ -169,8 +173,8 @@ impl Consumer {
         let (mut low, mut high) = (0, 0);
         // SAFETY: the client, the name and both output pointers are valid. The call only reads cached values.
         let code = unsafe {
-            let (client, number) = (self.client.ptr(), partition.partition);
-            rd::rd_kafka_get_watermark_offsets(client, topic.as_ptr(), number, &mut low, &mut high)
+            let (client, partition_number) = (self.client.ptr(), partition.partition);
+            rd::rd_kafka_get_watermark_offsets(client, topic.as_ptr(), partition_number, &mut low, &mut high)
         };
         // The offset is negative until a broker has reported it.
         (code == Code::RD_KAFKA_RESP_ERR_NO_ERROR && high >= 0).then_some(high)
@@ -189,7 +193,7 @@ impl Consumer {
         // SAFETY: the client and list are valid, the list has one element, and the error is consumed once.
         let error = unsafe {
             rd::rd_kafka_topic_partition_set_leader_epoch((*list.ptr()).elems, leader_epoch);
-            take_error(rd::rd_kafka_seek_partitions(self.client.ptr(), list.ptr(), 0), Operation::Consume, "seeking")
+            take_error(rd::rd_kafka_seek_partitions(self.client.ptr(), list.ptr(), NO_WAIT_MS), Operation::Consume, "seeking")
         };
         error.map_or(Ok(()), Err)
     }
@@ -198,7 +202,7 @@ impl Consumer {
     pub(in crate::kafka) fn pause(&self, list: &PartitionList) -> Result<()> {
         // SAFETY: the client and list are valid.
         check(unsafe { rd::rd_kafka_pause_partitions(self.client.ptr(), list.ptr()) }, Operation::Consume, "pausing")?;
-        list.first_error("pausing")
+        list.check_elements("pausing")
     }
 
     pub(in crate::kafka) fn resume(&self, list: &PartitionList) -> Result<()> {
@@ -208,7 +212,7 @@ impl Consumer {
             Operation::Consume,
             "resuming",
         )?;
-        list.first_error("resuming")
+        list.check_elements("resuming")
     }
 }
 
@@ -227,9 +231,9 @@ impl MessageQueue {
     pub(in crate::kafka) fn take(&mut self, max: usize, on_messages: impl FnOnce(&[Message<'_>])) -> usize {
         self.buffer.resize(max, ptr::null_mut());
         // SAFETY: the queue is valid, and the buffer has `max` elements.
-        let count = unsafe { rd::rd_kafka_consume_batch_queue(self.queue.ptr(), 0, self.buffer.as_mut_ptr(), max) };
+        let count = unsafe { rd::rd_kafka_consume_batch_queue(self.queue.ptr(), NO_WAIT_MS, self.buffer.as_mut_ptr(), max) };
         self.buffer.truncate(usize::try_from(count).unwrap_or(0));
-        let batch = Batch(&mut self.buffer);
+        let batch = PolledMessages(&mut self.buffer);
         let message = |message: &*mut rd::rd_kafka_message_t| Message { message: *message, _batch: PhantomData };
         let messages: Vec<Message<'_>> = batch.0.iter().map(message).collect();
         on_messages(&messages);
@@ -337,15 +341,15 @@ impl<'a> Message<'a> {
         if self.get().payload.is_null() || self.get().len == 0 {
             return false;
         }
-        let count = self.get().payload.cast::<u8>().wrapping_add(self.get().len);
+        let header_count_ptr = self.get().payload.cast::<u8>().wrapping_add(self.get().len);
         // SAFETY: the message is valid, and so is the buffer that holds its record. Old-format records have no header
-        // count and no headers, and usually no epoch. The buffer may end right after the value of such a record or of a
-        // corrupt one, so the byte is read with a volatile load and only if it is on the same page as the end of the
-        // value.
+        // count and no headers. The epoch check excludes most of them. For the rest, and for corrupt records, the
+        // buffer may end right after the value. The byte is therefore read with a volatile load, and only if it is on
+        // the same page as the end of the value.
         unsafe {
             rd::rd_kafka_message_leader_epoch(self.message) >= 0
-                && !count.addr().is_multiple_of(PAGE_BYTES)
-                && count.read_volatile() == 0
+                && !header_count_ptr.addr().is_multiple_of(PAGE_BYTES)
+                && header_count_ptr.read_volatile() == 0
         }
     }
 }
@@ -364,7 +368,7 @@ mod tests {
     #[test]
     fn metadata_requests_are_rate_limited() {
         let started_at = Instant::now();
-        let mut limiter = MetadataRateLimiter { next: started_at };
+        let mut limiter = MetadataRateLimiter { refilled_at: started_at };
         let allowed_requests =
             |limiter: &mut MetadataRateLimiter, now| (0..100).filter(|_| limiter.try_acquire(now)).count() as u32;
         assert_eq!(allowed_requests(&mut limiter, started_at), METADATA_BURST);

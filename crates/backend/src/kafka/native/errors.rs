@@ -12,8 +12,8 @@ use super::ffi::{self, AnyCode};
 use super::text::copy_c_string;
 use crate::BackendError;
 
-/// Builds the error for a code. `what` describes the attempted operation. A non-empty `detail` replaces the code's
-/// standard message.
+/// Builds the error for a code. `what` describes the attempt, such as "opening topic t". A non-empty `detail` replaces
+/// the code's standard message.
 pub(super) fn error_from_code(
     code: impl Into<AnyCode>,
     operation: Operation,
@@ -23,11 +23,11 @@ pub(super) fn error_from_code(
     let code: AnyCode = code.into();
     // SAFETY: the call accepts any code. The returned string is static, or thread-local and valid until the next such
     // call.
-    let text = unsafe { CStr::from_ptr(ffi::rd_kafka_err2str(code)) }.to_string_lossy();
-    let detail = if detail.is_empty() { &*text } else { detail };
+    let standard_message = unsafe { CStr::from_ptr(ffi::rd_kafka_err2str(code)) }.to_string_lossy();
+    let detail = if detail.is_empty() { &*standard_message } else { detail };
     let detail = match broker_only_code_name(code) {
         // librdkafka prints unknown codes as `Err-120?`, including in its detail messages.
-        Some(name) => Cow::Owned(detail.replace(&*text, name)),
+        Some(name) => Cow::Owned(detail.replace(&*standard_message, name)),
         None => Cow::Borrowed(detail),
     };
     let remedy = remedy(code, operation).map(|remedy| format!("; {remedy}")).unwrap_or_default();
@@ -112,7 +112,7 @@ pub(super) unsafe fn take_error(
         rd::rd_kafka_error_destroy(error);
         let message = || format!("{what}: {detail}");
         Some(match error_from_code(code, operation, what, &detail) {
-            // librdkafka marks these as fatal, but they are fatal only for this client. A new client may succeed.
+            // librdkafka marks these as fatal too. Keep the specific variant, because callers handle each differently.
             error @ (BackendError::Fenced(_)
             | BackendError::TransactionTimeout(_)
             | BackendError::TransactionalIdAuthorization(_)) => error,

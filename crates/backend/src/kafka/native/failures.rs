@@ -1,8 +1,8 @@
 //! Tracks authentication failures and other client-level errors.
 //!
-//! librdkafka retries authentication forever, so a task with wrong credentials would appear to be running. However, a
-//! broker that has just started may not have loaded its users yet, so a client that has authenticated before gets a
-//! grace period.
+//! librdkafka retries authentication forever, so a task with wrong credentials would appear to be running. This module
+//! therefore reports the failure. A client that has authenticated before first gets a grace period, because a broker
+//! that has just started may not have loaded its users yet.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -32,7 +32,7 @@ struct FailureState {
     /// When the current run of authentication failures started. `None` if authentication has never failed or has never
     /// succeeded.
     failing_since: Option<Instant>,
-    failure: Option<BackendError>,
+    latest_failure: Option<BackendError>,
 }
 
 /// Returns whether the error means that a broker rejected the credentials. A connection lost during authentication has
@@ -64,7 +64,7 @@ impl ClientFailures {
     }
 
     fn publish(&self, state: &mut FailureState, failure: BackendError) {
-        state.failure = Some(failure);
+        state.latest_failure = Some(failure);
         self.count.fetch_add(1, Ordering::Release);
     }
 
@@ -75,7 +75,7 @@ impl ClientFailures {
 
     /// Returns the latest failure if there have been more than `seen`.
     pub(super) fn failure_since(&self, seen: u64) -> Option<BackendError> {
-        if self.failure_count() == seen { None } else { self.state.lock().failure.clone() }
+        if self.failure_count() == seen { None } else { self.state.lock().latest_failure.clone() }
     }
 }
 

@@ -12,6 +12,7 @@
 //! * `partitions`: partition lists.
 //! * `spin`: a workaround for busy-looping producer threads.
 //! * `text`: conversion of strings and timeouts for C.
+//! * `truncation`: recognition of errors that report a truncated log.
 
 mod client;
 mod codes;

@@ -4,8 +4,8 @@
 //! librdkafka 2.12.1. `rd_kafka_ListOffsets` looks up leaders on the caller's thread (in
 //! `rd_kafka_topic_partition_list_query_leaders_async_worker`, which `rd_kafka_DeleteRecords` also uses). If some
 //! leaders are unknown, any metadata change lets the client's main thread resume the same operation and free it while
-//! the caller is still using it. A worker that fetches offsets several times per second during a broker outage hits
-//! this race. The blocking call looks up leaders on a single thread and discards late responses.
+//! the caller is still using it. A worker fetches offsets several times per second, so it hits this race during a
+//! broker outage. The blocking call looks up leaders on a single thread and discards late responses.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub(in crate::kafka) enum ListOffsetsOutcome {
     /// The offset of each requested partition, in request order.
     Found(Vec<i64>),
     /// The client's cached leaders, leader epochs or topics may be out of date. The client does not refresh them
-    /// automatically, so fetch metadata and retry. Report the contained error if the retry is also stale.
+    /// automatically, so fetch metadata and retry. If the retry returns `Stale` too, report the contained error.
     Stale(BackendError),
 }
 

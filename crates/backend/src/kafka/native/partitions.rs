@@ -69,8 +69,8 @@ impl PartitionList {
         self.0.as_ptr()
     }
 
-    /// Returns the first per-partition error that a call stored in the list.
-    pub(super) fn first_error(&self, what: &str) -> Result<()> {
+    /// Fails with the first per-partition error that a call stored in the list.
+    pub(super) fn check_elements(&self, what: &str) -> Result<()> {
         self.elements().into_iter().try_for_each(|(partition, offset)| {
             offset
                 .map(|_| ())
@@ -142,7 +142,7 @@ mod tests {
         // SAFETY: the list is valid and has one element, whose code is a plain integer in C.
         unsafe { (&raw mut (*(*list.ptr()).elems).err).cast::<i32>().write(133) };
         assert_eq!(list.elements(), [(partition, Err(AnyCode::from(133)))]);
-        let paused = list.first_error("pausing");
+        let paused = list.check_elements("pausing");
         assert!(matches!(paused, Err(BackendError::Retriable(_))), "{paused:?}");
     }
 }

@@ -165,14 +165,14 @@ fn raw_parts(bytes: Option<&Bytes>) -> (*mut c_void, usize) {
     bytes.map_or((ptr::null_mut(), 0), |bytes| (bytes.as_ptr().cast_mut().cast(), bytes.len()))
 }
 
-/// Builds one tagged argument for `rd_kafka_produceva`.
-fn tagged_argument(vtype: Type, u: rd::rd_kafka_vu_s__bindgen_ty_1) -> rd::rd_kafka_vu_t {
+/// Builds one argument for `rd_kafka_produceva`.
+fn typed_argument(vtype: Type, u: rd::rd_kafka_vu_s__bindgen_ty_1) -> rd::rd_kafka_vu_t {
     rd::rd_kafka_vu_t { vtype, u }
 }
 
 fn bytes_argument(vtype: Type, bytes: Option<&Bytes>) -> rd::rd_kafka_vu_t {
     let (ptr, size) = raw_parts(bytes);
-    tagged_argument(
+    typed_argument(
         vtype,
         rd::rd_kafka_vu_s__bindgen_ty_1 { mem: rd::rd_kafka_vu_s__bindgen_ty_1__bindgen_ty_1 { ptr, size } },
     )
@@ -202,11 +202,11 @@ impl Topic {
 
     /// Refreshes the topic's metadata from a broker. Blocks.
     pub(in crate::kafka) fn refresh_metadata_blocking(&self, wait: Duration) -> Result<()> {
-        let mut metadata = ptr::null();
+        let (mut metadata, all_topics) = (ptr::null(), i32::from(false));
         // SAFETY: the client and topic are valid. On success we own the metadata and free it once.
         unsafe {
             let code =
-                ffi::rd_kafka_metadata(self.client.ptr(), 0, self.topic.as_ptr(), &mut metadata, milliseconds(wait));
+                ffi::rd_kafka_metadata(self.client.ptr(), all_topics, self.topic.as_ptr(), &mut metadata, milliseconds(wait));
             check(code, Operation::Request, "fetching topic metadata")?;
             rd::rd_kafka_metadata_destroy(metadata);
         }
@@ -273,14 +273,14 @@ impl Topic {
         };
         match messages.iter().position(|message| AnyCode::from_message(message) != Code::RD_KAFKA_RESP_ERR_NO_ERROR) {
             None => ProduceOutcome::Queued,
-            Some(failed) => {
+            Some(failed_index) => {
                 // Sizes were checked earlier, so any remaining error (a full queue, an unknown partition or a fatal
                 // client error) also applies to all later records.
                 debug_assert_eq!(
-                    failed, accepted as usize,
+                    failed_index, accepted as usize,
                     "the client accepted a record after rejecting an earlier one"
                 );
-                failed_outcome(failed, AnyCode::from_message(&messages[failed]), &records[failed])
+                failed_outcome(failed_index, AnyCode::from_message(&messages[failed_index]), &records[failed_index])
             }
         }
     }
@@ -292,25 +292,26 @@ impl Topic {
             Err(error) => return ProduceOutcome::Rejected(0, error),
         };
         use rd::rd_kafka_vu_s__bindgen_ty_1 as Value;
-        let end = tagged_argument(Type::RD_KAFKA_VTYPE_END, Value { i: 0 });
+        let spare = typed_argument(Type::RD_KAFKA_VTYPE_END, Value { i: 0 });
         let mut fields = [
-            tagged_argument(Type::RD_KAFKA_VTYPE_RKT, Value { rkt: self.topic.as_ptr() }),
-            tagged_argument(Type::RD_KAFKA_VTYPE_PARTITION, Value { i32_: record.partition.unwrap_or(ANY_PARTITION) }),
-            tagged_argument(Type::RD_KAFKA_VTYPE_MSGFLAGS, Value { i: rd::RD_KAFKA_MSG_F_COPY }),
+            typed_argument(Type::RD_KAFKA_VTYPE_RKT, Value { rkt: self.topic.as_ptr() }),
+            typed_argument(Type::RD_KAFKA_VTYPE_PARTITION, Value { i32_: record.partition.unwrap_or(ANY_PARTITION) }),
+            typed_argument(Type::RD_KAFKA_VTYPE_MSGFLAGS, Value { i: rd::RD_KAFKA_MSG_F_COPY }),
             bytes_argument(Type::RD_KAFKA_VTYPE_KEY, record.key.as_ref()),
             bytes_argument(Type::RD_KAFKA_VTYPE_VALUE, record.value.as_ref()),
-            tagged_argument(Type::RD_KAFKA_VTYPE_OPAQUE, Value { ptr: tag as *mut c_void }),
-            end,
-            end,
+            typed_argument(Type::RD_KAFKA_VTYPE_OPAQUE, Value { ptr: tag as *mut c_void }),
+            // Slots for the optional timestamp and headers.
+            spare,
+            spare,
         ];
-        let mut count = 6;
+        let mut count = fields.len() - 2;
         if let Some(timestamp) = record.timestamp {
             // librdkafka treats 0 as "now", so use 1 ms as the closest value.
-            fields[count] = tagged_argument(Type::RD_KAFKA_VTYPE_TIMESTAMP, Value { i64_: timestamp.max(1) });
+            fields[count] = typed_argument(Type::RD_KAFKA_VTYPE_TIMESTAMP, Value { i64_: timestamp.max(1) });
             count += 1;
         }
         if let Some(headers) = &headers {
-            fields[count] = tagged_argument(Type::RD_KAFKA_VTYPE_HEADERS, Value { headers: headers.0.as_ptr() });
+            fields[count] = typed_argument(Type::RD_KAFKA_VTYPE_HEADERS, Value { headers: headers.0.as_ptr() });
             count += 1;
         }
         // SAFETY: the client, topic, record and headers are valid during the call, which copies the key and value
@@ -378,7 +379,7 @@ impl Client {
 
 impl Queue {
     /// Waits for delivery reports and passes them to `on_deliveries` in batches.
-    pub(in crate::kafka) fn deliveries(&self, wait: Duration, mut on_deliveries: impl FnMut(&[Delivery<'_>])) {
+    pub(in crate::kafka) fn poll_deliveries(&self, wait: Duration, mut on_deliveries: impl FnMut(&[Delivery<'_>])) {
         // SAFETY: the queue is valid, and we own the event until we destroy it.
         let Some(event) = NonNull::new(unsafe { rd::rd_kafka_queue_poll(self.ptr(), milliseconds(wait)) }) else {
             return;
