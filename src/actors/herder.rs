@@ -146,7 +146,7 @@ impl Herder {
         };
         // Reset the metrics left by a previous herder.
         deps.metrics.worker().connectors.store(0, std::sync::atomic::Ordering::Relaxed);
-        deps.metrics.forget_all_restarts();
+        deps.metrics.forget_all_connectors();
         let (client, on_suspected) = (deps.tls_client.clone(), address.clone().recipient());
         Herder {
             shared,

@@ -1,5 +1,5 @@
 //! Kills the JVM of a unit (a connector or task) that hangs. Several units may share a JVM, so this module also tracks
-//! which of them still need it. A unit is "late" once it has missed its deadline for stopping.
+//! which of them still need it. A unit is "overdue" once it has missed its deadline for stopping.
 
 use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,7 +25,7 @@ pub struct KillHandle(Arc<Shared>);
 #[derive(Default)]
 struct Shared {
     attachment: Mutex<Attachment>,
-    /// Whether the unit has missed its stop deadline. A late unit no longer keeps the JVM from being killed.
+    /// Whether the unit has missed its stop deadline. If so, it no longer counts as needing the JVM.
     is_stop_overdue: AtomicBool,
     group: OnceLock<Arc<JvmGroup>>,
 }
@@ -34,7 +34,7 @@ struct Shared {
 #[derive(Default)]
 pub struct JvmGroup {
     members: Mutex<Vec<Weak<Shared>>>,
-    /// When the JVM was last killed for a late unit while others needed it.
+    /// When the JVM was last killed for an overdue unit while others needed it.
     last_kill: Mutex<Option<Instant>>,
 }
 
@@ -103,7 +103,7 @@ impl KillHandle {
         !self.0.is_stop_overdue.swap(true, Ordering::Relaxed)
     }
 
-    /// Returns whether [`KillHandle::kill`] would also kill another unit that is not late.
+    /// Returns whether [`KillHandle::kill`] would also kill another unit that is not overdue.
     pub fn is_jvm_needed_by_others(&self) -> bool {
         let Some(group) = self.0.group.get().filter(|_| self.is_attached()) else { return false };
         let needs_jvm = |other: Arc<Shared>| {
@@ -114,7 +114,7 @@ impl KillHandle {
         group.members.lock().iter().filter_map(Weak::upgrade).any(needs_jvm)
     }
 
-    /// Returns whether this group's JVM was recently killed for a late unit while other units needed it.
+    /// Returns whether this group's JVM was recently killed for an overdue unit while other units needed it.
     pub fn was_jvm_killed_recently(&self) -> bool {
         self.0.group.get().is_some_and(|group| group.was_killed_recently())
     }
@@ -182,14 +182,14 @@ mod tests {
     #[test]
     fn kill_affects_process_only_while_unit_is_attached() {
         let process = Process::start(sh("exec sleep 1000"), JvmLog::new("orders")).unwrap();
-        let (stopped, late, hangs) = (KillHandle::default(), KillHandle::default(), KillHandle::default());
+        let (stopped, unstarted, hangs) = (KillHandle::default(), KillHandle::default(), KillHandle::default());
         stopped.attach(&process).unwrap();
         assert!(stopped.is_attached() && stopped.attach(&process).is_err(), "the previous run may still be writing");
         stopped.detach();
         assert!(!stopped.is_attached());
         stopped.kill("already stopped");
-        late.kill("not started yet");
-        assert!(late.attach(&process).is_err() && stopped.attach(&process).is_err());
+        unstarted.kill("not started yet");
+        assert!(unstarted.attach(&process).is_err() && stopped.attach(&process).is_err());
         assert!(!process.is_terminated());
         hangs.attach(&process).unwrap();
         hangs.clone().kill("it hangs");
@@ -209,7 +209,7 @@ mod tests {
         connector.detach();
         assert!(slow.is_jvm_needed_by_others());
         also_slow.mark_stop_overdue();
-        assert!(!slow.is_jvm_needed_by_others(), "late units do not wait for each other");
+        assert!(!slow.is_jvm_needed_by_others(), "overdue units do not wait for each other");
         connector.attach(&process).unwrap();
         assert!(slow.is_jvm_needed_by_others() && !connector.was_jvm_killed_recently());
         slow.kill("it does not stop");

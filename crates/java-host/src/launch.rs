@@ -37,12 +37,12 @@ const DEFAULT_INITIAL_HEAP: &str = "-XX:InitialHeapSize=64m";
 const INITIAL_HEAP_OPTIONS: [&str; 4] = ["-Xms", "-XX:InitialHeapSize", "-XX:MinHeapSize", "-XX:InitialRAM"];
 const MAX_HEAP_OPTIONS: [&str; 3] = ["-Xmx", "-XX:MaxHeapSize", "-XX:MaxRAM"];
 
-/// Prefixes of options that may conflict with [`DEFAULT_INITIAL_HEAP`]: a young generation size, which the JVM would
-/// shrink to fit, and option files or quotes, which may hide a smaller heap limit.
+/// Prefixes of options that may conflict with [`DEFAULT_INITIAL_HEAP`]. The JVM would shrink a young generation size to
+/// fit the initial heap. An option file or a quoted option is not parsed here, and may set a smaller heap limit.
 const CONFLICTING_HEAP_OPTIONS: [&str; 7] = ["-Xmn", "-XX:NewSize", "@", "-XX:VMOptionsFile", "-XX:Flags", "\"", "'"];
 
-/// The initial heap size that is added if, for example, the worker's options set the initial size and the connector's
-/// options then set the maximum. The JVM would not start if that maximum were below the initial size.
+/// Overrides an inherited initial heap size when later options set only the maximum, because the JVM does not start if
+/// the maximum is below the initial size. For example, the worker sets `-Xms2g` and the connector sets `-Xmx1g`.
 const SMALL_INITIAL_HEAP: &str = "-Xms16m";
 
 /// The default garbage collector, chosen because it uses the least memory.
@@ -115,7 +115,7 @@ impl Launcher {
         let cache = resolve_cache_dir(config).ok_or_else(|| {
             OpenError::new("no writable directory for the jar that runs Java plugins; set java.cache.dir")
         })?;
-        let mut jars = vec![host_jar(&cache)?];
+        let mut jars = vec![install_host_jar(&cache)?];
         jars.extend(kafka_jars(&libs)?);
         if let Some(old) =
             jars.iter().filter_map(|jar| jar.file_name()?.to_str()).find(|jar| is_outdated_kafka_jar(jar))
@@ -144,26 +144,26 @@ impl Launcher {
         // their first line.
         let (properties, options): (Vec<&str>, Vec<&str>) =
             options.into_iter().partition(|option| option.starts_with("-D") && !option.contains('\n'));
-        let mut command = self.java(&properties);
+        let mut command = self.java_command(&properties);
         command.args(options).args(archive).arg("-cp").arg(&self.class_path).arg(main);
         command
     }
 
     /// Builds the command for a JVM that writes a class archive on exit. Options from the configuration are not used.
     pub(crate) fn archive_command(&self, archive: &Path, main: &str) -> Command {
-        let mut option = OsString::from("-XX:ArchiveClassesAtExit=");
-        option.push(archive);
+        let mut archive_option = OsString::from("-XX:ArchiveClassesAtExit=");
+        archive_option.push(archive);
         // Pass the temporary directory explicitly, because the JVM ignores TMPDIR.
-        let mut dir = OsString::from("-Djava.io.tmpdir=");
-        dir.push(env::temp_dir());
-        let mut command = self.java(&[]);
+        let mut tmpdir_option = OsString::from("-Djava.io.tmpdir=");
+        tmpdir_option.push(env::temp_dir());
+        let mut command = self.java_command(&[]);
         let options = all_options(&options_from_env(&self.variables), &[], &[]);
-        command.args(options).args([option, dir]).arg("-cp").arg(&self.class_path).arg(main);
+        command.args(options).args([archive_option, tmpdir_option]).arg("-cp").arg(&self.class_path).arg(main);
         command
     }
 
     /// Returns the `java` command with `properties` added to its environment variables.
-    fn java(&self, properties: &[&str]) -> Command {
+    fn java_command(&self, properties: &[&str]) -> Command {
         let mut command = Command::new(&self.java);
         command.envs(with_properties(&self.variables, properties));
         command
@@ -248,7 +248,7 @@ fn is_log_binding(jar: &str) -> bool {
 }
 
 /// Writes the host jar to the cache directory unless it is already there, and returns its path.
-fn host_jar(cache: &Path) -> Result<PathBuf, OpenError> {
+fn install_host_jar(cache: &Path) -> Result<PathBuf, OpenError> {
     let name = format!("connect-host-{:016x}.jar", XxHash3_64::oneshot(HOST_JAR));
     let path = cache.join(&name);
     if fs::read(&path).is_ok_and(|existing| existing == HOST_JAR) {
@@ -280,16 +280,18 @@ fn with_properties(variables: &BTreeMap<String, String>, properties: &[&str]) ->
     variables.values_mut().for_each(|text| *text = text.replace('\n', " "));
     for property in properties {
         let text = variables.entry(TOOL_OPTIONS.to_owned()).or_default();
+        // There is no escape character. To include a `"`, close the quotes, write it in single quotes, and reopen them.
         text.push_str(&format!(" \"{}\"", property.replace('"', "\"'\"'\"")));
     }
     variables
 }
 
-/// Combines the default, worker and connector options, in that order. Later options win. There are two exceptions in
-/// which the JVM would fail to start: two garbage collectors, and a maximum heap size below an earlier initial size.
-/// This function resolves both conflicts. Options from the environment already apply and are not repeated.
+/// Combines the default, worker and connector options, in that order. The JVM normally lets later options win, but
+/// it fails to start if it is given two garbage collectors, or a maximum heap size below an earlier initial size. This
+/// function resolves both conflicts. Options from the environment already apply and are not repeated.
 fn all_options<'a>(from_env: &[String], from_worker: &'a [String], from_connector: &'a [String]) -> Vec<&'a str> {
     let configured_options = || from_worker.iter().chain(from_connector).map(String::as_str);
+    // Finds the last source that has a matching option: 0 is the environment, 1 the worker and 2 the connector.
     let last_source = |prefixes: &[&str]| {
         let matches_prefix = |option: &String| prefixes.iter().any(|prefix| option.starts_with(prefix));
         [from_env, from_worker, from_connector].iter().rposition(|options| options.iter().any(matches_prefix))
@@ -372,7 +374,7 @@ mod tests {
 
     #[test]
     fn system_properties_stay_off_command_line() {
-        let launch = Launcher {
+        let launcher = Launcher {
             java: "java".into(),
             class_path: "a.jar".into(),
             options: ["-Xmx1g", "-Dpassword=hunter2"].map(str::to_owned).into(),
@@ -380,7 +382,7 @@ mod tests {
             archive: None,
             sharing: JavaProcess::Connector,
         };
-        let command = launch.command(&["-Dsaid=a \"b\"".to_owned()], "a.Main");
+        let command = launcher.command(&["-Dsaid=a \"b\"".to_owned()], "a.Main");
         let arguments: Vec<_> = command.get_args().skip(2).map(|argument| argument.to_str().unwrap()).collect();
         assert_eq!(arguments, ["-XX:+UseSerialGC", "-Xmx1g", "-cp", "a.jar", "a.Main"]);
         let variables: Vec<_> = command.get_envs().map(|(_, text)| text.unwrap().to_str().unwrap()).collect();
@@ -492,13 +494,13 @@ mod tests {
     fn damaged_host_jar_is_rewritten() {
         let cache = tempfile::tempdir().unwrap();
         let dir = cache.path().join("of/mine");
-        let path = host_jar(&dir).unwrap();
+        let path = install_host_jar(&dir).unwrap();
         // Simulate a truncated file, as after a cleanup or on a full disk.
         fs::write(&path, &HOST_JAR[..HOST_JAR.len() / 2]).unwrap();
-        assert_eq!(host_jar(&dir).unwrap(), path);
+        assert_eq!(install_host_jar(&dir).unwrap(), path);
         assert!(fs::read(&path).unwrap() == HOST_JAR);
         assert_eq!(fs::read_dir(&dir).unwrap().count(), 1, "no temporary files should remain");
-        let error = host_jar(&path).unwrap_err().to_string();
+        let error = install_host_jar(&path).unwrap_err().to_string();
         assert!(error.contains("java.cache.dir"), "{error}");
     }
 }

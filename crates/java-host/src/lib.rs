@@ -1,11 +1,14 @@
 //! Runs Java plugins for Kafka Connect: connectors and their tasks, converters, transformations and predicates.
 //!
-//! Plugins run in child JVMs, one per connector or one per plugin. The Java program in each JVM is called the host. In
-//! the worker, a connector or task (a unit) is represented by a [`JavaConnector`], [`JavaSourceTask`] or
+//! Plugins run in child JVMs, one per connector or one per plugin. The Java program in each JVM is called the host.
+//!
+//! In the worker, a connector or task (a unit) is represented by a [`JavaConnector`], [`JavaSourceTask`] or
 //! [`JavaSinkTask`], which the worker calls like any other plugin. Each callback is sent as a frame over the unit's own
-//! socket. A Java connector's whole chain (its converters and transformations) runs in its JVM, so records are
-//! transferred as batches of serialized bytes. If a native connector's chain includes a Java plugin, the chain runs in
-//! a JVM as a [`JavaChain`], and records are transferred with their values and schemas.
+//! socket.
+//!
+//! A task's converters and transformations are its chain. A Java connector's whole chain runs in its JVM, so records
+//! are transferred as batches of serialized bytes. If a native (Rust) connector's chain includes a Java plugin, the
+//! chain runs in a JVM as a [`JavaChain`], and records are transferred with their values and schemas.
 //!
 //! * `catalog` discovers the plugins, and `launch` builds the `java` command line.
 //! * `jvm_pool` shares JVMs between units. `jvm` manages one JVM and its socket, and `process` monitors the OS process.
@@ -80,26 +83,26 @@ impl JavaRuntime {
     pub fn source_task(
         self: &Arc<Self>,
         plugin: &DiscoveredPlugin,
-        unit: TaskName,
+        task: TaskName,
         chain: &ChainSettings,
         kill_handle: &KillHandle,
     ) -> Result<JavaSourceTask> {
-        Ok(JavaSourceTask::new(self.clone(), self.task_spec(plugin, &unit, chain, kill_handle)?))
+        Ok(JavaSourceTask::new(self.clone(), self.task_spec(plugin, &task, chain, kill_handle)?))
     }
 
     /// Creates a sink task for `plugin`, with its connector's converters and transformations.
     pub fn sink_task(
         self: &Arc<Self>,
         plugin: &DiscoveredPlugin,
-        unit: TaskName,
+        task: TaskName,
         chain: &ChainSettings,
         kill_handle: &KillHandle,
     ) -> Result<JavaSinkTask> {
-        Ok(JavaSinkTask::new(self.clone(), self.task_spec(plugin, &unit, chain, kill_handle)?))
+        Ok(JavaSinkTask::new(self.clone(), self.task_spec(plugin, &task, chain, kill_handle)?))
     }
 
     /// Creates the Java converters and transformations for a native task. `class` is the connector class, and
-    /// `settings` contains the JVM settings.
+    /// `settings` contains the connector's `java.options` and `java.process`.
     pub fn chain(
         self: &Arc<Self>,
         class: &str,
@@ -109,7 +112,8 @@ impl JavaRuntime {
         kill_handle: &KillHandle,
     ) -> Result<JavaChain> {
         let spec = self.chain_spec(class, &task, chain, kill_handle)?;
-        Ok(JavaChain::new(self.clone(), spec, settings, !chain.transformations.is_empty()))
+        let has_transformations = !chain.transformations.is_empty();
+        Ok(JavaChain::new(self.clone(), spec, settings, has_transformations))
     }
 
     /// Validates a configuration with `plugin`, with a timeout of 50 seconds. Blocks, so it must be called on a tokio

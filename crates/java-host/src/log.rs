@@ -1,8 +1,8 @@
 //! Forwards a JVM's output, both plugin logs and the JVM's own messages, to the worker's log. Each line is logged in
 //! the span of its unit (connector or task), so it has the same fields as other log events.
 //!
-//! The host (the Java program that runs plugins) writes `\u{1}` level `\u{1f}` unit `\u{1f}` logger `\u{1f}` message,
-//! and encodes line breaks in the message as `\u{2}`.
+//! The host (the Java program that runs plugins) starts each line with `\u{1}`. The level, unit, logger and message
+//! follow, separated by `\u{1f}`. Line breaks in the message are encoded as `\u{2}`.
 
 use std::collections::{HashMap, VecDeque};
 use std::io::{BufRead, BufReader, ErrorKind, Read};
@@ -36,7 +36,7 @@ pub struct JvmLog(Mutex<State>);
 #[derive(Default)]
 struct State {
     /// The name of the JVM's owner (a connector, a plugin or the validator), used for lines that belong to no unit.
-    name: String,
+    owner: String,
     /// Spans by unit name, as it appears in log lines.
     spans: HashMap<String, Span>,
     last_lines: VecDeque<String>,
@@ -101,16 +101,16 @@ impl<'a> LogEntry<'a> {
         })
     }
 
-    /// Emits the entry as a `tracing` event. If the line has no span, `owner` is logged as its `unit` field.
-    fn write(&self, owner: Option<&str>) {
+    /// Emits the entry as a `tracing` event. `unit_field` names the unit or JVM if the line has no span to do so.
+    fn write(&self, unit_field: Option<&str>) {
         let LogEntry { logger, message, .. } = self;
         let logger = Some(*logger).filter(|logger| !logger.is_empty());
         match self.level {
-            Level::ERROR => tracing::error!(target: PLUGIN_LOG_TARGET, unit = owner, logger, "{message}"),
-            Level::WARN => tracing::warn!(target: PLUGIN_LOG_TARGET, unit = owner, logger, "{message}"),
-            Level::INFO => tracing::info!(target: PLUGIN_LOG_TARGET, unit = owner, logger, "{message}"),
-            Level::DEBUG => tracing::debug!(target: PLUGIN_LOG_TARGET, unit = owner, logger, "{message}"),
-            _ => tracing::trace!(target: PLUGIN_LOG_TARGET, unit = owner, logger, "{message}"),
+            Level::ERROR => tracing::error!(target: PLUGIN_LOG_TARGET, unit = unit_field, logger, "{message}"),
+            Level::WARN => tracing::warn!(target: PLUGIN_LOG_TARGET, unit = unit_field, logger, "{message}"),
+            Level::INFO => tracing::info!(target: PLUGIN_LOG_TARGET, unit = unit_field, logger, "{message}"),
+            Level::DEBUG => tracing::debug!(target: PLUGIN_LOG_TARGET, unit = unit_field, logger, "{message}"),
+            _ => tracing::trace!(target: PLUGIN_LOG_TARGET, unit = unit_field, logger, "{message}"),
         }
     }
 }
@@ -143,12 +143,12 @@ pub fn enabled_level() -> &'static str {
 
 impl JvmLog {
     pub fn new(name: &str) -> Arc<Self> {
-        Arc::new(JvmLog(Mutex::new(State { name: name.to_owned(), ..State::default() })))
+        Arc::new(JvmLog(Mutex::new(State { owner: name.to_owned(), ..State::default() })))
     }
 
     /// Changes the JVM's owner.
     pub fn set_owner(&self, name: &str) {
-        self.lock().name = name.to_owned();
+        self.lock().owner = name.to_owned();
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -176,11 +176,12 @@ impl JvmLog {
     }
 
     fn write(&self, entry: &LogEntry) {
-        let owner = {
+        let span_or_name = {
             let mut state = self.lock();
-            // Skip lines without content: a crash report has many lines with only `#`, which would push out the cause
-            // at its top. Also skip DEBUG lines, such as echoed options, which do not explain an exit.
-            if entry.message.contains(char::is_alphanumeric) && entry.level < Level::DEBUG {
+            // Keep only lines that may explain an exit. A crash report has many lines with only `#`, which would push
+            // out the cause at its top. Verbose lines, such as echoed options, explain nothing.
+            let is_verbose = entry.level >= Level::DEBUG;
+            if entry.message.contains(char::is_alphanumeric) && !is_verbose {
                 if state.last_lines.len() == LAST_LINES {
                     state.last_lines.pop_front();
                 }
@@ -190,10 +191,10 @@ impl JvmLog {
             if culprit.is_some() {
                 state.culprit = culprit;
             }
-            let name = || if entry.unit.is_empty() { state.name.clone() } else { entry.unit.to_owned() };
+            let name = || if entry.unit.is_empty() { state.owner.clone() } else { entry.unit.to_owned() };
             state.spans.get(entry.unit).cloned().ok_or_else(name)
         };
-        match owner {
+        match span_or_name {
             Ok(span) => span.in_scope(|| entry.write(None)),
             Err(name) => entry.write(Some(&name)),
         }
@@ -291,23 +292,22 @@ mod tests {
     #[test]
     fn identifies_unit_that_caused_exit() {
         let exit = "This Java process ends, since a plug-in has called System.exit: a.B.c(B.java:7), in the thread";
-        let (exits, fatal_errors) = (EXIT_LOGGER, FATAL_ERROR_LOGGER);
         for (unit, logger, message, culprit) in [
-            ("", exits, format!("{exit} `orders-0`"), Some(("orders-0", "called System.exit"))),
-            ("", exits, format!("{exit} `orders-0 commit`"), Some(("orders-0", "called System.exit"))),
-            ("", exits, format!("{exit} `orders stop`"), Some(("orders", "called System.exit"))),
-            ("", exits, format!("{exit} `orders all-1`"), Some(("orders all-1", "called System.exit"))),
-            ("", exits, format!("{exit} `orders-01`"), None),
-            ("", exits, format!("{exit} `pool-1-thread-1`"), None),
-            ("", exits, "This Java process ends, since it got a signal".to_owned(), None),
+            ("", EXIT_LOGGER, format!("{exit} `orders-0`"), Some(("orders-0", "called System.exit"))),
+            ("", EXIT_LOGGER, format!("{exit} `orders-0 commit`"), Some(("orders-0", "called System.exit"))),
+            ("", EXIT_LOGGER, format!("{exit} `orders stop`"), Some(("orders", "called System.exit"))),
+            ("", EXIT_LOGGER, format!("{exit} `orders all-1`"), Some(("orders all-1", "called System.exit"))),
+            ("", EXIT_LOGGER, format!("{exit} `orders-01`"), None),
+            ("", EXIT_LOGGER, format!("{exit} `pool-1-thread-1`"), None),
+            ("", EXIT_LOGGER, "This Java process ends, since it got a signal".to_owned(), None),
             ("orders-0", "a.B", format!("{exit} `orders-0`"), None),
             (
                 "orders-0",
-                fatal_errors,
+                FATAL_ERROR_LOGGER,
                 "it cannot go on after a.Oops: no".to_owned(),
                 Some(("orders-0", "threw a.Oops: no")),
             ),
-            ("", fatal_errors, "it cannot go on after a.Oops: no".to_owned(), None),
+            ("", FATAL_ERROR_LOGGER, "it cannot go on after a.Oops: no".to_owned(), None),
         ] {
             let log = JvmLog::new("orders");
             let _units = ["orders", "orders-0", "orders all-1"].map(|unit| log.register_unit(unit));

@@ -16,13 +16,13 @@ use super::wire::{FrameBuilder, ToHost};
 /// Timeout for each JVM's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The label that holds the connector name or the plugin location.
-const LABEL: &str = "java_process";
+/// The label that identifies a JVM by its connector name or plugin location.
+const JVM_LABEL: &str = "java_process";
 
 /// Returns the samples of all JVMs that respond in time.
 pub async fn collect(jvms: &[Arc<Jvm>]) -> String {
     let responses = join_all(jvms.iter().cloned().map(fetch_samples)).await;
-    merge_samples(responses.iter().flatten().map(|(process, lines)| (&**process, &**lines)))
+    merge_samples(responses.iter().flatten().map(|(jvm_name, lines)| (&**jvm_name, &**lines)))
 }
 
 /// Returns a JVM's name and its samples.
@@ -35,8 +35,8 @@ async fn fetch_samples(jvm: Arc<Jvm>) -> Option<(String, ByteString)> {
 /// Merges the samples of all JVMs, grouped by metric name as Prometheus requires.
 fn merge_samples<'a>(responses: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let mut samples: BTreeMap<&str, String> = BTreeMap::new();
-    for (process, lines) in responses {
-        let process = process.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+    for (jvm_name, lines) in responses {
+        let jvm_name = jvm_name.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
         // Drop `# TYPE` lines: each may appear only once, and only the plugin knows the real type of its values.
         for line in lines.lines().filter(|line| !line.starts_with('#')) {
             let Some(end) = line.find(['{', ' ']) else { continue };
@@ -44,8 +44,8 @@ fn merge_samples<'a>(responses: impl Iterator<Item = (&'a str, &'a str)>) -> Str
             let text = samples.entry(name).or_default();
             // Writing to a `String` cannot fail.
             _ = match rest.strip_prefix('{') {
-                Some(labels) => writeln!(text, "{name}{{{LABEL}=\"{process}\",{labels}"),
-                None => writeln!(text, "{name}{{{LABEL}=\"{process}\"}}{rest}"),
+                Some(labels) => writeln!(text, "{name}{{{JVM_LABEL}=\"{jvm_name}\",{labels}"),
+                None => writeln!(text, "{name}{{{JVM_LABEL}=\"{jvm_name}\"}}{rest}"),
             };
         }
     }

@@ -74,10 +74,10 @@ impl ProcessExit {
         }
     }
 
-    /// Describes the exit for `unit`, a connector or task that was running in this JVM and will be restarted
-    /// automatically. The text has no final period. Returns `None` if `unit` is known to have caused the exit, in which
-    /// case it is not restarted. This is never called for a unit that hung, because the worker has already abandoned
-    /// that unit.
+    /// Describes the exit for `unit`, a connector or task that was running in this JVM. The text has no final period.
+    /// Returns `None` if `unit` is known to have caused the exit. Only the other units are restarted automatically.
+    ///
+    /// This is never called for a unit that hung, because the worker has already abandoned that unit.
     pub fn describe_loss(&self, unit: &str) -> Option<String> {
         let is_culprit = self.culprit.as_ref().is_some_and(|culprit| culprit.unit == unit);
         (!is_culprit).then(|| format!("the Java process {}", self.describe()))
@@ -94,7 +94,7 @@ impl ProcessExit {
             return format!("was killed by the worker: {reason}");
         }
         if let Some(Culprit { unit, action }) = &self.culprit {
-            let hint = if action.contains("OutOfMemoryError") { hint(action) } else { "" };
+            let hint = if action.contains("OutOfMemoryError") { out_of_memory_hint(action) } else { "" };
             return format!("was terminated by {unit}, which {action}{hint}");
         }
         if let Some(signal) = self.crash_signal() {
@@ -102,7 +102,7 @@ impl ProcessExit {
         }
         let Some(status) = self.status else { return "exited with an unknown status".to_owned() };
         match (status.code(), status.signal()) {
-            (Some(3 | OOM_EXIT_CODE), _) => format!("ran out of memory{}", hint(&self.last_lines)),
+            (Some(JVM_OOM_EXIT_CODE | HOST_OOM_EXIT_CODE), _) => format!("ran out of memory{}", out_of_memory_hint(&self.last_lines)),
             // The JVM exits with 128 plus the signal number when it handles a signal.
             (Some(code @ 129..=159), _) => format!("was terminated by signal {}", code - 128),
             (Some(code), _) => format!("exited with code {code}"),
@@ -118,17 +118,18 @@ const HEAP_HINT: &str = "; increase the heap, for example with java.options=-Xmx
 const THREADS_HINT: &str = "; raise the thread limit (ulimit -u, or the limit of the service or container)";
 
 /// Returns the hint for an `OutOfMemoryError`, which Java also throws when it cannot create a thread.
-fn hint(report: &str) -> &'static str {
+fn out_of_memory_hint(report: &str) -> &'static str {
     if report.contains("native thread") { THREADS_HINT } else { HEAP_HINT }
 }
 
-/// The exit code that the host (the Java program that runs plugins) uses when a plugin has exhausted the heap. The
-/// JVM's own code for this is 3.
-const OOM_EXIT_CODE: i32 = 70;
+/// The exit code that the host (the Java program that runs plugins) uses when a plugin has exhausted the heap.
+const HOST_OOM_EXIT_CODE: i32 = 70;
+/// The JVM's own exit code under `-XX:+ExitOnOutOfMemoryError`.
+const JVM_OOM_EXIT_CODE: i32 = 3;
 
 /// Returns whether an exit code identifies a specific cause, rather than an arbitrary `System.exit` call.
 fn is_known_exit_code(code: i32) -> bool {
-    matches!(code, 3 | OOM_EXIT_CODE | 129..=159)
+    matches!(code, JVM_OOM_EXIT_CODE | HOST_OOM_EXIT_CODE | 129..=159)
 }
 
 impl Process {
@@ -171,7 +172,7 @@ impl Process {
         })?;
         let process = self.clone();
         thread::Builder::new().name("java-end".into()).spawn(move || {
-            let (kill_reason, status) = process.wait();
+            let (kill_reason, status) = process.reap();
             // The sender is dropped once all output is read. Use a timeout, because a detached subprocess may keep the
             // pipe open.
             _ = output_done_rx.recv_timeout(LAST_LINES_WAIT);
@@ -181,8 +182,8 @@ impl Process {
         Ok(())
     }
 
-    /// Blocks until the process exits.
-    fn wait(&self) -> (Option<String>, Option<ExitStatus>) {
+    /// Blocks until the process exits, then kills its subprocesses. Returns the kill reason and the exit status.
+    fn reap(&self) -> (Option<String>, Option<ExitStatus>) {
         // `NOWAIT` keeps the PID reserved until `Child::wait`, so a signal cannot reach an unrelated process.
         let wait_for_exit = || waitid(WaitId::Pid(self.pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
         _ = rustix::io::retry_on_intr(wait_for_exit);
@@ -319,7 +320,7 @@ pub mod tests {
             ),
             (caused_by("orders", "called System.exit", 0), true, "was terminated by orders, which called System.exit"),
             (
-                caused_by("orders-0", "threw a.Oops", OOM_EXIT_CODE),
+                caused_by("orders-0", "threw a.Oops", HOST_OOM_EXIT_CODE),
                 false,
                 "was terminated by orders-0, which threw a.Oops",
             ),
@@ -327,7 +328,7 @@ pub mod tests {
                 caused_by(
                     "orders-0",
                     "threw java.lang.OutOfMemoryError: unable to create native thread",
-                    OOM_EXIT_CODE,
+                    HOST_OOM_EXIT_CODE,
                 ),
                 false,
                 "was terminated by orders-0, which threw java.lang.OutOfMemoryError: unable to create native \

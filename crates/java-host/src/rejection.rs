@@ -3,9 +3,11 @@
 //!
 //! A response has one entry per record, in order. Each entry starts with a `u8`: 0 if the record was dropped, 1 if it
 //! passed (optionally followed by the result), or 2 if it was rejected. A rejection ends the response, and the
-//! remaining records must be sent again. A rejection entry continues with an `i32` for the part that failed (a
-//! transformation index, or -1 record, -2 key, -3 value, -4 headers), the failure, and a `u8`: 0, or 1 followed by the
-//! record in the format of `data.rs`.
+//! remaining records must be sent again. A rejection entry continues with:
+//!
+//! * an `i32` for the part that failed: a transformation index, or -1 record, -2 key, -3 value, -4 headers
+//! * the Java exception, encoded as a `failure` (see `wire.rs`)
+//! * a `u8` 0, or a `u8` 1 followed by the record in the format of `data.rs`
 
 use connect_api::{ConnectError, ErrorKind, Record, Result};
 
@@ -87,7 +89,7 @@ impl BatchLimit {
         self.0 = self.0.saturating_mul(2);
     }
 
-    /// Resets the limit to one. `first` is the index of the frame's first record in the input.
+    /// Resets the limit to one, and returns `failure` adjusted by [`shift_index`].
     pub fn on_failure(&mut self, first: usize, failure: ChainFailure) -> ChainFailure {
         self.0 = 1;
         shift_index(first, failure)
@@ -122,7 +124,7 @@ pub fn read_entries(
         }
         match response.u8()? {
             DROPPED => visit(None, index)?,
-            REJECTED => return Err(rejection(&mut response, index)?),
+            REJECTED => return Err(read_rejection(&mut response, index)?),
             _ => visit(Some(&mut response), index)?,
         }
         index += 1;
@@ -142,12 +144,12 @@ pub fn read_all_entries(
     }
 }
 
-fn rejection(response: &mut Payload, index: usize) -> std::result::Result<ChainFailure, BadFrame> {
+fn read_rejection(response: &mut Payload, index: usize) -> std::result::Result<ChainFailure, BadFrame> {
     let part = match response.i32()? {
         -2 => ChainPart::Key,
         -3 => ChainPart::Value,
         -4 => ChainPart::Header,
-        number => usize::try_from(number).map_or(ChainPart::Record, ChainPart::Transformation),
+        code => usize::try_from(code).map_or(ChainPart::Record, ChainPart::Transformation),
     };
     let error = response.failure()?.to_connect_error();
     // The record is only used for display, so ignore decoding errors.

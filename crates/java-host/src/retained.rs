@@ -15,8 +15,9 @@ pub struct OffsetSpan<P> {
 #[derive(Debug, Default)]
 pub struct RetainedRecords {
     spans: Vec<OffsetSpan<TopicPartition>>,
-    /// Whether each span corresponds to exactly one record in the JVM, so that `put` can be called with just the first
-    /// few. This is false for records sent directly with `put`, because a transformation may have dropped any of them.
+    /// Whether the JVM converted and transformed the records ahead of `put`. Each span is then exactly one record in
+    /// the JVM, so `put` can be called with just the first few. Records that were sent with `put` can only be retried
+    /// all together, because the worker does not know which of them a transformation dropped.
     are_prepared: bool,
 }
 
@@ -62,14 +63,14 @@ impl RetainedRecords {
         (fits && self.spans.iter().zip(spans).all(same)).then_some(self)
     }
 
-    /// Returns how many retained records correspond to this number of spans, or `None` for all of them.
-    pub fn count(&self, spans: usize) -> Option<usize> {
-        self.are_prepared.then_some(spans)
+    /// Returns how many retained records the JVM must put for the first `span_count` spans, or `None` for all of them.
+    pub fn records_to_put(&self, span_count: usize) -> Option<usize> {
+        self.are_prepared.then_some(span_count)
     }
 
-    /// Removes the first `spans` spans, which have been put.
-    fn advance(mut self, spans: usize) -> RetainedRecords {
-        self.spans.drain(..spans);
+    /// Removes the first `span_count` spans, which have been put.
+    fn advance(mut self, span_count: usize) -> RetainedRecords {
+        self.spans.drain(..span_count);
         self
     }
 

@@ -18,7 +18,7 @@ pub struct JavaRuntime {
     pub(super) catalog: Catalog,
     pub(super) jvms: JvmPool,
     pub(super) validator: Validator,
-    pub(super) launch: Launcher,
+    pub(super) launcher: Launcher,
     /// Log levels for all JVMs, using Java's level names. The empty name is the root logger.
     pub(super) levels: watch::Sender<Props>,
 }
@@ -27,18 +27,20 @@ impl JavaRuntime {
     /// Scans the locations in `plugin.path`, or loads the cached results. Returns `None` if there are no locations and
     /// `java.libs` is not set. An error describes the missing prerequisite.
     pub fn open(config: &JavaConfig) -> Result<Option<Arc<JavaRuntime>>, OpenError> {
-        Ok(Catalog::discover(config, false)?.map(JavaRuntime::new))
+        let retry_failed = false;
+        Ok(Catalog::discover(config, retry_failed)?.map(JavaRuntime::new))
     }
 
     /// Like [`Self::open`], but rescans plugins that previously failed to load, because the cause may have been outside
     /// their jars.
     pub fn open_retrying_failed(config: &JavaConfig) -> Result<Option<Arc<JavaRuntime>>, OpenError> {
-        Ok(Catalog::discover(config, true)?.map(JavaRuntime::new))
+        let retry_failed = true;
+        Ok(Catalog::discover(config, retry_failed)?.map(JavaRuntime::new))
     }
 
-    fn new((catalog, launch): (Catalog, Launcher)) -> Arc<JavaRuntime> {
+    fn new((catalog, launcher): (Catalog, Launcher)) -> Arc<JavaRuntime> {
         let levels = watch::Sender::new([(String::new(), enabled_level().to_owned())].into());
-        Arc::new(JavaRuntime { catalog, jvms: JvmPool::default(), validator: Validator::default(), launch, levels })
+        Arc::new(JavaRuntime { catalog, jvms: JvmPool::default(), validator: Validator::default(), launcher, levels })
     }
 
     /// Returns the plugins cached by earlier starts, for a worker that cannot run a JVM.

@@ -1,5 +1,5 @@
 //! Provides shared memory that the worker writes and a sink task's JVM reads. Records are packed into the buffer and a
-//! frame carries only their offset, which saves two copies compared with the socket.
+//! frame carries only their location in it, which saves two copies compared with the socket.
 //!
 //! The JVM opens the buffer through a path in `/proc`. If that fails, or the buffer is full, records are sent over the
 //! socket.
@@ -22,7 +22,7 @@ use rustix::process::{Resource, getrlimit};
 /// Buffer size: two batches of 500 records of 16 kB. Only pages that have been written use memory.
 const SIZE: usize = 16 << 20;
 
-/// Smallest block that is allocated in the buffer, so that a low-volume sink uses no shared memory.
+/// Smaller blocks are allocated on the heap, so that a low-volume sink uses no shared memory.
 const BLOCK_MIN: usize = 16 << 10;
 
 /// A cloneable handle to the shared memory. If the OS does not provide shared memory, all blocks are allocated on the

@@ -57,8 +57,9 @@ impl SharedTask {
     }
 
     /// Calls a sink task's `put` with records that are already in wire format. The JVM calls `put` once per batch. It
-    /// always processes the first batch, but may stop before any later one. Returns the number of successful calls
-    /// before the last one, and the result of the last one.
+    /// always processes the first batch, but may stop before any later one.
+    ///
+    /// Returns the index of the last batch that was attempted, and its result. All earlier batches succeeded.
     pub async fn put(&self, batches: &[Vec<RecordRun<'_>>]) -> (usize, Result<()>) {
         let TaskState { unit, calls, .. } = &mut *self.lock().await;
         let Some(unit) = unit else { return (0, Err(not_started())) };

@@ -65,8 +65,8 @@ impl JavaSinkTask {
         JavaSinkTask { java, spec, shared: SharedTask::default(), buffer: SharedBuffer::default() }
     }
 
-    /// Shares the task's state through `shared`, which can then put records directly or prepare them through a
-    /// [`JavaChain`](super::JavaChain).
+    /// Keeps the task's state in `shared`. The caller can then use [`SharedTask::put`], or convert records ahead of
+    /// `put` with a [`JavaChain`](super::JavaChain).
     pub fn with_shared_state(self, shared: &SharedTask) -> Self {
         JavaSinkTask { shared: shared.clone(), ..self }
     }
@@ -79,7 +79,7 @@ impl JavaSinkTask {
 }
 
 impl TaskState {
-    fn sink_parts(&mut self) -> Result<(&mut UnitConnection, &mut SinkCalls)> {
+    fn connection_and_calls(&mut self) -> Result<(&mut UnitConnection, &mut SinkCalls)> {
         let unit = self.unit.as_mut().ok_or_else(not_started)?;
         Ok((&mut unit.connection, &mut self.calls))
     }
@@ -102,7 +102,8 @@ impl SinkTask for JavaSinkTask {
         }
         let handlers = EventHandlers { reports: reports.clone(), ..EventHandlers::default() };
         let (unit, mut response) = self.java.start(&self.spec, ToHost::StartSink, &props, handlers).await?;
-        if response.u8() == Ok(1) {
+        let jvm_opened_buffer = response.u8() == Ok(1);
+        if jvm_opened_buffer {
             state.calls.buffer = self.buffer.clone();
         }
         state.errant_notifier = reports.map(|reports| unit.spawn_errant_notifier(self.spec.unit.clone(), reports));
@@ -112,13 +113,13 @@ impl SinkTask for JavaSinkTask {
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         let mut state = self.shared.lock().await;
-        let (connection, calls) = state.sink_parts()?;
+        let (connection, calls) = state.connection_and_calls()?;
         calls.open_or_close(connection, ToHost::Open, partitions).await
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         let mut state = self.shared.lock().await;
-        let (connection, calls) = state.sink_parts()?;
+        let (connection, calls) = state.connection_and_calls()?;
         if records.is_empty() {
             self.buffer.trim();
         }
@@ -127,7 +128,7 @@ impl SinkTask for JavaSinkTask {
 
     async fn pre_commit(&mut self, offsets: &Offsets) -> Result<Offsets> {
         let mut state = self.shared.lock().await;
-        let (connection, calls) = state.sink_parts()?;
+        let (connection, calls) = state.connection_and_calls()?;
         // Release unused shared memory here as well as in `put`, because a paused task receives no empty `put`.
         self.buffer.trim();
         calls.pre_commit(connection, offsets).await
@@ -135,7 +136,7 @@ impl SinkTask for JavaSinkTask {
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         let mut state = self.shared.lock().await;
-        let (connection, calls) = state.sink_parts()?;
+        let (connection, calls) = state.connection_and_calls()?;
         calls.open_or_close(connection, ToHost::Close, partitions).await
     }
 
@@ -183,10 +184,11 @@ impl SinkCalls {
         batches: &[Vec<RecordRun<'_>>],
     ) -> (usize, Result<()>) {
         let buffer = self.buffer.clone();
-        // Send the batches after the first only while they are in the shared buffer. The JVM may stop before it gets to
-        // them, so copying them into the frame is not worthwhile.
+        // Always send the first batch. Add later ones up to the first that is not in the shared buffer: the JVM may
+        // stop before it gets to that batch, so copying it into the frame is not worthwhile.
         let is_in_buffer = |runs: &&Vec<RecordRun<'_>>| runs.iter().all(|run| buffer.offset_of(run.block).is_some());
-        let batches = &batches[..=batches[1..].iter().take_while(is_in_buffer).count()];
+        let extra_batches = batches[1..].iter().take_while(is_in_buffer).count();
+        let batches = &batches[..=extra_batches];
         self.blocks_in_use.extend(batches.iter().flatten().map(|run| run.block.clone()));
         let retained =
             match self.send_put(connection, run_spans(&batches[0]), || put_runs_frame(batches, &buffer)).await {
@@ -210,11 +212,11 @@ impl SinkCalls {
         spans: impl ExactSizeIterator<Item = OffsetSpan<&'a TopicPartition>> + Clone,
         frame: impl FnOnce() -> Result<FrameChunks>,
     ) -> Result<Option<RetainedRecords>> {
-        // The retained records may no longer match, because the runner may have removed records of revoked partitions
+        // The retained records may no longer match, because the worker may have removed records of revoked partitions
         // or consumed records again.
         let retained = std::mem::take(&mut self.retained).if_matches(spans.clone());
         let request = match &retained {
-            Some(retained) => vec![put_again_frame(retained.count(spans.len()))],
+            Some(retained) => vec![put_retained_frame(retained.records_to_put(spans.len()))],
             None => frame()?,
         };
         connection.send_request_direct(request).await;
@@ -222,7 +224,8 @@ impl SinkCalls {
     }
 
     /// Converts and transforms records, which the JVM retains for the next `put`. Appends the records that were not
-    /// dropped to `prepared`, and stops at the first rejection.
+    /// dropped to `prepared`, and stops at the first rejection. With `resume`, the first record was rejected earlier
+    /// and resumes at the failed stage.
     pub async fn prepare(
         &mut self,
         connection: &mut UnitConnection,
@@ -251,7 +254,8 @@ impl SinkCalls {
         prepared: &mut Vec<SinkRecord>,
     ) -> ChainResult<()> {
         let mut request = FrameBuilder::with_capacity(ToHost::Prepare, estimated_size(records));
-        request.u8(prepared.is_empty().into()).u8(resume.into());
+        let discard_retained = prepared.is_empty();
+        request.u8(discard_retained.into()).u8(resume.into());
         connection.send_request(finish_with_records(request, records)?).await;
         let response = expect_payload(self.wait_for_response(connection).await?, FromHost::Prepared)?;
         read_all_entries(response, records.len(), |entry, index| {
@@ -313,7 +317,7 @@ impl SinkCalls {
     }
 }
 
-/// The result of a call that returns no value.
+/// The payload of a `Done` frame, which ends a call that returns no value.
 pub struct CallResult {
     /// The error message, if the call should be retried.
     retry_message: Option<String>,
@@ -370,7 +374,7 @@ fn run_spans<'a>(runs: &[RecordRun<'a>]) -> impl ExactSizeIterator<Item = Offset
 }
 
 /// Builds a frame that puts the first `count` retained records, or all of them.
-fn put_again_frame(count: Option<usize>) -> Bytes {
+fn put_retained_frame(count: Option<usize>) -> Bytes {
     let mut out = FrameBuilder::new(ToHost::PutRetained);
     match count {
         Some(count) => out.count(count),
@@ -391,7 +395,10 @@ fn put_runs_frame(batches: &[Vec<RecordRun<'_>>], buffer: &SharedBuffer) -> Resu
             out.partition(run.partition).count(run.count);
             match buffer.offset_of(run.block) {
                 Some(offset) => _ = out.count(offset).count(run.block.len()),
-                None => blocks.push((out.i32(IN_FRAME).count(run.block.len()).size(), run.block)),
+                None => {
+                    out.i32(IN_FRAME).count(run.block.len());
+                    blocks.push((out.size(), run.block));
+                }
             }
         }
     }

@@ -59,8 +59,8 @@ impl JavaSourceTask {
 
     /// Sets the graceful shutdown timeout. The final `poll` gets a third of it, because the runner waits only half of
     /// the timeout, and the records must also be sent and acknowledged in that time.
-    pub fn with_stop_timeout(self, time: Duration) -> Self {
-        JavaSourceTask { final_poll_timeout: time / 3, ..self }
+    pub fn with_stop_timeout(self, stop_timeout: Duration) -> Self {
+        JavaSourceTask { final_poll_timeout: stop_timeout / 3, ..self }
     }
 
     /// Defers conversion until the [`JavaChain`](super::JavaChain) for `shared` requests it. With
@@ -90,7 +90,8 @@ impl SourceTask for JavaSourceTask {
         let acks: Arc<dyn Acknowledgements> = unit.connection.acks.clone();
         let polls = SourcePolls { transactions: self.transactions.clone(), ..SourcePolls::default() };
         *self.shared.lock().await = TaskState { unit: Some(unit), polls, ..TaskState::default() };
-        self.acks = (response.u8()? == 1).then_some(acks);
+        let needs_acks = response.u8()? == 1;
+        self.acks = needs_acks.then_some(acks);
         Ok(())
     }
 
@@ -133,6 +134,7 @@ impl SourcePolls {
     async fn poll(&mut self, connection: &mut UnitConnection) -> Result<Vec<SourceRecord>> {
         if !self.is_polling {
             if connection.acks.is_full() {
+                // The JVM is not reading its acknowledgements. More records would only add to them.
                 sleep(POLL_WAIT).await;
                 return Ok(Vec::new());
             }
@@ -143,8 +145,8 @@ impl SourcePolls {
         timeout(POLL_WAIT, self.next_batch(connection)).await.unwrap_or_else(|_| Ok(Vec::new()))
     }
 
-    /// Returns the next batch of the call in progress, or no records if there is none. A call that takes longer than
-    /// `wait` is interrupted.
+    /// Returns the next batch of the call in progress, or no records if no call is in progress. A call that takes
+    /// longer than `wait` is interrupted.
     async fn drain(&mut self, connection: &mut UnitConnection, wait: Duration) -> Result<Vec<SourceRecord>> {
         if !self.is_polling {
             return Ok(Vec::new());

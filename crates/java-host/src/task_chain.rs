@@ -2,12 +2,17 @@
 //! itself is either native (written in Rust) or a Java task in the same JVM.
 //!
 //! For a native task, records are transferred in batches. Source records carry their values and schemas to the JVM, and
-//! sink records carry them back. A `Convert` frame starts with a `u8` (1 if the first record was rejected earlier and
-//! resumes at the failed stage) and an `i32` (the number of schemas that the JVM must have cached). Records fill the
-//! rest of the frame. Each starts with a `u8` for its source position: 0 if omitted, 1 for the previous record's source
-//! partition, or 2 followed by a new partition as fields. After 1 and 2 come the offset fields. Then follow text topic,
-//! `i32` partition (-1: none), `i64` timestamp (-1: none), data key, data value, and a list of headers as text and
-//! data.
+//! sink records carry them back.
+//!
+//! A `Convert` frame starts with a `u8` (1 if the first record was rejected earlier and resumes at the failed stage)
+//! and an `i32` (the number of schemas that the JVM must have cached). Records fill the rest of the frame. With the
+//! types of `wire.rs`, each record consists of:
+//!
+//! * its source position: `u8` 0 if omitted; `u8` 1 and `fields` offset if the source partition is that of the previous
+//!   record; otherwise `u8` 2, `fields` source partition and `fields` offset
+//! * `text` topic, `i32` partition (-1: none) and `i64` timestamp (-1: none)
+//! * `data` key and `data` value
+//! * a list of headers, each a `text` name and a `data` value
 
 use std::slice;
 use std::sync::Arc;
@@ -237,14 +242,15 @@ impl BatchTransfer {
         let mut response = expect_payload(connection.last_response().await?, FromHost::ConvertedForSink)?;
         self.decoder.begin(&mut response)?;
         read_all_entries(response, records.len(), |record, index| {
-            if let Some(frame) = record {
-                let record = self.decoder.record(frame).map_err(|(part, error)| record_failure(index, part, error))?;
+            if let Some(payload) = record {
+                let record = self.decoder.record(payload).map_err(|(part, error)| record_failure(index, part, error))?;
                 converted.push(to_sink_record(record, &records[index]));
             }
             Ok(())
         })
     }
 
+    /// Clears the schema caches if the previous batch did not complete. The flag stays set until this batch completes.
     fn begin_batch(&mut self) {
         if std::mem::replace(&mut self.needs_schema_reset, true) {
             self.encoder.clear_schemas();
@@ -259,14 +265,14 @@ impl BatchTransfer {
         self.encoder.begin(&mut out);
         let (mut count, mut partition) = (0, None);
         for record in self.batch_limit.apply(records) {
-            let size = out.size();
-            if let Err((part, error)) = self.write(&mut out, record, &mut partition) {
+            let size_before_record = out.size();
+            if let Err((part, error)) = self.write_record(&mut out, record, &mut partition) {
                 if count == 0 {
                     return Err(record_failure(0, part, error));
                 }
                 // Send the preceding records now. The failed record becomes the first of the next frame, and is
                 // rejected then.
-                out.truncate(size);
+                out.truncate(size_before_record);
                 self.encoder.clear_schemas();
                 break;
             }
@@ -279,7 +285,7 @@ impl BatchTransfer {
     }
 
     /// Encodes one source record. `partition` is the previous record's source partition.
-    fn write<'a>(
+    fn write_record<'a>(
         &mut self,
         out: &mut FrameBuilder,
         source: &'a SourceRecord,
@@ -332,12 +338,12 @@ fn to_sink_record(record: Record, raw: &SinkRecord) -> SinkRecord {
 /// Returns the leading records that fit into one frame.
 fn fit_to_frame(records: &[SinkRecord]) -> &[SinkRecord] {
     let mut size = 0;
-    let has_room = |record: &&SinkRecord| {
+    let fits = |record: &&SinkRecord| {
         let has_capacity = size < FRAME_SIZE;
         size += sink::estimated_size(slice::from_ref(*record));
         has_capacity
     };
-    &records[..records.iter().take_while(has_room).count()]
+    &records[..records.iter().take_while(fits).count()]
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ pub struct StartSpec {
     /// The unit's name in log lines.
     pub unit: String,
     pub connector: String,
-    /// The plugin location. Connectors with the same location may share a JVM.
+    /// The plugin location, or the connector class for a native task. Connectors with the same value may share a JVM.
     pub location: String,
     /// The properties sent to the host at startup, excluding the settings.
     pub host_props: Props,
@@ -129,7 +129,7 @@ impl JavaRuntime {
 
     /// Returns the JVM for a connector with these settings, or for its tasks.
     async fn jvm_for(&self, spec: &StartSpec, settings: &Props) -> Result<Arc<Jvm>> {
-        let key = jvm_key(self.launch.sharing, &spec.connector, &spec.location, settings)?;
+        let key = jvm_key(self.launcher.sharing, &spec.connector, &spec.location, settings)?;
         let jvm = self.jvm(key.clone()).await.inspect_err(|reason| {
             if reason.transient_cause.is_some() {
                 spec.kill_handle.mark_jvm_lost(reason.to_connect_error().message().to_owned());
@@ -149,7 +149,7 @@ impl JavaRuntime {
             match self.start_jvm(options, name).await {
                 // A damaged class data sharing archive may have caused the crash, so retry without it.
                 Err(reason)
-                    if reason.transient_cause == Some(TransientCause::Signal) && self.launch.disable_archive() =>
+                    if reason.transient_cause == Some(TransientCause::Signal) && self.launcher.disable_archive() =>
                 {
                     tracing::warn!(
                         process = name,
@@ -165,14 +165,14 @@ impl JavaRuntime {
     }
 
     async fn start_jvm(&self, options: &[String], name: &str) -> std::result::Result<Jvm, JvmError> {
-        let socket = HostListener::new().map_err(|error| {
+        let listener = HostListener::new().map_err(|error| {
             let dir = std::env::temp_dir();
             let dir = dir.display();
             JvmError::fatal(format!(
                 "cannot create a socket for Java in {dir}: {error}; set TMPDIR to another directory"
             ))
         })?;
-        let jvm = Jvm::start(socket, self.launch.command(options, HOST_CLASS), name, self.levels.subscribe()).await?;
+        let jvm = Jvm::start(listener, self.launcher.command(options, HOST_CLASS), name, self.levels.subscribe()).await?;
         let mut plugins = FrameBuilder::new(ToHost::Plugins);
         plugins.props(&self.catalog.class_locations()).props(&self.catalog.aliases());
         jvm.control.send(plugins.finish()).await;
@@ -224,7 +224,7 @@ fn jvm_key(worker_default: JavaProcess, connector: &str, location: &str, setting
         // handled here.
         _ => JvmOwner::Connector(connector.to_owned()),
     };
-    Ok(JvmKey { owner, options: options(settings)? })
+    Ok(JvmKey { owner, options: jvm_options(settings)? })
 }
 
 /// Returns the connector name from its settings.
@@ -233,7 +233,7 @@ pub fn connector_name(settings: &Props) -> &str {
 }
 
 /// Returns a connector's JVM options, which are added to the worker's.
-pub fn options(settings: &Props) -> Result<Vec<String>> {
+pub fn jvm_options(settings: &Props) -> Result<Vec<String>> {
     let options = settings.get(OPTIONS_SETTING).map_or("", String::as_str);
     // Validate again, because another program or an older version may have stored this configuration.
     connector_options(options).map_err(|message| ConnectError::config(format!("{OPTIONS_SETTING}: {message}")))
@@ -254,14 +254,15 @@ impl StartedUnit {
     pub fn spawn_errant_notifier(&self, task: String, reports: ErrantRecordReporter) -> AbortOnDrop {
         let jvm = self.jvm.clone();
         AbortOnDrop::spawn(async move {
-            let mut reported = 0;
+            let mut last_notified = 0;
             loop {
-                let stored = reports.stored(reported).await;
+                let stored = reports.stored(last_notified).await;
                 let mut out = FrameBuilder::new(ToHost::ErrantRecordsStored);
+                // -1 tells the JVM that a record failed permanently.
                 out.text(&task).i64(stored.map_or(-1, |stored| stored as i64));
                 jvm.control.send(out.finish()).await;
                 let Some(stored) = stored else { return };
-                reported = stored;
+                last_notified = stored;
             }
         })
     }

@@ -21,7 +21,7 @@ use super::chain::PluginSpec;
 use super::error::JvmError;
 use super::jvm::Jvm;
 use super::jvm_pool::{JvmKey, JvmOwner};
-use super::unit::{connector_name, options, with_settings};
+use super::unit::{connector_name, jvm_options, with_settings};
 use super::wire::{FrameBuilder, Payload, ToHost};
 use super::{DiscoveredPlugin, JavaPluginKind, JavaRuntime, PluginLocation};
 
@@ -48,7 +48,7 @@ pub struct Validator(Arc<Mutex<ValidatorState>>);
 #[derive(Default)]
 struct ValidatorState {
     last: Option<LastJvm>,
-    /// Number of requests so far.
+    /// Number of requests so far. An idle timer compares it to detect that a later request has arrived.
     request_count: u64,
 }
 
@@ -81,16 +81,16 @@ impl Validator {
         &self,
         java: &JavaRuntime,
         connector: Option<&PluginLocation>,
-        links: &[(JavaPluginKind, &PluginSpec)],
+        plugins: &[(JavaPluginKind, &PluginSpec)],
         props: &Props,
     ) -> Result<Vec<Result<Vec<ConfigValue>>>> {
         let mut host_props: Props = [("config.name".to_owned(), connector_name(props).to_owned())].into();
-        for (number, (kind, plugin)) in links.iter().enumerate() {
-            host_props.extend(plugin.to_props(&format!("links.{number}"), *kind, &java.catalog, connector)?);
+        for (index, (kind, plugin)) in plugins.iter().enumerate() {
+            host_props.extend(plugin.to_props(&format!("links.{index}"), *kind, &java.catalog, connector)?);
         }
         let mut request = FrameBuilder::request(ToHost::Validate);
         request.props(&host_props);
-        let classes: Vec<&str> = links.iter().map(|(_, plugin)| plugin.class.as_str()).collect();
+        let classes: Vec<&str> = plugins.iter().map(|(_, plugin)| plugin.class.as_str()).collect();
         let response = self.send_request(java, &classes.join(", "), props, &request).await?.required_text()?;
         let ChainResponse { links } = parse(&response)?;
         Ok(links.into_iter().map(|response| Ok(response.into_result()?.values)).collect())
@@ -177,13 +177,14 @@ impl Validator {
 /// that only one JVM can use at a time, such as a debugger port.
 fn candidate_jvm_keys(settings: &Props) -> [JvmKey; 2] {
     // Invalid options are reported by the validation itself.
-    let with_options = options(settings).unwrap_or_default();
+    let with_options = jvm_options(settings).unwrap_or_default();
     [with_options, Vec::new()].map(|options| JvmKey { owner: JvmOwner::Validator, options })
 }
 
 /// The JVM's validation response for the plugins of a chain.
 #[derive(Deserialize)]
 struct ChainResponse {
+    /// One response per plugin, in request order.
     links: Vec<PluginResponse>,
 }
 
@@ -191,14 +192,14 @@ struct ChainResponse {
 #[derive(Deserialize)]
 struct PluginResponse {
     #[serde(default)]
-    values: Vec<Value>,
+    values: Vec<ReportedSetting>,
     exactly_once_support: Option<String>,
     can_define_transaction_boundaries: Option<String>,
     error: Option<Exception>,
 }
 
 #[derive(Deserialize)]
-struct Value {
+struct ReportedSetting {
     name: String,
     value: Option<String>,
     recommended_values: Vec<Option<String>>,
@@ -240,9 +241,9 @@ impl PluginResponse {
     }
 }
 
-impl From<Value> for ConfigValue {
-    fn from(reported: Value) -> Self {
-        let Value { name, value, recommended_values, errors, visible } = reported;
+impl From<ReportedSetting> for ConfigValue {
+    fn from(reported: ReportedSetting) -> Self {
+        let ReportedSetting { name, value, recommended_values, errors, visible } = reported;
         let [recommended_values, errors] =
             [recommended_values, errors].map(|strings| strings.into_iter().flatten().collect());
         ConfigValue { name, value, recommended_values, errors, visible }
@@ -269,10 +270,10 @@ mod tests {
 
     #[test]
     fn validation_uses_connector_jvm_options() {
-        let connector_key = |text: &str| candidate_jvm_keys(&props([("java.options", text)])).map(|key| key.options);
-        assert_eq!(connector_key("-Da=1 -Db=2"), [vec!["-Da=1".to_owned(), "-Db=2".to_owned()], vec![]]);
+        let options_to_try = |text: &str| candidate_jvm_keys(&props([("java.options", text)])).map(|key| key.options);
+        assert_eq!(options_to_try("-Da=1 -Db=2"), [vec!["-Da=1".to_owned(), "-Db=2".to_owned()], vec![]]);
         assert!(
-            connector_key("-Da='1").iter().all(Vec::is_empty),
+            options_to_try("-Da='1").iter().all(Vec::is_empty),
             "invalid options should be left for validation to report"
         );
     }

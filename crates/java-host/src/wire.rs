@@ -12,18 +12,21 @@
 //!
 //! # Worker to host
 //!
-//! Each entry lists the payload and the response, if there are any.
+//! Each entry lists the payload and the response, if there are any. A field is written as its type and its meaning.
+//! In props, `at` is the jar or directory that contains a plugin, and `config.*` are its settings.
 //!
 //! * `OpenConnection`: i32 connection ID. Response: a new connection, which sends Hello.
 //! * `Validate`: i32 request ID, props `class`, `at`, `config.*`; for chain plugins, each is prefixed with
-//!   `links.NUMBER.` Response: Validated.
+//!   `links.` and the plugin's index. Response: Validated.
 //! * `StartConnector`: props `connector`, `class`, `at`, `config.*`. Response: Started or Failed.
 //! * `TaskConfigs`: i32 maximum number of tasks. Response: Configs or Failed.
 //! * `StartSource`, `StartSink`: props `connector`, `task`, `task.class`, `task.at`, `config.*`, and the props from
-//!   `chain.rs`. `transactions`: the source defines its transaction boundaries. `asks`: source records are converted
-//!   only on ConvertPolled, and skipped records are `dropped`, or `kept` in the dead letter queue and acknowledged.
-//!   `reports`: the sink may report errant records, which are `tolerated` or `refused`. `window.path`, `window.name`:
-//!   the sink's shared buffer. Response: Started or Failed.
+//!   `chain.rs`. Response: Started or Failed. These props are optional:
+//!   * `transactions`: the source defines its transaction boundaries.
+//!   * `asks`: source records are converted only on ConvertPolled. The value says whether skipped records are
+//!     `dropped`, or `kept` in the dead letter queue and acknowledged.
+//!   * `reports`: the sink may report errant records. The value is `tolerated` or `refused`.
+//!   * `window.path`, `window.name`: the sink's shared buffer.
 //! * `StartChain`: props `connector`, `task`, `task.at`, and the props from `chain.rs`. Response: Started or Failed.
 //! * `Poll`. Response: one call of `poll`: any number of Batch frames, then Polled, RetriableError or Failed. With
 //!   `asks`, Unconverted replaces Batch and Polled.
@@ -37,17 +40,17 @@
 //! * `Offsets`: i32 request ID, list of fields. This is the response to ReadOffsets.
 //! * `ReadMetrics`: i32 request ID. Response: Metrics.
 //! * `SetLogLevels`: props from logger to level.
-//! * `AlterOffsets`: i32 request ID, props as for Validate, then u8 0 and list of fields, fields; or u8 1 and list of
-//!   tp, i64 (-1: none). Response: OffsetsAltered.
+//! * `AlterOffsets`: i32 request ID, props as for Validate, then the offsets. Source: u8 0, list of (fields partition,
+//!   fields offset). Sink: u8 1, list of (tp, i64 offset or -1 for none). Response: OffsetsAltered.
 //! * `Open`, `Close`: list of tp. Response: Done or Failed.
 //! * `Put`: list of: tp, i32 record count, i32 offset in the shared buffer (-1: the records follow inline), i32 size in
-//!   bytes. Each record is i64 offset, i64 timestamp, u8 timestamp type, bytes key, bytes value, list of: text, bytes.
-//!   More such lists may follow, one for each further call that the host may make. Response: Done or Failed, preceded
-//!   by PutsSucceeded if there were several calls.
+//!   bytes. Each record is i64 offset, i64 timestamp, u8 timestamp type, bytes key, bytes value, list of headers as
+//!   (text, bytes). The outer list may be repeated, once for each further `put` call that the host may make. Response:
+//!   Done or Failed, preceded by PutsSucceeded if there were several calls.
 //! * `Prepare`: u8 1 to discard the retained records, u8 1 if the first record was rejected and resumes, then as Put.
 //!   The host retains the results. Response: Prepared or Failed.
 //! * `PutRetained`: i32 number of leading retained records to put (-1: all). Response: Done or Failed.
-//! * `PreCommit`: list of tp, i64. Response: Committable or Failed.
+//! * `PreCommit`: list of (tp, i64 offset). Response: Committable or Failed.
 //! * `Convert`: see `task_chain.rs`. Response: Converted or Failed.
 //! * `ConvertForSink`: u8 1 if the first record was rejected and resumes, i32 number of schemas that the worker has
 //!   cached, then as Put. Response: ConvertedForSink or Failed.
@@ -76,16 +79,16 @@
 //! * `ErrorRaised`, `RetriableError`: failure.
 //! * `Metrics`: i32 request ID, text.
 //! * `OffsetsAltered`: i32 request ID, u8 (0 not handled, 1 accepted, 2 rejected and followed by a failure).
-//! * `Done`: u8 1 to retry, text message, u8 commit, i64 timeout, list of tp, i64 to rewind, list of tp to pause, list
-//!   of tp to resume.
+//! * `Done`: u8 1 to retry, text message, u8 commit, i64 timeout, list of (tp, i64 offset) to rewind, list of tp to
+//!   pause, list of tp to resume.
 //! * `PutsSucceeded`: i32 number of `put` calls that succeeded before the one that the next response refers to.
-//! * `Committable`: as Done from u8 commit onwards, then list of tp, i64.
+//! * `Committable`: as Done from u8 commit onwards, then list of (tp, i64 offset).
 //! * `ErrantRecord`: tp, i64 offset, failure: an errant record from a sink task.
 //! * `AwaitingErrantRecords`: no payload. The task is waiting for its errant records to be written.
 //! * `Converted`: one entry per record as in `rejection.rs`, with the record as in `batches.rs` from the topic onwards.
 //!   Records without an entry were not processed.
 //! * `ConvertedForSink`: i32 number of schemas that the worker must have cached, then entries with text topic, i32
-//!   partition, i64 timestamp, data key, data value, list of text, data.
+//!   partition, i64 timestamp, data key, data value, list of headers as (text, data).
 //! * `Prepared`: entries without records.
 //!
 //! Record keys and values are slices of their frame. Source partitions and offsets are copied, because they outlive the
@@ -114,6 +117,14 @@ pub const HEADER_BYTES: usize = 5;
 
 /// Minimum encoded size of a string, list or field map.
 const MIN_ELEMENT_BYTES: usize = 4;
+
+/// The type tags in `fields`.
+const NULL_FIELD: u8 = 0;
+const TEXT_FIELD: u8 = 1;
+const I64_FIELD: u8 = 2;
+const F64_FIELD: u8 = 3;
+const BOOLEAN_FIELD: u8 = 4;
+const BYTES_FIELD: u8 = 5;
 
 /// Kinds of frames that the worker sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -245,7 +256,7 @@ pub fn unexpected(kind: FromHost) -> ConnectError {
     ConnectError::fatal(format!("the Java process sent an unexpected {kind:?} frame"))
 }
 
-// ---- Worker to JVM ----
+// ---- Worker to host ----
 
 /// Builds an outgoing frame.
 #[derive(Clone)]
@@ -253,7 +264,7 @@ pub struct FrameBuilder(Vec<u8>);
 
 /// Converts a count to `i32`, saturating on overflow. Saturating is safe: every element takes at least one byte, so a
 /// frame with that many elements fails the size check when it is finished.
-fn length(count: usize) -> i32 {
+fn saturating_i32(count: usize) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)
 }
 
@@ -308,12 +319,12 @@ impl FrameBuilder {
 
     #[inline]
     pub fn count(&mut self, count: usize) -> &mut Self {
-        self.i32(length(count))
+        self.i32(saturating_i32(count))
     }
 
     #[inline]
     pub fn bytes(&mut self, value: Option<&[u8]>) -> &mut Self {
-        self.i32(value.map_or(-1, |value| length(value.len())));
+        self.i32(value.map_or(-1, |value| saturating_i32(value.len())));
         self.0.put_slice(value.unwrap_or_default());
         self
     }
@@ -322,7 +333,7 @@ impl FrameBuilder {
     pub fn with_length(&mut self, write: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let start = self.i32(0).size();
         write(self)?;
-        let written = length(self.size() - start);
+        let written = saturating_i32(self.size() - start);
         self.0[start - 4..start].copy_from_slice(&written.to_le_bytes());
         Ok(())
     }
@@ -352,12 +363,12 @@ impl FrameBuilder {
         for (name, value) in fields.iter() {
             self.text(name);
             match value {
-                Value::Null => self.u8(0),
-                Value::String(text) => self.u8(1).text(text),
-                Value::Float32(number) => self.u8(3).i64(f64::from(*number).to_bits() as i64),
-                Value::Float64(number) => self.u8(3).i64(number.to_bits() as i64),
-                Value::Boolean(flag) => self.u8(4).u8((*flag).into()),
-                Value::Bytes(bytes) => self.u8(5).bytes(Some(bytes)),
+                Value::Null => self.u8(NULL_FIELD),
+                Value::String(text) => self.u8(TEXT_FIELD).text(text),
+                Value::Float32(number) => self.u8(F64_FIELD).i64(f64::from(*number).to_bits() as i64),
+                Value::Float64(number) => self.u8(F64_FIELD).i64(number.to_bits() as i64),
+                Value::Boolean(flag) => self.u8(BOOLEAN_FIELD).u8((*flag).into()),
+                Value::Bytes(bytes) => self.u8(BYTES_FIELD).bytes(Some(bytes)),
                 value => {
                     let number = value.as_i64().ok_or_else(|| {
                         let type_name = value.type_name();
@@ -365,7 +376,7 @@ impl FrameBuilder {
                             "field {name} has type {type_name}, which is not supported in offsets"
                         ))
                     })?;
-                    self.u8(2).i64(number)
+                    self.u8(I64_FIELD).i64(number)
                 }
             };
         }
@@ -385,7 +396,7 @@ impl FrameBuilder {
     /// Finishes a frame whose size is known to be within the limit.
     pub fn finish(self) -> Bytes {
         let size = self.size();
-        self.with_size(size)
+        self.finish_with_size(size)
     }
 
     /// Finishes the frame, or fails if it exceeds the size limit.
@@ -399,7 +410,7 @@ impl FrameBuilder {
     pub fn finish_with_blocks(self, blocks: Vec<(usize, &Bytes)>) -> Result<FrameChunks> {
         let size = self.size() + blocks.iter().map(|(_, block)| block.len()).sum::<usize>();
         check_size(size)?;
-        let (written, mut consumed) = (self.with_size(size), 0);
+        let (written, mut consumed) = (self.finish_with_size(size), 0);
         let mut chunks = Vec::with_capacity(2 * blocks.len() + 1);
         for (offset, block) in blocks {
             chunks.extend([written.slice(consumed..offset), block.clone()]);
@@ -410,7 +421,7 @@ impl FrameBuilder {
     }
 
     /// Sets the length prefix for a frame of `size` bytes and returns the written bytes.
-    fn with_size(mut self, size: usize) -> Bytes {
+    fn finish_with_size(mut self, size: usize) -> Bytes {
         self.0[..4].copy_from_slice(&((size - 4) as u32).to_le_bytes());
         self.0.into()
     }
@@ -430,7 +441,7 @@ fn check_size(size: usize) -> Result<()> {
 /// A frame made of non-contiguous chunks.
 pub type FrameChunks = Vec<Bytes>;
 
-// ---- JVM to worker ----
+// ---- Host to worker ----
 
 /// The unread part of a frame's payload.
 #[derive(Debug, Clone)]
@@ -526,6 +537,7 @@ impl Payload {
     /// Reads a source partition or offset without decoding it.
     pub fn encoded_fields(&mut self) -> ReadResult<Bytes> {
         let from_start = self.0.clone();
+        // Null has the count -1, so no field is read.
         for _ in 0..self.i32()? {
             self.skip_field()?;
         }
@@ -535,10 +547,10 @@ impl Payload {
     fn skip_field(&mut self) -> ReadResult<()> {
         self.bytes()?;
         match self.u8()? {
-            0 => {}
-            1 | 5 => _ = self.bytes()?,
-            2 | 3 => _ = self.i64()?,
-            4 => _ = self.u8()?,
+            NULL_FIELD => {}
+            TEXT_FIELD | BYTES_FIELD => _ = self.bytes()?,
+            I64_FIELD | F64_FIELD => _ = self.i64()?,
+            BOOLEAN_FIELD => _ = self.u8()?,
             _ => return Err(BadFrame("a field of an unknown type")),
         }
         Ok(())
@@ -561,11 +573,11 @@ impl Payload {
         for _ in 0..count {
             let name = self.required_text()?;
             let value = match self.u8()? {
-                1 => self.text()?.map_or(Value::Null, Value::String),
-                2 => Value::Int64(self.i64()?),
-                3 => Value::Float64(f64::from_bits(self.i64()? as u64)),
-                4 => Value::Boolean(self.u8()? != 0),
-                5 => self.bytes()?.map_or(Value::Null, Value::Bytes),
+                TEXT_FIELD => self.text()?.map_or(Value::Null, Value::String),
+                I64_FIELD => Value::Int64(self.i64()?),
+                F64_FIELD => Value::Float64(f64::from_bits(self.i64()? as u64)),
+                BOOLEAN_FIELD => Value::Boolean(self.u8()? != 0),
+                BYTES_FIELD => self.bytes()?.map_or(Value::Null, Value::Bytes),
                 _ => Value::Null,
             };
             fields.insert(name, value);
@@ -606,9 +618,9 @@ pub fn canonical_fields(encoded: Bytes) -> ReadResult<Bytes> {
         fields.push(field.slice(..field.len() - rest.0.len()));
     }
     fields.sort_unstable();
-    let mut canonical_fields = encoded[..4].to_vec();
-    fields.iter().for_each(|field| canonical_fields.extend_from_slice(field));
-    Ok(canonical_fields.into())
+    let mut canonical = encoded[..4].to_vec();
+    fields.iter().for_each(|field| canonical.extend_from_slice(field));
+    Ok(canonical.into())
 }
 
 /// A received frame.

@@ -81,7 +81,8 @@ impl Json {
         reader::read_fields(bytes)
     }
 
-    /// Parses the value that starts at byte `offset`, provided that it is the last field of a top-level object.
+    /// Parses the value that starts at byte `offset`. Returns `None` unless it is valid and followed by `}`, like the
+    /// last field of a top-level object.
     pub fn read_last_field(bytes: &Bytes, offset: usize, names: &mut NameCache) -> Option<Json> {
         reader::read_last_field(bytes, offset, names)
     }
@@ -125,8 +126,8 @@ impl Json {
         }
     }
 
-    /// Returns the nearest double, like Java's `doubleValue`, or 0 if this is not a number. Never returns negative
-    /// zero.
+    /// Returns the nearest double, like Java's `doubleValue`, or 0 if this is not a number. `-0.0` becomes
+    /// positive zero.
     pub fn to_f64(&self) -> f64 {
         match self {
             Json::Integer(number) => *number as f64,
@@ -237,8 +238,8 @@ fn first_word(text: &[u8]) -> u64 {
     }
 }
 
-/// Returns how many leading bytes of `word` need no escaping. If `extra_mask` is [`BEYOND_U_FFFF`], the first byte of a
-/// character above U+FFFF also needs escaping.
+/// Returns how many leading bytes of `word` need no escaping. If `extra_mask` is [`STOP_ABOVE_U_FFFF`], the first byte
+/// of a character above U+FFFF also needs escaping.
 #[inline]
 fn plain_prefix_len_in_word(word: u64, extra_mask: u64) -> usize {
     const ONES: u64 = u64::from_ne_bytes([1; 8]);
@@ -248,12 +249,15 @@ fn plain_prefix_len_in_word(word: u64, extra_mask: u64) -> usize {
     let control = word.wrapping_sub(ONES * b' ' as u64);
     let quote = (word ^ (ONES * b'"' as u64)).wrapping_sub(ONES);
     let backslash = (word ^ (ONES * b'\\' as u64)).wrapping_sub(ONES);
+    // In UTF-8, only the first byte of a character above U+FFFF has its top four bits set.
     let above_u_ffff = word & word << 1 & word << 2 & word << 3 & extra_mask;
     ((control | quote | backslash) & !word & HIGH | above_u_ffff).trailing_zeros() as usize / 8
 }
 
+/// The mask that makes [`plain_prefix_len_in_word`] stop only at quotes, backslashes and control characters.
+const NO_EXTRA_STOPS: u64 = 0;
 /// The mask that makes [`plain_prefix_len_in_word`] stop at characters above U+FFFF.
-const BEYOND_U_FFFF: u64 = u64::from_ne_bytes([0x80; 8]);
+const STOP_ABOVE_U_FFFF: u64 = u64::from_ne_bytes([0x80; 8]);
 
 fn low_64_bits(number: &BigInt) -> i64 {
     let magnitude = number.magnitude().iter_u64_digits().next().unwrap_or(0) as i64;
@@ -303,7 +307,7 @@ fn is_zero(text: &str) -> bool {
 fn whole_part_low_64_bits(text: &str) -> i64 {
     let Some(Decimal { unscaled, scale }) = number::parse_decimal(text) else { return 0 };
     if scale <= -64 {
-        // The number is a multiple of 2^64, so its low 64 bits are zero.
+        // The number is a multiple of 10^64, and hence of 2^64, so its low 64 bits are zero.
         return 0;
     }
     // The text is at most MAX_NUMBER_CHARACTERS long, so with a larger scale the integer part is zero.

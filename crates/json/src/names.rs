@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 
 use super::writer::write_name;
-use super::{BEYOND_U_FFFF, name_hash, plain_prefix_len};
+use super::{STOP_ABOVE_U_FFFF, name_hash, plain_prefix_len};
 
 /// The maximum number of interned names in the process.
 const INTERNED_MAX: usize = 4096;
@@ -19,6 +19,7 @@ const SLOT_COUNT: usize = 256;
 const MISSES_MAX: usize = 4096;
 /// The maximum encoded length of a name, including quotes and colon, that can be compared or copied in one operation.
 const INLINE_BYTES: usize = 16;
+const QUOTES_AND_COLON_BYTES: usize = 3;
 
 /// A cache of the field names seen by a reader or writer across documents. The names are interned as `'static` strings,
 /// which avoids reference counting, the main cost of a short string.
@@ -35,9 +36,10 @@ pub struct NameCache {
 #[derive(Debug, Clone)]
 struct Slot {
     name: &'static str,
-    /// The encoded name, with quotes and colon, and its length. Both are zero if the name is too long to store inline.
+    /// The encoded name, with quotes and colon, and its length. Both are zero if the name is not stored inline,
+    /// because it is too long or needs escaping.
     encoded: [u8; INLINE_BYTES],
-    length: usize,
+    encoded_len: usize,
     /// A mask that selects the name and its quotes in `encoded`.
     quoted_mask: u128,
     /// The slot of the name that followed this one last time, and is likely to follow it again.
@@ -47,15 +49,15 @@ struct Slot {
 impl Slot {
     /// Creates the slot for a name that appeared in JSON without escapes.
     fn new(name: &'static str, next: u8) -> Slot {
-        let mut slot = Slot { name, encoded: [0; INLINE_BYTES], length: 0, quoted_mask: u128::MAX, next };
+        let mut slot = Slot { name, encoded: [0; INLINE_BYTES], encoded_len: 0, quoted_mask: u128::MAX, next };
         let mut written = Vec::new();
         write_name(&mut written, name);
         // A name that the writer would escape is not stored inline. It is compared in its unescaped form, like a long
         // name.
-        let is_plain = written.len() == name.len() + 3;
+        let is_plain = written.len() == name.len() + QUOTES_AND_COLON_BYTES;
         if let Some(target) = slot.encoded.get_mut(..written.len()).filter(|_| is_plain) {
             target.copy_from_slice(&written);
-            slot.length = written.len();
+            slot.encoded_len = written.len();
             slot.quoted_mask >>= 8 * (INLINE_BYTES + 1 - written.len());
         }
         slot
@@ -80,7 +82,7 @@ impl NameCache {
     pub(super) fn match_predicted(&mut self, bytes: &[u8]) -> Option<(&'static str, u64)> {
         let slot = &self.slots[usize::from(self.next)];
         let is_same = match bytes.first_chunk() {
-            Some(first) if slot.length > 0 => {
+            Some(first) if slot.encoded_len > 0 => {
                 (u128::from_le_bytes(*first) ^ u128::from_le_bytes(slot.encoded)) & slot.quoted_mask == 0
             }
             _ => slot.matches_long_name(bytes),
@@ -90,6 +92,7 @@ impl NameCache {
         }
         self.last = self.next;
         self.next = slot.next;
+        // The slot index is the name's hash modulo 256, so this equals `name_bit`.
         Some((slot.name, 1 << (self.last % 64)))
     }
 
@@ -113,10 +116,11 @@ impl NameCache {
     pub(super) fn write(&mut self, out: &mut Vec<u8>, name: &str) {
         let slot = &self.slots[usize::from(self.next)];
         // Names that came from the reader are usually the interned strings themselves, so compare pointers first.
-        if slot.length > 0 && (std::ptr::eq(slot.name, name) || slot.name == name) {
+        if slot.encoded_len > 0 && (std::ptr::eq(slot.name, name) || slot.name == name) {
             self.last = self.next;
             self.next = slot.next;
-            let end = out.len() + slot.length;
+            // Copy the whole array and drop the padding, so that the copy has a fixed size.
+            let end = out.len() + slot.encoded_len;
             out.extend_from_slice(&slot.encoded);
             out.truncate(end);
         } else {
@@ -127,7 +131,7 @@ impl NameCache {
     /// Slow path for a name that was not predicted.
     fn write_unpredicted(&mut self, out: &mut Vec<u8>, name: &str) {
         write_name(out, name);
-        if plain_prefix_len(name.as_bytes(), BEYOND_U_FFFF) == name.len() {
+        if plain_prefix_len(name.as_bytes(), STOP_ABOVE_U_FFFF) == name.len() {
             self.intern(name);
         }
     }
@@ -138,7 +142,7 @@ impl Slot {
     #[inline]
     fn matches_long_name(&self, bytes: &[u8]) -> bool {
         let is_quote = |index| bytes.get(index) == Some(&b'"');
-        self.length == 0 && is_quote(self.name.len() + 1) && is_quote(0) && bytes[1..].starts_with(self.name.as_bytes())
+        self.encoded_len == 0 && is_quote(self.name.len() + 1) && is_quote(0) && bytes[1..].starts_with(self.name.as_bytes())
     }
 }
 

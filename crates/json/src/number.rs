@@ -30,13 +30,13 @@ pub fn parse_decimal(text: &str) -> Option<Decimal> {
 }
 
 /// Returns whether the scale of a JSON number fits in 32 bits, without parsing the digits.
-pub(super) fn exponent_fits(text: &str) -> bool {
+pub(super) fn scale_fits(text: &str) -> bool {
     let (mantissa, exponent) = match text.find(['e', 'E']) {
         Some(index) => (&text[..index], parse_exponent(&text[index + 1..])),
         None => (text, Some(0)),
     };
-    let fraction = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len());
-    exponent.is_some_and(|exponent| i32::try_from(fraction as i64 - exponent).is_ok())
+    let fraction_digits = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+    exponent.is_some_and(|exponent| i32::try_from(fraction_digits as i64 - exponent).is_ok())
 }
 
 fn parse_exponent(text: &str) -> Option<i64> {
@@ -45,6 +45,7 @@ fn parse_exponent(text: &str) -> Option<i64> {
         return None;
     }
     let significant = digits.trim_start_matches('0');
+    // An `i32` has at most 10 digits.
     if significant.len() > 10 {
         return None;
     }

@@ -44,15 +44,15 @@ impl Object {
     /// Returns the value of a field, checking position `hint` first. The hint is usually right, because structs tend to
     /// be written in schema order.
     pub fn get_with_hint(&self, hint: usize, name: &str) -> Option<&Json> {
-        self.position_near(hint, name).map(|position| &self.fields[position].1)
+        self.position_with_hint(hint, name).map(|position| &self.fields[position].1)
     }
 
     /// Like [`Object::get_with_hint`], but takes the value out and leaves null.
     pub fn take_with_hint(&mut self, hint: usize, name: &str) -> Option<Json> {
-        self.position_near(hint, name).map(|position| std::mem::take(&mut self.fields[position].1))
+        self.position_with_hint(hint, name).map(|position| std::mem::take(&mut self.fields[position].1))
     }
 
-    fn position_near(&self, hint: usize, name: &str) -> Option<usize> {
+    fn position_with_hint(&self, hint: usize, name: &str) -> Option<usize> {
         let hint_matches = self.fields.get(hint).is_some_and(|(existing, _)| &**existing == name);
         if hint_matches { Some(hint) } else { self.position(name) }
     }

@@ -12,8 +12,8 @@ use connect_api::Value;
 use num_bigint::{BigInt, BigUint, Sign};
 
 use super::{
-    FieldWithOffset, Json, MAX_DEPTH, MAX_NAME_BYTES, MAX_NUMBER_CHARACTERS, MAX_STRING_BYTES, NameCache, Object,
-    SHORT_FRACTION_DIGITS, fraction_to_f64, name_bit, number, plain_prefix_len, short_fraction,
+    FieldWithOffset, Json, MAX_DEPTH, MAX_NAME_BYTES, MAX_NUMBER_CHARACTERS, MAX_STRING_BYTES, NO_EXTRA_STOPS, NameCache,
+    Object, SHORT_FRACTION_DIGITS, fraction_to_f64, name_bit, number, plain_prefix_len, short_fraction,
 };
 
 /// The estimated size of a field in bytes, used to preallocate the fields of a record.
@@ -24,6 +24,8 @@ const PREALLOCATED_FIELDS_MAX: usize = 32;
 const SPARE_FIELDS: usize = 4;
 /// The largest number of digits for which every integer fits in 64 bits.
 const SAFE_DIGITS: usize = 18;
+/// The `at_root` argument for a value inside an array or object.
+const NOT_AT_ROOT: bool = false;
 
 /// A JSON syntax error and its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -223,7 +225,7 @@ impl<T: ParseTarget> OpenContainer<T> {
 pub(super) fn read<T: ParseTarget>(bytes: &Bytes, names: Option<&mut NameCache>) -> Result<Option<T>, ReadError> {
     let mut reader = Reader::new(bytes, names);
     reader.skip_whitespace();
-    if reader.peek().is_none() { Ok(None) } else { reader.parse_document().map(Some) }
+    if reader.peek().is_none() { Ok(None) } else { reader.parse_complete_value().map(Some) }
 }
 
 pub(super) fn read_fields(bytes: &Bytes) -> Result<Option<Vec<FieldWithOffset>>, ReadError> {
@@ -240,7 +242,7 @@ pub(super) fn read_fields(bytes: &Bytes) -> Result<Option<Vec<FieldWithOffset>>,
         let (name, _) = reader.name()?;
         reader.skip_whitespace();
         let value_offset = reader.position;
-        fields.push((name, value_offset, reader.parse_document()?));
+        fields.push((name, value_offset, reader.parse_complete_value()?));
         match reader.next_token() {
             Some(b',') => {}
             Some(b'}') => return Ok(Some(fields)),
@@ -251,7 +253,7 @@ pub(super) fn read_fields(bytes: &Bytes) -> Result<Option<Vec<FieldWithOffset>>,
 
 pub(super) fn read_last_field(bytes: &Bytes, offset: usize, names: &mut NameCache) -> Option<Json> {
     let mut reader = Reader { position: offset, base_depth: 1, ..Reader::new(bytes, Some(names)) };
-    let value = reader.parse_document().ok()?;
+    let value = reader.parse_complete_value().ok()?;
     (reader.next_token() == Some(b'}')).then_some(value)
 }
 
@@ -274,9 +276,10 @@ impl<'a> Reader<'a> {
         Reader { bytes, shared: bytes, names, position, base_depth: 0 }
     }
 
-    fn parse_document<T: ParseTarget>(&mut self) -> Result<T, ReadError> {
+    fn parse_complete_value<T: ParseTarget>(&mut self) -> Result<T, ReadError> {
         let mut value = T::default();
-        let mut current = match self.value(&mut value, self.base_depth == 0)? {
+        let at_root = self.base_depth == 0;
+        let mut current = match self.value(&mut value, at_root)? {
             None => return Ok(value),
             Some(ContainerStart::Object) => {
                 let capacity = (self.bytes.len() - self.position) / ESTIMATED_FIELD_BYTES;
@@ -319,7 +322,7 @@ impl<'a> Reader<'a> {
                 }
             }
             let mut value = T::default();
-            if let Some(opened) = self.value(&mut value, false)? {
+            if let Some(opened) = self.value(&mut value, NOT_AT_ROOT)? {
                 return Ok(Some(opened));
             }
             items.push(value);
@@ -342,13 +345,14 @@ impl<'a> Reader<'a> {
                 self.consume(b',', "expected a comma or }")?;
             }
             let (name, bit) = self.name()?;
-            if let Some(opened) = self.value(fields.add(name, bit), false)? {
+            if let Some(opened) = self.value(fields.add(name, bit), NOT_AT_ROOT)? {
                 return Ok(Some(opened));
             }
         }
     }
 
-    /// Parses a scalar into `slot`, which must be null, or returns the kind of container that starts here.
+    /// Parses a scalar into `slot`, which must be null, or returns the kind of container that starts here. `at_root`
+    /// means that the value is the whole document. A number must then be followed by whitespace or the end of input.
     #[inline(always)]
     fn value<T: ParseTarget>(&mut self, slot: &mut T, at_root: bool) -> Result<Option<ContainerStart>, ReadError> {
         match self.next_token() {
@@ -427,9 +431,9 @@ impl<'a> Reader<'a> {
     #[inline]
     fn number<T: ParseTarget>(&mut self, at_root: bool) -> Result<T, ReadError> {
         let is_negative = self.bytes[self.position - 1] == b'-';
-        let number_start = self.position - usize::from(!is_negative);
-        let (number, end) = self.digits(0, number_start);
-        if at_root || !(1..=SAFE_DIGITS).contains(&(end - number_start)) {
+        let digits_start = self.position - usize::from(!is_negative);
+        let (number, end) = self.digits(0, digits_start);
+        if at_root || !(1..=SAFE_DIGITS).contains(&(end - digits_start)) {
             return self.number_slow_path(at_root);
         }
         let signed = |number: i64| if is_negative { -number } else { number };
@@ -437,7 +441,7 @@ impl<'a> Reader<'a> {
             Some(b'.') => {
                 let (number, fraction_end) = self.digits(number, end + 1);
                 let places = fraction_end - end - 1;
-                let is_short = places > 0 && end - number_start + places <= SHORT_FRACTION_DIGITS;
+                let is_short = places > 0 && end - digits_start + places <= SHORT_FRACTION_DIGITS;
                 if is_short
                     && !matches!(self.bytes.get(fraction_end), Some(b'e' | b'E'))
                     && let Some(fraction) = T::short_fraction(signed(number), places)
@@ -509,13 +513,13 @@ impl<'a> Reader<'a> {
             return Ok(self.integer(negative, digits_start));
         }
         // Strip leading zeros.
-        let has_zeros = digits_start > start + usize::from(negative);
-        let number_start = if has_zeros { digits_start } else { start };
+        let has_leading_zeros = digits_start > start + usize::from(negative);
+        let number_start = if has_leading_zeros { digits_start } else { start };
         let text = self.str(number_start, self.position)?;
-        if has_exponent && !number::exponent_fits(text) {
+        if has_exponent && !number::scale_fits(text) {
             return self.fail("exponent is out of range");
         }
-        if has_zeros && negative {
+        if has_leading_zeros && negative {
             let text = ByteString::from(format!("-{text}"));
             return Ok(T::fraction(&text, || text.clone()));
         }
@@ -523,8 +527,8 @@ impl<'a> Reader<'a> {
         Ok(T::fraction(text, || self.shared_str(number_start, self.position).unwrap_or_default()))
     }
 
-    fn integer<T: ParseTarget>(&self, negative: bool, digits: usize) -> T {
-        let digits = &self.bytes[digits..self.position];
+    fn integer<T: ParseTarget>(&self, negative: bool, digits_start: usize) -> T {
+        let digits = &self.bytes[digits_start..self.position];
         let small = digits.iter().try_fold(0i64, |number, digit| {
             let digit = i64::from(digit - b'0');
             let number = number.checked_mul(10)?;
@@ -635,7 +639,7 @@ impl<'a> Reader<'a> {
 
     #[inline(always)]
     fn skip_plain(&mut self) {
-        self.position += plain_prefix_len(&self.bytes[self.position..], 0);
+        self.position += plain_prefix_len(&self.bytes[self.position..], NO_EXTRA_STOPS);
     }
 
     #[inline]
@@ -730,11 +734,11 @@ fn are_distinct<T: ParseTarget>(fields: &[(T::Name, T)]) -> bool {
         return fields.iter().all(|(name, _)| seen.insert(T::name_as_str(name)));
     }
     let mut seen = 0;
-    fields.iter().enumerate().all(|(slot, (name, _))| {
+    fields.iter().enumerate().all(|(index, (name, _))| {
         let bit = name_bit(T::name_as_str(name));
         let is_new = seen & bit == 0;
         seen |= bit;
-        is_new || fields[..slot].iter().all(|(other, _)| other != name)
+        is_new || fields[..index].iter().all(|(other, _)| other != name)
     })
 }
 

@@ -167,8 +167,8 @@ fn text_without_escapes_is_not_copied() {
     assert_eq!(text.as_ptr(), bytes[9..].as_ptr());
 }
 
-/// The expected bytes are offsets topic keys written by the Java worker, limited to the Java classes that have an
-/// equivalent here.
+/// The expected bytes are offsets topic keys written by the Java worker. Java types that have no equivalent in
+/// [`Value`] are not covered.
 #[test]
 fn offsets_topic_keys_match_java() {
     let key = |value: Value| {

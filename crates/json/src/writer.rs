@@ -11,7 +11,7 @@ pub use connect_api::java_text::write_java_long as write_i64;
 use connect_api::{FieldMap, Value};
 
 use super::{
-    BEYOND_U_FFFF, Json, MAX_DEPTH, NameCache, first_word, number, plain_prefix_len, plain_prefix_len_in_word,
+    STOP_ABOVE_U_FFFF, Json, MAX_DEPTH, NameCache, first_word, number, plain_prefix_len, plain_prefix_len_in_word,
 };
 
 /// The reason that a value cannot be serialized as JSON.
@@ -221,9 +221,9 @@ pub fn write_string(out: &mut Vec<u8>, text: &str) {
     out.reserve(bytes.len() + 10);
     out.push(b'"');
     let content_start = out.len();
-    let is_plain = |word| plain_prefix_len_in_word(word, BEYOND_U_FFFF) == 8;
+    let is_plain = |word| plain_prefix_len_in_word(word, STOP_ABOVE_U_FFFF) == 8;
     match (bytes.first_chunk(), bytes.last_chunk()) {
-        // Fast path: most strings are short and need no loop.
+        // Most strings are short and need no loop. With 8 to 16 bytes, two overlapping words cover the string.
         (Some(first), Some(last)) if bytes.len() <= 16 => {
             if is_plain(u64::from_le_bytes(*first)) && is_plain(u64::from_le_bytes(*last)) {
                 out.extend_from_slice(first);
@@ -233,9 +233,10 @@ pub fn write_string(out: &mut Vec<u8>, text: &str) {
                 write_escaped(out, text);
             }
         }
+        // With fewer than 8 bytes, one padded word covers it.
         (None, _) => {
             let word = first_word(bytes);
-            if plain_prefix_len_in_word(word, BEYOND_U_FFFF) == bytes.len() {
+            if plain_prefix_len_in_word(word, STOP_ABOVE_U_FFFF) == bytes.len() {
                 out.extend_from_slice(&word.to_le_bytes());
                 out.truncate(content_start + bytes.len());
             } else {
@@ -251,7 +252,7 @@ pub fn write_string(out: &mut Vec<u8>, text: &str) {
 fn write_escaped(out: &mut Vec<u8>, text: &str) {
     let mut rest = text;
     loop {
-        let plain_len = plain_prefix_len(rest.as_bytes(), BEYOND_U_FFFF);
+        let plain_len = plain_prefix_len(rest.as_bytes(), STOP_ABOVE_U_FFFF);
         out.extend_from_slice(&rest.as_bytes()[..plain_len]);
         rest = &rest[plain_len..];
         let escaped_len = match rest.as_bytes().first() {
@@ -267,11 +268,11 @@ fn write_escaped(out: &mut Vec<u8>, text: &str) {
 fn write_ascii_escape(out: &mut Vec<u8>, byte: u8) -> usize {
     let short = match byte {
         b'"' | b'\\' => byte,
-        8 => b'b',
-        9 => b't',
-        10 => b'n',
-        12 => b'f',
-        13 => b'r',
+        b'\x08' => b'b',
+        b'\t' => b't',
+        b'\n' => b'n',
+        b'\x0c' => b'f',
+        b'\r' => b'r',
         _ => {
             write_unicode_escape(out, byte.into());
             return 1;

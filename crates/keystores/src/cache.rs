@@ -22,7 +22,7 @@ impl StoreCache {
 
     /// Returns the cached result for `inputs`, or calls `open` and caches its result. `inputs` must include everything
     /// that the result depends on.
-    pub fn get(&self, inputs: &[&[u8]], open: impl FnOnce() -> DecodeResult) -> DecodeResult {
+    pub fn get_or_open(&self, inputs: &[&[u8]], open: impl FnOnce() -> DecodeResult) -> DecodeResult {
         // Initialize OpenSSL explicitly. If the hashing below initialized it implicitly, OpenSSL would register a
         // cleanup that runs at process exit, while other threads may still use TLS.
         openssl::init();
@@ -49,11 +49,11 @@ mod tests {
     #[test]
     fn recent_stores_are_opened_once() {
         let cache = StoreCache::new();
-        let open = |inputs: &[&[u8]], text: &str| cache.get(inputs, || Ok(text.to_owned())).unwrap();
+        let open = |inputs: &[&[u8]], text: &str| cache.get_or_open(inputs, || Ok(text.to_owned())).unwrap();
         assert_eq!(open(&[&b"a"[..], b"bc"], "first"), "first");
         assert_eq!(open(&[&b"a"[..], b"bc"], "again"), "first");
         assert_eq!(open(&[&b"ab"[..], b"c"], "other"), "other");
-        for other in 0..16 {
+        for other in 0..CAPACITY as u8 {
             open(&[&[other][..]], "later");
         }
         assert_eq!(open(&[&b"a"[..], b"bc"], "again"), "again");

@@ -14,6 +14,7 @@ pub fn element(der: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     let (&[actual_tag, length], rest) = der.split_first_chunk::<2>()?;
     let (length, rest) = match length {
         ..=0x7f => (usize::from(length), rest),
+        // Long form: the low bits give the number of length bytes that follow.
         0x81..=0x84 => {
             let (length, rest) = rest.split_at_checked(usize::from(length - 0x80))?;
             (number(length), rest)

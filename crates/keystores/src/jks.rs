@@ -62,26 +62,28 @@ pub fn read<'a>(store: &'a [u8], password: &str) -> Result<JksEntries<'a>, Store
     let (content, digest) = store.split_at(store.len().saturating_sub(DIGEST_BYTES));
     let mut reader = ByteReader(content);
     reader.take(JKS_MAGIC.len())?;
-    let has_types = match reader.number(4)? {
+    let version = reader.number(4)?;
+    let has_type_name = match version {
         1 => false,
         2 => true,
         _ => return Err(content_error(DAMAGED_ERROR)),
     };
     let mut entries = JksEntries::default();
-    for _ in 0..reader.number(4)? {
+    let entry_count = reader.number(4)?;
+    for _ in 0..entry_count {
         let kind = reader.number(4)?;
-        reader.length_prefixed(2)?;
+        let _alias = reader.length_prefixed(2)?;
         reader.take(DATE_BYTES)?;
         match kind {
             KEY_ENTRY => {
                 let encrypted = reader.length_prefixed(4)?;
                 let count = reader.number(4)?;
-                let certificates: Result<Vec<_>, _> = (0..count).map(|_| reader.certificate(has_types)).collect();
+                let certificates: Result<Vec<_>, _> = (0..count).map(|_| reader.certificate(has_type_name)).collect();
                 let certificates = certificates?;
                 entries.trusted.extend(certificates.first());
                 entries.keys.push(EncryptedKey { encrypted, certificates });
             }
-            CERTIFICATE_ENTRY => entries.trusted.push(reader.certificate(has_types)?),
+            CERTIFICATE_ENTRY => entries.trusted.push(reader.certificate(has_type_name)?),
             SECRET_KEY_ENTRY => return Err(content_error(JCEKS_ERROR)),
             _ => return Err(content_error(DAMAGED_ERROR)),
         }
@@ -141,8 +143,8 @@ impl<'a> ByteReader<'a> {
         self.take(length)
     }
 
-    fn certificate(&mut self, has_type: bool) -> Result<&'a [u8], StoreError> {
-        if has_type {
+    fn certificate(&mut self, has_type_name: bool) -> Result<&'a [u8], StoreError> {
+        if has_type_name {
             self.length_prefixed(2)?;
         }
         self.length_prefixed(4)

@@ -56,7 +56,7 @@ pub fn is_store(content: &[u8]) -> bool {
 /// Returns the certificates of a trust store as PEM. As in Java, the integrity of a JKS store is verified only if a
 /// password is given.
 pub fn trusted(store: &[u8], password: &str) -> Result<String, StoreError> {
-    TRUST_STORE_CACHE.get(&[store, password.as_bytes()], || {
+    TRUST_STORE_CACHE.get_or_open(&[store, password.as_bytes()], || {
         let certificates = if jks::is_jks(store) {
             parse_certificates(&jks::read(store, password)?.trusted)?
         } else if let Some(certificates) = pkcs12::certificates_without_password(store) {
@@ -72,10 +72,10 @@ pub fn trusted(store: &[u8], password: &str) -> Result<String, StoreError> {
     })
 }
 
-/// Returns the first key of a key store, unencrypted, followed by its certificates as PEM. An empty `key_password`
-/// defaults to the store password.
+/// Returns PEM that holds the first key of a key store, unencrypted, followed by its certificates. An empty
+/// `key_password` defaults to the store password.
 pub fn identity(store: &[u8], password: &str, key_password: &str) -> Result<String, StoreError> {
-    KEY_STORE_CACHE.get(&[store, password.as_bytes(), key_password.as_bytes()], || {
+    KEY_STORE_CACHE.get_or_open(&[store, password.as_bytes(), key_password.as_bytes()], || {
         let identity = Identity::read(store, password, key_password)?;
         let key = identity.key.private_key_to_pem_pkcs8()?;
         Ok(pem_to_string(&[key, certificates_to_pem(&identity.certificates)?].concat()))
@@ -84,7 +84,8 @@ pub fn identity(store: &[u8], password: &str, key_password: &str) -> Result<Stri
 
 /// Like [`identity`], but returns PKCS12 with an empty password, for clients that accept no other format.
 pub fn identity_in_pkcs12(store: &[u8], password: &str) -> Result<Vec<u8>, StoreError> {
-    let identity = Identity::read(store, password, "")?;
+    let key_password = password;
+    let identity = Identity::read(store, password, key_password)?;
     let mut certificates = identity.certificates.into_iter();
     let mut builder = Pkcs12::builder();
     builder.pkey(&identity.key);
@@ -106,8 +107,8 @@ struct Identity {
 impl Identity {
     fn read(store: &[u8], password: &str, key_password: &str) -> Result<Identity, StoreError> {
         if jks::is_jks(store) {
-            let content = jks::read(store, password)?;
-            let entry = content.keys.first().ok_or_else(|| content_error("the store contains no key"))?;
+            let entries = jks::read(store, password)?;
+            let entry = entries.keys.first().ok_or_else(|| content_error("the store contains no key"))?;
             let key = entry.decrypt(if key_password.is_empty() { password } else { key_password })?;
             let key = PKey::private_key_from_pkcs8(&key)?;
             return Ok(Identity { key, certificates: parse_certificates(&entry.certificates)? });

@@ -27,9 +27,10 @@ pub fn is_pkcs12(content: &[u8]) -> bool {
 /// store before version 3.2. Returns `None` if the store has a password or contains anything other than certificates.
 pub fn certificates_without_password(store: &[u8]) -> Option<Vec<&[u8]>> {
     let (store, _) = element(store, SEQUENCE)?;
-    let (_, parts) = element(store, INTEGER)?;
-    let (parts, digest) = plain_content(parts)?;
-    let (mut parts, _) = element(parts, SEQUENCE).filter(|_| digest.is_empty())?;
+    let (_version, after_version) = element(store, INTEGER)?;
+    // The content is a list of parts, each of which is a list of entries. Only a store with a password ends in a MAC.
+    let (content, mac) = plain_content(after_version)?;
+    let (mut parts, _) = element(content, SEQUENCE).filter(|_| mac.is_empty())?;
     let mut certificates = Vec::new();
     while !parts.is_empty() {
         let (entries, rest) = plain_content(parts)?;
@@ -46,7 +47,8 @@ pub fn certificates_without_password(store: &[u8]) -> Option<Vec<&[u8]>> {
     Some(certificates)
 }
 
-/// Returns the payload of a typed content element and the bytes after it. Returns `None` for encrypted content.
+/// Reads an element that consists of a type OID and a payload. Returns the payload and the bytes after the element, or
+/// `None` if the payload is encrypted.
 fn plain_content(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let (typed, rest) = element(der, SEQUENCE)?;
     let (_, value) = element(typed, OID)?;
@@ -89,5 +91,6 @@ pub fn read(store: &[u8], password: &str) -> Result<ParsedPkcs12_2, StoreError> 
 /// it.
 fn load_legacy_provider() -> bool {
     static LEGACY_PROVIDER: OnceLock<Option<Provider>> = OnceLock::new();
-    LEGACY_PROVIDER.get_or_init(|| Provider::try_load(None, "legacy", true).ok()).is_some()
+    let retain_fallbacks = true;
+    LEGACY_PROVIDER.get_or_init(|| Provider::try_load(None, "legacy", retain_fallbacks).ok()).is_some()
 }

@@ -1,9 +1,10 @@
 //! Tests for reading JKS and PKCS12 stores, including damaged stores and wrong passwords.
 
 use super::*;
+use crate::der::{CONTEXT_0, OCTET_STRING, SEQUENCE};
 
 const PASSWORD: &str = "changeit";
-const WRONG: &str = "hunter2";
+const WRONG_PASSWORD: &str = "hunter2";
 
 const KEY_JKS: &[u8] = include_bytes!("../testdata/key.jks");
 const TRUST_JKS: &[u8] = include_bytes!("../testdata/trust.jks");
@@ -42,12 +43,12 @@ fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
 /// Since version 18, Java keeps its root certificates in a PKCS12 store without a password.
 #[test]
 fn passwordless_store_accepts_any_password() {
-    const NAME: &[u8] = b"\x06\x01\x2a";
+    const ANY_OID: &[u8] = b"\x06\x01\x2a";
     let certificate = X509::from_pem(trusted(TRUST_JKS, "").unwrap().as_bytes()).unwrap().to_der().unwrap();
-    let data = |bytes: Vec<u8>| element(0x30, &[NAME, &element(0xa0, &[&element(0x04, &[&bytes])])]);
-    let entry = element(0x30, &[NAME, &element(0xa0, &[&data(certificate)])]);
-    let parts = element(0x30, &[&data(element(0x30, &[&entry]))]);
-    let store = element(0x30, &[b"\x02\x01\x03", &data(parts)]);
+    let data = |bytes: Vec<u8>| element(SEQUENCE, &[ANY_OID, &element(CONTEXT_0, &[&element(OCTET_STRING, &[&bytes])])]);
+    let entry = element(SEQUENCE, &[ANY_OID, &element(CONTEXT_0, &[&data(certificate)])]);
+    let parts = element(SEQUENCE, &[&data(element(SEQUENCE, &[&entry]))]);
+    let store = element(SEQUENCE, &[b"\x02\x01\x03", &data(parts)]);
     assert!(is_store(&store));
     for password in ["", PASSWORD] {
         assert_eq!(trusted(&store, password), trusted(TRUST_JKS, ""));
@@ -69,16 +70,16 @@ fn keys_include_their_certificates() {
 #[test]
 fn wrong_password_is_distinguished_from_damage() {
     for store in ALL {
-        assert_eq!(trusted(store, WRONG), Err(StoreError::Password));
+        assert_eq!(trusted(store, WRONG_PASSWORD), Err(StoreError::Password));
         assert_eq!(trusted(store, "change\0it"), Err(StoreError::Password));
     }
-    // Corrupt the alias.
+    // A corrupted alias only changes the digest, which cannot be told apart from a wrong password.
     let mut changed = TRUST_JKS.to_vec();
     changed[18] ^= 1;
     assert_eq!(trusted(&changed, PASSWORD), Err(StoreError::Password));
-    assert_eq!(identity(KEY_JKS, WRONG, PASSWORD), Err(StoreError::Password));
-    assert_eq!(identity(KEY_JKS, PASSWORD, WRONG), Err(StoreError::KeyPassword));
-    assert_eq!(identity(OLD_P12, WRONG, ""), Err(StoreError::Password));
+    assert_eq!(identity(KEY_JKS, WRONG_PASSWORD, PASSWORD), Err(StoreError::Password));
+    assert_eq!(identity(KEY_JKS, PASSWORD, WRONG_PASSWORD), Err(StoreError::KeyPassword));
+    assert_eq!(identity(OLD_P12, WRONG_PASSWORD, ""), Err(StoreError::Password));
     // Like Java, read JKS certificates without a password. PKCS12 encrypts its certificates too.
     assert!(trusted(TRUST_JKS, "").is_ok());
     assert_eq!(trusted(TRUST_P12, ""), Err(StoreError::Password));

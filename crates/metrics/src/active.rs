@@ -25,12 +25,12 @@ impl fmt::Debug for ActiveRecords {
 impl ActiveRecords {
     /// Records that `active` of the `read` records are still active.
     pub(super) fn set(&self, active: u64, read: u64) {
-        // The difference can be negative, because a sink counts offsets and some offsets have no record.
+        // `active` can exceed `read`, because a sink counts active offsets and some offsets have no record.
         self.done.store(read.wrapping_sub(active), Relaxed);
     }
 
     pub(super) fn set_in_flight_counter(&self, count: impl Fn() -> u64 + Send + Sync + 'static) {
-        // A task keeps the same writer for its whole run, so this is set only once.
+        // A task keeps the same producer for its whole run, so this is set only once.
         _ = self.in_flight.set(Box::new(count));
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use parking_lot::{Mutex, MutexGuard};
 use prometheus::proto::{MetricFamily, MetricType};
 
-use super::samples::{family, label, metric};
+use super::samples::{family, integer_sample, label};
 
 /// Label values that describe a connector.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl Connectors {
         let to_family = |series: &ConnectorSeries| {
             let samples = connectors.iter().map(|(name, labels)| {
                 let labels = vec![label("connector", name), label(series.label, (series.value)(labels))];
-                metric(MetricType::GAUGE, labels, 1)
+                integer_sample(MetricType::GAUGE, labels, 1)
             });
             family(series.name, series.help, MetricType::GAUGE, samples.collect())
         };

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 
 /// The length of one window. The reported values cover the current and the previous window. Offsets are committed once
-/// a minute, so that period always includes a commit.
+/// a minute by default, so that period always includes a commit.
 const WINDOW: Duration = Duration::from_secs(120);
 
-/// Durations recorded in the last two to four minutes.
+/// Durations recorded in the current and the previous window, which together span two to four minutes.
 #[derive(Debug)]
 pub(super) struct RecentDurations(Mutex<Windows>);
 

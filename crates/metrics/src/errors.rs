@@ -87,7 +87,7 @@ impl ErrorsByTask {
         self.lock().entry(task.clone()).or_default().clone()
     }
 
-    /// Removes the counters of a connector once neither it nor any of its tasks runs on this worker.
+    /// Removes the counters of a connector's tasks. Called once neither it nor any of its tasks runs on this worker.
     pub(super) fn forget(&self, connector: &str) {
         let (first, last) = ((connector.to_owned(), 0), (connector.to_owned(), u32::MAX));
         let mut errors = self.lock();

@@ -1,7 +1,7 @@
 //! Tracks the lag of a sink task in each of its partitions.
 //!
 //! The task reports its positions. End offsets come from fetch responses. A slow, paused or failed task does not fetch,
-//! so they are also requested from the brokers before each scrape (a "refresh").
+//! so end offsets are also requested from the brokers before each scrape (a "refresh").
 
 use std::collections::BTreeMap;
 

@@ -42,7 +42,7 @@ use errors::{ErrorsByTask, RecordErrors};
 use lags::Lags;
 use plugins::PluginMetricSources;
 use restarts::Restarts;
-use samples::{family, label, metric, sample};
+use samples::{family, integer_sample, label, sample};
 use series::{
     AUTOMATIC_RESTARTS, COMPUTED_SERIES, CONNECTOR_TASKS, ComputedSeries, GOSSIP_DATAGRAMS, OPEN_BREAKERS, RECORDS_LAG,
     RESTARTS_WAITING, TASK_COUNTS, TASK_SERIES, TASK_STALL, TASK_STATUS, TaskSeries, WORKER_SERIES, WorkerSeries,
@@ -59,7 +59,7 @@ pub struct Metrics {
 struct Shared {
     worker: WorkerMetrics,
     tasks: Mutex<BTreeMap<TaskKey, Arc<TaskMetrics>>>,
-    gossip: Mutex<Option<Box<GossipCounts>>>,
+    gossip: Mutex<Option<Box<GossipCountsFn>>>,
     refresh: OnceLock<Box<RefreshFn>>,
     connectors: Connectors,
     restarts: Restarts,
@@ -150,7 +150,7 @@ pub struct TaskMetrics {
     has_failed: AtomicBool,
     lags: Lags,
     transactions: TransactionSizes,
-    published: PluginMetricSources,
+    plugin_metrics: PluginMetricSources,
     /// The reason and start time of the current stall, if the task is making no progress.
     stall: Mutex<Option<(&'static str, Instant)>>,
 }
@@ -174,7 +174,7 @@ impl TaskMetrics {
             has_failed: AtomicBool::new(false),
             lags: Lags::default(),
             transactions: TransactionSizes::default(),
-            published: PluginMetricSources::default(),
+            plugin_metrics: PluginMetricSources::default(),
             stall: Mutex::default(),
         }
     }
@@ -196,14 +196,14 @@ impl TaskMetrics {
         self.batch_durations.add(duration, Instant::now());
     }
 
-    /// Sets how many of the records read so far are active: not yet passed to the writer (source), or not yet covered
-    /// by a commit (sink). Records read later are added to this number.
+    /// Sets how many of the records read so far are active: not yet passed to the producer (source), or not yet
+    /// covered by a commit (sink). The metric adds the records read later, and a source's records in flight.
     pub fn set_active_records(&self, records: u64) {
         self.active.set(records, self.records_read.load(Relaxed));
     }
 
-    /// Sets the function, called on each scrape, that counts the records that a source's writer has accepted but Kafka
-    /// has not acknowledged.
+    /// Sets the function, called on each scrape, that counts the records that a source's producer has accepted but
+    /// Kafka has not acknowledged.
     pub fn set_in_flight_counter(&self, count: impl Fn() -> u64 + Send + Sync + 'static) {
         self.active.set_in_flight_counter(count);
     }
@@ -255,8 +255,8 @@ impl TaskMetrics {
         self.is_running().then(|| self.lags.consumed())
     }
 
-    /// Applies a refresh: the current end offsets, and the offsets at which an inactive task would resume. A partition
-    /// whose leader did not respond shows no lag rather than an outdated one.
+    /// Updates the lag with offsets from the brokers. `resume_at` is where a task that is not running would resume. An
+    /// end offset is `None` if the partition's leader did not respond. Its lag is then omitted rather than outdated.
     pub fn refresh_lag(&self, ends: &[(TopicPartition, Option<i64>)], resume_at: &[(TopicPartition, i64)]) {
         self.lags.refresh(self.is_running(), ends, resume_at);
     }
@@ -266,7 +266,7 @@ impl TaskMetrics {
     }
 
     /// Returns whether the plugin's own metrics are current. A task that is not reading does not update them.
-    fn is_up_to_date(&self) -> bool {
+    fn has_current_plugin_metrics(&self) -> bool {
         match self.state() {
             TaskState::Paused | TaskState::Suspended | TaskState::Failed => false,
             TaskState::Unassigned | TaskState::Running | TaskState::Restarting => true,
@@ -313,7 +313,7 @@ pub struct WorkerMetrics {
     pub herder_queue_length: AtomicU64,
     created_at: Instant,
     /// Milliseconds from `created_at` to the last lease renewal, plus one. 0 means that it was never renewed.
-    lease_renewed: AtomicU64,
+    lease_renewed_ms: AtomicU64,
 }
 
 impl WorkerMetrics {
@@ -326,19 +326,19 @@ impl WorkerMetrics {
             zombie_threads: AtomicU64::new(0),
             herder_queue_length: AtomicU64::new(0),
             created_at: Instant::now(),
-            lease_renewed: AtomicU64::new(0),
+            lease_renewed_ms: AtomicU64::new(0),
         }
     }
 
     /// Records that the lease was just renewed. The lease age is computed at scrape time, so it keeps growing if the
     /// herder hangs.
     pub fn record_lease_renewal(&self) {
-        self.lease_renewed.store(millis(self.created_at.elapsed()) + 1, Relaxed);
+        self.lease_renewed_ms.store(millis(self.created_at.elapsed()) + 1, Relaxed);
     }
 
     /// Returns the milliseconds since the last renewal, or `None` before the first.
     fn lease_age_ms(&self, now: Instant) -> Option<u64> {
-        let renewed = self.lease_renewed.load(Relaxed).checked_sub(1)?;
+        let renewed = self.lease_renewed_ms.load(Relaxed).checked_sub(1)?;
         Some(millis(now.saturating_duration_since(self.created_at)).saturating_sub(renewed))
     }
 }
@@ -465,7 +465,7 @@ impl Shared {
 type RefreshFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 type RefreshFn = dyn Fn() -> RefreshFuture + Send + Sync;
 
-type GossipCounts = dyn Fn() -> Vec<(&'static str, u64)> + Send + Sync;
+type GossipCountsFn = dyn Fn() -> Vec<(&'static str, u64)> + Send + Sync;
 
 struct WorkerCollector {
     shared: Arc<Shared>,
@@ -481,7 +481,7 @@ impl Collector for WorkerCollector {
         let tasks = self.shared.tasks().clone();
         let mut families = families(&self.shared.worker, &tasks, Instant::now());
         let gossip = self.shared.gossip().into_iter();
-        let gossip = gossip.map(|(outcome, count)| metric(MetricType::COUNTER, vec![label("outcome", outcome)], count));
+        let gossip = gossip.map(|(outcome, count)| integer_sample(MetricType::COUNTER, vec![label("outcome", outcome)], count));
         families.push(family(GOSSIP_DATAGRAMS.0, GOSSIP_DATAGRAMS.1, MetricType::COUNTER, gossip.collect()));
         families.extend(self.shared.connectors.families());
         families.extend(self.shared.restarts.families());
@@ -524,7 +524,7 @@ fn descriptions() -> Vec<Desc> {
 fn families(worker: &WorkerMetrics, tasks: &BTreeMap<TaskKey, Arc<TaskMetrics>>, now: Instant) -> Vec<MetricFamily> {
     let mut families = Vec::new();
     for WorkerSeries { name, help, kind, value } in WORKER_SERIES {
-        let metrics = value(worker, tasks.len(), now).map(|value| metric(*kind, vec![], value));
+        let metrics = value(worker, tasks.len(), now).map(|value| integer_sample(*kind, vec![], value));
         families.push(family(name, help, *kind, metrics.into_iter().collect()));
     }
     for ComputedSeries { name, help, task_kind, value } in COMPUTED_SERIES {
@@ -535,25 +535,25 @@ fn families(worker: &WorkerMetrics, tasks: &BTreeMap<TaskKey, Arc<TaskMetrics>>,
     }
     for TaskSeries { name, help, kind, task_kind, value } in TASK_SERIES {
         let matching = tasks.iter().filter(|(_, task)| task_kind.is_none_or(|task_kind| task_kind == task.kind));
-        let metrics = matching.map(|(key, task)| metric(*kind, task_labels(key), value(task))).collect();
+        let metrics = matching.map(|(key, task)| integer_sample(*kind, task_labels(key), value(task))).collect();
         families.push(family(name, help, *kind, metrics));
     }
     families.extend(task_counts(tasks));
     let statuses = tasks.iter().map(|(key, task)| {
         let labels = [task_labels(key), vec![label("status", task.state().label())]].concat();
-        metric(MetricType::GAUGE, labels, 1)
+        integer_sample(MetricType::GAUGE, labels, 1)
     });
     families.push(family(TASK_STATUS.0, TASK_STATUS.1, MetricType::GAUGE, statuses.collect()));
     let stalls = tasks.iter().filter_map(|(key, task)| {
         let (cause, since) = task.stall()?;
         let labels = [task_labels(key), vec![label("cause", cause)]].concat();
-        Some(metric(MetricType::GAUGE, labels, millis(now.saturating_duration_since(since))))
+        Some(integer_sample(MetricType::GAUGE, labels, millis(now.saturating_duration_since(since))))
     });
     families.push(family(TASK_STALL.0, TASK_STALL.1, MetricType::GAUGE, stalls.collect()));
     let lags = tasks.iter().flat_map(|(key, task)| {
         let partition_lag = move |(TopicPartition { topic, partition }, records)| {
             let labels = vec![label("topic", &topic), label("partition", &partition.to_string())];
-            metric(MetricType::GAUGE, [task_labels(key), labels].concat(), records)
+            integer_sample(MetricType::GAUGE, [task_labels(key), labels].concat(), records)
         };
         task.lags.list(task.is_running()).into_iter().map(partition_lag)
     });
@@ -570,14 +570,14 @@ fn task_counts(tasks: &BTreeMap<TaskKey, Arc<TaskMetrics>>) -> Vec<MetricFamily>
     }
     let by_state = counts.iter().flat_map(|(connector, states)| {
         states.iter().map(move |(state, count)| {
-            metric(MetricType::GAUGE, vec![label("connector", connector), label("state", state.label())], *count)
+            integer_sample(MetricType::GAUGE, vec![label("connector", connector), label("state", state.label())], *count)
         })
     });
     let by_state = family(CONNECTOR_TASKS.0, CONNECTOR_TASKS.1, MetricType::GAUGE, by_state.collect());
     let per_state_families = TASK_COUNTS.iter().map(|(name, help, counted_states)| {
         let sums = counts.iter().map(|(connector, states)| {
             let sum: u64 = counted_states.iter().filter_map(|state| states.get(state)).sum();
-            metric(MetricType::GAUGE, vec![label("connector", connector)], sum)
+            integer_sample(MetricType::GAUGE, vec![label("connector", connector)], sum)
         });
         family(name, help, MetricType::GAUGE, sums.collect())
     });

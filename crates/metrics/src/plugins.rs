@@ -43,12 +43,12 @@ impl TaskMetrics {
     /// Publishes the task's own metrics.
     pub fn publish(&self, metrics: Arc<dyn PluginMetrics>) {
         // A task registers its metrics once, when it starts.
-        _ = self.published.task.set(metrics);
+        _ = self.plugin_metrics.task.set(metrics);
     }
 
     /// Publishes the metrics of the task's key or value converter.
     pub fn publish_converter(&self, is_key: bool, metrics: Arc<dyn PluginMetrics>) {
-        let slot = if is_key { &self.published.key_converter } else { &self.published.value_converter };
+        let slot = if is_key { &self.plugin_metrics.key_converter } else { &self.plugin_metrics.value_converter };
         _ = slot.set(metrics);
     }
 }
@@ -56,8 +56,8 @@ impl TaskMetrics {
 /// Collects the plugin metrics of all running tasks, grouped by name.
 pub(super) fn families(tasks: &BTreeMap<TaskKey, Arc<TaskMetrics>>) -> Vec<MetricFamily> {
     let mut families = BTreeMap::new();
-    for (key, task) in tasks.iter().filter(|(_, task)| task.is_up_to_date()) {
-        for metric in task.published.read() {
+    for (key, task) in tasks.iter().filter(|(_, task)| task.has_current_plugin_metrics()) {
+        for metric in task.plugin_metrics.read() {
             let kind = if metric.is_counter { MetricType::COUNTER } else { MetricType::GAUGE };
             let mut labels = task_labels(key);
             for (name, value) in &metric.labels {

@@ -7,7 +7,7 @@ use parking_lot::{Mutex, MutexGuard};
 use prometheus::proto::{MetricFamily, MetricType};
 
 use super::series::{AUTOMATIC_RESTARTS, OPEN_BREAKERS, RESTARTS_WAITING};
-use super::{Metrics, family, label, metric};
+use super::{Metrics, family, integer_sample, label};
 
 /// Counts a connector's failed units on this worker by restart state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Restarts {
         let restarts = connectors.iter().flat_map(|(name, connector)| {
             let by_phase = connector.restarts.iter();
             by_phase.map(|(phase, count)| {
-                metric(MetricType::COUNTER, vec![connector_label(name), label("phase", phase)], *count)
+                integer_sample(MetricType::COUNTER, vec![connector_label(name), label("phase", phase)], *count)
             })
         });
         let restarts = restarts.collect();
@@ -49,7 +49,7 @@ impl Restarts {
             let gauges = connectors.iter();
             gauges
                 .map(|(name, connector)| {
-                    metric(MetricType::GAUGE, vec![connector_label(name)], value(&connector.units))
+                    integer_sample(MetricType::GAUGE, vec![connector_label(name)], value(&connector.units))
                 })
                 .collect()
         };
@@ -69,7 +69,7 @@ impl Metrics {
     }
 
     /// Updates the counts of a connector's failed units. The series are created at the first failure. `None` means that
-    /// the connector has no units on this worker, and removes the series.
+    /// the connector has no units on this worker, and removes the series and its tasks' error counters.
     pub fn set_failed_unit_counts(&self, connector: &str, units: Option<FailedUnitCounts>) {
         if units.is_none() {
             self.shared.errors.forget(connector);
@@ -85,8 +85,8 @@ impl Metrics {
         }
     }
 
-    /// Removes the series of all connectors. Called when no units run on this worker.
-    pub fn forget_all_restarts(&self) {
+    /// Removes all per-connector series and all error counters. Called when no units run on this worker.
+    pub fn forget_all_connectors(&self) {
         self.shared.restarts.connectors().clear();
         self.shared.connectors.forget_all();
         self.shared.errors.forget_all();

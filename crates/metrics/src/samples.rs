@@ -11,7 +11,7 @@ pub(super) fn family(name: &str, help: &str, kind: MetricType, metrics: Vec<Metr
     family
 }
 
-pub(super) fn metric(kind: MetricType, labels: Vec<LabelPair>, value: u64) -> Metric {
+pub(super) fn integer_sample(kind: MetricType, labels: Vec<LabelPair>, value: u64) -> Metric {
     // Prometheus values are floats, which are exact up to 2^53.
     sample(kind, labels, value as f64)
 }

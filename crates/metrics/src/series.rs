@@ -120,8 +120,8 @@ pub(super) struct ComputedSeries {
 /// Builds a table of metrics. Each row holds the task kind, the name without the `kafka_connect_` prefix, the value
 /// function and the help text.
 macro_rules! computed_series {
-    ($($of:expr, $name:literal, $value:expr, $help:literal;)+) => {
-        &[$(ComputedSeries { name: concat!("kafka_connect_", $name), help: $help, task_kind: $of, value: $value }),+]
+    ($($task_kind:expr, $name:literal, $value:expr, $help:literal;)+) => {
+        &[$(ComputedSeries { name: concat!("kafka_connect_", $name), help: $help, task_kind: $task_kind, value: $value }),+]
     };
 }
 
@@ -153,12 +153,12 @@ pub(super) const COMPUTED_SERIES: &[ComputedSeries] = computed_series! {
 /// Builds a table of metrics. Each row holds the metric type, the task kind, the name without the `kafka_connect_`
 /// prefix, the field of [`TaskMetrics`] and the help text.
 macro_rules! task_series {
-    ($($kind:ident $of:expr, $name:literal, $($field:ident).+, $help:literal;)+) => {
+    ($($kind:ident $task_kind:expr, $name:literal, $($field:ident).+, $help:literal;)+) => {
         &[$(TaskSeries {
             name: concat!("kafka_connect_", $name),
             help: $help,
             kind: $kind,
-            task_kind: $of,
+            task_kind: $task_kind,
             value: |task| task.$($field).+.load(Relaxed),
         }),+]
     };

@@ -264,7 +264,7 @@ fn lease_age_is_absent_until_first_renewal_then_grows() {
     let worker = WorkerMetrics::new();
     let at = |ms| worker.lease_age_ms(worker.created_at + Duration::from_millis(ms));
     assert_eq!(at(5), None);
-    worker.lease_renewed.store(1 + 1000, Relaxed);
+    worker.lease_renewed_ms.store(1 + 1000, Relaxed);
     assert_eq!((at(1000), at(1750), at(0)), (Some(0), Some(750), Some(0)));
     worker.record_lease_renewal();
     assert!(worker.lease_age_ms(Instant::now()).is_some_and(|ms| ms < 60_000));

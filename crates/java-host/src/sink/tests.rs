@@ -18,28 +18,32 @@ fn records(partition: i32, first: i64, count: usize) -> Vec<SinkRecord> {
     sink_records(&orders(partition), first, vec![Bytes::from_static(b"value"); count])
 }
 
-/// Builds a `Done` frame without context requests. If `failed` is 1, it reports a retriable error.
-fn done(failed: u8) -> FrameBuilder {
+/// The outcomes that a `Done` frame reports: success, or a retriable error.
+const SUCCESS: u8 = 0;
+const RETRY: u8 = 1;
+
+/// Builds a `Done` frame without context requests.
+fn done(outcome: u8) -> FrameBuilder {
     let mut out = host_frame(FromHost::Done);
-    out.u8(failed).text("a.Busy: later").u8(0).i64(-1).i32(0).i32(0).i32(0);
+    out.u8(outcome).text("a.Busy: later").u8(0).i64(-1).i32(0).i32(0).i32(0);
     out
 }
 
-/// Calls `put`, checks that the host receives a frame of kind `expected`, and responds with the `failed` flag.
+/// Calls `put`, checks that the host receives a frame of kind `expected`, and responds with `outcome`.
 async fn put(
     calls: &mut SinkCalls,
     connection: &mut UnitConnection,
     host: &mut FakeHost,
     records: &[SinkRecord],
     expected: ToHost,
-    failed: u8,
+    outcome: u8,
 ) {
     let plugin = async {
         host.expect_frame(expected).await;
-        host.send(done(failed)).await;
+        host.send(done(outcome)).await;
     };
     let (put, ()) = futures_util::future::join(calls.put(connection, records), plugin).await;
-    assert_eq!(put.is_err_and(|error| error.is_retriable()), failed == 1);
+    assert_eq!(put.is_err_and(|error| error.is_retriable()), outcome == RETRY);
 }
 
 #[tokio::test]
@@ -47,35 +51,35 @@ async fn records_are_resent_unless_host_retained_them() {
     let (mut connection, mut host) = connection(EventHandlers::default());
     let mut calls = SinkCalls::default();
     let two_partitions = [records(0, 5, 2), records(1, 5, 2)].concat();
-    for (records, expected, failed) in [
-        (&two_partitions[..], ToHost::Put, 1),
-        (&two_partitions[..], ToHost::PutRetained, 1),
+    for (records, expected, outcome) in [
+        (&two_partitions[..], ToHost::Put, RETRY),
+        (&two_partitions[..], ToHost::PutRetained, RETRY),
         // Partition 0 was revoked.
-        (&two_partitions[2..], ToHost::Put, 1),
-        (&two_partitions[2..], ToHost::PutRetained, 0),
+        (&two_partitions[2..], ToHost::Put, RETRY),
+        (&two_partitions[2..], ToHost::PutRetained, SUCCESS),
         // Nothing is retained after a successful call.
-        (&two_partitions[2..], ToHost::Put, 1),
-        // The records were consumed again, with one fewer. It is unknown how many of them a transformation dropped.
-        (&two_partitions[2..3], ToHost::Put, 1),
+        (&two_partitions[2..], ToHost::Put, RETRY),
+        // The records were consumed again, with one fewer. The retained records can only be put all together.
+        (&two_partitions[2..3], ToHost::Put, RETRY),
         // The records were consumed again, this time with more of them.
-        (&records(1, 5, 3)[..], ToHost::Put, 1),
-        (&records(1, 6, 3)[..], ToHost::Put, 0),
-        (&two_partitions[..0], ToHost::Put, 1),
-        (&two_partitions[..0], ToHost::Put, 0),
+        (&records(1, 5, 3)[..], ToHost::Put, RETRY),
+        (&records(1, 6, 3)[..], ToHost::Put, SUCCESS),
+        (&two_partitions[..0], ToHost::Put, RETRY),
+        (&two_partitions[..0], ToHost::Put, SUCCESS),
     ] {
-        put(&mut calls, &mut connection, &mut host, records, expected, failed).await;
+        put(&mut calls, &mut connection, &mut host, records, expected, outcome).await;
     }
     // The JVM drops the records of a closed partition, because the topic may have been recreated when it is reopened.
-    put(&mut calls, &mut connection, &mut host, &two_partitions, ToHost::Put, 1).await;
+    put(&mut calls, &mut connection, &mut host, &two_partitions, ToHost::Put, RETRY).await;
     let plugin = async {
         assert_eq!(host.expect_frame(ToHost::Close).await.partitions(), Ok(vec![orders(0)]));
-        host.send(done(0)).await;
+        host.send(done(SUCCESS)).await;
     };
     let (closed, ()) =
         futures_util::future::join(calls.open_or_close(&mut connection, ToHost::Close, &[orders(0)]), plugin).await;
     closed.unwrap();
-    put(&mut calls, &mut connection, &mut host, &two_partitions[2..], ToHost::PutRetained, 1).await;
-    put(&mut calls, &mut connection, &mut host, &two_partitions, ToHost::Put, 0).await;
+    put(&mut calls, &mut connection, &mut host, &two_partitions[2..], ToHost::PutRetained, RETRY).await;
+    put(&mut calls, &mut connection, &mut host, &two_partitions, ToHost::Put, SUCCESS).await;
 }
 
 /// Of four records, the second is rejected and skipped, and the third is dropped. A deduplicating transformation would
@@ -89,21 +93,23 @@ async fn prepared_records_are_not_resent() {
         let mut frame = host.expect_frame(ToHost::Prepare).await;
         assert_eq!((frame.u8(), frame.u8()), (Ok(1), Ok(0)), "expected a new batch");
         let mut rejected = host_frame(FromHost::Prepared);
+        // One record passes, then transformation 0 rejects the next with a data error.
         rejected.u8(1).u8(2).i32(0).u8(2).text("a.Bad").text("no number").bytes(None).u8(0);
         host.send(rejected).await;
-        for tags in [&[0][..], &[1]] {
+        let (dropped, passed) = (0, 1);
+        for tags in [&[dropped][..], &[passed]] {
             let mut frame = host.expect_frame(ToHost::Prepare).await;
             assert_eq!((frame.u8(), frame.u8()), (Ok(0), Ok(0)), "expected the same batch to continue");
             let mut out = host_frame(FromHost::Prepared);
-            for response in tags {
-                out.u8(*response);
+            for tag in tags {
+                out.u8(*tag);
             }
             host.send(out).await;
         }
         // The first record succeeds on the second attempt.
-        for failed in [1, 0, 0] {
+        for outcome in [RETRY, SUCCESS, SUCCESS] {
             assert_eq!(host.expect_frame(ToHost::PutRetained).await.i32(), Ok(1));
-            host.send(done(failed)).await;
+            host.send(done(outcome)).await;
         }
     };
     let runner = async {
@@ -175,7 +181,7 @@ async fn block_stays_allocated_until_host_responds() {
     }
     assert_eq!((frame.u8(), frame.is_exhausted()), (Ok(9), true));
     assert_eq!(buffer.offset_of(&block()), Some(1 << 20));
-    host.send(done(0)).await;
+    host.send(done(SUCCESS)).await;
     calls.wait_for_done(&mut connection).await.unwrap();
     assert_eq!(buffer.offset_of(&block()), Some(0));
 }
@@ -188,14 +194,14 @@ async fn host_reports_completed_batches_and_retains_failed_one() {
     let blocks = [1 << 20, 1 << 20, 1 << 20, 1, 1 << 20].map(|size| buffer.block(size, |block| block.fill(7)));
     let batch = |(at, block)| vec![RecordRun { partition: &partition, offsets: at..=at, count: 1, block }];
     let batches: Vec<_> = (0..).zip(&blocks).map(batch).collect();
-    let passed_frame = |count| {
+    let puts_succeeded = |count| {
         let mut out = host_frame(FromHost::PutsSucceeded);
         out.i32(count);
         out
     };
 
-    host.send(passed_frame(1)).await;
-    host.send(done(1)).await;
+    host.send(puts_succeeded(1)).await;
+    host.send(done(RETRY)).await;
     let (count, last) = calls.put_runs(&mut connection, &batches).await;
     assert_eq!((count, last.unwrap_err().is_retriable()), (1, true));
     let mut frame = host.expect_frame(ToHost::Put).await;
@@ -205,12 +211,12 @@ async fn host_reports_completed_batches_and_retains_failed_one() {
     }
     assert!(frame.is_exhausted(), "the next batch is not in the shared buffer");
 
-    host.send(done(0)).await;
+    host.send(done(SUCCESS)).await;
     assert!(matches!(calls.put_runs(&mut connection, &batches[1..]).await, (0, Ok(()))));
     host.expect_frame(ToHost::PutRetained).await;
 
-    host.send(passed_frame(1)).await;
-    host.send(done(0)).await;
+    host.send(puts_succeeded(1)).await;
+    host.send(done(SUCCESS)).await;
     assert!(matches!(calls.put_runs(&mut connection, &batches[2..]).await, (0, Err(_))), "no second batch was sent");
 }
 

@@ -21,7 +21,7 @@ fn batch(number: i64) -> FrameBuilder {
 /// A timeout that does not expire on a busy machine.
 const LONG_WAIT: Duration = Duration::from_secs(600);
 
-/// Polls until the process has responded. A single call gives up after [`POLL_WAIT`].
+/// Polls until the host has responded. A single call gives up after [`POLL_WAIT`].
 async fn poll_response(polls: &mut SourcePolls, connection: &mut UnitConnection) -> Result<Vec<SourceRecord>> {
     loop {
         let records = polls.poll(connection).await?;
@@ -68,7 +68,8 @@ async fn transaction_ends_after_next_batch_even_if_delayed() {
     assert!(polls.poll(&mut connection).now_or_never().is_none());
     host.expect_frame(ToHost::Poll).await;
     let mut ends = host_frame(FromHost::TransactionEnds);
-    ends.u8(1);
+    let abort = 1;
+    ends.u8(abort);
     host.send(ends).await;
     assert!(polls.poll(&mut connection).await.unwrap().is_empty(), "the batch has not arrived yet");
     assert!(transactions.take_ends(0).unwrap().is_empty());
@@ -97,6 +98,7 @@ async fn records_are_converted_on_request() {
             let mut response = host_frame(FromHost::Converted);
             response.u8(1).text("orders").i32(-1).i64(-1).bytes(None).bytes(Some(b"value")).i32(0);
             if first == 0 {
+                // Reject the second record's value with a retriable error, and include the record.
                 response.u8(2).i32(-3).u8(3).text("a.Busy").text("later").bytes(None).u8(1);
                 response.text("orders").i32(-1).i64(-1).i32(-1).u8(0).i32(-1).u8(8).text("content").i32(0);
             }
@@ -128,7 +130,8 @@ async fn failed_poll_still_allows_commit_and_stop() {
     let mut polls = SourcePolls::default();
     let (polled, ()) = join(poll_response(&mut polls, &mut connection), async {
         host.expect_frame(ToHost::Poll).await;
-        host.send_failure(3, "no connection").await;
+        let retriable = 3;
+        host.send_failure(retriable, "no connection").await;
     })
     .await;
     assert!(!polled.unwrap_err().is_retriable(), "retriable errors use the RetriableError frame");

@@ -58,6 +58,10 @@ fn response(strings: &[Option<&str>]) -> FrameBuilder {
     out
 }
 
+/// Error kinds, as encoded in a frame.
+const DATA_ERROR: u8 = 2;
+const RETRIABLE_ERROR: u8 = 3;
+
 /// Appends a rejection with the given part and error kind to a response.
 fn append_rejection(response: &mut FrameBuilder, part: i32, kind: u8) {
     response.u8(2).i32(part).u8(kind).text("a.Bad").text("no number").text("a.Bad\n\tat a.B").u8(0);
@@ -124,7 +128,7 @@ async fn large_batch_is_split_and_rejection_index_spans_frames() {
     let (mut transfer, mut reader) = (BatchTransfer::default(), DataDecoder::default());
     let all = convert(&mut transfer, &mut connection, &mut host, &mut reader, response(&[Some("Z")])).await;
     assert_eq!(all.unwrap().len(), 3);
-    for (number, part) in [
+    for (part_code, part) in [
         (-1, ChainPart::Record),
         (-2, ChainPart::Key),
         (-3, ChainPart::Value),
@@ -132,7 +136,7 @@ async fn large_batch_is_split_and_rejection_index_spans_frames() {
         (1, ChainPart::Transformation(1)),
     ] {
         let mut rejecting = response(&[]);
-        append_rejection(&mut rejecting, number, 2);
+        append_rejection(&mut rejecting, part_code, DATA_ERROR);
         let failed = convert(&mut transfer, &mut connection, &mut host, &mut reader, rejecting).await;
         let RecordRejection { index, part: found, error, .. } = expect_rejection(failed);
         assert_eq!((index, found), (2, part));
@@ -150,7 +154,8 @@ async fn rejection_keeps_earlier_records_and_shrinks_later_frames() {
     let plugins = async {
         assert_eq!(decode_request(&mut reader, host.expect_frame(ToHost::Convert).await).1.len(), 5);
         let mut first = response(&[Some("A"), None]);
-        append_rejection(&mut first, -3, 3);
+        let value_part = -3;
+        append_rejection(&mut first, value_part, RETRIABLE_ERROR);
         host.send(first).await;
     };
     let (result, ()) = join(transfer.convert(&mut connection, &records, false, &mut converted), plugins).await;
@@ -219,13 +224,13 @@ async fn sink_records_are_returned_deserialized() {
         assert_eq!((frame.i32(), frame.i32()), (Ok(0), Ok(1)), "expected no cached schemas and one partition");
         host.send(response).await;
     };
-    let mut reverted = Vec::new();
+    let mut converted = Vec::new();
     let (result, ()) =
-        join(transfer.convert_sink_records(&mut connection, &records, false, &mut reverted), plugins).await;
+        join(transfer.convert_sink_records(&mut connection, &records, false, &mut converted), plugins).await;
     result.unwrap();
     let found: Vec<_> =
-        reverted.iter().map(|record| (record.original_offset, record.value.value.to_string())).collect();
+        converted.iter().map(|record| (record.original_offset, record.value.value.to_string())).collect();
     assert_eq!(found, [(6, "Y".to_owned()), (7, "Z".to_owned())]);
-    assert_eq!((&*reverted[0].topic, &reverted[0].original), ("elsewhere", &records[1].original));
+    assert_eq!((&*converted[0].topic, &converted[0].original), ("elsewhere", &records[1].original));
     assert_eq!(transfer.decoder.schema_count(), 1);
 }

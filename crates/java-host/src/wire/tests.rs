@@ -65,11 +65,11 @@ async fn invalid_frame_headers_are_rejected() {
 
 #[tokio::test]
 async fn frames_are_reassembled_from_partial_reads() {
-    let (mut process, worker) = tokio::io::duplex(50);
+    let (mut host, worker) = tokio::io::duplex(50);
     let mut long = host_frame(FromHost::Metrics);
     long.text(&"x".repeat(100_000));
     let frames = [&long.finish()[..], &host_frame(FromHost::Stopped).finish()[..]].concat();
-    let written = tokio::spawn(async move { tokio::io::AsyncWriteExt::write_all(&mut process, &frames).await });
+    let written = tokio::spawn(async move { tokio::io::AsyncWriteExt::write_all(&mut host, &frames).await });
     let mut worker = FrameReader::new(worker);
     let mut first = worker.next().await.unwrap().unwrap();
     assert_eq!(first.payload.required_text().unwrap().len(), 100_000);
