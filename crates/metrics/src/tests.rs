@@ -20,8 +20,9 @@ fn metric_names_depend_on_task_kind() {
     sink.count_read(7, 70);
     sink.count_written(6, 0);
     sink.record_batch_duration(Duration::from_micros(2500));
-    source.record_offset_commit(true, Duration::from_millis(12));
-    source.record_offset_commit(false, Duration::from_millis(34));
+    let (success, failure) = (true, false);
+    source.record_offset_commit(success, Duration::from_millis(12));
+    source.record_offset_commit(failure, Duration::from_millis(34));
     for line in [
         r#"kafka_connect_source_task_source_record_poll_total{connector="orders",task="0"} 5"#,
         r#"kafka_connect_source_task_source_record_write_total{connector="orders",task="0"} 3"#,
@@ -47,31 +48,31 @@ fn records_are_active_until_they_are_written_or_committed() {
     let metrics = Metrics::new();
     let source = metrics.register_task("source", 0, TaskKind::Source);
     let sink = metrics.register_task("sink", 0, TaskKind::Sink);
-    let count = |kind: &str, n: u64| {
+    let has_active_count = |kind: &str, n: u64| {
         let name = format!("kafka_connect_{kind}_task_{kind}_record_active_count");
         has_line(&metrics, &format!(r#"{name}{{connector="{kind}",task="0"}} {n}"#))
     };
-    assert!(count("source", 0) && count("sink", 0));
+    assert!(has_active_count("source", 0) && has_active_count("sink", 0));
     let in_flight = Arc::new(AtomicU64::new(0));
     let counted = in_flight.clone();
     source.set_in_flight_counter(move || counted.load(Relaxed));
     source.count_read(5, 0);
-    assert!(count("source", 5), "records being converted are active");
+    assert!(has_active_count("source", 5), "records being converted are active");
     source.set_active_records(0);
     in_flight.store(5, Relaxed);
-    assert!(count("source", 5), "unacknowledged records are active");
+    assert!(has_active_count("source", 5), "unacknowledged records are active");
     source.count_read(2, 0);
     in_flight.store(1, Relaxed);
-    assert!(count("source", 3));
+    assert!(has_active_count("source", 3));
     sink.count_read(500, 0);
-    assert!(count("sink", 500), "uncommitted records are active");
+    assert!(has_active_count("sink", 500), "uncommitted records are active");
     sink.set_active_records(20);
     sink.count_read(3, 0);
-    assert!(count("sink", 23));
+    assert!(has_active_count("sink", 23));
     sink.set_active_records(1000);
-    assert!(count("sink", 1000), "the active count may exceed the records read when offsets have gaps");
+    assert!(has_active_count("sink", 1000), "the active count may exceed the records read when offsets have gaps");
     sink.set_state(TaskState::Failed);
-    assert!(count("sink", 0), "a failed task has no active records");
+    assert!(has_active_count("sink", 0), "a failed task has no active records");
 }
 
 #[test]
@@ -81,13 +82,13 @@ fn states_are_counted_by_connector() {
     tasks[0].set_state(TaskState::Running);
     tasks[1].set_state(TaskState::Running);
     tasks[2].set_state(TaskState::Failed);
-    let count = |state, n| {
+    let has_count = |state, n| {
         has_line(
             &metrics,
             &format!(r#"kafka_connect_worker_connector_task_count{{connector="c",state="{state}"}} {n}"#),
         )
     };
-    assert!(count("running", 2) && count("failed", 1) && count("paused", 0) && count("suspended", 0));
+    assert!(has_count("running", 2) && has_count("failed", 1) && has_count("paused", 0) && has_count("suspended", 0));
     let has_per_state_count = |state, n| {
         has_line(&metrics, &format!(r#"kafka_connect_worker_connector_{state}_task_count{{connector="c"}} {n}"#))
     };
@@ -99,7 +100,7 @@ fn states_are_counted_by_connector() {
     );
     tasks[0].set_state(TaskState::Suspended);
     assert!(
-        has_per_state_count("running", 2) && count("running", 1),
+        has_per_state_count("running", 2) && has_count("running", 1),
         "a suspended task counts as running, as in the REST API"
     );
     assert!(has_line(&metrics, r#"kafka_connect_connector_task_status{connector="c",task="2",status="failed"} 1"#));
@@ -113,23 +114,23 @@ fn states_are_counted_by_connector() {
 #[test]
 fn task_failure_counts_once_and_persists_across_runs() {
     let metrics = Metrics::new();
-    let count = |name: &str, n: u64| {
+    let has_total = |name: &str, n: u64| {
         has_line(&metrics, &format!(r#"kafka_connect_task_error_{name}_total{{connector="c",task="0"}} {n}"#))
     };
     for run in 1..=3 {
         let task = metrics.register_task("c", 0, TaskKind::Sink);
-        assert!(count("record_failures", run - 1), "the new run has not failed yet");
+        assert!(has_total("record_failures", run - 1), "the new run has not failed yet");
         // The state is set again whenever the worker loses or regains its lease.
         for state in [TaskState::Running, TaskState::Failed, TaskState::Failed] {
             task.set_state(state);
         }
-        assert!(count("record_errors", run) && count("record_failures", run) && count("records_skipped", 0));
+        assert!(has_total("record_errors", run) && has_total("record_failures", run) && has_total("records_skipped", 0));
         let last = "kafka_connect_task_error_last_error_timestamp_ms";
         assert!(render(&metrics).iter().any(|line| line.starts_with(last) && !line.ends_with(" 0")));
     }
     metrics.set_failed_unit_counts("c", None);
     let _task = metrics.register_task("c", 0, TaskKind::Sink);
-    assert!(count("record_failures", 0), "the counters are reset when the connector leaves the worker");
+    assert!(has_total("record_failures", 0), "the counters are reset when the connector leaves the worker");
 }
 
 /// A Java worker also counts both as failures.
@@ -229,7 +230,7 @@ fn paused_task_reports_no_stall() {
 fn transaction_sizes_appear_after_first_commit() {
     let metrics = Metrics::new();
     let task = metrics.register_task("c", 0, TaskKind::Source);
-    let _without = metrics.register_task("c", 1, TaskKind::Source);
+    let _task_without_transactions = metrics.register_task("c", 1, TaskKind::Source);
     let sizes = || render(&metrics).into_iter().filter(|line| line.contains("transaction")).collect::<Vec<_>>();
     assert!(sizes().is_empty());
     for records in [4, 1, 2, 3] {
@@ -264,6 +265,7 @@ fn lease_age_is_absent_until_first_renewal_then_grows() {
     let worker = WorkerMetrics::new();
     let at = |ms| worker.lease_age_ms(worker.created_at + Duration::from_millis(ms));
     assert_eq!(at(5), None);
+    // A renewal at 1000 ms. The field holds the time plus one, because 0 means "never".
     worker.lease_renewed_ms.store(1 + 1000, Relaxed);
     assert_eq!((at(1000), at(1750), at(0)), (Some(0), Some(750), Some(0)));
     worker.record_lease_renewal();

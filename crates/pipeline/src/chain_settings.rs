@@ -16,8 +16,8 @@ pub(super) const PREDICATE_CONFIG: &str = "predicate";
 /// Per-transformation setting: if `true`, the transformation applies to records that do not match the predicate.
 pub(super) const NEGATE_CONFIG: &str = "negate";
 
-/// The maximum total size of predicate settings. A limit is needed because they are copied for each transformation that
-/// uses the predicate.
+/// The maximum total size of predicate settings. Each transformation gets its own copy of its predicate's settings, and
+/// every copy counts.
 const PREDICATE_BYTES_MAX: usize = 1 << 20;
 
 /// A transformation or predicate plugin as declared in a connector configuration.
@@ -25,7 +25,7 @@ const PREDICATE_BYTES_MAX: usize = 1 << 20;
 pub struct NamedPlugin {
     /// The prefix of its settings: `transforms.ALIAS.` or `predicates.ALIAS.`.
     pub prefix: String,
-    /// The class name as configured, which may be an alias.
+    /// The class name as configured, which may be a short name.
     pub class: String,
     /// The plugin's settings, without the prefix.
     pub settings: Props,

@@ -31,7 +31,7 @@ pub enum Directive {
     Stop {
         /// The deadline for the graceful shutdown.
         deadline: Instant,
-        /// Whether offsets may still be committed. `false` if another worker already owns the task.
+        /// Whether offsets may still be committed. `false` if another worker already holds the task.
         commit: bool,
     },
 }
@@ -88,8 +88,7 @@ impl CommitSignal {
 /// normally announces the renewal immediately with a new directive.
 const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The minimum and maximum interval between lease checks. Within these bounds, a waiting runner checks its lease when
-/// it is due to expire.
+/// A waiting runner checks its lease again when the lease is due to expire. These constants bound that wait.
 const LEASE_CHECK_MIN: Duration = Duration::from_millis(1);
 const LEASE_CHECK_MAX: Duration = Duration::from_secs(60);
 
@@ -100,7 +99,7 @@ pub struct Control {
     pub phase: Arc<PhaseCell>,
     lease_left: Box<dyn Fn() -> Duration + Send + Sync>,
     report: Box<dyn Fn(Report) + Send + Sync>,
-    reported: Option<Report>,
+    last_report: Option<Report>,
 }
 
 impl Control {
@@ -112,10 +111,13 @@ impl Control {
         lease_left: Box<dyn Fn() -> Duration + Send + Sync>,
         report: Box<dyn Fn(Report) + Send + Sync>,
     ) -> Self {
-        Control { directive, phase, lease_left, report, reported: None }
+        Control { directive, phase, lease_left, report, last_report: None }
     }
 
-    /// Returns the current directive. If the actor is gone, the directive is to stop immediately without committing.
+    /// Returns the directive to follow now. This is the actor's latest one, with two exceptions:
+    ///
+    /// * Without a lease, a stop may not commit, and any other directive becomes `Suspend`.
+    /// * If the actor is gone, the directive is to stop immediately without committing.
     pub fn directive(&self) -> Directive {
         if self.directive.has_changed().is_err() {
             return Directive::Stop { deadline: Instant::now(), commit: false };
@@ -185,7 +187,7 @@ impl Control {
     }
 
     /// Returns whether offsets may be committed. During a graceful shutdown, waits until `deadline` for an expired
-    /// lease to be renewed, so that a broker stall of a few seconds does not cause duplicates.
+    /// lease to be renewed, so that a broker outage of a few seconds does not cause duplicates.
     pub(super) async fn wait_until_may_commit(&mut self, deadline: Instant) -> bool {
         while !self.may_commit() {
             let is_graceful = matches!(*self.directive.borrow_and_update(), Directive::Stop { commit: true, .. });
@@ -219,8 +221,8 @@ impl Control {
 
     /// Sends the report to the actor unless it repeats the previous one.
     pub fn report(&mut self, report: Report) {
-        if self.reported.as_ref() != Some(&report) {
-            self.reported = Some(report.clone());
+        if self.last_report.as_ref() != Some(&report) {
+            self.last_report = Some(report.clone());
             (self.report)(report);
         }
     }

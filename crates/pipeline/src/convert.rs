@@ -184,9 +184,9 @@ pub struct SinkConverter {
     converters: Converters,
     /// Set when the records are replayed from a dead letter queue.
     pub(super) replay: Option<Arc<Replay>>,
-    /// Records from an earlier `put`, with their values cleared, kept for reuse. The next record usually has the same
-    /// topic, partition and schemas, so reuse avoids copying a large struct and updating several atomic reference
-    /// counts. `None` if records are not reused.
+    /// Records from an earlier `put`, kept for reuse after their payloads were released. The next record usually has
+    /// the same topic, partition and schemas, so reuse avoids copying a large struct and updating several atomic
+    /// reference counts. `None` if records are not reused.
     spare: Option<Vec<SinkRecord>>,
 }
 
@@ -231,7 +231,7 @@ impl SinkConverter {
             match records.get_mut(index) {
                 Some(spare) => overwrite_metadata(spare, record, origin, &mut topic),
                 None => {
-                    records.push(to_sink_record(without_data(record, origin, topic.name_of(origin)), record, origin))
+                    records.push(to_sink_record(metadata_only_record(record, origin, topic.name_of(origin)), record, origin))
                 }
             }
             if let Err(record_error) = self.decode_into(record, origin, &mut records[index].record) {
@@ -254,8 +254,8 @@ impl SinkConverter {
         Ok(())
     }
 
-    /// Returns the transformed record, or `None` if it was dropped. `transformed_records` holds the records of the
-    /// batch that are already transformed.
+    /// Returns the transformed record, or `None` if it was dropped. `transformed_records` holds the batch's earlier
+    /// records, and is used only for the error message.
     fn transform(
         &mut self,
         sink: SinkRecord,
@@ -334,12 +334,12 @@ impl SinkConverter {
         topic: &ByteString,
     ) -> Result<Record, RecordError> {
         let Some(replay) = &self.replay else {
-            let mut decoded = without_data(record, origin, topic);
+            let mut decoded = metadata_only_record(record, origin, topic);
             self.decode_parts(record.key.clone(), record.value.clone(), &record.headers, &mut decoded)?;
             return Ok(decoded);
         };
         let (origin, record) = replay.restore(origin, record);
-        let mut decoded = without_data(&record, &origin, &ByteString::from(&*origin.topic));
+        let mut decoded = metadata_only_record(&record, &origin, &ByteString::from(&*origin.topic));
         self.decode_parts(record.key, record.value, &record.headers, &mut decoded)?;
         Ok(decoded)
     }
@@ -419,7 +419,7 @@ fn overwrite_metadata(
 
 /// Returns a record with metadata only: no key, value or headers. `topic` is `origin.topic` as a `ByteString`.
 #[inline(always)]
-fn without_data(record: &ConsumerRecord, origin: &TopicPartition, topic: &ByteString) -> Record {
+fn metadata_only_record(record: &ConsumerRecord, origin: &TopicPartition, topic: &ByteString) -> Record {
     Record {
         kafka_partition: Some(origin.partition),
         kafka_offset: Some(record.offset),
@@ -442,7 +442,7 @@ fn to_sink_record(record: Record, consumed: &ConsumerRecord, origin: &TopicParti
     }
 }
 
-/// Returns a function that attributes a converter error to the given part of a record.
+/// Returns a function that attributes a converter error to one part of a record: "key", "value" or "header".
 fn conversion_error(part: &'static str) -> impl Fn(ConnectError) -> RecordError {
     move |error| RecordError { step: ChainStep::Converter(part), error }
 }
@@ -537,7 +537,8 @@ mod tests {
         assert_eq!(converter.spare.unwrap().len(), 1);
     }
 
-    /// Converts records given as (partition, offset, value) and returns the failure trace.
+    /// Converts records given as (partition, offset, value) and returns the failure trace. The value `BAD` fails in the
+    /// converter, and an offset of 9 or higher fails in the transformation.
     fn failure(records: &[(u32, i64, &'static str)]) -> String {
         let props = [("transforms", "a"), ("transforms.a.type", "Fails")];
         let props = props.map(|(name, value)| (name.to_owned(), value.to_owned()));

@@ -1,12 +1,17 @@
 //! Sends a source task's records to Kafka and tracks which source offsets may be committed. This state is shared by the
 //! task's runner (the loop that polls the task) and its offset committer (which writes the offsets).
 //!
-//! Records wait in the outbox, an ordered queue, until Kafka acknowledges them. The "upstream commit" calls the task's
-//! `commit` and `commit_record` once offsets are durable. A task is "abandoned" when the worker has given up waiting
-//! for it to stop.
+//! Records wait in the outbox, an ordered queue, until Kafka acknowledges them.
 //!
-//! The lock is taken once per batch or flush and is never held across an await. A crash loses this state. That affects
-//! only records whose offsets are not durable yet, and the task reads those again.
+//! Terms:
+//!
+//! * A "flush" writes the committable offsets to the offset store, which makes them durable.
+//! * The "upstream commit" then calls the task's `commit` and `commit_record`.
+//! * The "writer" is the task's handle to a Kafka producer (the "client").
+//! * A task is "abandoned" when the worker has given up waiting for it to stop.
+//!
+//! The lock on this state is taken once per batch or flush and is never held across an await. A crash loses this state.
+//! That affects only records whose offsets are not durable yet, and the task reads those again.
 
 mod transactions;
 
@@ -41,14 +46,18 @@ pub type WriterFactory = Box<dyn Fn() -> Result<Arc<dyn RecordWriter>, BackendEr
 const MISSING_TOPIC_RETRY: Duration = Duration::from_millis(500);
 
 /// How many times a failed client is replaced, with no acknowledgement in between, before the task fails.
-const REPLACEMENTS_MAX: u32 = 5;
+const WRITER_REPLACEMENTS_MAX: u32 = 5;
 
-/// How often to recheck for acknowledgements while waiting, since the runner and the offset committer wait on the same
-/// writer and either may consume a wake-up.
+/// The sequence number that a new writer gives to its first record.
+const FIRST_SEQUENCE: u64 = 0;
+
+/// How often to recheck for acknowledgements while waiting. The runner and the offset committer wait on the same
+/// writer, so one of them may consume a wake-up that the other needs.
 const ACK_RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The maximum number of records waiting for `commit_record`. They wait until their offsets are durable, so this limit
-/// stops polling during an outage of the offset store.
+/// stops polling during an outage of the offset store. The same limit applies to records whose acknowledgement has not
+/// been reported to the task yet.
 pub const RETAINED_MAX: usize = 65_536;
 
 /// A record waiting for `commit_record`. A record that a transformation dropped has no submission id.
@@ -168,8 +177,8 @@ impl Inner {
         }
     }
 
-    /// Returns the number of records that were in flight, and the acknowledgements received. The count is read first,
-    /// so zero means that no acknowledgements are outstanding.
+    /// Returns the number of records in flight and the acknowledgements received. The count is read first, so if it is
+    /// zero, the returned acknowledgements are the last ones.
     fn take_acks(&mut self) -> Result<(usize, Vec<Ack>), Failure> {
         let in_flight = self.writer.in_flight();
         let mut acks = std::mem::take(&mut self.ack_buffer);
@@ -213,8 +222,7 @@ impl Inner {
         }
     }
 
-    /// Returns the time since which the same record has been at the front of the outbox. Restarts that timer at `now`
-    /// if the front record has changed.
+    /// Returns when the current front record of the outbox was first seen there. For a new front record, that is `now`.
     fn oldest_unacked_since(&mut self, now: Instant) -> Option<Instant> {
         let front = self.outbox.front().map(|(submission_id, _)| submission_id);
         self.oldest_unacked =
@@ -381,8 +389,8 @@ impl Delivery {
         self.lock().has_unsent_records = true;
     }
 
-    /// Returns whether polled records are still unsubmitted or were discarded. If so, the task must not treat
-    /// everything it has returned as committed.
+    /// Returns whether polled records are still unsubmitted or were discarded. If so, the task's `commit` must not be
+    /// called, because the task may take it to cover every record that it has returned.
     pub(super) fn has_unsent_records(&self) -> bool {
         let inner = self.lock();
         inner.batch_discarded || inner.has_unsent_records
@@ -427,8 +435,7 @@ impl Delivery {
                 }
                 Ok(())
             }
-            // The client has failed. Its acknowledgements report the same error, and the next iteration uses a new
-            // client.
+            // The client has failed. The next iteration resends the records through a new one.
             Err(error @ (BackendError::Fatal(_) | BackendError::Fenced(_))) => self.replace_writer(inner, &error),
             Err(BackendError::Retriable(_)) => Ok(()),
             Err(error @ BackendError::UnknownPartition(_)) => {
@@ -526,7 +533,7 @@ impl Delivery {
         tracing::info!(%error, "switching to smaller batches");
         inner.writer.revoke();
         inner.writer = writer;
-        inner.outbox.restart(0);
+        inner.outbox.restart(FIRST_SEQUENCE);
         Ok(())
     }
 
@@ -535,10 +542,10 @@ impl Delivery {
             return Err(transactions.mark_lost(error));
         }
         inner.writer_replacements += 1;
-        if inner.writer_replacements > REPLACEMENTS_MAX {
+        if inner.writer_replacements > WRITER_REPLACEMENTS_MAX {
             let topic = inner.outbox.front().map_or("", |(_, record)| &*record.topic);
             let message = format!(
-                "{REPLACEMENTS_MAX} producers in a row failed without storing a record; the next record is for \
+                "{WRITER_REPLACEMENTS_MAX} producers in a row failed without storing a record; the next record is for \
                  topic {topic}: {error}"
             );
             return Err(Failure::from_message(Phase::Send, message));
@@ -548,7 +555,7 @@ impl Delivery {
         })?;
         inner.writer.revoke();
         inner.writer = writer;
-        inner.outbox.restart(0);
+        inner.outbox.restart(FIRST_SEQUENCE);
         Ok(())
     }
 
@@ -563,8 +570,9 @@ impl Delivery {
         (inner.outbox.unsent_count() + inner.writer.in_flight()) as u64
     }
 
-    /// Returns whether the limit on records waiting for durable offsets has been reached. For a transactional task,
-    /// this applies only to interval-based transactions, and only once the whole batch has been sent.
+    /// Returns whether too many records are waiting to be reported to the task, through `commit_record` or its
+    /// acknowledgement listener. A transactional task is full only if its transaction can end early, which requires an
+    /// interval-based transaction and no unsent records.
     pub(super) fn is_full(&self) -> bool {
         let inner = self.lock();
         let can_end = |transactions: &Transactions| transactions.has_interval() && inner.outbox.unsent_count() == 0;
@@ -580,8 +588,9 @@ impl Delivery {
         writer.changed().await;
     }
 
-    /// Waits until records may need sending or the task may need notifying. A successful acknowledgement alone does not
-    /// wake a task that is waiting for data; it is processed with the next batch.
+    /// Waits until records may need sending or the task may need notifying. If no records are waiting to be sent and
+    /// the task has no acknowledgement listener, only a failure ends the wait. Successful acknowledgements are then
+    /// processed with the next batch.
     pub(super) async fn wait_for_work(&self) {
         let (writer, wake_on_any_ack) = {
             let inner = self.lock();
@@ -616,8 +625,8 @@ impl Delivery {
 
     /// Removes the records that the client has queued but not sent. This is called when the worker's lease (its
     /// permission to run tasks) has expired. Later calls to [`Delivery::process_acks_and_send`] resend them in order.
-    /// Transactional records are not removed: they are invisible until committed, and a new owner of the task would
-    /// have aborted the transaction.
+    /// Transactional records are not removed: they are invisible until committed, and a new holder of the task aborts
+    /// the transaction.
     pub(super) fn purge(&self) {
         let inner = self.lock();
         if inner.transactions.is_none() {
@@ -738,10 +747,12 @@ mod tests {
     use connect_backend::ProducerRecord;
     use connect_metrics::{Metrics, TaskKind};
 
+    /// A value of `reductions_needed` for a writer that cannot reduce its batch size.
+    const CANNOT_REDUCE: u32 = 3;
+
     /// A writer that fails all records until its batches are small enough.
     struct SizeLimitedWriter {
-        /// How many times the batch size must be reduced. The special value 3 simulates a writer that cannot reduce it
-        /// at all.
+        /// How many times the batch size must be reduced. See also `CANNOT_REDUCE`.
         reductions_needed: u32,
         sent: Mutex<u64>,
         acks: Mutex<Vec<Ack>>,
@@ -775,7 +786,7 @@ mod tests {
             0
         }
         fn with_smaller_batches(&self) -> Option<connect_backend::Result<Arc<dyn RecordWriter>>> {
-            (self.reductions_needed != 3).then(|| Ok(SizeLimitedWriter::writer(self.reductions_needed - 1)))
+            (self.reductions_needed != CANNOT_REDUCE).then(|| Ok(SizeLimitedWriter::writer(self.reductions_needed - 1)))
         }
         async fn flush(&self, _: Duration) -> connect_backend::Result<()> {
             Ok(())
@@ -806,7 +817,7 @@ mod tests {
     fn oversized_batches_are_resent_smaller_until_minimum_size() {
         send_with_reductions(0).unwrap();
         send_with_reductions(2).unwrap();
-        let failure = send_with_reductions(3).unwrap_err();
+        let failure = send_with_reductions(CANNOT_REDUCE).unwrap_err();
         assert!(failure.message.contains("Kafka rejected a record: too large"), "{failure:?}");
     }
 }

@@ -5,8 +5,8 @@
 //! it updates metrics, logs the error and writes to the dead letter queue. As in Java, a record that fails the task is
 //! also logged and written to the queue.
 //!
-//! The chain is a task's converters and transformations. An errant record is one that a sink task reports as bad.
-//! "Polled" records come from a source task, and "consumed" records are read from Kafka for a sink.
+//! The "chain" is a task's converters and transformations, and each of them is a "step". An "errant record" is one that
+//! a sink task reports as bad.
 
 mod dead_letter;
 mod failed_step;
@@ -39,7 +39,7 @@ use connect_backend::ConsumerRecord;
 use connect_metrics::TaskMetrics;
 
 /// The delay after the first failed attempt. It doubles with each further attempt.
-const RETRY_DELAY: Duration = Duration::from_millis(300);
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(300);
 
 /// The maximum number of times that the delay is doubled. By then it exceeds three days.
 const DOUBLINGS_MAX: u32 = 20;
@@ -48,7 +48,7 @@ const DOUBLINGS_MAX: u32 = 20;
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(1);
 
 /// The class name that Java uses for records reported by a sink task.
-const SINK_TASK: &str = "org.apache.kafka.connect.sink.SinkTask";
+const SINK_TASK_CLASS: &str = "org.apache.kafka.connect.sink.SinkTask";
 
 /// A connector's error handling settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -119,7 +119,7 @@ impl ErrorSettings {
 
     fn retry_delay(&self, failure_count: u32, jitter: f64) -> Duration {
         let doubled = connect_backoff::exponential(
-            RETRY_DELAY,
+            FIRST_RETRY_DELAY,
             failure_count.saturating_sub(1).min(DOUBLINGS_MAX),
             Duration::MAX,
         );
@@ -136,7 +136,8 @@ impl ErrorSettings {
     }
 }
 
-/// Identifies a record within its task, either by partition index and offset or by its index in a batch.
+/// Identifies a record within its task. A sink uses the partition index and the offset. A source uses the record's
+/// index in its batch.
 pub(super) type RecordId = (u32, i64);
 
 /// The failed attempts at one step of one record.
@@ -242,7 +243,8 @@ impl ErrorHandling {
         decision
     }
 
-    /// Counts and reports a source record that is skipped. `dead_letter_topic` receives a copy of it.
+    /// Counts and reports a source record that is skipped. `dead_letter_topic` is only named in the report; the caller
+    /// sends the dead letter.
     pub(super) fn skip_source_record(
         &self,
         record_error: &RecordError,
@@ -295,9 +297,12 @@ impl ErrorHandling {
         self.send_dead_letter(&failed, partition, record)
     }
 
-    /// Returns whether the sink skips a record that its task reported. If the error is not caused by the record (an
-    /// outage, for example), the record is skipped only if a dead letter queue preserves it or
-    /// `errors.retriable.tolerance=all` is set.
+    /// Returns whether the sink skips a record that its task reported. This requires `errors.tolerance=all` and one of
+    /// these:
+    ///
+    /// * The record itself caused the error, and not an outage, for example.
+    /// * A dead letter queue preserves the record.
+    /// * `errors.retriable.tolerance=all` is set.
     pub(super) fn should_skip_errant_record(&self, errant: &ErrantRecord) -> bool {
         let is_record_at_fault = Fault::classify(&errant.error) == Fault::Record;
         self.settings.tolerates && (is_record_at_fault || self.queue.is_some() || self.settings.tolerates_retriable)
@@ -343,9 +348,9 @@ impl ErrorHandling {
         FailedStep { stage, class, error: &record_error.error }
     }
 
-    fn log(&self, failed: &FailedStep<'_>, record: impl FnOnce() -> String) {
+    fn log(&self, failed: &FailedStep<'_>, describe_record: impl FnOnce() -> String) {
         if self.settings.log {
-            failed.log(&record(), &self.metrics);
+            failed.log(&describe_record(), &self.metrics);
         }
     }
 
@@ -366,7 +371,7 @@ impl ErrorHandling {
 }
 
 fn failed_in_put(errant: &ErrantRecord) -> FailedStep<'_> {
-    FailedStep { stage: "TASK_PUT", class: SINK_TASK, error: &errant.error }
+    FailedStep { stage: "TASK_PUT", class: SINK_TASK_CLASS, error: &errant.error }
 }
 
 #[cfg(test)]
@@ -433,7 +438,7 @@ mod tests {
         let retry_timeout = Some(Duration::from_secs(1));
         let settings =
             ErrorSettings { tolerates: true, tolerates_retriable: true, retry_timeout, ..ErrorSettings::default() };
-        assert_eq!(settings.decide(Fault::Environment, 1, Duration::ZERO, 0.5), ErrorAction::Retry(RETRY_DELAY));
+        assert_eq!(settings.decide(Fault::Environment, 1, Duration::ZERO, 0.5), ErrorAction::Retry(FIRST_RETRY_DELAY));
         assert_eq!(settings.decide(Fault::Environment, 4, Duration::from_secs(1), 0.5), ErrorAction::Skip);
     }
 
@@ -448,8 +453,8 @@ mod tests {
                 RecordError { step: ChainStep::Converter(part), error: ConnectError::retriable("later") };
             errors.decide(&mut attempts, (0, offset), &record_error)
         };
-        let first = ErrorAction::Retry(RETRY_DELAY);
-        assert_eq!((decide(7, "key"), decide(7, "key")), (first, ErrorAction::Retry(2 * RETRY_DELAY)));
+        let first = ErrorAction::Retry(FIRST_RETRY_DELAY);
+        assert_eq!((decide(7, "key"), decide(7, "key")), (first, ErrorAction::Retry(2 * FIRST_RETRY_DELAY)));
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!((decide(7, "key"), decide(7, "value")), (ErrorAction::Fail, first));
         assert_eq!(

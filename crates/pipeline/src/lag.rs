@@ -2,8 +2,8 @@
 //!
 //! A fetch response carries the end offset of its partition, but a slow, paused or failed task fetches nothing. The
 //! worker therefore requests the end offsets of all partitions together. The lag of a running task is measured from its
-//! position. The lag of any other task is measured from its group's committed offsets, where it would resume, as
-//! `kafka-consumer-groups.sh` does.
+//! position. Any other task is "inactive". It would resume at its group's committed offsets, so its lag is measured
+//! from there, as in `kafka-consumer-groups.sh`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
@@ -29,7 +29,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// How long each step of a refresh may take.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Timeouts after an offset request has failed: one for each smaller retry request, and one for all retries together.
+/// A failed offset request is retried in halves. These are the timeouts for one retry and for all retries together.
 const RETRY_TIMEOUT: Duration = Duration::from_millis(500);
 const TOTAL_RETRY_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -108,7 +108,7 @@ impl LagMonitor {
     }
 }
 
-/// The partitions of one task in a refresh.
+/// What a refresh needs to know about one task to compute its lag.
 struct TaskLagInput {
     metrics: Arc<TaskMetrics>,
     partitions: Vec<TopicPartition>,
@@ -129,7 +129,7 @@ async fn refresh(backend: Arc<dyn Backend>, sinks: Vec<MonitoredSink>) {
             None => inactive.push((sink, metrics)),
         }
     }
-    tasks.extend(measure_inactive(&backend, inactive).await);
+    tasks.extend(inactive_task_inputs(&backend, inactive).await);
     // The end is the high watermark for every isolation level, as in Kafka's tools.
     let Ok(mut reader) = backend.reader(&ClientSettings::new(), Isolation::ReadUncommitted) else { return };
     let without_offset = tasks.iter().flat_map(|task| task.from_beginning.iter().cloned()).collect();
@@ -150,7 +150,7 @@ async fn refresh(backend: Arc<dyn Backend>, sinks: Vec<MonitoredSink>) {
 
 /// Finds the partitions and committed offsets of tasks that are not running. These are requested from the brokers,
 /// because such a task may never have opened a partition.
-async fn measure_inactive(
+async fn inactive_task_inputs(
     backend: &Arc<dyn Backend>,
     sinks: Vec<(MonitoredSink, Arc<TaskMetrics>)>,
 ) -> Vec<TaskLagInput> {

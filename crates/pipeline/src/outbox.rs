@@ -1,15 +1,15 @@
 //! Buffers converted records until Kafka acknowledges them, and resends them in order if the client fails them.
 //!
-//! A client fails records when its queue is purged and after a fatal client error. The queue is purged when the
-//! worker's lease (its permission to run tasks) expires, or when another task that shares the client is suspended.
-//! Neither case fails the task. The outbox stops sending until the client has reported a result for every record it
-//! accepted, then resumes from the first unacknowledged record. Order is preserved, but records that were on the wire
-//! may be duplicated.
+//! A client fails records when its queue is purged and after a fatal client error. The client's queue is purged when
+//! the worker's lease (its permission to run tasks) expires, or when another task that shares the client is suspended.
+//! Neither a purge nor a client error fails the task. The outbox stops sending until the client has reported a result
+//! for every record it accepted, then resumes from the first unacknowledged record. Order is preserved, but records
+//! that were on the wire may be duplicated.
 //!
 //! Brokers can also reject a record transiently, because its topic is temporarily missing or its batch was too large.
-//! The client also gives up on a record if the user has limited the retries or the delivery time. Later records may
-//! already have been stored by then. They are resent after the failed record, so that the newest record for each key is
-//! the last one in its topic.
+//! The client also gives up on a record if the user has limited the retries or the delivery time. In these cases, later
+//! records of the same topic may already have been stored. They are sent again after the failed record, so that the
+//! newest record for each key is the last one in its topic.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -39,7 +39,8 @@ struct SendState {
 pub struct Outbox {
     records: VecDeque<ProducerRecord>,
     send_states: VecDeque<SendState>,
-    /// The current writer's sequence number for the first record.
+    /// The sequence number of the first record. Each writer numbers the records that it accepts from 0, and refers to
+    /// them by these numbers in its acknowledgements.
     first_sequence: u64,
     /// The number of leading records that the writer has accepted.
     accepted: usize,
@@ -196,8 +197,8 @@ impl Outbox {
     pub fn replace(&mut self, sequence: u64, replacement: ProducerRecord) {
         let index = (sequence - self.first_sequence) as usize;
         self.records[index] = replacement;
-        // The writer has already reported on this sequence number, so the replacement gets a new one when the unstored
-        // records are resent.
+        // If the writer has accepted the old record, its sequence number is used up. Draining makes the outbox resend
+        // the unstored records, which gives the replacement a new one.
         self.draining |= index < self.accepted;
     }
 
@@ -263,7 +264,7 @@ mod tests {
     use super::*;
     use connect_backend::Result;
 
-    /// A writer that accepts up to `capacity` records and records their values.
+    /// A writer that accepts up to `capacity` records and saves the first byte of each value.
     #[derive(Default)]
     struct RecordingWriter {
         capacity: Mutex<usize>,

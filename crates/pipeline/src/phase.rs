@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 macro_rules! phases {
-    ($($(#[$doc:meta])* $variant:ident $name:literal $user:literal,)*) => {
+    ($($(#[$doc:meta])* $variant:ident $name:literal $is_user_code:literal,)*) => {
         /// What a runner is currently doing. Plugin callbacks are user code, and each has a deadline.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
@@ -23,12 +23,13 @@ macro_rules! phases {
 
             /// Returns whether plugin code runs in this phase.
             pub(super) fn is_user_code(self) -> bool {
-                match self { $(Phase::$variant => $user,)* }
+                match self { $(Phase::$variant => $is_user_code,)* }
             }
         }
     };
 }
 
+// Columns: the variant, its name, and whether plugin code runs in it.
 phases! {
     /// Waiting for records, capacity, a timer or a command such as pause or stop.
     Idle "idle" false,
@@ -93,9 +94,10 @@ pub struct Failure {
     pub backtrace: Option<String>,
     /// Whether a callback timed out, in which case the plugin may still be blocking a thread.
     pub hung: bool,
-    /// Describes the cause, if a restart may fix the failure. There are two such cases: the plugin's JVM exited and the
-    /// plugin is not known to have caused that, or the task's transaction was aborted and the next run can read its
-    /// records again.
+    /// Describes the cause, if a restart may fix the failure. There are two such cases:
+    ///
+    /// * The plugin's JVM exited, and the plugin is not known to have caused that.
+    /// * The task's transaction was aborted, and the next run can read its records again.
     pub restartable_cause: Option<String>,
     /// The transaction timeout, if the task lost its transaction by exceeding it. The next transaction may time out as
     /// well.

@@ -43,20 +43,20 @@ impl Default for PhaseCell {
 impl PhaseCell {
     /// Starts a new phase now.
     pub fn enter(&self, phase: Phase) {
-        self.state.store(self.now() << 8 | phase as u64, Ordering::Release);
+        self.state.store(self.now_ms() << 8 | phase as u64, Ordering::Release);
     }
 
     /// Runs `call`, which has its own phases, while the current callback is waiting. The callback's timer is paused in
     /// the meantime, because the callback cannot make progress.
     pub(super) fn run_nested<T>(&self, call: impl FnOnce() -> T) -> T {
-        let (outer_state, started_at) = (self.state.load(Ordering::Acquire), self.now());
+        let (outer_state, started_at) = (self.state.load(Ordering::Acquire), self.now_ms());
         let output = call();
-        self.state.store(outer_state + ((self.now() - started_at) << 8), Ordering::Release);
+        self.state.store(outer_state + ((self.now_ms() - started_at) << 8), Ordering::Release);
         output
     }
 
     /// Milliseconds since `origin`.
-    fn now(&self) -> u64 {
+    fn now_ms(&self) -> u64 {
         self.origin.elapsed().as_millis() as u64
     }
 
@@ -65,8 +65,8 @@ impl PhaseCell {
         self.chain_is_remote.store(true, Ordering::Release);
     }
 
-    /// Returns whether the task's converters and transformations run in another process, but the current callback runs
-    /// in this one.
+    /// Returns whether the task has a remote chain (converters and transformations in another process) and is not
+    /// currently calling it.
     pub fn is_outside_remote_chain(&self) -> bool {
         let in_chain = matches!(self.current().0, Phase::Configure | Phase::Convert);
         self.chain_is_remote.load(Ordering::Acquire) && !in_chain

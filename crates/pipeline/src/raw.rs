@@ -9,7 +9,7 @@ use super::outgoing::OutgoingRecord;
 use connect_backend::{ConsumerRecord, ProducerRecord};
 
 /// Turns an already serialized source record into a record for Kafka.
-pub(super) fn outgoing(SourceRecord { source_partition, source_offset, record }: SourceRecord) -> OutgoingRecord {
+pub(super) fn to_outgoing_record(SourceRecord { source_partition, source_offset, record }: SourceRecord) -> OutgoingRecord {
     let record = ProducerRecord {
         topic: record.topic,
         partition: record.kafka_partition,
@@ -23,7 +23,7 @@ pub(super) fn outgoing(SourceRecord { source_partition, source_offset, record }:
 
 #[inline(never)]
 pub(super) fn to_outgoing_records(records: Vec<SourceRecord>) -> Vec<Option<OutgoingRecord>> {
-    records.into_iter().map(outgoing).map(Some).collect()
+    records.into_iter().map(to_outgoing_record).map(Some).collect()
 }
 
 fn bytes(data: SchemaAndValue) -> Option<Bytes> {
@@ -31,7 +31,7 @@ fn bytes(data: SchemaAndValue) -> Option<Bytes> {
 }
 
 /// Wraps consumed records as sink records without deserializing them.
-pub(super) fn incoming(
+pub(super) fn to_sink_records(
     partitions: &[TopicPartition],
     records: impl Iterator<Item = ConsumerRecord>,
 ) -> impl Iterator<Item = SinkRecord> {

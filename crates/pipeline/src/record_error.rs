@@ -9,7 +9,8 @@ use super::transform_chain::ChainError;
 /// A step of the chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChainStep {
-    /// A converter, with the part being converted: key, value, header or the record itself.
+    /// A converter, with the part being converted: "key", "value" or "header". A remote chain reports "record" for an
+    /// error that concerns the record as a whole.
     Converter(&'static str),
     /// A transformation or its predicate, identified by chain index and alias.
     Transformation(usize, String),

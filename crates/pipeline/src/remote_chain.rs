@@ -20,13 +20,13 @@ use connect_backend::ReadBatch;
 /// A task's transformations and converters in another process. Any call may be cancelled at an await.
 #[async_trait]
 pub trait RemoteChain: Send {
-    /// Returns whether the task runs in the same process as the chain, in which case the chain is started and stopped
-    /// together with the task and not separately.
+    /// Returns whether the task runs in the same process as the chain. If so, starting or stopping the task does the
+    /// same to the chain, and `start` and `stop` are not called.
     fn is_colocated_with_task(&self) -> bool {
         false
     }
 
-    /// Starts the chain. This is called once before any other method, but not for a task that never runs.
+    /// Starts the chain. This is called once, before the first batch. It is not called for a task that never runs.
     async fn start(&mut self) -> connect_api::Result<()>;
 
     /// Transforms and serializes source records, stopping at the first failure. Appends one entry per record to
@@ -176,7 +176,7 @@ impl Chain<SinkConverter> {
 
 /// Appends the fetched records unconverted, for a task that converts them itself.
 fn pass_through(fetched: &mut ReadBatch, records: &mut Vec<SinkRecord>) {
-    records.extend(raw::incoming(&fetched.partitions, fetched.records.drain(..)));
+    records.extend(raw::to_sink_records(&fetched.partitions, fetched.records.drain(..)));
 }
 
 /// Appends one entry per source record to `converted`, stopping at the first failure. An entry is `None` if a
@@ -192,7 +192,7 @@ pub(super) async fn convert_until_error(
     let result = chain.convert(records, retry.resume, &mut serialized).await;
     let to_outgoing = |(source, record): (&SourceRecord, Option<Record>)| {
         let (source_partition, source_offset) = (source.source_partition.clone(), source.source_offset.clone());
-        Some(raw::outgoing(SourceRecord { source_partition, source_offset, record: record? }))
+        Some(raw::to_outgoing_record(SourceRecord { source_partition, source_offset, record: record? }))
     };
     converted.extend(records.iter().zip(serialized).map(to_outgoing));
     match result {
@@ -217,8 +217,9 @@ async fn decode(
     if fetched.records.is_empty() {
         return Ok(());
     }
-    let raw_records: Vec<_> = raw::incoming(&fetched.partitions, fetched.records.drain(..)).collect();
-    chain.decode(&raw_records, false, records).await.map_err(|error| match error {
+    let raw_records: Vec<_> = raw::to_sink_records(&fetched.partitions, fetched.records.drain(..)).collect();
+    let resume = false;
+    chain.decode(&raw_records, resume, records).await.map_err(|error| match error {
         RemoteError::Fatal(error) => Failure::new(Phase::Convert, &error),
         RemoteError::Rejected(rejected) => sink_failure(*rejected, &raw_records),
     })
@@ -234,7 +235,7 @@ async fn decode_until_error(
     if fetched.records.is_empty() {
         return Ok(Ok(()));
     }
-    let raw_records: Vec<_> = raw::incoming(&fetched.partitions, fetched.records.iter().cloned()).collect();
+    let raw_records: Vec<_> = raw::to_sink_records(&fetched.partitions, fetched.records.iter().cloned()).collect();
     match chain.decode(&raw_records, retry.resume, records).await {
         Ok(()) => {
             fetched.records.clear();

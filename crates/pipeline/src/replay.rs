@@ -2,7 +2,7 @@
 //!
 //! The task reads the queue instead of its topics. The converters, the transformations and the task see each record
 //! with its original topic, partition, offset and headers. Commits and error reports use the record's position in the
-//! queue, as they would after a transformation that changes the topic.
+//! queue, because that is where it was read. The same holds for any record whose topic a transformation has changed.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeSet, HashMap};
@@ -27,14 +27,14 @@ pub struct Replay {
     pub connector: String,
     /// The consumer group whose offsets track the replay's progress.
     pub group: String,
-    /// The topic to use for records without origin headers. Such records keep the partition and offset they have in the
-    /// queue.
+    /// The topic to use for records whose headers do not name their origin. Such records keep the partition and offset
+    /// they have in the queue.
     pub topic: Option<String>,
     bounds: Mutex<ReplayBounds>,
-    /// The partitions that the task has not yet put up to their end offset.
+    /// The partitions that still have records for the task's `put`.
     remaining: watch::Sender<BTreeSet<TopicPartition>>,
-    /// Maps a record's hash to the position of its first copy. A killed worker may leave duplicates in the queue, and
-    /// only the first is replayed.
+    /// Maps a record's hash to the partition number and offset of its first copy in the queue. A killed worker may
+    /// leave duplicates in the queue, and only the first is replayed.
     seen: Mutex<HashMap<u64, (i32, i64)>>,
 }
 
@@ -47,7 +47,7 @@ struct ReplayBounds {
 }
 
 impl ReplayBounds {
-    /// Returns whether a record is before the end offset, and if so records it as read.
+    /// Returns whether `offset` is before the end offset, and if so marks it as read.
     fn admit(&mut self, partition: &TopicPartition, offset: i64) -> bool {
         let is_before = self.ends.get(partition).is_some_and(|end| offset < *end);
         if is_before {

@@ -6,8 +6,10 @@
 //! and a dead letter is the copy of a bad record that goes to the dead letter queue.
 //!
 //! The central invariant: an offset is committed only after `put` has accepted every earlier record and a later
-//! `pre_commit` has reported the offset as durable. The next batch may be read and converted while `put` is waiting,
-//! but it is delivered only after any commit, rewind or assignment change that is due between batches.
+//! `pre_commit` has reported the offset as durable. A record counts as "put" once `put` has accepted it.
+//!
+//! The next batch may be read and converted while `put` is waiting. It is delivered only after the runner has handled
+//! any commit, rewind or assignment change that is due.
 //!
 //! This module contains the main loop. The state is owned by its submodules:
 //!
@@ -23,9 +25,10 @@
 //! * `bisector` finds the records that make `put` fail permanently, and `restart` replaces the failed task instance if
 //!   the connector tolerates such failures.
 //! * `callbacks` wraps the task, and `backoff` counts consecutive failed broker requests.
+//! * `group` accesses the offsets of the group, and `sharing` tells whether other sinks use the group too.
 //!
-//! No submodule blocks on a broker. Control returns to the loop instead, so a stop, a pause or a lease expiry never
-//! waits for a broker.
+//! When a broker does not respond, the submodules return to the loop instead of blocking, so a stop, a pause or a lease
+//! expiry never waits for a broker.
 
 mod backoff;
 mod batch;
@@ -211,15 +214,16 @@ impl SinkLoop {
         self.batch.converter.start(&self.control.phase).await?;
         self.task.start(props).await?;
         self.partitions.prefetch_offsets(&self.discovery.selection);
-        let (mut fetched, mut has_committed) = (ReadBatch::default(), false);
+        let (mut fetched, mut just_committed) = (ReadBatch::default(), false);
         while self.wait_until_running().await? {
             self.control.report(Report::Running);
             if !self.sync_partitions().await? {
                 continue;
             }
-            // A flush may take as long as the commit interval. As in Java, always process records between two flushes.
-            if !std::mem::take(&mut has_committed) && !self.commits.is_in_flight() && self.commit_signal.take() {
-                has_committed = true;
+            // If a flush takes as long as the commit interval, the next commit is already due when it ends. As in Java,
+            // always process records between two flushes.
+            if !std::mem::take(&mut just_committed) && !self.commits.is_in_flight() && self.commit_signal.take() {
+                just_committed = true;
                 let to_reopen = self.commit().await;
                 if !to_reopen.is_empty() {
                     self.close(&to_reopen).await?;
@@ -282,13 +286,13 @@ impl SinkLoop {
         if let Err(failure) = closed {
             tracing::warn!(failure = failure.message, "close failed");
         }
-        // Wait for dead letters after `close`, which may also report records.
+        // Wait for dead letters after `close`, which may also report records. Leave half of the time for the commit.
         let dead_letters_stored = should_commit
             && self.dead_letters.flush_until(&self.control.phase, deadline - time_left(deadline) / 2).await;
         // Wait for the in-flight commit even after a failed flush, because a replacement task rewinds to the committed
         // offsets and needs them to be current. After a failed flush, leave half of the time for `stop`.
         let wait_limit = if durable.is_ok() { deadline } else { deadline - time_left(deadline) / 2 };
-        let is_commit_done = self.commits.wait_for_response(progress, &self.control, wait_limit).await;
+        let no_commit_in_flight = self.commits.wait_for_response(progress, &self.control, wait_limit).await;
         match durable {
             Err(failure) => {
                 tracing::warn!(failure = failure.message, "the final flush failed; no further offsets are committed")
@@ -300,7 +304,7 @@ impl SinkLoop {
                     );
                 }
             }
-            Ok(_) if is_commit_done => self.commits.commit_final(progress, &mut self.control, deadline).await,
+            Ok(_) if no_commit_in_flight => self.commits.commit_final(progress, &mut self.control, deadline).await,
             Ok(_) => tracing::warn!("an earlier commit is still in flight; the final offsets are not committed"),
         }
     }
@@ -416,8 +420,8 @@ impl SinkLoop {
         }
     }
 
-    /// Waits for records, at most until the next idle `put` is due. Returns `false` if the main loop must handle
-    /// something else first.
+    /// Waits for records, at most until an idle task is due to receive an empty `put`. Returns `false` if the main loop
+    /// must handle something else first.
     async fn read(&mut self, batch: &mut ReadBatch) -> Result<bool, Failure> {
         self.control.phase.enter(Phase::Consume);
         // The time of the next empty `put` is fixed, so a commit that interrupts this wait does not postpone it.
@@ -615,7 +619,8 @@ impl SinkLoop {
         self.partitions.remove(removed)?;
         self.batch.forget(removed);
         let progress = &mut self.partitions.progress;
-        // Include partitions whose position was lost, because their records cannot be read again.
+        // Also flush partitions whose position was reset because it was no longer in the log. The task may still buffer
+        // their records, which cannot be read again.
         let mut unflushed = progress.to_commit();
         unflushed.extend(progress.uncommitted());
         unflushed.retain(|partition, _| removed.contains(partition));
@@ -636,9 +641,11 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// Opens partitions. A partition stays closed for now if no broker responded for it, or if it is part of the
-    /// in-flight commit. In the second case, the commit is for a topic that has since been deleted, and its result
-    /// could be mistaken for a commit of the recreated topic.
+    /// Opens partitions. A partition stays closed for now in two cases:
+    ///
+    /// * No broker responded to the request for its start offset.
+    /// * It is part of the in-flight commit. That commit is for a topic that has since been deleted, and its result
+    ///   could be mistaken for a commit of the recreated topic.
     async fn open(&mut self, mut unopened: Vec<TopicPartition>) -> Result<(), Failure> {
         self.poll_commit().await;
         unopened.retain(|partition| !self.commits.is_committing(partition));
@@ -653,7 +660,7 @@ impl SinkLoop {
         self.batch.report_positions(&self.partitions.progress, &opened);
         self.task.assign(self.partitions.progress.partitions());
         self.task.open(&opened).await?;
-        // Commit the start offsets early. Otherwise, if this worker dies, the next owner would apply
+        // Commit the start offsets early. Otherwise, if this worker dies, the next holder would apply
         // `auto.offset.reset` again and could skip records.
         if !self.partitions.progress.to_commit().is_empty() {
             self.commit_signal.raise();

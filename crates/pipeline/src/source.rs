@@ -452,7 +452,7 @@ impl SourceTaskRunner {
                 Box::pin(convert_remotely(&mut **chain, records, converted, retry, control, delivery)).await
             }
             Chain::InTask => {
-                converted.extend(records.iter().cloned().map(raw::outgoing).map(Some));
+                converted.extend(records.iter().cloned().map(raw::to_outgoing_record).map(Some));
                 Ok(Some(Ok(())))
             }
         }

@@ -29,7 +29,7 @@ use connect_storage::offset_store::{ConnectorOffsets, OffsetError};
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The delay before a commit is retried after a transient error.
-const COMMIT_RETRY: Duration = Duration::from_millis(100);
+const COMMIT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The transaction state of a task, protected by the delivery's lock.
 pub(super) struct Transactions {
@@ -123,8 +123,9 @@ impl Transactions {
         self.current.end()
     }
 
-    /// Returns when the interval of the current transaction ends, or `None` if the transaction can only be aborted.
-    fn due(&self) -> Option<Instant> {
+    /// Returns when the interval of the current transaction ends, or `None` if no interval is running or the
+    /// transaction cannot be committed.
+    fn due_at(&self) -> Option<Instant> {
         self.current.due().filter(|_| self.failure.is_none() && self.writer.is_some())
     }
 
@@ -139,10 +140,14 @@ impl Transactions {
 
 /// Builds the task failure for a lost transaction.
 ///
-/// The task is restarted if the brokers aborted its transaction or another producer with the same transactional id
-/// fenced it. It is not restarted if its records were rejected, because it would hit the same error again. The
-/// exception is a batch that was too large, if later batches will be smaller (`batches_shrunk`). `exceeded_timeout` is
-/// set if the transaction ran past its timeout; the brokers then abort it and report the producer as fenced.
+/// The task is restarted if the next transaction may succeed:
+///
+/// * The error is transient, or the brokers aborted the transaction.
+/// * Another producer with the same transactional id fenced this one.
+/// * A batch was too large, and later batches will be smaller (`batches_shrunk`).
+///
+/// Any other rejection would recur, so the task is not restarted. `exceeded_timeout` is set if the transaction ran past
+/// its timeout. The brokers then abort it and report the producer as fenced.
 fn transaction_failure(error: &BackendError, batches_shrunk: bool, exceeded_timeout: Option<Duration>) -> Failure {
     let is_transient = batches_shrunk
         || error.is_retriable()
@@ -255,8 +260,8 @@ impl Delivery {
         self.is_transactional_and(|transactions| transactions.current.is_end_pending())
     }
 
-    /// Marks the transaction to end after all records that the task has returned. If some of those records were
-    /// discarded, the transaction can only be aborted and the records are read again.
+    /// Marks the transaction to end after all records that the task has returned. Does nothing if a batch was
+    /// discarded: the incomplete transaction must then be aborted, and its records are read again.
     pub(crate) fn request_transaction_end(&self, end: TransactionEnd) {
         let mut inner = self.lock();
         let Inner { transactions, outbox, batch_discarded, .. } = &mut *inner;
@@ -281,14 +286,14 @@ impl Delivery {
 
     /// Returns whether an open transaction ends on its own timer rather than at the regular offset commit.
     pub fn has_interval_transaction(&self) -> bool {
-        self.is_transactional_and(|transactions| transactions.due().is_some())
+        self.is_transactional_and(|transactions| transactions.due_at().is_some())
     }
 
     /// Waits until the interval of the open transaction has elapsed.
     pub async fn wait_until_transaction_due(&self) {
         let Some(signals) = &self.transaction_signals else { return std::future::pending().await };
         loop {
-            let due = self.lock().transactions.as_deref().and_then(Transactions::due);
+            let due = self.lock().transactions.as_deref().and_then(Transactions::due_at);
             match due {
                 Some(due) if due <= Instant::now() => return,
                 Some(due) => sleep_until(due).await,
@@ -410,8 +415,8 @@ enum TransactionContent {
     RecordsToAbort,
 }
 
-/// Appends the offsets to the transaction and commits it. If the records must be aborted, the offsets are committed in
-/// a separate transaction.
+/// Appends the offsets to the transaction and commits it. If the task asked to abort the records, their transaction is
+/// aborted and the offsets are committed in a new one.
 async fn commit_with_offsets(
     writer: &dyn TransactionalWriter,
     offsets: &[ProducerRecord],
@@ -431,9 +436,9 @@ async fn commit_with_offsets(
     let deadline = Instant::now() + COMMIT_TIMEOUT;
     loop {
         match writer.commit(time_left(deadline)).await {
-            Err(BackendError::Retriable(reason)) if time_left(deadline) > COMMIT_RETRY => {
+            Err(BackendError::Retriable(reason)) if time_left(deadline) > COMMIT_RETRY_DELAY => {
                 tracing::debug!(reason, "transaction not committed yet; retrying");
-                sleep(COMMIT_RETRY).await;
+                sleep(COMMIT_RETRY_DELAY).await;
             }
             result => break result?,
         }

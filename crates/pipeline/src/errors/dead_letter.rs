@@ -33,8 +33,8 @@ pub(super) fn to_dead_letter(record: &ConsumerRecord, queue_topic: &ByteString) 
     }
 }
 
-/// Adds the context headers to a source's dead letter. If the result is too large, drops the value, and if it is still
-/// too large, keeps only the context headers.
+/// Adds the context headers to a source's dead letter. If the result is too large, drops the value. If that is not
+/// enough, also drops the key and the record's own headers.
 pub(super) fn finish_source_dead_letter(
     mut dead_letter: ProducerRecord,
     settings: &DeadLetterSettings,
@@ -108,7 +108,7 @@ fn build_context_headers(
     let (exception, message, trace) = match java_exception {
         Some(JavaException { class, message, trace, .. }) => (class.as_str(), message.as_str(), trace.clone()),
         None => {
-            let exception = if *stage == KAFKA_PRODUCE { RECORD_TOO_LARGE } else { java_exception_class(error.kind()) };
+            let exception = if *stage == KAFKA_PRODUCE { RECORD_TOO_LARGE_CLASS } else { java_exception_class(error.kind()) };
             (exception, error.message(), format!("{exception}: {}", join_causes(*error, "\nCaused by: ")))
         }
     };
@@ -133,7 +133,7 @@ fn build_context_headers(
 }
 
 /// The exception that the Java producer throws for an oversized record.
-const RECORD_TOO_LARGE: &str = "org.apache.kafka.common.errors.RecordTooLargeException";
+const RECORD_TOO_LARGE_CLASS: &str = "org.apache.kafka.common.errors.RecordTooLargeException";
 
 /// Returns the exception that a Java plugin would throw for this kind of error. Tools that read the queue match on
 /// these names.

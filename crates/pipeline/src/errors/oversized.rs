@@ -12,12 +12,12 @@ use connect_backend::{BackendError, ProducerRecord};
 use connect_metrics::TaskMetrics;
 
 /// The class name that Java uses when Kafka rejects a record.
-const SOURCE_TASK: &str = "org.apache.kafka.connect.runtime.WorkerSourceTask";
+const SOURCE_TASK_CLASS: &str = "org.apache.kafka.connect.runtime.WorkerSourceTask";
 
 /// Handles oversized records for a source that tolerates errors. Without a handler, such a record fails the task.
 pub(crate) struct OversizedRecordHandler {
     /// Whether each oversized record is logged.
-    pub(super) logs: bool,
+    pub(super) should_log: bool,
     pub(super) metrics: Arc<TaskMetrics>,
     pub(super) skipped: Arc<SkippedRecords>,
     /// The dead letter queue, if configured.
@@ -35,10 +35,10 @@ impl OversizedRecordHandler {
     ) -> Option<ProducerRecord> {
         self.metrics.count_skipped_record();
         let error = ConnectError::data(error.to_string());
-        let failed = FailedStep { stage: KAFKA_PRODUCE, class: SOURCE_TASK, error: &error };
+        let failed = FailedStep { stage: KAFKA_PRODUCE, class: SOURCE_TASK_CLASS, error: &error };
         let describe = || format!("a record of {} bytes for topic {}", record.size(), record.topic);
         self.skipped.add(KAFKA_PRODUCE, self.queue.as_ref().map(|queue| &*queue.topic), describe);
-        if self.logs {
+        if self.should_log {
             failed.log(&describe(), &self.metrics);
         }
         let queue = self.queue.as_ref()?;

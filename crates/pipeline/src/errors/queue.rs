@@ -33,10 +33,11 @@ pub struct DeadLetterQueue {
     admin: Arc<dyn TopicAdmin>,
     delivery: Arc<Delivery>,
     make_reader: ReaderFactory,
-    /// A placeholder source partition and offset for all dead letters. These offsets are never read.
+    /// A [`Delivery`] requires a source partition and offset for each record. All dead letters use this empty
+    /// placeholder for both.
     placeholder_position: SourcePartition,
     /// Whether any dead letter was sent since the last time all were acknowledged.
-    has_pending: AtomicBool,
+    may_have_unacked: AtomicBool,
 }
 
 impl DeadLetterQueue {
@@ -47,8 +48,8 @@ impl DeadLetterQueue {
         delivery: Arc<Delivery>,
         make_reader: ReaderFactory,
     ) -> Self {
-        let (placeholder_position, has_pending) = (SourcePartition::default(), AtomicBool::new(false));
-        DeadLetterQueue { settings, admin, delivery, make_reader, placeholder_position, has_pending }
+        let (placeholder_position, may_have_unacked) = (SourcePartition::default(), AtomicBool::new(false));
+        DeadLetterQueue { settings, admin, delivery, make_reader, placeholder_position, may_have_unacked }
     }
 
     /// Returns the queue's delivery, so that the caller can revoke it.
@@ -89,8 +90,9 @@ impl DeadLetterQueue {
             }
         }
         Failpoint::DeadLetterWrite.hit();
-        self.has_pending.store(true, Ordering::Release);
+        self.may_have_unacked.store(true, Ordering::Release);
         let (source_partition, source_offset) = (self.placeholder_position.clone(), self.placeholder_position.clone());
+        // `is_dead_letter` is only for a dead letter that replaces a source record.
         let outgoing = OutgoingRecord { record: dead_letter, source_partition, source_offset, is_dead_letter: false };
         self.delivery.submit(vec![Some(outgoing)]).map_err(|failure| self.with_queue_name(failure))?;
         Failpoint::DeadLetterSent.hit();
@@ -99,7 +101,7 @@ impl DeadLetterQueue {
 
     /// Returns whether more dead letters can be sent. If not, wait for [`DeadLetterQueue::changed`].
     pub(crate) fn has_capacity(&self) -> Result<bool, Failure> {
-        if !self.has_pending.load(Ordering::Acquire) {
+        if !self.may_have_unacked.load(Ordering::Acquire) {
             return Ok(true);
         }
         Ok(self.delivery.process_acks_and_send().map_err(|failure| self.with_queue_name(failure))? == 0)
@@ -112,13 +114,13 @@ impl DeadLetterQueue {
 
     /// Waits until all dead letters are acknowledged or `deadline` passes. Returns whether they were.
     pub(crate) async fn wait_for_acks(&self, deadline: Instant) -> Result<bool, Failure> {
-        if !self.has_pending.load(Ordering::Acquire) {
+        if !self.may_have_unacked.load(Ordering::Acquire) {
             return Ok(true);
         }
         let all_acked = self.delivery.wait_for_acks(deadline).await.map_err(|failure| self.with_queue_name(failure))?;
         if all_acked {
             Failpoint::DeadLetterWritten.hit();
-            self.has_pending.store(false, Ordering::Release);
+            self.may_have_unacked.store(false, Ordering::Release);
         }
         Ok(all_acked)
     }
@@ -126,7 +128,7 @@ impl DeadLetterQueue {
     /// Removes the records that are queued in the client, when the worker's lease (its permission to run tasks) has
     /// expired. They are resent later.
     pub(crate) fn purge(&self) {
-        if self.has_pending.load(Ordering::Acquire) {
+        if self.may_have_unacked.load(Ordering::Acquire) {
             self.delivery.purge();
         }
     }

@@ -24,14 +24,14 @@ impl SkippedRecords {
     }
 
     /// Counts a record that failed in `stage`. The warning omits the error, which may quote the record's content.
-    pub(super) fn add(&self, stage: &str, dead_letter_topic: Option<&str>, record: impl FnOnce() -> String) {
+    pub(super) fn add(&self, stage: &str, dead_letter_topic: Option<&str>, describe_record: impl FnOnce() -> String) {
         let (mut summary, last_at) = (self.lock(), Instant::now());
         if let Some(summary) = summary.as_deref_mut() {
             (summary.count, summary.last_at) = (summary.count + 1, last_at);
             return;
         }
         tracing::warn!(
-            record = record(),
+            record = describe_record(),
             stage,
             dead_letter_topic,
             "skipped a bad record; further ones are summarized once a minute, and errors.log.enable logs each one"

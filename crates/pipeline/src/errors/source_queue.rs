@@ -1,10 +1,12 @@
 //! Implements a source's dead letter queue: a topic that receives a copy (a dead letter) of each record that the source
 //! skips.
 //!
-//! The dead letter replaces the record in the send queue, so the record's source offset becomes committable, in order,
-//! once the dead letter is stored. A record that failed in a transformation or converter has not been serialized, so
-//! its key, value and headers are written as JSON with schemas. The dead letter holds the record as the task returned
-//! it. If that record exists only in a JVM, the JVM sends it back together with the error.
+//! The dead letter takes the record's place in the outbox. The record's source offset therefore becomes committable
+//! once the dead letter and all earlier records are stored.
+//!
+//! If a transformation or converter failed, the dead letter holds the record as the task returned it. That record is
+//! not serialized yet, so its key, value and headers are written as JSON with schemas. If the record exists only in a
+//! JVM, the JVM sends it back together with the error.
 
 use std::sync::Arc;
 
@@ -96,8 +98,8 @@ impl ErrorHandling {
         queue: Option<&SourceDeadLetterQueue>,
     ) -> Option<OversizedRecordHandler> {
         let queue = queue.map(|queue| queue.settings.clone());
-        let (logs, metrics, skipped) = (self.settings.log, self.metrics.clone(), self.skipped.clone());
-        self.settings.tolerates.then_some(OversizedRecordHandler { logs, metrics, skipped, queue })
+        let (should_log, metrics, skipped) = (self.settings.log, self.metrics.clone(), self.skipped.clone());
+        self.settings.tolerates.then_some(OversizedRecordHandler { should_log, metrics, skipped, queue })
     }
 }
 

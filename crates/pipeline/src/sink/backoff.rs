@@ -8,8 +8,9 @@ use crate::phase_cell::PhaseCell;
 use crate::stall::StallCause;
 use connect_backend::BackendError;
 
-/// The initial and maximum retry delay. The delay doubles after each failure.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// The retry delay doubles after each failure, from the initial delay up to the maximum.
+const INITIAL_DELAY: Duration = Duration::from_millis(100);
+const MAX_DELAY: Duration = Duration::from_secs(5);
 
 /// A pending broker response.
 pub(super) type ResponseFuture<T> = Pin<Box<dyn Future<Output = Result<T, BackendError>> + Send>>;
@@ -39,15 +40,14 @@ impl BrokerBackoff {
 
     /// Counts another unsuccessful request and returns the delay before the next one.
     pub(super) fn next_backoff(&mut self) -> Duration {
-        let (initial, max) = BACKOFF;
-        let wait = connect_backoff::exponential(initial, self.failures, max);
+        let wait = connect_backoff::exponential(INITIAL_DELAY, self.failures, MAX_DELAY);
         self.failures += 1;
         wait
     }
 
     /// Returns the delay after an unexpected condition that the brokers did not cause.
     pub(super) fn initial_delay(&self) -> Duration {
-        BACKOFF.0
+        INITIAL_DELAY
     }
 }
 
@@ -64,6 +64,6 @@ mod tests {
         assert!(waits[7..].iter().all(|wait| *wait == 5000));
         assert_eq!(phase.stall_reasons.list().len(), 1);
         backoff.on_response();
-        assert_eq!((backoff.next_backoff(), phase.stall_reasons.list().len()), (BACKOFF.0, 0));
+        assert_eq!((backoff.next_backoff(), phase.stall_reasons.list().len()), (INITIAL_DELAY, 0));
     }
 }

@@ -29,8 +29,8 @@ use crate::topic_tracker::TopicTracker;
 use connect_backend::ReadBatch;
 use connect_metrics::TaskMetrics;
 
-/// How long after a `put` an idle task receives an empty batch, unless it requested a shorter timeout. Java uses the
-/// offset commit interval, one minute.
+/// How long after a `put` an idle task receives an empty batch, unless it requested a shorter timeout. A Java worker
+/// waits for the offset commit interval, which is one minute by default.
 const IDLE_PUT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The delay before a failed `put` is retried, unless the task sets its own.
@@ -46,7 +46,8 @@ pub(super) struct CurrentBatch {
     offsets: Offsets,
     /// The positions and end offsets to report when the batch is put.
     ends: PositionsAndEnds,
-    /// When to retry the `put` or the conversion of a record. `None` unless something has failed.
+    /// When to continue with this batch: to retry a `put` or a conversion, or to put the rest of a batch that the
+    /// bisector has split. `None` if there is nothing left to do.
     retry_at: Option<Instant>,
     /// Whether some of the fetched records have not been converted yet.
     is_partial: bool,
@@ -108,7 +109,7 @@ impl CurrentBatch {
     }
 
     /// Converts the fetched records. Cancel-safe, because no record counts as put yet. Returns `false` if a record must
-    /// be retried, at [`CurrentBatch::retry_at`] and with the same `read`.
+    /// be retried. The caller then calls this again at [`CurrentBatch::retry_at`], with the same `read`.
     pub(super) async fn fill(
         &mut self,
         read: &mut ReadBatch,
@@ -165,8 +166,8 @@ impl CurrentBatch {
         // If a reported record must not be skipped, return before the offsets are marked as put.
         dead_letters.take_reports(progress.current())?;
         for _ in 0..succeeded {
-            // The earlier calls of a packed put take negligible time, so the whole duration is attributed to the last
-            // call.
+            // A packed put may have put several batches. All but the last took negligible time, so the whole duration
+            // is attributed to the last one.
             self.mark_put(count, Duration::ZERO, progress, control);
             let has_next_batch = self.take_prefetched(progress);
             assert!(has_next_batch, "the task put a batch that it was not offered");
@@ -218,8 +219,8 @@ impl CurrentBatch {
     }
 
     /// Handles a permanent `put` failure. If the batch had several records, the task instance that replaces the failed
-    /// one receives fewer of them. If it had a single record, that record is skipped, up to `max_consecutive_skips` in
-    /// a row. Returns an error if the records are not the cause.
+    /// one receives fewer of them. If it had a single record, that record is skipped. Returns an error if the batch was
+    /// empty, or if `max_consecutive_skips` records in a row have already been skipped.
     pub(super) fn bisect_failure(
         &mut self,
         error: ConnectError,
@@ -313,7 +314,8 @@ impl CurrentBatch {
         self.report_positions(progress, &moved);
     }
 
-    /// Releases all records at shutdown. A task may free the memory of packed records when it stops.
+    /// Releases all records at shutdown. This must happen before the task stops, because it may then free the memory
+    /// that holds packed records.
     pub(super) fn release(&mut self) {
         self.contents.clear();
         self.prefetcher = Prefetcher::default();

@@ -14,8 +14,8 @@ use connect_backend::{BlockAllocator, PackedRecords, ReadBatch};
 #[async_trait]
 pub trait PackedPut: BlockAllocator {
     /// Called instead of [`SinkTask::put`](connect_api::SinkTask::put). After putting `records`, the implementation may
-    /// also put each batch in `following`, as long as the task has not failed, has made no request through its
-    /// context, and has taken negligible time.
+    /// go on to put the batches in `following`, one call each. It must stop after a call that fails, makes a request
+    /// through the task's context, or takes more than negligible time.
     async fn put(&self, records: &[PackedRecords], following: &[Vec<PackedRecords>]) -> PutOutcome;
 }
 

@@ -51,7 +51,7 @@ impl BatchStats {
 fn next_offsets(read: &ReadBatch) -> Offsets {
     // Consecutive records usually belong to the same partition.
     let runs = read.records.chunk_by(|one, next| one.partition_index == next.partition_index);
-    let last = runs.filter_map(<[_]>::last).map(|record| (read.partition(record), record.offset));
+    let unpacked = runs.filter_map(<[_]>::last).map(|record| (read.partition(record), record.offset));
     let packed = read.packed.iter().map(|run| (&run.partition, *run.offsets.end()));
-    last.chain(packed).map(|(partition, last)| (partition.clone(), last + 1)).collect()
+    unpacked.chain(packed).map(|(partition, last)| (partition.clone(), last + 1)).collect()
 }

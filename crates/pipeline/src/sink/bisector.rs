@@ -2,7 +2,7 @@
 //!
 //! The records of a failed `put` are suspects. The next `put` receives half of them, and so on until a single record
 //! fails, which identifies it as bad. Batches then grow again, starting from one record. One bad record in 500 costs
-//! nine failures, and any number of bad records costs at most two calls per record.
+//! nine failures, and a batch never needs more than two calls per record, however many are bad.
 //!
 //! Records may be redelivered in different batches during the search, because a replacement task receives everything
 //! that its predecessor did not make durable. Suspects are therefore identified by partition and offset.
@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 
 use connect_api::{SinkRecord, TopicPartition};
 
-/// The batch size limit at which the search ends and batches become unlimited again.
+/// After a bad record is found, the batch size limit doubles with each successful `put`. When it reaches this value,
+/// the search ends and the limit is removed.
 const UNLIMITED_THRESHOLD: usize = 1 << 16;
 
 /// What a failed `put` implies about its records.
@@ -21,7 +22,7 @@ pub(super) enum BisectOutcome {
     Continue,
     /// The only record in the batch is bad.
     BadRecord,
-    /// The records are not the cause.
+    /// The records are not the cause: the batch was empty, or too many records in a row have failed.
     NotRecordFault,
 }
 

@@ -1,12 +1,12 @@
 //! Determines the committable offsets of a sink task and commits them.
 //!
-//! Records keep flowing while a commit is in flight. Only one commit is in flight at a time, because a request without
-//! a response may still be applied, for example when the coordinator returns after an outage, and would overwrite a
-//! newer commit. The next commit waits until the previous one gets a response or the backend abandons it and stops
+//! Records keep flowing while a commit is in flight. Only one commit is in flight at a time. A request without a
+//! response may still be applied, for example when the coordinator returns after an outage, and would then overwrite a
+//! newer commit. The next commit therefore waits until the previous one gets a response, or until the backend stops
 //! resending it.
 //!
-//! The group's offsets are checked after the flush, which may be slow, and immediately before each commit. This
-//! preserves offsets that were changed externally in the meantime.
+//! The group's offsets are checked for external changes immediately before each commit, so that the commit does not
+//! overwrite them. The check follows the flush (`pre_commit`), because the flush may be slow.
 //!
 //! "The group" is the task's consumer group. The task "allows" an offset by returning it from `pre_commit`. The lease
 //! is the worker's time-limited permission to run tasks.
@@ -144,8 +144,8 @@ impl SinkCommitter {
         to_reopen
     }
 
-    /// Commits `offsets` and any offsets that the group has lost, except for partitions whose offsets were changed
-    /// externally. `started_at` is the start of the flush.
+    /// Commits `offsets` and any offsets that the group has lost (through expiry, for example), except for partitions
+    /// whose offsets were changed externally. `started_at` is the start of the flush.
     async fn commit_flushed(
         &mut self,
         mut offsets: Offsets,
@@ -155,7 +155,7 @@ impl SinkCommitter {
     ) -> Vec<TopicPartition> {
         let (deadline, directive) = (Instant::now() + self.timeout, control.directive());
         let is_due = !offsets.is_empty() || has_elapsed(IDLE_CHECK_INTERVAL, self.checked_at);
-        let (mut to_reopen, mut has_checked) = (Vec::new(), false);
+        let (mut to_reopen, mut brokers_responded) = (Vec::new(), false);
         if self.group.can_change_externally() && !progress.is_empty() && is_due {
             self.checked_at = Some(Instant::now());
             control.phase.enter(Phase::OffsetCommit);
@@ -166,7 +166,7 @@ impl SinkCommitter {
             };
             // If the brokers do not respond, the commit fails too and reports the problem.
             if let Some(Ok((mut to_commit, changed_externally))) = checked {
-                has_checked = true;
+                brokers_responded = true;
                 if has_elapsed(RECOMMIT_INTERVAL, self.recommitted_at) {
                     self.recommitted_at = self.checked_at;
                     to_commit.extend(progress.group_offsets().clone());
@@ -176,27 +176,27 @@ impl SinkCommitter {
                 (offsets, to_reopen) = (to_commit, changed_externally);
             }
         }
-        self.send(offsets, has_checked, started_at, progress, control, deadline).await;
+        self.send(offsets, brokers_responded, started_at, progress, control, deadline).await;
         to_reopen
     }
 
     /// Commits the final offsets that the task has allowed. No other commit may be in flight.
     pub(super) async fn commit_final(&mut self, progress: &mut SinkProgress, control: &mut Control, deadline: Instant) {
         let mut offsets = progress.to_commit();
-        let mut has_checked = false;
+        let mut brokers_responded = false;
         if self.group.can_change_externally() && !offsets.is_empty() {
             let wait_limit = deadline.min(Instant::now() + FINAL_CHECK_TIMEOUT);
             if let Some(Ok((mut to_commit, changed_externally))) =
                 with_deadline(wait_limit, self.group.check_offsets(progress)).await
             {
-                has_checked = true;
+                brokers_responded = true;
                 to_commit.extend(offsets);
                 // Leave external changes for the next run of the task.
                 to_commit.retain(|partition, _| !changed_externally.contains(partition));
                 offsets = to_commit;
             }
         }
-        self.send(offsets, has_checked, Instant::now(), progress, control, deadline).await;
+        self.send(offsets, brokers_responded, Instant::now(), progress, control, deadline).await;
         self.wait_for_response(progress, control, deadline).await;
         // The task has already stopped, so only log the error.
         if let Some(error) = self.authorization_error.take() {
@@ -205,8 +205,8 @@ impl SinkCommitter {
         }
     }
 
-    /// Sends the commit. Backup copies of the offsets are written only if the brokers have just responded
-    /// (`with_backups`). Otherwise a backup queued in the client could arrive after an operator has deleted the
+    /// Sends the commit. Set `with_backups` only if the brokers have just responded. During an outage, the backup
+    /// copies of the offsets would wait in the client. They could then arrive after an operator has deleted the
     /// offsets, and would restore them.
     async fn send(
         &mut self,
@@ -242,7 +242,7 @@ impl SinkCommitter {
         if response.is_none() {
             request.spawn(send);
             // Yield so that the request runs now. Tokio puts it in this thread's LIFO slot, which other threads cannot
-            // steal from, and a task with a backlog of records would otherwise not yield for many batches.
+            // steal from, and a sink with a backlog of records would otherwise not yield for many batches.
             yield_stealable().await;
         }
         let deadline = Some(deadline);
@@ -352,9 +352,9 @@ fn format_offsets(offsets: &[(TopicPartition, i64)]) -> String {
     entries.collect::<Vec<_>>().join(", ")
 }
 
-/// Returns whether `interval` has elapsed since `started_at`, or `true` if that is `None`.
-fn has_elapsed(interval: Duration, started_at: Option<Instant>) -> bool {
-    started_at.is_none_or(|started_at| started_at.elapsed() >= interval)
+/// Returns whether `interval` has elapsed since the given time, or `true` if there is none.
+fn has_elapsed(interval: Duration, since: Option<Instant>) -> bool {
+    since.is_none_or(|since| since.elapsed() >= interval)
 }
 
 /// Calls `pre_commit` if needed and returns the offsets that are valid to commit.

@@ -9,9 +9,9 @@
 //! 3. All dead letters are acknowledged.
 //! 4. The offsets are committed.
 //!
-//! Every record before a committed offset is therefore either written or in the queue. A crash between steps 1 and 4
-//! can duplicate dead letters. An unavailable queue blocks commits, and also blocks reading once the send buffer is
-//! full.
+//! Every record before a committed offset is therefore either in the target system or in the queue. A crash between
+//! steps 1 and 4 can duplicate dead letters. An unavailable queue blocks commits, and also blocks reading once the send
+//! buffer is full.
 //!
 //! A task reports a record by partition and offset, possibly long after `put`. The record is then read from its topic
 //! again, so that the worker need not retain consumed records. A record that makes `put` fail is re-read in the same
@@ -90,8 +90,8 @@ impl DeadLetterWriter {
             if !self.reported.contains_key(&(errant.partition.clone(), errant.offset)) {
                 self.errors.report_errant_record(&errant, is_skipped);
             }
-            let is_late = current.get(&errant.partition).is_some_and(|next| errant.offset < *next);
-            self.blocks_commits |= is_late && !is_skipped;
+            let is_already_put = current.get(&errant.partition).is_some_and(|next| errant.offset < *next);
+            self.blocks_commits |= is_already_put && !is_skipped;
             if !is_skipped && result.is_ok() {
                 let failure = Failure::new(Phase::Put, &errant.error);
                 let location = format!("the record of {} at offset {}", errant.partition, errant.offset);
@@ -120,7 +120,8 @@ impl DeadLetterWriter {
         self.reported.insert((errant.partition.clone(), errant.offset), errant);
     }
 
-    /// Collects records reported from callbacks other than `put`. All of them already count as put.
+    /// Collects records that were reported outside `put` ("late"). They already count as put, so one that must not be
+    /// skipped blocks all further commits.
     pub(super) fn take_late_reports(&mut self) {
         if let Err(failure) = self.take_reports(&Offsets::new()) {
             self.blocks_commits = true;

@@ -41,7 +41,7 @@ impl TopicDiscovery {
     pub(super) fn poll_topics(&mut self) -> Option<DiscoveredTopics> {
         let is_due = self.next_due.is_none_or(|due_at| Instant::now() >= due_at);
         if is_due && self.in_flight.is_none() && self.discovered.is_none() {
-            self.in_flight = Some(Box::pin(discovery(self.admin.clone(), self.selection.clone())));
+            self.in_flight = Some(Box::pin(discover_topics(self.admin.clone(), self.selection.clone())));
         }
         self.discovered.take()
     }
@@ -90,13 +90,13 @@ impl TopicDiscovery {
         (self.in_flight, self.next_due) = (None, None);
     }
 
-    /// Returns when [`TopicDiscovery::poll_topics`] next has work to do.
+    /// Returns when the next discovery is scheduled, or `None` if one is in flight or is due immediately.
     pub(super) fn next_due(&self) -> Option<Instant> {
         self.next_due.filter(|_| self.in_flight.is_none())
     }
 }
 
-async fn discovery(
+async fn discover_topics(
     admin: Arc<dyn TopicAdmin>,
     selection: Arc<PartitionSelector>,
 ) -> Result<DiscoveredTopics, BackendError> {

@@ -5,8 +5,8 @@
 //! it may have come from [another sink](super::sharing).
 //!
 //! A commit from a disconnected worker may arrive long after the task has moved to another worker. To detect this,
-//! tasks put a marker in their commit metadata. If the current task finds a marked offset that it did not commit, it
-//! restores its own offset. If it had no offset in the group yet, it resumes from the marked offset instead.
+//! tasks put a marker in their commit metadata. A marked offset that the current task did not commit is such a late
+//! commit. The task overwrites it with its own last commit or, if it has no offset in the group yet, resumes from it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,13 +26,13 @@ const BACKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum number of characters of the group name in commit metadata. Brokers accept 4 KiB
 /// (`offset.metadata.max.bytes`).
-const NAME_MAX: usize = 200;
+const GROUP_NAME_MAX_CHARS: usize = 200;
 
 /// Returns the metadata that marks an offset as committed by a task. Most tools leave the metadata empty. Some tools
 /// copy existing metadata to another offset or group, so the marker includes the group and the offset, and a copied
 /// marker does not match.
 pub(super) fn commit_marker(group: &str, offset: i64) -> String {
-    format!("connect-node {group:.NAME_MAX$} {offset}")
+    format!("connect-node {group:.GROUP_NAME_MAX_CHARS$} {offset}")
 }
 
 /// Reads and commits the offsets of a sink's consumer group.

@@ -35,8 +35,9 @@ pub(super) enum ReadBlocker {
 struct LostPosition {
     /// The reader's error.
     reason: String,
-    /// Whether the reader reported an out-of-range offset. If it reported only truncation, no position is reset: other
-    /// partitions may be truncated too, and must rewind to their own truncation points once the reader reports them.
+    /// Whether the reader reported an out-of-range offset. Only then is `auto.offset.reset` applied. After a
+    /// truncation, other partitions may be out of range because they are truncated too. They must not be reset, but
+    /// rewound to their own truncation points once the reader reports those.
     is_out_of_range: bool,
     /// Whether a topic discovery has finished since the error. If the cause was a recreated topic, the discovery closes
     /// its partitions, and no reset is needed.
@@ -79,7 +80,8 @@ impl AssignedPartitions {
         }
     }
 
-    /// Prefetches the group's offsets, if possible, while the first partitions are being discovered.
+    /// Requests the group's offsets while the first topic discovery is still in flight. Only a connector's sole task
+    /// does so, because the request covers all partitions of the group.
     pub(super) fn prefetch_offsets(&mut self, selection: &PartitionSelector) {
         if selection.is_single_task() {
             self.start_offsets.prefetch_offsets();

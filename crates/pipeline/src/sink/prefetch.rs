@@ -8,11 +8,14 @@
 //!   records are dropped first; see [`Prefetcher::forget`].
 //! * The records of closed partitions are dropped in the same way.
 //! * A partition paused by the task, or a record that cannot be converted, invalidates the batch. The reader seeks back
-//!   for the whole batch, but only when that batch is next. Until then, the current batch may be waiting for a retry
-//!   with the same records.
+//!   for the whole batch, but only when that batch is next. An earlier seek would discard the current batch, which may
+//!   be waiting for a retry with the same records.
 //!
-//! Prefetching is used only if the sink does not send its records to another process for conversion, and fails on the
-//! first bad record. Other sinks handle records individually and filter out those they have already skipped.
+//! A sink prefetches only if both of these hold:
+//!
+//! * It does not send its records to another process just to convert them.
+//! * The first bad record fails its task. Other sinks handle records individually and filter out those they have
+//!   already skipped.
 //!
 //! Several batches of packed records may be prefetched, because a round trip to the task's process takes longer than a
 //! fast `put`; see [`PackedPut`](super::PackedPut).
@@ -33,10 +36,11 @@ use crate::remote_chain::Chain;
 use crate::yielding::yield_stealable;
 use connect_backend::{PackedRecords, ReadBatch};
 
-/// The maximum number and total size of the extra batches offered to a `put`. "Offered" batches may be put in the same
-/// round trip as the current one. Twice as much is prefetched, so that the next `put` can be offered the same amount.
-const OFFERED_BATCHES: usize = 8;
-const OFFERED_BYTES: usize = 512 << 10;
+/// A packed `put` is "offered" extra batches, which it may put in the same round trip as the current one. These are
+/// their maximum number and total size. Twice as much is prefetched, so that the next `put` can be offered the same
+/// amount.
+const OFFERED_BATCHES_MAX: usize = 8;
+const OFFERED_BYTES_MAX: usize = 512 << 10;
 
 /// Reads and holds the prefetched batches of a sink task.
 #[derive(Default)]
@@ -90,9 +94,9 @@ impl Prefetcher {
         let mut bytes = 0;
         let fits = |batch: &&PrefetchedBatch| {
             bytes += batch.contents.packed_bytes();
-            batch.can_be_offered() && bytes <= OFFERED_BYTES
+            batch.can_be_offered() && bytes <= OFFERED_BYTES_MAX
         };
-        self.batches.iter().take(OFFERED_BATCHES).take_while(fits).map(|batch| batch.contents.packed.clone()).collect()
+        self.batches.iter().take(OFFERED_BATCHES_MAX).take_while(fits).map(|batch| batch.contents.packed.clone()).collect()
     }
 
     /// Returns whether prefetching another batch is worthwhile.
@@ -101,8 +105,8 @@ impl Prefetcher {
         let bytes: usize = self.batches.iter().map(|batch| batch.contents.packed_bytes()).sum();
         self.batches.iter().all(PrefetchedBatch::can_be_offered)
             && self.is_lagging(last.stats.records)
-            && self.batches.len() < 2 * OFFERED_BATCHES
-            && bytes < 2 * OFFERED_BYTES
+            && self.batches.len() < 2 * OFFERED_BATCHES_MAX
+            && bytes < 2 * OFFERED_BYTES_MAX
     }
 
     /// Awaits `put`, prefetching the next batches concurrently if it does not complete immediately.
