@@ -1,4 +1,4 @@
-//! Lets task runners that share Tokio threads yield to each other.
+//! Lets task runners that share Tokio threads yield to each other, without `tokio::task::yield_now`.
 //!
 //! Tokio wakes a task that called `yield_now` only when its thread has nothing else to do, and no other thread can
 //! steal the task until then. A neighbouring task that computes for minutes, or hangs, would delay the yielding task
@@ -22,12 +22,12 @@ pub(super) async fn yield_stealable() {
     .await;
 }
 
-/// Consumes cooperative budget for one batch, yielding after many batches. A task that is catching up always has input
-/// ready, so none of its other await points would yield.
+/// Charges one batch to Tokio's cooperative budget, and yields when the budget runs out. A task that is catching up
+/// needs this: it always has input ready, so none of its other await points would yield.
 pub(super) async fn consume_batch_budget() {
     consume_budget().await;
-    // Yield now if the budget is exhausted. Otherwise the next await would yield, possibly between a lease check and a
-    // write.
+    // If that call used up the budget, a second call yields here. Otherwise the caller's next await would yield,
+    // possibly between a lease check and a write.
     if !has_budget_remaining() {
         consume_budget().await;
     }

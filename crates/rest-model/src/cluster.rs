@@ -69,7 +69,7 @@ pub struct MemberView {
     pub version: String,
     /// Whether gossip reports the member as alive, or `None` if the responding worker does not gossip.
     pub heard: Option<bool>,
-    /// Whether the member reports that it has the lease it needs to run units, or `None` without gossip from it.
+    /// Whether the member reports that it has a lease, or `None` if no gossip from it has arrived.
     pub leased: Option<bool>,
     pub rest_url: String,
 }

@@ -33,8 +33,8 @@ pub struct UnitStatus {
     pub state: String,
     /// The `host:port` of the worker that reported this status.
     pub worker_id: String,
-    /// The plugin version. As in Java, `None` is serialized as `null`, and the field is omitted if its value is the
-    /// string `undefined`.
+    /// The plugin version. It is serialized as in Java: `None` becomes `null`, but the string `undefined` omits the
+    /// field.
     #[serde(skip_serializing_if = "is_undefined")]
     pub version: Option<String>,
     /// The error and backtrace of a failed unit.
@@ -66,7 +66,7 @@ fn is_undefined(version: &Option<String>) -> bool {
 pub struct RestartView {
     /// The circuit breaker: `open` if the unit failed too often to be restarted automatically, otherwise `closed`.
     pub breaker: String,
-    /// The number of failures in the time window that the restart policy considers.
+    /// The number of failures, not of restarts, in the time window that the restart policy considers.
     pub attempt: u32,
     /// The time of the latest failure.
     pub since_ms: i64,

@@ -14,7 +14,7 @@ pub struct ServerInfo {
     pub kafka_cluster_id: String,
 }
 
-/// The response to `GET /health`, whatever the status code.
+/// The response to `GET /health`, whatever the HTTP status code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthResponse {
     /// `healthy`, `starting` or `unhealthy`.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::clock::MS;
 use super::log::{ConfigRecord, MemberRecord, StatusRecord, TaskSet};
-use super::messages::{CONFIG, ConditionalWrite, Message, ProcessId, ProcessMessage, Record, Transaction};
+use super::messages::{CONFIG_SLOT, ConditionalWrite, Message, ProcessId, ProcessMessage, Record, Transaction};
 use super::names::{UnitNumber, connector_of, connector_unit, partition_of, task_of, worker_number};
 use super::process::RunningUnit;
 use super::world::World;
@@ -57,8 +57,8 @@ impl World {
             Action::AppendLease { incarnation, nonce, lease_ms } => {
                 self.advertise_lease(pid, incarnation, nonce, lease_ms)
             }
-            // In the simulation, no partition stays unwritable for long while others accept writes, so every write
-            // check (a record that only tests whether writes succeed) goes to the config topic.
+            // A test write only checks whether writes succeed. Sending each one to the config topic is enough, because
+            // no simulated partition stays unwritable for long while others accept writes.
             Action::AppendTestWrite { token, .. } => {
                 self.record_activity("writes a write check");
                 let (done, failed) = (Event::Appended { token }, unacknowledged(token));
@@ -70,7 +70,7 @@ impl World {
                 );
             }
             Action::ForeignOwnershipRecords { unit, config_offset, .. }
-                if !self.is_misled(&self.processes[index], &[CONFIG]) =>
+                if !self.is_misled(&self.processes[index], &[CONFIG_SLOT]) =>
             {
                 self.fail(|_| {
                     format!(
@@ -89,6 +89,7 @@ impl World {
             }
             Action::WriteRelease { token, unit, fields, .. } => {
                 let unit = self.unit_number(&unit);
+                // If a test has disabled repeated releases, acknowledge a repetition without writing it.
                 if !self.switches.repeated_release() && !self.processes[index].released.insert((unit, fields.claim)) {
                     let at = self.arrival_time();
                     return self.send(at, Message::To(pid, ProcessMessage::Event(Event::Appended { token })));
@@ -281,32 +282,32 @@ impl World {
     pub(super) fn write_running_status(&mut self, pid: ProcessId, unit: UnitNumber) {
         let name = self.names.name(unit).clone();
         let now = self.now;
-        let write = self.unit_status_writes;
+        let write_id = self.next_status_write_id;
         let process = &mut self.processes[pid.index];
         let Some(fields) = process.plane.as_ref().and_then(|plane| plane.ownership_fields(&name)) else { return };
         let local = process.local_time(now);
         let Some(running) = process.running.get_mut(&unit).filter(|running| !running.suspended) else { return };
         running.writes += 1;
-        process.unit_status_writes.insert(write, local);
-        self.unit_status_writes += 1;
+        process.unit_status_writes.insert(write_id, local);
+        self.next_status_write_id += 1;
         let record = Record::Status(StatusRecord { unit, ownership: OwnershipRecord::ConnectNode(fields) });
-        self.append(pid, record, ProcessMessage::Written(unit, write), ProcessMessage::WriteAbandoned(unit, write));
-        // This is stricter than a real worker: an in-flight status write counts against the lease like a config topic
-        // write.
+        self.append(pid, record, ProcessMessage::Written(unit, write_id), ProcessMessage::WriteAbandoned(unit, write_id));
+        // Report the write to the control plane, so that the lease expires if the write stays unacknowledged. This is
+        // stricter than a real worker, in that it treats a status write like a config topic write.
         self.send(now, Message::To(pid, ProcessMessage::OldestAppend));
     }
 
-    pub(super) fn status_write_given_up(&mut self, pid: ProcessId, unit: UnitNumber, write: u64) {
-        if let Some(since) = self.processes[pid.index].unit_status_writes.get(&write).copied() {
+    pub(super) fn status_write_abandoned(&mut self, pid: ProcessId, unit: UnitNumber, write_id: u64) {
+        if let Some(since) = self.processes[pid.index].unit_status_writes.get(&write_id).copied() {
             let partition = Some(partition_of(unit) as i32);
             self.step(pid.index, Event::WriteAbandoned { partition, since });
         }
-        self.status_write_finished(pid, unit, write);
+        self.status_write_finished(pid, unit, write_id);
     }
 
-    pub(super) fn status_write_finished(&mut self, pid: ProcessId, unit: UnitNumber, write: u64) {
+    pub(super) fn status_write_finished(&mut self, pid: ProcessId, unit: UnitNumber, write_id: u64) {
         let process = &mut self.processes[pid.index];
-        process.unit_status_writes.remove(&write);
+        process.unit_status_writes.remove(&write_id);
         if let Some(running) = process.running.get_mut(&unit) {
             running.writes = running.writes.saturating_sub(1);
         }

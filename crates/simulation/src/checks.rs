@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use super::log::TaskSet;
-use super::messages::CONFIG;
-use super::names::{MAX_TASKS, UnitNumber, connector_of, partition_of, task_of, task_unit};
+use super::messages::{CONFIG_SLOT, status_slot_of};
+use super::names::{MAX_TASKS, UnitNumber, connector_of, task_of, task_unit};
 use super::world::World;
 use connect_cluster::{Incarnation, MemberState, OwnershipRecord};
 
@@ -32,9 +32,10 @@ impl World {
         if task_of(unit).is_none() {
             return;
         }
-        // The current task set comes from the config topic, so a stale leader of that topic also exempts a process.
+        // Ignore misled processes. Here that includes a process that is misled only about the config topic, because the
+        // current task set comes from that topic.
         let active_sets = |unit: UnitNumber| {
-            let misled = move |process| world.is_misled(process, &[CONFIG, 1 + partition_of(unit)]);
+            let misled = move |process| world.is_misled(process, &[CONFIG_SLOT, status_slot_of(unit)]);
             active(unit).filter(move |(process, _)| !misled(process)).map(|(_, task_set)| task_set)
         };
         let tasks = (0..MAX_TASKS).map(|task| task_unit(connector_of(unit), task));
@@ -53,11 +54,11 @@ impl World {
         let process = &self.processes[index];
         let own = process.incarnation();
         let holder = process.last_read.get(&unit).and_then(OwnershipRecord::holder).map(|held| held.incarnation);
-        if process.has_ignored_records || self.is_misled(process, &[CONFIG]) {
+        if process.has_ignored_records || self.is_misled(process, &[CONFIG_SLOT]) {
             return;
         }
         let is_live = |incarnation: &Incarnation| {
-            self.true_state.has_incarnation(*incarnation) && !self.ended.contains(incarnation)
+            self.true_state.has_incarnation(*incarnation) && !self.ended_incarnations.contains(incarnation)
         };
         if let Some(incarnation) = holder.filter(|incarnation| holder != own && is_live(incarnation)) {
             let worker = process.worker;
@@ -78,8 +79,8 @@ impl World {
         }
     }
 
-    /// Checks that an unchanged unit is stopped gracefully only because its worker is leaving or lacks its plugin, or
-    /// because a new member needs units.
+    /// Checks that a graceful stop has a reason: the unit has changed, its worker is leaving, its worker lacks the
+    /// plugin, or a new member needs units.
     pub(super) fn check_stop(&mut self, index: usize, unit: UnitNumber) {
         let process = &self.processes[index];
         let Some(running) = process.running.get(&unit) else { return };
@@ -105,7 +106,7 @@ impl World {
         let state = self.true_state.connector(connector);
         let is_for_current_config =
             state.config.is_some_and(|(offset, _)| offset == task_set.for_config_offset) && !state.stopped;
-        let is_evicted_writer = self.evicted.contains(&incarnation) && !self.true_state.is_member(worker, incarnation);
+        let is_evicted_writer = self.evicted_incarnations.contains(&incarnation) && !self.true_state.is_member(worker, incarnation);
         if !is_for_current_config || is_evicted_writer {
             self.fail(|_| {
                 format!(
@@ -125,7 +126,7 @@ impl World {
             return self.fail(|world| format!("w{worker} reads {fold:?} instead of {:?}", world.true_state));
         }
         let lost = self.true_state.connectors.iter().find_map(|(connector, state)| {
-            let ((_, value), accepted) = (state.config?, *self.accepted.get(connector)?);
+            let ((_, value), accepted) = (state.config?, *self.accepted_updates.get(connector)?);
             (value != accepted).then_some((*connector, value, accepted))
         });
         if let Some((connector, value, accepted)) = lost {
@@ -141,7 +142,7 @@ impl World {
     }
 
     /// Describes the first unit that is not in its desired state, if any.
-    pub(super) fn unit_problem(&self) -> Option<String> {
+    pub(super) fn first_unit_problem(&self) -> Option<String> {
         // Conflicting claims may still be in flight.
         if self.was_recently_active() {
             return Some("the cluster is still active".into());
@@ -150,9 +151,9 @@ impl World {
         for process in &self.processes {
             for (unit, running) in &process.running {
                 let idle = running.suspended || running.stopping || !process.is_active(*unit, running, self.now);
-                let entry = runs.entry(*unit).or_insert((running.task_set, 0));
+                let (_, run_count) = runs.entry(*unit).or_insert((running.task_set, 0));
                 // A suspended or stopping run counts twice, so that it fails the check.
-                entry.1 += 1 + usize::from(idle);
+                *run_count += 1 + usize::from(idle);
             }
         }
         let wanted = self.true_state.all_wanted();
@@ -194,8 +195,8 @@ impl World {
     }
 
     /// Describes the first difference between the expected and actual members, if any.
-    pub(super) fn membership_problem(&self) -> Option<String> {
-        for worker in (0..self.workers.len()).filter(|worker| self.workers[*worker]) {
+    pub(super) fn first_membership_problem(&self) -> Option<String> {
+        for worker in (0..self.should_run.len()).filter(|worker| self.should_run[*worker]) {
             let mut up = self.processes.iter().filter(|process| process.is_up() && process.worker == worker);
             let (Some(process), None) = (up.next(), up.next()) else {
                 return Some(format!("w{worker} does not run exactly once"));
@@ -210,7 +211,7 @@ impl World {
                 }
             }
         }
-        let gone = |worker: &usize| !self.workers.get(*worker).is_some_and(|wanted| *wanted);
+        let gone = |worker: &usize| !self.should_run.get(*worker).is_some_and(|should_run| *should_run);
         if let Some(worker) = self.true_state.members.keys().find(|worker| gone(worker)) {
             return Some(format!("w{worker} is gone but is still a member"));
         }

@@ -4,7 +4,7 @@
 
 use super::clock::MS;
 use super::history::Violation;
-use super::messages::{CONFIG, Message, ProcessId, ProcessMessage, Record, SLOTS};
+use super::messages::{CONFIG_SLOT, Message, ProcessId, ProcessMessage, Record, SLOTS};
 use super::phase::Phase;
 use super::world::World;
 use connect_cluster::{Event, Incarnation, ProbeResult};
@@ -57,7 +57,7 @@ impl World {
                     true => Event::EndOffsetsFailed { token },
                     false => {
                         let end = |slot| self.end_seen_by(pid, slot) as i64;
-                        Event::EndOffsets { token, config: end(CONFIG), status: (1..SLOTS).map(end).collect() }
+                        Event::EndOffsets { token, config: end(CONFIG_SLOT), status: (1..SLOTS).map(end).collect() }
                     }
                 };
                 self.send(at, Message::To(pid, ProcessMessage::Event(event)));
@@ -89,9 +89,9 @@ impl World {
             ProcessMessage::Event(event) => self.step(pid.index, event),
             ProcessMessage::Opened(ends) => self.deliver_initial_state(pid, ends),
             ProcessMessage::Read(slot) => self.read(pid, slot),
-            ProcessMessage::Tick(number) => self.tick(pid.index, number),
-            ProcessMessage::Written(unit, write) => self.status_write_finished(pid, unit, write),
-            ProcessMessage::WriteAbandoned(unit, write) => self.status_write_given_up(pid, unit, write),
+            ProcessMessage::Tick(timer_id) => self.tick(pid.index, timer_id),
+            ProcessMessage::Written(unit, write_id) => self.status_write_finished(pid, unit, write_id),
+            ProcessMessage::WriteAbandoned(unit, write_id) => self.status_write_abandoned(pid, unit, write_id),
             ProcessMessage::OldestAppend => self.report_oldest_append(pid.index),
             ProcessMessage::Stopped(unit, claim) => self.unit_stopped(pid, unit, claim),
             ProcessMessage::ReportTasks(connector, claim, report_number) => {
@@ -116,11 +116,11 @@ impl World {
                 let before: Vec<Incarnation> =
                     self.true_state.members.values().map(|member| member.incarnation).collect();
                 self.true_state.apply(offset, record);
-                self.ended
+                self.ended_incarnations
                     .extend(before.into_iter().filter(|incarnation| !self.true_state.has_incarnation(*incarnation)));
                 // A late record can make an evicted incarnation a member again. That member may then leave gracefully,
                 // so it no longer counts as evicted.
-                self.evicted.retain(|incarnation| !self.true_state.has_incarnation(*incarnation));
+                self.evicted_incarnations.retain(|incarnation| !self.true_state.has_incarnation(*incarnation));
                 self.log_event(|_| format!("config @{offset}: {record:?}"));
             }
             Record::Status(record) => {

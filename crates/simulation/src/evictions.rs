@@ -4,7 +4,7 @@
 //! maximum duration of a worker's lease.
 
 use super::log::{ConfigRecord, MemberRecord};
-use super::messages::{CONFIG, Message, ProcessId, Record};
+use super::messages::{CONFIG_SLOT, Message, ProcessId, Record};
 use super::world::World;
 
 /// How long a worker stays isolated, in fence timeouts. The minimum is long enough for others to evict the worker. The
@@ -19,9 +19,9 @@ impl World {
             self.processes[pid.index].worker,
             self.now + self.rng.u64(ISOLATION_FENCE_TIMEOUTS) * self.fence_timeout(),
         );
-        self.use_stale_leader(pid.index, CONFIG, until, self.now);
+        self.use_stale_leader(pid.index, CONFIG_SLOT, until, self.now);
         for other in (0..self.setup.workers).filter(|other| *other != worker) {
-            self.cuts.extend([((worker, other), until), ((other, worker), until)]);
+            self.cut_until.extend([((worker, other), until), ((other, worker), until)]);
         }
         self.randomize_lease_duration(pid);
     }
@@ -30,24 +30,24 @@ impl World {
     /// before the worker reads it. Some other workers read from a stale leader that has the eviction but not the late
     /// record.
     pub(super) fn evict_and_restore_unnoticed(&mut self, pid: ProcessId) {
-        let (worker, own) = (self.processes[pid.index].worker, self.processes[pid.index].incarnation());
-        let member = self.true_state.members.get(&worker).filter(|member| Some(member.incarnation) == own);
+        let (worker, incarnation) = (self.processes[pid.index].worker, self.processes[pid.index].incarnation());
+        let member = self.true_state.members.get(&worker).filter(|member| Some(member.incarnation) == incarnation);
         let Some(member) = member else { return };
         // The late record advertises the longest lease duration.
         let lease_ms = member.lease_ms.map(|_| self.setup.fence_ms);
         let (nonce, state) = (member.nonce, member.state);
-        let late = MemberRecord { nonce, incarnation: own, state, settled: true, lease_ms };
-        self.evicted.extend(own);
+        let late_record = MemberRecord { nonce, incarnation, state, settled: true, lease_ms };
+        self.evicted_incarnations.extend(incarnation);
         self.store_record(Record::Config(ConfigRecord::Worker(worker, None)));
         for index in (0..self.processes.len()).filter(|index| *index != pid.index) {
             if self.processes[index].is_up() && self.rng.bool() {
                 let until = self.random_deadline(10);
-                self.use_stale_leader(index, CONFIG, until, self.now);
+                self.use_stale_leader(index, CONFIG_SLOT, until, self.now);
             }
         }
-        self.store_record(Record::Config(ConfigRecord::Worker(worker, Some(late))));
+        self.store_record(Record::Config(ConfigRecord::Worker(worker, Some(late_record))));
         let compacted_at = self.now + self.setup.compaction_lag() + self.rng.u64(1..=self.fence_timeout() / 2);
-        self.processes[pid.index].stalled_until[CONFIG] = compacted_at + 1;
-        self.send(compacted_at, Message::Compact(CONFIG));
+        self.processes[pid.index].stalled_until[CONFIG_SLOT] = compacted_at + 1;
+        self.send(compacted_at, Message::Compact(CONFIG_SLOT));
     }
 }

@@ -91,7 +91,7 @@ impl Fault {
         }
     }
 
-    /// Returns the fault's relative weight under [`FaultFocus::Sets`].
+    /// Returns the fault's relative weight under [`FaultFocus::TaskSets`].
     fn task_set_focus_weight(self) -> u32 {
         match self {
             Fault::RapidTaskSets => 40,
@@ -148,7 +148,7 @@ impl FaultProfile {
                 weights: FAULTS.map(|(fault, _)| fault.lease_focus_weight()),
             };
         }
-        if setup.focus == FaultFocus::Sets || rng.u8(0..8) == 0 {
+        if setup.focus == FaultFocus::TaskSets || rng.u8(0..8) == 0 {
             return FaultProfile {
                 normal_delay: 2 * setup.fence_ms * MS / 400,
                 slow_message_rate: one_of(rng, &[60, 120, 200]),

@@ -6,7 +6,7 @@
 use super::clock::{MS, Micros};
 use super::fault_profile::Fault;
 use super::log::{ConfigRecord, MemberRecord, StatusRecord, TaskSet};
-use super::messages::{CONFIG, ConditionalWrite, Message, ProcessId, ProcessMessage, Record, SLOTS, Transaction};
+use super::messages::{CONFIG_SLOT, ConditionalWrite, Message, ProcessId, ProcessMessage, Record, SLOTS, Transaction};
 use super::names::{MAX_TASKS, UnitNumber, connector_unit, task_unit};
 use super::world::World;
 use connect_cluster::{Event, Incarnation, MemberState, NO_SET, Nonce, OwnershipFields, OwnershipRecord};
@@ -30,10 +30,10 @@ impl World {
         let dead = MemberRecord { nonce, incarnation: None, state, settled, lease_ms };
         self.store_record(Record::Config(ConfigRecord::Worker(worker, Some(dead))));
         while self.true_state.all_wanted().len() + 2 * (1 + MAX_TASKS as usize) <= self.setup.units {
-            let connector = self.names.add();
+            let connector = self.names.add_connector();
             let tasks = self.rng.u32(1..=MAX_TASKS);
             self.desired_tasks.insert(connector, tasks);
-            self.accepted.insert(connector, 0);
+            self.accepted_updates.insert(connector, 0);
             let for_config_offset = self.config.end() as i64;
             self.store_record(Record::Config(ConfigRecord::Connector(connector, Some(0))));
             if self.rng.u8(0..4) > 0 {
@@ -44,9 +44,9 @@ impl World {
                 self.store_record(Record::Config(ConfigRecord::Stopped(connector, true)));
             }
         }
-        // Add a deleted connector that has left statuses in the topic.
-        self.names.add();
-        for unit in 0..=task_unit(self.names.connectors() - 1, MAX_TASKS - 1) {
+        // Add a name without a configuration. It stands for a deleted connector whose statuses are still in the topic.
+        self.names.add_connector();
+        for unit in 0..=task_unit(self.names.connector_count() - 1, MAX_TASKS - 1) {
             self.seed_status(unit);
         }
     }
@@ -128,9 +128,9 @@ impl World {
                 self.processes[pid.index].stalled_until[slot] = self.random_deadline(4);
             }
             Fault::Cut => {
-                let (one, other) = (self.processes[pid.index].worker, self.rng.usize(0..self.setup.workers));
+                let (from, to) = (self.processes[pid.index].worker, self.rng.usize(0..self.setup.workers));
                 let until = self.random_deadline(8);
-                self.cuts.insert((one, other), until);
+                self.cut_until.insert((from, to), until);
             }
             Fault::NoLeader => {
                 let slot = self.rng.usize(0..SLOTS);
@@ -143,8 +143,8 @@ impl World {
                 }
             }
             Fault::Leave => {
-                let wait = self.rng.u64(1_000..8_000);
-                self.shut_down(pid, wait);
+                let wait_ms = self.rng.u64(1_000..8_000);
+                self.shut_down(pid, wait_ms);
             }
             Fault::Compact => {
                 let slot = self.rng.usize(0..SLOTS);
@@ -152,7 +152,7 @@ impl World {
             }
             Fault::SecondProcess => self.start_second_process(pid),
             Fault::Java => {
-                let unit = self.rng.usize(0..=task_unit(self.names.connectors() - 1, MAX_TASKS - 1));
+                let unit = self.rng.usize(0..=task_unit(self.names.connector_count() - 1, MAX_TASKS - 1));
                 let ownership = OwnershipRecord::Java;
                 self.store_record(Record::Status(StatusRecord { unit, ownership }));
             }
@@ -213,7 +213,7 @@ impl World {
         let up = self.processes.iter().filter(|process| process.is_up());
         let read_by_all = up.map(|process| process.positions[slot]).min().unwrap_or(0);
         self.stats.compacted += match slot {
-            CONFIG => self.config.compact(self.now, lag, read_by_all),
+            CONFIG_SLOT => self.config.compact(self.now, lag, read_by_all),
             _ => self.status[slot - 1].compact(self.now, lag, read_by_all),
         };
     }
@@ -244,11 +244,11 @@ impl World {
             return;
         }
         let unused_names =
-            (0..self.names.connectors()).filter(|connector| self.true_state.connector(*connector).config.is_none());
+            (0..self.names.connector_count()).filter(|connector| self.true_state.connector(*connector).config.is_none());
         let unused_names: Vec<usize> = unused_names.collect();
         let reused =
             unused_names.get(self.rng.usize(0..unused_names.len().max(1))).copied().filter(|_| self.rng.bool());
-        let connector = reused.unwrap_or_else(|| self.names.add());
+        let connector = reused.unwrap_or_else(|| self.names.add_connector());
         self.randomize_task_count(connector);
         self.submit_write(pid, ConditionalWrite::Create(connector));
     }
@@ -256,16 +256,16 @@ impl World {
     /// Performs a read-modify-write of a connector's configuration, conditional on the version that was read.
     pub(super) fn update_random_connector(&mut self, pid: ProcessId) {
         let Some(connector) = self.random_connector(pid) else { return };
-        let Some((seen, value)) = self.processes[pid.index].fold.connector(connector).config else { return };
+        let Some((read_offset, value)) = self.processes[pid.index].fold.connector(connector).config else { return };
         if self.rng.bool() {
             self.randomize_task_count(connector);
         }
-        self.submit_write(pid, ConditionalWrite::Put { connector, seen, value });
+        self.submit_write(pid, ConditionalWrite::Put { connector, read_offset, value });
         // Sometimes add a concurrent update from another process.
-        if let Some(other) = self.random_process().filter(|_| self.phase.is_faulty() && self.rng.u8(0..3) == 0)
-            && let Some((seen, value)) = self.processes[other.index].fold.connector(connector).config
+        if let Some(other) = self.random_process().filter(|_| self.phase.injects_faults() && self.rng.u8(0..3) == 0)
+            && let Some((read_offset, value)) = self.processes[other.index].fold.connector(connector).config
         {
-            self.submit_write(other, ConditionalWrite::Put { connector, seen, value });
+            self.submit_write(other, ConditionalWrite::Put { connector, read_offset, value });
         }
     }
 
@@ -287,6 +287,8 @@ impl World {
         }
     }
 
+    /// Makes a connector write two task sets in quick succession. Meanwhile the config reader of `pid` lags, and a
+    /// third process restarts.
     fn commit_rapid_task_sets(&mut self, pid: ProcessId) {
         let Some(connector) = self.random_connector(pid) else { return };
         let unit = connector_unit(connector);
@@ -297,7 +299,7 @@ impl World {
         self.write_task_set(holder, connector, count);
         self.randomize_task_count(connector);
         if holder != pid.index {
-            self.processes[pid.index].stalled_until[CONFIG] = self.now + self.rng.u64(0..self.fence_timeout());
+            self.processes[pid.index].stalled_until[CONFIG_SLOT] = self.now + self.rng.u64(0..self.fence_timeout());
         }
         let others = (0..self.processes.len()).filter(|index| ![holder, pid.index].contains(index));
         let other = others.rev().find(|index| self.processes[*index].is_up());

@@ -84,8 +84,8 @@ impl ConfigState {
     }
 
     /// Returns whether the worker is a member with exactly this incarnation.
-    pub(super) fn is_member(&self, id: usize, incarnation: Incarnation) -> bool {
-        self.members.get(&id).is_some_and(|member| member.incarnation == incarnation)
+    pub(super) fn is_member(&self, worker: usize, incarnation: Incarnation) -> bool {
+        self.members.get(&worker).is_some_and(|member| member.incarnation == incarnation)
     }
 
     /// Returns whether any member has this incarnation.
@@ -131,7 +131,8 @@ pub(super) fn wanted_changes(
     if after.connector && !before.connector {
         wanted_changes.push(added(connector_unit(connector), NO_SET));
     }
-    let first = if before.task_set == after.task_set { before.tasks } else { 0 };
-    wanted_changes.extend((first..after.tasks).map(|task| added(task_unit(connector, task), after.task_set)));
+    // A new set replaces all tasks. Within the same set, only additional tasks are new.
+    let first_new_task = if before.task_set == after.task_set { before.tasks } else { 0 };
+    wanted_changes.extend((first_new_task..after.tasks).map(|task| added(task_unit(connector, task), after.task_set)));
     wanted_changes
 }

@@ -1,15 +1,15 @@
 //! Simulates stale leaders: brokers that have lost leadership but still serve old records and an outdated end offset to
 //! some workers.
 //!
-//! The protocol guarantees only that such a worker stops renewing its lease once gossip shows that others have read
-//! further. The worker is therefore *misled*, and exempt from the invariants that depend on that partition, until one
-//! lease duration after gossip has shown this. From then on, the invariants apply at every step.
+//! Such a worker can detect the problem only when gossip shows that others have read further. It then stops renewing
+//! its lease, which expires within one lease duration. Until that time has passed, the worker is *misled*: it is exempt
+//! from the invariants that depend on that partition.
 //!
 //! A slot is the index of a partition: 0 is the config topic, and the status partitions follow.
 
 use super::clock::Micros;
-use super::messages::{CONFIG, Message, ProcessId, ProcessMessage, SLOTS};
-use super::names::{UnitNumber, partition_of};
+use super::messages::{CONFIG_SLOT, Message, ProcessId, ProcessMessage, SLOTS, status_slot_of};
+use super::names::UnitNumber;
 use super::process::Process;
 use super::stale_leaders::StaleLeader;
 use super::world::World;
@@ -58,7 +58,7 @@ impl World {
     }
 
     fn end_offset(&self, slot: usize) -> usize {
-        if slot == CONFIG { self.config.end() } else { self.status[slot - 1].end() }
+        if slot == CONFIG_SLOT { self.config.end() } else { self.status[slot - 1].end() }
     }
 
     /// Returns the stale leader from which the process currently reads this partition, if any.
@@ -93,7 +93,7 @@ impl World {
     /// Only the status topic decides which worker may run a unit, so a stale leader of the config topic is no excuse.
     /// Neither is a leader that gossip has shown to be stale, because the process must then have lost its lease.
     pub(super) fn is_overlap_excused(&self, process: &Process, unit: UnitNumber) -> bool {
-        let (status, lease) = (1 + partition_of(unit), self.setup.longest_lease());
-        self.is_misled(process, &[status]) && !process.stale_leaders.any_exposed(&[CONFIG, status], self.now, lease)
+        let (status, lease) = (status_slot_of(unit), self.setup.longest_lease());
+        self.is_misled(process, &[status]) && !process.stale_leaders.any_exposed(&[CONFIG_SLOT, status], self.now, lease)
     }
 }

@@ -52,14 +52,16 @@ mod tests;
 
 /// Runs one history and returns its statistics and outcome.
 fn simulate(seed: u64, setup: SimulationSetup, switches: RuleSwitches) -> (SimulationStats, Result<(), Violation>) {
-    let mut world = World::new(seed, setup, switches, false);
+    let logs_events = false;
+    let mut world = World::new(seed, setup, switches, logs_events);
     let result = world.run();
     (world.stats, result)
 }
 
 /// Runs one history and returns its event log.
 fn render_history(seed: u64, setup: SimulationSetup, switches: RuleSwitches) -> String {
-    let mut world = World::new(seed, setup, switches, true);
+    let logs_events = true;
+    let mut world = World::new(seed, setup, switches, logs_events);
     // Ignore the outcome, which the caller already knows from the run without logging.
     let _ = world.run();
     world.history.map(history::EventLog::into_text).unwrap_or_default()
@@ -68,34 +70,34 @@ fn render_history(seed: u64, setup: SimulationSetup, switches: RuleSwitches) -> 
 /// Runs consecutive seeds on `threads` threads, and stops at the first failure that `is_relevant` accepts. If several
 /// seeds fail, returns the lowest.
 fn simulate_many(
-    first: u64,
-    seeds: u64,
+    first_seed: u64,
+    seed_count: u64,
     threads: usize,
     setup: SimulationSetup,
     switches: RuleSwitches,
     is_relevant: impl Fn(&Violation) -> bool + Sync,
 ) -> (SimulationStats, Result<(), (u64, Violation)>) {
-    search(first, seeds, threads, SimulationStats::add, |seed| {
+    search(first_seed, seed_count, threads, SimulationStats::add, |seed| {
         let (stats, result) = simulate(seed, setup, switches);
         (stats, result.err().filter(&is_relevant))
     })
 }
 
-/// Runs `seeds` consecutive seeds on `threads` threads and sums their statistics with `add`. Stops at a failure and
+/// Runs consecutive seeds on `threads` threads and sums their statistics with `add`. Stops at a failure and
 /// returns the lowest failing seed.
 fn search<S: Default + Send>(
-    first: u64,
-    seeds: u64,
+    first_seed: u64,
+    seed_count: u64,
     threads: usize,
     add: fn(&mut S, &S),
     run: impl Fn(u64) -> (S, Option<Violation>) + Sync,
 ) -> (S, Result<(), (u64, Violation)>) {
-    let (next, lowest_failed_seed) = (AtomicU64::new(first), AtomicU64::new(u64::MAX));
+    let (next, lowest_failed_seed) = (AtomicU64::new(first_seed), AtomicU64::new(u64::MAX));
     let work = || {
         let (mut stats, mut failures) = (S::default(), Vec::new());
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed - first >= seeds || seed > lowest_failed_seed.load(Ordering::Relaxed) {
+            if seed - first_seed >= seed_count || seed > lowest_failed_seed.load(Ordering::Relaxed) {
                 return (stats, failures);
             }
             let (seed_stats, failure) = run(seed);
@@ -119,6 +121,6 @@ fn search<S: Default + Send>(
             }
         }
     });
-    let first = failures.into_iter().min_by_key(|(seed, _)| *seed);
-    (stats, first.map_or(Ok(()), Err))
+    let lowest_failure = failures.into_iter().min_by_key(|(seed, _)| *seed);
+    (stats, lowest_failure.map_or(Ok(()), Err))
 }

@@ -10,8 +10,8 @@ use connect_cluster::{Action, ControlPlaneSettings, Event};
 impl World {
     /// Starts a worker if it should be running but has no process.
     pub(super) fn boot(&mut self, worker: usize) {
-        let up = self.processes.iter().any(|process| process.is_up() && process.worker == worker);
-        if self.workers[worker] && !up {
+        let is_up = self.processes.iter().any(|process| process.is_up() && process.worker == worker);
+        if self.should_run[worker] && !is_up {
             self.start_process(worker);
         }
     }
@@ -19,7 +19,7 @@ impl World {
     /// Starts a process for the worker, even if one is already running.
     pub(super) fn start_process(&mut self, worker: usize) {
         let Some(index) = self.processes.iter().position(|process| !process.is_up()) else { return };
-        self.generations += 1;
+        self.last_generation += 1;
         self.stats.boots += 1;
         let nonce_seed = self.rng.u64(..);
         let settings = ControlPlaneSettings {
@@ -30,26 +30,27 @@ impl World {
             members_max: usize::MAX,
             nonce_seed,
         };
-        let id = self.generations;
-        self.processes[index] = Process::new(worker, id, self.clocks[worker], settings, self.switches);
-        self.log_event(|_| format!("w{worker}/{id} starts"));
-        let pid = ProcessId { index, generation: id };
+        let generation = self.last_generation;
+        self.processes[index] = Process::new(worker, generation, self.clocks[worker], settings, self.switches);
+        self.log_event(|_| format!("w{worker}/{generation} starts"));
+        let pid = ProcessId { index, generation };
         self.inherit_stale_leaders(pid);
-        let ends = std::array::from_fn(|slot| self.end_seen_by(pid, slot));
-        self.processes[index].reading = [true; SLOTS];
+        let end_offsets = std::array::from_fn(|partition_slot| self.end_seen_by(pid, partition_slot));
+        // Hold back ordinary reads until the process has received its initial state.
+        self.processes[index].is_read_scheduled = [true; SLOTS];
         let at = self.arrival_time();
-        self.send(at, Message::To(pid, ProcessMessage::Opened(ends)));
+        self.send(at, Message::To(pid, ProcessMessage::Opened(end_offsets)));
     }
 
     /// Ends the process, and schedules a restart if the worker should be running.
     pub(super) fn terminate(&mut self, index: usize, cause: &str) {
         let process = std::mem::take(&mut self.processes[index]);
-        let (worker, id) = (process.worker, process.generation);
-        self.log_event(|_| format!("w{worker}/{id} {cause}"));
-        if let Some(id) = process.incarnation() {
-            self.lose_connections(id);
+        let (worker, generation) = (process.worker, process.generation);
+        self.log_event(|_| format!("w{worker}/{generation} {cause}"));
+        if let Some(incarnation) = process.incarnation() {
+            self.lose_connections(incarnation);
         }
-        if self.workers[worker] {
+        if self.should_run[worker] {
             let at = self.now + self.rng.u64(0..4 * self.fence_timeout());
             self.send(at, Message::Boot(worker));
         }
@@ -71,8 +72,8 @@ impl World {
 
     fn log_action(&mut self, index: usize, action: &Action) {
         if !matches!(action, Action::FetchEndOffsets { .. } | Action::CheckJavaGroup | Action::Probe { .. }) {
-            let (worker, id) = (self.processes[index].worker, self.processes[index].generation);
-            self.log_event(|_| format!("w{worker}/{id}: {action:?}"));
+            let (worker, generation) = (self.processes[index].worker, self.processes[index].generation);
+            self.log_event(|_| format!("w{worker}/{generation}: {action:?}"));
         }
     }
 
@@ -80,12 +81,12 @@ impl World {
         let Some(due) = self.processes[index].next_timer(self.now) else { return };
         let at = due + self.rng.u64(0..2 * MS);
         let process = &mut self.processes[index];
-        let (number, pid) = (process.set_timer(at), ProcessId { index, generation: process.generation });
-        self.send(at, Message::To(pid, ProcessMessage::Tick(number)));
+        let (timer_id, pid) = (process.set_timer(at), ProcessId { index, generation: process.generation });
+        self.send(at, Message::To(pid, ProcessMessage::Tick(timer_id)));
     }
 
-    pub(super) fn tick(&mut self, index: usize, number: u64) {
-        if !self.processes[index].on_timer_fired(number) {
+    pub(super) fn tick(&mut self, index: usize, timer_id: u64) {
+        if !self.processes[index].on_timer_fired(timer_id) {
             return;
         }
         if !self.processes[index].is_due(self.now) {

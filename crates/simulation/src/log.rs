@@ -38,7 +38,7 @@ pub(super) enum ConfigRecord {
     /// A connector configuration. The value counts the updates since creation, which makes a lost update detectable.
     /// `None` is a tombstone.
     Connector(usize, Option<u64>),
-    /// A connector's target state.
+    /// A connector's target state: `true` for stopped, `false` for running.
     Stopped(usize, bool),
     /// A connector's committed task set.
     Tasks(usize, TaskSet),
@@ -73,6 +73,7 @@ pub(super) trait Keyed: Copy {
 }
 
 impl Keyed for ConfigRecord {
+    /// The record type, and the number of the worker or connector.
     type Key = (u8, usize);
 
     fn key(&self) -> (u8, usize) {

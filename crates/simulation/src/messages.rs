@@ -8,10 +8,15 @@ use super::names::{PARTITIONS, UnitNumber, partition_of};
 use connect_cluster::{Event, Incarnation, Nonce, Peer, Token, WorkerId};
 
 /// The slot of the config topic. Status partition `p` is slot `p + 1`.
-pub(super) const CONFIG: usize = 0;
+pub(super) const CONFIG_SLOT: usize = 0;
 
-/// The total number of partitions in both topics.
+/// The number of slots: one for the config topic, and one for each status partition.
 pub(super) const SLOTS: usize = PARTITIONS + 1;
+
+/// Returns the slot of the status partition that holds the unit's records.
+pub(super) fn status_slot_of(unit: UnitNumber) -> usize {
+    1 + partition_of(unit)
+}
 
 /// Identifies a process by its index in the process table and its generation, which distinguishes processes that reuse
 /// an index.
@@ -32,8 +37,8 @@ impl Record {
     /// Returns the slot of the record's partition.
     pub(super) fn slot(&self) -> usize {
         match self {
-            Record::Config(_) => CONFIG,
-            Record::Status(record) => 1 + partition_of(record.unit),
+            Record::Config(_) => CONFIG_SLOT,
+            Record::Status(record) => status_slot_of(record.unit),
         }
     }
 }
@@ -60,10 +65,10 @@ pub(super) enum ConditionalWrite {
     },
     /// A user request to create a connector. The remaining variants are user requests too.
     Create(usize),
-    /// Updates a configuration. `seen` and `value` are the offset and value that the writer has read.
+    /// Updates a configuration. `read_offset` and `value` come from the record that the writer has read.
     Put {
         connector: usize,
-        seen: i64,
+        read_offset: i64,
         value: u64,
     },
     Delete(usize),
@@ -94,13 +99,13 @@ pub(super) enum ProcessMessage {
     Event(Event),
     /// A starting process has read the topics at least up to these end offsets.
     Opened([usize; SLOTS]),
-    /// A partition has new records to read.
+    /// The partition in this slot has new records to read.
     Read(usize),
-    /// The timer with this number has fired.
+    /// The timer with this ID has fired.
     Tick(u64),
-    /// A unit's status write was acknowledged.
+    /// The unit's status write with this ID was acknowledged.
     Written(UnitNumber, u64),
-    /// The process has stopped waiting for a unit's status write, which may still be stored.
+    /// The process has stopped waiting for the unit's status write with this ID. The record may still be stored.
     WriteAbandoned(UnitNumber, u64),
     /// The process's oldest in-flight write may have changed.
     OldestAppend,
@@ -136,7 +141,7 @@ pub(super) enum Message {
     Commit(Transaction),
     /// Starts the worker with this number, unless it is running.
     Boot(usize),
-    /// Compacts a partition.
+    /// Compacts the partition in this slot.
     Compact(usize),
     /// Injects the next random fault.
     InjectFault,

@@ -38,6 +38,7 @@ pub(super) fn task_of(unit: UnitNumber) -> Option<u32> {
     (unit % UNITS_PER_CONNECTOR).checked_sub(1).map(|task| task as u32)
 }
 
+/// Returns the status partition that holds the unit's records.
 pub(super) fn partition_of(unit: UnitNumber) -> usize {
     (unit + connector_of(unit)) % PARTITIONS
 }
@@ -47,8 +48,8 @@ pub(super) fn plugin_of(connector: usize) -> String {
     format!("plugin-{}", connector % PLUGINS)
 }
 
-pub(super) fn worker_id(id: usize) -> WorkerId {
-    format!("w{id}:8083").as_str().into()
+pub(super) fn worker_id(worker: usize) -> WorkerId {
+    format!("w{worker}:8083").as_str().into()
 }
 
 /// The inverse of [`worker_id`].
@@ -68,9 +69,9 @@ pub(super) struct UnitNames {
 }
 
 impl UnitNames {
-    /// Adds a connector and returns its number.
-    pub(super) fn add(&mut self) -> usize {
-        let connector = self.connectors();
+    /// Adds the names of a connector and its tasks, and returns the connector's number.
+    pub(super) fn add_connector(&mut self) -> usize {
+        let connector = self.connector_count();
         let parent_connector: Arc<str> = format!("c{connector}").into();
         self.names.push(UnitName { name: format!("connector-{connector}").into(), parent_connector: None });
         let task = |task: u32| UnitName {
@@ -81,8 +82,7 @@ impl UnitNames {
         connector
     }
 
-    /// Returns the number of connectors.
-    pub(super) fn connectors(&self) -> usize {
+    pub(super) fn connector_count(&self) -> usize {
         self.names.len() / UNITS_PER_CONNECTOR
     }
 

@@ -17,12 +17,14 @@ pub(super) struct Observations {
     /// The last claim number of each unit.
     pub(super) claims: BTreeMap<UnitNumber, u64>,
     /// For each unit, the range of times at which its contested period may end. A unit is contested after a record has
-    /// replaced a claim, for as long as the previous holder may still run it. The range is a single instant, unless
-    /// that holder is no longer a member and had advertised a lease shorter than the fence timeout.
+    /// replaced a claim, for as long as the previous holder may still run it. The range is normally a single instant.
+    /// It starts earlier if that holder is no longer a member and had advertised a lease shorter than the fence
+    /// timeout.
     pub(super) contested: BTreeMap<UnitNumber, RangeInclusive<Millis>>,
     /// The shortest lease duration that each incarnation has advertised, if it is below the fence timeout.
     pub(super) advertised: BTreeMap<Incarnation, u64>,
-    /// The highest config topic offset in any ownership record read so far.
+    /// The highest config topic offset that the writer of any ownership record had reached, among the records read so
+    /// far.
     pub(super) max_writer_offset: Option<i64>,
 }
 

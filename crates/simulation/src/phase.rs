@@ -7,7 +7,8 @@ use super::clock::Micros;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
     Faults,
-    /// Faults have stopped. `since` is the time of the last membership change.
+    /// Faults have stopped. `started_at` is when their effects have worn off. The recovery timeout counts from `since`,
+    /// which moves forward when a worker joins.
     Healing {
         started_at: Micros,
         since: Micros,
@@ -17,7 +18,7 @@ pub(super) enum Phase {
     Idle {
         changed: bool,
     },
-    /// One change has been made and is taking effect.
+    /// One change has been made and is taking effect. The recovery timeout counts from `since`.
     Changing {
         since: Micros,
         expected: ExpectedEffect,
@@ -26,7 +27,7 @@ pub(super) enum Phase {
 }
 
 impl Phase {
-    pub(super) fn is_faulty(&self) -> bool {
+    pub(super) fn injects_faults(&self) -> bool {
         *self == Phase::Faults
     }
 
@@ -54,5 +55,6 @@ pub(super) enum Change {
     Crash,
     Create,
     Delete,
+    /// A connector needs a different number of tasks.
     Tasks,
 }

@@ -30,11 +30,12 @@ const MAX_REJOIN_DELAY: Micros = 62_000 * MS;
 impl World {
     /// Ends the fault phase.
     pub(super) fn stop_faults(&mut self) {
-        self.cuts.clear();
+        self.cut_until.clear();
         let started_at = self.now + PROBE_TIMEOUT.max(FAULT_AFTERMATH_FENCE_TIMEOUTS * self.fence_timeout());
         self.log_event(|_| "-- no more faults".into());
         self.phase = Phase::Healing { started_at, since: started_at };
-        // Remove lease overrides, because a lease shorter than the automatic minimum would keep lapsing briefly.
+        // Let the workers choose their own lease durations again. A fault may have set one so short that the lease
+        // keeps expiring.
         self.processes.iter_mut().for_each(|process| process.override_lease_ms(None));
         self.send(self.now, Message::CheckPhase);
     }
@@ -57,7 +58,7 @@ impl World {
             Phase::Faults | Phase::Finished => {}
             Phase::Healing { started_at, since } => self.check_healing(started_at, since),
             Phase::Changing { since, expected } => {
-                let problem = self.unit_problem().or_else(|| self.membership_problem());
+                let problem = self.first_unit_problem().or_else(|| self.first_membership_problem());
                 match problem {
                     Some(reason) if self.now > since + self.recovery_timeout() => {
                         self.fail(|world| {
@@ -69,7 +70,7 @@ impl World {
                 }
             }
             Phase::Idle { changed } => {
-                if let Some(reason) = self.unit_problem().or_else(|| self.membership_problem()) {
+                if let Some(reason) = self.first_unit_problem().or_else(|| self.first_membership_problem()) {
                     return self.fail(|world| format!("not idle: {reason}{}", world.describe_waiting_units()));
                 }
                 self.check_state_size();
@@ -85,7 +86,7 @@ impl World {
         if self.now < started_at {
             return self.send(started_at, Message::CheckPhase);
         }
-        let unit_problem = self.unit_problem();
+        let unit_problem = self.first_unit_problem();
         if unit_problem.is_none() && self.stats.units_healed_ms == 0 {
             self.stats.units_healed_ms = self.now.saturating_sub(started_at) / MS;
         }
@@ -94,10 +95,10 @@ impl World {
         if has_no_members && self.now < started_at + MAX_REJOIN_DELAY {
             self.phase.members_changed(self.now);
         }
-        match (unit_problem, self.membership_problem()) {
+        match (unit_problem, self.first_membership_problem()) {
             (None, None) => {
                 self.stats.healed_ms = self.now.saturating_sub(started_at) / MS;
-                self.enter_idle_phase(false);
+                self.enter_idle_phase(Phase::Idle { changed: false });
             }
             // The cluster may be busy because an evicted worker has only just rejoined.
             (Some(reason), _)
@@ -114,9 +115,9 @@ impl World {
         }
     }
 
-    fn enter_idle_phase(&mut self, changed: bool) {
+    fn enter_idle_phase(&mut self, idle_phase: Phase) {
         self.log_event(|_| "-- the cluster is healthy".into());
-        self.phase = Phase::Idle { changed };
+        self.phase = idle_phase;
         let idle_time = MIN_IDLE_TIME.max(MIN_IDLE_FENCE_TIMEOUTS * self.fence_timeout());
         self.send(self.now + idle_time, Message::CheckPhase);
     }
@@ -145,18 +146,19 @@ impl World {
             }
             (3, Some(connector)) => {
                 let before = self.true_state.connector(connector).wanted().tasks;
+                // Add one task, or go from the maximum back to one.
                 let tasks = 1 + before % MAX_TASKS;
                 self.desired_tasks.insert(connector, tasks);
                 expect(Change::Tasks, tasks.max(before) as usize)
             }
             (4 | 5, _) => {
                 let tasks = self.rng.u32(1..=MAX_TASKS);
-                let connector = self.names.add();
+                let connector = self.names.add_connector();
                 self.desired_tasks.insert(connector, tasks);
                 expect(Change::Create, 1 + tasks as usize)
             }
             _ => {
-                let members = self.workers.iter().filter(|wanted| **wanted).count();
+                let members = self.should_run.iter().filter(|should_run| **should_run).count();
                 let share = self.true_state.all_wanted().len() / (members + 1);
                 expect(Change::Join, share)
             }
@@ -173,18 +175,18 @@ impl World {
         match (change, connector) {
             (Change::Join, _) => {
                 let worker = self.setup.workers;
-                self.workers.push(true);
+                self.should_run.push(true);
                 self.send(self.now, Message::Boot(worker));
             }
             (Change::Leave, _) => {
-                self.workers[self.processes[pid.index].worker] = false;
+                self.should_run[self.processes[pid.index].worker] = false;
                 self.shut_down(pid, MAX_REJOIN_DELAY / MS);
             }
             (Change::Crash, _) => {
-                self.workers[self.processes[pid.index].worker] = false;
+                self.should_run[self.processes[pid.index].worker] = false;
                 self.terminate(pid.index, "crashes");
             }
-            (Change::Create, _) => self.submit_write(pid, ConditionalWrite::Create(self.names.connectors() - 1)),
+            (Change::Create, _) => self.submit_write(pid, ConditionalWrite::Create(self.names.connector_count() - 1)),
             (Change::Delete, Some(connector)) => self.submit_write(pid, ConditionalWrite::Delete(connector)),
             (Change::Tasks, Some(connector)) => self.notify_task_count_changed(connector),
             (Change::Delete | Change::Tasks, None) => {}
@@ -195,7 +197,7 @@ impl World {
         let affected = self.affected_units.len();
         if affected == expected.units {
             self.stats.conflicting_claims += usize::from(self.affected_units.values().any(|starts| *starts > 1));
-            return self.enter_idle_phase(true);
+            return self.enter_idle_phase(Phase::Idle { changed: true });
         }
         // If fewer units than expected are affected, the change is still in progress.
         if affected < expected.units && self.now <= since + self.recovery_timeout() {

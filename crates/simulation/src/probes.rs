@@ -1,5 +1,5 @@
-//! Simulates the liveness probes that workers send before they evict a member. A probe identifies its target by the
-//! nonce, a random number, with which the target joined.
+//! Simulates the liveness probes that workers send before they evict a member. A probe identifies its target by its
+//! nonce, the random number with which the target joined.
 
 use super::messages::{Message, ProcessId, ProcessMessage};
 use super::names::worker_id;
@@ -14,7 +14,7 @@ impl World {
         process.frozen_until <= self.now && !self.is_cut(prober, worker) && !self.is_cut(worker, prober)
     }
 
-    /// Returns the replacement age that the process with this nonce reports.
+    /// Asks the process with this nonce how long ago it last read that a claim or task set was replaced.
     pub(super) fn replacement_age(&self, nonce: Nonce) -> Option<ReplacementAge> {
         self.processes.iter().find(|process| process.nonces.contains(&nonce))?.plane.as_ref()?.replacement_age()
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::clock::{Clock, Micros};
 use super::fold::ConfigState;
-use super::messages::{CONFIG, SLOTS};
+use super::messages::{CONFIG_SLOT, SLOTS};
 use super::names::{PARTITIONS, UnitNumber, partition_of};
 use super::observations::Observations;
 use super::peer_table::PeerTable;
@@ -51,7 +51,7 @@ pub(super) struct Process {
     /// For each partition, the next offset to read.
     pub(super) positions: [usize; SLOTS],
     /// For each partition, whether a read is already scheduled.
-    pub(super) reading: [bool; SLOTS],
+    pub(super) is_read_scheduled: [bool; SLOTS],
     /// For each partition, the time until which the reader delivers nothing.
     pub(super) stalled_until: [Micros; SLOTS],
     /// The time until which the process is frozen.
@@ -65,12 +65,15 @@ pub(super) struct Process {
     pub(super) opened: bool,
     pub(super) running: BTreeMap<UnitNumber, RunningUnit>,
     /// For each status partition, the true time until which its units may run.
-    pub(super) leases: [Micros; PARTITIONS],
+    pub(super) lease_deadlines: [Micros; PARTITIONS],
+    /// The random numbers with which the process has joined, one per join.
     pub(super) nonces: Vec<Nonce>,
-    /// The sequence number of the current timer, and when it fires.
-    timer: (u64, Micros),
+    /// The ID of the latest timer. Timers with other IDs have been superseded.
+    timer_id: u64,
+    /// When the latest timer fires, or `Micros::MAX` if none is pending.
+    timer_fires_at: Micros,
     pub(super) leaving: bool,
-    /// The start times of the units' status writes in flight.
+    /// The start times of the units' status writes in flight, by write ID.
     pub(super) unit_status_writes: BTreeMap<u64, Millis>,
     pub(super) reported_oldest_append: Option<Millis>,
     /// The gossip received from other members. `reported_peers` is the list last delivered to the control plane.
@@ -80,7 +83,7 @@ pub(super) struct Process {
     pub(super) last_read: BTreeMap<UnitNumber, OwnershipRecord>,
     /// Observed reads and writes, used to verify wait reasons.
     pub(super) observations: Observations,
-    /// The releases written so far. Used only if repeated releases are disabled.
+    /// The unit and claim number of each release written so far. Used only if a test disables repeated releases.
     pub(super) released: BTreeSet<(UnitNumber, u64)>,
 }
 
@@ -103,7 +106,7 @@ impl Process {
                 Box::new(ControlPlane::with_rules(settings, rules))
             }),
             clock: Some(clock),
-            timer: (0, Micros::MAX),
+            timer_fires_at: Micros::MAX,
             ..Process::default()
         }
     }
@@ -123,7 +126,7 @@ impl Process {
 
     /// Returns whether a running unit is currently allowed to do work.
     pub(super) fn is_active(&self, unit: UnitNumber, running: &RunningUnit, now: Micros) -> bool {
-        !running.revoked && now < self.leases[partition_of(unit)]
+        !running.revoked && now < self.lease_deadlines[partition_of(unit)]
     }
 
     /// Delivers an event to the control plane and returns its actions, or `None` if the entry is vacant.
@@ -156,19 +159,19 @@ impl Process {
         planes.for_each(|plane| plane.override_lease_ms(lease_ms));
     }
 
-    /// Passes the current lease deadlines to the simulated task runners, which check the clock themselves even while
-    /// the process is frozen.
+    /// Copies the control plane's lease deadlines into `lease_deadlines`. Task runners check the clock themselves, so a
+    /// lease expires even while the process is frozen.
     ///
-    /// Returns the units whose mutual exclusion must be rechecked, because their lease has just returned or may come
-    /// from a stale leader. `longest_lease` is the maximum lease duration.
+    /// Returns the units whose mutual exclusion must be rechecked, because their lease was just renewed after it had
+    /// expired, or may be based on reads from a stale leader. `longest_lease` is the maximum lease duration.
     pub(super) fn renew_leases(&mut self, now: Micros, longest_lease: Micros) -> Vec<UnitNumber> {
         let (Some(plane), Some(clock)) = (&self.plane, self.clock) else { return Vec::new() };
         let mut needs_check = [false; PARTITIONS];
         for (partition, needs_check) in needs_check.iter_mut().enumerate() {
             let until = plane.lease_deadline(partition as i32).map_or(0, |until| clock.true_time_at(until));
-            let before = std::mem::replace(&mut self.leases[partition], until);
+            let before = std::mem::replace(&mut self.lease_deadlines[partition], until);
             let may_be_stale = |slot| self.stale_leaders.may_affect_lease(slot, now, longest_lease);
-            *needs_check = until > now && (before <= now || may_be_stale(CONFIG) || may_be_stale(1 + partition));
+            *needs_check = until > now && (before <= now || may_be_stale(CONFIG_SLOT) || may_be_stale(1 + partition));
         }
         self.running.keys().copied().filter(|unit| needs_check[partition_of(*unit)]).collect()
     }
@@ -177,20 +180,21 @@ impl Process {
     pub(super) fn next_timer(&self, now: Micros) -> Option<Micros> {
         let (plane, clock) = (self.plane.as_ref()?, self.clock?);
         let due = clock.true_time_at(plane.next_deadline(clock.read(now))?).max(now);
-        (due < self.timer.1).then_some(due)
+        (due < self.timer_fires_at).then_some(due)
     }
 
-    /// Sets the timer and returns its new number, which distinguishes it from superseded timers.
+    /// Sets the timer and returns its new ID, which distinguishes it from superseded timers.
     pub(super) fn set_timer(&mut self, at: Micros) -> u64 {
-        self.timer = (self.timer.0 + 1, at);
-        self.timer.0
+        self.timer_id += 1;
+        self.timer_fires_at = at;
+        self.timer_id
     }
 
     /// Handles a fired timer. Returns `false` if it has been superseded.
-    pub(super) fn on_timer_fired(&mut self, number: u64) -> bool {
-        let is_current = self.timer.0 == number;
+    pub(super) fn on_timer_fired(&mut self, timer_id: u64) -> bool {
+        let is_current = self.timer_id == timer_id;
         if is_current {
-            self.timer.1 = Micros::MAX;
+            self.timer_fires_at = Micros::MAX;
         }
         is_current
     }
@@ -218,8 +222,8 @@ impl Process {
             let has_ended = self.members.iter().all(|member| member.incarnation != held.incarnation);
             let advertised = self.observations.advertised.get(&held.incarnation).filter(|_| has_ended);
             let earliest = advertised.map_or(until, |lease_ms| self.local_time(now).plus(*lease_ms));
-            let before = self.observations.contested.get(&unit).map_or(earliest, |ends| *ends.start());
-            self.observations.contested.insert(unit, earliest.max(before)..=until);
+            let previous_earliest = self.observations.contested.get(&unit).map_or(earliest, |ends| *ends.start());
+            self.observations.contested.insert(unit, earliest.max(previous_earliest)..=until);
         }
         if let OwnershipRecord::ConnectNode(fields) = ownership {
             self.observations.max_writer_offset = self.observations.max_writer_offset.max(Some(fields.config_offset));
@@ -233,7 +237,7 @@ impl Process {
             incarnation: plane.incarnation()?,
             late: false,
             leased: plane.is_following_log(self.local_time(now)),
-            config: self.positions[CONFIG] as i64,
+            config: self.positions[CONFIG_SLOT] as i64,
             status: self.positions[1..].iter().map(|position| *position as i64).collect(),
         })
     }

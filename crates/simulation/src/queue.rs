@@ -39,14 +39,13 @@ impl Ord for QueueEntry {
 #[derive(Default)]
 pub(super) struct EventQueue {
     entries: BinaryHeap<QueueEntry>,
-    /// The number of messages pushed so far.
-    queued: u64,
+    last_sequence: u64,
 }
 
 impl EventQueue {
     pub(super) fn push(&mut self, at: Micros, message: Message) {
-        self.queued += 1;
-        self.entries.push(QueueEntry { at, sequence: self.queued, message: Box::new(message) });
+        self.last_sequence += 1;
+        self.entries.push(QueueEntry { at, sequence: self.last_sequence, message: Box::new(message) });
     }
 
     /// Removes and returns the next message with its arrival time.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::clock::MS;
 use super::fold::{WantedUnits, wanted_changes};
-use super::messages::{CONFIG, Message, ProcessId, ProcessMessage, SLOTS};
+use super::messages::{CONFIG_SLOT, Message, ProcessId, ProcessMessage, SLOTS};
 use super::names::{UnitNumber, partition_of};
 use super::world::World;
 use connect_cluster::{Event, Member, OwnershipRecord};
@@ -30,10 +30,10 @@ impl World {
                 self.read_ownership(pid, unit, ownership);
             }
         }
-        self.read_config(pid, 0, positions[CONFIG]);
+        self.read_config(pid, 0, positions[CONFIG_SLOT]);
         self.processes[pid.index].opened = true;
         self.report_progress(pid);
-        self.processes[pid.index].reading = [false; SLOTS];
+        self.processes[pid.index].is_read_scheduled = [false; SLOTS];
         for slot in 0..SLOTS {
             self.wake_reader(pid.index, slot);
         }
@@ -43,7 +43,7 @@ impl World {
     /// Schedules a read of this partition, unless one is already scheduled.
     pub(super) fn wake_reader(&mut self, index: usize, slot: usize) {
         let process = &mut self.processes[index];
-        if !process.is_up() || std::mem::replace(&mut process.reading[slot], true) {
+        if !process.is_up() || std::mem::replace(&mut process.is_read_scheduled[slot], true) {
             return;
         }
         let pid = ProcessId { index, generation: process.generation };
@@ -62,11 +62,11 @@ impl World {
             let at = process.stalled_until[slot];
             return self.send(at, Message::To(pid, ProcessMessage::Read(slot)));
         }
-        process.reading[slot] = false;
+        process.is_read_scheduled[slot] = false;
         let from = process.positions[slot];
-        let to = if self.phase.is_faulty() && end > from { self.rng.usize(from + 1..=end) } else { end };
+        let to = if self.phase.injects_faults() && end > from { self.rng.usize(from + 1..=end) } else { end };
         match slot {
-            CONFIG => self.read_config(pid, from, to),
+            CONFIG_SLOT => self.read_config(pid, from, to),
             _ => self.read_status(pid, slot - 1, from, to),
         }
         if !self.is_up(pid) {
@@ -75,7 +75,7 @@ impl World {
         self.report_progress(pid);
         if to < end {
             self.wake_reader(pid.index, slot);
-        } else if slot == CONFIG && self.is_up(pid) && self.stale_until(pid, CONFIG).is_none() {
+        } else if slot == CONFIG_SLOT && self.is_up(pid) && self.stale_until(pid, CONFIG_SLOT).is_none() {
             self.check_fold(pid.index);
         }
     }
@@ -83,7 +83,7 @@ impl World {
     fn report_progress(&mut self, pid: ProcessId) {
         let positions = self.processes[pid.index].positions;
         let status = positions[1..].iter().map(|position| *position as i64).collect();
-        self.step(pid.index, Event::Progress { config: positions[CONFIG] as i64, status });
+        self.step(pid.index, Event::Progress { config: positions[CONFIG_SLOT] as i64, status });
     }
 
     /// Delivers one event per config record, except at startup, when all records are combined into one event.
@@ -91,7 +91,7 @@ impl World {
         let mut before: BTreeMap<usize, WantedUnits> = BTreeMap::new();
         for offset in from..to {
             let process = &mut self.processes[pid.index];
-            process.positions[CONFIG] = offset + 1;
+            process.positions[CONFIG_SLOT] = offset + 1;
             let record = self.config.get(offset);
             if let Some(record) = record {
                 if let Some(connector) = record.connector() {
@@ -100,12 +100,12 @@ impl World {
                 process.fold.apply(offset as i64, record);
                 if record.connector().is_none() {
                     let is_old_version = self.profile.is_old_version(process.worker);
-                    let delivered = |(worker, member): (&usize, &Member)| {
+                    let member_view = |(worker, member): (&usize, &Member)| {
                         let (plugins, lease_ms) =
                             (self.setup.published_plugins(*worker), member.lease_ms.filter(|_| !is_old_version));
                         Member { plugins, lease_ms, ..member.clone() }
                     };
-                    process.members = process.fold.members.iter().map(delivered).collect();
+                    process.members = process.fold.members.iter().map(member_view).collect();
                     process.observations.read_members(&process.members, self.setup.fence_ms);
                 }
             }
@@ -113,13 +113,13 @@ impl World {
             if !should_deliver {
                 continue;
             }
-            let mut delivered = Vec::new();
+            let mut changes = Vec::new();
             for (connector, before) in &before {
                 let after = process.fold.connector(*connector).wanted();
-                delivered.extend(wanted_changes(&self.names, *connector, *before, after));
+                changes.extend(wanted_changes(&self.names, *connector, *before, after));
             }
             let members = process.members.clone();
-            self.step(pid.index, Event::Folded { position: offset as i64 + 1, members, changes: delivered });
+            self.step(pid.index, Event::Folded { position: offset as i64 + 1, members, changes });
             for connector in std::mem::take(&mut before).into_keys() {
                 self.on_connector_changed(pid, connector);
             }

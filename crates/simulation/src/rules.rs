@@ -60,11 +60,11 @@ impl RuleSwitches {
     /// Returns a control plane's report on all units.
     pub(super) fn report(self, plane: &ControlPlane, now: Millis) -> ClusterReport {
         #[cfg(test)]
-        if let Some((falsified_reason, omit)) = self.falsified_reason {
+        if let Some((prefix, omit)) = self.falsified_reason {
             let mut report = plane.report(Some(ALL_UNITS), now);
             for unit in &mut report.units {
                 let replacement = if omit { None } else { Some(WaitReason::Due) };
-                if unit.waiting.as_ref().is_some_and(|waiting| waiting.to_string().starts_with(falsified_reason)) {
+                if unit.waiting.as_ref().is_some_and(|waiting| waiting.to_string().starts_with(prefix)) {
                     unit.waiting = replacement;
                 }
             }

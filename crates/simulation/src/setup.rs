@@ -9,10 +9,10 @@ use super::names::{PLUGINS, plugin_of};
 /// Selects the faults to inject. Some races are rarely hit while all fault types are active.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FaultFocus {
-    /// All fault types. One history in eight uses the faults of [`FaultFocus::Sets`] instead.
+    /// All fault types. One history in eight uses the faults of [`FaultFocus::TaskSets`] instead.
     Everything,
     /// Mainly faults that disturb task set changes.
-    Sets,
+    TaskSets,
     /// Live workers are evicted without noticing, and change their lease durations in the meantime.
     Leases,
 }
@@ -30,7 +30,7 @@ pub(super) struct SimulationSetup {
     pub(super) focus: FaultFocus,
     /// If true, each worker lacks one of the three plugins, in rotation. The worker that joins at the end does not
     /// publish its plugins.
-    pub(super) plugins: bool,
+    pub(super) mixed_plugins: bool,
 }
 
 impl SimulationSetup {
@@ -42,19 +42,19 @@ impl SimulationSetup {
             fence_ms: 400,
             faults_ms: 20_000,
             focus: FaultFocus::Everything,
-            plugins: false,
+            mixed_plugins: false,
         }
     }
 
     /// Returns whether a worker lacks a connector's plugin.
     pub(super) fn lacks_plugin(&self, worker: usize, connector: usize) -> bool {
-        self.plugins && worker < self.workers && (worker + connector).is_multiple_of(PLUGINS)
+        self.mixed_plugins && worker < self.workers && (worker + connector).is_multiple_of(PLUGINS)
     }
 
     /// Returns the plugins that a worker publishes.
     pub(super) fn published_plugins(&self, worker: usize) -> Option<Arc<BTreeSet<String>>> {
         let has_plugin = |connector: &usize| !self.lacks_plugin(worker, *connector);
-        (self.plugins && worker < self.workers)
+        (self.mixed_plugins && worker < self.workers)
             .then(|| Arc::new((0..PLUGINS).filter(has_plugin).map(plugin_of).collect()))
     }
 

@@ -3,7 +3,7 @@
 //! beyond its end offset. A slot is the index of a partition.
 
 use super::clock::Micros;
-use super::messages::{CONFIG, SLOTS};
+use super::messages::{CONFIG_SLOT, SLOTS};
 use connect_cluster::Peer;
 
 /// A stale leader, as seen by one process that uses it.
@@ -22,7 +22,7 @@ pub(super) struct StaleLeader {
 impl StaleLeader {
     /// Returns whether gossip exposed this leader at least one lease duration ago, so that all leases based on it have
     /// expired.
-    fn is_exposed(&self, now: Micros, lease: Micros) -> bool {
+    fn is_exposed_for_full_lease(&self, now: Micros, lease: Micros) -> bool {
         self.exposed_at.is_some_and(|at| now >= at + lease)
     }
 }
@@ -53,22 +53,22 @@ impl StaleLeaders {
     /// chance to detect that the leader is stale.
     pub(super) fn is_misled(&self, slots: &[usize], now: Micros, lease: Micros) -> bool {
         let mut leaders = slots.iter().filter_map(|slot| self.0[*slot]);
-        leaders.any(|leader| now < leader.until + lease && !leader.is_exposed(now, lease))
+        leaders.any(|leader| now < leader.until + lease && !leader.is_exposed_for_full_lease(now, lease))
             && !self.any_exposed(slots, now, lease)
     }
 
-    /// Returns whether the process still uses an exposed stale leader for any of these partitions. If so, the process
-    /// must have lost any lease that requires reading all of these partitions.
+    /// Returns whether the process still reads any of these partitions from a leader that was exposed at least one
+    /// lease duration ago. If so, the process must have lost any lease that requires reading all of these partitions.
     pub(super) fn any_exposed(&self, slots: &[usize], now: Micros, lease: Micros) -> bool {
         let mut leaders = slots.iter().filter_map(|slot| self.0[*slot]);
-        leaders.any(|leader| now < leader.until && leader.is_exposed(now, lease))
+        leaders.any(|leader| now < leader.until && leader.is_exposed_for_full_lease(now, lease))
     }
 
     /// Updates the exposure times from the peer positions that were delivered to the control plane.
     pub(super) fn observe_peers(&mut self, peers: &[Peer], now: Micros) {
         for (slot, leader) in self.0.iter_mut().enumerate() {
             let Some(leader) = leader else { continue };
-            let position = |peer: &Peer| if slot == CONFIG { peer.config } else { peer.status[slot - 1] };
+            let position = |peer: &Peer| if slot == CONFIG_SLOT { peer.config } else { peer.status[slot - 1] };
             let is_peer_ahead = peers.iter().any(|peer| position(peer) > leader.end as i64);
             leader.exposed_at = is_peer_ahead.then(|| leader.exposed_at.unwrap_or(now));
         }

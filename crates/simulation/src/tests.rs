@@ -13,13 +13,13 @@ use super::*;
 const SMALL: SimulationSetup = SimulationSetup::new(3, 12);
 
 /// Like `SMALL`, with faults that focus on task set changes.
-const SET_CHANGES: SimulationSetup = SimulationSetup { focus: FaultFocus::Sets, ..SMALL };
+const SET_CHANGES: SimulationSetup = SimulationSetup { focus: FaultFocus::TaskSets, ..SMALL };
 
 /// Like `SMALL`, with live workers that are evicted without noticing.
 const LEASES: SimulationSetup = SimulationSetup { focus: FaultFocus::Leases, ..SMALL };
 
 /// Like `SMALL`, with different plugins on each worker.
-const MIXED_PLUGINS: SimulationSetup = SimulationSetup { plugins: true, ..SMALL };
+const MIXED_PLUGINS: SimulationSetup = SimulationSetup { mixed_plugins: true, ..SMALL };
 
 /// The number of threads per seed search. Kept low because other tests run concurrently.
 const THREADS: usize = 2;
@@ -260,9 +260,9 @@ fn missing_or_wrong_wait_reason_is_detected() {
         ("barrier", 0),
         ("this worker is leaving", 0),
     ];
-    for (prefix, first) in reasons {
+    for (prefix, first_seed) in reasons {
         for omit in [true, false] {
-            assert_rule_needed(first..first + 1000, "gives a wrong reason", |switches| {
+            assert_rule_needed(first_seed..first_seed + 1000, "gives a wrong reason", |switches| {
                 switches.falsified_reason = Some((prefix, omit))
             });
         }

@@ -5,19 +5,19 @@
 use super::clock::{MS, Micros};
 use super::fold::ConfigState;
 use super::log::{ConfigRecord, TaskSet};
-use super::messages::{CONFIG, ConditionalWrite, Message, ProcessMessage, Record, Transaction};
+use super::messages::{CONFIG_SLOT, ConditionalWrite, Message, ProcessMessage, Record, Transaction};
 use super::rules::RuleSwitches;
 use super::world::World;
 use connect_cluster::{AppendFailure, Event, Token};
 
 /// The transaction timeout, after which the coordinator aborts.
-const TIMEOUT: Micros = 5_000 * MS;
+const TRANSACTION_TIMEOUT: Micros = 5_000 * MS;
 
 /// The maximum number of attempts. An attempt is fenced when another worker starts a transaction.
 const MAX_ATTEMPTS: u32 = 8;
 
 /// The base of the randomized backoff, which doubles with each attempt.
-const BACK_OFF: Micros = 50 * MS;
+const BASE_BACKOFF: Micros = 50 * MS;
 
 enum TransactionOutcome {
     Done,
@@ -30,7 +30,7 @@ enum TransactionOutcome {
 impl World {
     /// Takes over the transactional ID and checks the precondition against the end of the topic.
     pub(super) fn begin_transaction(&mut self, mut transaction: Transaction) {
-        if let Some(until) = self.stale_until(transaction.pid, CONFIG) {
+        if let Some(until) = self.stale_until(transaction.pid, CONFIG_SLOT) {
             return self.send(until, Message::To(transaction.pid, ProcessMessage::Begin(transaction)));
         }
         self.epoch += 1;
@@ -53,29 +53,29 @@ impl World {
 
     /// Handles a commit that has reached the coordinator.
     pub(super) fn commit(&mut self, mut transaction: Transaction) {
-        let no_leader_until = self.leaderless_until[CONFIG].max(self.unwritable_until(transaction.pid, CONFIG));
+        let no_leader_until = self.leaderless_until[CONFIG_SLOT].max(self.unwritable_until(transaction.pid, CONFIG_SLOT));
         if no_leader_until > self.now {
             return self.send(no_leader_until, Message::Commit(transaction));
         }
         let fenced = transaction.epoch != self.epoch && self.switches.transaction();
-        if fenced || self.now - transaction.started_at > TIMEOUT {
+        if fenced || self.now - transaction.started_at > TRANSACTION_TIMEOUT {
             self.stats.fenced += 1;
             if transaction.attempt == MAX_ATTEMPTS {
                 return self.finish_transaction(&transaction, TransactionOutcome::Failed);
             }
             // Keep the backoff short after the fault phase, so that a late retry cannot disturb the final phases.
-            let doublings = if self.phase.is_faulty() { transaction.attempt } else { 1 };
-            let at = self.arrival_time() + self.rng.u64(0..BACK_OFF << doublings);
+            let doublings = if self.phase.injects_faults() { transaction.attempt } else { 1 };
+            let at = self.arrival_time() + self.rng.u64(0..BASE_BACKOFF << doublings);
             transaction.attempt += 1;
             return self.send(at, Message::To(transaction.pid, ProcessMessage::Begin(transaction)));
         }
         self.stats.transactions += 1;
         match transaction.write {
-            ConditionalWrite::Create(connector) => _ = self.accepted.insert(connector, 0),
-            ConditionalWrite::Put { connector, .. } => *self.accepted.entry(connector).or_default() += 1,
+            ConditionalWrite::Create(connector) => _ = self.accepted_updates.insert(connector, 0),
+            ConditionalWrite::Put { connector, .. } => *self.accepted_updates.entry(connector).or_default() += 1,
             ConditionalWrite::Evict { incarnation, .. } => {
                 self.stats.evictions += 1;
-                self.evicted.insert(incarnation);
+                self.evicted_incarnations.insert(incarnation);
             }
             ConditionalWrite::Tasks { connector, task_set, worker, incarnation, .. } => {
                 self.check_task_set(connector, task_set, worker, incarnation);
@@ -85,10 +85,10 @@ impl World {
         for record in std::mem::take(&mut transaction.records) {
             self.store_record(Record::Config(record));
         }
-        let unknown = self.chance(self.profile.append_failure_rate);
+        let is_response_lost = self.chance(self.profile.append_failure_rate);
         self.finish_transaction(
             &transaction,
-            if unknown { TransactionOutcome::Failed } else { TransactionOutcome::Done },
+            if is_response_lost { TransactionOutcome::Failed } else { TransactionOutcome::Done },
         );
     }
 
@@ -104,8 +104,8 @@ impl World {
                 let at = self.arrival_time();
                 self.send(at, Message::To(pid, ProcessMessage::Event(event)));
             }
-            // Also retry if the writer is not a member now. A late record may restore its membership without the writer
-            // ever reading the eviction.
+            // Retry after a failure, and also if the writer is not a member now. A late record may restore its
+            // membership without the writer ever reading the eviction.
             ConditionalWrite::Tasks { connector, claim, report_number, worker, incarnation, .. }
                 if matches!(outcome, TransactionOutcome::Failed) || !self.true_state.is_member(worker, incarnation) =>
             {
@@ -136,17 +136,17 @@ fn records_to_write(
         }
         ConditionalWrite::Tasks { connector, task_set, worker, incarnation, .. } => {
             let state = true_state.connector(connector);
-            let current =
+            let is_for_current_config =
                 state.config.is_some_and(|(offset, _)| offset == task_set.for_config_offset) && !state.stopped;
-            if switches.owner_check() && !(current && true_state.is_member(worker, incarnation)) {
+            if switches.owner_check() && !(is_for_current_config && true_state.is_member(worker, incarnation)) {
                 return None;
             }
             let written = state.task_set.is_some_and(|(_, stored)| stored == task_set);
             if written { Vec::new() } else { vec![ConfigRecord::Tasks(connector, task_set)] }
         }
         ConditionalWrite::Create(connector) => creation_records(true_state, connector)?,
-        ConditionalWrite::Put { connector, seen, value } => {
-            true_state.connector(connector).config.filter(|(offset, _)| *offset == seen)?;
+        ConditionalWrite::Put { connector, read_offset, value } => {
+            true_state.connector(connector).config.filter(|(offset, _)| *offset == read_offset)?;
             vec![ConfigRecord::Connector(connector, Some(value + 1))]
         }
         ConditionalWrite::Delete(connector) => {

@@ -9,7 +9,7 @@
 
 use std::fmt::Write;
 
-use super::messages::CONFIG;
+use super::messages::CONFIG_SLOT;
 use super::names::{PARTITIONS, UnitNumber, connector_of, partition_of};
 use super::process::Process;
 use super::world::World;
@@ -41,12 +41,12 @@ impl World {
         let local = process.local_time(self.now);
         let report = self.switches.report(plane, local);
         let checker =
-            ReasonChecker { process, plane, leased: process.leases.map(|until| self.now < until), now: local };
-        let (mut wanted, mut waits) = (process.fold.all_wanted().len(), 0);
+            ReasonChecker { process, plane, leased: process.lease_deadlines.map(|until| self.now < until), now: local };
+        let (mut unreported, mut waits) = (process.fold.all_wanted().len(), 0);
         for unit in &report.units {
             let number = self.names.number(&unit.name).unwrap_or_default();
             let task_set = process.fold.wanted(number);
-            wanted -= usize::from(task_set.is_some());
+            unreported -= usize::from(task_set.is_some());
             waits += usize::from(unit.waiting.is_some());
             let is_correct = match task_set {
                 Some(task_set) => checker.is_correct(number, task_set, unit, &|name| self.names.number(name)),
@@ -61,8 +61,8 @@ impl World {
                 ));
             }
         }
-        if wanted > 0 {
-            return Err(format!("the report of w{} is missing {wanted} wanted units", process.worker));
+        if unreported > 0 {
+            return Err(format!("the report of w{} is missing {unreported} wanted units", process.worker));
         }
         self.stats.waits += waits;
         Ok(())
@@ -74,9 +74,9 @@ impl World {
         for process in &self.processes {
             let Some(plane) = &process.plane else { continue };
             let report = self.switches.report(plane, process.local_time(self.now));
-            let (worker, id) = (process.worker, process.generation);
+            let (worker, generation) = (process.worker, process.generation);
             // Writing to a `String` cannot fail.
-            let _ = write!(text, "\n  w{worker}/{id}, incarnation {:?}:", report.own_incarnation.map(|own| own.0));
+            let _ = write!(text, "\n  w{worker}/{generation}, incarnation {:?}:", report.own_incarnation.map(|own| own.0));
             for UnitReport { name, waiting, .. } in &report.units {
                 if let Some(waiting) = waiting {
                     let _ = write!(text, "\n    {name}: {waiting}");
@@ -126,13 +126,13 @@ impl ReasonChecker<'_> {
     }
 
     fn is_own(&self, unit: UnitNumber) -> bool {
-        self.holder(unit).is_some_and(|id| Some(id) == self.plane.incarnation())
+        self.holder(unit).is_some_and(|holder| Some(holder) == self.plane.incarnation())
     }
 
     /// Returns the unit's holder if that is another worker and still a member.
     fn other_holder(&self, unit: UnitNumber) -> Option<&WorkerId> {
-        let id = self.holder(unit).filter(|_| !self.is_own(unit))?;
-        let member = self.process.fold.members.values().find(|member| member.incarnation == id);
+        let holder = self.holder(unit).filter(|_| !self.is_own(unit))?;
+        let member = self.process.fold.members.values().find(|member| member.incarnation == holder);
         member.map(|member| &member.id)
     }
 
@@ -195,7 +195,7 @@ impl ReasonChecker<'_> {
                 self.is_own(unit) && is_expected_end && self.has_deadline_within(*ms)
             }
             WaitReason::ConfigTopicBehind => {
-                let position = process.positions[CONFIG] as i64;
+                let position = process.positions[CONFIG_SLOT] as i64;
                 let last = if self.is_own(unit) {
                     observations.max_writer_offset
                 } else {
@@ -221,8 +221,8 @@ impl ReasonChecker<'_> {
         self.plane.next_deadline(self.now).is_some_and(|at| at <= self.now.plus(ms))
     }
 
-    /// Returns whether `unit` may prevent `other` from starting for task set `task_set`. Both must belong to the same
-    /// connector.
+    /// Returns whether `unit` may still be running for a set older than `task_set`, and so may prevent `other`, another
+    /// unit of the same connector, from starting.
     fn may_block(&self, unit: UnitNumber, other: UnitNumber, task_set: i64) -> bool {
         let is_contested = self.process.observations.contested.get(&unit).is_some_and(|ends| self.now < *ends.end());
         let runs_older_set = self.process.running.get(&unit).is_some_and(|running| running.task_set < task_set);

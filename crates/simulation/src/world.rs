@@ -37,33 +37,33 @@ pub(super) struct World {
     /// The last record of each unit.
     pub(super) ownership_records: BTreeMap<UnitNumber, OwnershipRecord>,
     pub(super) processes: Vec<Process>,
-    /// The number of processes started so far.
-    pub(super) generations: u64,
-    /// The number of status writes by running units so far.
-    pub(super) unit_status_writes: u64,
+    /// The generation of the process that was started last. Each start increments it.
+    pub(super) last_generation: u64,
+    /// The ID of the next status write by a running unit.
+    pub(super) next_status_write_id: u64,
     /// The clocks of the workers' machines.
     pub(super) clocks: Vec<Clock>,
     /// Whether each worker should be running, by worker number.
-    pub(super) workers: Vec<bool>,
+    pub(super) should_run: Vec<bool>,
     /// The producer epoch of the shared transactional ID, which increases with each takeover.
     pub(super) epoch: u64,
     /// The number of tasks that each connector needs, as determined by its external system.
     pub(super) desired_tasks: BTreeMap<usize, u32>,
     /// The number of accepted configuration updates of each connector since its creation.
-    pub(super) accepted: BTreeMap<usize, u64>,
-    /// The time until which each partition has no leader.
+    pub(super) accepted_updates: BTreeMap<usize, u64>,
+    /// The time until which each partition has no leader, indexed by slot (see [`SLOTS`]).
     pub(super) leaderless_until: [Micros; SLOTS],
     /// The time until which each `(from, to)` link between workers is cut.
-    pub(super) cuts: BTreeMap<(usize, usize), Micros>,
+    pub(super) cut_until: BTreeMap<(usize, usize), Micros>,
     pub(super) phase: Phase,
     /// When a control plane last performed an externally visible action.
     pub(super) last_action_at: Micros,
-    /// The units that were started or stopped since the last change, with their number of starts.
+    /// The units that were started or stopped since the deliberate change that follows healing, with their number of
+    /// starts.
     pub(super) affected_units: BTreeMap<UnitNumber, u32>,
-    /// Incarnations that were evicted.
-    pub(super) evicted: BTreeSet<Incarnation>,
+    pub(super) evicted_incarnations: BTreeSet<Incarnation>,
     /// Incarnations that have ended, even if a late record has made them members again.
-    pub(super) ended: BTreeSet<Incarnation>,
+    pub(super) ended_incarnations: BTreeSet<Incarnation>,
     pub(super) stats: SimulationStats,
     pub(super) history: Option<EventLog>,
     /// The first violation.
@@ -71,7 +71,7 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, setup: SimulationSetup, switches: RuleSwitches, history: bool) -> Self {
+    pub(super) fn new(seed: u64, setup: SimulationSetup, switches: RuleSwitches, logs_events: bool) -> Self {
         let mut rng = fastrand::Rng::with_seed(seed);
         let profile = FaultProfile::random(&mut rng, &setup);
         // One extra clock for the worker that may join after healing.
@@ -91,22 +91,22 @@ impl World {
             true_state: ConfigState::default(),
             ownership_records: BTreeMap::new(),
             processes,
-            generations: 0,
-            unit_status_writes: 0,
+            last_generation: 0,
+            next_status_write_id: 0,
             clocks,
-            workers: vec![true; setup.workers],
+            should_run: vec![true; setup.workers],
             epoch: 0,
             desired_tasks: BTreeMap::new(),
-            accepted: BTreeMap::new(),
+            accepted_updates: BTreeMap::new(),
             leaderless_until: [0; SLOTS],
-            cuts: BTreeMap::new(),
+            cut_until: BTreeMap::new(),
             phase: Phase::Faults,
             last_action_at: 0,
             affected_units: BTreeMap::new(),
-            evicted: BTreeSet::new(),
-            ended: BTreeSet::new(),
+            evicted_incarnations: BTreeSet::new(),
+            ended_incarnations: BTreeSet::new(),
             stats: SimulationStats::default(),
-            history: history.then(EventLog::default),
+            history: logs_events.then(EventLog::default),
             failure: None,
         }
     }
@@ -140,7 +140,7 @@ impl World {
 
     /// Returns true with the given probability during the fault phase, and false afterwards.
     pub(super) fn chance(&mut self, per_thousand: u32) -> bool {
-        self.phase.is_faulty() && self.rng.u32(0..1000) < per_thousand
+        self.phase.injects_faults() && self.rng.u32(0..1000) < per_thousand
     }
 
     /// Returns a random arrival time for a message that is sent now.
@@ -164,6 +164,6 @@ impl World {
 
     /// Returns whether messages from one worker to the other are currently dropped.
     pub(super) fn is_cut(&self, from: usize, to: usize) -> bool {
-        self.cuts.get(&(from, to)).is_some_and(|until| *until > self.now)
+        self.cut_until.get(&(from, to)).is_some_and(|until| *until > self.now)
     }
 }

@@ -47,11 +47,14 @@ pub(super) struct Stats {
     /// Requests that were delegated, but took effect through the requester's own write.
     fallbacks: u64,
     rejected: u64,
+    /// Requests whose client was told that the outcome is unknown.
     unknown: u64,
     crashes: u64,
     freezes: u64,
+    /// Aborted transactions.
     aborted: u64,
     unknown_commits: u64,
+    /// Records removed by compaction.
     compacted: u64,
 }
 
@@ -89,13 +92,13 @@ impl fmt::Display for Stats {
 
 /// Runs consecutive seeds until one ends in a failure that `is_relevant` accepts.
 pub(super) fn run_many(
-    first: u64,
-    seeds: u64,
+    first_seed: u64,
+    seed_count: u64,
     threads: usize,
     options: Options,
     is_relevant: impl Fn(&Violation) -> bool + Sync,
 ) -> (Stats, Result<(), (u64, Violation)>) {
-    search(first, seeds, threads, Stats::add, |seed| {
+    search(first_seed, seed_count, threads, Stats::add, |seed| {
         let world = World::run(seed, options, None);
         (world.stats.take(), world.failure.take().filter(&is_relevant))
     })

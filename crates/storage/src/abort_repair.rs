@@ -1,6 +1,7 @@
 //! Repairs the config topic after aborted transactions. Java workers without exactly-once support read aborted records
-//! as if they had been committed. If the last record of a key was aborted, the last committed value is appended again.
-//! The offset topic needs a simpler repair, which runs only when the topics are handed back to Java workers.
+//! as if they had been committed. So if the last record of a key was aborted, the repair appends the last committed
+//! value again. The offset topic needs a simpler repair, which runs only when the topics are handed back, that is,
+//! prepared for Java workers to use again.
 //!
 //! Writes never wait for a repair. The repair runs in the background shortly after a transaction may have been aborted,
 //! and once more when the topic is handed back. Appending a connector's `commit-` record again creates a new generation
@@ -41,14 +42,14 @@ pub(super) const INITIAL_SCAN_DELAY: Duration = Duration::from_secs(1);
 /// Minimum time between a completed scan and the next one.
 pub(super) const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Limits how long the broker delays an empty fetch response. Only an empty response shows that the reader has passed a
-/// transaction marker at the end of the topic.
+/// Limits how long the broker delays an empty fetch response. If the topic ends with a transaction marker, a scan has
+/// to wait for such a response to learn that it has passed the marker.
 const FETCH_WAIT: (&str, &str) = ("fetch.wait.max.ms", "40");
 
 /// A scan fails if it makes no progress for this long.
 const SCAN_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Replaces the offset of a record that is not in the partition that its key hashes to. Offsets in different partitions
+/// The stand-in offset of a record that is not in the partition that its key hashes to. Offsets in different partitions
 /// cannot be compared, so such a record is treated as the oldest.
 const MISPLACED_OFFSET: i64 = -1;
 
@@ -84,12 +85,12 @@ impl AbortRepairer {
             loop {
                 tokio::time::sleep(wait).await;
                 match self.repair(SCAN_STALL_TIMEOUT).await {
-                    Ok(records) => {
-                        if records > 0 {
+                    Ok(record_count) => {
+                        if record_count > 0 {
                             let topic = self.log.topic();
                             tracing::info!(
                                 topic,
-                                records,
+                                records = record_count,
                                 "rewrote committed records that aborted records were hiding from Java workers"
                             );
                         }
@@ -97,7 +98,8 @@ impl AbortRepairer {
                     }
                     Err(CheckedWriteError::Rejected(ConcurrentWrite)) => {}
                     Err(error) => {
-                        let (should_warn, topic) = (warnings.allows(true), self.log.topic());
+                        let is_retriable = true;
+                        let (should_warn, topic) = (warnings.allows(is_retriable), self.log.topic());
                         warn_or_debug!(should_warn, topic, %error, "cannot scan for aborted records; retrying");
                     }
                 }
@@ -120,7 +122,8 @@ impl AbortRepairer {
         let check = move |state: &ClusterState| {
             if state.last_change_end() > end { Err(ConcurrentWrite) } else { Ok(records.clone()) }
         };
-        self.writes.put(&self.log, false, check).await.map(|_| count)
+        let acquires_transactional_id = false;
+        self.writes.put(&self.log, acquires_transactional_id, check).await.map(|_| count)
     }
 
     pub async fn scan_topic(&self, stall_timeout: Duration) -> Result<TopicScan, LogError> {
@@ -224,20 +227,22 @@ impl TopicScan {
     /// Returns the aborted records that are the last record of their key, in key order. Member and write lock records
     /// are excluded: Java ignores them, and repeating a member record would look as if the worker had joined again.
     pub fn aborted_last_records(&self) -> impl Iterator<Item = (&Bytes, &ConsumerRecord)> {
-        let is_last = |key: &Bytes, uncommitted_record: &ConsumerRecord| {
+        let is_aborted = |key: &Bytes, uncommitted_record: &ConsumerRecord| {
             self.committed.get(key).is_none_or(|committed| committed.offset < uncommitted_record.offset)
         };
         self.uncommitted.iter().filter(move |(key, uncommitted_record)| {
-            is_last(key, uncommitted_record) && !is_write_lock_key(key) && !is_member_key(key)
+            is_aborted(key, uncommitted_record) && !is_write_lock_key(key) && !is_member_key(key)
         })
     }
 
     /// Returns the records to append so that the last record of every key holds the committed value.
     ///
-    /// If a connector record or commit record is affected, the connector, all its tasks and the commit are rewritten in
-    /// that order. A commit applies only to the task records written since the previous commit, and Java ignores a
-    /// commit that it reads before the connector. The remaining records follow in the order in which they were
-    /// committed.
+    /// If a `connector-NAME` or `commit-NAME` record is affected, the connector record, all its task records and the
+    /// commit record are rewritten, in that order. The task records are needed because a commit record applies only
+    /// those written since the previous one. The connector comes first because Java ignores a commit record that
+    /// precedes it.
+    ///
+    /// The remaining records follow in the order in which they were committed.
     pub fn repair_records(&self, topic: &str) -> Vec<ProducerRecord> {
         let connectors_to_rewrite: BTreeSet<String> = self
             .aborted_last_records()

@@ -93,6 +93,7 @@ pub(super) struct Inner {
     pub members: BTreeMap<Arc<str>, Arc<MemberEntry>>,
     pub write_lock_queue: WriteLockQueue,
     pub next_offset: i64,
+    /// See [`ClusterState::last_change_end`].
     pub last_change_end: i64,
 }
 
@@ -141,12 +142,13 @@ impl ClusterState {
         self.inner.task_sets.get(name).map(|set| set.commit_offset)
     }
 
-    /// Returns whether the task set with commit offset `set` can belong to the current connector, rather than to a
-    /// deleted connector with the same name. `set` is `None` if it was not recorded, as in records written by Java.
-    pub fn belongs_to_current_connector(&self, name: &str, set: Option<i64>) -> bool {
+    /// Returns whether the task set that was committed at `commit_offset` can belong to the current connector, rather
+    /// than to a deleted connector with the same name. The offset is `None` if it was not recorded, as in records
+    /// written by Java.
+    pub fn belongs_to_current_connector(&self, name: &str, commit_offset: Option<i64>) -> bool {
         self.task_set(name)
             .and_then(|current| current.predecessor_commit)
-            .is_none_or(|predecessor| set > Some(predecessor))
+            .is_none_or(|predecessor| commit_offset > Some(predecessor))
     }
 
     /// Returns whether `configs` must be written. That is the case if they differ from the current task configs, or if
@@ -187,7 +189,7 @@ impl ClusterState {
         self.task_set(name).is_some_and(|set| fenced_offset < Some(set.commit_offset))
     }
 
-    /// Returns the connector's last restart request. Callers must ignore a request that predates their own incarnation.
+    /// Returns the connector's last restart request. A worker must ignore a request that was written before it joined.
     pub fn restart(&self, name: &str) -> Option<&WithOffset<RestartRequest>> {
         self.inner.restarts.get(name)
     }

@@ -133,18 +133,21 @@ impl Committer {
         }
     }
 
-    /// Commits the batch in one transaction, together with newly queued and delegated writes. If the topic rejects a
-    /// record, retries the writes one by one.
+    /// Commits the batch in one transaction, together with newly queued and delegated writes. If the brokers reject a
+    /// record, drops the delegated writes and retries the others one by one, so that one bad write does not fail the
+    /// rest.
     async fn commit(&mut self, batch: &mut Vec<QueuedWrite>) -> Vec<WriteOutcome> {
-        match self.commit_batch(batch, true).await {
+        let accepts_more = true;
+        match self.commit_batch(batch, accepts_more).await {
             Ok(outcomes) => outcomes,
             Err(CheckedWriteError::NotWritten(LogError::Backend { error: BackendError::Rejected(_), .. }))
                 if self.delegated_writes.discard_pending() || batch.len() > 1 =>
             {
+                let accepts_more = false;
                 let mut outcomes = Vec::with_capacity(batch.len());
                 for write in std::mem::take(batch) {
                     let mut single_write = vec![write];
-                    match self.commit_batch(&mut single_write, false).await {
+                    match self.commit_batch(&mut single_write, accepts_more).await {
                         Ok(outcome) => outcomes.extend(outcome),
                         Err(error) => outcomes.push(WriteOutcome::Failed(error)),
                     }

@@ -95,7 +95,7 @@ impl Fingerprint {
 pub struct Commit {
     /// The number of tasks in the set.
     pub tasks: u32,
-    /// The connector config that the set was generated from. Absent in Java's records.
+    /// The fingerprint of the connector config that the set was generated from. Absent in Java's records.
     pub config: Option<Fingerprint>,
     /// The offset of the last commit of a deleted connector with the same name. Every commit of the current connector
     /// repeats this offset, because compaction keeps only the last commit. Absent in Java's records.
@@ -158,7 +158,7 @@ pub struct MemberRecord {
     pub fence_ms: Option<u64>,
     /// The worker's advertised lease duration in milliseconds, if recorded.
     pub lease_ms: Option<u64>,
-    /// The connector names and aliases that the worker can resolve, if recorded.
+    /// The connector class names and aliases that the worker can resolve, if recorded.
     pub plugins: Option<Arc<BTreeSet<String>>>,
     /// The converter, transformation and predicate names that the worker can resolve, each prefixed with its kind, if
     /// recorded.
@@ -196,8 +196,7 @@ pub enum ConfigRecord {
     LoggerLevel(String, String),
     /// `worker-ID`: a cluster member. A tombstone removes the member.
     Member(String, Option<MemberRecord>),
-    /// `turn-ID`: `true` adds the worker to the write lock queue for the shared transactional id. `false` is a
-    /// tombstone, which removes it.
+    /// `turn-ID`: whether the worker is waiting in the write lock queue. `false` is stored as a tombstone.
     WriteLock(String, bool),
 }
 
@@ -290,8 +289,8 @@ pub(super) fn is_member_key(key: &[u8]) -> bool {
     key.starts_with(WORKER.as_bytes())
 }
 
-/// Returns the connector whose state is changed by a record with this key. Task records change nothing until they are
-/// committed.
+/// Returns the connector whose state is changed by a record with this key. Task records yield `None`, because they
+/// change nothing until their `commit-NAME` record.
 pub(super) fn affected_connector(key: &[u8]) -> Option<String> {
     let key = String::from_utf8_lossy(key);
     let kinds = [TARGET_STATE, CONNECTOR, COMMIT, RESTART];

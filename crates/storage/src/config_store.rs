@@ -93,11 +93,11 @@ pub struct ConfigStep {
     pub liveness: Option<LivenessMessage>,
 }
 
-/// The effect of a batch on the state.
+/// The effect of one batch of records on the state.
 #[derive(Debug, Clone)]
 pub struct ConfigUpdate {
     /// The state after each record of the batch, in order, so that a subscriber that compares consecutive states misses
-    /// no change. Task records are omitted, because they have no effect until they are committed. May be empty.
+    /// no change. Task records are omitted, because they have no effect until their `commit-NAME` record. May be empty.
     pub steps: Vec<ConfigStep>,
     /// The offset after the batch.
     pub position: i64,
@@ -219,8 +219,8 @@ impl ConfigStore {
 
     /// Returns the current state and position, and a receiver for every later update.
     ///
-    /// A subscriber that stops receiving blocks the reader, so the subscriber must not wait for a write to this store
-    /// between updates.
+    /// A subscriber that stops receiving blocks the reader, and a write waits for the reader. The subscriber must
+    /// therefore not wait for a write to this store between updates.
     pub fn subscribe(&self) -> (ClusterState, i64, mpsc::Receiver<ConfigUpdate>) {
         let mut folded = self.folded.lock();
         let updates = folded.subscribers.add();
@@ -272,13 +272,15 @@ impl ConfigStore {
             }
             Ok(records)
         };
-        self.writes.put(&self.log, false, check).await
+        let acquires_transactional_id = false;
+        self.writes.put(&self.log, acquires_transactional_id, check).await
     }
 
     /// Acquires the transactional id through the write lock queue without writing anything. This verifies that the
     /// worker is authorized, and prepares a writer for the next write.
     pub async fn acquire_transactional_id(&self) -> Result<(), CheckedWriteError<Infallible>> {
-        self.writes.put(&self.log, true, |_| Ok(Vec::new())).await.map(drop)
+        let acquires_transactional_id = true;
+        self.writes.put(&self.log, acquires_transactional_id, |_| Ok(Vec::new())).await.map(drop)
     }
 
     /// Returns the reason why this worker cannot perform checked writes, or `None` if it can or has not tried yet.
@@ -294,11 +296,13 @@ impl ConfigStore {
         victim: (&str, Incarnation),
         reason: &str,
     ) -> Result<(), CheckedWriteError<NotEvicted>> {
-        let evictor = (evictor.0, evictor.1.into());
-        let mut tombstone = config_writes::member_tombstone(victim.0).encode(self.log.topic());
-        tombstone.headers = config_writes::eviction_headers(evictor.0, reason);
-        let evictor = evictor.1.map(|incarnation| (evictor.0.to_owned(), incarnation));
-        let victim = (victim.0.to_owned(), victim.1);
+        let (evictor_id, evictor_incarnation) = evictor;
+        let evictor_incarnation: Option<Incarnation> = evictor_incarnation.into();
+        let (victim_id, victim_incarnation) = victim;
+        let mut tombstone = config_writes::member_tombstone(victim_id).encode(self.log.topic());
+        tombstone.headers = config_writes::eviction_headers(evictor_id, reason);
+        let evictor = evictor_incarnation.map(|incarnation| (evictor_id.to_owned(), incarnation));
+        let victim = (victim_id.to_owned(), victim_incarnation);
         let check = move |state: &ClusterState| {
             let is_current = |(id, incarnation): &(String, Incarnation)| {
                 state.member(id).is_some_and(|entry| entry.incarnation() == *incarnation)
@@ -309,7 +313,8 @@ impl ConfigStore {
                 _ => Ok(vec![tombstone.clone()]),
             }
         };
-        self.writes.put(&self.log, false, check).await.map(|_| ())
+        let acquires_transactional_id = false;
+        self.writes.put(&self.log, acquires_transactional_id, check).await.map(|_| ())
     }
 
     /// Appends a record without a check, waits until it is folded, and returns its offset. If a dead writer's open
@@ -329,7 +334,7 @@ impl ConfigStore {
                         self.take_over(deadline.saturating_duration_since(Instant::now())).await?;
                     }
                 }
-                seen => return seen.map(|()| offset),
+                result => return result.map(|()| offset),
             }
         }
         let remaining = deadline.saturating_duration_since(Instant::now());
@@ -341,9 +346,9 @@ impl ConfigStore {
     /// [`BLOCKED_READER_TIMEOUT`], and returns whether it did. Used by a worker that is waiting for another worker's
     /// record.
     pub async fn release_blocked_readers(&self, timeout: Duration) -> Result<bool, LogError> {
-        let Some(first) = self.blocked_at(timeout).await? else { return Ok(false) };
+        let Some(blocked_offset) = self.blocked_at(timeout).await? else { return Ok(false) };
         tokio::time::sleep(BLOCKED_READER_TIMEOUT).await;
-        if self.blocked_at(timeout).await? != Some(first) {
+        if self.blocked_at(timeout).await? != Some(blocked_offset) {
             return Ok(false);
         }
         self.take_over(timeout).await?;
@@ -393,7 +398,7 @@ impl ConfigStore {
         let topic = self.log.topic().to_owned();
         let check = move |state: &ClusterState| {
             let is_known = |id: &str, incarnation: Incarnation| {
-                members.iter().any(|known| known.0 == id && known.1 == incarnation)
+                members.iter().any(|(known_id, known_incarnation)| known_id == id && *known_incarnation == incarnation)
             };
             match state.members().find(|(id, entry)| !is_known(id, entry.incarnation())) {
                 Some((id, _)) => Err(MembersChanged(id.to_owned())),
@@ -408,16 +413,17 @@ impl ConfigStore {
                 }
             }
         };
-        self.writes.put(&self.log, false, check).await.map(|_| ())
+        let acquires_transactional_id = false;
+        self.writes.put(&self.log, acquires_transactional_id, check).await.map(|_| ())
     }
 
     /// Returns whether another worker that supports delegated writes appears to hold the transactional id, or is next
     /// in line for it.
     fn can_delegate(&self) -> bool {
-        let (state, Some(own)) = (self.snapshot(), self.writer.as_deref()) else { return false };
+        let (state, Some(own_id)) = (self.snapshot(), self.writer.as_deref()) else { return false };
         let queue = state.write_lock_queue();
         let mut others = queue.holder().into_iter().chain(queue.waiting().iter().map(|waiting| &**waiting));
-        let holder = others.find(|worker| *worker != own).and_then(|worker| state.member(worker));
+        let holder = others.find(|worker| *worker != own_id).and_then(|worker| state.member(worker));
         holder.is_some_and(|member| member.record.supports_delegated_writes()) && self.write_denied_reason().is_none()
     }
 

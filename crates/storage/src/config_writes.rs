@@ -55,7 +55,7 @@ pub fn put_tasks(state: &ClusterState, name: &str, configs: Vec<RawConfig>) -> V
 }
 
 /// Sets the target state. Pausing or resuming takes one record, and a plain append is enough unless the connector is
-/// stopped. Stopping also removes the tasks and requires a transaction.
+/// currently stopped. Stopping also removes the tasks and requires a transaction.
 pub fn put_target_state(state: &ClusterState, name: &str, target: TargetState) -> Vec<ConfigRecord> {
     let mut records = if target == TargetState::Stopped { put_tasks(state, name, Vec::new()) } else { Vec::new() };
     records.push(ConfigRecord::TargetState(name.to_owned(), Some(target)));
@@ -90,7 +90,7 @@ pub fn units_to_restart(
 }
 
 /// Returns the record that a worker appends, without a transaction, to join the cluster. Its offset becomes the
-/// incarnation, which identifies this period of membership, and any incarnation in `record` is ignored.
+/// incarnation, which identifies this period of membership. Any incarnation in `record` is ignored.
 pub fn member_joined(worker_id: &str, record: MemberRecord) -> ConfigRecord {
     let record = MemberRecord { state: MemberState::Joined, incarnation: None, settled: false, ..record };
     ConfigRecord::Member(worker_id.to_owned(), Some(record))

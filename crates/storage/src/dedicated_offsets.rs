@@ -40,8 +40,8 @@ type TopicKey = (Props, String);
 type Slot = tokio::sync::Mutex<Weak<TopicOffsetStore>>;
 
 impl DedicatedTopicCache {
-    /// Returns the store for `topic` in the cluster that `client` connects to. Runs `open` if the store is not open yet
-    /// or its log has been lost.
+    /// Returns the store for `topic` in the cluster that `client` connects to. Runs `open` if the store is not open
+    /// yet, or if its log reports data loss.
     pub async fn get(
         &self,
         client: &Props,
@@ -125,21 +125,17 @@ impl OffsetStore for DedicatedOffsetStore {
         connector: &str,
         partitions: &[SourcePartition],
     ) -> Result<Vec<Option<SourceOffset>>, OffsetError> {
-        let dedicated = self.dedicated_store().await?.read(connector, partitions).await?;
-        if dedicated.iter().all(Option::is_some) {
-            return Ok(dedicated);
+        let offsets = self.dedicated_store().await?.read(connector, partitions).await?;
+        if offsets.iter().all(Option::is_some) {
+            return Ok(offsets);
         }
         let worker_offsets = self.worker_offsets.read(connector, partitions).await?;
-        Ok(dedicated
-            .into_iter()
-            .zip(worker_offsets)
-            .map(|(dedicated, worker_offsets)| dedicated.or(worker_offsets))
-            .collect())
+        Ok(offsets.into_iter().zip(worker_offsets).map(|(offset, fallback)| offset.or(fallback)).collect())
     }
 
     async fn all(&self, connector: &str) -> Result<Vec<(SourcePartition, SourceOffset)>, OffsetError> {
         let mut all = self.dedicated_store().await?.all(connector).await?;
-        // A partition that was read from the topic can always be encoded.
+        // The default is never used: a source partition that was read from the topic can always be encoded.
         let canonical_key =
             |(partition, _): &(SourcePartition, SourceOffset)| canonical_bytes(partition).unwrap_or_default();
         let dedicated_keys: HashSet<Bytes> = all.iter().map(canonical_key).collect();
@@ -158,8 +154,8 @@ impl OffsetStore for DedicatedOffsetStore {
             self.delete_from_worker_topic(connector, entries, DELETE_TIMEOUT).await?;
             return dedicated.records(connector, entries).map(Some);
         }
-        let worker_offsets = self.worker_offsets.records_for_transaction(connector, &deletions(entries)).await?;
-        let Some(mut records) = worker_offsets else { return Ok(None) };
+        let worker_topic_records = self.worker_offsets.records_for_transaction(connector, &deletions(entries)).await?;
+        let Some(mut records) = worker_topic_records else { return Ok(None) };
         records.extend(dedicated.records(connector, entries)?);
         Ok(Some(records))
     }

@@ -12,10 +12,10 @@
 //! executed at all. After a timeout the requester takes over the id itself, and cancels the request so that it cannot
 //! be executed after the client has received a response.
 //!
-//! A request is stored in a header of a tombstone for a non-existent member, `worker-ID asks`, so readers of all
-//! versions ignore it. A second tombstone, the closing record, marks the request as executed or cancelled. It has the
-//! same key but does not repeat the request. The next compaction therefore removes the request and any outdated
-//! password in it, just as it removes the connector's older records.
+//! A request is stored in a header of a tombstone with the key `worker-ID asks`. To readers of any version, that looks
+//! like the removal of a member that does not exist, so it changes no state. A second tombstone, the closing record,
+//! marks the request as executed or cancelled. It has the same key but does not repeat the request. The next compaction
+//! therefore removes the request and any outdated password in it, just as it removes the connector's older records.
 
 mod batch;
 mod requester;
@@ -227,7 +227,8 @@ impl DelegatedWrites {
                 return true;
             }
             let DelegatedWrite { connector, version, .. } = &pending_write.request;
-            // Any record about the connector ends the request, even if the transaction later restores the old state.
+            // Any earlier record for the connector in this transaction closes the request, even if a later one restores
+            // the old state.
             let is_executable = pending_write.is_unexpired(now)
                 && state.connector_version(connector) == *version
                 && changed_connectors.insert(connector.clone());
@@ -301,8 +302,8 @@ impl DelegationHandle {
         self.request.closing_record(topic)
     }
 
-    /// Returns whether the request was executed. Its last records may not have been read yet, because a batch can end
-    /// between them.
+    /// Returns whether the request was executed. Its last records may not have been read yet, because a fetched batch
+    /// can end between them.
     pub fn is_written(&self) -> bool {
         let tracker = self.delegated_writes.0.lock();
         tracker
@@ -329,8 +330,8 @@ impl DelegationHandle {
         progress.is_complete.then(|| progress.offsets.clone())
     }
 
-    /// Returns whether the request is resolved in `state`: either all its records have been read, or another record has
-    /// changed the connector.
+    /// Returns whether the outcome of the request is known: either all its records have been read, or `state` shows
+    /// that another record has changed the connector.
     pub fn is_resolved(&self, state: &ClusterState) -> bool {
         let tracker = self.delegated_writes.0.lock();
         let Some(progress) = tracker.own_requests.get(&self.request.id) else { return true };
@@ -391,12 +392,12 @@ mod tests {
         fold(state, &read(config_writes::member_tombstone("nobody").encode(TOPIC), offset - 1)).0
     }
 
-    /// Counts the delegated writes that the lock holder would add to a transaction. `read` is the cluster state that
-    /// the lock holder has read, and `preceding` holds the records that are already in the transaction.
-    fn count_executed(delegated_writes: &DelegatedWrites, read: &ClusterState, preceding: &[ConfigRecord]) -> usize {
+    /// Counts the delegated writes that the lock holder would add to a transaction. `state` is what the lock holder has
+    /// read, and `preceding` holds the records that are already in the transaction.
+    fn count_executed(delegated_writes: &DelegatedWrites, state: &ClusterState, preceding: &[ConfigRecord]) -> usize {
         let preceding: Vec<_> = preceding.iter().map(|record| record.encode(TOPIC)).collect();
         delegated_writes
-            .records_to_execute(read, &preceding, TOPIC, Instant::now())
+            .records_to_execute(state, &preceding, TOPIC, Instant::now())
             .iter()
             .filter(|record| record.value.is_some())
             .count()
@@ -417,12 +418,12 @@ mod tests {
         assert!(DelegatedWrite::decode(&read(delegation, 0)) == Some(request(7, "a")));
 
         let records = request(7, "a").records_to_write(TOPIC);
-        let [written, end] = &records[..] else { panic!("{records:?}") };
+        let [written, closing] = &records[..] else { panic!("{records:?}") };
         let id = [(ByteString::from_static("errand-of"), Some(Bytes::from_static(b"7")))];
-        assert_eq!((&written.headers[..], &end.headers[..]), (&id[..], &id[..]));
+        assert_eq!((&written.headers[..], &closing.headers[..]), (&id[..], &id[..]));
         assert_eq!((&written.key, &written.value), (&plain.key, &plain.value));
         assert_eq!(
-            (&end.key, &end.value),
+            (&closing.key, &closing.value),
             (&key, &None),
             "the closing record must share the request's key so that compaction removes the request"
         );

@@ -150,6 +150,7 @@ impl ConfigLog for Request<'_> {
     async fn append_unchecked(&self, record: ProducerRecord, limit: Duration) -> Result<i64, LogError> {
         self.was_delegated.set(true);
         let offset = self.worker.append(record, self.deadline(limit)).await?;
+        // With an offset of -1, the requester believes that it has already read its own request record.
         Ok(if self.worker.world.has_defect(Defect::RejectionBeforeRequest) { -1 } else { offset })
     }
 
@@ -158,9 +159,9 @@ impl ConfigLog for Request<'_> {
         mut check: impl FnMut(&ClusterState) -> Result<Vec<ConfigRecord>, E> + Send + 'static,
     ) -> WriteResult<E> {
         let world = &self.worker.world;
-        let (rejected, rejections) = mpsc::channel();
+        let (rejection_sender, rejections) = mpsc::channel();
         let check = Box::new(move |state: &ClusterState| {
-            let records = check(state).map_err(|rejection| rejected.send(rejection)).ok()?;
+            let records = check(state).map_err(|rejection| rejection_sender.send(rejection)).ok()?;
             Some(records.iter().map(|record| record.encode(TOPIC)).collect())
         });
         let reply = Rc::new(RefCell::new(None));

@@ -35,7 +35,7 @@ struct Task {
     future: Pin<Box<dyn Future<Output = ()>>>,
 }
 
-/// Runs tasks that wait for one thing at a time: they must not join or select futures.
+/// Runs tasks in virtual time. Each task may wait for only one thing at a time, so it must not join or select futures.
 #[derive(Default)]
 pub(super) struct Executor {
     now: Cell<Micros>,
@@ -68,7 +68,8 @@ impl Executor {
 
     /// Waits until `condition` holds. Returns `false` if the deadline comes first.
     pub(super) async fn wait(&self, deadline: Micros, condition: impl Fn() -> bool) -> bool {
-        poll_fn(|_| if condition() { Poll::Ready(true) } else { self.suspend(deadline, true).map(|()| false) }).await
+        let wakeup = Wakeup { at: deadline, on_notify: true };
+        poll_fn(|_| if condition() { Poll::Ready(true) } else { self.suspend(wakeup).map(|()| false) }).await
     }
 
     pub(super) async fn sleep(&self, duration: Micros) {
@@ -76,14 +77,14 @@ impl Executor {
     }
 
     pub(super) async fn sleep_until(&self, deadline: Micros) {
-        poll_fn(|_| self.suspend(deadline, false)).await;
+        poll_fn(|_| self.suspend(Wakeup { at: deadline, on_notify: false })).await;
     }
 
-    fn suspend(&self, at: Micros, on_notify: bool) -> Poll<()> {
-        if self.now() >= at {
+    fn suspend(&self, wakeup: Wakeup) -> Poll<()> {
+        if self.now() >= wakeup.at {
             return Poll::Ready(());
         }
-        self.wakeup.set(Wakeup { at, on_notify });
+        self.wakeup.set(wakeup);
         Poll::Pending
     }
 

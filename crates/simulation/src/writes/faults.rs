@@ -21,19 +21,19 @@ pub(super) struct FaultRates {
     pub(super) loss: f64,
     /// A message is delayed by up to two seconds.
     pub(super) delay: f64,
-    /// The brokers reject an append or abort a transaction instead of committing it.
+    /// The brokers reject an append, or abort a transaction instead of committing it.
     pub(super) rejection: f64,
     /// A reader stalls for up to ten seconds while the rest of its process keeps running.
     pub(super) reader_stall: f64,
     /// A fetch returns at most three offsets.
     pub(super) small_fetch: f64,
     /// The longest extra delay of every append and every commit. It widens the races between them.
-    pub(super) slow_writes: Micros,
+    pub(super) max_write_delay: Micros,
 }
 
 impl FaultRates {
     pub(super) fn random(rng: &mut Rng) -> Self {
-        let slow_writes = [0, 30, 150][rng.usize(0..3)] * MS;
+        let max_write_delay = [0, 30, 150][rng.usize(0..3)] * MS;
         let mut up_to = |max: f64| if rng.bool() { rng.f64() * max } else { 0.0 };
         FaultRates {
             crash: up_to(0.004),
@@ -45,7 +45,7 @@ impl FaultRates {
             rejection: up_to(0.1),
             reader_stall: up_to(0.01),
             small_fetch: up_to(1.0),
-            slow_writes,
+            max_write_delay,
         }
     }
 }

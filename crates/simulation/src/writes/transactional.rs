@@ -26,6 +26,9 @@ use crate::clock::{MS, Micros};
 /// The time limit for one batch, including retries.
 const BATCH_TIMEOUT: Micros = 5_000 * MS;
 
+/// The result of a batch that had nothing to write.
+const NO_OFFSETS: Range<i64> = 0..0;
+
 #[derive(Clone, Copy)]
 struct Lock {
     epoch: Epoch,
@@ -119,7 +122,7 @@ impl Writer<'_> {
             None => {
                 world.executor.sleep(world.random(0..150 * MS)).await;
                 if self.unconfirmed.is_none() && self.needs_no_lock().await {
-                    return Some(0..0);
+                    return Some(NO_OFFSETS);
                 }
                 let epoch = worker.call(deadline, |world| world.broker.borrow_mut().take_lock(world.now())).await?;
                 worker.trace(|| format!("has taken the write lock with epoch {epoch}"));
@@ -133,6 +136,7 @@ impl Writer<'_> {
                 transaction = self.build_transaction();
             }
         }
+        // Read to the end if the state may be outdated, or to confirm that there is really nothing to write.
         if transaction.records.is_empty() {
             worker.read_to_end(deadline).await.ok()?;
             if let Some(offsets) = self.resolve_unconfirmed() {
@@ -141,7 +145,7 @@ impl Writer<'_> {
             self.unconfirmed = None;
             transaction = self.build_transaction();
         }
-        if transaction.records.is_empty() { Some(0..0) } else { self.write(lock.epoch, transaction).await }
+        if transaction.records.is_empty() { Some(NO_OFFSETS) } else { self.write(lock.epoch, transaction).await }
     }
 
     fn take_queued(&mut self) {
@@ -198,7 +202,7 @@ impl Writer<'_> {
     async fn write(&mut self, epoch: Epoch, transaction: Transaction) -> Option<Range<i64>> {
         let (worker, world) = (self.worker, &self.worker.world);
         let Transaction { records, requests } = transaction;
-        let own_records = self.checked.counts.iter().flatten().sum();
+        let own_record_count = self.checked.counts.iter().flatten().sum();
         let send = move |world: &World| {
             let offsets = world.broker.borrow_mut().send(epoch, records, world.now())?;
             world.trace_records(&format!("epoch {epoch} sends"), offsets.clone());
@@ -207,7 +211,7 @@ impl Writer<'_> {
         let offsets = worker.call(self.deadline, send).await.flatten()?;
         world.executor.sleep(world.write_delay()).await;
         let sent = offsets.clone();
-        if worker.call(self.deadline, move |world| commit(world, epoch, sent, &requests, own_records)).await
+        if worker.call(self.deadline, move |world| commit(world, epoch, sent, &requests, own_record_count)).await
             == Some(true)
         {
             return Some(offsets);
@@ -232,7 +236,7 @@ fn commit(
     epoch: Epoch,
     offsets: Range<i64>,
     requests: &[Option<RequestId>],
-    own_records: usize,
+    own_record_count: usize,
 ) -> bool {
     let mut broker = world.broker.borrow_mut();
     if world.chance(world.faults.get().rejection) {
@@ -244,7 +248,7 @@ fn commit(
         return false;
     }
     let mut first = offsets.start;
-    for (requests, is_delegated) in [(&requests[..own_records], false), (&requests[own_records..], true)] {
+    for (requests, is_delegated) in [(&requests[..own_record_count], false), (&requests[own_record_count..], true)] {
         for group in requests.chunk_by(|a, b| a == b) {
             let end = first + group.len() as i64;
             if let Some(request) = group[0] {

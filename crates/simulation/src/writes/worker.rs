@@ -50,8 +50,8 @@ pub(super) struct Worker {
     last_append_at: Cell<Micros>,
 }
 
-pub(super) fn timed_out(what: &'static str) -> LogError {
-    LogError::Timeout { topic: TOPIC.into(), operation: what, timeout: Duration::ZERO }
+pub(super) fn timed_out(operation: &'static str) -> LogError {
+    LogError::Timeout { topic: TOPIC.into(), operation, timeout: Duration::ZERO }
 }
 
 impl Worker {
@@ -164,16 +164,16 @@ impl Worker {
         deadline: Micros,
         handler: impl FnOnce(&World) -> T + 'static,
     ) -> Option<T> {
-        // The outer option is set when the call ends. A lost message ends it with a connection error.
+        // `None` while the call is in flight. `Some(None)` stands for a connection error after a lost message.
         let response = Rc::new(RefCell::new(None));
-        let (world, sender) = (self.world.clone(), response.clone());
+        let (world, response_slot) = (self.world.clone(), response.clone());
         self.world.executor.spawn(async move {
             let is_delivered = || !world.chance(world.faults.get().loss);
             world.executor.sleep_until(arrival).await;
             let result = is_delivered().then(|| handler(&world));
             world.executor.notify();
             world.executor.sleep(world.latency()).await;
-            sender.replace(Some(result.filter(|_| is_delivered())));
+            response_slot.replace(Some(result.filter(|_| is_delivered())));
             world.executor.notify();
         });
         self.world.executor.wait(deadline, || response.borrow().is_some()).await;

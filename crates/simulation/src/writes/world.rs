@@ -91,7 +91,7 @@ impl World {
 
     async fn script(self: Rc<Self>) {
         self.generate_load().await;
-        self.faults.take();
+        self.faults.set(FaultRates::default());
         self.trace(|| "-- no more faults".into());
         let last_freeze_end = self.workers.borrow().iter().map(|worker| worker.process.frozen_until.get()).max();
         self.executor.sleep_until(last_freeze_end.unwrap_or_default().max(self.now()) + RECOVERY_TIME).await;
@@ -102,8 +102,8 @@ impl World {
     async fn generate_load(&self) {
         let connector_count = self.random(1..CONNECTORS.len() as u64 + 1);
         let longest_gap = [10, 60, 300][self.random(0..3) as usize] * MS;
-        // Some runs never stop or pause a connector, because a deletion restores the initial state only if the
-        // connector has never had a target state.
+        // Each run uses only the first 2, 5 or 7 operations of the match below, so some runs never stop or pause a
+        // connector. Only then does a deletion restore the initial state.
         let operation_kinds = [2, 5, 7][self.random(0..3) as usize];
         for _ in 0..ACTIONS {
             self.executor.sleep(self.random(0..longest_gap)).await;
@@ -195,7 +195,7 @@ impl World {
 
     /// The extra delay of an append or a commit.
     pub(super) fn write_delay(&self) -> Micros {
-        self.random(0..self.faults.get().slow_writes + 1)
+        self.random(0..self.faults.get().max_write_delay + 1)
     }
 
     pub(super) fn trace(&self, event: impl FnOnce() -> String) {
