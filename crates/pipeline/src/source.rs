@@ -44,24 +44,27 @@ use idle::idle_deadline;
 use polled::PolledBatch;
 
 /// The delay before records are offered again to a disconnected writer.
-const SEND_RETRY: Duration = Duration::from_millis(100);
+const SEND_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The delay before retrying to acquire the transactional id or to find the dead letter topic when the brokers do not
 /// respond.
-const STARTUP_RETRY: Duration = Duration::from_millis(500);
+const STARTUP_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// How long to wait for the outcome of pending offset writes before acquiring the transactional id again. Such a write
-/// normally takes milliseconds.
+/// How long a starting task waits for open transactions in its offsets topic to end, which normally takes milliseconds.
+/// After a timeout, it acquires its transactional id again and retries.
 const OPEN_TRANSACTIONS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time limit for a failed task to abort its transaction.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The delay after a retriable error from `poll`.
-const POLL_RETRY: Duration = Duration::from_millis(100);
+const POLL_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How much longer a batch may spend in a remote chain once the task must stop.
 const FINAL_CONVERT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The `panicked` argument for a task whose callbacks may still be called.
+const NOT_PANICKED: bool = false;
 
 /// Runs a source task. The fields are its dependencies.
 pub struct SourceTaskRunner {
@@ -163,7 +166,7 @@ impl SourceTaskRunner {
     ///
     /// A transactional task first acquires its transactional id, which fences the previous run, and then resumes after
     /// everything committed under that id. An attempt is cancelled when the lease expires, because it would fence
-    /// another worker that may now own the task.
+    /// another worker that may now hold the task.
     async fn prepare_offsets(&mut self) -> Result<bool, Failure> {
         let phase = self.control.phase.clone();
         loop {
@@ -197,7 +200,7 @@ impl SourceTaskRunner {
                     if phase.stall_reasons.begin(StallCause::Brokers, &reason) {
                         tracing::warn!(reason, "the task cannot start yet; retrying");
                     }
-                    sleep(STARTUP_RETRY).await;
+                    sleep(STARTUP_RETRY_DELAY).await;
                 }
                 // A non-transactional task starts anyway. It fails later only if it tries to read an offset.
                 Err(_) if self.transactions.is_none() => break,
@@ -209,8 +212,8 @@ impl SourceTaskRunner {
     }
 
     /// Creates the dead letter topic if it does not exist. Returns `false` if the task must stop. If creation fails,
-    /// the task still starts and the first dead letter waits for the topic, since a source without bad records never
-    /// needs it.
+    /// the task still starts, since a source without bad records never needs the topic. The first dead letter then
+    /// waits for it.
     async fn ensure_dead_letter_topic(&mut self) -> Result<bool, Failure> {
         let SourceTaskRunner { queue: Some(queue), control, delivery, .. } = self else { return Ok(true) };
         let phase = control.phase.clone();
@@ -220,7 +223,7 @@ impl SourceTaskRunner {
                 Some(Ok(())) => break,
                 Some(Err(error)) if error.is_retriable() => {
                     phase.stall_reasons.begin(StallCause::Brokers, &error.to_string());
-                    sleep(STARTUP_RETRY).await;
+                    sleep(STARTUP_RETRY_DELAY).await;
                 }
                 Some(Err(error)) => {
                     tracing::warn!(
@@ -257,7 +260,7 @@ impl SourceTaskRunner {
                 _ = self.delivery.changed(), if paused => {
                     self.delivery.process_acks_and_send()?;
                 }
-                _ = sleep(SEND_RETRY), if paused && !self.delivery.is_idle() => {
+                _ = sleep(SEND_RETRY_DELAY), if paused && !self.delivery.is_idle() => {
                     self.delivery.process_acks_and_send()?;
                 }
             }
@@ -282,7 +285,7 @@ impl SourceTaskRunner {
             }
             tokio::select! {
                 _ = self.delivery.changed() => {}
-                _ = sleep(SEND_RETRY) => {}
+                _ = sleep(SEND_RETRY_DELAY) => {}
                 _ = self.control.wait_for_change(Directive::Run) => return Ok(false),
             }
         }
@@ -317,7 +320,7 @@ impl SourceTaskRunner {
             self.enter(Phase::Send);
             tokio::select! {
                 _ = self.delivery.changed() => {}
-                _ = sleep(SEND_RETRY) => {}
+                _ = sleep(SEND_RETRY_DELAY) => {}
                 _ = self.control.wait_for_change(current) => {}
             }
         }
@@ -337,9 +340,10 @@ impl SourceTaskRunner {
             tracing::warn!(%error, "failed to write offsets and too many records are waiting for them; polling is \
                                     paused until the write succeeds");
         }
+        // If no offset was written, nothing has been freed, so wait before the caller tries again.
         if !matches!(flushed, Ok(1..)) {
             tokio::select! {
-                _ = sleep(SEND_RETRY) => {}
+                _ = sleep(SEND_RETRY_DELAY) => {}
                 _ = self.control.wait_for_change(Directive::Run) => {}
             }
         }
@@ -358,7 +362,7 @@ impl SourceTaskRunner {
                 self.enter(Phase::Idle);
                 self.control.record_retry(Phase::Poll, &error);
                 tokio::select! {
-                    _ = sleep(POLL_RETRY) => {}
+                    _ = sleep(POLL_RETRY_DELAY) => {}
                     _ = self.control.wait_for_change(Directive::Run) => {}
                 }
                 Ok(PolledBatch::default())
@@ -405,12 +409,12 @@ impl SourceTaskRunner {
             return Ok(());
         };
         let queue = self.queue.as_ref().map(|queue| queue.topic().clone());
-        let new_topics = self.creation.new_topics(topics(&batch, queue.as_deref()));
+        let new_topics = self.creation.new_topics(data_topics(&batch, queue.as_deref()));
         if !new_topics.is_empty() && !Box::pin(self.create_topics(&new_topics)).await? {
             self.delivery.mark_batch_discarded();
             return Ok(());
         }
-        self.topics.record_usage(topics(&batch, queue.as_deref()));
+        self.topics.record_usage(data_topics(&batch, queue.as_deref()));
         self.enter(Phase::Send);
         self.metrics.set_active_records(0);
         match retained {
@@ -419,8 +423,8 @@ impl SourceTaskRunner {
         }
     }
 
-    /// Converts records for Kafka. Returns `None` if the task must stop and the records were not converted in time or
-    /// may not be sent.
+    /// Converts records for Kafka. Returns `None` only while the task is stopping: either the conversion did not finish
+    /// in time, or the records may no longer be sent.
     async fn convert(&mut self, records: Vec<SourceRecord>) -> Result<Option<Vec<Option<OutgoingRecord>>>, Failure> {
         let converted = match &mut self.converter {
             Chain::Local(local) if self.errors.is_disabled() => Some(local.convert(records, &self.control.phase)?),
@@ -458,8 +462,8 @@ impl SourceTaskRunner {
         }
     }
 
-    /// Ensures that these topics exist. Returns `false` if the task must stop and they were not created in time, or if
-    /// nothing may be sent.
+    /// Ensures that these topics exist. Returns `false` only while the task is stopping: either the topics were not
+    /// created in time, or records may no longer be sent.
     async fn create_topics(&mut self, topics: &[String]) -> Result<bool, Failure> {
         let SourceTaskRunner { creation, control, delivery, .. } = self;
         let phase = control.phase.clone();
@@ -485,8 +489,8 @@ impl SourceTaskRunner {
         Ok(self.wait_until_running().await? || self.may_send_while_stopping().await)
     }
 
-    /// Converts records with per-record error handling or in a remote chain. Returns `None` if the task must stop and
-    /// the conversion did not finish in time or was waiting for a retry.
+    /// Converts records with per-record error handling or in a remote chain. Returns `None` only while the task is
+    /// stopping: either the conversion did not finish in time, or a record was waiting for a retry.
     async fn convert_each(
         &mut self,
         mut records: Vec<SourceRecord>,
@@ -502,6 +506,7 @@ impl SourceTaskRunner {
                 return Ok(Some(converted));
             };
             let record = &records[converted.len()];
+            // A source record has no partition index, so its index in the batch alone identifies it.
             let decision = self.errors.decide(&mut attempts, (0, converted.len() as i64), &record_error);
             resume = matches!(decision, ErrorAction::Retry(_));
             match decision {
@@ -530,8 +535,8 @@ impl SourceTaskRunner {
         }
     }
 
-    /// Waits until a record is due for a retry, while servicing in-flight records. A directive change ends the wait.
-    /// Returns `false` if the task must stop.
+    /// Waits until a record is due for a retry, while processing acknowledgements and resending failed records. A
+    /// directive change ends the wait. Returns `false` if the task must stop.
     async fn wait_to_retry(&mut self, retry_at: Instant) -> Result<bool, Failure> {
         self.enter(Phase::Idle);
         while self.control.directive() == Directive::Run && Instant::now() < retry_at {
@@ -543,7 +548,7 @@ impl SourceTaskRunner {
                 _ = self.delivery.changed(), if has_in_flight => {
                     self.delivery.process_acks_and_send()?;
                 }
-                _ = sleep(SEND_RETRY), if has_in_flight => {
+                _ = sleep(SEND_RETRY_DELAY), if has_in_flight => {
                     self.delivery.process_acks_and_send()?;
                 }
             }
@@ -566,12 +571,12 @@ impl SourceTaskRunner {
         loop {
             let has_in_flight = !delivery.is_idle();
             // Use one timer for the earlier deadline, because each timer makes the future larger.
-            let wake_at = if has_in_flight { deadline.min(Instant::now() + SEND_RETRY) } else { deadline };
+            let wake_at = if has_in_flight { deadline.min(Instant::now() + SEND_RETRY_DELAY) } else { deadline };
             let result = tokio::select! {
                 biased;
-                _ = directive_changed(control, delivery, Directive::Run) => return,
-                // This branch can resend records, which requires a lease. The select is biased, so `directive_changed`
-                // is polled first and returns if the lease has expired.
+                _ = wait_for_directive_change(control, delivery, Directive::Run) => return,
+                // This branch can resend records, which requires a lease. The select is biased, so
+                // `wait_for_directive_change` is polled first and returns if the lease has expired.
                 _ = sleep_until(wake_at) => {
                     if Instant::now() >= deadline { return } else { delivery.process_acks_and_send() }
                 }
@@ -623,7 +628,7 @@ impl SourceTaskRunner {
         loop {
             // These records must not join a transaction that the task has already ended, because it may be aborted.
             if self.delivery.is_transaction_end_pending() {
-                self.commit_final(false).await;
+                self.commit_final(NOT_PANICKED).await;
                 if self.delivery.is_transaction_end_pending() || !self.may_send_while_stopping().await {
                     self.delivery.mark_batch_discarded();
                     return Ok(true);
@@ -697,7 +702,7 @@ impl SourceTaskRunner {
                 return Ok(());
             }
             // Commit even if a record failed, because the records before it were sent.
-            self.commit_final(false).await;
+            self.commit_final(NOT_PANICKED).await;
             sent?;
         }
     }
@@ -705,7 +710,7 @@ impl SourceTaskRunner {
     async fn commit_final(&mut self, panicked: bool) {
         let deadline = match self.control.directive() {
             Directive::Stop { deadline, .. } => deadline,
-            // The task failed while suspended. Commit nothing, since another worker may own the task by now.
+            // The task failed while suspended. Commit nothing, since another worker may hold the task by now.
             Directive::Suspend => return,
             Directive::Run | Directive::Pause | Directive::TargetStopped => Instant::now() + self.flush_timeout,
         };
@@ -748,8 +753,8 @@ impl SourceTaskRunner {
                 return None;
             }
             // An earlier failure is returned again here. It has already been reported, and the offsets of the records
-            // acknowledged before it can still be committed. Half of the remaining time is reserved for writing the
-            // offsets of the delivered records.
+            // acknowledged before it can still be committed. Half of the remaining time is reserved for writing those
+            // offsets.
             let all_acked = tokio::select! {
                 biased;
                 _ = self.control.wait_until_commits_forbidden() => continue,
@@ -768,7 +773,7 @@ impl SourceTaskRunner {
 
 /// Returns the topics of a batch, excluding the dead letter topic, which is created separately and is not tracked as
 /// one of the source's topics.
-fn topics<'a>(batch: &'a [Option<OutgoingRecord>], queue: Option<&'a str>) -> impl Iterator<Item = &'a str> {
+fn data_topics<'a>(batch: &'a [Option<OutgoingRecord>], queue: Option<&'a str>) -> impl Iterator<Item = &'a str> {
     let topics = batch.iter().flatten().map(|outgoing| &*outgoing.record.topic);
     topics.filter(move |topic| queue != Some(*topic))
 }
@@ -791,17 +796,17 @@ async fn convert_remotely(
     result.transpose()
 }
 
-/// Waits until the directive differs from `current`. The lease timer is used only while there are unacknowledged
-/// records, which must be removed from the client's queue as soon as the lease expires.
-async fn directive_changed(control: &mut Control, delivery: &Delivery, current: Directive) {
+/// Waits until the directive differs from `current`. A timer for the lease expiry is set only while there are
+/// unacknowledged records, which must be removed from the client's queue as soon as the lease expires.
+async fn wait_for_directive_change(control: &mut Control, delivery: &Delivery, current: Directive) {
     match delivery.is_idle() {
         true => control.wait_for_change_while_idle(current).await,
         false => control.wait_for_change(current).await,
     }
 }
 
-/// Awaits `work` without a timeout while servicing in-flight records. Returns `None`, dropping `work`, if the task must
-/// stop.
+/// Awaits `work` without a timeout, while processing acknowledgements and resending failed records. Returns `None`,
+/// dropping `work`, if the task must stop.
 async fn await_while_delivering<T>(
     control: &mut Control,
     delivery: &Delivery,
@@ -821,9 +826,9 @@ async fn await_while_delivering<T>(
             biased;
             output = &mut work => return Ok(Some(output)),
             failure = delivery.wait_for_lost_transaction() => return Err(failure),
-            _ = directive_changed(control, delivery, current) => {}
+            _ = wait_for_directive_change(control, delivery, current) => {}
             _ = delivery.wait_for_work(), if has_in_flight => drop(delivery.process_acks_and_send()?),
-            _ = sleep(SEND_RETRY), if has_in_flight => drop(delivery.process_acks_and_send()?),
+            _ = sleep(SEND_RETRY_DELAY), if has_in_flight => drop(delivery.process_acks_and_send()?),
         }
     }
 }

@@ -2,8 +2,9 @@
 //!
 //! The task's runner (the loop that drives it) reports when each stall reason starts and ends, and publishes its phase,
 //! which identifies the current callback. Nothing is tracked per record. [`stall`] reduces this to at most one cause.
-//! Causes that cannot be determined are not reported: a `poll` that does not return, or a silent broker, looks the same
-//! whether there is no data or something has hung.
+//!
+//! A long `poll` or a read that returns nothing is not reported, because it looks the same whether there is no data or
+//! something has hung.
 
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -127,7 +128,7 @@ impl StallThresholds {
     }
 }
 
-/// Returns the stall to report, if any has exceeded its threshold. The runner has been in `phase` since `since`, and
+/// Returns the stall to report, if any has exceeded its threshold. `since` is when the runner entered `phase`, and
 /// `reasons` are the stall reasons that it has reported.
 pub fn stall(
     (phase, since): (Phase, Instant),

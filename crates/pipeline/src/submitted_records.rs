@@ -28,20 +28,20 @@ pub struct SubmissionId {
 
 #[derive(Debug)]
 struct PartitionSlot {
-    name: SourcePartition,
+    source_partition: SourcePartition,
     /// The records after the acknowledged prefix, each with its acknowledgement flag and source offset.
     window: VecDeque<(bool, SourceOffset)>,
-    /// The ordinal of the first record in the window.
+    /// The ordinal of the first record in the window, which is also the length of the acknowledged prefix.
     first_ordinal: u64,
     /// The offset of the last record in the acknowledged prefix.
-    acknowledged: Option<SourceOffset>,
+    prefix_offset: Option<SourceOffset>,
     /// The number of leading records whose offsets are durable.
-    durable: u64,
+    durable_count: u64,
 }
 
 impl PartitionSlot {
     fn is_done(&self) -> bool {
-        self.window.is_empty() && self.durable == self.first_ordinal
+        self.window.is_empty() && self.durable_count == self.first_ordinal
     }
 }
 
@@ -64,8 +64,8 @@ impl Committable {
 #[derive(Debug, Default)]
 pub struct SubmittedRecords {
     partitions: Vec<PartitionSlot>,
-    /// Slots by source partition content. Rarely consulted, because a task has few partitions and almost every record
-    /// carries the same `Arc` as the previous one.
+    /// Slots by source partition content. Rarely consulted, because almost every record carries the same `Arc` as the
+    /// previous one and is matched through `last_slot`.
     by_content: HashMap<String, u32>,
     /// The slot of the most recently submitted record.
     last_slot: Option<u32>,
@@ -76,7 +76,7 @@ pub struct SubmittedRecords {
 impl SubmittedRecords {
     /// Registers a record. Must be called in send order.
     pub fn submit(&mut self, partition: &SourcePartition, offset: SourceOffset) -> SubmissionId {
-        let index = self.index_of(partition);
+        let index = self.find_or_assign_slot(partition);
         let entry = &mut self.partitions[index as usize];
         entry.window.push_back((false, offset));
         SubmissionId { partition: index, ordinal: entry.first_ordinal + entry.window.len() as u64 - 1 }
@@ -87,7 +87,7 @@ impl SubmittedRecords {
         let partition = &self.partitions[submission_id.partition as usize];
         let index = submission_id.ordinal.checked_sub(partition.first_ordinal)?;
         let (_, offset) = partition.window.get(index as usize)?;
-        Some((&*partition.name, &**offset))
+        Some((&*partition.source_partition, &**offset))
     }
 
     /// Marks a record as stored in Kafka. Each record must be acknowledged only once.
@@ -95,13 +95,13 @@ impl SubmittedRecords {
         let partition = &mut self.partitions[submission_id.partition as usize];
         if submission_id.ordinal == partition.first_ordinal {
             // The common case: acknowledgements arrive in send order.
-            partition.acknowledged = partition.window.pop_front().map(|(_, offset)| offset);
+            partition.prefix_offset = partition.window.pop_front().map(|(_, offset)| offset);
             partition.first_ordinal += 1;
         } else {
             partition.window[(submission_id.ordinal - partition.first_ordinal) as usize].0 = true;
         }
         while let Some((true, _)) = partition.window.front() {
-            partition.acknowledged = partition.window.pop_front().map(|(_, offset)| offset);
+            partition.prefix_offset = partition.window.pop_front().map(|(_, offset)| offset);
             partition.first_ordinal += 1;
         }
     }
@@ -111,10 +111,10 @@ impl SubmittedRecords {
     pub fn committable(&self) -> Committable {
         let mut result = Committable::default();
         for (index, partition) in self.partitions.iter().enumerate() {
-            if let Some(offset) = &partition.acknowledged
-                && partition.first_ordinal > partition.durable
+            if let Some(offset) = &partition.prefix_offset
+                && partition.first_ordinal > partition.durable_count
             {
-                result.offsets.push((partition.name.clone(), Some(offset.clone())));
+                result.offsets.push((partition.source_partition.clone(), Some(offset.clone())));
                 result.covered.push((index as u32, partition.first_ordinal));
             }
         }
@@ -125,12 +125,12 @@ impl SubmittedRecords {
     pub fn mark_durable(&mut self, written: &Committable) {
         for (index, covered) in &written.covered {
             let partition = &mut self.partitions[*index as usize];
-            if *covered <= partition.durable {
+            if *covered <= partition.durable_count {
                 continue;
             }
-            partition.durable = *covered;
+            partition.durable_count = *covered;
             if partition.is_done() {
-                self.by_content.remove(&content_key(&partition.name));
+                self.by_content.remove(&content_key(&partition.source_partition));
                 self.free.push(*index);
                 self.last_slot = self.last_slot.filter(|last| last != index);
             }
@@ -139,12 +139,12 @@ impl SubmittedRecords {
 
     /// Returns whether the offset of a submitted record is durable.
     pub fn is_durable(&self, submission_id: SubmissionId) -> bool {
-        submission_id.ordinal < self.partitions[submission_id.partition as usize].durable
+        submission_id.ordinal < self.partitions[submission_id.partition as usize].durable_count
     }
 
-    fn index_of(&mut self, partition: &SourcePartition) -> u32 {
+    fn find_or_assign_slot(&mut self, partition: &SourcePartition) -> u32 {
         if let Some(last) = self.last_slot
-            && Arc::ptr_eq(&self.partitions[last as usize].name, partition)
+            && Arc::ptr_eq(&self.partitions[last as usize].source_partition, partition)
         {
             return last;
         }
@@ -152,17 +152,17 @@ impl SubmittedRecords {
         let index = *self.by_content.entry(content_key(partition)).or_insert_with(|| {
             free.pop().unwrap_or_else(|| {
                 partitions.push(PartitionSlot {
-                    name: partition.clone(),
+                    source_partition: partition.clone(),
                     window: VecDeque::new(),
                     first_ordinal: 0,
-                    acknowledged: None,
-                    durable: 0,
+                    prefix_offset: None,
+                    durable_count: 0,
                 });
                 (partitions.len() - 1) as u32
             })
         });
         // Keep this `Arc`, since the next record probably carries the same one and can then be matched by pointer.
-        self.partitions[index as usize].name = partition.clone();
+        self.partitions[index as usize].source_partition = partition.clone();
         self.last_slot = Some(index);
         index
     }
@@ -280,8 +280,15 @@ mod tests {
     /// A reference model with the same rules that keeps every record.
     #[derive(Default)]
     struct ReferenceModel {
-        /// Per record: source partition, position, acknowledged flag and durable flag.
-        records: Vec<(usize, i64, bool, bool)>,
+        records: Vec<ModelRecord>,
+    }
+
+    struct ModelRecord {
+        /// The source partition.
+        file: usize,
+        position: i64,
+        is_acknowledged: bool,
+        is_durable: bool,
     }
 
     impl ReferenceModel {
@@ -289,16 +296,16 @@ mod tests {
         fn committable(&self) -> Vec<(String, i64)> {
             let mut found = Vec::new();
             for file in 0..4 {
-                let file_records = self.records.iter().filter(|record| record.0 == file);
-                let last = file_records.take_while(|record| record.2).last();
-                found.extend(last.filter(|record| !record.3).map(|record| (file.to_string(), record.1)));
+                let file_records = self.records.iter().filter(|record| record.file == file);
+                let last = file_records.take_while(|record| record.is_acknowledged).last();
+                found.extend(last.filter(|record| !record.is_durable).map(|record| (file.to_string(), record.position)));
             }
             found
         }
 
-        fn durable(&mut self, written: &[(String, i64)]) {
+        fn mark_durable(&mut self, written: &[(String, i64)]) {
             for record in &mut self.records {
-                record.3 |= written.iter().any(|(file, at)| *file == record.0.to_string() && record.1 <= *at);
+                record.is_durable |= written.iter().any(|(file, at)| *file == record.file.to_string() && record.position <= *at);
             }
         }
     }
@@ -334,25 +341,25 @@ mod tests {
                         in_flight.push(ids.len());
                         let position = ids.len() as i64;
                         ids.push(records.submit(&partition(&file.to_string()), offset(position)));
-                        model.records.push((file, position, false, false));
+                        model.records.push(ModelRecord { file, position, is_acknowledged: false, is_durable: false });
                     }
                     Step::Acknowledge(which) if !in_flight.is_empty() => {
                         let index = in_flight.remove(which % in_flight.len());
                         records.acknowledge(ids[index]);
-                        model.records[index].2 = true;
+                        model.records[index].is_acknowledged = true;
                     }
                     Step::Acknowledge(_) => {}
                     Step::ReadCommittable => taken = Some((records.committable(), model.committable())),
                     Step::MarkDurable => if let Some((written, expected)) = taken.take() {
                         records.mark_durable(&written);
-                        model.durable(&expected);
+                        model.mark_durable(&expected);
                     },
                 }
                 let mut found = committable(&records);
                 found.sort();
                 prop_assert_eq!(found, model.committable());
                 for (submission_id, record) in ids.iter().zip(&model.records) {
-                    prop_assert_eq!(records.is_durable(*submission_id), record.3);
+                    prop_assert_eq!(records.is_durable(*submission_id), record.is_durable);
                 }
                 prop_assert!(ids.iter().all(|submission_id| submission_id.partition < 4));
             }
@@ -365,21 +372,21 @@ mod tests {
         #[test]
         fn never_commits_past_a_gap(
             order in Just((0..60usize).collect::<Vec<_>>()).prop_shuffle(),
-            split in 1..4usize
+            file_count in 1..4usize
         ) {
             let mut records = SubmittedRecords::default();
-            let files: Vec<_> = (0..split).map(|index| partition(&index.to_string())).collect();
-            let ids: Vec<_> = (0..60).map(|n| records.submit(&files[n % split], offset(n as i64))).collect();
+            let files: Vec<_> = (0..file_count).map(|index| partition(&index.to_string())).collect();
+            let ids: Vec<_> = (0..60).map(|n| records.submit(&files[n % file_count], offset(n as i64))).collect();
             let mut acknowledged = [false; 60];
             for index in order {
                 records.acknowledge(ids[index]);
                 acknowledged[index] = true;
                 for (name, position) in committable(&records) {
                     let file: usize = name.parse().unwrap();
-                    prop_assert!((0..=position as usize).filter(|n| n % split == file).all(|n| acknowledged[n]));
+                    prop_assert!((0..=position as usize).filter(|n| n % file_count == file).all(|n| acknowledged[n]));
                 }
             }
-            prop_assert_eq!(committable(&records).len(), split);
+            prop_assert_eq!(committable(&records).len(), file_count);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Delivers immediate acknowledgements to a source task, identifying records by the order in which the task returned
-//! them.
+//! Tells a source task that Kafka has stored its records, without waiting for their offsets to be written. Records are
+//! numbered from zero, in the order in which the task returned them.
 //!
 //! Record numbers are keyed by [`SubmissionId`], which does not change when a record is resent. This state is not
 //! created for tasks that do not want acknowledgements.
@@ -29,7 +29,7 @@ pub struct TaskAcks {
     /// Acknowledgements not yet reported to the task.
     pending_acks: Vec<(u64, RecordMetadata)>,
     /// Skipped records not yet reported to the task.
-    left_out: Vec<u64>,
+    pending_skips: Vec<u64>,
     /// The size of the stored records whose acknowledgements are deferred.
     deferred_bytes: u64,
 }
@@ -43,12 +43,13 @@ impl TaskAcks {
             next_number: 0,
             numbers: HashMap::new(),
             pending_acks: Vec::new(),
-            left_out: Vec::new(),
+            pending_skips: Vec::new(),
             deferred_bytes: 0,
         }
     }
 
-    /// Assigns a number to the next record. `submission_id` is `None` if the record was dropped.
+    /// Assigns a number to the next record. `submission_id` is `None` if the record is not sent, for example because a
+    /// transformation dropped it.
     pub fn register(&mut self, submission_id: Option<SubmissionId>) {
         self.numbers.extend(submission_id.map(|submission_id| (submission_id, self.next_number)));
         self.next_number += 1;
@@ -61,7 +62,7 @@ impl TaskAcks {
 
     /// Records that an in-flight record was skipped.
     pub fn mark_skipped(&mut self, submission_id: SubmissionId) {
-        self.left_out.extend(self.numbers.remove(&submission_id));
+        self.pending_skips.extend(self.numbers.remove(&submission_id));
     }
 
     /// Accounts for stored records whose acknowledgements will be reported later.
@@ -76,23 +77,23 @@ impl TaskAcks {
 
     /// Returns the number of unreported acknowledgements.
     pub fn unreported_count(&self) -> usize {
-        self.pending_acks.len() + self.left_out.len()
+        self.pending_acks.len() + self.pending_skips.len()
     }
 
     /// Reports all pending acknowledgements and skipped records to the task.
     pub fn notify(&mut self) {
         self.deferred_bytes = 0;
-        let TaskAcks { task, pending_acks, left_out, .. } = self;
+        let TaskAcks { task, pending_acks, pending_skips, .. } = self;
         pending_acks.sort_unstable_by_key(|(number, _)| *number);
-        left_out.sort_unstable();
+        pending_skips.sort_unstable();
         if !pending_acks.is_empty() {
             catch_plugin_panic(|| task.acknowledged(pending_acks));
         }
-        if !left_out.is_empty() {
-            catch_plugin_panic(|| task.left_out(left_out));
+        if !pending_skips.is_empty() {
+            catch_plugin_panic(|| task.left_out(pending_skips));
         }
         pending_acks.clear();
-        left_out.clear();
+        pending_skips.clear();
     }
 }
 

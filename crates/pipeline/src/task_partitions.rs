@@ -58,18 +58,18 @@ fn compile_full_match(pattern: &str) -> Result<Regex> {
 pub struct PartitionSelector {
     topics: TopicSubscription,
     task: u32,
-    tasks: u32,
+    task_count: u32,
 }
 
 impl PartitionSelector {
-    /// Creates the selector for task `task` out of `tasks`.
-    pub fn new(topics: TopicSubscription, task: u32, tasks: u32) -> PartitionSelector {
-        PartitionSelector { topics, task, tasks: tasks.max(1) }
+    /// Creates the selector for task `task` out of `task_count`.
+    pub fn new(topics: TopicSubscription, task: u32, task_count: u32) -> PartitionSelector {
+        PartitionSelector { topics, task, task_count: task_count.max(1) }
     }
 
     /// Returns whether the connector has only one task.
     pub(super) fn is_single_task(&self) -> bool {
-        self.tasks == 1
+        self.task_count == 1
     }
 
     /// Returns the topic names, unless a pattern is used.
@@ -90,7 +90,7 @@ impl PartitionSelector {
 
     /// Returns whether this partition is assigned to this task, whether or not it exists yet.
     pub(super) fn owns(&self, partition: &TopicPartition) -> bool {
-        self.selects(&partition.topic) && task_of(&partition.topic, partition.partition, self.tasks) == self.task
+        self.selects(&partition.topic) && task_of(&partition.topic, partition.partition, self.task_count) == self.task
     }
 
     /// Returns this task's partitions among the discovered topics.
@@ -116,7 +116,7 @@ impl PartitionSelector {
             let should_report = found.is_empty() && self.task == 0;
             return should_report.then(|| "no topic matches topics.regex; it must match the whole name".to_owned());
         };
-        let should_report = |name: &&str| !found.contains_key(*name) && task_of(name, 0, self.tasks) == self.task;
+        let should_report = |name: &&str| !found.contains_key(*name) && task_of(name, 0, self.task_count) == self.task;
         let missing: Vec<&str> = names.iter().map(String::as_str).filter(should_report).collect();
         (!missing.is_empty()).then(|| {
             format!("no topic is named {}, or the worker lacks permission to describe it", missing.join(" or "))
@@ -127,12 +127,12 @@ impl PartitionSelector {
 /// Returns the task that reads a partition. A topic's partitions are assigned round-robin, starting at a task that
 /// depends on the topic name. The hash is 64-bit FNV-1a over the UTF-8 name and must never change. Otherwise, during an
 /// upgrade, tasks on old and new workers would read the same partitions.
-pub(super) fn task_of(topic: &str, partition: i32, tasks: u32) -> u32 {
+pub(super) fn task_of(topic: &str, partition: i32, task_count: u32) -> u32 {
     let hash = topic
         .bytes()
         .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
     // Partition numbers are never negative.
-    (hash.wrapping_add(partition as u64) % u64::from(tasks)) as u32
+    (hash.wrapping_add(partition as u64) % u64::from(task_count)) as u32
 }
 
 #[cfg(test)]

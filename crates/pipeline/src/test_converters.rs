@@ -27,9 +27,16 @@ pub(super) fn converters() -> Converters {
     Converters { key: Box::new(StubConverter), value: Box::new(StubConverter), header: Box::new(StubConverter) }
 }
 
-/// A remote chain that passes a batch through unchanged once it is notified.
+/// A remote chain that holds each batch until the test releases it, and then passes it through unchanged.
 #[derive(Clone, Default)]
-pub(super) struct GatedChain(pub Arc<Notify>);
+pub(super) struct GatedChain(Arc<Notify>);
+
+impl GatedChain {
+    /// Lets the waiting batch through, or the next one if none is waiting.
+    pub(super) fn release_batch(&self) {
+        self.0.notify_one();
+    }
+}
 
 #[async_trait]
 impl RemoteChain for GatedChain {
@@ -61,7 +68,7 @@ impl RemoteChain for GatedChain {
     }
 }
 
-/// A remote chain that rejects its second record a given number of times.
+/// A remote chain that accepts one record and then fails a given number of times, with a retriable error.
 #[derive(Clone, Default)]
 pub(super) struct RejectingChain(Arc<Mutex<RejectionState>>);
 

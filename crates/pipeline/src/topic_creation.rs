@@ -24,15 +24,15 @@ pub struct TopicCreation(Option<Box<TopicCreator>>);
 
 struct TopicCreator {
     admin: Arc<dyn TopicAdmin>,
-    describe: Box<dyn Fn(&str) -> NewTopic + Send + Sync>,
+    settings_for: Box<dyn Fn(&str) -> NewTopic + Send + Sync>,
     /// Topics that are known to exist.
     known: HashSet<String>,
 }
 
 impl TopicCreation {
-    /// Creates missing topics with the settings that `describe` returns.
-    pub fn new(admin: Arc<dyn TopicAdmin>, describe: impl Fn(&str) -> NewTopic + Send + Sync + 'static) -> Self {
-        TopicCreation(Some(Box::new(TopicCreator { admin, describe: Box::new(describe), known: HashSet::new() })))
+    /// Creates missing topics with the settings that `settings_for` returns.
+    pub fn new(admin: Arc<dyn TopicAdmin>, settings_for: impl Fn(&str) -> NewTopic + Send + Sync + 'static) -> Self {
+        TopicCreation(Some(Box::new(TopicCreator { admin, settings_for: Box::new(settings_for), known: HashSet::new() })))
     }
 
     /// Creates no topics, leaving it to the brokers' auto-creation, if enabled.
@@ -71,7 +71,7 @@ impl TopicCreation {
             if found.contains_key(name) {
                 continue;
             }
-            let topic = (creator.describe)(name);
+            let topic = (creator.settings_for)(name);
             creator.admin.create_topic(&topic).await?;
             let NewTopic { partitions, replication_factor, config, .. } = &topic;
             tracing::info!(topic = name, partitions, replication_factor, ?config, "created a missing topic");
@@ -141,6 +141,7 @@ mod tests {
         assert!(tokio::time::timeout(60 * SECOND, creation.create(&topics, &phase)).await.is_err());
         let found = phase.stall_reasons.list();
         assert!(found.len() == 1 && found[0].cause == StallCause::Brokers, "{found:?}");
+        // A count of 0 clears the fault, so the error is never used.
         faults.fail_requests(Request::Topics, 0, BackendError::Purged);
         let failure = creation.create(&topics, &phase).await.unwrap_err();
         assert!(failure.message.contains("topic t cannot have 0 partitions"), "{failure:?}");

@@ -37,7 +37,7 @@ pub struct TopicTracker {
 #[derive(Clone)]
 struct TopicReporter {
     report: Arc<dyn Fn(Vec<String>) + Send + Sync>,
-    /// Counts the active topic resets of all connectors.
+    /// How often the list of active topics was reset, for any connector.
     resets: Arc<AtomicU64>,
 }
 

@@ -27,7 +27,8 @@ enum TransactionState {
     Idle,
     /// Accepting records, since the given time.
     Open(Instant),
-    /// Ending. Holds the start time, or `None` for a transaction that contains only offsets.
+    /// Accepting no more records, because a commit or abort is in progress. Holds the start time, or `None` for a
+    /// transaction that contains only offsets.
     Ending(Option<Instant>),
 }
 
@@ -117,9 +118,12 @@ impl Transaction {
         self.records += records;
     }
 
-    /// Stops accepting records so that the transaction can end. Returns `false` if it cannot end here, because the
-    /// writer has not accepted all of its records (`unsent_count` is not 0) or more may follow. A transaction whose
-    /// interval has elapsed accepts the rest of its batch but no further batch.
+    /// Stops accepting records so that the transaction can end. Returns `false` if it cannot end here:
+    ///
+    /// * The writer has not accepted all of its records (`unsent_count` is not 0). An interval-based transaction is
+    ///   then marked to end, so that it accepts the rest of its batch but no further batch.
+    /// * The task defines the boundaries and has not requested an end.
+    /// * The transaction is already ending.
     pub(super) fn try_close(&mut self, unsent_count: usize) -> bool {
         let is_complete = unsent_count == 0 && self.can_end();
         self.state = match self.state {

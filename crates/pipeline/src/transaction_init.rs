@@ -42,9 +42,9 @@ impl InitTransactionsError {
         InitTransactionsError { reason: error.to_string(), is_transient: is_lost || error.is_retriable() }
     }
 
-    /// Creates the error for a transactional writer that was rejected by the task's delivery, the component that sends
-    /// the task's records to Kafka. The error is permanent if the delivery was revoked, because a retry would only
-    /// fence the task's new owner.
+    /// Creates the error for a failure to install the transactional writer in the task's delivery, the component that
+    /// sends its records to Kafka. The error is permanent if the delivery was revoked, because a retry would only fence
+    /// the task's new holder.
     pub(super) fn from_delivery_error(error: &BackendError) -> Self {
         InitTransactionsError { reason: error.to_string(), is_transient: !matches!(error, BackendError::Revoked) }
     }

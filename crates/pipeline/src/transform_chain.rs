@@ -100,7 +100,8 @@ impl TransformChain {
         self.apply_from(0, record)
     }
 
-    /// Resumes the saved record at the step that failed. Returns `None` if no record is saved.
+    /// Resumes the saved record at the step that failed. The outer `None` means that no record is saved, and the rest
+    /// is as for `apply`.
     pub(super) fn resume_saved(&mut self) -> Option<std::result::Result<Option<Record>, ChainError>> {
         let (first, record) = *self.saved.take()?;
         Some(self.apply_from(first, record))
@@ -135,11 +136,11 @@ impl TransformChain {
 impl TransformStep {
     /// Transforms the record in place if the step applies to it. Returns `false` if the record is dropped.
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {
-        if self.applies_to(record)? { self.transformation.apply_to(record) } else { Ok(true) }
+        if self.selects(record)? { self.transformation.apply_to(record) } else { Ok(true) }
     }
 
     /// Returns whether the transformation applies to this record.
-    fn applies_to(&mut self, record: &Record) -> Result<bool> {
+    fn selects(&mut self, record: &Record) -> Result<bool> {
         match &mut self.predicate {
             Some(predicate) => Ok(predicate.test(record)? != self.negate),
             None => Ok(true),

@@ -20,7 +20,7 @@ pub(super) struct StartOffsets {
     pub(super) committed: Offsets,
     /// Offsets chosen by `auto.offset.reset`.
     pub(super) reset: Offsets,
-    /// Whether `reset` holds end offsets, which advance over time.
+    /// Whether `reset` holds end offsets (`auto.offset.reset=latest`), which would be different at the next start.
     pub(super) at_end: bool,
 }
 
@@ -29,7 +29,8 @@ pub(super) struct StartOffsets {
 pub(super) struct SinkProgress {
     /// The offset after the last record accepted by `put`. The keys are the open partitions.
     current: Offsets,
-    /// The committed offset, or the offset where reading started. Earlier records need no commit.
+    /// The offset before which no record needs a commit, and to which a failed flush rewinds. This is the last
+    /// committed offset, or the offset where reading started or was repositioned. It can differ from `group_offsets`.
     committed: Offsets,
     /// The group's offsets as last fetched or committed.
     group_offsets: Offsets,
@@ -40,8 +41,8 @@ pub(super) struct SinkProgress {
     /// Offsets that the task has allowed to be committed but that are not committed yet. Some tasks return each offset
     /// only once.
     allowed: Offsets,
-    /// Partitions that were repositioned since their last commit. The group's offset may be past the records about to
-    /// be delivered.
+    /// Partitions whose new position still has to be committed: after a rewind, a reset, or a start at the end of the
+    /// log. Until then, a restart could skip the records about to be delivered.
     repositioned: BTreeSet<TopicPartition>,
     /// Partitions that the task has paused.
     paused: BTreeSet<TopicPartition>,
@@ -204,7 +205,8 @@ impl SinkProgress {
             if is_allowed {
                 self.allowed.remove(&partition);
             }
-            // The task may also have rewound since then, in which case the new position still has to be committed.
+            // The task may also have rewound since then. In that case none of these conditions holds, and the new
+            // position still has to be committed.
             if is_allowed || !self.repositioned.contains(&partition) || self.committed.get(&partition) == Some(&offset)
             {
                 self.repositioned.remove(&partition);
@@ -245,7 +247,7 @@ impl SinkProgress {
         &self.topics
     }
 
-    /// The offsets that the group should have.
+    /// Returns the offsets that the group should have.
     pub(super) fn group_offsets(&self) -> &Offsets {
         &self.group_offsets
     }
@@ -262,7 +264,7 @@ impl SinkProgress {
             let (actual, is_from_task) = actual.unzip();
             match (actual, expected) {
                 (None, Some(expected)) => _ = changes.lost.insert(partition, expected),
-                // The deleted topic's offset is gone.
+                // The group has no offset. If the topic was recreated, the deleted topic's offset is therefore gone.
                 (None, None) => _ = self.recreated.remove(&partition),
                 (Some(_), _) if actual == expected => {}
                 (Some(actual), _) if self.may_be_own_commit(&partition, actual) => {
@@ -316,7 +318,7 @@ impl SinkProgress {
         }
     }
 
-    /// Applies a rewind requested by the task. Returns `false` if the partition is not open.
+    /// Applies a rewind, which may also move the position forward. Returns `false` if the partition is not open.
     pub(super) fn rewind(&mut self, partition: &TopicPartition, offset: i64) -> bool {
         if !self.is_open(partition) {
             return false;
@@ -326,10 +328,11 @@ impl SinkProgress {
         true
     }
 
-    /// Moves the position to `offset`. Moving backward also lowers the committed offset, so that redelivered records
-    /// are committed again. Moving forward raises it only if nothing is uncommitted. Raising it matters for a task that
-    /// manages its own offsets and skips ahead: a failed flush rewinds to the committed offset, and must not deliver
-    /// the skipped records.
+    /// Moves the position to `offset`. This also affects `committed`:
+    ///
+    /// * Moving before it lowers it, so that redelivered records are committed again.
+    /// * Moving forward raises it, but only if nothing is uncommitted. A task that manages its own offsets may skip
+    ///   ahead. A failed flush rewinds to `committed`, and must not deliver the skipped records.
     fn set_position(&mut self, partition: &TopicPartition, offset: i64) {
         let is_flushed = self.current.get(partition) == self.committed.get(partition);
         let can_skip_forward = is_flushed && !self.repositioned.contains(partition);
@@ -411,6 +414,7 @@ mod tests {
         list.iter().map(|(topic, partition, offset)| (topic_partition(topic, *partition), *offset)).collect()
     }
 
+    /// Builds a discovery result from (name, topic id, partition count).
     fn found(topics: &[(&str, u128, i32)]) -> DiscoveredTopics {
         topics
             .iter()
@@ -418,17 +422,23 @@ mod tests {
             .collect()
     }
 
-    fn all(found: &DiscoveredTopics) -> BTreeSet<TopicPartition> {
+    fn all_partitions(found: &DiscoveredTopics) -> BTreeSet<TopicPartition> {
         found
             .iter()
             .flat_map(|(topic, it)| (0..it.partitions).map(|partition| topic_partition(topic, partition)))
             .collect()
     }
 
-    /// Returns a progress with all partitions of these topics open at offset 0.
+    /// Returns a group offset that does not carry the commit marker of a sink task.
+    fn unmarked_offset(offset: i64) -> Option<(i64, bool)> {
+        let is_from_task = false;
+        Some((offset, is_from_task))
+    }
+
+    /// Returns a tracker in which all partitions of these topics are open at offset 0. Topics are given as for `found`.
     fn progress_reading(topics: &[(&str, u128, i32)]) -> SinkProgress {
         let (mut progress, found) = (SinkProgress::default(), found(topics));
-        let assigned = all(&found);
+        let assigned = all_partitions(&found);
         progress.update_topics(found, &assigned);
         let reset = progress.unopened(&assigned).into_iter().map(|partition| (partition, 0)).collect();
         progress.open_partitions(StartOffsets { reset, ..StartOffsets::default() });
@@ -439,7 +449,7 @@ mod tests {
     fn recreated_topic_is_reopened_without_old_offsets() {
         let mut progress = progress_reading(&[("a", 1, 2), ("b", 1, 1)]);
         let discovered = found(&[("a", 2, 1), ("b", 1, 2)]);
-        let assigned = all(&discovered);
+        let assigned = all_partitions(&discovered);
         let gone = progress.removed_partitions(&discovered, &assigned);
         assert_eq!(gone, [topic_partition("a", 0), topic_partition("a", 1)]);
         progress.close_partitions(&gone);
@@ -456,9 +466,9 @@ mod tests {
         progress.open_partitions(StartOffsets { reset: offsets(&[("a", 0, 0)]), ..StartOffsets::default() });
         // The group still has the deleted topic's offset, which is replaced by an offset of the new topic.
         let lost = GroupChanges { lost: offsets(&[("a", 0, 0)]), ..GroupChanges::default() };
-        assert_eq!(progress.diff_group_offsets([(topic_partition("a", 0), Some((7, false)))]), lost);
+        assert_eq!(progress.diff_group_offsets([(topic_partition("a", 0), unmarked_offset(7))]), lost);
         assert_eq!(
-            progress.diff_group_offsets([(topic_partition("a", 0), Some((7, false)))]),
+            progress.diff_group_offsets([(topic_partition("a", 0), unmarked_offset(7))]),
             lost,
             "the offset is reported again after a failed commit"
         );
@@ -592,7 +602,7 @@ mod tests {
         let mut progress = progress_reading(&[("a", 1, 1)]);
         let a = topic_partition("a", 0);
         let count_external = |progress: &mut SinkProgress, group_offset: i64| {
-            progress.diff_group_offsets([(a.clone(), Some((group_offset, false)))]).external.len()
+            progress.diff_group_offsets([(a.clone(), unmarked_offset(group_offset))]).external.len()
         };
         // The first commit was applied, and the second was not.
         for offset in [6, 9] {
@@ -618,7 +628,7 @@ mod tests {
         progress.mark_put(offsets(&[("a", 0, 9)]));
         progress.mark_commit_uncertain(vec![(topic_partition("a", 0), 9)]);
         progress.rewind(&topic_partition("a", 0), 2);
-        assert_eq!(progress.diff_group_offsets([(topic_partition("a", 0), Some((9, false)))]), GroupChanges::default());
+        assert_eq!(progress.diff_group_offsets([(topic_partition("a", 0), unmarked_offset(9))]), GroupChanges::default());
         assert_eq!(progress.to_commit(), offsets(&[("a", 0, 0)]), "the rewind is committed");
     }
 

@@ -37,8 +37,8 @@ impl TaskRestarter {
     }
 }
 
-/// Returns whether a record may have caused the `put` failure. This excludes configuration errors, outages and the exit
-/// of a Java task's JVM. An error thrown by the Java task itself arrives as an exception.
+/// Returns whether a record may have caused the `put` failure. This excludes configuration errors and outages. For a
+/// Java task, only an exception that the task threw counts, which excludes the exit of its JVM.
 fn may_be_record_fault(error: &ConnectError, is_in_java: bool) -> bool {
     let is_thrown = || std::error::Error::source(error).is_some_and(|cause| cause.is::<JavaException>());
     Fault::classify(error) == Fault::Record && (!is_in_java || is_thrown())
@@ -76,7 +76,8 @@ impl SinkLoop {
         self.restart_task().await
     }
 
-    /// Stops the task, even while paused, and starts a new instance with the same partitions.
+    /// Stops the failed instance and starts a new one with the same partitions. This also happens while the task is
+    /// paused.
     async fn restart_task(&mut self) -> Result<(), Failure> {
         // Wait for the worker's lease (its permission to run tasks) first, because nothing can be committed without it.
         if !self.wait_for_lease().await {
@@ -84,7 +85,8 @@ impl SinkLoop {
         }
         let Some(replacement) = self.restarter.as_ref().map(TaskRestarter::new_task) else { return Ok(()) };
         let (replacement, props) = replacement?;
-        self.close_all(Instant::now() + self.commits.timeout, true).await;
+        let should_commit = true;
+        self.close_all(Instant::now() + self.commits.timeout, should_commit).await;
         if let Err(failure) = self.task.stop().await {
             tracing::warn!(failure = failure.message, "the task failed in put and then also failed to stop");
         }
@@ -108,7 +110,7 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// Starts the new instance. Returns `false` if the task must stop first.
+    /// Starts the new instance. Returns `false`, without starting it, if the task must stop.
     async fn start_replacement(&mut self, props: Props) -> Result<bool, Failure> {
         if !self.wait_for_lease().await {
             return Ok(false);

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::sync::{Arc, Once};
 
-/// Tracks whether a task shares its consumer group. Clones belong to the same task.
+/// Tracks whether a task shares its consumer group. Clones share their state.
 #[derive(Clone)]
 pub struct GroupSharing {
     /// Returns the name of another sink that currently uses the group, if any.

@@ -9,8 +9,8 @@ use connect_api::sink::Offsets;
 
 use connect_backend::ReadBatch;
 
-/// The maximum number of conversion failures remembered per partition. Further failing records produce another dead
-/// letter each time they are redelivered.
+/// The maximum number of conversion failures remembered per partition. A record beyond this limit produces another dead
+/// letter each time it is redelivered.
 const CONVERSION_FAILURES_MAX: usize = 1000;
 
 /// The offsets of skipped records, by partition.
@@ -77,7 +77,7 @@ mod tests {
             value: None,
             headers: Vec::new(),
         };
-        let records = [0, 1].into_iter().flat_map(|source| (0..count).map(move |offset| record(source, offset)));
+        let records = [0, 1].into_iter().flat_map(|partition_index| (0..count).map(move |offset| record(partition_index, offset)));
         let mut read = ReadBatch {
             partitions: vec![topic_partition(0), topic_partition(1)],
             records: records.collect(),
@@ -87,8 +87,8 @@ mod tests {
             &mut read,
             &Offsets::from([(topic_partition(0), committed[0]), (topic_partition(1), committed[1])]),
         );
-        [0, 1].map(|source| {
-            read.records.iter().filter(|record| record.partition_index == source).map(|record| record.offset).collect()
+        [0, 1].map(|partition_index| {
+            read.records.iter().filter(|record| record.partition_index == partition_index).map(|record| record.offset).collect()
         })
     }
 

@@ -39,7 +39,7 @@ pub(crate) enum LogBound {
 }
 
 impl LogBound {
-    /// Requests this offset of each partition from its leader.
+    /// Requests the beginning or end offset of each partition from its leader.
     pub(crate) fn request<'a>(
         self,
         reader: &'a dyn RecordReader,
@@ -82,8 +82,9 @@ impl StartOffsetResolver {
         StartOffsetResolver { group, reset, request_timeout, prefetch: None }
     }
 
-    /// Fetches the group's offsets concurrently with topic discovery. This is done only for a connector with a single
-    /// task and its own group, because otherwise thousands of tasks would fetch each other's offsets.
+    /// Fetches the group's offsets concurrently with topic discovery. The request returns all offsets of the group, so
+    /// thousands of tasks in one group would fetch each other's offsets. This method therefore does nothing unless the
+    /// connector has its own group, and the caller checks that it has a single task.
     pub(super) fn prefetch_offsets(&mut self) {
         let group = self.group.clone();
         if !group.is_default_group() {

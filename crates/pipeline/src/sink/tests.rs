@@ -35,7 +35,7 @@ async fn lost_position_is_reset_when_brokers_recover() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 2);
     fixture.start();
-    fixture.wait_until("the first records arrive", |script| script.puts.len() == 2).await;
+    fixture.wait_until("the first records arrive", |script| script.put_records.len() == 2).await;
     fixture.set_lease(false);
     fixture.advance(2 * SECOND).await;
     fixture.write("t", 0, 5);
@@ -56,6 +56,7 @@ async fn stop_does_not_wait_for_brokers() {
 
     let mut fixture = SinkFixture::new(&["t"]);
     fixture.create_topic("t", 1).await;
+    // An open transaction with an offset commit makes the request for the committed offsets wait.
     let (settings, id) = (Default::default(), "open");
     let writer = fixture.backend.transactional_writer(&settings, id, SECOND).await.unwrap();
     writer.begin().unwrap();
@@ -75,7 +76,7 @@ async fn remote_chain_respects_pause_and_stop() {
     fixture.start();
     fixture.advance(SECOND).await;
     fixture.set_directive(Directive::Pause);
-    chain.0.notify_one();
+    chain.release_batch();
     fixture.advance(SECOND).await;
     assert_eq!(fixture.script().put_calls, 0, "a paused task receives no records");
     fixture.set_directive(Directive::Run);
@@ -95,7 +96,7 @@ async fn outage_at_startup_does_not_fail_the_task() {
         fixture.faults.fail_requests(request, 4, retriable());
     }
     fixture.start();
-    fixture.wait_until("the record arrives", |script| script.puts.len() == 1).await;
+    fixture.wait_until("the record arrives", |script| script.put_records.len() == 1).await;
     fixture.stop().await;
 }
 
@@ -104,15 +105,15 @@ async fn lag_counts_records_after_the_last_put() {
     let mut fixture = SinkFixture::new(&["t"]);
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 600);
-    fixture.script().put = [Ok(()), Err(ConnectError::retriable("later"))].into();
-    fixture.script().put_timeout = Some(SECOND);
+    fixture.script().put_results = [Ok(()), Err(ConnectError::retriable("later"))].into();
+    fixture.script().requested_delay = Some(SECOND);
     fixture.start();
     fixture.wait_until("the second put fails", |script| script.put_calls == 2).await;
     let line = |lag| {
         [format!(r#"kafka_connect_sink_task_records_lag{{connector="rig",task="0",topic="t",partition="0"}} {lag}"#)]
     };
     assert_eq!(fixture.lags(), line(100));
-    fixture.wait_until("all records are put", |script| script.puts.len() == 600).await;
+    fixture.wait_until("all records are put", |script| script.put_records.len() == 600).await;
     assert_eq!(fixture.lags(), line(0));
     fixture.stop().await;
 }
@@ -127,14 +128,14 @@ async fn deleted_topic_is_closed_and_others_continue() {
     fixture.write("a", 0, 1);
     fixture.write("b", 1, 1);
     fixture.start();
-    fixture.wait_until("records arrive", |script| script.puts.len() == 2).await;
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 2).await;
     fixture.delete_topic("b").await;
     fixture.wait_until("b is closed", |script| script.saw("close b-0") && script.saw("close b-1")).await;
     fixture.write("a", 0, 1);
     fixture.wait_until("topic a continues", |script| script.offsets_of("a", 0) == [0, 1]).await;
-    let script = fixture.script().events.clone();
-    let index_of = |event: &str| script.iter().position(|seen| seen == event).unwrap();
-    assert!(index_of("flush b-1=1") < index_of("close b-1"), "the flush precedes the close: {script:?}");
+    let events = fixture.script().events.clone();
+    let index_of = |event: &str| events.iter().position(|seen| seen == event).unwrap();
+    assert!(index_of("flush b-1=1") < index_of("close b-1"), "the flush precedes the close: {events:?}");
     fixture.stop().await;
     assert_eq!(fixture.script().events.iter().filter(|event| event.starts_with("close b")).count(), 2);
     assert_eq!(fixture.committed("a", 0).await, Some(2));
@@ -151,8 +152,8 @@ async fn failure_in_close_commits_nothing_for_recreated_topic() {
     fixture.write("t", 0, 4);
     fixture.write("other", 0, 1);
     fixture.start();
-    fixture.wait_until("records arrive", |script| script.puts.len() == 5).await;
-    fixture.script().close.push_back(Err(ConnectError::fatal("on purpose")));
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 5).await;
+    fixture.script().close_results.push_back(Err(ConnectError::fatal("on purpose")));
     fixture.delete_topic("t").await;
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 9);
@@ -173,8 +174,8 @@ async fn recreated_topic_is_read_from_start_even_with_fewer_partitions() {
             fixture.write("t", partition, 4);
         }
         fixture.start();
-        fixture.wait_until("records arrive", |script| script.puts.len() == 12).await;
-        fixture.until_committed("t", 0, 4).await;
+        fixture.wait_until("records arrive", |script| script.put_records.len() == 12).await;
+        fixture.commit_until("t", 0, 4).await;
         fixture.delete_topic("t").await;
         fixture.create_topic("t", partitions).await;
         // Simulates a commit that was in flight when the topic was deleted.
@@ -182,7 +183,7 @@ async fn recreated_topic_is_read_from_start_even_with_fewer_partitions() {
         fixture.write("t", 0, records);
         let expected: Vec<i64> = (0..4).chain(0..records as i64).collect();
         fixture.wait_until("all new records arrive", |script| script.offsets_of("t", 0) == expected).await;
-        fixture.until_committed("t", 0, records as i64).await;
+        fixture.commit_until("t", 0, records as i64).await;
         assert_eq!(fixture.script().offsets_of("t", 0), expected, "the deleted topic's offset is ignored");
         assert!(fixture.script().saw("close t-2"));
         fixture.write("other", 0, 1);
@@ -197,7 +198,7 @@ async fn new_topics_and_partitions_are_opened_without_disturbing_others() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 1);
     fixture.start();
-    fixture.wait_until("the first record arrives", |script| script.puts.len() == 1).await;
+    fixture.wait_until("the first record arrives", |script| script.put_records.len() == 1).await;
     fixture.create_topic("late", 1).await;
     fixture.write("late", 0, 1);
     fixture.wait_until("the late topic is read", |script| script.offsets_of("late", 0) == [0]).await;
@@ -223,7 +224,7 @@ async fn rewind_is_deferred_until_partition_opens() {
             false => fixture.script().rewinds.open = rewind_targets,
         }
         fixture.start();
-        fixture.wait_until("records arrive", |script| !script.puts.is_empty()).await;
+        fixture.wait_until("records arrive", |script| !script.put_records.is_empty()).await;
         assert_eq!(fixture.script().offsets_of("t", 0), [2, 3]);
         fixture.create_topic("late", 1).await;
         fixture.write("late", 0, 3);
@@ -291,13 +292,13 @@ async fn failed_final_flush_commits_nothing_and_does_not_fail_the_task() {
         fixture.write(topic, 0, 2);
     }
     fixture.start();
-    fixture.wait_until("records arrive", |script| script.puts.len() == 4).await;
-    fixture.script().pre_commit.extend([Err(ConnectError::fatal("disk")), Err(ConnectError::fatal("disk"))]);
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 4).await;
+    fixture.script().pre_commit_results.extend([Err(ConnectError::fatal("disk")), Err(ConnectError::fatal("disk"))]);
     fixture.delete_topic("b").await;
     fixture.wait_until("b is closed", |script| script.saw("close b-0")).await;
     fixture.stop().await;
     assert!(
-        fixture.script().pre_commit.is_empty() && fixture.script().saw("close a-0") && fixture.script().saw("stop")
+        fixture.script().pre_commit_results.is_empty() && fixture.script().saw("close a-0") && fixture.script().saw("stop")
     );
     assert_eq!((fixture.committed("a", 0).await, fixture.committed("b", 0).await), (None, None));
 }
@@ -308,14 +309,14 @@ async fn failed_commit_is_retried_while_paused() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 3);
     fixture.start();
-    fixture.wait_until("records arrive", |script| script.puts.len() == 3).await;
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 3).await;
     fixture.faults.fail_requests(Request::Commit, 2, retriable());
     fixture.set_directive(Directive::Pause);
-    fixture.until_committed("t", 0, 3).await;
-    assert_eq!(fixture.script().puts.len(), 3);
+    fixture.commit_until("t", 0, 3).await;
+    assert_eq!(fixture.script().put_records.len(), 3);
     fixture.set_directive(Directive::Run);
     fixture.write("t", 0, 1);
-    fixture.wait_until("the task resumes", |script| script.puts.len() == 4).await;
+    fixture.wait_until("the task resumes", |script| script.put_records.len() == 4).await;
     fixture.stop().await;
 }
 
@@ -326,16 +327,16 @@ async fn records_flow_while_commit_is_in_flight() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 1);
     fixture.start();
-    fixture.wait_until("a record arrives", |script| script.puts.len() == 1).await;
+    fixture.wait_until("a record arrives", |script| script.put_records.len() == 1).await;
     fixture.faults.hold_commits(true);
     let started_at = Instant::now();
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.wait_until("the record is flushed", |script| script.saw("flush t-0=1")).await;
     fixture.write("t", 0, 1);
-    fixture.wait_until("the second record arrives", |script| script.puts.len() == 2).await;
-    fixture.commit.raise();
+    fixture.wait_until("the second record arrives", |script| script.put_records.len() == 2).await;
+    fixture.commit_signal.raise();
     fixture.write("t", 0, 1);
-    fixture.wait_until("the third record arrives", |script| script.puts.len() == 3).await;
+    fixture.wait_until("the third record arrives", |script| script.put_records.len() == 3).await;
     assert!(started_at.elapsed() < SECOND, "records waited for the commit response: {:?}", started_at.elapsed());
     assert_eq!((fixture.faults.held_commits(), fixture.committed("t", 0).await), (1, None));
     fixture.faults.hold_commits(false);
@@ -356,16 +357,16 @@ async fn lagging_task_yields_its_thread_and_sends_commits_promptly() {
     fixture.start();
     // As a spawned task, this runs whenever the runner yields.
     let observer = async move {
-        while fixture.script().puts.is_empty() {
+        while fixture.script().put_records.is_empty() {
             yield_stealable().await;
         }
-        let count = fixture.script().puts.len();
+        let count = fixture.script().put_records.len();
         assert!(count < RECORDS, "the runner did not yield until after the last record");
-        fixture.commit.raise();
+        fixture.commit_signal.raise();
         while fixture.faults.held_commits() == 0 {
             yield_stealable().await;
         }
-        assert!(fixture.script().puts.len() <= count + 1, "more records were put before the commit request was sent");
+        assert!(fixture.script().put_records.len() <= count + 1, "more records were put before the commit request was sent");
         fixture.faults.hold_commits(false);
         fixture.stop().await;
     };
@@ -386,18 +387,18 @@ async fn lagging_task_processes_commit_responses() {
     // Busy-wait, because the thread running the task may be the one that drives the timers.
     let wait_for = |condition: &dyn Fn(&TaskScript) -> bool| {
         while !condition(&fixture.script()) {
-            assert!(fixture.script().puts.len() < RECORDS, "the condition was not met before the last record");
+            assert!(fixture.script().put_records.len() < RECORDS, "the condition was not met before the last record");
             std::thread::yield_now();
         }
     };
-    wait_for(&|script| !script.puts.is_empty());
-    fixture.commit.raise();
+    wait_for(&|script| !script.put_records.is_empty());
+    fixture.commit_signal.raise();
     wait_for(&|_| fixture.faults.held_commits() == 1);
-    let count = fixture.script().puts.len();
-    wait_for(&|script| script.puts.len() > count + 10);
+    let count = fixture.script().put_records.len();
+    wait_for(&|script| script.put_records.len() > count + 10);
     fixture.faults.hold_commits(false);
     wait_for(&|script| {
-        fixture.commit.raise();
+        fixture.commit_signal.raise();
         script.events.iter().filter(|event| event.starts_with("flush")).count() > 1
     });
     fixture.stop().await;
@@ -409,7 +410,7 @@ async fn late_commit_response_is_processed_while_paused() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 3);
     fixture.start();
-    fixture.wait_until("records arrive", |script| script.puts.len() == 3).await;
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 3).await;
     fixture.faults.hold_commits(true);
     fixture.set_directive(Directive::Pause);
     fixture.advance(6 * SECOND).await;
@@ -426,20 +427,20 @@ async fn only_one_commit_is_in_flight() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 1);
     fixture.start();
-    fixture.wait_until("a record arrives", |script| script.puts.len() == 1).await;
+    fixture.wait_until("a record arrives", |script| script.put_records.len() == 1).await;
     fixture.faults.hold_commits(true);
     for count in 2..4 {
-        fixture.commit.raise();
+        fixture.commit_signal.raise();
         // Longer than the commit timeout.
         fixture.advance(6 * SECOND).await;
         fixture.write("t", 0, 1);
-        fixture.wait_until("records keep flowing", |script| script.puts.len() == count).await;
+        fixture.wait_until("records keep flowing", |script| script.put_records.len() == count).await;
     }
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.advance(6 * SECOND).await;
     assert_eq!(fixture.faults.held_commits(), 1, "a second commit could be applied first and then overwritten");
     fixture.faults.hold_commits(false);
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     let longest = fixture.series("connector_task_offset_commit_max_time_ms");
     assert!(longest.iter().any(|line| !line.ends_with(" 0")), "the first commit was slow: {longest:?}");
     fixture.stop().await;
@@ -451,12 +452,12 @@ async fn final_commit_waits_for_in_flight_commit() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 1);
     fixture.start();
-    fixture.wait_until("a record arrives", |script| script.puts.len() == 1).await;
+    fixture.wait_until("a record arrives", |script| script.put_records.len() == 1).await;
     fixture.faults.hold_commits(true);
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.advance(6 * SECOND).await;
     fixture.write("t", 0, 1);
-    fixture.wait_until("a record arrives", |script| script.puts.len() == 2).await;
+    fixture.wait_until("a record arrives", |script| script.put_records.len() == 2).await;
     fixture.set_directive(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
     fixture.advance(SECOND).await;
     assert_eq!(fixture.faults.held_commits(), 1);
@@ -473,35 +474,35 @@ async fn commits_only_offsets_that_were_put_and_allowed() {
     fixture.write("t", 0, 3);
     fixture.write("u", 0, 3);
     fixture.start();
-    fixture.wait_until("records arrive", |script| script.puts.len() == 6).await;
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 6).await;
     fixture.script().allowed = Some(offsets(&[("t", 0, 2), ("u", 0, 9), ("elsewhere", 7, 1)]));
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.wait_until("the records are flushed", |script| script.saw("flush t-0=3")).await;
     fixture.advance(SECOND).await;
     assert_eq!((fixture.committed("t", 0).await, fixture.committed("u", 0).await), (Some(2), None));
     fixture.stop().await;
 }
 
-/// Another worker may own the task by the time the flush returns.
+/// Another worker may hold the task by the time the flush returns.
 #[tokio::test(start_paused = true)]
 async fn lease_expiry_during_flush_prevents_commit() {
     let mut fixture = SinkFixture::new(&["t"]);
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 3);
     fixture.start();
-    fixture.wait_until("records arrive", |script| script.puts.len() == 3).await;
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 3).await;
     fixture.script().next_pre_commit_duration = Some(2 * SECOND);
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.wait_until("the records are flushed", |script| script.saw("flush t-0=3")).await;
     fixture.set_lease(false);
     fixture.advance(5 * SECOND).await;
     assert_eq!(fixture.committed("t", 0).await, None);
     fixture.set_lease(true);
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     fixture.stop().await;
 }
 
-/// A broker stall during a graceful shutdown must not cause records to be redelivered.
+/// A brief broker outage during a graceful shutdown must not cause records to be redelivered.
 #[tokio::test(start_paused = true)]
 async fn final_commit_waits_for_lease_renewal() {
     for during_flush in [false, true] {
@@ -509,7 +510,7 @@ async fn final_commit_waits_for_lease_renewal() {
         fixture.create_topic("t", 1).await;
         fixture.write("t", 0, 3);
         fixture.start();
-        fixture.wait_until("records arrive", |script| script.puts.len() == 3).await;
+        fixture.wait_until("records arrive", |script| script.put_records.len() == 3).await;
         if during_flush {
             fixture.script().next_pre_commit_duration = Some(SECOND);
         } else {
@@ -537,13 +538,13 @@ async fn nothing_is_put_without_a_lease() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 1);
     fixture.start();
-    fixture.wait_until("the first record arrives", |script| script.puts.len() == 1).await;
+    fixture.wait_until("the first record arrives", |script| script.put_records.len() == 1).await;
     fixture.expire_lease_silently();
     fixture.write("t", 0, 1);
     fixture.advance(5 * SECOND).await;
-    assert_eq!(fixture.script().puts.len(), 1, "another worker may run the task by now");
+    assert_eq!(fixture.script().put_records.len(), 1, "another worker may run the task by now");
     fixture.set_lease(true);
-    fixture.wait_until("the record arrives after the lease is renewed", |script| script.puts.len() == 2).await;
+    fixture.wait_until("the record arrives after the lease is renewed", |script| script.put_records.len() == 2).await;
     fixture.stop().await;
 }
 
@@ -553,21 +554,21 @@ async fn put_is_retried_with_same_batch_while_commits_continue() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 2);
     fixture.start();
-    fixture.wait_until("records arrive", |script| script.puts.len() == 2).await;
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 2).await;
     {
         let mut script = fixture.script();
-        script.put_timeout = Some(10 * SECOND);
-        script.put.extend([Err(ConnectError::retriable("busy")), Err(ConnectError::retriable("busy"))]);
+        script.requested_delay = Some(10 * SECOND);
+        script.put_results.extend([Err(ConnectError::retriable("busy")), Err(ConnectError::retriable("busy"))]);
     }
     fixture.write("t", 0, 3);
     fixture.wait_until("put fails", |script| script.put_calls == 2).await;
     let started_at = Instant::now();
     fixture.write("t", 0, 1);
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.wait_until("the earlier records are flushed", |script| script.saw("flush t-0=2")).await;
-    fixture.until_committed("t", 0, 2).await;
+    fixture.commit_until("t", 0, 2).await;
     assert!(started_at.elapsed() < 10 * SECOND);
-    assert_eq!(fixture.script().puts.len(), 2, "nothing is read during the retry delay");
+    assert_eq!(fixture.script().put_records.len(), 2, "nothing is read during the retry delay");
     fixture.wait_until("the batch is retried", |script| script.offsets_of("t", 0) == [0, 1, 2, 3, 4, 5]).await;
     assert!(started_at.elapsed() > 19 * SECOND, "the task's retry delay is respected: {:?}", started_at.elapsed());
     fixture.stop().await;
@@ -587,15 +588,15 @@ async fn retried_batch_drops_records_of_deleted_topic() {
     fixture.write("b", 0, 1);
     {
         let mut script = fixture.script();
-        script.put_timeout = Some(120 * SECOND);
-        script.put.push_back(Err(ConnectError::retriable("busy")));
+        script.requested_delay = Some(120 * SECOND);
+        script.put_results.push_back(Err(ConnectError::retriable("busy")));
     }
     fixture.set_lease(true);
     fixture.wait_until("put fails", |script| script.put_calls == 1).await;
     fixture.delete_topic("b").await;
     fixture.wait_until("b is closed", |script| script.saw("close b-0")).await;
-    fixture.wait_until("the batch is retried", |script| !script.puts.is_empty()).await;
-    assert_eq!(fixture.script().puts, [(at("a", 0), 0)]);
+    fixture.wait_until("the batch is retried", |script| !script.put_records.is_empty()).await;
+    assert_eq!(fixture.script().put_records, [(at("a", 0), 0)]);
     fixture.stop().await;
 }
 
@@ -610,7 +611,7 @@ async fn idle_task_gets_empty_batches_at_default_or_requested_interval() {
     let gaps = |script: &TaskScript| script.empty_puts.windows(2).map(|pair| pair[1] - pair[0]).collect::<Vec<_>>();
     let within = |gap: &Duration, min, max| *gap >= SECOND * min && *gap <= SECOND * max;
     assert!(gaps(&fixture.script()).iter().all(|gap| within(gap, 10, 11)), "{:?}", gaps(&fixture.script()));
-    fixture.script().put_timeout = Some(2 * SECOND);
+    fixture.script().requested_delay = Some(2 * SECOND);
     let before = fixture.script().empty_puts.len() + 1;
     fixture.wait_until("more empty batches arrive", |script| script.empty_puts.len() >= before + 3).await;
     assert!(gaps(&fixture.script())[before..].iter().all(|gap| within(gap, 2, 3)), "{:?}", gaps(&fixture.script()));
@@ -624,7 +625,7 @@ async fn hanging_stop_does_not_hide_the_failure() {
     let mut fixture = SinkFixture::new(&["t"]);
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 1);
-    fixture.script().put.push_back(Err(ConnectError::fatal("the first failure")));
+    fixture.script().put_results.push_back(Err(ConnectError::fatal("the first failure")));
     fixture.script().stop_hangs = true;
     fixture.start();
     fixture.wait_until("stop is called", |script| script.saw("stop")).await;
@@ -642,7 +643,7 @@ async fn leaderless_partition_does_not_block_others() {
     }
     fixture.faults.set_leaderless(Some(at("t", 3)));
     fixture.start();
-    fixture.wait_until("records of the other partitions arrive", |script| script.puts.len() == 4).await;
+    fixture.wait_until("records of the other partitions arrive", |script| script.put_records.len() == 4).await;
     assert!(!fixture.script().saw("open t-3"));
     fixture.faults.set_leaderless(None);
     fixture
@@ -658,7 +659,7 @@ async fn lost_position_in_leaderless_partition_does_not_block_others() {
     fixture.write("t", 0, 4);
     fixture.write("t", 1, 1);
     fixture.start();
-    fixture.wait_until("records arrive", |script| script.puts.len() == 5).await;
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 5).await;
     fixture.faults.set_leaderless(Some(at("t", 0)));
     fixture.hooks.truncate_from("t", 0, 1);
     fixture.advance(5 * SECOND).await;
@@ -677,9 +678,9 @@ async fn late_commit_for_deleted_topic_is_ignored() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 4);
     fixture.start();
-    fixture.wait_until("records arrive", |script| script.puts.len() == 4).await;
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 4).await;
     fixture.faults.hold_commits(true);
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.advance(6 * SECOND).await;
     fixture.delete_topic("t").await;
     fixture.create_topic("t", 1).await;
@@ -692,8 +693,8 @@ async fn late_commit_for_deleted_topic_is_ignored() {
         move |script: &TaskScript| script.offsets_of("t", 0) == expected
     };
     fixture.wait_until("the new records arrive", arrived(1)).await;
-    fixture.script().pre_commit.push_back(Err(ConnectError::fatal("disk")));
-    fixture.commit.raise();
+    fixture.script().pre_commit_results.push_back(Err(ConnectError::fatal("disk")));
+    fixture.commit_signal.raise();
     fixture.wait_until("all records are redelivered after the failed flush", arrived(2)).await;
     fixture.stop().await;
 }
@@ -717,31 +718,31 @@ async fn stall_reasons_are_reported_until_resolved() {
     assert_eq!(stall_causes(&fixture), [StallCause::Brokers]);
     fixture.advance(SECOND).await;
     assert_eq!(stall_causes(&fixture), [StallCause::Partitions]);
-    fixture.wait_until("records arrive", |script| script.puts.len() == 1).await;
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 1).await;
     assert_eq!(stall_causes(&fixture), []);
     // A retried `put` and a failed commit are reported together.
-    fixture.script().put = [Err(ConnectError::retriable("busy")), Ok(())].into();
-    fixture.script().put_timeout = Some(5 * SECOND);
+    fixture.script().put_results = [Err(ConnectError::retriable("busy")), Ok(())].into();
+    fixture.script().requested_delay = Some(5 * SECOND);
     fixture.faults.fail_requests(Request::Commit, 1, retriable());
     fixture.write("t", 0, 1);
     fixture.wait_until("put fails", |script| script.put_calls == 2).await;
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.advance(SECOND).await;
     assert_eq!(stall_causes(&fixture), [StallCause::Retries(Phase::Put), StallCause::Offsets]);
-    fixture.wait_until("put succeeds", |script| script.puts.len() == 2).await;
+    fixture.wait_until("put succeeds", |script| script.put_records.len() == 2).await;
     assert_eq!(stall_causes(&fixture), [StallCause::Offsets]);
-    fixture.until_committed("t", 0, 2).await;
+    fixture.commit_until("t", 0, 2).await;
     assert_eq!(stall_causes(&fixture), []);
     // Pausing one partition is not a stall. Pausing both is reported as a single reason.
-    fixture.script().put_timeout = None;
+    fixture.script().requested_delay = None;
     fixture.script().put_pauses = vec![at("t", 0)];
     fixture.write("t", 0, 1);
-    fixture.wait_until("put pauses one partition", |script| script.puts.len() == 3).await;
+    fixture.wait_until("put pauses one partition", |script| script.put_records.len() == 3).await;
     fixture.advance(SECOND).await;
     assert_eq!(stall_causes(&fixture), []);
     fixture.script().put_pauses = vec![at("t", 1)];
     fixture.write("t", 1, 1);
-    fixture.wait_until("put pauses the other partition", |script| script.puts.len() == 4).await;
+    fixture.wait_until("put pauses the other partition", |script| script.put_records.len() == 4).await;
     fixture.advance(SECOND).await;
     assert_eq!(stall_causes(&fixture), [StallCause::Paused]);
     fixture.script().put_resumes = vec![at("t", 1)];
@@ -757,21 +758,21 @@ async fn half_hour_put_causes_no_loss_or_duplicates() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 3);
     fixture.start();
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     fixture.script().next_put_duration = Some(1800 * SECOND);
     fixture.write("t", 0, 700);
     let started_at = Instant::now();
     for minute in 0..29 {
         fixture.advance(60 * SECOND).await;
-        fixture.commit.raise();
+        fixture.commit_signal.raise();
         fixture.set_lease(minute % 10 != 0);
-        assert_eq!((fixture.phase.current().0, fixture.script().puts.len()), (Phase::Put, 3), "minute {minute}");
+        assert_eq!((fixture.phase.current().0, fixture.script().put_records.len()), (Phase::Put, 3), "minute {minute}");
         assert_eq!(fixture.committed("t", 0).await, Some(3), "minute {minute}");
     }
-    fixture.wait_until("all records arrive", |script| script.puts.len() == 703).await;
+    fixture.wait_until("all records arrive", |script| script.put_records.len() == 703).await;
     assert!(started_at.elapsed() >= 1800 * SECOND);
     assert_eq!(fixture.script().offsets_of("t", 0), (0..703).collect::<Vec<_>>());
-    fixture.until_committed("t", 0, 703).await;
+    fixture.commit_until("t", 0, 703).await;
     fixture.stop().await;
 }
 
@@ -781,14 +782,14 @@ async fn task_that_allows_no_commits_is_not_stalled() {
     let mut fixture = SinkFixture::new(&["t"]);
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 1);
-    fixture.script().pre_commit.push_back(Err(ConnectError::fatal("disk")));
+    fixture.script().pre_commit_results.push_back(Err(ConnectError::fatal("disk")));
     fixture.start();
-    fixture.wait_until("the record arrives", |script| script.puts.len() == 1).await;
-    fixture.commit.raise();
-    fixture.wait_until("the record is redelivered after the failed flush", |script| script.puts.len() == 2).await;
+    fixture.wait_until("the record arrives", |script| script.put_records.len() == 1).await;
+    fixture.commit_signal.raise();
+    fixture.wait_until("the record is redelivered after the failed flush", |script| script.put_records.len() == 2).await;
     assert_eq!(stall_causes(&fixture), [StallCause::Offsets]);
     fixture.script().allowed = Some(Offsets::new());
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.advance(SECOND).await;
     assert_eq!(stall_causes(&fixture), []);
     fixture.stop().await;

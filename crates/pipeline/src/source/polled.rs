@@ -8,7 +8,7 @@ use connect_api::{SourceRecord, TransactionEnd};
 #[derive(Debug, Default)]
 pub struct PolledBatch {
     records: Vec<SourceRecord>,
-    /// Transaction boundaries, keyed by the number of records before each one in the original batch.
+    /// Transaction boundaries. The key is the number of records that precede the boundary in the original batch.
     ends: BTreeMap<usize, TransactionEnd>,
     /// The number of records already removed from the original batch.
     taken: usize,

@@ -40,7 +40,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 #[derive(Default)]
 struct TaskScript {
     batches: Mutex<VecDeque<Vec<SourceRecord>>>,
-    more: Notify,
+    batch_added: Notify,
     /// The number of `commit_record` calls.
     committed_records: AtomicUsize,
     /// The numbers of the records that were acknowledged to the task.
@@ -54,7 +54,7 @@ struct TaskScript {
     /// Whether an empty `poll` returns immediately and the task then waits an hour, or until more records arrive.
     waits_between_polls: AtomicBool,
     /// The batches that `drain` returns, and whether `drain` hangs after the last one.
-    drained: Mutex<VecDeque<Vec<SourceRecord>>>,
+    drain_batches: Mutex<VecDeque<Vec<SourceRecord>>>,
     drain_hangs: AtomicBool,
     stopped: AtomicBool,
     /// The number of `commit` calls.
@@ -90,7 +90,7 @@ impl SourceTask for ScriptedTask {
             match next {
                 Some(records) => return Ok(records),
                 None if self.0.waits_between_polls.load(Ordering::SeqCst) => return Ok(Vec::new()),
-                None => self.0.more.notified().await,
+                None => self.0.batch_added.notified().await,
             }
             assert!(!self.0.panic_in_poll.load(Ordering::SeqCst), "broken on purpose");
         }
@@ -102,10 +102,10 @@ impl SourceTask for ScriptedTask {
         if !self.0.waits_between_polls.load(Ordering::SeqCst) {
             std::future::pending::<()>().await;
         }
-        self.0.more.notified().await;
+        self.0.batch_added.notified().await;
     }
     fn reached(&mut self) -> Option<(SourcePartition, SourceOffset)> {
-        Some((file(), self.0.reached.lock().unwrap().take()?))
+        Some((source_partition(), self.0.reached.lock().unwrap().take()?))
     }
     fn wants_commit_record(&self) -> bool {
         true
@@ -122,7 +122,7 @@ impl SourceTask for ScriptedTask {
         Ok(())
     }
     async fn drain(&mut self) -> connect_api::Result<Vec<SourceRecord>> {
-        let next = self.0.drained.lock().unwrap().pop_front();
+        let next = self.0.drain_batches.lock().unwrap().pop_front();
         if next.is_none() && self.0.drain_hangs.load(Ordering::SeqCst) {
             std::future::pending::<()>().await;
         }
@@ -226,8 +226,8 @@ impl SourceFixture {
         records: usize,
         faults: impl FnOnce(&Faults),
     ) -> SourceFixture {
-        static NUMBER: AtomicUsize = AtomicUsize::new(0);
-        let name = format!("source-rig-{}", NUMBER.fetch_add(1, Ordering::Relaxed));
+        static NEXT_CLUSTER_ID: AtomicUsize = AtomicUsize::new(0);
+        let name = format!("source-rig-{}", NEXT_CLUSTER_ID.fetch_add(1, Ordering::Relaxed));
         let backend = memory::open(&name);
         faults(&memory::faults(&name));
         let metrics = Metrics::new().register_task("rig", 0, TaskKind::Source).metrics();
@@ -282,8 +282,11 @@ impl SourceFixture {
         let connector_offsets = fixture_offsets;
         let runner = tokio::spawn(async move {
             match AssertUnwindSafe(runner.run()).catch_unwind().await {
-                Ok(run_result) => runner.finish(run_result, false).await,
-                Err(_) => runner.finish(Err(Failure::from_message(Phase::Poll, "panic")), true).await,
+                Ok(run_result) => runner.finish(run_result, NOT_PANICKED).await,
+                Err(_) => {
+                    let panicked = true;
+                    runner.finish(Err(Failure::from_message(Phase::Poll, "panic")), panicked).await
+                }
             }
         });
         SourceFixture { backend, faults, offsets, directive, leased, delivery, script, connector_offsets, runner }
@@ -292,7 +295,7 @@ impl SourceFixture {
     /// Gives the task another batch to return.
     fn push_batch(&self, records: usize) {
         self.script.batches.lock().unwrap().push_back(batch(records));
-        self.script.more.notify_one();
+        self.script.batch_added.notify_one();
     }
 
     /// Flushes offsets, as the offset committer does at each interval.
@@ -301,20 +304,20 @@ impl SourceFixture {
     }
 
     /// Returns the number of offsets written.
-    fn written(&self) -> usize {
+    fn written_offset_count(&self) -> usize {
         self.offsets.written.lock().unwrap().len()
     }
 
-    fn set_lease(&self, holds: bool) {
-        self.leased.store(holds, Ordering::SeqCst);
+    fn set_lease(&self, has_lease: bool) {
+        self.leased.store(has_lease, Ordering::SeqCst);
     }
 
     /// Returns the number of records in the topic.
-    async fn stored(&self) -> i64 {
-        self.stored_in("t").await
+    async fn stored_count(&self) -> i64 {
+        self.stored_count_in("t").await
     }
 
-    async fn stored_in(&self, topic: &str) -> i64 {
+    async fn stored_count_in(&self, topic: &str) -> i64 {
         let reader = self.backend.reader(&ClientSettings::new(), Isolation::ReadUncommitted).unwrap();
         reader.end_offsets(&[TopicPartition::new(topic, 0)], SECOND).await.map_or(0, |ends| ends[0])
     }
@@ -338,12 +341,12 @@ impl SourceFixture {
     }
 }
 
-fn file() -> SourcePartition {
+fn source_partition() -> SourcePartition {
     Arc::new(FieldMap::new().with("file", "f"))
 }
 
 fn batch(records: usize) -> Vec<SourceRecord> {
-    let partition = file();
+    let partition = source_partition();
     let record = |seq: usize| SourceRecord {
         source_partition: partition.clone(),
         source_offset: Arc::new(FieldMap::new().with("seq", seq as i64)),
@@ -361,9 +364,9 @@ async fn queued_records_are_not_sent_after_lease_expiry_during_poll() {
     fixture.advance(SECOND).await;
     fixture.faults.hold_appends(false);
     fixture.advance(SECOND).await;
-    assert_eq!(fixture.stored().await, 0, "another worker may run the task by now");
+    assert_eq!(fixture.stored_count().await, 0, "another worker may run the task by now");
     fixture.set_lease(true);
-    fixture.wait_until("the records are sent after the lease is renewed", async || fixture.stored().await == 3).await;
+    fixture.wait_until("the records are sent after the lease is renewed", async || fixture.stored_count().await == 3).await;
     fixture.wait_until("the acknowledgements are processed", async || fixture.delivery.is_idle()).await;
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
     let offsets = fixture.offsets.clone();
@@ -380,7 +383,7 @@ async fn offset_without_record_waits_for_earlier_records() {
     fixture
         .wait_until("the runner takes the reached offset", async || fixture.script.reached.lock().unwrap().is_none())
         .await;
-    assert_eq!((fixture.flush().await.unwrap(), fixture.written()), (0, 0), "the records are not acknowledged yet");
+    assert_eq!((fixture.flush().await.unwrap(), fixture.written_offset_count()), (0, 0), "the records are not acknowledged yet");
     fixture.faults.hold_appends(false);
     fixture.wait_until("the acknowledgements are processed", async || fixture.delivery.is_idle()).await;
     assert_eq!(fixture.flush().await.unwrap(), 1);
@@ -395,11 +398,11 @@ async fn remote_chain_respects_lease_and_stop() {
     fixture.advance(SECOND).await;
     fixture.set_lease(false);
     fixture.advance(SECOND).await;
-    chain.0.notify_one();
+    chain.release_batch();
     fixture.advance(SECOND).await;
-    assert_eq!(fixture.stored().await, 0, "another worker may run the task by now");
+    assert_eq!(fixture.stored_count().await, 0, "another worker may run the task by now");
     fixture.set_lease(true);
-    fixture.wait_until("the batch is sent after the lease is renewed", async || fixture.stored().await == 3).await;
+    fixture.wait_until("the batch is sent after the lease is renewed", async || fixture.stored_count().await == 3).await;
 
     fixture.push_batch(1);
     fixture.advance(SECOND).await;
@@ -420,9 +423,9 @@ async fn stop_waits_for_batch_in_remote_chain() {
     fixture.advance(SECOND).await;
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 20 * SECOND, commit: true });
     fixture.advance(SECOND / 2).await;
-    chain.0.notify_one();
+    chain.release_batch();
     fixture.wait_until("the runner ends", async || fixture.runner.is_finished()).await;
-    assert_eq!((fixture.stored().await, fixture.script.committed_records_at_stop.load(Ordering::SeqCst)), (3, 3));
+    assert_eq!((fixture.stored_count().await, fixture.script.committed_records_at_stop.load(Ordering::SeqCst)), (3, 3));
     fixture.join().await.unwrap();
 }
 
@@ -431,14 +434,14 @@ async fn stop_waits_for_batch_in_remote_chain() {
 async fn nothing_is_sent_after_a_discarded_batch() {
     let chain = test_converters::GatedChain::default();
     let fixture = SourceFixture::with_chain(Chain::Remote(Box::new(chain.clone())), 3, |_| ());
-    fixture.script.drained.lock().unwrap().push_back(batch(1));
+    fixture.script.drain_batches.lock().unwrap().push_back(batch(1));
     fixture.advance(SECOND).await;
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 20 * SECOND, commit: true });
     fixture.advance(FINAL_CONVERT_TIMEOUT + SECOND / 2).await;
-    assert!(fixture.script.drained.lock().unwrap().is_empty(), "the next batch is in the chain");
-    chain.0.notify_one();
+    assert!(fixture.script.drain_batches.lock().unwrap().is_empty(), "the next batch is in the chain");
+    chain.release_batch();
     fixture.wait_until("the runner ends", async || fixture.runner.is_finished()).await;
-    assert_eq!((fixture.stored().await, fixture.written()), (0, 0));
+    assert_eq!((fixture.stored_count().await, fixture.written_offset_count()), (0, 0));
     fixture.join().await.unwrap();
 }
 
@@ -450,12 +453,13 @@ async fn purged_records_are_resent_while_poll_waits() {
     fixture.delivery.purge();
     fixture.advance(SECOND).await;
     fixture.faults.hold_appends(false);
-    fixture.wait_until("the records are resent", async || fixture.stored().await == 3).await;
+    fixture.wait_until("the records are resent", async || fixture.stored_count().await == 3).await;
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
     fixture.join().await.unwrap();
 }
 
-/// Starts a graceful stop while the brokers stall for longer than the lease. Also returns when the stop started.
+/// Starts a graceful stop while the brokers are unresponsive for longer than the lease duration. Also returns when the
+/// stop started.
 async fn stopped_without_a_lease() -> (SourceFixture, Instant) {
     let fixture = SourceFixture::start(3, |faults| faults.hold_appends(true));
     fixture.wait_until("records are queued", async || !fixture.delivery.is_idle()).await;
@@ -466,7 +470,7 @@ async fn stopped_without_a_lease() -> (SourceFixture, Instant) {
     fixture.advance(SECOND).await;
     fixture.faults.hold_appends(false);
     fixture.advance(SECOND).await;
-    assert_eq!(fixture.stored().await, 0, "another worker may run the task by now");
+    assert_eq!(fixture.stored_count().await, 0, "another worker may run the task by now");
     (fixture, started_at)
 }
 
@@ -483,11 +487,11 @@ async fn shutdown_sends_nothing_without_a_lease() {
 async fn shutdown_waits_for_lease_renewal_without_duplicates() {
     let (fixture, started_at) = stopped_without_a_lease().await;
     fixture.set_lease(true);
-    fixture.wait_until("the recalled records are sent", async || fixture.stored().await == 3).await;
+    fixture.wait_until("the purged records are sent", async || fixture.stored_count().await == 3).await;
     let offsets = fixture.offsets.clone();
     fixture.join().await.unwrap();
     assert!(started_at.elapsed() < 5 * SECOND, "there is nothing left to wait for: {:?}", started_at.elapsed());
-    assert_eq!(offsets.written.lock().unwrap().len(), 1, "the next owner resumes after these records");
+    assert_eq!(offsets.written.lock().unwrap().len(), 1, "the next holder resumes after these records");
 }
 
 /// The lease has already expired when the stop arrives.
@@ -495,7 +499,7 @@ async fn shutdown_waits_for_lease_renewal_without_duplicates() {
 async fn stop_waits_for_an_expired_lease() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the records are stored", async || fixture.stored().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
         .await;
     fixture.set_lease(false);
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 20 * SECOND, commit: true });
@@ -507,7 +511,7 @@ async fn stop_waits_for_an_expired_lease() {
     assert_eq!(offsets.written.lock().unwrap().len(), 1);
 }
 
-/// The worker no longer owns the task, so there is nothing to wait for.
+/// The worker no longer holds the task, so there is nothing to wait for.
 #[tokio::test(start_paused = true)]
 async fn hard_stop_does_not_wait() {
     let (fixture, started_at) = stopped_without_a_lease().await;
@@ -518,13 +522,13 @@ async fn hard_stop_does_not_wait() {
     assert!(offsets.written.lock().unwrap().is_empty());
 }
 
-/// The records were acknowledged but their offsets not yet written, and the next owner has already read its start
+/// The records were acknowledged but their offsets not yet written, and the next holder has already read its start
 /// offsets.
 #[tokio::test(start_paused = true)]
 async fn shutdown_writes_no_offsets_after_lease_expiry() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
         .await;
     fixture.faults.hold_appends(true);
     fixture.push_batch(1);
@@ -534,7 +538,7 @@ async fn shutdown_writes_no_offsets_after_lease_expiry() {
     fixture.set_lease(false);
     let offsets = fixture.offsets.clone();
     fixture.join().await.unwrap();
-    assert!(offsets.written.lock().unwrap().is_empty(), "the next owner has started without these offsets");
+    assert!(offsets.written.lock().unwrap().is_empty(), "the next holder has started without these offsets");
 }
 
 #[tokio::test(start_paused = true)]
@@ -542,18 +546,18 @@ async fn commit_record_is_called_once_the_offset_is_durable() {
     let fixture = SourceFixture::start(3, |_| ());
     let committed_records = || fixture.script.committed_records.load(Ordering::SeqCst);
     fixture
-        .wait_until("the records are stored", async || fixture.stored().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
         .await;
     fixture.offsets.writes_fail.store(true, Ordering::SeqCst);
     fixture.flush().await.unwrap_err();
     // The runner checks for due commit callbacks before each batch.
     fixture.push_batch(1);
-    fixture.wait_until("the fourth record is stored", async || fixture.stored().await == 4).await;
+    fixture.wait_until("the fourth record is stored", async || fixture.stored_count().await == 4).await;
     fixture.push_batch(1);
     fixture
-        .wait_until("the fifth record is stored", async || fixture.stored().await == 5 && fixture.delivery.is_idle())
+        .wait_until("the fifth record is stored", async || fixture.stored_count().await == 5 && fixture.delivery.is_idle())
         .await;
-    assert_eq!((fixture.written(), committed_records()), (0, 0), "nothing is durable");
+    assert_eq!((fixture.written_offset_count(), committed_records()), (0, 0), "nothing is durable");
     fixture.faults.hold_appends(true);
     fixture.push_batch(1);
     fixture.wait_until("a record is in flight", async || !fixture.delivery.is_idle()).await;
@@ -562,7 +566,7 @@ async fn commit_record_is_called_once_the_offset_is_durable() {
     fixture.push_batch(1);
     fixture.wait_until("commit_record is called", async || committed_records() > 0).await;
     fixture.advance(SECOND).await;
-    assert_eq!((fixture.written(), committed_records()), (1, 5), "the sixth record is still in flight");
+    assert_eq!((fixture.written_offset_count(), committed_records()), (1, 5), "the sixth record is still in flight");
     fixture.faults.hold_appends(false);
     let script = fixture.script.clone();
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
@@ -575,14 +579,14 @@ async fn commit_record_is_called_once_the_offset_is_durable() {
 async fn older_offset_never_overwrites_newer_one() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
         .await;
     let held = Arc::<Notify>::default();
     *fixture.offsets.next_write_gate.lock().unwrap() = Some(held.clone());
     let newer = async {
         fixture.push_batch(5);
         fixture
-            .wait_until("more records are stored", async || fixture.stored().await == 8 && fixture.delivery.is_idle())
+            .wait_until("more records are stored", async || fixture.stored_count().await == 8 && fixture.delivery.is_idle())
             .await;
         fixture.flush().await
     };
@@ -604,14 +608,14 @@ async fn each_stored_record_is_acknowledged_immediately_and_once() {
     let acked = || fixture.script.acked.lock().unwrap().clone();
     let started_at = Instant::now();
     fixture.wait_until("the first batch is acknowledged to the task", async || acked() == [0, 1, 2]).await;
-    assert!(started_at.elapsed() < SEND_RETRY / 2, "{:?}", started_at.elapsed());
+    assert!(started_at.elapsed() < SEND_RETRY_DELAY / 2, "{:?}", started_at.elapsed());
     fixture.faults.hold_appends(true);
     fixture.push_batch(2);
     fixture.wait_until("more records are queued", async || !fixture.delivery.is_idle()).await;
     fixture.delivery.purge();
     fixture.faults.hold_appends(false);
     fixture.wait_until("the records are resent", async || acked() == [0, 1, 2, 3, 4]).await;
-    assert_eq!(fixture.written(), 0, "acknowledgements do not wait for an offset write");
+    assert_eq!(fixture.written_offset_count(), 0, "acknowledgements do not wait for an offset write");
 }
 
 /// After an empty `poll`, the next one is not called until the poll interval has elapsed.
@@ -629,7 +633,7 @@ async fn acknowledgements_are_delivered_between_polls() {
             fixture.script.acked.lock().unwrap().len() == 3
         })
         .await;
-    assert!(started_at.elapsed() < SEND_RETRY / 2, "{:?}", started_at.elapsed());
+    assert!(started_at.elapsed() < SEND_RETRY_DELAY / 2, "{:?}", started_at.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
@@ -648,12 +652,12 @@ async fn rejected_record_fails_the_task_and_blocks_offsets() {
 async fn batch_polled_during_stop_is_sent_and_committed() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
         .await;
     fixture.push_batch(2);
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
     fixture.wait_until("the runner ends", async || fixture.runner.is_finished()).await;
-    assert_eq!(fixture.stored().await, 5);
+    assert_eq!(fixture.stored_count().await, 5);
     assert_eq!(fixture.script.committed_records.load(Ordering::SeqCst), 5);
     fixture.join().await.unwrap();
 }
@@ -677,15 +681,15 @@ async fn unstarted_task_gets_no_commit_callback() {
 async fn batch_held_during_pause_is_sent_on_stop() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
         .await;
     fixture.directive.send_replace(Directive::Pause);
     fixture.push_batch(2);
     fixture.advance(SECOND).await;
-    assert_eq!(fixture.stored().await, 3, "nothing is sent while paused");
+    assert_eq!(fixture.stored_count().await, 3, "nothing is sent while paused");
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 20 * SECOND, commit: true });
     fixture.wait_until("the runner ends", async || fixture.runner.is_finished()).await;
-    assert_eq!((fixture.stored().await, fixture.script.committed_records_at_stop.load(Ordering::SeqCst)), (5, 5));
+    assert_eq!((fixture.stored_count().await, fixture.script.committed_records_at_stop.load(Ordering::SeqCst)), (5, 5));
     fixture.join().await.unwrap();
 }
 
@@ -693,14 +697,14 @@ async fn batch_held_during_pause_is_sent_on_stop() {
 async fn drained_records_are_sent_and_committed_before_stop() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
         .await;
-    fixture.script.drained.lock().unwrap().extend([batch(2), batch(1)]);
+    fixture.script.drain_batches.lock().unwrap().extend([batch(2), batch(1)]);
     let started_at = Instant::now();
     fixture.directive.send_replace(Directive::Stop { deadline: started_at + 20 * SECOND, commit: true });
     fixture.wait_until("the runner ends", async || fixture.runner.is_finished()).await;
     assert!(started_at.elapsed() < SECOND, "{:?}", started_at.elapsed());
-    assert_eq!((fixture.stored().await, fixture.script.committed_records_at_stop.load(Ordering::SeqCst)), (6, 6));
+    assert_eq!((fixture.stored_count().await, fixture.script.committed_records_at_stop.load(Ordering::SeqCst)), (6, 6));
     fixture.join().await.unwrap();
 }
 
@@ -708,29 +712,29 @@ async fn drained_records_are_sent_and_committed_before_stop() {
 async fn hanging_drain_leaves_half_of_the_time_for_stop() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
         .await;
     fixture.script.drain_hangs.store(true, Ordering::SeqCst);
-    fixture.script.drained.lock().unwrap().push_back(batch(1));
+    fixture.script.drain_batches.lock().unwrap().push_back(batch(1));
     let started_at = Instant::now();
     fixture.directive.send_replace(Directive::Stop { deadline: started_at + 20 * SECOND, commit: true });
     fixture.wait_until("the runner ends", async || fixture.runner.is_finished()).await;
     assert!(started_at.elapsed() >= 10 * SECOND && started_at.elapsed() < 11 * SECOND, "{:?}", started_at.elapsed());
-    assert_eq!((fixture.stored().await, fixture.script.committed_records_at_stop.load(Ordering::SeqCst)), (4, 4));
+    assert_eq!((fixture.stored_count().await, fixture.script.committed_records_at_stop.load(Ordering::SeqCst)), (4, 4));
     fixture.join().await.unwrap();
 }
 
-/// After a stop that forbids commits, another worker may already own the task and have read its start offsets.
+/// After a stop that forbids commits, another worker may already hold the task and have read its start offsets.
 #[tokio::test(start_paused = true)]
 async fn hard_stop_does_not_drain() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
         .await;
-    fixture.script.drained.lock().unwrap().push_back(batch(1));
+    fixture.script.drain_batches.lock().unwrap().push_back(batch(1));
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now(), commit: false });
     fixture.wait_until("the runner ends", async || fixture.runner.is_finished()).await;
-    assert_eq!((fixture.stored().await, fixture.script.drained.lock().unwrap().len()), (3, 1));
+    assert_eq!((fixture.stored_count().await, fixture.script.drain_batches.lock().unwrap().len()), (3, 1));
     fixture.join().await.unwrap();
 }
 
@@ -740,7 +744,7 @@ async fn records_sent_before_a_panic_are_committed() {
     let fixture = SourceFixture::start(3, |faults| faults.hold_appends(true));
     fixture.wait_until("records are queued", async || !fixture.delivery.is_idle()).await;
     fixture.script.panic_in_poll.store(true, Ordering::SeqCst);
-    fixture.script.more.notify_one();
+    fixture.script.batch_added.notify_one();
     fixture.advance(SECOND).await;
     fixture.faults.hold_appends(false);
     let (script, offsets) = (fixture.script.clone(), fixture.offsets.clone());
@@ -755,7 +759,7 @@ async fn records_sent_before_a_panic_are_committed() {
 async fn abandoned_task_writes_neither_records_nor_offsets() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
         .await;
     fixture.faults.hold_appends(true);
     fixture.push_batch(2);
@@ -765,7 +769,7 @@ async fn abandoned_task_writes_neither_records_nor_offsets() {
     assert_eq!(fixture.flush().await.unwrap(), 0);
     fixture.push_batch(1);
     fixture.advance(SECOND).await;
-    assert_eq!((fixture.stored().await, fixture.written()), (3, 0));
+    assert_eq!((fixture.stored_count().await, fixture.written_offset_count()), (3, 0));
     let failure = fixture.join().await.unwrap_err();
     assert_eq!(failure.phase, Phase::Send, "{failure:?}");
 }
@@ -778,7 +782,7 @@ async fn retained_records_are_bounded() {
     let fixture = SourceFixture::start(BATCH, |_| ());
     fixture.offsets.writes_fail.store(true, Ordering::SeqCst);
     fixture.script.batches.lock().unwrap().extend((0..9).map(|_| batch(BATCH)));
-    fixture.script.more.notify_one();
+    fixture.script.batch_added.notify_one();
     fixture.advance(120 * SECOND).await;
     let left = fixture.script.batches.lock().unwrap().len();
     assert_eq!(left, 3, "seven batches exceed the retention limit");

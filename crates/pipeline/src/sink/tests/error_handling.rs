@@ -53,7 +53,7 @@ async fn bad_record_is_skipped_and_dead_lettered() {
     fixture.enable_dead_letter_queue("letters");
     fixture.start();
     fixture.wait_until("the good records arrive", |script| script.offsets_of("t", 0) == [0, 2]).await;
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     let dead_letters = fixture.records("letters").await;
     assert_eq!(original_offsets(&dead_letters), ["1"]);
     assert_eq!(
@@ -69,7 +69,7 @@ async fn bad_record_is_skipped_and_dead_lettered() {
 async fn bad_record_is_skipped_without_a_queue() {
     let mut fixture = fixture(tolerant()).await;
     fixture.start();
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     assert_eq!(fixture.script().offsets_of("t", 0), [0, 2]);
     fixture.stop().await;
 }
@@ -79,12 +79,12 @@ async fn bad_record_is_skipped_without_a_queue() {
 async fn redelivered_bad_record_is_dead_lettered_once() {
     let mut fixture = fixture(tolerant()).await;
     fixture.enable_dead_letter_queue("letters");
-    fixture.script().pre_commit.push_back(Err(ConnectError::fatal("disk full")));
+    fixture.script().pre_commit_results.push_back(Err(ConnectError::fatal("disk full")));
     fixture.start();
     fixture.wait_until("the good records arrive", |script| script.offsets_of("t", 0) == [0, 2]).await;
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.wait_until("the records are redelivered", |script| script.offsets_of("t", 0) == [0, 2, 0, 2]).await;
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     assert_eq!(original_offsets(&fixture.records("letters").await), ["1"]);
     fixture.stop().await;
 }
@@ -97,7 +97,7 @@ async fn commit_waits_for_dead_letter_acknowledgement() {
     fixture.faults.hold_acks(true);
     fixture.start();
     fixture.wait_until("the good records arrive", |script| script.offsets_of("t", 0) == [0, 2]).await;
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.advance(60 * SECOND).await;
     assert_eq!(fixture.committed("t", 0).await, None);
     // Records keep flowing in the meantime.
@@ -107,7 +107,7 @@ async fn commit_waits_for_dead_letter_acknowledgement() {
     assert_eq!(fixture.committed("t", 0).await, None, "nothing is committed at shutdown either");
     fixture.faults.hold_acks(false);
     fixture.start();
-    fixture.until_committed("t", 0, 4).await;
+    fixture.commit_until("t", 0, 4).await;
     assert_eq!(original_offsets(&fixture.records("letters").await), ["1", "1"], "one dead letter per run");
     fixture.stop().await;
 }
@@ -147,6 +147,7 @@ async fn record_that_fails_the_task_is_also_dead_lettered() {
 /// Records before the bad one are not sent through the chain again.
 #[tokio::test(start_paused = true)]
 async fn remote_chain_failures_are_skipped_or_retried() {
+    // Each call to the chain is listed as (record count, whether it resumes a failed record).
     for (retry_timeout, arrived, calls) in
         [(Some(Duration::ZERO), &[0, 2][..], [(3, false), (1, false)]), (None, &[0, 1, 2], [(3, false), (2, true)])]
     {
@@ -158,7 +159,7 @@ async fn remote_chain_failures_are_skipped_or_retried() {
         let chain = RejectingChain::new(1);
         fixture.chain = Some(Box::new(chain.clone()));
         fixture.start();
-        fixture.until_committed("t", 0, 3).await;
+        fixture.commit_until("t", 0, 3).await;
         assert_eq!((fixture.script().offsets_of("t", 0), chain.calls()), (arrived.to_vec(), calls.to_vec()));
         let dead_letters = fixture.records("letters").await;
         assert_eq!(original_offsets(&dead_letters).len(), 3 - arrived.len());
@@ -173,7 +174,7 @@ async fn record_failing_in_replay_is_dead_lettered_again_unchanged() {
     let mut fixture = fixture(tolerant()).await;
     fixture.enable_dead_letter_queue("letters");
     fixture.start();
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     fixture.stop().await;
     let replay = fixture.replay("letters", 1);
     fixture.start();
@@ -195,7 +196,7 @@ async fn reported_record_is_dead_lettered_unchanged_before_commit() {
     fixture.script().reported_in_put = vec![0];
     fixture.script().reported_in_pre_commit = vec![2];
     fixture.start();
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     let mut dead_letters = fixture.records("letters").await;
     dead_letters.sort_by_key(|dead_letter| original_offsets(std::slice::from_ref(dead_letter)));
     assert_eq!(original_offsets(&dead_letters), ["0", "1", "2"]);
@@ -260,10 +261,10 @@ async fn retried_put_dead_letters_each_record_once() {
     fixture.errors = tolerant();
     fixture.enable_dead_letter_queue("letters");
     fixture.script().reported_in_put = vec![0];
-    fixture.script().put = (0..5).map(|_| Err(ConnectError::retriable("the database is down"))).collect();
+    fixture.script().put_results = (0..5).map(|_| Err(ConnectError::retriable("the database is down"))).collect();
     fixture.start();
     fixture.wait_until("the record arrives", |script| script.offsets_of("t", 0) == [0]).await;
-    fixture.until_committed("t", 0, 1).await;
+    fixture.commit_until("t", 0, 1).await;
     assert_eq!(original_offsets(&fixture.records("letters").await), ["0"]);
     fixture.stop().await;
 }
@@ -283,8 +284,8 @@ async fn put_can_wait_for_its_dead_letters() {
     fixture.stop().await;
 }
 
-/// Such a task never commits. If dead letters were sent only before a commit, they would wait until shutdown, and the
-/// task would block once there were too many.
+/// A task that manages its own offsets never commits. If dead letters were sent only before a commit, they would wait
+/// until shutdown, and the task would block once there were too many.
 #[tokio::test(start_paused = true)]
 async fn task_managing_its_own_offsets_still_writes_dead_letters() {
     let mut fixture = SinkFixture::new(&["t"]);
@@ -298,7 +299,7 @@ async fn task_managing_its_own_offsets_still_writes_dead_letters() {
     // Writing the dead letter takes time, because the record has to be read again.
     fixture.faults.set_down(true);
     fixture.script().allowed = Some(Default::default());
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.advance(2 * SECOND).await;
     fixture.faults.set_down(false);
     fixture.advance(SECOND).await;
@@ -321,7 +322,7 @@ async fn record_reported_for_deleted_topic_does_not_block_others() {
     fixture.delete_topic("t").await;
     fixture.wait_until("the partition is closed", |script| script.saw("close t-0")).await;
     fixture.write("u", 0, 2);
-    fixture.until_committed("u", 0, 2).await;
+    fixture.commit_until("u", 0, 2).await;
     assert_eq!(
         original_offsets(&fixture.records("letters").await),
         ["0"],
@@ -332,7 +333,7 @@ async fn record_reported_for_deleted_topic_does_not_block_others() {
 
 // Records that make `put` fail.
 
-/// Returns a sink with a dead letter queue and `records` records, whose `put` fails on the offsets in `bad`.
+/// Returns a sink with a dead letter queue and the given number of records, whose `put` fails on the offsets in `bad`.
 async fn sink_with_bad_records(
     records: usize,
     bad: impl IntoIterator<Item = i64>,
@@ -344,7 +345,7 @@ async fn sink_with_bad_records(
     fixture.errors = tolerant();
     fixture.enable_dead_letter_queue("letters");
     fixture.put_tolerance = Some(max_consecutive_skips);
-    fixture.script().bad.extend(bad);
+    fixture.script().bad_offsets.extend(bad);
     fixture
 }
 
@@ -352,7 +353,7 @@ async fn sink_with_bad_records(
 async fn batch_is_bisected_down_to_the_bad_record() {
     let mut fixture = sink_with_bad_records(400, [123], 1).await;
     fixture.start();
-    fixture.until_committed("t", 0, 400).await;
+    fixture.commit_until("t", 0, 400).await;
     let others: Vec<i64> = (0..400).filter(|offset| *offset != 123).collect();
     assert_eq!(fixture.script().offsets_of("t", 0), others, "each good record is put once, in order");
     let restarts = fixture.script().events.iter().filter(|event| *event == "stop").count();
@@ -370,14 +371,14 @@ async fn unflushed_records_are_redelivered_without_the_bad_record() {
     let mut fixture = sink_with_bad_records(400, [150, 250], 1).await;
     fixture.script().durable_every = Some(100);
     fixture.start();
-    fixture.until_committed("t", 0, 400).await;
+    fixture.commit_until("t", 0, 400).await;
     let others = (0..400).filter(|offset| ![150, 250].contains(offset)).map(|offset| (at("t", 0), offset));
     assert_eq!(fixture.script().durable, others.collect());
     assert_eq!(original_offsets(&fixture.records("letters").await), ["150", "250"]);
     fixture.stop().await;
 }
 
-/// Without a lease (the worker's permission to run tasks), another worker may already own the task.
+/// Without a lease (the worker's permission to run tasks), another worker may already hold the task.
 #[tokio::test(start_paused = true)]
 async fn failed_task_is_not_replaced_without_a_lease() {
     for (in_put, calls) in [(true, &["open t-0"][..]), (false, &["open t-0", "flush t-0=1", "close t-0", "stop"])] {
@@ -396,7 +397,7 @@ async fn failed_task_is_not_replaced_without_a_lease() {
         fixture.advance(5 * SECOND).await;
         assert_eq!(fixture.script().events, calls);
         fixture.set_lease(true);
-        fixture.until_committed("t", 0, 1).await;
+        fixture.commit_until("t", 0, 1).await;
         assert_eq!(original_offsets(&fixture.records("letters").await), ["0"]);
         fixture.stop().await;
     }
@@ -409,14 +410,14 @@ async fn task_failing_during_pause_is_replaced_immediately() {
     // Nothing becomes durable, so every commit would trigger a flush.
     fixture.script().durable_every = Some(10);
     fixture.start();
-    fixture.wait_until("the good record arrives", |script| script.puts.len() == 1).await;
+    fixture.wait_until("the good record arrives", |script| script.put_records.len() == 1).await;
     fixture.script().next_put_duration = Some(SECOND);
     fixture.write("t", 0, 1);
     fixture.advance(SECOND / 2).await;
     fixture.set_directive(Directive::Pause);
     for _ in 0..3 {
         fixture.advance(SECOND).await;
-        fixture.commit.raise();
+        fixture.commit_signal.raise();
     }
     assert_eq!(fixture.script().events, ["open t-0", "flush t-0=2", "close t-0", "stop", "open t-0"]);
     fixture.set_directive(Directive::Run);
@@ -433,13 +434,13 @@ async fn task_fails_after_too_many_consecutive_bad_records() {
     let failure = fixture.join().await.unwrap_err();
     assert!(failure.phase == Phase::Put && failure.message.contains("errors.put.consecutive.max"), "{failure:?}");
     assert_eq!(original_offsets(&fixture.records("letters").await), ["0", "1", "2"]);
-    assert_eq!((fixture.committed("t", 0).await, fixture.script().puts.len()), (Some(3), 0));
+    assert_eq!((fixture.committed("t", 0).await, fixture.script().put_records.len()), (Some(3), 0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn config_error_is_not_blamed_on_a_record() {
     let mut fixture = sink_with_bad_records(1, [], 1).await;
-    fixture.script().put.push_back(Err(ConnectError::config("there is no such table")));
+    fixture.script().put_results.push_back(Err(ConnectError::config("there is no such table")));
     fixture.start();
     assert_eq!(fixture.join().await.unwrap_err().message, "there is no such table");
     assert!(fixture.records("letters").await.is_empty());
@@ -453,10 +454,10 @@ async fn jvm_exit_is_not_blamed_on_a_record() {
         fixture.chain = Some(Box::new(RejectingChain::colocated_with_task()));
         let error = ConnectError::fatal("it has failed");
         let error = if is_thrown { error.caused_by(JavaException::new("a.Oops", "no", "a.Oops: no")) } else { error };
-        fixture.script().put.push_back(Err(error));
+        fixture.script().put_results.push_back(Err(error));
         fixture.start();
         if is_thrown {
-            fixture.until_committed("t", 0, 1).await;
+            fixture.commit_until("t", 0, 1).await;
             fixture.stop().await;
         } else {
             assert_eq!(fixture.join().await.unwrap_err().message, "it has failed");
@@ -472,9 +473,9 @@ async fn replacement_java_task_converts_records_again() {
     let chain = RejectingChain::colocated_with_task();
     fixture.chain = Some(Box::new(chain.clone()));
     let thrown = ConnectError::fatal("no").caused_by(JavaException::new("a.Oops", "no", "a.Oops: no"));
-    fixture.script().put.push_back(Err(thrown));
+    fixture.script().put_results.push_back(Err(thrown));
     fixture.start();
-    fixture.until_committed("t", 0, 4).await;
+    fixture.commit_until("t", 0, 4).await;
     assert_eq!((fixture.script().offsets_of("t", 0), chain.calls()), (vec![0, 1, 2, 3], vec![(4, false); 2]));
     fixture.stop().await;
 }
@@ -518,7 +519,7 @@ async fn record_is_retried_until_success_or_timeout() {
         fixture.start();
         fixture.wait_until("the last record arrives", |script| script.offsets_of("t", 0).contains(&1)).await;
         assert_eq!(fixture.script().offsets_of("t", 0), expected, "{timeout:?}");
-        fixture.until_committed("t", 0, 2).await;
+        fixture.commit_until("t", 0, 2).await;
         fixture.stop().await;
     }
 }
@@ -586,7 +587,7 @@ async fn retries_stop_on_pause_lease_expiry_and_shutdown() {
     assert!(remaining.load(Ordering::SeqCst) < remaining_at_pause && fixture.script().put_calls == 0);
 }
 
-/// A schema registry may take seconds to respond, and another worker may own the task by then.
+/// A schema registry may take seconds to respond, and another worker may hold the task by then.
 #[tokio::test(start_paused = true)]
 async fn lease_expiry_during_conversion_prevents_put() {
     for errors in [ErrorSettings::default(), tolerant()] {

@@ -9,15 +9,15 @@ async fn expired_offsets_are_recommitted_and_restored_at_startup() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 3);
     fixture.start();
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     fixture.set_offset("t", 0, None).await;
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     fixture.stop().await;
     fixture.set_offset("t", 0, None).await;
     fixture.start();
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     fixture.write("t", 0, 1);
-    fixture.wait_until("the next record arrives", |script| script.puts.len() > 3).await;
+    fixture.wait_until("the next record arrives", |script| script.put_records.len() > 3).await;
     assert_eq!(fixture.script().offsets_of("t", 0), [0, 1, 2, 3]);
     fixture.stop().await;
     // The worker keeps a backup copy of each committed offset. A backup that belongs to a deleted topic is ignored.
@@ -26,7 +26,7 @@ async fn expired_offsets_are_recommitted_and_restored_at_startup() {
     fixture.set_offset("t", 0, None).await;
     fixture.write("t", 0, 9);
     fixture.start();
-    fixture.wait_until("all new records arrive", |script| script.puts.len() == 13).await;
+    fixture.wait_until("all new records arrive", |script| script.put_records.len() == 13).await;
     fixture.stop().await;
 }
 
@@ -37,17 +37,17 @@ async fn failed_flush_stays_a_stall_reason_after_recommit() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 3);
     fixture.start();
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     fixture.advance(20 * SECOND).await;
     fixture.set_offset("t", 0, None).await;
-    fixture.script().pre_commit.push_back(Err(ConnectError::fatal("disk")));
+    fixture.script().pre_commit_results.push_back(Err(ConnectError::fatal("disk")));
     fixture.write("t", 0, 1);
-    fixture.wait_until("a record arrives", |script| script.puts.len() == 4).await;
-    fixture.commit.raise();
+    fixture.wait_until("a record arrives", |script| script.put_records.len() == 4).await;
+    fixture.commit_signal.raise();
     fixture.advance(SECOND).await;
     assert_eq!(fixture.committed("t", 0).await, Some(3));
     assert_eq!(stall_causes(&fixture), [StallCause::Offsets]);
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.advance(SECOND).await;
     assert_eq!((fixture.committed("t", 0).await, stall_causes(&fixture)), (Some(4), vec![]));
     fixture.stop().await;
@@ -61,25 +61,25 @@ async fn external_offset_change_takes_effect_without_restart() {
     fixture.write("t", 0, 3);
     fixture.write("other", 0, 1);
     fixture.start();
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     fixture.set_offset("t", 0, Some(1)).await;
     fixture.advance(11 * SECOND).await;
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.wait_until("records are redelivered", |script| script.offsets_of("t", 0) == [0, 1, 2, 1, 2]).await;
     // The same holds with uncommitted records, during a pause, and at shutdown.
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     fixture.write("t", 0, 1);
     fixture.wait_until("the new record arrives", |script| script.offsets_of("t", 0).ends_with(&[3])).await;
     fixture.set_offset("t", 0, Some(2)).await;
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.wait_until("records are redelivered", |script| script.offsets_of("t", 0).ends_with(&[3, 2, 3])).await;
-    fixture.until_committed("t", 0, 4).await;
+    fixture.commit_until("t", 0, 4).await;
     fixture.set_directive(Directive::Pause);
     fixture.advance(SECOND).await;
     fixture.set_offset("t", 0, Some(3)).await;
     fixture.set_directive(Directive::Run);
     fixture.wait_until("a record is redelivered", |script| script.offsets_of("t", 0).ends_with(&[2, 3, 3])).await;
-    fixture.until_committed("t", 0, 4).await;
+    fixture.commit_until("t", 0, 4).await;
     fixture.write("t", 0, 1);
     fixture.wait_until("the last record arrives", |script| script.offsets_of("t", 0).ends_with(&[4])).await;
     fixture.set_offset("t", 0, Some(0)).await;
@@ -93,27 +93,27 @@ async fn late_commit_from_previous_run_does_not_rewind() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 3);
     fixture.start();
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     for (late, records) in [(1, 0), (2, 1)] {
         fixture.commit_as_previous_run("t", 0, late).await;
         fixture.write("t", 0, records);
         fixture.advance(11 * SECOND).await;
-        fixture.commit.raise();
-        fixture.until_committed("t", 0, 3 + records as i64).await;
+        fixture.commit_signal.raise();
+        fixture.commit_until("t", 0, 3 + records as i64).await;
     }
     assert_eq!(fixture.script().offsets_of("t", 0), [0, 1, 2, 3]);
     fixture.write("t", 0, 1);
-    fixture.wait_until("the last record arrives", |script| script.puts.len() == 5).await;
+    fixture.wait_until("the last record arrives", |script| script.put_records.len() == 5).await;
     fixture.commit_as_previous_run("t", 0, 2).await;
     fixture.stop().await;
     assert_eq!(fixture.committed("t", 0).await, Some(5));
     // Simulate a tool that changes the offset but keeps the old commit metadata.
     fixture.start();
     fixture.write("t", 0, 1);
-    fixture.until_committed("t", 0, 6).await;
+    fixture.commit_until("t", 0, 6).await;
     fixture.set_offset_with_marker("t", 0, 5, 6).await;
     fixture.advance(11 * SECOND).await;
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.wait_until("a record is redelivered", |script| script.offsets_of("t", 0).ends_with(&[5, 5])).await;
     fixture.stop().await;
 }
@@ -128,7 +128,7 @@ async fn offset_set_before_topic_exists_is_used() {
     fixture.set_offset("t", 0, Some(1)).await;
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 3);
-    fixture.wait_until("records arrive", |script| script.puts.len() == 2).await;
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 2).await;
     assert_eq!(fixture.script().offsets_of("t", 0), [1, 2]);
     fixture.stop().await;
 }
@@ -140,13 +140,13 @@ async fn offset_set_during_flush_is_not_overwritten() {
         fixture.create_topic("t", 1).await;
         fixture.write("t", 0, 3);
         fixture.start();
-        fixture.until_committed("t", 0, 3).await;
+        fixture.commit_until("t", 0, 3).await;
         fixture.advance(11 * SECOND).await;
         fixture.write("t", 0, 1);
-        fixture.wait_until("the new record arrives", |script| script.puts.len() == 4).await;
+        fixture.wait_until("the new record arrives", |script| script.put_records.len() == 4).await;
         fixture.script().next_pre_commit_duration = Some(2 * SECOND);
-        fixture.script().pre_commit.extend(fails.then(|| Err(ConnectError::fatal("disk"))));
-        fixture.commit.raise();
+        fixture.script().pre_commit_results.extend(fails.then(|| Err(ConnectError::fatal("disk"))));
+        fixture.commit_signal.raise();
         fixture.wait_until("the record is flushed", |script| script.saw("flush t-0=4")).await;
         fixture.set_offset("t", 0, Some(1)).await;
         fixture
@@ -163,9 +163,9 @@ async fn nothing_is_committed_for_undiscovered_recreated_topic() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 2);
     fixture.start();
-    fixture.until_committed("t", 0, 2).await;
+    fixture.commit_until("t", 0, 2).await;
     fixture.write("t", 0, 2);
-    fixture.wait_until("further records arrive", |script| script.puts.len() == 4).await;
+    fixture.wait_until("further records arrive", |script| script.put_records.len() == 4).await;
     fixture.set_lease(false);
     fixture.advance(SECOND).await;
     fixture.delete_topic("t").await;
@@ -173,7 +173,7 @@ async fn nothing_is_committed_for_undiscovered_recreated_topic() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 9);
     fixture.set_lease(true);
-    fixture.wait_until("all new records arrive", |script| script.puts.len() == 13).await;
+    fixture.wait_until("all new records arrive", |script| script.put_records.len() == 13).await;
     assert_eq!(fixture.committed("t", 0).await, None);
     fixture.stop().await;
 }

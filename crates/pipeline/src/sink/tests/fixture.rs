@@ -47,10 +47,12 @@ use connect_storage::offset_store::{ConnectorOffsets, OffsetEntry, OffsetError, 
 const TIMEOUT: Duration = Duration::from_secs(600);
 const GROUP: &str = "connect-rig";
 
+/// Shorthand for a topic partition.
 pub fn at(topic: &str, partition: i32) -> TopicPartition {
     TopicPartition::new(topic, partition)
 }
 
+/// Builds offsets from (topic, partition, offset).
 pub fn offsets(list: &[(&str, i32, i64)]) -> Offsets {
     list.iter().map(|(topic, partition, offset)| (at(topic, *partition), *offset)).collect()
 }
@@ -82,36 +84,37 @@ pub struct TaskScript {
     /// How long each `put` busy-waits, in wall-clock time.
     pub put_cpu_time: Duration,
     /// Results of the next non-empty `put` calls.
-    pub put: VecDeque<Result<(), ConnectError>>,
+    pub put_results: VecDeque<Result<(), ConnectError>>,
     /// Offsets of records that make `put` fail permanently.
-    pub bad: BTreeSet<i64>,
+    pub bad_offsets: BTreeSet<i64>,
     /// If set, `pre_commit` rounds the offsets that it returns down to a multiple of this number.
     pub durable_every: Option<i64>,
     /// The offset of a record that `put` reports and whose dead letter it then waits for.
     pub awaited_in_put: Option<i64>,
-    /// Offsets of records that `put` and `pre_commit` report once they have been put.
+    /// Offsets of records that the task reports as bad, either in the `put` that receives them or in the following
+    /// `pre_commit`.
     pub reported_in_put: Vec<i64>,
     pub reported_in_pre_commit: Vec<i64>,
     /// Whether `pre_commit` waits for the dead letters.
     pub awaits_dead_letters: bool,
-    /// Whether the next `put` reports the `reported_in_pre_commit` records if it runs first.
+    /// Whether the next `put` reports the `reported_in_pre_commit` records, unless `pre_commit` has already done so.
     pub reports_late: bool,
     /// Whether the `reported_in_pre_commit` records are reported by `close` instead of `pre_commit`.
     pub reports_in_close: bool,
     to_report: Vec<SinkRecord>,
-    /// The delay requested by failing and empty `put` calls.
-    pub put_timeout: Option<Duration>,
-    pub pre_commit: VecDeque<Result<(), ConnectError>>,
+    /// The delay before the next `put`, which failing and empty `put` calls request through the context.
+    pub requested_delay: Option<Duration>,
+    pub pre_commit_results: VecDeque<Result<(), ConnectError>>,
     /// The duration of the next `pre_commit`.
     pub next_pre_commit_duration: Option<Duration>,
     /// Overrides the offsets that the next `pre_commit` returns.
     pub allowed: Option<Offsets>,
-    pub close: VecDeque<Result<(), ConnectError>>,
+    pub close_results: VecDeque<Result<(), ConnectError>>,
     pub stop_hangs: bool,
     /// A log of calls, such as `open t-0`, `close t-0` and `flush t-0=3`.
     pub events: Vec<String>,
     /// The records of successful `put` calls, in order.
-    pub puts: Vec<(TopicPartition, i64)>,
+    pub put_records: Vec<(TopicPartition, i64)>,
     /// Records buffered in the task, which a replacement task does not inherit.
     in_memory: Vec<(TopicPartition, i64)>,
     /// Records before the offsets that `pre_commit` has returned.
@@ -119,7 +122,7 @@ pub struct TaskScript {
     /// The number of non-empty `put` calls.
     pub put_calls: usize,
     /// The number of packed `put` calls that were directly followed by the next one, without returning to the runner.
-    pub chained_puts: usize,
+    pub back_to_back_puts: usize,
     /// The times of empty `put` calls.
     pub empty_puts: Vec<Instant>,
     /// The context of the latest task instance.
@@ -132,7 +135,7 @@ impl TaskScript {
     /// Returns the offsets put for one partition, in order.
     pub fn offsets_of(&self, topic: &str, partition: i32) -> Vec<i64> {
         let partition = at(topic, partition);
-        self.puts.iter().filter(|(from, _)| *from == partition).map(|(_, offset)| *offset).collect()
+        self.put_records.iter().filter(|(from, _)| *from == partition).map(|(_, offset)| *offset).collect()
     }
 
     pub fn saw(&self, event: &str) -> bool {
@@ -179,7 +182,7 @@ impl PackedPut for UnpackingPut {
                 _ => return PutOutcome { succeeded: passed, last },
             }
             passed += 1;
-            task.script().chained_puts += 1;
+            task.script().back_to_back_puts += 1;
         }
     }
 }
@@ -246,7 +249,7 @@ impl SinkTask for ScriptedTask {
         self.context.resume(&std::mem::take(&mut script.put_resumes));
         if records.is_empty() {
             script.empty_puts.push(Instant::now());
-            if let Some(timeout) = script.put_timeout {
+            if let Some(timeout) = script.requested_delay {
                 self.context.timeout(timeout);
             }
             return Ok(());
@@ -265,14 +268,14 @@ impl SinkTask for ScriptedTask {
         self.context.pause(&std::mem::take(&mut script.put_pauses));
         script.put_calls += 1;
         assert!(!self.has_failed, "a failed task must not receive records");
-        if records.iter().any(|record| script.bad.contains(&record.original_offset)) {
+        if records.iter().any(|record| script.bad_offsets.contains(&record.original_offset)) {
             drop(script);
             self.has_failed = true;
             return Err(ConnectError::data("one of them is bad"));
         }
         self.context.offset(std::mem::take(&mut script.rewinds.put));
-        if let Some(Err(error)) = script.put.pop_front() {
-            if let Some(timeout) = script.put_timeout {
+        if let Some(Err(error)) = script.put_results.pop_front() {
+            if let Some(timeout) = script.requested_delay {
                 self.context.timeout(timeout);
             }
             return Err(error);
@@ -280,7 +283,7 @@ impl SinkTask for ScriptedTask {
         let positions: Vec<_> =
             records.iter().map(|record| (record.original.clone(), record.original_offset)).collect();
         script.in_memory.extend_from_slice(&positions);
-        script.puts.extend(positions);
+        script.put_records.extend(positions);
         Ok(())
     }
 
@@ -306,7 +309,7 @@ impl SinkTask for ScriptedTask {
         if let Some(every) = script.durable_every {
             allowed.values_mut().for_each(|offset| *offset -= *offset % every);
         }
-        script.pre_commit.pop_front().unwrap_or(Ok(()))?;
+        script.pre_commit_results.pop_front().unwrap_or(Ok(()))?;
         script.make_durable(&allowed);
         Ok(allowed)
     }
@@ -317,7 +320,7 @@ impl SinkTask for ScriptedTask {
             std::mem::take(&mut script.to_report).iter().try_for_each(|record| self.report(record))?;
         }
         script.events.extend(partitions.iter().map(|partition| format!("close {partition}")));
-        script.close.pop_front().unwrap_or(Ok(()))
+        script.close_results.pop_front().unwrap_or(Ok(()))
     }
 
     async fn stop(&mut self) -> connect_api::Result<()> {
@@ -363,7 +366,7 @@ pub struct SinkFixture {
     pub faults: Faults,
     pub hooks: Hooks,
     pub script: Arc<Mutex<TaskScript>>,
-    pub commit: Arc<CommitSignal>,
+    pub commit_signal: Arc<CommitSignal>,
     pub phase: Arc<PhaseCell>,
     /// A chain of converters and transformations in another process, used instead of the stub converters.
     pub chain: Option<Box<dyn RemoteChain>>,
@@ -395,14 +398,14 @@ pub struct SinkFixture {
 impl SinkFixture {
     /// Creates a separate cluster for a sink of these topics, which need not exist.
     pub fn new(topics: &[&str]) -> SinkFixture {
-        static NUMBER: AtomicUsize = AtomicUsize::new(0);
-        let name = format!("sink-rig-{}", NUMBER.fetch_add(1, Ordering::Relaxed));
+        static NEXT_CLUSTER_ID: AtomicUsize = AtomicUsize::new(0);
+        let name = format!("sink-rig-{}", NEXT_CLUSTER_ID.fetch_add(1, Ordering::Relaxed));
         SinkFixture {
             backend: memory::open(&name),
             faults: memory::faults(&name),
             hooks: memory::hooks(&name),
             script: Arc::default(),
-            commit: Arc::default(),
+            commit_signal: Arc::default(),
             phase: Arc::default(),
             chain: None,
             converters: None,
@@ -574,7 +577,7 @@ impl SinkFixture {
                 create_task: Box::new(move || Ok(make())),
                 max_consecutive_skips,
             }),
-            commit: self.commit.clone(),
+            commit: self.commit_signal.clone(),
             control,
             metrics,
         };
@@ -601,8 +604,8 @@ impl SinkFixture {
     }
 
     /// Grants or expires the lease.
-    pub fn set_lease(&self, holds: bool) {
-        self.leased.store(holds, Ordering::SeqCst);
+    pub fn set_lease(&self, has_lease: bool) {
+        self.leased.store(has_lease, Ordering::SeqCst);
         // Wake the runner, as a healthy worker does when its lease changes.
         self.directive.send_modify(|_| ());
     }
@@ -632,11 +635,11 @@ impl SinkFixture {
     }
 
     /// Requests commits until the group has this offset.
-    pub async fn until_committed(&self, topic: &str, partition: i32, offset: i64) {
+    pub async fn commit_until(&self, topic: &str, partition: i32, offset: i64) {
         let deadline = Instant::now() + TIMEOUT;
         while self.committed(topic, partition).await != Some(offset) {
             assert!(Instant::now() < deadline, "{topic}-{partition} was never committed at {offset}");
-            self.commit.raise();
+            self.commit_signal.raise();
             sleep(Duration::from_millis(10)).await;
         }
     }

@@ -18,12 +18,12 @@ async fn sink_with_failing_flush(chain: Option<&GatedChain>) -> SinkFixture {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 2);
     fixture.chain = chain.map(|chain| -> Box<dyn RemoteChain> { Box::new(chain.clone()) });
-    fixture.script().pre_commit.push_back(Err(ConnectError::fatal("disk full")));
+    fixture.script().pre_commit_results.push_back(Err(ConnectError::fatal("disk full")));
     fixture.start();
     if let Some(chain) = chain {
-        chain.0.notify_one();
+        chain.release_batch();
     }
-    fixture.wait_until("the first records arrive", |script| script.puts.len() == 2).await;
+    fixture.wait_until("the first records arrive", |script| script.put_records.len() == 2).await;
     fixture
 }
 
@@ -33,13 +33,13 @@ async fn records_are_active_until_they_are_committed() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 5);
     fixture.start();
-    fixture.wait_until("the records are put", |script| script.puts.len() == 5).await;
+    fixture.wait_until("the records are put", |script| script.put_records.len() == 5).await;
     let name = "sink_task_sink_record_active_count";
     let active = |records| [format!(r#"kafka_connect_{name}{{connector="rig",task="0"}} {records}"#)];
     assert_eq!(fixture.series(name), active(5));
-    fixture.until_committed("t", 0, 5).await;
+    fixture.commit_until("t", 0, 5).await;
     fixture.write("t", 0, 2);
-    fixture.wait_until("the remaining records are put", |script| script.puts.len() == 7).await;
+    fixture.wait_until("the remaining records are put", |script| script.put_records.len() == 7).await;
     assert_eq!(fixture.series(name), active(2));
     fixture.stop().await;
 }
@@ -48,9 +48,9 @@ async fn records_are_active_until_they_are_committed() {
 async fn seek_after_failed_flush_is_retried() {
     let mut fixture = sink_with_failing_flush(None).await;
     fixture.faults.fail_requests(Request::Seek, 3, retriable());
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.wait_until("the records are redelivered", |script| script.offsets_of("t", 0) == [0, 1, 0, 1]).await;
-    fixture.until_committed("t", 0, 2).await;
+    fixture.commit_until("t", 0, 2).await;
     fixture.stop().await;
 }
 
@@ -58,11 +58,11 @@ async fn seek_after_failed_flush_is_retried() {
 #[tokio::test(start_paused = true)]
 async fn retried_batch_follows_redelivered_records() {
     let mut fixture = sink_with_failing_flush(None).await;
-    fixture.script().put_timeout = Some(10 * SECOND);
-    fixture.script().put.push_back(Err(ConnectError::retriable("busy")));
+    fixture.script().requested_delay = Some(10 * SECOND);
+    fixture.script().put_results.push_back(Err(ConnectError::retriable("busy")));
     fixture.write("t", 0, 1);
     fixture.wait_until("put fails", |script| script.put_calls == 2).await;
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.wait_until("all records are redelivered", |script| script.offsets_of("t", 0) == [0, 1, 0, 1, 2]).await;
     fixture.stop().await;
 }
@@ -75,11 +75,11 @@ async fn batch_held_during_pause_follows_redelivered_records() {
     fixture.write("t", 0, 1);
     fixture.advance(SECOND).await;
     fixture.set_directive(Directive::Pause);
-    chain.0.notify_one();
-    fixture.wait_until("the flush has failed", |script| script.pre_commit.is_empty()).await;
+    chain.release_batch();
+    fixture.wait_until("the flush has failed", |script| script.pre_commit_results.is_empty()).await;
     fixture.set_directive(Directive::Run);
     fixture.advance(SECOND).await;
-    chain.0.notify_one();
+    chain.release_batch();
     fixture.wait_until("all records are redelivered", |script| script.offsets_of("t", 0) == [0, 1, 0, 1, 2]).await;
     fixture.stop().await;
 }
@@ -93,10 +93,10 @@ async fn records_are_put_between_slow_flushes() {
     fixture.write("t", 0, 3);
     fixture.script().durable_every = Some(2);
     fixture.start();
-    fixture.wait_until("the first records arrive", |script| script.puts.len() == 3).await;
+    fixture.wait_until("the first records arrive", |script| script.put_records.len() == 3).await;
     for second in 0..100 {
         fixture.script().next_pre_commit_duration = Some(2 * SECOND);
-        fixture.commit.raise();
+        fixture.commit_signal.raise();
         fixture.advance(SECOND).await;
         if second == 0 {
             fixture.write("t", 0, 1);
@@ -113,9 +113,9 @@ async fn commit_time_includes_flush_time() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 1);
     fixture.start();
-    fixture.wait_until("the record arrives", |script| script.puts.len() == 1).await;
+    fixture.wait_until("the record arrives", |script| script.put_records.len() == 1).await;
     fixture.script().next_pre_commit_duration = Some(2 * SECOND);
-    fixture.until_committed("t", 0, 1).await;
+    fixture.commit_until("t", 0, 1).await;
     fixture.advance(SECOND).await;
     let longest = fixture.series("connector_task_offset_commit_max_time_ms");
     let ms = longest.iter().find_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
@@ -131,10 +131,10 @@ async fn offset_returned_once_survives_a_failed_commit() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 3);
     fixture.start();
-    fixture.wait_until("records arrive", |script| script.puts.len() == 3).await;
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 3).await;
     fixture.script().allowed = Some(offsets(&[("t", 0, 2)]));
     fixture.faults.fail_requests(Request::Commit, 1, retriable());
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.advance(SECOND).await;
     assert_eq!(fixture.committed("t", 0).await, None);
     fixture.script().allowed = Some(Offsets::new());
@@ -150,10 +150,10 @@ async fn rewound_records_are_flushed_and_redelivered_after_failed_flush() {
     fixture.write("t", 0, 4);
     fixture.set_offset("t", 0, Some(4)).await;
     fixture.script().rewinds.open = offsets(&[("t", 0, 1)]);
-    fixture.script().pre_commit.push_back(Err(ConnectError::fatal("disk full")));
+    fixture.script().pre_commit_results.push_back(Err(ConnectError::fatal("disk full")));
     fixture.start();
     fixture.wait_until("the rewound records arrive", |script| script.offsets_of("t", 0) == [1, 2, 3]).await;
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.wait_until("the records are redelivered", |script| script.offsets_of("t", 0) == [1, 2, 3, 1, 2, 3]).await;
     fixture.stop().await;
     assert_eq!((fixture.committed("t", 0).await, fixture.script().durable.len()), (Some(4), 3));
@@ -209,7 +209,7 @@ async fn put_records_are_flushed_after_position_is_lost() {
         fixture.advance(SECOND).await;
         fixture.write("t", 0, 2);
         fixture.hooks.truncate_before("t", 0, 5);
-        fixture.wait_until("the first records arrive", |script| script.puts.len() == 3).await;
+        fixture.wait_until("the first records arrive", |script| script.put_records.len() == 3).await;
         fixture.advance(10 * SECOND).await;
         if is_deleted {
             fixture.delete_topic("t").await;
@@ -229,19 +229,19 @@ async fn rewind_during_commit_does_not_regress_the_group_offset() {
     fixture.create_topic("t", 1).await;
     fixture.write("t", 0, 9);
     fixture.start();
-    fixture.wait_until("records arrive", |script| script.puts.len() == 9).await;
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 9).await;
     fixture.script().allowed = Some(offsets(&[("t", 0, 6)]));
     fixture.faults.hold_commits(true);
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.wait_until("the records are flushed", |script| script.saw("flush t-0=9")).await;
     fixture.script().rewinds.put = offsets(&[("t", 0, 6)]);
     fixture.write("t", 0, 1);
-    fixture.wait_until("the task requests a rewind", |script| script.puts.len() == 10).await;
+    fixture.wait_until("the task requests a rewind", |script| script.put_records.len() == 10).await;
     fixture.advance(SECOND).await;
     fixture.faults.hold_commits(false);
-    fixture.wait_until("records are redelivered", |script| script.puts.len() == 14).await;
+    fixture.wait_until("records are redelivered", |script| script.put_records.len() == 14).await;
     fixture.script().allowed = Some(Offsets::new());
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.advance(SECOND).await;
     assert_eq!(fixture.committed("t", 0).await, Some(6));
     fixture.stop().await;
@@ -255,8 +255,8 @@ async fn failed_flush_for_a_deleted_topic_redelivers_the_other_partitions() {
     fixture.write("a", 0, 1);
     fixture.write("b", 0, 2);
     fixture.start();
-    fixture.wait_until("records arrive", |script| script.puts.len() == 3).await;
-    fixture.script().pre_commit = [Err(ConnectError::fatal("the buffer is lost"))].into();
+    fixture.wait_until("records arrive", |script| script.put_records.len() == 3).await;
+    fixture.script().pre_commit_results = [Err(ConnectError::fatal("the buffer is lost"))].into();
     fixture.delete_topic("a").await;
     fixture.wait_until("topic b is redelivered", |script| script.offsets_of("b", 0) == [0, 1, 0, 1]).await;
     fixture.stop().await;

@@ -15,7 +15,7 @@ async fn caught_up_sink() -> SinkFixture {
     fixture.create_topic("t", 2).await;
     fixture.write("t", 0, 3);
     fixture.start();
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     fixture
 }
 
@@ -47,9 +47,9 @@ async fn paused_sink_reports_lag() {
 async fn failed_sink_reports_lag_from_its_committed_offset() {
     let mut fixture = caught_up_sink().await;
     fixture.write("t", 0, 2);
-    fixture.wait_until("the records are put", |script| script.puts.len() == 5).await;
-    fixture.script().put = [Err(ConnectError::fatal("broken"))].into();
-    fixture.script().pre_commit = [Err(ConnectError::fatal("broken"))].into();
+    fixture.wait_until("the records are put", |script| script.put_records.len() == 5).await;
+    fixture.script().put_results = [Err(ConnectError::fatal("broken"))].into();
+    fixture.script().pre_commit_results = [Err(ConnectError::fatal("broken"))].into();
     fixture.write("t", 0, 10);
     fixture.join().await.unwrap_err();
     assert_eq!(fixture.scraped_lags(TaskState::Failed).await, [12, 0]);

@@ -15,9 +15,9 @@ use crate::convert::Converters;
 use crate::phase::Phase;
 use crate::test_converters::{self, BAD};
 
-/// The number of random test runs (histories), and the number of events in each.
-const HISTORIES: u64 = 60;
-const EVENTS: usize = 40;
+/// The number of random scenarios, and the number of events in each.
+const SCENARIOS: u64 = 60;
+const EVENTS_PER_SCENARIO: usize = 40;
 
 /// Returns converters that call `hook` for each value, with the number of values converted before it.
 fn converters(hook: impl Fn(usize) -> connect_api::Result<()> + Send + 'static) -> Converters {
@@ -29,8 +29,8 @@ fn converters(hook: impl Fn(usize) -> connect_api::Result<()> + Send + 'static) 
     Converters { value: Box::new(test_converters::HookConverter(value)), ..test_converters::converters() }
 }
 
-/// Returns a sink with six records, three per `put`, where each `put` takes one second, and a counter of converted
-/// records.
+/// Returns a sink and a counter of its converted records. The sink has six records, and each `put` takes three of them
+/// and lasts one second.
 async fn fixture() -> (SinkFixture, Arc<AtomicUsize>) {
     let mut fixture = SinkFixture::new(&["t"]);
     fixture.max_poll_records = 3;
@@ -51,11 +51,11 @@ async fn next_batch_is_converted_while_put_waits() {
     let (mut fixture, converted) = fixture().await;
     fixture.start();
     fixture.advance(SECOND / 2).await;
-    assert_eq!((converted.load(Ordering::SeqCst), fixture.script().puts.len()), (6, 0));
+    assert_eq!((converted.load(Ordering::SeqCst), fixture.script().put_records.len()), (6, 0));
     let (phase, time) = fixture.phase.current();
     assert!(phase == Phase::Put && time >= SECOND / 4, "in {phase} for {time:?}");
     fixture.wait_until("all records arrive", |script| script.offsets_of("t", 0) == [0, 1, 2, 3, 4, 5]).await;
-    fixture.until_committed("t", 0, 6).await;
+    fixture.commit_until("t", 0, 6).await;
     assert_eq!(converted.load(Ordering::SeqCst), 6);
     for (series, value) in [("sink_task_records_lag", 0), ("sink_task_sink_record_read_total", 6)] {
         let lines = fixture.series(series);
@@ -75,7 +75,7 @@ async fn caught_up_sink_retains_no_data() {
     fixture.converters =
         Some(Converters { value: Box::new(test_converters::DecodeWith(value)), ..test_converters::converters() });
     fixture.start();
-    fixture.until_committed("t", 0, 6).await;
+    fixture.commit_until("t", 0, 6).await;
     assert_eq!(Arc::strong_count(&data), 1);
     fixture.stop().await;
 }
@@ -84,7 +84,7 @@ async fn caught_up_sink_retains_no_data() {
 async fn no_prefetch_if_put_returns_immediately() {
     let (mut fixture, converted) = fixture().await;
     fixture.script().put_duration = None;
-    fixture.script().put.push_back(Err(ConnectError::fatal("disk full")));
+    fixture.script().put_results.push_back(Err(ConnectError::fatal("disk full")));
     fixture.start();
     fixture.join().await.unwrap_err();
     assert_eq!(converted.load(Ordering::SeqCst), 3);
@@ -97,9 +97,9 @@ async fn commit_excludes_prefetched_records() {
     let (mut fixture, _) = fixture().await;
     fixture.start();
     fixture.advance(SECOND / 2).await;
-    fixture.commit.raise();
+    fixture.commit_signal.raise();
     fixture.advance(SECOND).await;
-    assert_eq!((fixture.committed("t", 0).await, fixture.script().puts.len()), (Some(3), 3));
+    assert_eq!((fixture.committed("t", 0).await, fixture.script().put_records.len()), (Some(3), 3));
     fixture.wait_until("all records arrive", |script| script.offsets_of("t", 0) == [0, 1, 2, 3, 4, 5]).await;
     fixture.stop().await;
 }
@@ -111,18 +111,19 @@ async fn redelivered_records_precede_prefetched_records() {
         fixture.uses_packed_put = is_packed;
         fixture.write("t", 0, 6);
         if flush_fails {
-            fixture.script().pre_commit.push_back(Err(ConnectError::fatal("disk full")));
+            fixture.script().pre_commit_results.push_back(Err(ConnectError::fatal("disk full")));
         } else {
             fixture.script().rewinds.put = offsets(&[("t", 0, 1)]);
         }
         fixture.start();
         fixture.advance(SECOND / 2).await;
         if flush_fails {
-            fixture.commit.raise();
+            fixture.commit_signal.raise();
         }
-        let expected: Vec<i64> = (0..3).chain(i64::from(!flush_fails)..12).collect();
-        fixture.wait_until("all records arrive", |script| script.puts.len() >= expected.len()).await;
-        fixture.until_committed("t", 0, 12).await;
+        let redelivered_from = if flush_fails { 0 } else { 1 };
+        let expected: Vec<i64> = (0..3).chain(redelivered_from..12).collect();
+        fixture.wait_until("all records arrive", |script| script.put_records.len() >= expected.len()).await;
+        fixture.commit_until("t", 0, 12).await;
         assert_eq!(fixture.script().offsets_of("t", 0), expected);
         fixture.stop().await;
     }
@@ -137,12 +138,12 @@ async fn paused_partition_delivers_no_prefetched_records() {
         {
             let mut script = fixture.script();
             script.put_pauses = vec![at("t", 0)];
-            script.put_timeout = Some(5 * SECOND);
-            script.put.extend(put_fails.then(|| Err(ConnectError::retriable("busy"))));
+            script.requested_delay = Some(5 * SECOND);
+            script.put_results.extend(put_fails.then(|| Err(ConnectError::retriable("busy"))));
         }
         let started_at = Instant::now();
         fixture.start();
-        fixture.wait_until("the first records arrive", |script| !script.puts.is_empty()).await;
+        fixture.wait_until("the first records arrive", |script| !script.put_records.is_empty()).await;
         assert_eq!(started_at.elapsed() > 5 * SECOND, put_fails, "{:?}", started_at.elapsed());
         fixture.advance(20 * SECOND).await;
         assert_eq!(fixture.script().offsets_of("t", 0), [0, 1, 2]);
@@ -157,7 +158,7 @@ async fn paused_partition_delivers_no_prefetched_records() {
 #[tokio::test(start_paused = true)]
 async fn retry_keeps_the_prefetched_batch() {
     let (mut fixture, converted) = fixture().await;
-    fixture.script().put.push_back(Err(ConnectError::retriable("busy")));
+    fixture.script().put_results.push_back(Err(ConnectError::retriable("busy")));
     fixture.start();
     fixture.wait_until("all records arrive", |script| script.offsets_of("t", 0) == [0, 1, 2, 3, 4, 5]).await;
     assert_eq!((fixture.script().put_calls, converted.load(Ordering::SeqCst)), (3, 6));
@@ -176,8 +177,8 @@ async fn prefetched_records_are_dropped_with_their_topic() {
         fixture.delete_topic("t").await;
         fixture.create_topic("t", 1).await;
         fixture.write("t", 0, 2);
-        fixture.wait_until("the new records arrive", |script| script.puts.len() >= 5).await;
-        fixture.until_committed("t", 0, 2).await;
+        fixture.wait_until("the new records arrive", |script| script.put_records.len() >= 5).await;
+        fixture.commit_until("t", 0, 2).await;
         assert_eq!(fixture.script().offsets_of("t", 0), [0, 1, 2, 0, 1]);
         fixture.stop().await;
     }
@@ -194,7 +195,7 @@ async fn packed_records_are_counted_and_released_after_put() {
     let blocks = |fixture: &SinkFixture| Arc::strong_count(&fixture.script().blocks) - 1;
     fixture.advance(SECOND / 2).await;
     assert_eq!(blocks(&fixture), 3);
-    fixture.until_committed("t", 0, 7).await;
+    fixture.commit_until("t", 0, 7).await;
     assert_eq!((blocks(&fixture), converted.load(Ordering::SeqCst)), (0, 0));
     for series in ["sink_task_sink_record_read_total", "sink_task_sink_record_send_total"] {
         assert!(fixture.series(series)[0].ends_with(" 7"), "{:?}", fixture.series(series));
@@ -211,7 +212,7 @@ async fn fast_sink(failing_batch: usize, error: ConnectError) -> SinkFixture {
     fixture.uses_packed_put = true;
     fixture.write("t", 0, 294);
     fixture.script().put_duration = None;
-    fixture.script().put.extend((0..failing_batch).map(|_| Ok(())).chain([Err(error)]));
+    fixture.script().put_results.extend((0..failing_batch).map(|_| Ok(())).chain([Err(error)]));
     fixture.start();
     fixture
 }
@@ -219,9 +220,9 @@ async fn fast_sink(failing_batch: usize, error: ConnectError) -> SinkFixture {
 #[tokio::test(start_paused = true)]
 async fn fast_task_puts_several_batches_per_call_and_retries_the_failed_one() {
     let mut fixture = fast_sink(5, ConnectError::retriable("busy")).await;
-    fixture.until_committed("t", 0, 300).await;
+    fixture.commit_until("t", 0, 300).await;
     assert_eq!(fixture.script().offsets_of("t", 0), (0..300).collect::<Vec<_>>());
-    assert!(fixture.script().chained_puts > 75, "{}", fixture.script().chained_puts);
+    assert!(fixture.script().back_to_back_puts > 75, "{}", fixture.script().back_to_back_puts);
     assert!(fixture.series("sink_task_sink_record_send_total")[0].ends_with(" 300"));
     fixture.stop().await;
 }
@@ -230,7 +231,7 @@ async fn fast_task_puts_several_batches_per_call_and_retries_the_failed_one() {
 async fn batches_before_a_permanent_failure_are_committed() {
     let mut fixture = fast_sink(5, ConnectError::fatal("disk full")).await;
     fixture.join().await.unwrap_err();
-    assert_eq!((fixture.committed("t", 0).await, fixture.script().chained_puts), (Some(15), 4));
+    assert_eq!((fixture.committed("t", 0).await, fixture.script().back_to_back_puts), (Some(15), 4));
 }
 
 #[tokio::test(start_paused = true)]
@@ -240,8 +241,9 @@ async fn prefetch_for_slow_task_is_bounded() {
     fixture.write("t", 0, 294);
     fixture.start();
     fixture.advance(10 * SECOND + SECOND / 2).await;
+    // The current batch and 16 prefetched ones. The script holds one more reference.
     assert_eq!(Arc::strong_count(&fixture.script().blocks) - 1, 17);
-    assert_eq!(fixture.script().chained_puts, 0);
+    assert_eq!(fixture.script().back_to_back_puts, 0);
     fixture.stop().await;
 }
 
@@ -251,7 +253,7 @@ async fn prefetched_records_are_read_again_after_restart() {
     fixture.start();
     fixture.advance(SECOND / 2).await;
     fixture.stop().await;
-    assert_eq!((fixture.committed("t", 0).await, fixture.script().puts.len()), (Some(3), 3));
+    assert_eq!((fixture.committed("t", 0).await, fixture.script().put_records.len()), (Some(3), 3));
     fixture.start();
     fixture.wait_until("the remaining records arrive", |script| script.offsets_of("t", 0) == [0, 1, 2, 3, 4, 5]).await;
     fixture.stop().await;
@@ -269,7 +271,7 @@ async fn new_topics_are_discovered_during_continuous_prefetch() {
     fixture.create_topic("late", 1).await;
     fixture.write("late", 0, 1);
     fixture.wait_until("the late topic is read", |script| script.offsets_of("late", 0) == [0]).await;
-    assert!(fixture.script().puts.len() < 100, "{}", fixture.script().puts.len());
+    assert!(fixture.script().put_records.len() < 100, "{}", fixture.script().put_records.len());
     fixture.stop().await;
 }
 
@@ -304,7 +306,7 @@ async fn no_prefetch_after_a_discarded_batch() {
         fixture.advance(tenths * SECOND / 10).await;
         assert_eq!(converted.load(Ordering::SeqCst), expected);
     }
-    fixture.wait_until("all records arrive", |script| script.puts.len() >= 12).await;
+    fixture.wait_until("all records arrive", |script| script.put_records.len() >= 12).await;
     assert_eq!(fixture.script().offsets_of("t", 0), (0..12).collect::<Vec<_>>());
     fixture.stop().await;
 }
@@ -339,18 +341,18 @@ async fn prefetch_read_error_is_reported_after_queued_batches() {
 
 // Randomized tests.
 
-/// Applies a random event whose effect is undone by the end of the history.
+/// Applies a random event whose effect is undone by the end of the scenario.
 async fn apply_random_event(fixture: &mut SinkFixture, random: &mut fastrand::Rng, flushes_fail: bool) {
     let partition = at("t", random.i32(0..2));
     let delay = Duration::from_millis(random.u64(1..60));
     match random.u8(0..15) {
         0..3 => fixture.write("t", partition.partition, random.usize(1..20)),
         3 => fixture.script().put_duration = random.bool().then_some(delay),
-        4 => fixture.script().put.push_back(Err(ConnectError::retriable("busy"))),
+        4 => fixture.script().put_results.push_back(Err(ConnectError::retriable("busy"))),
         5 => fixture.script().put_pauses = vec![partition],
         6 => fixture.script().put_resumes = vec![partition],
-        7 if flushes_fail => fixture.script().pre_commit.push_back(Err(ConnectError::fatal("disk full"))),
-        7 | 8 => fixture.commit.raise(),
+        7 if flushes_fail => fixture.script().pre_commit_results.push_back(Err(ConnectError::fatal("disk full"))),
+        7 | 8 => fixture.commit_signal.raise(),
         9 => {
             fixture.set_directive(Directive::Pause);
             fixture.advance(delay).await;
@@ -388,7 +390,7 @@ async fn check_commits(fixture: &SinkFixture, seed: u64) {
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in .ci/full"]
 async fn records_stay_in_order_under_random_events() {
-    for seed in 0..HISTORIES {
+    for seed in 0..SCENARIOS {
         let mut random = fastrand::Rng::with_seed(seed);
         let flushes_fail = random.bool();
         let mut fixture = SinkFixture::new(&["t"]);
@@ -397,19 +399,19 @@ async fn records_stay_in_order_under_random_events() {
         fixture.create_topic("t", 2).await;
         (0..2).for_each(|partition| fixture.write("t", partition, 50));
         fixture.start();
-        for _ in 0..EVENTS {
+        for _ in 0..EVENTS_PER_SCENARIO {
             apply_random_event(&mut fixture, &mut random, flushes_fail).await;
             check_commits(&fixture, seed).await;
         }
         {
             let mut script = fixture.script();
-            (script.put, script.pre_commit, script.put_pauses) = Default::default();
+            (script.put_results, script.pre_commit_results, script.put_pauses) = Default::default();
             script.put_resumes = vec![at("t", 0), at("t", 1)];
         }
         fixture.faults.hold_commits(false);
         for partition in 0..2 {
             let end = fixture.end_offset("t", partition).await;
-            fixture.until_committed("t", partition, end).await;
+            fixture.commit_until("t", partition, end).await;
             let offsets = fixture.script().offsets_of("t", partition);
             // A failed flush may cause redelivery, but no record may be skipped.
             let mut next = 0;

@@ -11,16 +11,16 @@ async fn other_sinks_offset_applies_only_after_restart() {
     fixture.write("t", 0, 3);
     *fixture.other_sink.lock().unwrap() = Some("other".into());
     fixture.start();
-    fixture.until_committed("t", 0, 3).await;
+    fixture.commit_until("t", 0, 3).await;
     fixture.set_offset("t", 0, Some(1)).await;
     fixture.write("t", 0, 1);
-    fixture.until_committed("t", 0, 4).await;
+    fixture.commit_until("t", 0, 4).await;
     // A deleted sink's last commit remains in the group.
     fixture.set_offset("t", 0, Some(9)).await;
     *fixture.other_sink.lock().unwrap() = None;
     fixture.advance(11 * SECOND).await;
     fixture.write("t", 0, 1);
-    fixture.until_committed("t", 0, 5).await;
+    fixture.commit_until("t", 0, 5).await;
     fixture.stop().await;
     assert_eq!(fixture.script().offsets_of("t", 0), [0, 1, 2, 3, 4]);
     fixture.set_offset("t", 0, Some(2)).await;

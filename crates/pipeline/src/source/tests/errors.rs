@@ -7,8 +7,19 @@ use connect_api::ConnectError;
 use super::*;
 use crate::convert::Converters;
 
+/// Values for `is_retriable`.
+const RETRIABLE: bool = true;
+const PERMANENT: bool = false;
+
+/// The largest value for `times` that does not overflow.
+const FOREVER: usize = usize::MAX - 2;
+
+/// Values for `tolerates`.
+const TOLERANT: bool = true;
+const STRICT: bool = false;
+
 /// Returns a source with three records whose converter fails `times` times, starting at its second call.
-fn source_of_three(settings: ErrorSettings, times: usize, is_retriable: bool) -> SourceFixture {
+fn source_with_failing_converter(settings: ErrorSettings, times: usize, is_retriable: bool) -> SourceFixture {
     source_with_queue((settings, None), times, is_retriable, |_| ())
 }
 
@@ -43,21 +54,21 @@ fn settings(tolerates: bool, retry_timeout: Option<Duration>) -> ErrorSettings {
 
 #[tokio::test(start_paused = true)]
 async fn bad_record_is_skipped_or_fails_the_task() {
-    let start = |tolerates| source_of_three(settings(tolerates, Some(Duration::ZERO)), 1, false);
-    let fixture = start(true);
+    let start = |tolerates| source_with_failing_converter(settings(tolerates, Some(Duration::ZERO)), 1, PERMANENT);
+    let fixture = start(TOLERANT);
     fixture
-        .wait_until("the other records are stored", async || fixture.stored().await == 2 && fixture.delivery.is_idle())
+        .wait_until("the other records are stored", async || fixture.stored_count().await == 2 && fixture.delivery.is_idle())
         .await;
     fixture.flush().await.unwrap();
-    assert_eq!(fixture.written(), 1, "the offset of the last record is written");
+    assert_eq!(fixture.written_offset_count(), 1, "the offset of the last record is written");
     fixture.push_batch(1);
-    fixture.wait_until("the task continues", async || fixture.stored().await == 3).await;
+    fixture.wait_until("the task continues", async || fixture.stored_count().await == 3).await;
     fixture
         .wait_until("commit_record is called for all records", async || {
             fixture.script.committed_records.load(Ordering::SeqCst) >= 3
         })
         .await;
-    let failure = start(false).join().await.unwrap_err();
+    let failure = start(STRICT).join().await.unwrap_err();
     assert_eq!(failure.message, "the value of a record for topic t: never");
 }
 
@@ -71,13 +82,13 @@ async fn oversized_record_is_skipped_or_fails_the_task() {
         SourceFixture::with_error_handling(errors, converter, 3, |faults| faults.reject_appends(1, error))
     };
     let too_large = || BackendError::RecordTooLarge("by far".into());
-    let fixture = start(true, too_large());
+    let fixture = start(TOLERANT, too_large());
     fixture
-        .wait_until("the other records are stored", async || fixture.stored().await == 2 && fixture.delivery.is_idle())
+        .wait_until("the other records are stored", async || fixture.stored_count().await == 2 && fixture.delivery.is_idle())
         .await;
     assert_eq!(*fixture.script.skipped.lock().unwrap(), BTreeSet::from([0]));
     fixture.flush().await.unwrap();
-    assert_eq!(fixture.written(), 1, "the offset of the last record is written");
+    assert_eq!(fixture.written_offset_count(), 1, "the offset of the last record is written");
     fixture.push_batch(1);
     fixture
         .wait_until("the stored records are acknowledged to the task", async || {
@@ -98,20 +109,20 @@ async fn oversized_record_is_skipped_or_fails_the_task() {
 /// A dead letter takes its record's position in the send order.
 #[tokio::test(start_paused = true)]
 async fn offset_waits_for_earlier_dead_letters() {
-    let errors = (settings(true, Some(Duration::ZERO)), Some("letters"));
+    let errors = (settings(TOLERANT, Some(Duration::ZERO)), Some("letters"));
     // The converter rejects the second record, and Kafka rejects the first.
-    let fixture = source_with_queue(errors, 1, false, |faults| {
+    let fixture = source_with_queue(errors, 1, PERMANENT, |faults| {
         faults.hold_acks(true);
         faults.reject_appends(1, BackendError::RecordTooLarge("by far".into()));
     });
     fixture
         .wait_until("the dead letter of the conversion failure is stored", async || {
-            fixture.stored_in("letters").await == 1
+            fixture.stored_count_in("letters").await == 1
         })
         .await;
     fixture.advance(SECOND).await;
     fixture.flush().await.unwrap();
-    assert_eq!((fixture.stored().await, fixture.written()), (1, 0));
+    assert_eq!((fixture.stored_count().await, fixture.written_offset_count()), (1, 0));
     assert!(
         fixture.script.skipped.lock().unwrap().is_empty(),
         "the task is not notified yet, because it would release the record"
@@ -119,11 +130,11 @@ async fn offset_waits_for_earlier_dead_letters() {
     fixture.faults.hold_acks(false);
     fixture
         .wait_until("the second dead letter is stored", async || {
-            fixture.stored_in("letters").await == 2 && fixture.delivery.is_idle()
+            fixture.stored_count_in("letters").await == 2 && fixture.delivery.is_idle()
         })
         .await;
     fixture.flush().await.unwrap();
-    assert_eq!((fixture.stored().await, fixture.written()), (1, 1));
+    assert_eq!((fixture.stored_count().await, fixture.written_offset_count()), (1, 1));
     fixture.push_batch(1);
     fixture
         .wait_until("commit_record is called for all records", async || {
@@ -142,21 +153,21 @@ async fn offset_waits_for_earlier_dead_letters() {
 #[tokio::test(start_paused = true)]
 async fn oversized_dead_letter_is_resent_without_its_value() {
     let converter = SourceConverter::new(TransformChain::default(), test_converters::converters()).into();
-    let errors = (settings(true, Some(Duration::ZERO)), Some("letters"));
+    let errors = (settings(TOLERANT, Some(Duration::ZERO)), Some("letters"));
     let too_large = BackendError::RecordTooLarge("by far".into());
     let fixture =
         SourceFixture::with_error_handling(errors, converter, 3, |faults| faults.reject_appends(4, too_large));
-    let are_stored = async || fixture.stored_in("letters").await == 3 && fixture.delivery.is_idle();
+    let are_stored = async || fixture.stored_count_in("letters").await == 3 && fixture.delivery.is_idle();
     fixture.wait_until("all dead letters are stored", are_stored).await;
     fixture.flush().await.unwrap();
-    assert_eq!((fixture.stored().await, fixture.written()), (0, 1));
+    assert_eq!((fixture.stored_count().await, fixture.written_offset_count()), (0, 1));
 }
 
 /// In `commit`, message queue sources acknowledge everything that `poll` has returned. The batch is not stored anywhere
 /// else, so the source must be able to redeliver it.
 #[tokio::test(start_paused = true)]
 async fn commit_is_not_called_while_a_batch_is_held_or_has_failed() {
-    let fixture = source_of_three(settings(false, Some(60 * SECOND)), usize::MAX - 2, true);
+    let fixture = source_with_failing_converter(settings(STRICT, Some(60 * SECOND)), FOREVER, RETRIABLE);
     for _ in 0..3 {
         fixture.advance(10 * SECOND).await;
         fixture.flush().await.unwrap();
@@ -167,7 +178,7 @@ async fn commit_is_not_called_while_a_batch_is_held_or_has_failed() {
 
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
         .await;
     fixture.directive.send_replace(Directive::Pause);
     fixture.push_batch(2);
@@ -179,7 +190,7 @@ async fn commit_is_not_called_while_a_batch_is_held_or_has_failed() {
         (3, 0)
     );
     fixture.directive.send_replace(Directive::Run);
-    fixture.wait_until("the batch is stored", async || fixture.stored().await == 5 && fixture.delivery.is_idle()).await;
+    fixture.wait_until("the batch is stored", async || fixture.stored_count().await == 5 && fixture.delivery.is_idle()).await;
     fixture.flush().await.unwrap();
     fixture.push_batch(1);
     fixture.wait_until("commit is called", async || fixture.script.commits.load(Ordering::SeqCst) > 0).await;
@@ -189,7 +200,7 @@ async fn commit_is_not_called_while_a_batch_is_held_or_has_failed() {
 #[tokio::test(start_paused = true)]
 async fn commit_is_not_called_at_shutdown_with_unacknowledged_records() {
     let fixture = SourceFixture::start(3, |faults| faults.hold_acks(true));
-    fixture.wait_until("the records are in flight", async || fixture.stored().await == 3).await;
+    fixture.wait_until("the records are in flight", async || fixture.stored_count().await == 3).await;
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
     let script = fixture.script.clone();
     fixture.join().await.unwrap();
@@ -200,17 +211,17 @@ async fn commit_is_not_called_at_shutdown_with_unacknowledged_records() {
 /// years.
 #[tokio::test(start_paused = true)]
 async fn uncreatable_queue_does_not_block_good_records() {
-    let errors = (settings(true, Some(Duration::ZERO)), Some("no/name"));
-    let fixture = source_with_queue(errors, 0, false, |_| ());
-    fixture.wait_until("all records are stored", async || fixture.stored().await == 3).await;
+    let errors = (settings(TOLERANT, Some(Duration::ZERO)), Some("no/name"));
+    let fixture = source_with_queue(errors, 0, PERMANENT, |_| ());
+    fixture.wait_until("all records are stored", async || fixture.stored_count().await == 3).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn retried_record_keeps_its_order() {
-    let fixture = source_of_three(settings(false, None), 5, true);
+    let fixture = source_with_failing_converter(settings(STRICT, None), 5, RETRIABLE);
     fixture.advance(SECOND).await;
-    assert_eq!(fixture.stored().await, 0, "a batch is sent as a whole");
-    fixture.wait_until("all records are stored", async || fixture.stored().await == 3).await;
+    assert_eq!(fixture.stored_count().await, 0, "a batch is sent as a whole");
+    fixture.wait_until("all records are stored", async || fixture.stored_count().await == 3).await;
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
     fixture.join().await.unwrap();
 }
@@ -218,6 +229,7 @@ async fn retried_record_keeps_its_order() {
 /// Records before the bad one are not sent through the chain again.
 #[tokio::test(start_paused = true)]
 async fn remote_chain_failures_are_skipped_or_retried() {
+    // Each call to the chain is listed as (record count, whether it resumes a failed record).
     for (retry_timeout, arrived, calls) in
         [(Some(Duration::ZERO), 2, [(3, false), (1, false)]), (None, 3, [(3, false), (2, true)])]
     {
@@ -226,10 +238,10 @@ async fn remote_chain_failures_are_skipped_or_retried() {
         let fixture = SourceFixture::with_error_handling(errors, Chain::Remote(Box::new(chain.clone())), 3, |_| ());
         fixture
             .wait_until("the other records are stored", async || {
-                fixture.stored().await == arrived && fixture.delivery.is_idle()
+                fixture.stored_count().await == arrived && fixture.delivery.is_idle()
             })
             .await;
-        assert_eq!((chain.calls(), fixture.stored_in("letters").await), (calls.to_vec(), 3 - arrived));
+        assert_eq!((chain.calls(), fixture.stored_count_in("letters").await), (calls.to_vec(), 3 - arrived));
         fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
         fixture.join().await.unwrap();
     }
@@ -238,18 +250,18 @@ async fn remote_chain_failures_are_skipped_or_retried() {
 /// No later offset is committed, so the record is read again.
 #[tokio::test(start_paused = true)]
 async fn retries_end_when_the_task_stops() {
-    let fixture = source_of_three(settings(true, None), usize::MAX - 2, true);
-    fixture.script.drained.lock().unwrap().push_back(batch(1));
+    let fixture = source_with_failing_converter(settings(TOLERANT, None), FOREVER, RETRIABLE);
+    fixture.script.drain_batches.lock().unwrap().push_back(batch(1));
     fixture.advance(600 * SECOND).await;
     let (started_at, offsets) = (Instant::now(), fixture.offsets.clone());
     fixture.directive.send_replace(Directive::Stop { deadline: started_at + 20 * SECOND, commit: true });
     fixture.wait_until("the runner ends", async || fixture.runner.is_finished()).await;
     assert!(started_at.elapsed() < SECOND, "{:?}", started_at.elapsed());
-    assert_eq!((fixture.stored().await, offsets.written.lock().unwrap().len()), (0, 0));
+    assert_eq!((fixture.stored_count().await, offsets.written.lock().unwrap().len()), (0, 0));
     fixture.join().await.unwrap();
 }
 
-/// A schema registry may take seconds to respond, and another worker may own the task by then.
+/// A schema registry may take seconds to respond, and another worker may hold the task by then.
 #[tokio::test(start_paused = true)]
 async fn lease_expiry_during_conversion_delays_sending() {
     let lease = Arc::<OnceLock<Arc<AtomicBool>>>::default();
@@ -264,18 +276,18 @@ async fn lease_expiry_during_conversion_delays_sending() {
         SourceFixture::with_chain(SourceConverter::new(TransformChain::default(), converters).into(), 3, |_| ());
     lease.set(fixture.leased.clone()).unwrap();
     fixture.advance(SECOND).await;
-    assert_eq!(fixture.stored().await, 0);
+    assert_eq!(fixture.stored_count().await, 0);
     fixture.set_lease(true);
-    fixture.wait_until("the records are sent after the lease is renewed", async || fixture.stored().await == 3).await;
+    fixture.wait_until("the records are sent after the lease is renewed", async || fixture.stored_count().await == 3).await;
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
     fixture.join().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn tolerant_source_waits_out_an_outage_and_skips_nothing() {
-    let fixture = source_of_three(settings(true, Some(Duration::ZERO)), 5, true);
+    let fixture = source_with_failing_converter(settings(TOLERANT, Some(Duration::ZERO)), 5, RETRIABLE);
     fixture.advance(SECOND).await;
     fixture.flush().await.unwrap();
-    assert_eq!((fixture.stored().await, fixture.written()), (0, 0), "no offset advances during the outage");
-    fixture.wait_until("all records are stored", async || fixture.stored().await == 3).await;
+    assert_eq!((fixture.stored_count().await, fixture.written_offset_count()), (0, 0), "no offset advances during the outage");
+    fixture.wait_until("all records are stored", async || fixture.stored_count().await == 3).await;
 }

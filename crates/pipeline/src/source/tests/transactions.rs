@@ -18,9 +18,9 @@ const BATCH: i64 = 5;
 /// Records per transaction for a task that defines its own boundaries. It aborts every second transaction.
 const TASK_TRANSACTION_SIZE: i64 = 7;
 const TRANSACTIONAL_ID: &str = "workers-counter-0";
-/// The number of random scenarios (histories), and the number of task runs in each.
-const HISTORIES: u64 = 40;
-const RUNS: usize = 6;
+/// The number of random scenarios, and the number of task runs in each.
+const SCENARIOS: u64 = 40;
+const RUNS_PER_SCENARIO: usize = 6;
 
 /// A task that produces consecutive numbers, starting at its committed offset.
 struct CounterTask {
@@ -31,7 +31,7 @@ struct CounterTask {
 
 fn numbered(number: i64) -> SourceRecord {
     SourceRecord {
-        source_partition: file(),
+        source_partition: source_partition(),
         source_offset: Arc::new(FieldMap::new().with("next", number + 1)),
         record: Record { timestamp: Some(number), ..Record::new("t", SchemaAndValue::NULL) },
     }
@@ -39,10 +39,12 @@ fn numbered(number: i64) -> SourceRecord {
 
 impl CounterTask {
     /// Requests the transaction boundaries for the numbers up to `end`.
-    fn end_transactions(&self, end: i64) {
+    fn request_boundaries(&self, end: i64) {
         let Some(transactions) = &self.transactions else { return };
         for (position, number) in (1..).zip(self.next..end) {
-            match (number % TASK_TRANSACTION_SIZE == TASK_TRANSACTION_SIZE - 1, number / TASK_TRANSACTION_SIZE % 2) {
+            let is_last_in_transaction = number % TASK_TRANSACTION_SIZE == TASK_TRANSACTION_SIZE - 1;
+            let transaction_index = number / TASK_TRANSACTION_SIZE;
+            match (is_last_in_transaction, transaction_index % 2) {
                 (false, _) => {}
                 (true, 0) => transactions.commit_transaction_behind(position),
                 (true, _) => transactions.abort_transaction_behind(position),
@@ -54,7 +56,7 @@ impl CounterTask {
 #[async_trait]
 impl SourceTask for CounterTask {
     async fn initialize(&mut self, context: SourceTaskContext) -> connect_api::Result<()> {
-        let committed = context.offset_storage_reader().offset(&file()).await?;
+        let committed = context.offset_storage_reader().offset(&source_partition()).await?;
         self.next = committed.and_then(|offset| offset.get("next").and_then(Value::as_i64)).unwrap_or(0);
         self.transactions = context.transaction_context().cloned();
         Ok(())
@@ -65,7 +67,7 @@ impl SourceTask for CounterTask {
     async fn poll(&mut self) -> connect_api::Result<Vec<SourceRecord>> {
         let end = self.cluster.end.load(Ordering::SeqCst).min(self.next + BATCH);
         let batch = (self.next..end).map(numbered).collect();
-        self.end_transactions(end);
+        self.request_boundaries(end);
         self.next = end;
         Ok(batch)
     }
@@ -132,7 +134,7 @@ impl TestCluster {
         let delivery = runner.delivery.clone();
         let runner = tokio::spawn(async move {
             let run_result = runner.run().await;
-            runner.finish(run_result, false).await
+            runner.finish(run_result, NOT_PANICKED).await
         });
         TaskRun { delivery, directive, runner }
     }
@@ -176,7 +178,7 @@ impl TestCluster {
 
     /// Returns the offset from which the task would resume.
     async fn offset(&self) -> Option<i64> {
-        self.offsets.offset(&file()).await.unwrap()?.get("next")?.as_i64()
+        self.offsets.offset(&source_partition()).await.unwrap()?.get("next")?.as_i64()
     }
 
     /// Returns the numbers that a `read_committed` consumer sees.
@@ -228,8 +230,8 @@ async fn advance(time: Duration) {
     sleep(time).await;
 }
 
-/// Acts as the offset committer.
-async fn end_transactions(delivery: Arc<Delivery>, offsets: Arc<ConnectorOffsets>) {
+/// Ends each transaction when its interval has elapsed.
+async fn run_offset_committer(delivery: Arc<Delivery>, offsets: Arc<ConnectorOffsets>) {
     loop {
         delivery.wait_until_transaction_due().await;
         // The runner also sees any failure.
@@ -342,7 +344,7 @@ async fn suspended_task_does_not_fence_the_new_owner() {
     run.stop().await.unwrap();
 }
 
-/// Simulates a task whose thread keeps running after its actor has abandoned it. Another worker owns the task by then.
+/// Simulates a task whose thread keeps running after its actor has abandoned it. Another worker holds the task by then.
 #[tokio::test(start_paused = true)]
 async fn abandoned_task_does_not_retry_acquiring_its_id() {
     let cluster = TestCluster::new("transactions-abandoned".into(), 0).await;
@@ -426,7 +428,7 @@ async fn record_pending_at_stop_is_not_aborted_with_previous_transaction() {
     runner.send_until_boundary(&mut polled).await.unwrap();
     directive.send_replace(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
     assert!(runner.send_remaining(polled).await.unwrap());
-    runner.finish(Ok(()), false).await.unwrap();
+    runner.finish(Ok(()), NOT_PANICKED).await.unwrap();
     assert_eq!(
         (cluster.offset().await, cluster.committed().await),
         (Some(2), vec![]),
@@ -481,17 +483,17 @@ async fn abortable_commit_error_is_not_retried() {
 
 #[tokio::test(start_paused = true)]
 async fn each_record_is_committed_once_under_random_failures() {
-    for seed in 0..HISTORIES {
+    for seed in 0..SCENARIOS {
         let mut random = fastrand::Rng::with_seed(seed);
         let cluster = TestCluster::new(format!("transactions-history-{seed}"), 0).await;
         let faults = memory::faults(&cluster.name);
         faults.delay_appends(Duration::from_millis(random.u64(0..10)));
-        for _ in 0..RUNS {
+        for _ in 0..RUNS_PER_SCENARIO {
             cluster.end.fetch_add(random.i64(1..50), Ordering::SeqCst);
             let boundary =
                 if random.bool() { TransactionBoundary::Poll } else { TransactionBoundary::Interval(SECOND / 20) };
             let run = cluster.start(boundary);
-            let committer = tokio::spawn(end_transactions(run.delivery.clone(), cluster.offsets.clone()));
+            let committer = tokio::spawn(run_offset_committer(run.delivery.clone(), cluster.offsets.clone()));
             advance(Duration::from_millis(random.u64(0..300))).await;
             match random.u8(0..4) {
                 // Simulates a killed process.
@@ -508,6 +510,7 @@ async fn each_record_is_committed_once_under_random_failures() {
                 _ => _ = run.directive.send_replace(Directive::Stop { deadline: Instant::now(), commit: true }),
             }
             advance(Duration::from_millis(random.u64(0..100))).await;
+            // A count of 0 clears the fault, so the error is never used.
             faults.reject_appends(0, BackendError::Purged);
             run.runner.abort();
             committer.abort();

@@ -26,15 +26,15 @@ async fn task_signalling_new_records_is_polled_immediately() {
     fixture.wait_until("the task is idle", async || fixture.script.batches.lock().unwrap().is_empty()).await;
     let started_at = Instant::now();
     fixture.push_batch(3);
-    fixture.wait_until("the records are stored", async || fixture.stored().await == 3).await;
+    fixture.wait_until("the records are stored", async || fixture.stored_count().await == 3).await;
     assert!(started_at.elapsed() < SECOND, "{:?}", started_at.elapsed());
 }
 
-/// The runner of an idle task does not process acknowledgements.
+/// The count must drop even though the runner of an idle task does not process acknowledgements.
 #[tokio::test(start_paused = true)]
 async fn idle_task_counts_records_in_flight_until_acknowledged() {
     let fixture = SourceFixture::start(10, |faults| faults.hold_acks(true));
-    fixture.wait_until("the records are stored", async || fixture.stored().await == 10).await;
+    fixture.wait_until("the records are stored", async || fixture.stored_count().await == 10).await;
     assert_eq!(fixture.delivery.unacked_count(), 10);
     fixture.faults.hold_acks(false);
     fixture.wait_until("the records are acknowledged", async || fixture.delivery.unacked_count() == 0).await;
@@ -48,12 +48,12 @@ async fn task_starts_once_its_offsets_are_readable() {
     fixture.advance(60 * SECOND).await;
     assert!(!fixture.runner.is_finished());
     assert_eq!(
-        (fixture.stored().await, fixture.script.batches.lock().unwrap().len()),
+        (fixture.stored_count().await, fixture.script.batches.lock().unwrap().len()),
         (0, 1),
         "the task has not been polled yet"
     );
     fixture.offsets.prepare_fails.store(false, Ordering::SeqCst);
-    fixture.wait_until("the records are stored", async || fixture.stored().await == 3).await;
+    fixture.wait_until("the records are stored", async || fixture.stored_count().await == 3).await;
 }
 
 /// Records can fail while the task is idle, for example because their topic does not exist yet.
@@ -64,7 +64,7 @@ async fn failed_records_are_resent_while_task_is_idle() {
     fixture.faults.reject_appends(3, BackendError::UnknownPartition("the topic does not exist".into()));
     fixture.push_batch(3);
     let started_at = Instant::now();
-    fixture.wait_until("the records are stored", async || fixture.stored().await == 3).await;
+    fixture.wait_until("the records are stored", async || fixture.stored_count().await == 3).await;
     assert!(started_at.elapsed() < 60 * SECOND, "{:?}", started_at.elapsed());
 }
 
