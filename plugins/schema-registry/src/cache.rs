@@ -10,8 +10,8 @@ const ERROR_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A bounded cache that evicts the least recently used entry.
 ///
-/// Errors are cached only through [`LruCache::store_error`], and not by default, because every later record with the
-/// same key fails until the cached error expires.
+/// Only [`LruCache::store_error`] caches errors. Use it with care: every later record with the same key fails until the
+/// error expires.
 #[derive(Debug)]
 pub struct LruCache<K, V> {
     capacity: usize,
@@ -54,7 +54,8 @@ impl<K, V: Clone> LruCache<K, V> {
         Ok(value)
     }
 
-    /// Caches an error that results from an immutable schema. Do not use this for errors returned by the registry.
+    /// Caches an error that is caused by the content of a schema, and would therefore occur again. Do not use this for
+    /// errors returned by the registry.
     pub fn store_error(&mut self, key: K, error: &ConnectError) {
         self.insert(key, Err((error.kind(), error.message().to_owned())), Some(ERROR_LIFETIME));
     }

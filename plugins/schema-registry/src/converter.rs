@@ -46,7 +46,7 @@ pub trait Format: Send + Sized {
     /// Builds the writer for a Connect schema.
     fn writer(&mut self, registry: &mut Registry, topic: &str, schema: Option<&SchemaRef>) -> Result<Self::Writer>;
 
-    /// Returns whether a null value with this schema is serialized as a record rather than as a tombstone.
+    /// Returns whether a null value with this schema is serialized to bytes, rather than left null as a tombstone.
     fn writes_null(&self, schema: &Schema) -> Result<bool>;
 
     /// Serializes a value, prefixed with the schema id.
@@ -100,6 +100,7 @@ impl<F: Format> Configured<F> {
         if let Some(known) = self.writers.get(is_match) {
             return known;
         }
+        // Share the struct's own schema if possible, so that later records match by pointer.
         let schema_ref = schema.map(|schema| match value {
             Value::Struct(data) if std::ptr::eq(&**data.schema(), schema) => data.schema().clone(),
             _ => Arc::new(schema.clone()),
@@ -176,11 +177,11 @@ impl<F: Format> Converter for RegistryConverter<F> {
         value: &Value,
     ) -> Result<Option<Bytes>> {
         let configured = self.configured()?;
-        let is_record = match schema {
+        let has_payload = match schema {
             Some(schema) if value.is_null() => configured.format.writes_null(schema)?,
             _ => !value.is_null(),
         };
-        match is_record {
+        match has_payload {
             true => F::write(&*configured.writer(topic, schema, value)?, value).map(Some),
             false => Ok(None),
         }
@@ -210,7 +211,7 @@ pub fn unusable_schema(selected: &StoredSchema, error: ConnectError) -> ConnectE
     }
 }
 
-/// Returns the error for data that is incompatible with the configured schema.
+/// Returns the error for data that is incompatible with the schema that the settings selected.
 pub fn incompatible_schema(selected: &StoredSchema, subject: &str, strict: bool, error: &ConnectError) -> ConnectError {
     let remedy =
         if strict { "; set *.compatibility.strict=false to reject only the values that are incompatible" } else { "" };

@@ -3,9 +3,10 @@
 //! For serialization, `from_connect` generates the schema to register, `compile` builds an encoder for that schema or
 //! for an externally registered one, and `write` encodes the values.
 //!
-//! For deserialization, `references` resolves `$ref` within `documents`, `to_connect` builds a `mapped_type` with the
-//! Connect schema, `branches` and `merge` add the properties that apply only under a condition, and `read` converts the
-//! values. The mapping is computed once per schema. `dropped` reports properties that have no field.
+//! For deserialization, `documents` parses the schema and `references` resolves `$ref`. `to_connect` then builds a
+//! `MappedType`, which holds the Connect schema. `branches` and `merge` add the properties that apply only under a
+//! condition. These steps run once per schema. `read` converts each record, and `dropped` reports properties that have
+//! no field.
 //!
 //! `validate` checks records against the schema that `normalize` prepares.
 

@@ -21,8 +21,8 @@ pub fn dedup_keys(mut entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
 }
 
 /// Returns the entries in the order in which Java writes them. Equal maps then serialize to equal bytes. This matters
-/// for record keys, because partitioning and compaction use the key bytes. The order is unchanged if [`hash_code`] does
-/// not support a key.
+/// for record keys, because partitioning and compaction use the key bytes. The order is unchanged if any key has a type
+/// that [`hash_code`] does not support.
 pub fn in_java_order(entries: &[(Value, Value)]) -> Vec<&(Value, Value)> {
     hash_order::entries(entries, hash_code)
 }

@@ -48,11 +48,13 @@ pub fn record_decoder(document: &Arc<Document>, version: Option<i32>, options: &
         return Ok(RecordDecoder { schema: None, root: Decoder::Schemaless });
     }
     let context = TypeContext { version, ..TypeContext::default() };
-    let mut mapper = SchemaMapper::new(document, options, false);
+    let expands_once = false;
+    let mut mapper = SchemaMapper::new(document, options, expands_once);
     let mut mapped = mapper.map_type(root, context);
     // Mutually recursive types can be nested in exponentially many ways.
     if root.has_recursion && mapper.type_count > MAX_RECURSIVE_TYPES {
-        mapped = SchemaMapper::new(document, options, true).map_type(root, context);
+        let expands_once = true;
+        mapped = SchemaMapper::new(document, options, expands_once).map_type(root, context);
     }
     let (schema, decoder) = mapped?;
     Ok(RecordDecoder { schema: Some(schema), root: decoder })
@@ -295,8 +297,8 @@ impl<'a> SchemaMapper<'a> {
                 "the enums of the Avro schema have more than {MAX_SYMBOLS} symbols"
             )));
         }
-        let full = avro.name.as_deref().unwrap_or_default();
-        let (_, simple_name) = names::split(full);
+        let full_name = avro.name.as_deref().unwrap_or_default();
+        let (_, simple_name) = names::split(full_name);
         let mut builder = SchemaBuilder::new(SchemaType::String);
         if self.options.connect_metadata {
             let field_docs = self.options.field_docs;
@@ -308,11 +310,11 @@ impl<'a> SchemaMapper<'a> {
                 builder = builder.parameter(format!("{ENUM_DEFAULT}{simple_name}"), &**default);
             }
         }
-        let name = if self.options.generalized_sum_types { GENERAL_ENUM } else { ENUM };
-        builder = builder.parameter(name, full);
+        let parameter = if self.options.generalized_sum_types { GENERAL_ENUM } else { ENUM };
+        builder = builder.parameter(parameter, full_name);
         for (position, symbol) in symbols.list.iter().enumerate() {
             let value = if self.options.generalized_sum_types { position.to_string() } else { symbol.to_string() };
-            builder = builder.parameter(format!("{name}.{symbol}"), value);
+            builder = builder.parameter(format!("{parameter}.{symbol}"), value);
         }
         Ok((builder.into(), Decoder::Enum(symbols.clone())))
     }
@@ -460,7 +462,7 @@ fn map_bytes(avro: &AvroType, size: Option<usize>) -> Result<(PartialSchema, Dec
     Ok((with_size(decimal), Decoder::Decimal(scale, size)))
 }
 
-/// Returns the version from the schema's properties, unless the logical type already sets it.
+/// Returns the version from the schema's properties. Returns `None` if the logical type already sets it.
 fn version(avro: &AvroType, logical_version: Option<i32>) -> Result<Option<i32>> {
     let version = match avro.props.get(CONNECT_VERSION) {
         None => return Ok(None),
@@ -478,7 +480,7 @@ fn version(avro: &AvroType, logical_version: Option<i32>) -> Result<Option<i32>>
     }
 }
 
-/// Returns the schema name, unless the logical type already sets it.
+/// Returns the schema name. Returns `None` if the logical type already sets it.
 fn name<'a>(avro: &'a AvroType, logical_name: Option<&str>) -> Result<Option<&'a str>> {
     // Ignore the Avro name of a logical type. For example, a `fixed` that holds a Decimal has a generated name.
     let type_name = avro.name.as_deref().filter(|_| logical_name.is_none());

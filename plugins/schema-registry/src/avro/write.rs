@@ -288,15 +288,18 @@ fn write_union_struct(
     }
 }
 
-/// Encodes schemaless data as a record with one field per type, of which at most one is set.
+/// Encodes schemaless data as a record with one nullable field per type. At most one field is set.
 fn write_schemaless(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<()> {
-    const FIELDS: usize = 9;
+    const FIELD_COUNT: usize = 9;
+    // Each field is a union. An unset field is encoded as one byte, the index of its null branch.
+    const UNSET: u8 = 0;
+    const VALUE_BRANCH: usize = 1;
     if depth > MAX_DEPTH {
         return Err(ConnectError::data(format!("a schemaless value is nested deeper than {MAX_DEPTH} levels")));
     }
     let (index, encoder) = match value {
         Value::Null => {
-            out.resize(out.len() + FIELDS, 0);
+            out.resize(out.len() + FIELD_COUNT, UNSET);
             return Ok(());
         }
         Value::Boolean(_) => (0, Encoder::Boolean),
@@ -312,8 +315,8 @@ fn write_schemaless(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<()
             return Err(ConnectError::data(format!("a {} needs a schema to be written as Avro", other.type_name())));
         }
     };
-    out.resize(out.len() + index, 0);
-    put_count(out, 1);
+    out.resize(out.len() + index, UNSET);
+    put_count(out, VALUE_BRANCH);
     match value {
         Value::Array(items) => block(out, items.iter(), |out, item| write_schemaless(out, item, depth + 1))?,
         Value::Map(entries) => block(out, in_java_order(entries), |out, (key, value)| {
@@ -322,7 +325,7 @@ fn write_schemaless(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<()
         })?,
         plain => encoder.write(out, plain)?,
     }
-    out.resize(out.len() + FIELDS - 1 - index, 0);
+    out.resize(out.len() + FIELD_COUNT - 1 - index, UNSET);
     Ok(())
 }
 

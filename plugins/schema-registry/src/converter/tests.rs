@@ -73,7 +73,7 @@ fn write(converter: &mut dyn Converter) -> Result<Option<Bytes>> {
     converter.from_connect_data("t", &[], Some(&schema), &value)
 }
 
-fn reference(subject: &str) -> Object {
+fn reference_to(subject: &str) -> Object {
     let reference = Object::new().with("name", subject).with("subject", subject).with("version", 1);
     Object::new().with("references", vec![Json::Object(reference)])
 }
@@ -117,7 +117,7 @@ fn missing_configured_or_referenced_schema_is_retriable() {
         assert_eq!(error.kind(), ErrorKind::Retriable, "{format:?}: {error}");
 
         let registry = FakeRegistry::start();
-        format.add(&registry, "t-value", "a", reference("missing"));
+        format.add(&registry, "t-value", "a", reference_to("missing"));
         let error = format.read(&mut *format.converter(&registry.url(), &[]), "t", "a").unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Retriable, "{format:?}: {error}");
     }
@@ -174,7 +174,8 @@ fn lookups_of_unknown_ids_are_rate_limited_and_share_a_connection() {
         assert_eq!(error.kind(), ErrorKind::Data, "{error}");
     }
     assert!(started.elapsed() >= Duration::from_millis(100));
-    assert_eq!(received.try_iter().collect::<Vec<_>>(), [vec![0], vec![1; 20]].concat());
+    let connection_of_each_request = received.try_iter().collect::<Vec<_>>();
+    assert_eq!(connection_of_each_request, [vec![0], vec![1; 20]].concat());
 }
 
 #[test]
@@ -204,9 +205,9 @@ fn references_resolve_in_the_context_of_their_schema() {
         format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"{field}","type":"{kind}"}}]}}"#)
     };
     registry.add("inner", &record("Inner", "wrong", "int"), Object::new());
-    registry.add(":.eu:t-value", &record("Outer", "a", "Middle"), reference("middle"));
-    registry.add(":.eu:middle", &record("Middle", "b", "Other"), reference(":.us:other"));
-    registry.add(":.us:other", &record("Other", "c", "Inner"), reference("inner"));
+    registry.add(":.eu:t-value", &record("Outer", "a", "Middle"), reference_to("middle"));
+    registry.add(":.eu:middle", &record("Middle", "b", "Other"), reference_to(":.us:other"));
+    registry.add(":.us:other", &record("Other", "c", "Inner"), reference_to("inner"));
     registry.add(":.us:inner", &record("Inner", "right", "int"), Object::new());
     let read = Format::Avro.read(&mut *Format::Avro.converter(&registry.url(), &[]), "t", "").unwrap();
     assert_eq!(read, "Struct{a=Struct{b=Struct{c=Struct{right=7}}}}");

@@ -18,8 +18,8 @@ use super::to_connect::SchemaMapper;
 const MAX_WORK: usize = 2_000_000;
 
 impl<'a> SchemaMapper<'a> {
-    /// Returns the subschemas that apply to a value only under a condition, and the static targets of dynamic
-    /// references.
+    /// Returns the subschemas that apply to a value only under a condition, and the target of its dynamic reference, if
+    /// any. That reference is resolved like a plain `$ref`.
     pub(super) fn conditional_subschemas(
         &self,
         schema: SchemaNode<'a>,
@@ -38,13 +38,14 @@ impl<'a> SchemaMapper<'a> {
             return Ok(());
         }
         let schemas = self.flatten(branches);
-        self.one_level_deeper(|mapping| mapping.extend_with_flattened(mapped, &schemas))
+        self.one_level_deeper(|mapper| mapper.extend_with_flattened(mapped, &schemas))
     }
 
     /// Builds a struct with the properties of all these schemas, for values that match several union members.
     pub(super) fn combined(&mut self, branches: Vec<SchemaNode<'a>>) -> Result<MappedType> {
-        let fields = Box::new(Fields::new(Vec::new(), false));
-        let mut mapped = MappedType::new(SchemaBuilder::new_struct(), MappedKind::Struct(fields), true, self.options)?;
+        let (is_closed, optional) = (false, true);
+        let kind = MappedKind::Struct(Box::new(Fields::new(Vec::new(), is_closed)));
+        let mut mapped = MappedType::new(SchemaBuilder::new_struct(), kind, optional, self.options)?;
         mapped.origin = Origin::Combined;
         self.extend(&mut mapped, branches)?;
         Ok(mapped)
@@ -65,11 +66,11 @@ impl<'a> SchemaMapper<'a> {
                 continue;
             }
             schemas.push(schema);
-            let first = pending.len();
+            let first_added = pending.len();
             pending.extend(schema.get_str("$ref").and_then(|reference| self.resolver.follow(schema, reference).ok()));
             pending.extend(["allOf", "oneOf", "anyOf"].into_iter().flat_map(|keyword| schema.items_of(keyword)));
             pending.extend(self.conditional_subschemas(schema));
-            pending[first..].reverse();
+            pending[first_added..].reverse();
         }
         schemas
     }
@@ -131,9 +132,10 @@ impl<'a> SchemaMapper<'a> {
                 continue;
             }
             let mapped = self.branch_field(declaration)?;
+            let keep_shape = true;
             field = Some(match field {
-                Some(field) => self.merger.merge_field(field, mapped, true)?,
-                None => self.merger.conditional(mapped)?,
+                Some(field) => self.merger.merge_field(field, mapped, keep_shape)?,
+                None => self.merger.make_conditional(mapped)?,
             });
         }
         Ok(field)

@@ -42,7 +42,7 @@ impl EncoderCompiler<'_> {
             return Ok(Encoder {
                 kind: EncoderKind::JsonText,
                 optional: schema.is_optional(),
-                default: self.default(schema),
+                default: self.null_replacement(schema),
             });
         }
         // Ignore a target that is untyped or maps to JSON text. Any value can be encoded for such a target, and the
@@ -110,7 +110,7 @@ impl EncoderCompiler<'_> {
                 }
             }
         };
-        Ok(Encoder { kind, optional: schema.is_optional(), default: self.default(schema) })
+        Ok(Encoder { kind, optional: schema.is_optional(), default: self.null_replacement(schema) })
     }
 
     /// Returns whether the value is JSON text that must be embedded as JSON rather than written as a string.
@@ -165,14 +165,14 @@ impl EncoderCompiler<'_> {
         Err(reason.unwrap_or_else(|| ConnectError::data("the oneOf has no non-null branch")))
     }
 
-    /// Returns the value that replaces null.
-    fn default(&self, schema: &Schema) -> Value {
+    /// Returns the schema's default, or null if it has none or the settings ignore it.
+    fn null_replacement(&self, schema: &Schema) -> Value {
         let default = schema.default_value().filter(|_| !(self.options.ignore_default && schema.is_optional()));
         default.cloned().unwrap_or_default()
     }
 
     fn may_be_null(&self, schema: &Schema) -> bool {
-        schema.is_optional() && self.default(schema).is_null()
+        schema.is_optional() && self.null_replacement(schema).is_null()
     }
 
     /// Compiles the encoder for an array element, a map key or a map value.
@@ -231,11 +231,11 @@ impl EncoderCompiler<'_> {
     /// Returns whether `target` accepts the type of `schema`, ignoring nested values.
     fn is_accepted(&self, schema: &Schema, target: &MappedType) -> bool {
         let Some(expected) = &target.schema else { return true };
-        let is_allowed = target.allowed.is_empty()
+        let symbols_are_allowed = target.allowed.is_empty()
             || symbols(schema).is_some_and(|symbols| {
                 symbols.iter().all(|symbol| target.allowed.iter().any(|json| json.as_str() == Some(*symbol)))
             });
-        is_allowed
+        symbols_are_allowed
             && match (schema.schema_type(), &target.kind) {
                 (SchemaType::Array(_), MappedKind::Array(_)) => true,
                 (SchemaType::Struct(_), MappedKind::Struct(..) | MappedKind::Map(_)) => true,
@@ -253,11 +253,11 @@ impl EncoderCompiler<'_> {
     }
 
     fn is_scalar_accepted(&self, schema: &Schema, expected: &Schema) -> bool {
-        let is_number = schema.logical() == Some(Logical::Decimal) && self.options.numeric_decimals;
+        let is_numeric_decimal = schema.logical() == Some(Logical::Decimal) && self.options.numeric_decimals;
         match (schema.schema_type(), expected.schema_type()) {
-            (SchemaType::Bytes, SchemaType::Float32 | SchemaType::Float64) => is_number,
+            (SchemaType::Bytes, SchemaType::Float32 | SchemaType::Float64) => is_numeric_decimal,
             // Bytes are written as base64 strings.
-            (SchemaType::Bytes, SchemaType::String) => !is_number,
+            (SchemaType::Bytes, SchemaType::String) => !is_numeric_decimal,
             (SchemaType::Bytes, SchemaType::Bytes) => schema.logical() == expected.logical(),
             (SchemaType::String, SchemaType::String) | (SchemaType::Boolean, SchemaType::Boolean) => true,
             (actual, expected) => {
@@ -286,6 +286,6 @@ fn type_mismatch(schema: &Schema, target: &MappedType) -> ConnectError {
         format!("{}{name}", schema.schema_type().name())
     };
     let expected = target.schema.as_deref().map(describe).unwrap_or_default();
-    let one_of = if target.allowed.is_empty() { "" } else { " with a restricted set of values" };
-    ConnectError::data(format!("{} cannot be written as {expected}{one_of}", describe(schema)))
+    let restriction = if target.allowed.is_empty() { "" } else { " with a restricted set of values" };
+    ConnectError::data(format!("{} cannot be written as {expected}{restriction}", describe(schema)))
 }

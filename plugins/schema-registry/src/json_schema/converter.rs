@@ -77,11 +77,9 @@ impl Format for JsonSchemaFormat {
         let new_schema = NewSchema { kind: SchemaKind::Json, text, references: Vec::new() };
         let chosen = registry.schema_for_writing(&subject, &new_schema)?;
         let Some((selected, strict)) = chosen.registered else {
-            return Ok(Writer {
-                id: chosen.id,
-                encoder: compile_encoder(schema, None, &self.options, false)?,
-                validator: None,
-            });
+            let (target, strict) = (None, false);
+            let encoder = compile_encoder(schema, target, &self.options, strict)?;
+            return Ok(Writer { id: chosen.id, encoder, validator: None });
         };
         let documents = load_documents(registry, &selected)?;
         let with_subject = |error: ConnectError| incompatible_schema(&selected, &subject, strict, &error);
@@ -93,7 +91,8 @@ impl Format for JsonSchemaFormat {
         let encoder = compile_encoder(schema, mapped.as_ref(), &self.options, strict).map_err(with_subject)?;
         let validator = match Validator::new(&documents) {
             Err(error) if error.is_retriable() => return Err(error),
-            // The types are known to be compatible, so writing can continue even if the schema cannot be evaluated.
+            // Strict mode has already checked the types, so writing can continue even if the schema cannot be
+            // evaluated.
             compiled if strict && !self.options.validate_records => validator_if_usable(compiled, &subject),
             compiled => Some(compiled.map_err(|error| unusable_schema(&selected, &subject, &error))?),
         };
@@ -132,7 +131,7 @@ impl Format for JsonSchemaFormat {
         let mut mapped = to_connect::mapped_type(&writer_documents, &self.options);
         let name = mapped.as_ref().map_or(writer_documents.root().get_str("title"), MappedType::name);
         let subject = registry.subject(topic, name);
-        let label = subject.as_deref().unwrap_or(topic).to_owned();
+        let subject_or_topic = subject.as_deref().unwrap_or(topic).to_owned();
         let mut version = match &subject {
             Ok(subject) => registry.version(subject, &stored)?,
             Err(_) => None,
@@ -142,9 +141,9 @@ impl Format for JsonSchemaFormat {
             if !latest.is_equivalent(&stored) {
                 // JSON fields are identified by name, so any version can read the fields that it declares.
                 let latest_type = to_connect::mapped_type(&load_documents(registry, &latest)?, &self.options);
-                let mut latest_type = latest_type.map_err(|error| unusable_schema(&latest, &label, &error))?;
+                let mut latest_type = latest_type.map_err(|error| unusable_schema(&latest, &subject_or_topic, &error))?;
                 if let Ok(writer_type) = &mapped {
-                    latest_type.set_writer(writer_type);
+                    latest_type.set_writer_type(writer_type);
                 }
                 mapped = Ok(latest_type);
                 version = latest.version;
@@ -153,7 +152,7 @@ impl Format for JsonSchemaFormat {
         let mut mapped = mapped?;
         mapped.set_version(version)?;
         let validator = self.options.validate_records.then(|| Validator::new(&writer_documents)).transpose()?;
-        Ok(Reader { mapped, subject: label, drop_reporter: self.drop_reporter.clone(), validator })
+        Ok(Reader { mapped, subject: subject_or_topic, drop_reporter: self.drop_reporter.clone(), validator })
     }
 
     fn read(reader: &Reader, id: SchemaId, data: Bytes) -> Result<SchemaAndValue> {

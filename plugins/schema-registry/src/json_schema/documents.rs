@@ -84,13 +84,13 @@ impl<'a> SchemaNode<'a> {
         self.get(keyword).into_iter().flat_map(SchemaNode::items)
     }
 
-    /// The members of a keyword whose value is an object.
+    /// The properties of a keyword whose value is an object.
     pub fn fields_of(self, keyword: &str) -> impl Iterator<Item = (&'a ByteString, SchemaNode<'a>)> + use<'a> {
         self.get(keyword).into_iter().flat_map(SchemaNode::fields)
     }
 
     /// Whether a keyword is `true`.
-    pub fn is_set(self, keyword: &str) -> bool {
+    pub fn is_true(self, keyword: &str) -> bool {
         self.get(keyword).is_some_and(|flag| *flag.json == Json::Boolean(true))
     }
 

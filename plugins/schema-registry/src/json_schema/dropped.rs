@@ -33,8 +33,8 @@ impl DroppedProperties {
         }
     }
 
-    /// Prefixes the recorded paths with `field`, except for the first `count` paths.
-    pub fn nest_since(&mut self, count: usize, field: &str) {
+    /// Prefixes the paths recorded after the first `count` with `field`.
+    pub fn prefix_since(&mut self, count: usize, field: &str) {
         for path in self.paths.iter_mut().skip(count) {
             *path = format!("{field}.{path}");
         }
@@ -112,8 +112,8 @@ mod tests {
         assert!(limiter.should_warn("a-value", "x", start));
         assert!(!limiter.should_warn("a-value", "x", start + WARNING_INTERVAL / 2));
         assert!(limiter.should_warn("b-value", "x", start));
-        let admitted = (0..1000).filter(|number| limiter.should_warn("a-value", &number.to_string(), start)).count();
-        assert_eq!(admitted, MAX_WARNINGS - 2);
+        let warning_count = (0..1000).filter(|number| limiter.should_warn("a-value", &number.to_string(), start)).count();
+        assert_eq!(warning_count, MAX_WARNINGS - 2);
         assert!(limiter.should_warn("a-value", "x", start + WARNING_INTERVAL));
     }
 }

@@ -1,5 +1,5 @@
 //! Generates the JSON schema for a Connect schema. The keywords and their order match Confluent's converter, because a
-//! registry treats a different order as a new version.
+//! registry treats a schema with a different order as a new version.
 
 use connect_api::{ConnectError, Field, Logical, Result, Schema, SchemaRef, SchemaType, Value};
 use connect_java_compat::hash_order;
@@ -109,6 +109,7 @@ impl SchemaWriter<'_> {
             json.insert("additionalProperties", false);
         }
         self.add_attributes(&mut json, schema, connect_type, index)?;
+        // Confluent's converter writes the type of a boolean after the other keywords.
         if type_name == "boolean" {
             json.insert("type", type_name);
         }
@@ -130,7 +131,7 @@ impl SchemaWriter<'_> {
             json.insert("description", doc);
         }
         if let Some(default) = schema.default_value().filter(|default| !default.is_null()) {
-            json.insert("default", self.default(schema, default)?);
+            json.insert("default", self.default_to_json(schema, default)?);
         }
         if let Some(index) = index {
             json.insert(CONNECT_INDEX, index as i64);
@@ -155,9 +156,10 @@ impl SchemaWriter<'_> {
     }
 
     /// Converts a default to JSON in the same way as a record value.
-    fn default(&self, schema: &SchemaRef, value: &Value) -> Result<Json> {
+    fn default_to_json(&self, schema: &SchemaRef, value: &Value) -> Result<Json> {
         let mut out = Vec::new();
-        compile_encoder(Some(schema), None, self.options, false)?.write(&mut out, value, 0)?;
+        let (target, strict, depth) = (None, false, 0);
+        compile_encoder(Some(schema), target, self.options, strict)?.write(&mut out, value, depth)?;
         Ok(match Json::read(&out.into()) {
             // Java's schema writer omits trailing zeros.
             Ok(Some(Json::Fraction(text))) if schema.logical().is_none() && !text.contains(['e', 'E']) => {

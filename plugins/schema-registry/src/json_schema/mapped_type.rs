@@ -24,7 +24,7 @@ pub struct MappedType {
     /// The `default` of the JSON schema.
     pub default: Option<Json>,
     /// The value used for null and for a missing field. `None` if a null or missing value is an error.
-    pub missing: Option<Value>,
+    pub if_missing: Option<Value>,
     /// Whether the JSON schema allows null.
     pub nullable: bool,
     /// Whether the JSON schema requires the property.
@@ -69,7 +69,8 @@ pub enum TextReason {
 pub enum Origin {
     /// In a schema that applies to every record.
     Common,
-    /// Directly in a branch of the object's own `oneOf` or `anyOf`. Holds the id of the first declaration.
+    /// Directly in a branch of the object's own `oneOf` or `anyOf`. Holds the `SchemaNode::id` of the first
+    /// declaration.
     Branch(usize),
     /// In any other branch. Where the branch does not apply, a valid record may have a value of a different type. Such
     /// a value is dropped and reported.
@@ -88,14 +89,14 @@ pub struct Fields {
     pub is_closed: bool,
     positions: HashMap<ByteString, usize>,
     /// The number of fields that must have a value.
-    mandatory: usize,
+    mandatory_count: usize,
 }
 
 impl Fields {
     /// Creates the fields from `entries`, whose names must be distinct.
     pub fn new(entries: Vec<(ByteString, MappedType)>, is_closed: bool) -> Fields {
         let positions = entries.iter().enumerate().map(|(position, (name, _))| (name.clone(), position)).collect();
-        Fields { entries, is_closed, positions, mandatory: 0 }
+        Fields { entries, is_closed, positions, mandatory_count: 0 }
     }
 
     /// Appends a field. Its name must not be in use yet.
@@ -124,8 +125,8 @@ impl Fields {
     }
 
     /// Returns the number of fields that must have a value.
-    pub fn mandatory(&self) -> usize {
-        self.mandatory
+    pub fn mandatory_count(&self) -> usize {
+        self.mandatory_count
     }
 }
 
@@ -137,7 +138,7 @@ impl MappedType {
             kind: MappedKind::Scalar,
             allowed: Vec::new(),
             default: None,
-            missing: Some(Value::Null),
+            if_missing: Some(Value::Null),
             nullable: true,
             required: false,
             origin: Origin::Common,
@@ -173,7 +174,7 @@ impl MappedType {
         self.schema.as_ref().is_none_or(|schema| schema.is_optional())
     }
 
-    /// Updates `schema` and `missing` after a change to `kind` or `default`.
+    /// Updates `schema` and `if_missing` after a change to `kind` or `default`.
     pub fn rebuild(&mut self, optional: bool, options: &Options) -> Result<()> {
         let Some(old) = &self.schema else { return Ok(()) };
         let field = |name: ByteString, mapped: &MappedType| Some(Field { name, schema: mapped.schema.clone()? });
@@ -187,7 +188,7 @@ impl MappedType {
                 SchemaType::Map(entry_types[0].schema.clone(), entry_types[1].schema.clone())
             }
             MappedKind::Struct(fields) => {
-                fields.mandatory = fields.entries.iter().filter(|(_, mapped)| mapped.missing.is_none()).count();
+                fields.mandatory_count = fields.entries.iter().filter(|(_, mapped)| mapped.if_missing.is_none()).count();
                 SchemaType::Struct(
                     fields.entries.iter().filter_map(|(name, mapped)| field(name.clone(), mapped)).collect(),
                 )
@@ -208,7 +209,7 @@ impl MappedType {
         let builder = retyped(old, schema_type, |_| true);
         let builder = if optional { builder.optional() } else { builder };
         self.schema = Some(builder.clone().try_build()?);
-        self.missing = optional.then_some(Value::Null);
+        self.if_missing = optional.then_some(Value::Null);
         // A struct value refers to its schema, so it cannot be the default of that schema. An invalid default is
         // ignored.
         let default = self.default.as_ref().filter(|_| !matches!(self.kind, MappedKind::Struct(_)));
@@ -217,7 +218,7 @@ impl MappedType {
         {
             self.schema = Some(schema);
             if !(optional && options.ignore_default) {
-                self.missing = Some(default);
+                self.if_missing = Some(default);
             }
         }
         Ok(())
@@ -242,30 +243,30 @@ impl MappedType {
 
     /// Prepares to read records written with another version of the schema. The JSON of a date, time or base64 decimal
     /// does not include its unit or scale, so these are taken from the writer's schema.
-    pub fn set_writer(&mut self, writer: &MappedType) {
+    pub fn set_writer_type(&mut self, writer: &MappedType) {
         match (&mut self.kind, &writer.kind) {
             (MappedKind::Scalar, MappedKind::Scalar) => {
                 let differs = |other: &SchemaRef| self.schema.as_ref().is_some_and(|own| units_differ(own, other));
                 self.written_as = writer.schema.clone().filter(differs);
             }
             (MappedKind::Array(own), MappedKind::Array(other)) | (MappedKind::Map(own), MappedKind::Map(other)) => {
-                own.set_writer(other)
+                own.set_writer_type(other)
             }
             (MappedKind::Entries(own), MappedKind::Entries(other)) => {
-                own.iter_mut().zip(other.iter()).for_each(|(own, other)| own.set_writer(other));
+                own.iter_mut().zip(other.iter()).for_each(|(own, other)| own.set_writer_type(other));
             }
             (MappedKind::OneOf(own), MappedKind::OneOf(other)) => {
                 // Members may have been reordered.
                 for member in own {
                     if let Some(other) = other.iter().find(|other| other.name() == member.name()) {
-                        member.set_writer(other);
+                        member.set_writer_type(other);
                     }
                 }
             }
             (MappedKind::Struct(own), MappedKind::Struct(other)) => {
                 for (name, field) in &mut own.entries {
                     if let Some(position) = other.position(name) {
-                        field.set_writer(&other.entries[position].1);
+                        field.set_writer_type(&other.entries[position].1);
                     }
                 }
             }
@@ -280,7 +281,7 @@ pub fn units_differ(one: &Schema, other: &Schema) -> bool {
     unit(one).zip(unit(other)).is_some_and(|(one, other)| one != other)
 }
 
-/// Returns a builder for another type with the name, version, doc and selected parameters of `schema`.
+/// Returns a builder for `schema_type` that copies the name, version, doc and selected parameters of `schema`.
 pub fn retyped(
     schema: &Schema,
     schema_type: SchemaType,

@@ -69,10 +69,11 @@ impl<'a> Merger<'a> {
                 MappedKind::Struct(self.merge_fields(*own, *other, keep_shape)?)
             }
             (MappedKind::Struct(own), MappedKind::Map(_)) if keep_shape => {
-                MappedKind::Struct(self.merge_fields(*own, Fields::new(Vec::new(), false), true)?)
+                let is_closed = false;
+                MappedKind::Struct(self.merge_fields(*own, Fields::new(Vec::new(), is_closed), keep_shape)?)
             }
             (MappedKind::Map(values), MappedKind::Struct(other)) if keep_shape => {
-                let merge = |values, (_, field)| self.merge(values, field, true);
+                let merge = |values, (_, field)| self.merge(values, field, keep_shape);
                 MappedKind::Map(Box::new(other.entries.into_iter().try_fold(*values, merge)?))
             }
             (MappedKind::Struct(_), MappedKind::Map(_)) | (MappedKind::Map(_), MappedKind::Struct(_)) => {
@@ -145,7 +146,7 @@ impl<'a> Merger<'a> {
             entries.push((name, mapped));
         }
         for (name, mapped) in others.into_iter().flatten() {
-            entries.push((name, self.conditional(mapped)?));
+            entries.push((name, self.make_conditional(mapped)?));
         }
         Ok(Box::new(Fields::new(entries, is_closed)))
     }
@@ -154,8 +155,9 @@ impl<'a> Merger<'a> {
     pub fn merge_field(&mut self, field: MappedType, other: MappedType, keep_shape: bool) -> Result<MappedType> {
         match field.origin {
             Origin::Conditional => {
-                let other = self.conditional(other)?;
-                self.merge(field, other, false)
+                let other = self.make_conditional(other)?;
+                let keep_shape = false;
+                self.merge(field, other, keep_shape)
             }
             _ => self.merge(field, other, keep_shape),
         }
@@ -163,7 +165,7 @@ impl<'a> Merger<'a> {
 
     /// Turns a type into a field that applies only to some records. The other records must not get its default, and may
     /// have values outside its enum.
-    pub fn conditional(&mut self, mut mapped: MappedType) -> Result<MappedType> {
+    pub fn make_conditional(&mut self, mut mapped: MappedType) -> Result<MappedType> {
         (mapped.origin, mapped.required, mapped.default) = (Origin::Conditional, false, None);
         mapped.allowed.clear();
         if let Some(schema) = mapped.schema.as_ref().filter(|schema| symbols(schema).is_some()) {
@@ -173,8 +175,8 @@ impl<'a> Merger<'a> {
         Ok(mapped)
     }
 
-    /// Makes all nested properties optional unless they are required. Otherwise one missing property would cause the
-    /// whole conditional field to be dropped.
+    /// Makes all nested properties optional, except those that the JSON schema lists as `required`. Otherwise one
+    /// missing property would cause the whole conditional field to be dropped.
     fn make_nested_optional(&mut self, mapped: &mut MappedType, optional: bool) -> Result<()> {
         self.work += 1;
         match &mut mapped.kind {
@@ -215,7 +217,7 @@ impl<'a> Merger<'a> {
     }
 }
 
-/// Returns whether the type is unknown, because the schema has none or the mapping was cut off before reaching it.
+/// Returns whether the type is unknown, because the schema has none or was too large to map down to this depth.
 fn is_untyped(mapped: &MappedType) -> bool {
     mapped.schema.is_none()
         || matches!(mapped.kind, MappedKind::JsonText(TextReason::Untyped | TextReason::Unmapped, _))

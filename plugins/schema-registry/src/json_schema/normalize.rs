@@ -23,7 +23,7 @@ pub const REJECT: &str = "x-connect-reject";
 /// The prefix of a [`REJECT`] message when the schema, rather than the value, is at fault.
 pub const UNUSABLE: &str = "the schema cannot be evaluated here";
 
-/// The maximum number of schemas that apply to one value through a chain of `$ref`, `allOf` and similar keywords.
+/// The maximum number of schemas in a chain.
 const MAX_CHAIN: usize = 300;
 /// The maximum number of subschemas in the rewritten schema. Dynamic references can make it larger than the input.
 const MAX_SCHEMAS: usize = 500_000;
@@ -203,8 +203,8 @@ impl<'a> Normalizer<'_, 'a> {
     }
 
     /// Rewrites a subschema for properties or items. If it uses any of the [`IN_PLACE_KEYWORDS`], it is queued as a
-    /// separate definition. That way, reaching a definition that is still in progress always indicates an infinite
-    /// loop.
+    /// separate definition. References are thus followed immediately only within a chain, where reaching a definition
+    /// that is still in progress means an infinite loop.
     fn rewrite_child(&mut self, out: &Output<'a>, schema: SchemaNode<'a>) -> Result<Value> {
         if out.depth >= MAX_INLINE_DEPTH || schema.fields().any(|(keyword, _)| IN_PLACE_KEYWORDS.contains(&&**keyword))
         {
@@ -228,7 +228,8 @@ impl<'a> Normalizer<'_, 'a> {
     }
 
     fn rewrite_references(&mut self, out: &mut Output<'a>) -> Result<()> {
-        let keywords = if out.dialect.is_modern() { &IN_PLACE_KEYWORDS[..3] } else { &IN_PLACE_KEYWORDS[..1] };
+        let keywords: &[&str] =
+            if out.dialect.is_modern() { &["$ref", "$dynamicRef", "$recursiveRef"] } else { &["$ref"] };
         for keyword in keywords {
             let Some(reference) = out.source.get_str(keyword) else { continue };
             let (schema, chain) = match self.resolver.follow(out.source, reference) {
@@ -274,11 +275,11 @@ impl<'a> Normalizer<'_, 'a> {
     fn rewrite_arrays(&mut self, out: &mut Output<'a>) -> Result<()> {
         let source = out.source;
         // Before 2020-12, a tuple was an array in `items`.
-        let (tuple, rest) = match source.get("items") {
+        let (tuple_keyword, rest) = match source.get("items") {
             Some(items) if items.json.as_array().is_some() => ("items", source.get("additionalItems")),
             items => ("prefixItems", items),
         };
-        let tuple = source.items_of(tuple).map(|item| self.rewrite_child(out, item)).collect::<Result<Vec<_>>>()?;
+        let tuple = source.items_of(tuple_keyword).map(|item| self.rewrite_child(out, item)).collect::<Result<Vec<_>>>()?;
         if !tuple.is_empty() {
             out.set("prefixItems", tuple);
         }
@@ -316,8 +317,11 @@ impl<'a> Normalizer<'_, 'a> {
     }
 
     fn rewrite_dependencies(&mut self, out: &mut Output<'a>) -> Result<()> {
-        let keywords = ["dependencies", "dependentRequired", "dependentSchemas"];
-        for keyword in if out.dialect == Dialect::Draft7 { &keywords[..1] } else { &keywords } {
+        let keywords: &[&str] = match out.dialect {
+            Dialect::Draft7 => &["dependencies"],
+            _ => &["dependencies", "dependentRequired", "dependentSchemas"],
+        };
+        for keyword in keywords {
             for (name, dependency) in out.source.fields_of(keyword) {
                 let schema = match dependency.json {
                     Json::Array(_) => json!({ "required": distinct_strings(dependency) }),
@@ -349,8 +353,8 @@ impl<'a> Normalizer<'_, 'a> {
             wrapper["else"] = reject(&format!("the value violates {keyword}"));
             out.all_of.push(wrapper);
         }
-        let keywords = ["not", "if", "then", "else"];
-        for keyword in if source.get("if").is_some() { &keywords } else { &keywords[..1] } {
+        let keywords: &[&str] = if source.get("if").is_some() { &["not", "if", "then", "else"] } else { &["not"] };
+        for keyword in keywords {
             if let Some(schema) = source.get(keyword) {
                 let schema = self.rewrite_in_place(out, schema, 0)?;
                 out.set(keyword, schema);
@@ -398,7 +402,7 @@ impl Output<'_> {
         if let Some(required) = source.get("required").map(distinct_strings).filter(|names| !names.is_empty()) {
             self.set("required", required);
         }
-        if source.is_set("uniqueItems") {
+        if source.is_true("uniqueItems") {
             self.set("uniqueItems", true);
         }
     }
@@ -407,7 +411,7 @@ impl Output<'_> {
         for (inclusive, exclusive) in [("minimum", "exclusiveMinimum"), ("maximum", "exclusiveMaximum")] {
             if let Some(limit) = self.number(inclusive) {
                 // In draft 4, the exclusive keyword is a flag on the inclusive one.
-                self.set(if self.source.is_set(exclusive) { exclusive } else { inclusive }, limit);
+                self.set(if self.source.is_true(exclusive) { exclusive } else { inclusive }, limit);
             }
             if let Some(limit) = self.number(exclusive) {
                 self.set(exclusive, limit);
@@ -436,7 +440,7 @@ fn dynamic_target<'a>(keyword: &str, reference: &str, target: SchemaNode<'a>, sc
         "$dynamicRef" => {
             target.get_str("$dynamicAnchor").filter(|name| reference.split_once('#').is_some_and(|(_, to)| to == *name))
         }
-        "$recursiveRef" => target.is_set("$recursiveAnchor").then_some(""),
+        "$recursiveRef" => target.is_true("$recursiveAnchor").then_some(""),
         _ => None,
     };
     scope.iter().find(|(bound, _)| Some(*bound) == name).map_or(target, |(_, outermost)| *outermost)

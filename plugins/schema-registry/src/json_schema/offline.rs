@@ -15,7 +15,8 @@ pub fn encode(data: &SchemaAndValue) -> Result<(String, Vec<u8>)> {
     let (schema, options) = (data.schema.as_ref(), Options::default());
     let text = from_connect::schema_text(schema, &options)?;
     let mut record = Vec::new();
-    compile_encoder(schema, None, &options, false)?.write(&mut record, &data.value, 0)?;
+    let (target, strict, depth) = (None, false, 0);
+    compile_encoder(schema, target, &options, strict)?.write(&mut record, &data.value, depth)?;
     Ok((text, record))
 }
 

@@ -73,18 +73,18 @@ impl MappedType {
                 };
                 fields.iter().map(entry).collect::<Result<Vec<(Value, Value)>>>()?.into()
             }
-            (MappedKind::Entries(children), Json::Array(elements)) => {
-                let entries = elements.iter().map(|json| entry(children, json, state)).collect::<Result<Vec<_>>>()?;
+            (MappedKind::Entries(entry_types), Json::Array(elements)) => {
+                let entries = elements.iter().map(|json| read_entry(entry_types, json, state)).collect::<Result<Vec<_>>>()?;
                 dedup_keys(entries).into()
             }
             (MappedKind::Struct(fields), Json::Object(object)) => read_struct(schema, fields, object, state)?,
-            (MappedKind::OneOf(children), json) => read_union(schema, children, json, state)?,
+            (MappedKind::OneOf(members), json) => read_union(schema, members, json, state)?,
             (_, json) => return Err(type_mismatch(schema, json)),
         })
     }
 
     fn missing_value(&self) -> Result<Value> {
-        self.missing.clone().ok_or_else(|| {
+        self.if_missing.clone().ok_or_else(|| {
             let remedy = match self.required {
                 true => "",
                 false => "; set use.optional.for.nonrequired=true to allow missing properties that are not 'required'",
@@ -95,56 +95,56 @@ impl MappedType {
 
     /// Scores how well a value matches this type. Returns `None` if it does not match.
     fn score(&self, json: &Json) -> Option<MatchScore> {
-        let empty_score = MatchScore::default();
+        let zero_score = MatchScore::default();
         if self.schema.is_none() {
-            return Some(empty_score);
+            return Some(zero_score);
         }
         if !(self.allowed.is_empty() || self.allowed.contains(json) || (self.nullable && *json == Json::Null)) {
             return None;
         }
         match (&self.kind, json) {
-            (_, Json::Null) => self.missing.as_ref().map(|_| empty_score),
+            (_, Json::Null) => self.if_missing.as_ref().map(|_| zero_score),
             (MappedKind::JsonText(_, types), json) => {
                 let has_type = |name: &String| name == type_of(json) || (name == "number" && json.is_number());
-                (types.is_empty() || types.iter().any(has_type)).then_some(empty_score)
+                (types.is_empty() || types.iter().any(has_type)).then_some(zero_score)
             }
             (MappedKind::Struct(fields), Json::Object(object)) => struct_score(fields, object),
             (MappedKind::Array(items), Json::Array(elements)) => {
-                elements.iter().try_fold(empty_score, |sum, json| Some(sum.plus(items.score(json)?)))
+                elements.iter().try_fold(zero_score, |sum, json| Some(sum.plus(items.score(json)?)))
             }
             (MappedKind::Map(values), Json::Object(fields)) => {
-                fields.iter().try_fold(empty_score, |sum, (_, json)| Some(sum.plus(values.score(json)?)))
+                fields.iter().try_fold(zero_score, |sum, (_, json)| Some(sum.plus(values.score(json)?)))
             }
             // Score the entries without reading them. Reading them here would read their nested values twice at every
             // level.
-            (MappedKind::Entries(children), Json::Array(elements)) => {
-                elements.iter().try_fold(empty_score, |sum, json| {
+            (MappedKind::Entries(entry_types), Json::Array(elements)) => {
+                elements.iter().try_fold(zero_score, |sum, json| {
                     let object = json.as_object()?;
                     let score_of =
                         |child: &MappedType, name: &str| child.score(object.get(name).unwrap_or(&Json::Null));
-                    Some(sum.plus(score_of(&children[0], KEY)?).plus(score_of(&children[1], VALUE)?))
+                    Some(sum.plus(score_of(&entry_types[0], KEY)?).plus(score_of(&entry_types[1], VALUE)?))
                 })
             }
-            (MappedKind::OneOf(children), json) => best_member(children, json).map(|(_, score)| score),
-            _ => self.read(json).ok().map(|_| empty_score),
+            (MappedKind::OneOf(members), json) => best_member(members, json).map(|(_, score)| score),
+            _ => self.read(json).ok().map(|_| zero_score),
         }
     }
 }
 
 fn struct_score(fields: &Fields, object: &Object) -> Option<MatchScore> {
-    let (mut sum, mut mandatory) = (MatchScore::default(), 0);
+    let (mut sum, mut mandatory_count) = (MatchScore::default(), 0);
     for (guess, (name, json)) in object.iter().enumerate() {
         let field = fields.position_near(guess, name).map(|position| &fields.entries[position].1);
         match field.map(|field| (field, field.score(json))) {
             Some((field, Some(score))) => {
                 sum = sum.plus(MatchScore { matched_properties: score.matched_properties + 1, ..score });
-                mandatory += usize::from(field.missing.is_none());
+                mandatory_count += usize::from(field.if_missing.is_none());
             }
             Some((field, None)) if field.origin != Origin::Conditional => return None,
             _ => sum.drops_properties = true,
         }
     }
-    (mandatory == fields.mandatory()).then_some(sum)
+    (mandatory_count == fields.mandatory_count()).then_some(sum)
 }
 
 /// Selects the union member for a value. Prefers a member that drops nothing, then the one that declares the most
@@ -164,13 +164,10 @@ fn best_member(members: &[MappedType], json: &Json) -> Option<(usize, MatchScore
             },
         )
     };
-    let best_single = best_among(false)?;
-    let combined = if best_single.1.drops_properties { best_among(true) } else { None };
-    Some(
-        combined
-            .filter(|(_, score)| score.matched_properties > best_single.1.matched_properties)
-            .unwrap_or(best_single),
-    )
+    let (position, score) = best_among(false)?;
+    // Fall back to the member that combines all others, if it keeps more properties.
+    let combined = if score.drops_properties { best_among(true) } else { None };
+    Some(combined.filter(|(_, other)| other.matched_properties > score.matched_properties).unwrap_or((position, score)))
 }
 
 fn json_text(json: &Json) -> Result<Value> {
@@ -178,8 +175,8 @@ fn json_text(json: &Json) -> Result<Value> {
     text.map(Value::String).ok_or_else(|| ConnectError::data("a value is nested too deeply to be stored as JSON text"))
 }
 
-/// Converts a schemaless value. Schemaless data can hold only INT64 and FLOAT64, so larger numbers are rejected rather
-/// than changed.
+/// Converts a schemaless value. Its numbers become INT64 or FLOAT64. A number that is too large for these types is
+/// rejected rather than changed.
 fn schemaless(json: &Json) -> Result<Value> {
     let (mut pending, mut next) = (Vec::new(), Some(json));
     while let Some(json) = next {
@@ -287,7 +284,7 @@ fn parse_non_finite(text: &str) -> Option<f64> {
     }
 }
 
-fn entry([key, value]: &[MappedType; 2], json: &Json, state: &mut ReadState) -> Result<(Value, Value)> {
+fn read_entry([key, value]: &[MappedType; 2], json: &Json, state: &mut ReadState) -> Result<(Value, Value)> {
     let object = json.as_object().ok_or_else(|| ConnectError::data("a map entry is not an object"))?;
     object.iter().filter(|(name, _)| ![KEY, VALUE].contains(&&***name)).for_each(|(name, _)| state.dropped.add(name));
     let mut read_property =
@@ -309,7 +306,7 @@ fn read_struct(schema: &SchemaRef, fields: &Fields, object: &Object, state: &mut
         match field.read_with_state(json, state) {
             Ok(value) => {
                 values[position] = value;
-                state.dropped.nest_since(dropped_before, name);
+                state.dropped.prefix_since(dropped_before, name);
             }
             Err(_) if field.origin == Origin::Conditional => {
                 state.dropped.truncate(dropped_before);
@@ -324,13 +321,13 @@ fn read_struct(schema: &SchemaRef, fields: &Fields, object: &Object, state: &mut
     Ok(Struct::from_values(schema.clone(), values)?.into())
 }
 
-fn read_union(schema: &SchemaRef, children: &[MappedType], json: &Json, state: &mut ReadState) -> Result<Value> {
-    state.absent.add(children.len())?;
-    let (index, _) = best_member(children, json).ok_or_else(|| {
+fn read_union(schema: &SchemaRef, members: &[MappedType], json: &Json, state: &mut ReadState) -> Result<Value> {
+    state.absent.add(members.len())?;
+    let (index, _) = best_member(members, json).ok_or_else(|| {
         ConnectError::data(format!("a value of type {} matches no branch of its oneOf", type_of(json)))
     })?;
-    let mut values = vec![Value::Null; children.len()];
-    values[index] = children[index].read_with_state(json, state)?;
+    let mut values = vec![Value::Null; members.len()];
+    values[index] = members[index].read_with_state(json, state)?;
     Ok(Struct::from_values(schema.clone(), values)?.into())
 }
 

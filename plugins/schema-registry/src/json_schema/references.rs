@@ -63,7 +63,9 @@ struct Resource<'a> {
 #[derive(Clone, Copy, PartialEq)]
 enum Role {
     Schema,
+    /// An object that maps names to schemas, such as `properties`.
     NamedSchemas,
+    /// A literal value, such as `default`.
     Data,
 }
 
@@ -83,7 +85,7 @@ pub struct Resolver<'a> {
     anchors: HashMap<(usize, &'a str), SchemaNode<'a>>,
     /// Anchors by document and name.
     document_anchors: HashMap<(usize, &'a str), SchemaNode<'a>>,
-    /// The members of large objects.
+    /// The members of large objects, by name.
     members: HashMap<SchemaNode<'a>, HashMap<&'a str, SchemaNode<'a>>>,
 }
 
@@ -162,12 +164,12 @@ impl<'a> Resolver<'a> {
             self.anchors.entry((index, name)).or_insert(schema);
             self.document_anchors.entry((resource.document, name)).or_insert(schema);
         }
-        let recursive = (resource.root == schema && schema.is_set("$recursiveAnchor")).then_some("");
+        let recursive = (resource.root == schema && schema.is_true("$recursiveAnchor")).then_some("");
         resource.dynamic_anchors.extend(dynamic.into_iter().chain(recursive).map(|name| (name, schema)));
     }
 
     /// The number of JSON objects in all documents.
-    pub fn size(&self) -> usize {
+    pub fn object_count(&self) -> usize {
         self.owners.len()
     }
 
@@ -208,6 +210,7 @@ impl<'a> Resolver<'a> {
 
     fn resolve_address(&self, from: SchemaNode<'a>, address: &str) -> Option<SchemaNode<'a>> {
         let resource = &self.resources[self.owner(from)];
+        // Up to draft 7, `$ref` overrides an `$id` next to it, so the enclosing resource provides the base.
         let ignores_own_id = resource.root == from && !resource.dialect.is_modern();
         let nearest = if ignores_own_id { &self.resources[resource.parent] } else { resource };
         let relative_to = |resource: &Resource<'a>| self.addresses.get(&resolve_uri(&resource.base, address));
@@ -249,6 +252,7 @@ fn id(schema: SchemaNode<'_>) -> Option<&str> {
     schema.get("$id").or_else(|| schema.get("id"))?.json.as_str()
 }
 
+/// Splits a URI into its address and its fragment.
 fn split_fragment(uri: &str) -> (&str, &str) {
     uri.split_once('#').unwrap_or((uri, ""))
 }

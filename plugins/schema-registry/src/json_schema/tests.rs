@@ -170,7 +170,7 @@ fn external_schemas_are_read() {
         {"type":"object","properties":{"in":{"properties":{"b":{"type":["string","null"]}}}}}]}"#;
     let common = r#"{"type":"object","properties":{"id":{"type":"integer"}},
         "oneOf":[{"required":["id"]},{"properties":{"more":{"type":"string"}}}]}"#;
-    let by_name = r##"{"properties":{"to":{"$ref":"#/definitions/place"},"from":{"$ref":"#/definitions/place"}},
+    let by_reference = r##"{"properties":{"to":{"$ref":"#/definitions/place"},"from":{"$ref":"#/definitions/place"}},
         "definitions":{"place":{"properties":{"city":{"type":"string"}}}}}"##;
     // NJsonSchema represents class inheritance this way.
     let boss = r##"{"allOf":[{"$ref":"#/definitions/Person"},
@@ -195,7 +195,7 @@ fn external_schemas_are_read() {
             "Struct{a=1,b=true}".to_owned(),
         ),
         (
-            by_name,
+            by_reference,
             r#"{"to":{"city":"Bern"},"from":{"city":"Chur"}}"#,
             "Struct{to=Struct{city=Bern},from=Struct{city=Chur}}".to_owned(),
         ),

@@ -24,10 +24,10 @@ use super::references::{Resolver, is_meta_schema};
 /// The maximum nesting depth of schemas, including through references. The limit keeps recursive traversals from
 /// overflowing the stack.
 pub const MAX_DEPTH: usize = 100;
-/// The maximum number of subschemas in a schema, counting each once per reference.
+/// The maximum number of subschemas in a schema. A subschema counts again each time it is referenced.
 pub const MAX_SUBSCHEMAS: usize = 50_000;
-/// The maximum number of subschemas in the expansion of a recursive schema or a branch, in addition to twice the size
-/// of the documents. Mutually recursive types would otherwise expand exponentially.
+/// Limits the expansion of a recursive schema or a branch. It may have this many subschemas, plus two for each JSON
+/// object in the documents. Mutually recursive types would otherwise expand exponentially.
 const MAX_EXPANSION: usize = 2_000;
 /// The maximum total number of subschemas for all properties in branches.
 const MAX_BRANCH_SCHEMAS: usize = 200_000;
@@ -44,7 +44,7 @@ const STRUCTURAL_KEYWORDS: [&str; 7] =
 pub fn mapped_type(documents: &Documents, options: &Options) -> Result<MappedType> {
     let resolver = Resolver::new(documents);
     let mut cut_depths = CUT_DEPTHS.into_iter();
-    let mut limits = Limits { cut_depth: usize::MAX, schemas: 0, has_cut: false, is_exceeded: false };
+    let mut limits = Limits { cut_depth: usize::MAX, schema_count: 0, has_cut: false, is_exceeded: false };
     loop {
         let mut mapper = SchemaMapper {
             resolver: &resolver,
@@ -69,7 +69,7 @@ pub(super) struct SchemaMapper<'a> {
     pub(super) resolver: &'a Resolver<'a>,
     pub(super) options: &'a Options,
     pub(super) merger: Merger<'a>,
-    /// The type keys of the types that enclose the current value, outermost first.
+    /// The [`ResolvedSchemas::type_key`] of each type that encloses the current value, outermost first.
     enclosing: Vec<Vec<usize>>,
     limits: Limits,
     /// Whether the current value belongs to a property that the `branches` module adds.
@@ -83,7 +83,7 @@ pub(super) struct SchemaMapper<'a> {
 struct Limits {
     /// Objects, arrays and unions at this depth become JSON text.
     cut_depth: usize,
-    schemas: usize,
+    schema_count: usize,
     /// Whether the schema is cut off anywhere, which makes [`MAX_EXPANSION`] apply.
     has_cut: bool,
     /// Whether the attempt failed because the schema was too large.
@@ -232,24 +232,25 @@ impl<'a> SchemaMapper<'a> {
     /// Maps a property in a branch to an optional field. The field has its own limits, and becomes JSON text if it
     /// cannot be mapped.
     pub(super) fn branch_field(&mut self, schema: SchemaNode<'a>) -> Result<MappedType> {
+        let (force_optional, is_required) = (true, false);
         if self.in_branch {
-            return self.field(vec![schema], true, false);
+            return self.field(vec![schema], force_optional, is_required);
         }
         let outer = self.limits;
         for depth in BRANCH_CUT_DEPTHS {
             let depth = if self.branch_schema_count < MAX_BRANCH_SCHEMAS { depth } else { 0 };
             self.limits =
-                Limits { cut_depth: self.enclosing.len() + depth, schemas: 0, has_cut: true, is_exceeded: false };
+                Limits { cut_depth: self.enclosing.len() + depth, schema_count: 0, has_cut: true, is_exceeded: false };
             self.in_branch = true;
-            let mapped_type = self.field(vec![schema], true, false);
+            let mapped_type = self.field(vec![schema], force_optional, is_required);
             self.in_branch = false;
-            self.branch_schema_count += std::mem::replace(&mut self.limits, outer).schemas;
+            self.branch_schema_count += std::mem::replace(&mut self.limits, outer).schema_count;
             if mapped_type.is_ok() {
                 return mapped_type;
             }
         }
         let builder = SchemaBuilder::new(SchemaType::String).name(JSON_TEXT);
-        MappedType::new(builder, MappedKind::JsonText(TextReason::Unmapped, Vec::new()), true, self.options)
+        MappedType::new(builder, MappedKind::JsonText(TextReason::Unmapped, Vec::new()), force_optional, self.options)
     }
 
     fn json_text(
@@ -269,12 +270,12 @@ impl<'a> SchemaMapper<'a> {
     }
 
     fn count_schema(&mut self) -> Result<()> {
-        self.limits.schemas += 1;
+        self.limits.schema_count += 1;
         let limit = match self.limits.has_cut {
-            true => MAX_SUBSCHEMAS.min(MAX_EXPANSION + 2 * self.resolver.size()),
+            true => MAX_SUBSCHEMAS.min(MAX_EXPANSION + 2 * self.resolver.object_count()),
             false => MAX_SUBSCHEMAS,
         };
-        if self.limits.schemas > limit {
+        if self.limits.schema_count > limit {
             self.limits.is_exceeded = true;
             return Err(ConnectError::data(format!("it has more than {limit} subschemas")));
         }
@@ -303,8 +304,8 @@ impl<'a> SchemaMapper<'a> {
                 None => {}
             }
             additional_schemas.extend(schema.items_of("allOf"));
-            let is_exclusive = schema.get("oneOf").is_some();
-            let branches = schema.items_of(if is_exclusive { "oneOf" } else { "anyOf" });
+            let has_one_of = schema.get("oneOf").is_some();
+            let branches = schema.items_of(if has_one_of { "oneOf" } else { "anyOf" });
             let (nulls, others): (Vec<SchemaNode<'a>>, Vec<SchemaNode<'a>>) =
                 branches.partition(|schema| is_null(*schema));
             resolved.nullable |= !nulls.is_empty();
@@ -313,13 +314,14 @@ impl<'a> SchemaMapper<'a> {
                 // There is only one non-null alternative.
                 [only] if self.options.flatten_singleton_unions || !nulls.is_empty() => additional_schemas.push(*only),
                 _ => {
-                    resolved.alternatives_overlap |= !is_exclusive || !resolved.alternatives.is_empty();
+                    resolved.alternatives_overlap |= !has_one_of || !resolved.alternatives.is_empty();
                     resolved.alternatives.extend(others);
                 }
             }
+            // If a schema has both keywords, `oneOf` provides the alternatives and `anyOf` counts as a condition.
             resolved
                 .conditions
-                .extend(schema.items_of("anyOf").filter(|_| is_exclusive).chain(self.conditional_subschemas(schema)));
+                .extend(schema.items_of("anyOf").filter(|_| has_one_of).chain(self.conditional_subschemas(schema)));
             resolved.all.extend(additional_schemas.into_iter().filter(|schema| seen.insert(*schema)));
         }
         Ok(resolved)
@@ -330,15 +332,16 @@ impl<'a> SchemaMapper<'a> {
         let nullable = resolved.nullable || has_null;
         // If the value has a type of its own, the alternatives are only additional constraints.
         let has_own_type = !types.is_empty() && (types != ["object"] || resolved.first("properties").is_some());
-        let is_alternation = !has_own_type && !resolved.alternatives.is_empty();
+        let maps_alternatives = !has_own_type && !resolved.alternatives.is_empty();
         let mut members = Vec::new();
-        if is_alternation {
+        if maps_alternatives {
             for schema in &resolved.alternatives {
                 members.push(self.mapped_type(vec![*schema], true)?);
             }
         } else if types.len() > 1 {
+            let (nullable, force_optional) = (false, true);
             for type_name in &types {
-                members.push(self.map_single_type(type_name, resolved, false, true)?);
+                members.push(self.map_single_type(type_name, resolved, nullable, force_optional)?);
             }
         }
         let is_union = !members.is_empty() && members.iter().all(|member| member.schema.is_some());
@@ -349,7 +352,8 @@ impl<'a> SchemaMapper<'a> {
             None if has_null => self.map_single_type("string", resolved, true, force_optional)?,
             None => MappedType::untyped(),
         };
-        let alternatives = resolved.alternatives.iter().filter(|_| !(is_alternation && is_union));
+        // Alternatives that did not become union members can still add properties.
+        let alternatives = resolved.alternatives.iter().filter(|_| !(maps_alternatives && is_union));
         self.extend(&mut mapped_type, alternatives.chain(&resolved.conditions).copied().collect())?;
         Ok(mapped_type)
     }
@@ -470,8 +474,8 @@ impl<'a> SchemaMapper<'a> {
         let additional = resolved.first("additionalProperties");
         let is_closed = additional.is_some_and(|schema| *schema.json == Json::Boolean(false));
         let patterns: Vec<_> = resolved.first("patternProperties").into_iter().flat_map(SchemaNode::fields).collect();
-        if resolved.get_str(CONNECT_TYPE) == Some(MAP) || (properties.is_empty() && !(is_closed && patterns.is_empty()))
-        {
+        let forbids_other_names = is_closed && patterns.is_empty();
+        if resolved.get_str(CONNECT_TYPE) == Some(MAP) || (properties.is_empty() && !forbids_other_names) {
             let values = match (patterns.as_slice(), additional.filter(|schema| schema.json.as_object().is_some())) {
                 ([], additional) => additional,
                 // All property names match this pattern.
@@ -494,7 +498,7 @@ impl<'a> SchemaMapper<'a> {
             let mapped_type = mapped_type.map_err(|error| ConnectError::data(format!("field '{name}': {error}")))?;
             entries.push((name.clone(), MappedType { origin, ..mapped_type }));
         }
-        let fields = Fields::new(entries, is_closed && patterns.is_empty());
+        let fields = Fields::new(entries, forbids_other_names);
         Ok((SchemaBuilder::new_struct(), MappedKind::Struct(Box::new(fields))))
     }
 

@@ -140,8 +140,8 @@ fn compile(documents: &Documents) -> Result<Validator> {
             let schema = json!({ keyword: argument });
             *compile_results.entry(schema).or_insert_with_key(|schema| build(schema, syntax).is_ok())
         });
-        normalized
-            .map(|normalized| (normalized, syntax, compile_results.values().filter(|compiles| !**compiles).count()))
+        let failures = compile_results.values().filter(|compiles| !**compiles).count();
+        normalized.map(|normalized| (normalized, syntax, failures))
     };
     let mut best = normalize_for(PatternSyntax::Ecma262)?;
     if let (.., failures @ 1..) = best {
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn keywords_accept_valid_and_reject_invalid_values() {
-        for (schema, good, bad) in [
+        for (schema, valid_values, invalid_values) in [
             ("true", "1", ""),
             ("false", "", "1"),
             (r#"{"type":"integer"}"#, "5 5.0 -3", "5.5 \"5\" null true"),
@@ -266,10 +266,10 @@ mod tests {
                 "0 3",
             ),
         ] {
-            for value in good.split(' ').filter(|value| !value.is_empty()) {
+            for value in valid_values.split(' ').filter(|value| !value.is_empty()) {
                 assert_eq!(validation_error(schema, value), "", "{schema}: {value}");
             }
-            for value in bad.split(' ').filter(|value| !value.is_empty()) {
+            for value in invalid_values.split(' ').filter(|value| !value.is_empty()) {
                 assert_ne!(validation_error(schema, value), "", "{schema}: {value}");
             }
         }

@@ -1,4 +1,4 @@
-//! Encodes Connect values as JSON directly into the record. An [`Encoder`] is built once per schema.
+//! Encodes Connect values as JSON, directly into the output buffer. An [`Encoder`] is built once per schema.
 
 use connect_api::schema::logical;
 use connect_api::{ByteString, ConnectError, Result, Schema, SchemaRef, Value};

@@ -28,8 +28,8 @@ pub fn compile_encoder(
     options: &Options,
     strict: bool,
 ) -> Result<Encoder> {
-    let groups = cycles::groups(&types.messages);
-    let mut compiler = EncoderCompiler { types, options, strict, groups, field_count: 0, skipped: Vec::new() };
+    let recursion_groups = cycles::groups(&types.messages);
+    let mut compiler = EncoderCompiler { types, options, strict, recursion_groups, field_count: 0, skipped: Vec::new() };
     let encoder = compiler.message(schema, message)?;
     if !compiler.skipped.is_empty() {
         let (count, shown) = (compiler.skipped.len(), compiler.skipped.len().min(SKIPPED_FIELDS_SHOWN));
@@ -44,7 +44,7 @@ struct EncoderCompiler<'a> {
     options: &'a Options,
     strict: bool,
     /// For each message, its group of mutually recursive messages, if any. See [`cycles::groups`].
-    groups: Vec<Option<usize>>,
+    recursion_groups: Vec<Option<usize>>,
     field_count: usize,
     /// The Connect fields that have no counterpart in their message.
     skipped: Vec<String>,
@@ -78,7 +78,7 @@ impl EncoderCompiler<'_> {
             },
             (None, name) if *schema.schema_type() == SchemaType::String => {
                 let is_json = schema.name() == Some(names::JSON_SCHEMA_NAME);
-                match is_json || names::is_json(name) || self.groups[index].is_some() {
+                match is_json || names::is_json(name) || self.recursion_groups[index].is_some() {
                     true => Encoder::Json(types.clone(), index),
                     false => return Err(type_mismatch(schema, name)),
                 }
@@ -192,6 +192,8 @@ fn source_fields(schema: &Schema) -> Vec<SourceField<'_>> {
     sources
 }
 
+/// A negative INT64 may be written as an unsigned 64-bit type only if it was read from one, where it stands for a value
+/// of 2^63 or more.
 fn scalar_encoder(scalar: Scalar, schema: &Schema) -> Encoder {
     let is_unsigned = |scalar: Scalar| matches!(scalar, Scalar::Uint64 | Scalar::Fixed64);
     let original = schema.parameters().get(names::TYPE).and_then(|name| Scalar::from_name(name));
@@ -205,7 +207,7 @@ fn scalar_encoder(scalar: Scalar, schema: &Schema) -> Encoder {
 /// Returns whether a Protobuf scalar type accepts values of `schema`. All integer types are treated as compatible, and
 /// out-of-range values are rejected at write time.
 fn accepts(scalar: Scalar, schema: &Schema) -> bool {
-    let accepts = match schema.schema_type() {
+    let type_matches = match schema.schema_type() {
         SchemaType::Int8 | SchemaType::Int16 | SchemaType::Int32 | SchemaType::Int64 => scalar.is_integer(),
         SchemaType::Float32 => matches!(scalar, Scalar::Float | Scalar::Double),
         SchemaType::Float64 => scalar == Scalar::Double,
@@ -214,7 +216,7 @@ fn accepts(scalar: Scalar, schema: &Schema) -> bool {
         SchemaType::Bytes => scalar == Scalar::Bytes,
         SchemaType::Array(_) | SchemaType::Map(..) | SchemaType::Struct(_) => false,
     };
-    accepts && schema.logical().is_none()
+    type_matches && schema.logical().is_none()
 }
 
 fn type_mismatch(schema: &Schema, expected: &str) -> ConnectError {

@@ -83,7 +83,8 @@ impl Format for ProtobufFormat {
         let new_schema = NewSchema { kind: SchemaKind::Protobuf, text, references: Vec::new() };
         let chosen = registry.schema_for_writing(&subject, &new_schema)?;
         let Some((selected, strict)) = chosen.registered else {
-            let encoder = compile_encoder(schema, &generated, message, &self.options, false)?;
+            let strict = false;
+            let encoder = compile_encoder(schema, &generated, message, &self.options, strict)?;
             return Ok(Writer { id: chosen.id, indexes: generated.messages[message].indexes.clone(), encoder });
         };
         let types = parse(registry, &selected).map_err(|error| unusable_schema(&selected, error))?;
@@ -133,8 +134,10 @@ impl ProtobufFormat {
         indexes: &[usize],
     ) -> Result<RecordDecoder> {
         let mut parsed = self.parsed_schema(registry, topic, id)?;
-        let subject = registry.subject(topic, Some(&parsed.1.messages[parsed.1.message_at(indexes)?].name))?;
-        if let Some(other) = registry.refetch_in_record_subject(&parsed.0, &subject)? {
+        let (stored, types) = &*parsed;
+        let subject = registry.subject(topic, Some(&types.messages[types.message_at(indexes)?].name))?;
+        let refetched = registry.refetch_in_record_subject(stored, &subject)?;
+        if let Some(other) = refetched {
             let types = parse(registry, &other)?;
             parsed = Arc::new((other, types));
         }

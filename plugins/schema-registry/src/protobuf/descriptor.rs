@@ -15,42 +15,74 @@ const SCALAR_TYPE_NAMES: &[&str] = &[
 ];
 /// The field number of Confluent's `field_meta` option.
 const FIELD_META: u32 = 1088;
+/// The field number of the `params` map within that option.
+const META_PARAMS: u32 = 2;
 
-/// Parses a `FileDescriptorProto`. All field numbers in this module come from `descriptor.proto`.
+// The field numbers of the messages in `descriptor.proto`.
+/// Every descriptor has its name in this field.
+const NAME: u32 = 1;
+
+const FILE_PACKAGE: u32 = 2;
+const FILE_DEPENDENCY: u32 = 3;
+const FILE_MESSAGE_TYPE: u32 = 4;
+const FILE_ENUM_TYPE: u32 = 5;
+const FILE_SYNTAX: u32 = 12;
+const FILE_EDITION: u32 = 14;
+
+const MESSAGE_FIELD: u32 = 2;
+const MESSAGE_NESTED_TYPE: u32 = 3;
+const MESSAGE_ENUM_TYPE: u32 = 4;
+const MESSAGE_OPTIONS: u32 = 7;
+const MESSAGE_ONEOF_DECL: u32 = 8;
+const OPTIONS_MAP_ENTRY: u32 = 7;
+
+const FIELD_NUMBER: u32 = 3;
+const FIELD_LABEL: u32 = 4;
+const FIELD_TYPE: u32 = 5;
+const FIELD_TYPE_NAME: u32 = 6;
+const FIELD_DEFAULT_VALUE: u32 = 7;
+const FIELD_OPTIONS: u32 = 8;
+const FIELD_ONEOF_INDEX: u32 = 9;
+const FIELD_PROTO3_OPTIONAL: u32 = 17;
+
+const ENUM_VALUE: u32 = 2;
+const ENUM_VALUE_NUMBER: u32 = 2;
+
+/// Parses a `FileDescriptorProto`.
 pub fn file(bytes: Bytes) -> Result<File> {
     let file = RawFields::new(bytes)?;
-    if file.integer(14).is_some() {
+    if file.integer(FILE_EDITION).is_some() {
         return Err(parse::invalid_schema(parse::EDITIONS_UNSUPPORTED));
     }
-    let is_proto3 = file.text(12) == "proto3";
+    let is_proto3 = file.text(FILE_SYNTAX) == "proto3";
     Ok(File {
         is_proto3,
-        package: file.text(2),
-        imports: file.length_delimited(3).map(text).collect(),
-        messages: file.length_delimited(4).map(|inner| message(inner, is_proto3, 0)).collect::<Result<_>>()?,
-        enums: file.length_delimited(5).map(enumeration).collect::<Result<_>>()?,
+        package: file.text(FILE_PACKAGE),
+        imports: file.length_delimited(FILE_DEPENDENCY).map(text).collect(),
+        messages: file.length_delimited(FILE_MESSAGE_TYPE).map(|inner| message(inner, is_proto3, 0)).collect::<Result<_>>()?,
+        enums: file.length_delimited(FILE_ENUM_TYPE).map(enumeration).collect::<Result<_>>()?,
     })
 }
 
 fn message(bytes: Bytes, is_proto3: bool, depth: usize) -> Result<Message> {
     parse::check_depth(depth)?;
     let message = RawFields::new(bytes)?;
-    let fields = message.length_delimited(2).map(|inner| field(inner, is_proto3)).collect::<Result<Vec<Field>>>()?;
+    let fields = message.length_delimited(MESSAGE_FIELD).map(|inner| field(inner, is_proto3)).collect::<Result<Vec<Field>>>()?;
     // The real oneofs are followed by a synthetic one for each proto3 `optional` field.
-    let oneofs = fields.iter().filter_map(|field| field.oneof).max().map_or(0, |last| last.saturating_add(1));
-    let options = message.length_delimited(7).map(RawFields::new).collect::<Result<Vec<RawFields>>>()?;
+    let real_oneof_count = fields.iter().filter_map(|field| field.oneof).max().map_or(0, |last| last.saturating_add(1));
+    let options = message.length_delimited(MESSAGE_OPTIONS).map(RawFields::new).collect::<Result<Vec<RawFields>>>()?;
     Ok(Message {
-        is_generated_entry: options.iter().any(|options| options.integer(7).is_some_and(|flag| flag != 0)),
-        name: message.text(1),
+        is_generated_entry: options.iter().any(|options| options.integer(OPTIONS_MAP_ENTRY).is_some_and(|flag| flag != 0)),
+        name: message.text(NAME),
         messages: message
-            .length_delimited(3)
+            .length_delimited(MESSAGE_NESTED_TYPE)
             .map(|inner| self::message(inner, is_proto3, depth + 1))
             .collect::<Result<_>>()?,
-        enums: message.length_delimited(4).map(enumeration).collect::<Result<_>>()?,
+        enums: message.length_delimited(MESSAGE_ENUM_TYPE).map(enumeration).collect::<Result<_>>()?,
         oneofs: message
-            .length_delimited(8)
-            .take(oneofs)
-            .map(|oneof| Ok(RawFields::new(oneof)?.text(1)))
+            .length_delimited(MESSAGE_ONEOF_DECL)
+            .take(real_oneof_count)
+            .map(|oneof| Ok(RawFields::new(oneof)?.text(NAME)))
             .collect::<Result<_>>()?,
         fields,
     })
@@ -58,10 +90,10 @@ fn message(bytes: Bytes, is_proto3: bool, depth: usize) -> Result<Message> {
 
 fn field(bytes: Bytes, is_proto3: bool) -> Result<Field> {
     let field = RawFields::new(bytes)?;
-    let name = field.text(1);
-    let is_proto3_optional = field.integer(17).is_some_and(|flag| flag != 0);
-    let oneof = field.integer(9).and_then(|index| usize::try_from(index).ok()).filter(|_| !is_proto3_optional);
-    let label = match field.integer(4) {
+    let name = field.text(NAME);
+    let is_proto3_optional = field.integer(FIELD_PROTO3_OPTIONAL).is_some_and(|flag| flag != 0);
+    let oneof = field.integer(FIELD_ONEOF_INDEX).and_then(|index| usize::try_from(index).ok()).filter(|_| !is_proto3_optional);
+    let label = match field.integer(FIELD_LABEL) {
         Some(2) => Label::Required,
         Some(3) => Label::Repeated,
         // A descriptor labels all other fields `optional`, whether or not the source did.
@@ -69,7 +101,7 @@ fn field(bytes: Bytes, is_proto3: bool) -> Result<Field> {
         _ => Label::None,
     };
     let kind = field
-        .integer(5)
+        .integer(FIELD_TYPE)
         .and_then(|kind| SCALAR_TYPE_NAMES.get(usize::try_from(kind).ok()?))
         .copied()
         .unwrap_or_default();
@@ -77,23 +109,24 @@ fn field(bytes: Bytes, is_proto3: bool) -> Result<Field> {
         return Err(parse::unsupported_group(&name));
     }
     let mut params = Vec::new();
-    for options in field.length_delimited(8) {
+    for options in field.length_delimited(FIELD_OPTIONS) {
         for meta in RawFields::new(options)?.length_delimited(FIELD_META) {
-            for param in RawFields::new(meta)?.length_delimited(2) {
+            for param in RawFields::new(meta)?.length_delimited(META_PARAMS) {
                 let param = RawFields::new(param)?;
-                params.push((param.text(1), param.text(2)));
+                let (key, value) = (param.text(1), param.text(2));
+                params.push((key, value));
             }
         }
     }
     // A descriptor escapes the default of a bytes field, but stores all other defaults as they are.
     let default = |bytes: Bytes| if kind == "bytes" { parse::unescaped(&text(bytes)) } else { bytes.to_vec() };
     Ok(Field {
-        number: parse::field_number(&name, field.integer(3).unwrap_or(0).into())?,
+        number: parse::field_number(&name, field.integer(FIELD_NUMBER).unwrap_or(0).into())?,
         name,
         label,
-        kind: TypeRef::Type(if kind.is_empty() { field.text(6) } else { kind.to_owned() }),
+        kind: TypeRef::Type(if kind.is_empty() { field.text(FIELD_TYPE_NAME) } else { kind.to_owned() }),
         oneof,
-        default: field.length_delimited(7).last().map(default),
+        default: field.length_delimited(FIELD_DEFAULT_VALUE).last().map(default),
         params,
     })
 }
@@ -102,9 +135,9 @@ fn enumeration(bytes: Bytes) -> Result<Enum> {
     let enumeration = RawFields::new(bytes)?;
     let symbol = |bytes| {
         let symbol = RawFields::new(bytes)?;
-        Ok((symbol.text(1), symbol.integer(2).unwrap_or(0) as i32))
+        Ok((symbol.text(NAME), symbol.integer(ENUM_VALUE_NUMBER).unwrap_or(0) as i32))
     };
-    Ok(Enum { name: enumeration.text(1), symbols: enumeration.length_delimited(2).map(symbol).collect::<Result<_>>()? })
+    Ok(Enum { name: enumeration.text(NAME), symbols: enumeration.length_delimited(ENUM_VALUE).map(symbol).collect::<Result<_>>()? })
 }
 
 fn text(bytes: Bytes) -> String {
@@ -177,8 +210,8 @@ mod tests {
     #[test]
     fn descriptor_and_proto_text_map_identically() {
         let options = Options { optional_for_proto2: false, ..Options::default() };
-        for (descriptor, text, messages) in [(PROTO3_DESCRIPTOR, PROTO3, 2), (PROTO2_DESCRIPTOR, PROTO2, 1)] {
-            for index in 0..messages {
+        for (descriptor, text, message_count) in [(PROTO3_DESCRIPTOR, PROTO3, 2), (PROTO2_DESCRIPTOR, PROTO2, 1)] {
+            for index in 0..message_count {
                 let [actual, expected] = [descriptor, text].map(|schema| {
                     let types = Types::new(schema, &[]).unwrap();
                     let decoder = record_decoder(&types, types.message_at(&[index]).unwrap(), None, &options).unwrap();

@@ -100,7 +100,7 @@ struct Scope {
     /// The names of fields, types and enum symbols, which must all be distinct.
     taken: HashSet<String>,
     types: HashMap<String, NestedType>,
-    /// The numbered names in use, by base name and suffix.
+    /// The names with a number, such as `Line2Entry`, by base name (`Line`) and suffix (`Entry`).
     numbered: HashMap<(String, String), NumberedNames>,
     /// The text of the nested messages.
     messages: String,
@@ -293,8 +293,8 @@ impl SchemaWriter<'_> {
             base_name.push_str("Message");
         }
         let fields = schema.fields();
-        // A repeated message whose name ends in `Entry` and whose fields are `key` and `value` would be read as a map,
-        // so such a name gets a suffix.
+        // A repeated message is read as a map if its name ends in `Entry` and its fields are `key` and `value`. A
+        // suffix prevents that.
         let resembles_map_entry =
             matches!(fields, [key, value] if &*key.name == names::KEY && &*value.name == names::VALUE);
         let suffix = if resembles_map_entry && base_name.ends_with(names::ENTRY) { "_" } else { "" };
@@ -336,9 +336,9 @@ impl SchemaWriter<'_> {
         Ok(name)
     }
 
-    /// Defines an enum for a string or integer schema that represents one, and returns its name. Symbols must be unique
-    /// within a message, and one of them must be 0. If the symbols do not meet these rules, returns `None`, and the
-    /// value stays a plain string or integer.
+    /// Defines an enum for a string or integer schema that represents one, and returns its name. Symbol names must be
+    /// unique within the enclosing message, and one symbol must have the number 0. If the symbols do not meet these
+    /// rules, returns `None`, and the value stays a plain string or integer.
     fn enumeration(&mut self, schema: &Schema) -> Result<Option<String>> {
         let general = self.options.generalized_sum_types.then_some(names::GENERAL_ENUM);
         let parameters = schema.parameters();
@@ -349,6 +349,7 @@ impl SchemaWriter<'_> {
             Some((number.parse::<i32>().ok()?, names::valid_name(symbol, false).ok()?))
         });
         let mut symbols: Vec<(i32, String)> = symbols.collect();
+        // In proto3, the symbol with the number 0 must come first.
         symbols.sort_by_key(|(number, _)| (*number != 0, *number));
         symbols.dedup_by_key(|(number, _)| *number);
         if symbols.first().is_none_or(|(number, _)| *number != 0) {
@@ -452,7 +453,7 @@ fn numbers(fields: &[&Field]) -> Result<Vec<u32>> {
     });
     let original: Vec<Option<u32>> = original.collect();
     let mut last = original.iter().flatten().max().copied().unwrap_or(0);
-    let number = |original: Option<u32>| {
+    let assign_number = |original: Option<u32>| {
         if original.is_none() {
             last = if RESERVED_NUMBERS.contains(&(last + 1)) { *RESERVED_NUMBERS.end() + 1 } else { last + 1 };
         }
@@ -460,7 +461,7 @@ fn numbers(fields: &[&Field]) -> Result<Vec<u32>> {
             .or((last <= MAX_FIELD_NUMBER).then_some(last))
             .ok_or_else(|| ConnectError::data("the struct has run out of Protobuf field numbers"))
     };
-    original.into_iter().map(number).collect()
+    original.into_iter().map(assign_number).collect()
 }
 
 /// Returns the Protobuf scalar type for a schema.

@@ -23,10 +23,10 @@ pub fn encode(types: &Types, message: usize, text: &ByteString) -> Result<WireVa
 /// Parses exactly one JSON value. The JSON reader ignores trailing text. To detect such text, the input is wrapped in
 /// an array with a random end marker, and the array must contain only the value and that marker.
 fn parse(text: &str) -> Result<Json> {
-    let end = fastrand::i64(..);
+    let marker = fastrand::i64(..);
     let invalid = |reason: &str| ConnectError::data(format!("the string must be the JSON form of a message: {reason}"));
-    match Json::read(&Bytes::from(format!("[{text},{end}]"))).map_err(|error| invalid(error.problem))? {
-        Some(Json::Array(mut items)) if items.len() == 2 && items[1] == Json::Integer(end) => Ok(items.swap_remove(0)),
+    match Json::read(&Bytes::from(format!("[{text},{marker}]"))).map_err(|error| invalid(error.problem))? {
+        Some(Json::Array(mut items)) if items.len() == 2 && items[1] == Json::Integer(marker) => Ok(items.swap_remove(0)),
         _ => Err(invalid("there is more than one value")),
     }
 }
@@ -45,7 +45,7 @@ impl JsonEncoder<'_> {
                 self.field(&mut out, message, only, json, depth)?
             }
             (names::JSON_VALUE, _, json) => {
-                let (member, json) = dynamic_member(json)?;
+                let (member, json) = json_value_member(json)?;
                 self.field(&mut out, message, find_field(message, member)?, json, depth)?;
             }
             (_, _, Json::Object(object)) => {
@@ -61,7 +61,7 @@ impl JsonEncoder<'_> {
     /// Returns the fields that an object sets, sorted by field number.
     fn members<'m, 'j>(&self, message: &'m Message, object: &'j Object) -> Result<Vec<(&'m Field, &'j Json)>> {
         let mut members = Vec::with_capacity(object.len());
-        let mut oneofs = HashSet::new();
+        let mut seen_oneofs = HashSet::new();
         for (name, json) in object.iter() {
             let field = find_field(message, name)?;
             let accepts_null = field.label != Label::Repeated
@@ -69,7 +69,7 @@ impl JsonEncoder<'_> {
             if *json == Json::Null && !accepts_null {
                 continue;
             }
-            if field.oneof.is_some_and(|oneof| !oneofs.insert(oneof)) {
+            if field.oneof.is_some_and(|oneof| !seen_oneofs.insert(oneof)) {
                 return Err(ConnectError::data(format!("'{name}' is a second member of a oneof in {}", message.name)));
             }
             members.push((field, json));
@@ -141,7 +141,7 @@ impl JsonEncoder<'_> {
 }
 
 /// Returns the member of `google.protobuf.Value` that holds this JSON, and its content.
-fn dynamic_member(json: &Json) -> Result<(&'static str, &Json)> {
+fn json_value_member(json: &Json) -> Result<(&'static str, &Json)> {
     const NULL_VALUE: &Json = &Json::Integer(0);
     let member = match json {
         Json::Null => return Ok(("null_value", NULL_VALUE)),

@@ -53,7 +53,8 @@ impl LossReporter {
     /// Logs the losses that are new for this schema.
     pub fn report(&self, losses: Losses, topic: &str, id: SchemaId) {
         if losses != Losses::default() {
-            for warning in Losses(losses.0 & !self.0.fetch_or(losses.0, Ordering::Relaxed)).warnings() {
+            let already_logged = self.0.fetch_or(losses.0, Ordering::Relaxed);
+            for warning in Losses(losses.0 & !already_logged).warnings() {
                 tracing::warn!(topic, schema = %id, "the Protobuf converter {warning} (logged once per schema)");
             }
         }

@@ -18,7 +18,8 @@ pub fn encode(data: &SchemaAndValue) -> Result<(String, Vec<u8>)> {
     let message = from_connect::message(schema, &types)?;
     let mut record = Vec::new();
     wire::put_message_indexes(&mut record, &types.messages[message].indexes);
-    compile_encoder(schema, &types, message, &options, false)?.encode_record(&mut record, &data.value)?;
+    let strict = false;
+    compile_encoder(schema, &types, message, &options, strict)?.encode_record(&mut record, &data.value)?;
     Ok((text, record))
 }
 

@@ -11,20 +11,20 @@ fn type_may_be_defined_twice_if_the_definitions_agree() {
         parser.add(first).unwrap();
         parser.parse(second)
     };
-    let letters = |more: &str| format!(r#"{{"type":"enum","name":"E",{more}}}"#);
-    let first = wrapped(&letters(r#""symbols":["A","B"]"#));
-    assert!(parse(&first, &letters(r#""doc":"letters","symbols":["A","B"]"#)).is_ok());
+    let enum_with = |attributes: &str| format!(r#"{{"type":"enum","name":"E",{attributes}}}"#);
+    let first = wrapped(&enum_with(r#""symbols":["A","B"]"#));
+    assert!(parse(&first, &enum_with(r#""doc":"letters","symbols":["A","B"]"#)).is_ok());
     assert!(parse(&first, &first).is_ok());
-    assert_fails(parse(&first, &letters(r#""symbols":["B","A"]"#)), "two different definitions of the type E");
+    assert_fails(parse(&first, &enum_with(r#""symbols":["B","A"]"#)), "two different definitions of the type E");
     assert_fails(parse(&first, &wrapped(r#""int""#)), "two different definitions of the type R");
     let timestamp = wrapped(r#"{"type":"long","logicalType":"timestamp-millis"}"#);
     assert_fails(parse(&timestamp, &wrapped(r#""long""#)), "two different definitions");
 
-    let pair = |outer: &str, inner: &str| {
+    let mutually_recursive = |outer: &str, inner: &str| {
         let inner = record_schema(inner, &format!(r#"{{"name":"v","type":["null","{outer}"]}}"#));
         record_schema(outer, &format!(r#"{{"name":"v","type":["null",{inner}]}}"#))
     };
-    assert!(parse(&pair("A", "B"), &pair("B", "A")).is_ok());
+    assert!(parse(&mutually_recursive("A", "B"), &mutually_recursive("B", "A")).is_ok());
 }
 
 #[test]

@@ -4,7 +4,8 @@
 use super::*;
 use crate::json_schema::names::ONE_OF_FIELD;
 
-/// Returns the value as a string, and the paths of the dropped properties.
+/// Returns the value as a string, and the paths of the dropped properties. In the string, `#0` and `#1` abbreviate the
+/// field names of a union.
 pub(super) fn read_record(schema: &str, json: &str) -> (String, Vec<String>) {
     let documents = Documents::new(schema.to_owned(), Vec::new()).unwrap();
     let mapped =
@@ -86,6 +87,7 @@ fn union_member_accepts_null_for_nullable_enum() {
 #[test]
 fn branches_add_nested_properties_to_common_fields() {
     let (a, b) = (r#"{"properties":{"a":{"type":"integer"}}}"#, r#"{"properties":{"b":{"type":"integer"}}}"#);
+    // `A` and `B` stand for these schemas, `V` for a value with both properties, and `S` for the resulting struct.
     for (schema, json, expected) in [
         (r#"{"properties":{"x":A},"if":{},"then":{"properties":{"x":B}}}"#, r#"{"x":V}"#, "Struct{x=S}"),
         (r#"{"items":A,"anyOf":[{"items":B},{}]}"#, "[V]", "[S]"),

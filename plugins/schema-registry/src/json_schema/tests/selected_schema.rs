@@ -56,8 +56,8 @@ fn logical_values_keep_their_meaning_when_written() {
 fn latest_version_reads_records_of_other_versions() {
     let read = |old: &str, new: &str, json: &str| {
         let registry = FakeRegistry::start();
-        let [old, _] = [old, new].map(|x| add(&registry, "t-value", &format!(r#"{{"properties":{{"x":{x}}}}}"#)));
-        let record = record(old, &format!(r#"{{"x":{json}}}"#));
+        let [old_id, _] = [old, new].map(|x| add(&registry, "t-value", &format!(r#"{{"properties":{{"x":{x}}}}}"#)));
+        let record = record(old_id, &format!(r#"{{"x":{json}}}"#));
         latest(&registry, "true").to_connect_data("t", &[], Some(&record)).map(|data| data.value.to_string())
     };
     let (cents, finer) = (json_schema_of(logical::decimal(2)), json_schema_of(logical::decimal(4)));

@@ -118,6 +118,7 @@ fn deep_records_and_long_chains_neither_overflow_the_stack_nor_hang() {
             validate(&tree, &nested(depth, "null")).unwrap();
             assert!(validate(&tree, &nested(depth, "1")).unwrap_err().message().contains("anyOf"));
         }
+        // `N` in `link` stands for the address of the next definition.
         let chain = |length: usize, link: &str| {
             let link = |n: usize| format!(r#""d{n}":{}"#, link.replace('N', &format!("#/$defs/d{}", n + 1)));
             let links: Vec<String> = (0..length).map(link).collect();
