@@ -25,8 +25,8 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
 const MICROS_PER_HOUR: i64 = 3_600_000_000;
 
-/// Turns off foreign key checks. They stay off unless the URL enables them, as in Java's driver. The bundled library
-/// enables them by default.
+/// Turns off foreign key checks. The bundled library enables them by default, but Java's driver does not. The URL can
+/// turn them on again.
 const NO_FOREIGN_KEYS: &str = "PRAGMA foreign_keys = OFF";
 
 /// An open SQLite database.
@@ -72,7 +72,7 @@ impl Connection {
         Ok(i64::try_from(now.as_micros()).unwrap_or(i64::MAX))
     }
 
-    /// Returns the wall-clock time `hours` from now. SQLite always uses UTC.
+    /// Returns the wall-clock time `hours` from now. SQLite's time zone is always UTC, so no offset applies.
     pub async fn wall_clock(&mut self, hours: i32) -> Result<i64> {
         Ok(self.now().await?.saturating_add(i64::from(hours) * MICROS_PER_HOUR))
     }

@@ -20,7 +20,7 @@ pub(crate) const NEG_INFINITY_TIMESTAMP_MS: i64 = -9_223_372_036_832_400_000;
 /// Appends a value in PostgreSQL's text format. A timestamp includes its zone offset, which a column without a time
 /// zone ignores. Fails for null.
 pub(crate) fn write_value(out: &mut String, value: &Value, zone: &Zone) -> Result<()> {
-    let written = match value {
+    let result = match value {
         Value::Null => return Err(SqlError::data("cannot format null as text")),
         Value::Boolean(value) => write!(out, "{value}"),
         Value::Int8(value) => write!(out, "{value}"),
@@ -43,7 +43,7 @@ pub(crate) fn write_value(out: &mut String, value: &Value, zone: &Zone) -> Resul
         }
     };
     // Writing to a `String` cannot fail.
-    written.map_err(|_| SqlError::data("cannot format the value as text"))
+    result.map_err(|_| SqlError::data("cannot format the value as text"))
 }
 
 /// Returns the error for a value that no column type can hold.

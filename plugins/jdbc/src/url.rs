@@ -12,8 +12,8 @@
 //!   `jdbcCompliantTruncation`, `transformedBitIsBoolean`, `tinyInt1isBit`, `connectTimeout`.
 //! - `jdbc:sqlite:FILE?...`: pragmas such as `busy_timeout`.
 //!
-//! An unsupported parameter is rejected if it would affect the data that is read, authentication or connection
-//! security. All other parameters only tune a Java driver and are ignored. `serverTimezone` is ignored too: the Java
+//! An unsupported parameter is rejected if it would affect authentication, connection security or the data that is
+//! read. All other parameters only tune a Java driver and are ignored. `serverTimezone` is ignored too: the Java
 //! connectors pass `db.timezone` to the driver for each column, and this crate does the same.
 
 mod mysql;
@@ -161,7 +161,7 @@ impl JdbcUrl {
     }
 }
 
-/// Adds driver properties from the connector configuration to the URL, because Java's connectors pass such properties
+/// Adds the `connection.*` properties that `settings` does not define to the URL, because Java's connectors pass them
 /// to the driver. For example, `connection.sslmode` is not a connector setting, so it becomes the parameter `sslmode`.
 /// Parameters in the URL take precedence.
 pub(crate) fn with_parameters(url: &str, props: &Props, settings: &ConfigDef) -> String {

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use crate::error::{ErrorReason, Result, SqlError};
 
-/// The number of consecutive probes that must find the request [absent](Activity::Absent) before it fails. One probe is
-/// not enough, because the response may have been in transit.
-const FAILED_PROBES_MAX: u32 = 3;
+/// A request fails once this many probes have found it [absent](Activity::Absent), with no busy result in between. One
+/// probe is not enough, because the response may have been in transit.
+const ABSENT_PROBES_MAX: u32 = 3;
 
 /// The result of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,12 +51,12 @@ impl Watchdog {
 
     async fn detect_dead_connection(&self) -> SqlError {
         let Some((interval, probe)) = &self.0 else { return std::future::pending().await };
-        let mut failed_probes = 0;
-        while failed_probes < FAILED_PROBES_MAX {
+        let mut absent_probes = 0;
+        while absent_probes < ABSENT_PROBES_MAX {
             tokio::time::sleep(*interval).await;
             match tokio::time::timeout(*interval, probe()).await.unwrap_or(Activity::Unknown) {
-                Activity::Busy => failed_probes = 0,
-                Activity::Absent => failed_probes += 1,
+                Activity::Busy => absent_probes = 0,
+                Activity::Absent => absent_probes += 1,
                 Activity::Unknown => {}
             }
         }
@@ -75,7 +75,8 @@ mod tests {
 
     use super::*;
 
-    /// Seconds until a request that never completes fails, if probes return `results` in a cycle.
+    /// Returns the seconds until the watchdog fails a hanging request, or `None` if it does not within an hour. The
+    /// probes run every 20 seconds and return `results` in a cycle.
     async fn seconds_until_failure(results: &'static [Activity]) -> Option<u64> {
         let probes = AtomicUsize::new(0);
         let probe = move || ready(results[probes.fetch_add(1, Ordering::Relaxed) % results.len()]);

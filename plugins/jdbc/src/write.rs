@@ -83,7 +83,7 @@ impl<'a> Write<'a> {
     }
 
     /// Returns the last row for each key, because a PostgreSQL statement cannot change a row twice. The rows are sorted
-    /// by key, so that tasks that write the same keys do not deadlock.
+    /// by key, so that tasks that write the same keys do not deadlock. For an insert, returns all rows in record order.
     pub(crate) fn last_row_per_key(&self) -> Vec<&'a [&'a Value]> {
         let mut rows: Vec<&'a [&'a Value]> = self.rows().collect();
         if self.action != WriteAction::Insert {
@@ -128,8 +128,8 @@ impl<'a> Write<'a> {
         parts
     }
 
-    /// Returns all rows in record order, split so that no run has the same key twice. Case is ignored, as it is by
-    /// `citext`.
+    /// Splits the rows into consecutive runs in which no key occurs twice. Case is ignored, as it is by `citext`. An
+    /// insert is not split.
     pub(crate) fn runs_of_distinct_keys(&self) -> Vec<Vec<&'a [&'a Value]>> {
         let (mut runs, mut run, mut seen) = (vec![], vec![], HashSet::new());
         for row in self.rows() {
@@ -199,11 +199,11 @@ mod tests {
         Table { name: TableName::new(None, "t"), columns: vec![column("id"), column("a")], primary_key: vec![] }
     }
 
-    /// Returns the indexes of the rows that remain after deduplication. The first `keys` values of each row are its
+    /// Returns the indexes of the rows that remain after deduplication. The first `key_len` values of each row are its
     /// key.
-    fn kept_indexes(action: WriteAction, keys: usize, rows: &[Vec<Value>]) -> Vec<usize> {
+    fn kept_indexes(action: WriteAction, key_len: usize, rows: &[Vec<Value>]) -> Vec<usize> {
         let (table, names) = (table(), vec!["id".to_owned(); rows[0].len()]);
-        let (keys, non_keys) = names.split_at(keys);
+        let (keys, non_keys) = names.split_at(key_len);
         let values: Vec<&Value> = rows.iter().flatten().collect();
         let kept_rows = Write { table: &table, action, keys, non_keys, values: &values }.last_row_per_key();
         kept_rows

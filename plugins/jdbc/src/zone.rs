@@ -79,12 +79,12 @@ impl Zone {
     /// later instant, and a time in a daylight saving gap moves forward by an hour.
     pub fn to_utc(&self, local: i64) -> i64 {
         let Some(zone) = &self.0 else { return local };
-        let day_before = offset_micros(zone, local.saturating_sub(MICROS_PER_DAY));
-        let day_after = offset_micros(zone, local.saturating_add(MICROS_PER_DAY));
+        let offset_before = offset_micros(zone, local.saturating_sub(MICROS_PER_DAY));
+        let offset_after = offset_micros(zone, local.saturating_add(MICROS_PER_DAY));
         let instant = |utc_offset: i64| local.saturating_sub(utc_offset);
         let is_valid = |utc_offset: &i64| offset_micros(zone, instant(*utc_offset)) == *utc_offset;
-        let candidates = [day_before, day_after].into_iter().filter(is_valid).map(instant);
-        candidates.max().unwrap_or_else(|| instant(day_before))
+        let candidates = [offset_before, offset_after].into_iter().filter(is_valid).map(instant);
+        candidates.max().unwrap_or_else(|| instant(offset_before))
     }
 
     /// Converts UTC to local time. This is the inverse of [`Zone::to_utc`].

@@ -7,7 +7,7 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | `plan` | decides from the offset and the slot how to start, and detects a slot that has lost changes |
+//! | `plan` | compares the offset with the replication slot to decide how to start, and detects lost changes |
 //! | `startup` | executes that plan: sets up the publication, replica identities, slot and sessions |
 //! | `privileges`, `snapshot`, `altered` | take the initial snapshot and handle concurrent schema changes |
 //! | `streaming`, `processor` | stream changes and convert them to records with offsets |
@@ -19,9 +19,10 @@
 //! | `flushed` | tracks the LSN up to which the server may recycle WAL |
 //! | `lag` | reports replication lag |
 //!
-//! The task confirms an LSN to the server only after the corresponding offset is durable. Offsets are also committed
-//! when the WAL contains no captured changes ([`SourceTask::reached`]), so that the server does not retain WAL forever.
-//! As a result, the replication slot is never ahead of the offset unless another client has recreated or advanced it.
+//! The task confirms an LSN to the server only after the corresponding offset is durable (committed). Offsets are also
+//! committed when the WAL contains no captured changes ([`SourceTask::reached`]), so that the server does not retain
+//! WAL forever. As a result, the replication slot is never ahead of the offset unless another client has recreated or
+//! advanced it.
 //!
 //! [`SourceTask::reached`]: connect_api::SourceTask::reached
 

@@ -20,7 +20,7 @@ use crate::{ErrorReason, SqlError};
 
 /// The delay before the first retry. It doubles with each failure, up to `connection.backoff.ms`.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
-/// `poll` returns after this time, so that the status can show the reason for a wait.
+/// `poll` returns after this time, so that the task's status can show the error that is being retried.
 const MAX_POLL_DURATION: Duration = Duration::from_secs(1);
 /// The maximum number of open queries, each with its own connection. This lets other tables make progress while one
 /// query runs for hours.
@@ -76,7 +76,7 @@ impl SourceTask for JdbcSourceTask {
         if inputs.is_empty() {
             return Err(ConnectError::config(format!("the task setting {TABLES} is empty")));
         }
-        let readers = readers(inputs, &settings, context).await?;
+        let readers = create_readers(inputs, &settings, context).await?;
         let lag_metrics = Arc::new(LagMetrics::new(readers.iter().map(TableReader::name)));
         self.running = Some(RunningTask {
             reader_context: ReaderContext::new(settings),
@@ -105,7 +105,7 @@ impl SourceTask for JdbcSourceTask {
 }
 
 /// Creates a reader for each table or query, starting after its stored offset.
-async fn readers(
+async fn create_readers(
     inputs: Vec<SourceInput>,
     settings: &SourceSettings,
     context: &SourceTaskContext,
@@ -113,7 +113,8 @@ async fn readers(
     if settings.columns.mode == Mode::Bulk {
         let reader = |input: SourceInput| {
             let partition = bulk_partition(&input);
-            TableReader::new(input, partition, None, settings)
+            let stored_position = None;
+            TableReader::new(input, partition, stored_position, settings)
         };
         return Ok(inputs.into_iter().map(reader).collect());
     }
@@ -151,8 +152,8 @@ impl RunningTask {
         let now = Instant::now();
         let can_start_query = self.readers.iter().filter(|reader| reader.is_reading()).count() < MAX_CONCURRENT_QUERIES;
         let is_ready = |reader: &TableReader| reader.is_reading() || (can_start_query && reader.due <= now);
-        let waiting = self.readers.iter().enumerate().filter(|(_, reader)| is_ready(reader));
-        waiting.min_by_key(|(_, reader)| reader.due).map(|(index, _)| index)
+        let ready = self.readers.iter().enumerate().filter(|(_, reader)| is_ready(reader));
+        ready.min_by_key(|(_, reader)| reader.due).map(|(index, _)| index)
     }
 
     /// Returns the time until the next reader is due.
@@ -170,10 +171,10 @@ impl RunningTask {
         let error = ConnectError::from(error);
         if error.is_retriable() {
             let attempts = self.failures.get(&index).map_or(0, |failure| failure.attempts) + 1;
-            let until = Instant::now() + backoff(attempts, self.reader_context.settings.database.backoff);
-            for (other, reader) in self.readers.iter_mut().enumerate() {
-                if is_unreachable || other == index {
-                    reader.due = reader.due.max(until);
+            let retry_at = Instant::now() + backoff(attempts, self.reader_context.settings.database.backoff);
+            for (reader_index, reader) in self.readers.iter_mut().enumerate() {
+                if is_unreachable || reader_index == index {
+                    reader.due = reader.due.max(retry_at);
                 }
             }
             self.failures.insert(index, ReaderFailure { message: error.message().to_owned(), attempts });

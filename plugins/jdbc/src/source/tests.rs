@@ -120,8 +120,8 @@ async fn max_incrementing_value_is_not_queried_for_views() {
     for (kind, expects_metric) in [("TABLE", true), ("VIEW", false)] {
         let mut source = db.source(&[&settings[..], &[("table.types", kind)]].concat()).await;
         poll_exactly(&mut source, 1).await;
-        let has_number = source.metrics().iter().any(|metric| metric.name.ends_with("numbers_left"));
-        assert_eq!(has_number, expects_metric, "{kind}");
+        let has_metric = source.metrics().iter().any(|metric| metric.name.ends_with("numbers_left"));
+        assert_eq!(has_metric, expects_metric, "{kind}");
     }
 }
 
@@ -153,7 +153,8 @@ async fn rows_with_same_timestamp_survive_restart() {
     assert_eq!(ids(&poll_exactly(&mut source, 1).await), [1]);
 }
 
-/// A timestamp column that is only a fallback may hold zero dates in MySQL, and arbitrary values in SQLite.
+/// The second timestamp column is only a fallback for when the first is null. It may hold zero dates in MySQL, and
+/// arbitrary values in SQLite.
 #[tokio::test]
 async fn fallback_timestamp_column_may_hold_invalid_value() {
     let orders = "CREATE TABLE orders (id INTEGER PRIMARY KEY, changed DATETIME NOT NULL, made DATETIME)";
@@ -243,11 +244,11 @@ async fn query_column_names_are_case_insensitive() {
 #[tokio::test]
 async fn query_with_where_clause_error_suggests_subquery() {
     let db = TestDatabase::new(&[ORDERS, "INSERT INTO orders (id) VALUES (1), (2)"]).await;
-    let with = |query: &'static str| [("mode", "incrementing"), ("incrementing.column.name", "id"), ("query", query)];
-    let mut source = db.source(&with("SELECT id FROM orders WHERE id > 1")).await;
+    let settings_for = |query: &'static str| [("mode", "incrementing"), ("incrementing.column.name", "id"), ("query", query)];
+    let mut source = db.source(&settings_for("SELECT id FROM orders WHERE id > 1")).await;
     let error = source.poll_until(|records| !records.is_empty()).await.unwrap_err();
     assert!(error.message().contains("SELECT * FROM (...) AS q"), "{error}");
-    let mut source = db.source(&with("SELECT * FROM (SELECT id FROM orders WHERE id > 1) AS q")).await;
+    let mut source = db.source(&settings_for("SELECT * FROM (SELECT id FROM orders WHERE id > 1) AS q")).await;
     assert_eq!(ids(&poll_exactly(&mut source, 1).await), [2]);
 }
 
@@ -356,8 +357,8 @@ async fn timestamps_follow_configured_granularity() {
     let db =
         TestDatabase::new(&[ORDERS, "INSERT INTO orders (id, changed) VALUES (1, '2024-02-29 12:34:56.789012')"]).await;
     let mode = [("mode", "timestamp"), ("timestamp.column.name", "changed")];
-    let changed = ("timestamp.granularity", "micros_iso_datetime_string");
-    let records = poll_exactly(&mut db.source(&[&mode[..], &[changed]].concat()).await, 1).await;
+    let granularity = ("timestamp.granularity", "micros_iso_datetime_string");
+    let records = poll_exactly(&mut db.source(&[&mode[..], &[granularity]].concat()).await, 1).await;
     assert_eq!(field(&records[0], "changed"), Value::text("2024-02-29T12:34:56.789012"));
     assert_eq!(records[0].source_offset.get("timestamp"), Some(&Value::Int64(1_709_210_096_789)));
 }

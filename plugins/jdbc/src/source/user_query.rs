@@ -9,9 +9,9 @@ use crate::{Dialect, Product};
 pub(super) struct UserQuery {
     /// The statement, without a trailing semicolon.
     pub sql: String,
-    /// Whether the query has its own `?` placeholders for the offset. The Java connectors append their condition on the
-    /// same line, so users comment that condition out by ending the query with `--`, and write their own condition
-    /// instead.
+    /// Whether the query has its own `?` placeholders for the offset. The Java connectors append their offset condition
+    /// to the query's last line. Users who write their own condition disable the appended one by ending the query with
+    /// `--`.
     pub has_offset_placeholders: bool,
     /// Whether the query changes rows. Such a query must only run when its result will be sent to Kafka, and never just
     /// to find a maximum value.
@@ -26,19 +26,19 @@ impl UserQuery {
         let query = escapes::translate(query, product);
         let tokens = tokens(&query, product);
         let placeholders = placeholders(&tokens, product);
-        let last = tokens.iter().rfind(|token| token.kind != TokenKind::Whitespace);
+        let last_token = tokens.iter().rfind(|token| token.kind != TokenKind::Whitespace);
         let has_offset_placeholders = offset_params > 0
             && placeholders.len() == offset_params
-            && last.is_some_and(|token| token.kind == TokenKind::LineComment);
+            && last_token.is_some_and(|token| token.kind == TokenKind::LineComment);
         let (mut sql, mut remaining) = (String::new(), tokens.iter().enumerate().peekable());
         while let Some((index, token)) = remaining.next() {
             match placeholders.binary_search(&index) {
-                Ok(number) if has_offset_placeholders => {
-                    sql.push_str(&format!(" {} ", dialect.placeholder(number + 1)))
+                Ok(param_index) if has_offset_placeholders => {
+                    sql.push_str(&format!(" {} ", dialect.placeholder(param_index + 1)))
                 }
                 _ => sql.push_str(token.text),
             }
-            // The PostgreSQL driver requires `??` for the operator `?`.
+            // PostgreSQL's Java driver escapes the operator `?` as `??`, so drop the second one.
             if product == Product::Postgres && token.text == "?" {
                 remaining.next_if(|(_, next)| next.text == "?");
             }

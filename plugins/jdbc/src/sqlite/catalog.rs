@@ -35,7 +35,7 @@ impl Connection {
     pub async fn table(&mut self, name: &TableName) -> Result<Option<Table>> {
         let name = name.name.clone();
         self.run(move |conn| {
-            let rows = query_all(conn, COLUMNS, &[&name], column)?;
+            let rows = query_all(conn, COLUMNS, &[&name], parse_column)?;
             if rows.is_empty() {
                 return Ok(None);
             }
@@ -45,6 +45,7 @@ impl Connection {
                 .map(|(key_position, column)| (*key_position, column.name.clone()))
                 .collect();
             keys.sort_unstable();
+            // SQLite generates the values of a single-column `INTEGER` primary key, which is an alias of the row id.
             let is_rowid_alias = |column: &Column| {
                 keys.len() == 1 && keys[0].1 == column.name && column.type_name.eq_ignore_ascii_case("INTEGER")
             };
@@ -62,18 +63,18 @@ impl Connection {
 
 /// Parses a row of [`COLUMNS`] into a key position and a column. The key position is the column's 1-based position in
 /// the primary key, or 0 if it is not a key column.
-fn column(row: &Row<'_>) -> rusqlite::Result<(i64, Column)> {
-    let (type_name, key): (String, i64) = (row.get(1)?, row.get(4)?);
+fn parse_column(row: &Row<'_>) -> rusqlite::Result<(i64, Column)> {
+    let (type_name, key_position): (String, i64) = (row.get(1)?, row.get(4)?);
     let (default, hidden): (Option<String>, i64) = (row.get(3)?, row.get(5)?);
     let column = Column {
         name: row.get(0)?,
         base_type: type_name.clone(),
         type_name,
-        is_nullable: row.get::<_, i64>(2)? == 0 && key == 0,
+        is_nullable: row.get::<_, i64>(2)? == 0 && key_position == 0,
         is_auto_increment: false,
         has_default: default.is_some_and(|default| !default.eq_ignore_ascii_case("NULL")) || hidden > 0,
     };
-    Ok((key, column))
+    Ok((key_position, column))
 }
 
 fn query_all<T>(

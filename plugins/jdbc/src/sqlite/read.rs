@@ -53,8 +53,8 @@ impl Connection {
     }
 }
 
-/// Reads all rows, and returns the sender and the outcome, so that the caller can send the end marker after releasing
-/// the connection. Returns `None` if the query did not start.
+/// Sends the row stream through `rows_tx` and reads all rows into it. Returns the sender and the outcome, so that the
+/// caller can end the stream after releasing the connection. Returns `None` if the query did not start.
 fn read(
     conn: &rusqlite::Connection,
     select: &Select,
@@ -66,12 +66,13 @@ fn read(
         Err(error) => return send_error(rows_tx, error),
     };
     let mut rows = statement.raw_query();
-    // A column without a declared type gets the type of its first value.
+    // Fetch the first row now, because a column without a declared type gets the type of its first value.
     let first = match rows.next() {
         Ok(first) => first,
         Err(error) => return send_error(rows_tx, to_sql_error(&error)),
     };
-    // SQLite only detects a changed table when the statement is stepped, and `*` may then expand to different columns.
+    // List the columns again. SQLite only detects a changed table when it fetches a row, and `*` may then expand to
+    // different columns.
     let columns = match first.map(|row| result_columns(row.as_ref())).unwrap_or(Ok(columns)) {
         Ok(columns) => columns,
         Err(error) => return send_error(rows_tx, to_sql_error(&error)),
@@ -188,17 +189,17 @@ impl RowDecoder {
         zone: &Zone,
         error_handler: &mut ConversionErrorHandler,
     ) -> Result<(Row, usize)> {
-        let raw = |index: usize| raw.get_ref(index).map_err(|error| to_sql_error(&error));
+        let raw_at = |index: usize| raw.get_ref(index).map_err(|error| to_sql_error(&error));
         let (mut values, mut bytes) = (Vec::with_capacity(self.connect_types.len()), 0);
         for (index, connect_type) in self.connect_types.iter().enumerate() {
-            let raw = raw(index)?;
+            let raw = raw_at(index)?;
             bytes += match raw {
                 ValueRef::Text(data) | ValueRef::Blob(data) => data.len(),
                 ValueRef::Null | ValueRef::Integer(_) | ValueRef::Real(_) => size_of::<i64>(),
             };
             values.push(error_handler.resolve(&self.schema, index, value(*connect_type, raw, zone))?);
         }
-        let timestamp_at = |index: &usize| match raw(*index)? {
+        let timestamp_at = |index: &usize| match raw_at(*index)? {
             ValueRef::Null => Ok(None),
             raw => timestamp_micros(raw, zone).map(Some).map_err(SqlError::data),
         };

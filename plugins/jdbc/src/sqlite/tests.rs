@@ -27,7 +27,7 @@ fn columns() -> Vec<NewColumn> {
     ]
 }
 
-async fn orders(database: &Database) -> Table {
+async fn create_orders(database: &Database) -> Table {
     let name = TableName::new(None, "orders");
     database.create_table(&name, &columns()).await.unwrap();
     database.table(&name).await.unwrap().unwrap()
@@ -61,7 +61,7 @@ async fn read(database: &Database, batch_rows: usize) -> Vec<Vec<Value>> {
 async fn tables_are_created_and_described() {
     let (_dir, database) = open();
     database.connect().await.unwrap();
-    let table = orders(&database).await;
+    let table = create_orders(&database).await;
     assert_eq!(table.primary_key, ["id"]);
     let (id, name) = (table.column("id").unwrap(), table.column("name").unwrap());
     assert!(id.is_auto_increment && !id.is_nullable && name.is_nullable && !name.has_default);
@@ -79,7 +79,7 @@ async fn tables_are_created_and_described() {
 #[tokio::test]
 async fn rows_are_written_and_read_back() {
     let (_dir, database) = open();
-    let table = orders(&database).await;
+    let table = create_orders(&database).await;
     write(&database, &table, WriteAction::Insert, &[row(1, "a"), row(2, "b"), row(3, "c")]).await.unwrap();
     write(&database, &table, WriteAction::Upsert, &[row(2, "B"), row(4, "d"), row(4, "D")]).await.unwrap();
     write(&database, &table, WriteAction::Update, &[row(3, "C"), row(9, "none")]).await.unwrap();
@@ -93,7 +93,7 @@ async fn rows_are_written_and_read_back() {
 #[tokio::test]
 async fn upsert_preserves_unlisted_columns() {
     let (_dir, database) = open();
-    let table = orders(&database).await;
+    let table = create_orders(&database).await;
     database.execute(&["INSERT INTO orders VALUES (1, 'a', 1.5)".to_owned()]).await.unwrap();
     write(&database, &table, WriteAction::Upsert, &[row(1, "A")]).await.unwrap();
     let sql = "SELECT name, size, count(*) AS n FROM orders".to_owned();
@@ -105,7 +105,7 @@ async fn upsert_preserves_unlisted_columns() {
 #[tokio::test]
 async fn rejected_row_rolls_back_the_write() {
     let (_dir, database) = open();
-    let table = orders(&database).await;
+    let table = create_orders(&database).await;
     let error = write(&database, &table, WriteAction::Insert, &[row(1, "a"), row(1, "b")]).await.unwrap_err();
     assert_eq!(error.reason(), ErrorReason::Data);
     assert!(error.to_string().starts_with("table orders: "), "{error}");
@@ -115,7 +115,7 @@ async fn rejected_row_rolls_back_the_write() {
 #[tokio::test]
 async fn calls_during_query_use_separate_connection() {
     let (_dir, database) = open();
-    let table = orders(&database).await;
+    let table = create_orders(&database).await;
     let many: Vec<Vec<Value>> = (1..=100).map(|id| row(id, "a")).collect();
     write(&database, &table, WriteAction::Insert, &many).await.unwrap();
     let select = Select { sql: "SELECT * FROM orders".to_owned(), batch_rows: 1, ..Select::default() };
@@ -133,8 +133,8 @@ async fn date_rows_are_read_after_day_ends() {
     const NOON: i64 = 1_709_208_000_000_000;
     const DAY: i64 = 86_400_000_000;
     let (_dir, database) = open();
-    let rows = "CREATE TABLE orders (day DATE, at DATETIME); INSERT INTO orders VALUES ('2024-02-29', '2024-02-29')";
-    database.execute(&[rows.to_owned()]).await.unwrap();
+    let setup = "CREATE TABLE orders (day DATE, at DATETIME); INSERT INTO orders VALUES ('2024-02-29', '2024-02-29')";
+    database.execute(&[setup.to_owned()]).await.unwrap();
     for (column, end, count) in [("at", NOON, 1), ("day", NOON, 0), ("day", NOON + DAY, 1)] {
         let sql = format!("SELECT {column} FROM orders WHERE unixepoch({column}) * 1000 < ?");
         let params = vec![Param::UpperBound { micros: end, column: column.to_owned() }];
@@ -151,12 +151,12 @@ async fn deleted_file_is_recreated() {
     // In WAL mode, SQLite does not detect the deletion.
     let url = format!("jdbc:sqlite:{}?journal_mode=DELETE", path.display());
     let database = Database::new(Settings::new(JdbcUrl::parse(&url, None, None).unwrap()));
-    let table = orders(&database).await;
+    let table = create_orders(&database).await;
     write(&database, &table, WriteAction::Insert, &[row(1, "a")]).await.unwrap();
     std::fs::remove_file(&path).unwrap();
     let error = write(&database, &table, WriteAction::Insert, &[row(2, "b")]).await.unwrap_err();
     assert!(error.reason() == ErrorReason::Unreachable && error.to_string().contains("removed"), "{error}");
-    let table = orders(&database).await;
+    let table = create_orders(&database).await;
     write(&database, &table, WriteAction::Insert, &[row(2, "b")]).await.unwrap();
     assert_eq!(read(&database, 10).await, [row(2, "b")]);
 }
@@ -177,8 +177,9 @@ async fn errors_are_classified() {
 /// SQLite reports the same error for a wrong path and for file descriptor exhaustion.
 #[test]
 fn file_descriptor_exhaustion_is_retriable() {
+    const EMFILE: i32 = 24;
     let message = "unable to open database file";
     assert_eq!(super::file_limit_error(message, None), None);
-    let error = super::file_limit_error(message, Some(std::io::Error::from_raw_os_error(24))).unwrap();
+    let error = super::file_limit_error(message, Some(std::io::Error::from_raw_os_error(EMFILE))).unwrap();
     assert!(error.is_retriable() && error.to_string().contains("Too many open files"), "{error}");
 }

@@ -111,9 +111,9 @@ fn wide_decimal(number: &str) -> ConversionResult {
     parse_decimal(number.as_bytes(), WIDE_SCALE).map_err(|_| NOT_WIDE_DECIMAL)
 }
 
-/// Converts a float to a decimal, and fails if it has more decimal places than `scale`, which SQLite does not enforce.
-/// Floating-point rounding error is ignored. That error can be large relative to a small sum of large terms, but stays
-/// far below the column's last digit.
+/// Converts a float to a decimal. Fails if it has more decimal places than `scale`, which SQLite does not enforce.
+/// Floating-point noise is ignored if it is tiny compared with either the number or the column's last digit. The second
+/// test is for results such as `0.1 + 0.2 - 0.3`, which consist only of noise.
 fn float_to_decimal(number: f64, scale: i32) -> ConversionResult {
     const RELATIVE_NOISE: f64 = 1e-12;
     const NOISE_OF_LAST_DIGIT: f64 = 1e-5;
@@ -126,8 +126,8 @@ fn float_to_decimal(number: f64, scale: i32) -> ConversionResult {
     parse_decimal(text.as_bytes(), scale)
 }
 
-/// Converts a value to microseconds since the epoch. The value may be a string, a Julian day, or milliseconds since the
-/// epoch, as Java's driver writes them.
+/// Converts a value to microseconds since the epoch. The value may be a string, a float (a Julian day) or an integer
+/// (milliseconds since the epoch, which is what Java's driver writes).
 pub(super) fn timestamp_micros(raw: ValueRef<'_>, zone: &Zone) -> std::result::Result<i64, &'static str> {
     match raw {
         ValueRef::Integer(ms) => Ok(ms.saturating_mul(MICROS_PER_MILLI)),
@@ -252,8 +252,8 @@ mod tests {
 
     #[test]
     fn invalid_utf8_is_decoded_lossily() {
-        let raw = value(ConnectType::String, ValueRef::Text(b"caf\xe9"), &Zone::UTC);
-        assert_eq!(raw, Ok(Value::text("caf\u{fffd}")));
+        let decoded = value(ConnectType::String, ValueRef::Text(b"caf\xe9"), &Zone::UTC);
+        assert_eq!(decoded, Ok(Value::text("caf\u{fffd}")));
     }
 
     #[test]
@@ -263,8 +263,8 @@ mod tests {
             assert_eq!(value(PRICE, raw, &Zone::UTC), decimal);
         }
         for (sum, cents) in [(0.1 + 0.2, 30), (0.1 + 0.2 - 0.3, 0), (1000.1 - 1000.05, 5)] {
-            let raw = value(PRICE, ValueRef::Real(sum), &Zone::UTC);
-            assert_eq!(raw, Ok(Value::from(Decimal::new(cents, 2))), "{sum}");
+            let decoded = value(PRICE, ValueRef::Real(sum), &Zone::UTC);
+            assert_eq!(decoded, Ok(Value::from(Decimal::new(cents, 2))), "{sum}");
         }
         for number in [12.345, 0.001, 0.000_01] {
             assert_eq!(value(PRICE, ValueRef::Real(number), &Zone::UTC), Err(TOO_MANY_DIGITS), "{number}");

@@ -52,5 +52,6 @@ fn prepare(write: &Write<'_>, dialect: Dialect) -> Result<PreparedWrite> {
     };
     let rows = write.rows().map(|row| order.clone().map(|index| value(row, index)).collect::<Result<Vec<_>>>());
     let rows = rows.collect::<Result<Vec<_>>>()?;
-    Ok(PreparedWrite { sql: dialect.write_rows(write.action, write.target(), 1), rows, table })
+    let rows_per_statement = 1;
+    Ok(PreparedWrite { sql: dialect.write_rows(write.action, write.target(), rows_per_statement), rows, table })
 }

@@ -29,13 +29,13 @@ pub(super) fn parse(text: &str, credentials: Credentials, is_mariadb: bool) -> R
     let Some((kind, location)) = location.split_once("//") else {
         return Err(SqlError::settings("the URL must have the form jdbc:mysql://HOST:PORT/DATABASE"));
     };
-    // These modes differ in the order in which they try the hosts. This connector always uses the order in the URL.
+    // The prefixes differ in the order in which they try the hosts. This connector always uses the order in the URL.
     if !matches!(kind, "" | "sequential:" | "loadbalance:" | "replication:" | "failover:") {
         return Err(SqlError::settings(format!("unsupported URL prefix {kind}//; expected // or sequential://")));
     }
     let (addresses, database) = location.split_once('/').unwrap_or((location, ""));
     let (userinfo, addresses) = match addresses.rsplit_once('@') {
-        Some((credentials, addresses)) => (Some(credentials), addresses),
+        Some((userinfo, addresses)) => (Some(userinfo), addresses),
         None => (None, addresses),
     };
     // A list of hosts that share credentials may be enclosed in brackets, like an IPv6 address.
@@ -49,7 +49,7 @@ pub(super) fn parse(text: &str, credentials: Credentials, is_mariadb: bool) -> R
     };
     let timeout = params.take_duration("connectTimeout", Duration::from_millis(1))?;
     // This parameter defaults to true in MariaDB's driver and to false in MySQL's.
-    let bit_is_boolean = params.take_flag("transformedBitIsBoolean")?.unwrap_or(is_mariadb);
+    let allows_booleans = params.take_flag("transformedBitIsBoolean")?.unwrap_or(is_mariadb);
     Ok(ServerConfig {
         hosts: parse_hosts(addresses, DEFAULT_PORT)?,
         database: Some(percent_decoded(database)?).filter(|database| !database.is_empty()),
@@ -60,8 +60,8 @@ pub(super) fn parse(text: &str, credentials: Credentials, is_mariadb: bool) -> R
         search_path: None,
         session_options: params.take("sessionVariables").filter(|variables| !variables.is_empty()),
         allow_truncation: params.take_flag("jdbcCompliantTruncation")? == Some(false),
-        tinyint1_is_boolean: params.take_flag("tinyInt1isBit")?.unwrap_or(true) && bit_is_boolean,
-        bit1_is_boolean: is_mariadb && bit_is_boolean,
+        tinyint1_is_boolean: params.take_flag("tinyInt1isBit")?.unwrap_or(true) && allows_booleans,
+        bit1_is_boolean: is_mariadb && allows_booleans,
         application_name: None,
         require_primary: false,
         require_channel_binding: false,
@@ -88,11 +88,11 @@ fn reject_unsupported_values(params: &mut UrlParams) -> Result<()> {
 }
 
 fn tls(params: &mut UrlParams, is_mariadb: bool) -> Result<TlsConfig> {
-    let legacy = legacy_tls_mode(params, is_mariadb)?;
+    let legacy_mode = legacy_tls_mode(params, is_mariadb)?;
     // `ssl-mode` is the spelling of MySQL's own clients, which hosting providers put in their URLs.
     let mode = params.take("sslMode").or_else(|| params.take("ssl-mode"));
     let mode = match mode.map(|mode| mode.to_ascii_lowercase().replace('_', "-")).as_deref() {
-        None => legacy,
+        None => legacy_mode,
         Some("disabled" | "disable" | "false" | "0") => TlsMode::Disabled,
         Some("preferred" | "prefer" | "allow") => TlsMode::Preferred,
         Some("required" | "require" | "trust") => TlsMode::Required,
@@ -124,7 +124,7 @@ fn tls(params: &mut UrlParams, is_mariadb: bool) -> Result<TlsConfig> {
 fn legacy_tls_mode(params: &mut UrlParams, is_mariadb: bool) -> Result<TlsMode> {
     let uses_tls = params.take_flag("useSSL")?;
     let requires_tls = params.take_flag("requireSSL")?.unwrap_or(false) || params.take_ssl_required();
-    let verifies = params.take_flag("verifyServerCertificate")?.unwrap_or(false);
+    let verifies_certificate = params.take_flag("verifyServerCertificate")?.unwrap_or(false);
     let trusts_any_certificate = params.take_flag("trustServerCertificate")?.unwrap_or(false);
     Ok(match uses_tls {
         Some(false) => TlsMode::Disabled,
@@ -135,7 +135,7 @@ fn legacy_tls_mode(params: &mut UrlParams, is_mariadb: bool) -> Result<TlsMode> 
                 TlsMode::VerifyFull
             }
         }
-        _ if verifies => TlsMode::VerifyCa,
+        _ if verifies_certificate => TlsMode::VerifyCa,
         _ if requires_tls => TlsMode::Required,
         _ => TlsMode::Preferred,
     })

@@ -55,8 +55,9 @@ impl UrlParams {
         }
     }
 
-    /// Removes `ssl=require` or `ssl=required`, and returns whether it was present. No driver defines these values, but
-    /// vendors document them, and the drivers ignore them. An `ssl` parameter with any other value is not removed.
+    /// Removes `ssl=require` or `ssl=required`, and returns whether it was present. Vendors document these values, so
+    /// this connector honors them and requires TLS, although the Java drivers ignore them. An `ssl` parameter with any
+    /// other value is not removed.
     pub fn take_ssl_required(&mut self) -> bool {
         let Some(value) = self.take("ssl") else { return false };
         let is_required = ["require", "required"].iter().any(|word| value.eq_ignore_ascii_case(word));
@@ -99,14 +100,14 @@ impl UrlParams {
 
 /// Percent-decodes part of a URL.
 pub(super) fn percent_decoded(text: &str) -> Result<String> {
-    let percent_decoded = percent_decode_str(text).decode_utf8();
-    let percent_decoded =
-        percent_decoded.map_err(|_| SqlError::settings("the percent-encoded bytes are not valid UTF-8"))?;
+    let decoded = percent_decode_str(text).decode_utf8();
+    let decoded =
+        decoded.map_err(|_| SqlError::settings("the percent-encoded bytes are not valid UTF-8"))?;
     // C libraries would truncate the string at the NUL.
-    if percent_decoded.contains('\0') {
+    if decoded.contains('\0') {
         return Err(SqlError::settings("%00 is not allowed in the URL"));
     }
-    Ok(percent_decoded.into_owned())
+    Ok(decoded.into_owned())
 }
 
 /// Parses `host:port,host`. IPv6 addresses are in brackets.

@@ -61,16 +61,16 @@ fn take_is_required(params: &mut UrlParams, name: &str) -> bool {
 }
 
 fn tls(params: &mut UrlParams) -> Result<TlsConfig> {
-    let requires_tls = params.take_ssl_required();
-    let wants_tls = params.take_flag("ssl")?.unwrap_or(false);
+    let is_ssl_require = params.take_ssl_required();
+    let is_ssl_true = params.take_flag("ssl")?.unwrap_or(false);
     let mode = match params.take("sslmode").map(|mode| mode.to_ascii_lowercase()).as_deref() {
         Some("disable") => TlsMode::Disabled,
         Some("allow" | "prefer") => TlsMode::Preferred,
         Some("require" | "required") => TlsMode::Required,
         Some("verify-ca") => TlsMode::VerifyCa,
         Some("verify-full") => TlsMode::VerifyFull,
-        None if requires_tls => TlsMode::Required,
-        None if wants_tls => TlsMode::VerifyFull,
+        None if is_ssl_require => TlsMode::Required,
+        None if is_ssl_true => TlsMode::VerifyFull,
         None => TlsMode::Preferred,
         Some(_) => {
             return Err(SqlError::settings(

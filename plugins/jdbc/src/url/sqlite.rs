@@ -24,8 +24,8 @@ const PRAGMAS: &[&str] = &[
 /// The Java driver's parameter for the lock that a transaction starts with. It is ignored, because write transactions
 /// always start with the write lock.
 const TRANSACTION_MODE: &str = "transaction_mode";
-/// The maximum page cache size, which is 1 GiB. A negative `cache_size` counts KiB, and a positive one counts pages,
-/// which default to 4 KiB.
+/// The maximum page cache size, 1 GiB, in both units of `cache_size`. A negative value counts KiB, and a positive one
+/// counts pages, which default to 4 KiB.
 const CACHE_KIB_MAX: i64 = 1 << 20;
 const CACHE_PAGES_MAX: i64 = CACHE_KIB_MAX / 4;
 

@@ -28,8 +28,9 @@ pub(super) const RELEASE_LOCKS: &str = "ROLLBACK TO SAVEPOINT before_table";
 
 const TABLE_EXISTS: &str = "SELECT pg_catalog.pg_table_is_visible($1) IS NOT NULL";
 
-/// Returns whether `$2` still names table `$1`, and which of the table and its descendants now use a different file
-/// than the transaction sees. The `pg_catalog` functions return the current state, not the transaction's view.
+/// Returns whether the name `$2` still refers to the table with OID `$1`, and which of the table and its descendants
+/// now use a different file than the transaction sees. The `pg_catalog` functions return the current state, not the
+/// transaction's view.
 const TABLE_STATE: &str = "\
     WITH RECURSIVE parts(id) AS (SELECT $1::oid \
     UNION ALL SELECT i.inhrelid FROM pg_catalog.pg_inherits i JOIN parts p ON i.inhparent = p.id) \
@@ -37,8 +38,8 @@ const TABLE_STATE: &str = "\
     FROM pg_catalog.pg_class c JOIN parts p ON p.id = c.oid \
     WHERE c.relfilenode <> coalesce(pg_catalog.pg_relation_filenode(c.oid), 0::oid))";
 
-/// Returns the access method, TOAST table and column row versions of each table. A rewrite also changes the TOAST
-/// table.
+/// Returns a version string for each table. It consists of the access method, the TOAST table (which a rewrite also
+/// changes) and the versions of the `pg_attribute` rows.
 const CATALOG_VERSIONS_QUERY: &str = "\
     SELECT c.oid, pg_catalog.concat_ws(' ', c.relam, c.reltoastrelid, \
     (SELECT pg_catalog.string_agg(a.xmin::text, ' ' ORDER BY a.attnum) \
@@ -136,11 +137,11 @@ mod tests {
             is_generated: false,
             key_position: None,
         };
-        for (current, exists) in
+        for (current, is_readable) in
             [("id note", true), ("id note made", true), ("id", false), ("id text", false), ("id made note", false)]
         {
             let current: Vec<String> = current.split(' ').map(str::to_owned).collect();
-            assert_eq!(has_columns(&[known("id"), known("note")], &current), exists, "{current:?}");
+            assert_eq!(has_columns(&[known("id"), known("note")], &current), is_readable, "{current:?}");
         }
     }
 

@@ -12,8 +12,8 @@ use crate::records::{RecordFactory, TypeCatalog};
 use crate::stream::Lsn;
 use crate::{Column, ColumnDetails, Relation, TypeKind};
 
-/// Selects the state of the replication slot `$1`. Some columns are read through JSON because older servers lack them:
-/// `wal_status`, and `invalidation_reason`, for which version 16 has only `conflicting`.
+/// Selects the state of the replication slot `$1`. `wal_status` and `invalidation_reason` are read through JSON because
+/// older servers lack them. Version 16 has `conflicting` instead of `invalidation_reason`.
 const SLOT: &str = "\
     SELECT coalesce(s.plugin::text, ''), coalesce(s.database::text, ''), s.restart_lsn::text, \
     s.confirmed_flush_lsn::text, coalesce(pg_catalog.to_jsonb(s) ->> 'wal_status' = 'lost', false), \
@@ -72,19 +72,18 @@ type TypeKinds = HashMap<u32, (String, TypeKind)>;
 pub(super) async fn slot(session: &SqlSession, name: &str) -> Result<Option<ReplicationSlot>> {
     let rows = session.query(SLOT, &[(&name, Type::TEXT)]).await?;
     let Some(row) = rows.first() else { return Ok(None) };
-    let position =
-        |column| -> Result<Option<Lsn>> { Ok(get::<Option<String>>(row, column)?.and_then(|text| text.parse().ok())) };
+    let lsn_at = |column| -> Result<Option<Lsn>> { Ok(get::<Option<String>>(row, column)?.and_then(|text| text.parse().ok())) };
     let invalidation: Option<String> = get(row, 8)?;
     Ok(Some(ReplicationSlot {
         plugin: get(row, 0)?,
         database: get(row, 1)?,
-        restart_lsn: position(2)?,
-        confirmed: position(3)?,
+        restart_lsn: lsn_at(2)?,
+        confirmed: lsn_at(3)?,
         is_lost: get::<bool>(row, 4)? || invalidation.is_some(),
         invalidation,
         active_pid: get(row, 7)?,
         is_on_standby: get(row, 5)?,
-        wal_end: position(6)?.unwrap_or_default(),
+        wal_end: lsn_at(6)?.unwrap_or_default(),
         ..ReplicationSlot::default()
     }))
 }
@@ -298,9 +297,9 @@ fn with_catalog_details(relation: &Relation, catalog_columns: &[CatalogColumn], 
     Relation { columns: columns.map(column).collect(), ..relation.clone() }
 }
 
-/// Returns each column's position in the primary key. If key columns have been renamed since the change was made,
-/// columns are matched by order. If that fails too, no column gets a position, because different rows would share a
-/// partial key.
+/// Returns each column's position in the primary key. Columns are matched to the catalog by name, or by order if key
+/// columns have been renamed since the change was made. If both fail, no column gets a position, because different rows
+/// would share a partial key.
 fn key_positions(columns: &[Column], catalog_columns: &[CatalogColumn]) -> Vec<Option<usize>> {
     let find_by_name =
         |column: &Column| catalog_columns.iter().find(|catalog_column| catalog_column.name == column.name);
@@ -370,7 +369,7 @@ mod tests {
     #[test]
     fn key_is_complete_or_absent_after_column_renames() {
         let known = |name: &str, key_position| CatalogColumn { key_position, ..known(name) };
-        let now = [known("shop", Some(1)), known("number", Some(0)), known("note", None)];
+        let catalog_columns = [known("shop", Some(1)), known("number", Some(0)), known("note", None)];
         for (columns, positions) in [
             (vec![column("shop", INT4), column("number", INT4), column("note", INT4)], vec![Some(1), Some(0), None]),
             (vec![column("shop", INT4), column("id", INT4), column("note", INT4)], vec![Some(1), Some(0), None]),
@@ -379,7 +378,7 @@ mod tests {
             // A publication may include only some columns.
             (vec![column("shop", INT4)], vec![Some(1)]),
         ] {
-            assert_eq!(key_positions(&columns, &now), positions, "{columns:?}");
+            assert_eq!(key_positions(&columns, &catalog_columns), positions, "{columns:?}");
         }
         assert_eq!(key_positions(&[column("id", INT4)], &[]), [None::<usize>], "the table has been dropped");
     }

@@ -35,13 +35,14 @@ use crate::{Datum, Relation, Tuple};
 
 /// How long each poll waits for the next row.
 const ROW_POLL_TIMEOUT: Duration = Duration::from_secs(10);
-/// The opening watermark commits only after standbys have confirmed all earlier transactions, so that the chunk query
-/// sees them. The closing watermark does not wait for standbys.
+/// Makes the opening watermark wait until synchronous standbys have confirmed all earlier transactions, so that the
+/// chunk query sees those transactions.
 const SYNCHRONOUS_COMMIT: &str = "SET synchronous_commit = remote_apply";
+/// Lets the closing watermark commit without waiting for standbys.
 const LOCAL_COMMIT: &str = "SET synchronous_commit = local";
-/// Limits the wait for the opening watermark to commit. The connector holds back changes to the table during that wait.
-/// If the server treats this connector as a synchronous standby, the commit in turn waits for the connector, so an
-/// unlimited wait would deadlock.
+/// Limits the wait for the opening watermark to commit. If the server treats this connector as a synchronous standby,
+/// the commit waits for the connector. The connector in turn holds back the table's changes until the chunk is read, so
+/// an unlimited wait would deadlock.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between connection attempts. Each attempt holds back changes to the table.
 const RECONNECT_DELAY: Duration = Duration::from_secs(5);
@@ -201,8 +202,8 @@ impl StepExecutor {
         self.close_window(&watermark, outcome).await
     }
 
-    /// Writes the opening watermark. Returns the outcome of the step if a lock or a synchronous standby blocks the
-    /// write.
+    /// Writes the opening watermark and returns `None`. If a lock or a synchronous standby blocks the write, returns
+    /// the outcome that ends the step.
     async fn open_window(&mut self, watermark: &Watermark) -> Result<Option<StepOutcome>> {
         let statements =
             format!("{SHORT_LOCK_TIMEOUT}; {SYNCHRONOUS_COMMIT}; {}", watermark.open_statement(&self.source.signals));
@@ -236,6 +237,7 @@ impl StepExecutor {
             Err(error) => Err(error),
         };
         if let Err(error) = wait_result {
+            // Propagate only retriable errors.
             permanent_error_message(error)?;
             self.session = None;
         }
@@ -313,14 +315,15 @@ impl StepExecutor {
         let max_key = match request.max_key.as_ref().filter(has_current_key_length) {
             Some(max_key) => Some(max_key.clone()),
             None => {
-                let (rows, _) = copy_rows(session, &query.max_key(), 0, &key, ChunkBuffer::new(false)).await?;
+                let non_key_columns = 0;
+                let (rows, _) = copy_rows(session, &query.max_key(), non_key_columns, &key, ChunkBuffer::new(false)).await?;
                 rows.first().map(|row| key_of(row, &key))
             }
         };
         let (rows, is_truncated) = match &max_key {
             Some(max_key) => {
-                let rows = query.select_rows(after.map(Vec::as_slice), max_key, source.signals.chunk_rows);
-                copy_rows(session, &rows, columns.len(), &key, ChunkBuffer::new(has_duplicate_keys)).await?
+                let sql = query.select_rows(after.map(Vec::as_slice), max_key, source.signals.chunk_rows);
+                copy_rows(session, &sql, columns.len(), &key, ChunkBuffer::new(has_duplicate_keys)).await?
             }
             None => (vec![], false),
         };
@@ -337,10 +340,10 @@ impl StepExecutor {
             (row, key)
         };
         let rows = rows.into_iter().map(with_key).collect();
-        let (id, table) = (table.oid, request.requested.table.clone());
+        let (table_oid, table) = (table.oid, request.requested.table.clone());
         Ok(Some(Chunk {
             watermark,
-            table_oid: id,
+            table_oid,
             table,
             records,
             columns,
@@ -363,14 +366,16 @@ fn watermark_failure(error: ConnectError) -> Result<StepOutcome> {
     Ok(StepOutcome::Failed(format!("cannot write to signal.data.collection: {}", permanent_error_message(error)?)))
 }
 
-/// Returns the outcome for a chunk that could not be read. The table is skipped if the signal that requested it is at
-/// fault, and retried otherwise. A data error is blamed on the signal only if the signal has a row filter.
+/// Returns the outcome for a chunk that could not be read. The chunk is retried if an operator can fix the cause, and
+/// otherwise the table is skipped. A data error counts as fixable unless the signal has a row filter, which may have
+/// caused it.
 fn read_failure(error: ConnectError, has_filter: bool) -> Result<StepOutcome> {
     let should_retry = error.kind() == ErrorKind::Config || (error.kind() == ErrorKind::Data && !has_filter);
     permanent_error_message(error).map(if should_retry { StepOutcome::Failed } else { StepOutcome::Unreadable })
 }
 
-/// Converts errors that an operator can fix to `Config`, so that the chunk is retried and the stream stays open.
+/// Converts errors that an operator can fix to `Config`. For such errors, [`read_failure`] retries only the chunk,
+/// whereas a retriable error would restart the stream.
 fn classify_error(error: SqlError) -> ConnectError {
     let message = error.to_string();
     // SQLSTATE class 42 means an invalid query, except for insufficient_privilege.
@@ -406,13 +411,13 @@ async fn load_table_info(
     request: &ChunkRequest,
 ) -> Result<ChunkTableInfo> {
     let rows = session.query(SNAPSHOT_AND_TABLE_OID, &[(&quoted_name(table), Type::TEXT)]).await?;
-    let (visibility, id) = match rows.first() {
+    let (visibility, current_oid) = match rows.first() {
         Some(row) => (MvccSnapshot::parse(&get::<String>(row, 0)?), get::<Option<u32>>(row, 1)?),
         None => (None, None),
     };
     let visibility =
         visibility.ok_or_else(|| ConnectError::fatal("txid_current_snapshot() did not return a valid snapshot"))?;
-    if id != Some(table.oid) {
+    if current_oid !=  Some(table.oid) {
         return Err(ConnectError::fatal(TABLE_RECREATED));
     }
     let catalog_columns = columns(session, table.oid).await?;
@@ -467,8 +472,8 @@ fn key_of(row: &[Datum], key: &[KeyColumn]) -> RowKey {
     row.iter().zip(key).map(|(datum, column)| KeyValue::new(column.type_oid, datum)).collect()
 }
 
-/// Runs a query with `COPY` and collects rows until the buffer is full. The returned flag is `true` if rows remain
-/// unread, in which case the session is no longer usable.
+/// Runs a query with `COPY` and collects rows until the buffer is full. Each row has `columns` values followed by the
+/// key. The returned flag is `true` if rows remain unread, in which case the session is no longer usable.
 async fn copy_rows(
     session: &SqlSession,
     query: &str,

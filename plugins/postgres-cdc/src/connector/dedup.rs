@@ -20,7 +20,7 @@ pub(super) struct DeliveredPrefix {
 }
 
 impl DeliveredPrefix {
-    /// Returns `None` if the offset is at a transaction boundary.
+    /// Returns `None` if the offset is between transactions.
     pub fn from_offset(offset: &Offset) -> Option<DeliveredPrefix> {
         let remaining = match offset.event? {
             EventKind::Commit => return None,
@@ -43,8 +43,8 @@ impl DeliveredPrefix {
         self.transaction == transaction
     }
 
-    /// Returns whether the next `events` events at `lsn` are already in Kafka.
-    pub fn is_duplicate(&mut self, transaction: Option<u32>, lsn: Lsn, events: u64) -> bool {
+    /// Returns whether the next `count` events, all at `lsn`, are already in Kafka, and counts them as resent.
+    pub fn is_duplicate(&mut self, transaction: Option<u32>, lsn: Lsn, count: u64) -> bool {
         if !self.is_for_transaction(transaction) {
             // A non-transactional message at the resume LSN was delivered before the partial transaction.
             return transaction.is_none() && lsn <= self.resume_lsn;
@@ -55,8 +55,8 @@ impl DeliveredPrefix {
         if lsn < self.last_lsn {
             return true;
         }
-        let is_delivered = self.remaining >= events;
-        self.remaining = self.remaining.saturating_sub(events);
+        let is_delivered = self.remaining >= count;
+        self.remaining = self.remaining.saturating_sub(count);
         is_delivered
     }
 }
@@ -67,7 +67,7 @@ mod tests {
 
     const TRANSACTION: Option<u32> = Some(7);
 
-    /// Returns the offset after two rows written by a single statement.
+    /// Returns the offset after three rows of transaction 7. The last two share an LSN.
     fn offset() -> Offset {
         let mut offset = Offset::starting_at(Lsn(10));
         offset.begin(Lsn(20), 7, 0);
@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn resent_non_transactional_message_is_skipped() {
         let mut offset = offset();
-        offset.message(Lsn(60), false);
+        offset.advance_past_message(Lsn(60), false);
         let mut delivered = DeliveredPrefix::from_offset(&offset).unwrap();
         assert!(!delivered.is_duplicate(Some(8), Lsn(60), 1));
         assert!(delivered.is_duplicate(None, Lsn(60), 1));
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn non_transactional_message_before_partial_transaction_is_skipped() {
         let mut offset = offset();
-        offset.message(Lsn(60), false);
+        offset.advance_past_message(Lsn(60), false);
         offset.begin(Lsn(70), 8, 0);
         offset.advance_past_change(Lsn(70), EventKind::Insert);
         let mut delivered = DeliveredPrefix::from_offset(&offset).unwrap();

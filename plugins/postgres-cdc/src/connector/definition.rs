@@ -247,7 +247,7 @@ fn one_of_excluding_java_modes(modes: &[&str]) -> Validator {
 fn snapshot() -> Vec<ConfigKey> {
     use Importance::{Low, Medium};
     let modes = ["initial", "always", "no_data", "initial_only", "when_needed", "never", "exported"];
-    let locks = ["none", "shared"];
+    let locking_modes = ["none", "shared"];
     vec![
         choice(SNAPSHOT_MODE, Medium, &modes, "initial", "When to take a snapshot of the existing rows.")
             .validator(one_of_excluding_java_modes(&modes)),
@@ -265,11 +265,11 @@ fn snapshot() -> Vec<ConfigKey> {
         choice(
             SNAPSHOT_LOCKING_MODE,
             Low,
-            &locks,
+            &locking_modes,
             "none",
             "Whether to lock tables against schema changes until the snapshot has read them.",
         )
-        .validator(one_of_excluding_java_modes(&locks)),
+        .validator(one_of_excluding_java_modes(&locking_modes)),
         milliseconds(
             SNAPSHOT_LOCK_TIMEOUT_MS,
             10_000,

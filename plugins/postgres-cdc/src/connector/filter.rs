@@ -25,9 +25,9 @@ pub(super) struct NameFilter {
 #[derive(Debug, Clone, Default)]
 pub(super) struct TableFilter {
     schemas: NameFilter,
-    names: NameFilter,
+    tables: NameFilter,
     /// Schema and name of the signal table, which is always captured.
-    signals: Option<(String, String)>,
+    signal_table: Option<(String, String)>,
 }
 
 impl NameFilter {
@@ -53,14 +53,14 @@ impl TableFilter {
     pub fn new(config: &ParsedConfig) -> Result<TableFilter, String> {
         Ok(TableFilter {
             schemas: NameFilter::new(config, SCHEMA_INCLUDE_LIST, SCHEMA_EXCLUDE_LIST)?,
-            names: NameFilter::new(config, TABLE_INCLUDE_LIST, TABLE_EXCLUDE_LIST)?,
-            signals: parse_signal_table(config)?,
+            tables: NameFilter::new(config, TABLE_INCLUDE_LIST, TABLE_EXCLUDE_LIST)?,
+            signal_table: parse_signal_table(config)?,
         })
     }
 
     /// Returns the schema and name of the signal table.
-    pub fn signals(&self) -> Option<&(String, String)> {
-        self.signals.as_ref()
+    pub fn signal_table(&self) -> Option<&(String, String)> {
+        self.signal_table.as_ref()
     }
 
     /// Returns whether snapshots read this table. The signal table is captured but never snapshotted, because its rows
@@ -71,11 +71,11 @@ impl TableFilter {
 
     /// Returns the index of the `table.include.list` entry that matches the table, or `None` if there is none.
     pub fn include_list_index(&self, schema: &str, name: &str) -> Option<usize> {
-        self.names.included.first_match(&format!("{schema}.{name}"))
+        self.tables.included.first_match(&format!("{schema}.{name}"))
     }
 
     fn is_signal_table(&self, schema: &str, name: &str) -> bool {
-        self.signals.as_ref().is_some_and(|signals| signals.0 == schema && signals.1 == name)
+        self.signal_table.as_ref().is_some_and(|(table_schema, table)| table_schema == schema && table == name)
     }
 
     /// Returns whether the settings select this table explicitly, as opposed to not excluding it.
@@ -88,7 +88,7 @@ impl TableFilter {
     pub fn selection(&self, schema: &str, name: &str) -> TableSelection {
         if !self.includes(schema, name) {
             TableSelection::Excluded
-        } else if self.has_include_list() && self.names.excluded.is_empty() {
+        } else if self.has_include_list() && self.tables.excluded.is_empty() {
             TableSelection::Listed
         } else {
             TableSelection::Implied
@@ -97,14 +97,14 @@ impl TableFilter {
 
     /// Returns whether a schema or table include list is set.
     pub fn has_include_list(&self) -> bool {
-        !self.schemas.included.is_empty() || !self.names.included.is_empty()
+        !self.schemas.included.is_empty() || !self.tables.included.is_empty()
     }
 
     /// Builds a filter from a table include list.
     #[cfg(test)]
     pub fn from_include_list(list: &str) -> Result<TableFilter, String> {
         Ok(TableFilter {
-            names: NameFilter { included: NamePatterns::new(list)?, ..NameFilter::default() },
+            tables: NameFilter { included: NamePatterns::new(list)?, ..NameFilter::default() },
             ..TableFilter::default()
         })
     }
@@ -113,7 +113,7 @@ impl TableFilter {
         let is_system_table =
             SYSTEM_SCHEMAS.contains(&schema) || schema.starts_with(TEMP_SCHEMA_PREFIX) || name == POSTGIS_TABLE;
         let is_included =
-            !is_system_table && self.schemas.includes(schema) && self.names.includes(&format!("{schema}.{name}"));
+            !is_system_table && self.schemas.includes(schema) && self.tables.includes(&format!("{schema}.{name}"));
         is_included || self.is_signal_table(schema, name)
     }
 }
@@ -176,7 +176,7 @@ mod tests {
             "only the signal table is selected explicitly"
         );
         assert!(tables.includes("public", "orders"), "other tables are still captured");
-        let named = TableFilter { signals: tables.signals, ..TableFilter::from_include_list("public.orders").unwrap() };
+        let named = TableFilter { signal_table: tables.signal_table, ..TableFilter::from_include_list("public.orders").unwrap() };
         assert!(named.includes("own", "signals") && !named.includes("own", "other"));
     }
 

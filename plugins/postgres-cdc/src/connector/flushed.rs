@@ -17,13 +17,14 @@ impl FlushedLsn {
         self.0
     }
 
-    /// Returns whether a higher LSN could be confirmed once `read`, the offset after the last event read, is durable.
+    /// Returns whether a higher LSN could be confirmed once `read` is durable. `read` is the offset after the last
+    /// event read.
     pub fn lags_behind(self, read: &Offset) -> bool {
         self.0 < read.flushable_lsn()
     }
 
-    /// Handles a durable offset and returns the LSN to confirm, if it is new. An offset beyond `read`, the offset after
-    /// the last event read, is ignored, because it may come from another server whose LSNs are unrelated.
+    /// Handles a durable offset and returns the LSN to confirm, if it is new. `read` is the offset after the last event
+    /// read. A durable offset beyond it is ignored, because it may come from another server whose LSNs are unrelated.
     pub fn advance(&mut self, durable: &Offset, read: &Offset) -> Option<Lsn> {
         let lsn = Some(durable.flushable_lsn()).filter(|lsn| *lsn > self.0 && *lsn <= read.flushable_lsn())?;
         if durable.server() != read.server() {

@@ -31,7 +31,7 @@ impl ReplicaIdentityRules {
     }
 
     fn parse(entries: &[String]) -> std::result::Result<ReplicaIdentityRules, String> {
-        let identity = |text: &String| {
+        let parse_entry = |text: &String| {
             let parts = text.rsplit_once(':').and_then(|(tables, identity)| Some((tables, clause(identity)?)));
             let (tables, clause) = parts.ok_or_else(|| {
                 format!(
@@ -41,7 +41,7 @@ impl ReplicaIdentityRules {
             Ok((tables.trim().to_owned(), clause))
         };
         let (tables, clauses): (Vec<String>, _) =
-            entries.iter().map(identity).collect::<std::result::Result<_, String>>()?;
+            entries.iter().map(parse_entry).collect::<std::result::Result<_, String>>()?;
         Ok(ReplicaIdentityRules { tables: NamePatterns::from_expressions(&tables)?, clauses })
     }
 

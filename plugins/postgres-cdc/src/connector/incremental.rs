@@ -5,7 +5,7 @@
 //!
 //! 1. The [reader](super::chunk) writes an opening [watermark] to the signal table and reads the rows. If a change to
 //!    the same table arrives meanwhile, the stream waits for the read. It does not wait if another session has locked
-//!    either table.
+//!    that table or the signal table.
 //! 2. From then on, each streamed change removes its row from the [window], which holds the chunk's rows.
 //! 3. The reader writes a closing watermark. Once it arrives in the stream, every change that the chunk
 //!    reflects has arrived too, and the remaining rows are emitted.

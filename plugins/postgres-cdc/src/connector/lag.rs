@@ -10,6 +10,7 @@ use crate::stream::{Event, Lsn, Message};
 
 const MICROS_PER_MILLI: f64 = 1000.0;
 
+// Each metric is a name and a help text.
 const CONNECTED: (&str, &str) =
     ("debezium_postgres_connector_metrics_Connected", "1 while the connector is streaming from the replication slot.");
 const MILLIS_BEHIND_SOURCE: (&str, &str) = (
@@ -27,7 +28,7 @@ const SLOT_BYTES: (&str, &str) = (
 pub(super) struct Lag {
     /// Time between the last change's commit and when it was read, in microseconds. `None` if not known yet.
     delay_micros: Option<i64>,
-    /// Commit time of the current transaction, in microseconds since the Unix epoch.
+    /// Commit time of the current transaction, in microseconds since the Unix epoch. `None` between transactions.
     committed_at: Option<i64>,
     /// The end of the server's WAL at the last poll.
     wal_end: Option<Lsn>,
@@ -97,7 +98,6 @@ impl LagMetrics {
         *self.lock() = lag;
     }
 
-    /// Locks the current lag.
     fn lock(&self) -> MutexGuard<'_, Option<Lag>> {
         self.lag.lock()
     }

@@ -23,7 +23,7 @@ const WAIT_EVENT: &str = "SELECT a.wait_event FROM pg_catalog.pg_stat_activity a
 /// differs between PostgreSQL versions.
 const IDLE_EVENTS: &[&str] = &["ClientRead", "ClientWrite", "WalSenderWaitForWAL", "WalSenderWriteData"];
 
-/// Returns a retriable error unless `backend`, whose connection is silent, is busy.
+/// Checks the server process of a silent connection. Returns a retriable error if that process is idle or gone.
 pub(super) async fn check(session: &SqlSession, backend: BackendProcess) -> Result<()> {
     // A load balancer can route the second connection to another server, which cannot report on this process.
     if session.backend().server_started_at != backend.server_started_at {

@@ -46,7 +46,7 @@ const TRANSACTION_ID: &str = "transaction_id";
 const TRANSACTION_TABLE: &str = "transaction_data_collection_order_";
 const BACKFILL_TABLES: &str = "backfill_tables";
 
-/// The value of [`SNAPSHOT`]. Older Debezium versions write `true`.
+/// The value of the [`SNAPSHOT`] field during a snapshot. Older Debezium versions write `true`.
 const INITIAL: &str = "INITIAL";
 /// The [`MESSAGE_TYPE`] that older Debezium versions write for a row change that they skipped.
 const NOOP: &str = "NOOP";
@@ -57,7 +57,7 @@ const FIELDS_MAX: usize = 13;
 /// The position after the last processed event, and the state needed to resume there.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Offset {
-    /// The event's LSN. After a snapshot or at the start of a slot, the LSN at which streaming starts.
+    /// The event's LSN. If no event has been streamed yet, the LSN at which streaming starts.
     pub lsn: Lsn,
     /// The end of the last complete transaction, or the LSN at which streaming starts.
     pub commit: Option<Lsn>,
@@ -168,7 +168,7 @@ impl Offset {
         Offset { lineage: self.lineage.clone(), ..self.restart_at(self.resume_lsn().min(fork_lsn)) }
     }
 
-    /// Returns an offset at an unrelated LSN that keeps only the unfinished snapshots.
+    /// Returns a new offset at an unrelated LSN. Only the progress of incremental snapshots and backfills is kept.
     pub fn restart_at(&self, lsn: Lsn) -> Offset {
         Offset { incremental: self.incremental.clone(), backfill: self.backfill.clone(), ..Offset::starting_at(lsn) }
     }
@@ -209,7 +209,7 @@ impl Offset {
     }
 
     /// Advances past a logical decoding message. A non-transactional message counts as its own transaction.
-    pub fn message(&mut self, lsn: Lsn, is_transactional: bool) {
+    pub fn advance_past_message(&mut self, lsn: Lsn, is_transactional: bool) {
         self.advance(lsn, EventKind::Message);
         if !is_transactional {
             (self.transaction, self.commit, self.last_processed_lsn, self.rows) = (None, Some(lsn), Some(lsn), 0);

@@ -25,7 +25,8 @@ impl Operations {
 
     /// Removes the operations that this server version cannot publish. PostgreSQL 10 cannot publish truncations.
     pub fn supported_by(self, version: u32) -> Operations {
-        self.without(Operations([false, false, false, version < 11]))
+        let lacks_truncate = version < 11;
+        self.without(Operations([false, false, false, lacks_truncate]))
     }
 
     pub fn is_empty(self) -> bool {
@@ -33,13 +34,15 @@ impl Operations {
     }
 
     pub fn has_all_row_changes(self) -> bool {
-        matches!(self.0, [true, true, true, _])
+        let [insert, update, delete, _truncate] = self.0;
+        insert && update && delete
     }
 
     /// Returns whether the set includes updates or deletes. The server rejects a published UPDATE or DELETE on a table
     /// without a replica identity.
     pub fn needs_replica_identity(self) -> bool {
-        self.0[1] || self.0[2]
+        let [_insert, update, delete, _truncate] = self.0;
+        update || delete
     }
 }
 

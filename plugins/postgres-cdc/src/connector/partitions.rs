@@ -29,6 +29,7 @@ struct Node {
     table: CatalogTable,
     /// The table of which this one is a partition.
     parent: Option<u32>,
+    /// False for an `UNLOGGED` table.
     is_logged: bool,
 }
 
@@ -63,7 +64,7 @@ impl PartitionHierarchy {
     /// Selects the tables for a snapshot without a publication. `via_root` is `publish.via.partition.root`. If it is
     /// false, a partitioned table is read only if it is listed and some of its partitions would otherwise be missed.
     pub fn select(&self, selection: impl Fn(&CatalogTable) -> TableSelection, via_root: bool) -> Vec<CatalogTable> {
-        let partly_excluded_tables = self.with_excluded_partitions(&selection);
+        let partly_excluded_tables = self.partly_excluded_oids(&selection);
         let is_wanted = |table: &CatalogTable| match selection(table) {
             TableSelection::Excluded => false,
             _ if via_root || !table.has_partitions => true,
@@ -79,11 +80,11 @@ impl PartitionHierarchy {
             .collect()
     }
 
-    /// Returns whether the configuration lists a partitioned table and selects no partition of any table. Only a
-    /// publication with `publish_via_partition_root` delivers that table's changes. The option is safe to enable in
-    /// this case, because no partition has its own topic that would be renamed.
+    /// Returns whether the publication needs `publish_via_partition_root`. It does if the configuration lists a
+    /// partitioned table but selects no partition of any table, because that table's changes would otherwise be missed.
+    /// The option is then safe to enable, because no partition has its own topic that would be renamed.
     pub fn needs_root(&self, selection: impl Fn(&CatalogTable) -> TableSelection) -> bool {
-        let partly_excluded_tables = self.with_excluded_partitions(&selection);
+        let partly_excluded_tables = self.partly_excluded_oids(&selection);
         let is_listed = |node: &Node| {
             partly_excluded_tables.contains(&node.table.oid) && selection(&node.table) == TableSelection::Listed
         };
@@ -93,7 +94,7 @@ impl PartitionHierarchy {
     }
 
     /// Returns the OIDs of the partitioned tables that have at least one excluded partition.
-    fn with_excluded_partitions(&self, selection: impl Fn(&CatalogTable) -> TableSelection) -> HashSet<u32> {
+    fn partly_excluded_oids(&self, selection: impl Fn(&CatalogTable) -> TableSelection) -> HashSet<u32> {
         let leaves = self.nodes.iter().map(|node| &node.table).filter(|table| !table.has_partitions);
         let excluded = leaves.filter(|table| selection(table) == TableSelection::Excluded);
         excluded.flat_map(|table| self.ancestors(table.oid)).map(|table| table.oid).collect()

@@ -32,7 +32,7 @@ pub(super) struct StartupRules {
 /// `offset.mismatch.strategy`: what to do if the slot and the offset disagree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum MismatchStrategy {
-    /// A slot that is ahead of the offset is accepted if Debezium may have written the offset and the slot was not
+    /// Accept a slot that is ahead of the offset, but only if Debezium may have written the offset and the slot was not
     /// recreated.
     NoValidation,
     /// The slot must not be ahead of the offset.
@@ -112,15 +112,16 @@ enum WalGap {
 
 impl ReplicationSlot {
     /// Returns the LSN at which a standby was promoted, if the connector had already read past it on the old primary.
-    /// On the new primary, the LSNs after that point refer to different changes. If the slot has confirmed nothing
-    /// after that point, the connector may not have read those changes yet.
+    /// On the new primary, the LSNs after that point refer to different changes.
     fn fork(&self, offset: &Offset) -> Option<Lsn> {
         let confirmed = self.confirmed?;
-        let is_first_after_offset = |fork: &&TimelineFork| match offset.server() {
+        let ends_offset_timeline = |fork: &&TimelineFork| match offset.server() {
             Some(server) => server.system == self.server.system && server.timeline == fork.timeline,
+            // The offset has no timeline. If the slot has confirmed nothing after the fork, the connector may not have
+            // read the new timeline yet.
             None => fork.lsn >= confirmed,
         };
-        self.forks.iter().find(is_first_after_offset).map(|fork| fork.lsn).filter(|fork| *fork < offset.max_lsn())
+        self.forks.iter().find(ends_offset_timeline).map(|fork| fork.lsn).filter(|fork| *fork < offset.max_lsn())
     }
 
     /// Returns why the server invalidated the slot, naming the setting that prevents it.
@@ -241,8 +242,8 @@ impl StartupRules {
             }
             Some(slot) => {
                 let confirmed = slot.confirmed.filter(|confirmed| *confirmed > reached)?;
-                // Unlike Debezium, this connector never confirms more than its committed offset. If it wrote the
-                // offset, which the lineage shows, then another client must have advanced the slot.
+                // Unlike Debezium, this connector never confirms more than its committed offset. An offset with a
+                // lineage was written by this connector, so another client must have advanced the slot.
                 if self.mismatch_strategy == MismatchStrategy::TrustOffset || lineage.is_some() {
                     return Some(WalGap::Advanced(confirmed));
                 }
@@ -439,9 +440,9 @@ mod tests {
             StartupRules { mismatch_strategy: MismatchStrategy::TrustSlot, ..rules(SnapshotMode::Initial) };
         let resumed = trust_slot.plan(Some(&offset()), Some(&other)).unwrap();
         assert_eq!(resumed, StartupPlan::Stream(Offset::starting_at(Lsn(60))));
-        let late = ReplicationSlot { is_on_standby: true, ..other };
+        let lagging_standby = ReplicationSlot { is_on_standby: true, ..other };
         assert_eq!(
-            rules(SnapshotMode::Initial).plan(Some(&offset()), Some(&late)).unwrap(),
+            rules(SnapshotMode::Initial).plan(Some(&offset()), Some(&lagging_standby)).unwrap(),
             StartupPlan::Stream(offset())
         );
     }
@@ -454,14 +455,14 @@ mod tests {
             let forks = (1..).zip(forks).map(|(timeline, lsn)| TimelineFork { timeline, lsn: Lsn(*lsn) }).collect();
             ReplicationSlot { forks, ..slot(40, confirmed) }
         };
-        for (found, begin) in [
+        for (found, rewound_to) in [
             (forked(&[70, 90], 60), Some(70)),
             (forked(&[30, 90], 60), Some(90)),
             (ReplicationSlot { wal_end: Lsn(80), ..forked(&[70], 60) }, Some(70)),
             (forked(&[70], 75), None),
             (forked(&[100], 60), None),
         ] {
-            let expected = begin.map_or_else(offset, |begin| offset().rewind_to_fork(Lsn(begin)));
+            let expected = rewound_to.map_or_else(offset, |lsn| offset().rewind_to_fork(Lsn(lsn)));
             let plan = rules(SnapshotMode::Initial).plan(Some(&offset()), Some(&found)).unwrap();
             assert_eq!(plan, StartupPlan::Stream(expected), "{found:?}");
         }

@@ -297,7 +297,7 @@ impl ChangeProcessor {
         if self.is_duplicate(lsn, 1) {
             return Ok(());
         }
-        self.offset.message(lsn, is_transactional);
+        self.offset.advance_past_message(lsn, is_transactional);
         // Only transactions carry a timestamp. If no transaction has been seen yet, use the current time.
         if self.offset.time == 0 {
             self.offset.time = now / NANOS_PER_MICRO;

@@ -270,12 +270,12 @@ impl Publication {
     /// Warns if the publication lacks tables that the settings list, which can happen if the connector did not create
     /// it.
     async fn warn_about_unpublished_tables(&self, session: &SqlSession, filter: &TableFilter) -> Result<()> {
-        if !filter.has_include_list() && filter.signals().is_none() {
+        if !filter.has_include_list() && filter.signal_table().is_none() {
             return Ok(());
         }
         let name: &str = &self.name;
         let tables = table_names(&session.query(NON_PARTITION_TABLES, &[]).await?)?;
-        if let Some((schema, name)) = filter.signals().filter(|signals| !tables.contains(signals)) {
+        if let Some((schema, name)) = filter.signal_table().filter(|signals| !tables.contains(signals)) {
             tracing::warn!(schema, name, "the signal table does not exist; create it and restart the connector");
         }
         let published = table_names(&session.query(PUBLISHED_TABLES, &[(&name, Type::TEXT)]).await?)?;

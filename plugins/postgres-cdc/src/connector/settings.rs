@@ -188,7 +188,7 @@ fn signals(
     tables: &TableFilter,
 ) -> std::result::Result<Option<SignalSettings>, String> {
     let is_enabled = config.list(SIGNAL_ENABLED_CHANNELS).iter().any(|channel| channel == SOURCE_CHANNEL);
-    let Some(table) = tables.signals().filter(|_| is_enabled) else { return Ok(None) };
+    let Some(table) = tables.signal_table().filter(|_| is_enabled) else { return Ok(None) };
     if props.get(READ_ONLY).is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true")) {
         return Err(format!(
             "{READ_ONLY}: not supported, because incremental snapshots write to the signal table. {REMEDY}"

@@ -26,7 +26,8 @@ impl ChunkBuffer {
         ChunkBuffer { rows: vec![], bytes: 0, bytes_max, has_duplicate_keys }
     }
 
-    /// Parses and adds a row. Returns `false` if the buffer is full and the row must wait for the next chunk.
+    /// Parses and adds a row. Returns `false` if the buffer is full and the row must wait for the next chunk. With
+    /// duplicate keys, a full buffer is an error instead.
     pub fn try_push(&mut self, line: &Bytes, columns: usize) -> Result<bool> {
         if self.bytes >= self.bytes_max {
             return if self.has_duplicate_keys { Err(chunk_too_large()) } else { Ok(false) };

@@ -13,7 +13,8 @@ pub(in crate::connector) struct KeyColumn {
     pub is_nullable: bool,
 }
 
-/// Query builder for one table. Each result row contains the table's columns followed by the key columns again.
+/// Query builder for one table. Each result row contains `columns` followed by the key columns, so a column can occur
+/// twice.
 pub(in crate::connector) struct ChunkQuery<'a> {
     pub table: &'a CatalogTable,
     pub columns: &'a [String],
@@ -118,18 +119,18 @@ mod tests {
         KeyColumn { name: name.to_owned(), type_oid: 23, is_nullable }
     }
 
-    fn orders(rows: Option<&str>) -> CatalogTable {
+    fn orders(row_filter: Option<&str>) -> CatalogTable {
         CatalogTable {
             oid: 1,
             schema: "public".to_owned(),
             name: "orders".to_owned(),
             has_partitions: false,
             columns: None,
-            row_filter: rows.map(str::to_owned),
+            row_filter: row_filter.map(str::to_owned),
         }
     }
 
-    const SIX: &[KeyValue] = &[KeyValue::Int(6), KeyValue::Null];
+    const SIX_AND_NULL: &[KeyValue] = &[KeyValue::Int(6), KeyValue::Null];
 
     #[test]
     fn rows_are_queried_in_key_order() {
@@ -151,11 +152,11 @@ mod tests {
         let (table, key) = (orders(Some("(id > 1)")), [column("a", true), column("b", true)]);
         let condition = Some("(id < 5)");
         let query = ChunkQuery { table: &table, columns: &[], key: &key, has_duplicate_keys: true, condition };
-        assert_eq!(query.greater_than(SIX), "((\"a\" > E'6' OR \"a\" IS NULL))");
+        assert_eq!(query.greater_than(SIX_AND_NULL), "((\"a\" > E'6' OR \"a\" IS NULL))");
         let both = "((\"a\" > E'6' OR \"a\" IS NULL) OR \"a\" = E'6' AND (\"b\" > E'7' OR \"b\" IS NULL))";
         assert_eq!(query.greater_than(&[KeyValue::Int(6), KeyValue::Int(7)]), both);
         assert_eq!(query.greater_than(&[KeyValue::Null, KeyValue::Null]), "(false)");
-        let rows = query.select_rows(None, SIX, 5);
+        let rows = query.select_rows(None, SIX_AND_NULL, 5);
         let filter = "WHERE ((id > 1)) AND ((id < 5)) AND NOT ((";
         assert!(rows.contains(filter) && rows.ends_with("FETCH FIRST 5 ROWS WITH TIES"), "{rows}");
     }

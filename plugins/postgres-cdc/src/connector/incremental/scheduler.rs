@@ -16,7 +16,7 @@ use crate::stream::Lsn;
 /// The number of recently streamed (transaction, table) pairs to remember. They are used to detect a chunk whose query
 /// could not yet see a transaction that has already been streamed.
 const RECENT_CHANGES_MAX: usize = 4096;
-/// The delay before a failed chunk is retried doubles between these limits.
+/// The limits of the retry delay, which doubles with each failure.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
@@ -72,7 +72,7 @@ enum ChunkState {
     /// A chunk of this table is being read. The name is `None` if the table's snapshot was stopped during the read.
     Reading(Option<String>),
     /// The reader must [wait](SnapshotStep::WaitForLock) before this table can be read.
-    Locked(String),
+    Blocked(String),
     /// The last chunk failed, so the next step is a [delay](SnapshotStep::Backoff).
     Failed,
     /// A step that waits for a lock or for a retry delay is running.
@@ -98,7 +98,7 @@ impl ChunkScheduler {
                 self.state = ChunkState::Reading(Some(request.requested.table.clone()));
                 Some(SnapshotStep::Read(request))
             }
-            ChunkState::Locked(table) => {
+            ChunkState::Blocked(table) => {
                 let table = std::mem::take(table);
                 self.state = ChunkState::Waiting;
                 Some(SnapshotStep::WaitForLock(table))
@@ -121,10 +121,11 @@ impl ChunkScheduler {
 
     /// Applies the outcome of a step.
     pub fn complete_step(&mut self, outcome: StepOutcome, progress: &mut IncrementalProgress) {
+        // `None` if this step was not a read, or if the snapshot of the table has been stopped.
         let table = match &self.state {
             ChunkState::Reading(table) => table.clone(),
             ChunkState::Idle
-            | ChunkState::Locked(_)
+            | ChunkState::Blocked(_)
             | ChunkState::Failed
             | ChunkState::Waiting
             | ChunkState::WindowOpen { .. }
@@ -156,7 +157,7 @@ impl ChunkScheduler {
                     table,
                     "the incremental snapshot is waiting because this table or the signal table is locked"
                 );
-                self.state = table.map_or(ChunkState::Idle, ChunkState::Locked);
+                self.state = table.map_or(ChunkState::Idle, ChunkState::Blocked);
             }
             StepOutcome::ConnectFailed(reason) => {
                 tracing::warn!(
@@ -164,7 +165,7 @@ impl ChunkScheduler {
                     reason,
                     "the incremental snapshot is waiting because it cannot open its own connection"
                 );
-                self.state = table.map_or(ChunkState::Idle, ChunkState::Locked);
+                self.state = table.map_or(ChunkState::Idle, ChunkState::Blocked);
             }
             StepOutcome::Unconfirmed => {
                 tracing::warn!(
@@ -173,7 +174,7 @@ impl ChunkScheduler {
                      synchronous_standby_names contains * or this connector's name, so the server treats the \
                      connector as a standby. List only real standbys in that setting"
                 );
-                self.state = table.map_or(ChunkState::Idle, ChunkState::Locked);
+                self.state = table.map_or(ChunkState::Idle, ChunkState::Blocked);
             }
             StepOutcome::Ready => self.state = ChunkState::Idle,
             StepOutcome::Unreadable(reason) => {
@@ -217,8 +218,8 @@ impl ChunkScheduler {
         self.transaction = transaction;
     }
 
-    /// Handles a streamed closing watermark, and ignores it unless it belongs to the current chunk. It may have been
-    /// written before the task restarted.
+    /// Closes the current chunk's window if this closing watermark belongs to it. Other watermarks, such as those
+    /// written before the task restarted, are ignored.
     pub fn on_closing_watermark(&mut self, id: &str) {
         self.state = match std::mem::take(&mut self.state) {
             ChunkState::WindowOpen { window, .. } if window.watermark.matches_id(id) => {
@@ -240,7 +241,7 @@ impl ChunkScheduler {
     /// Discards the rows of the current chunk.
     pub fn discard(&mut self) {
         match &mut self.state {
-            ChunkState::Idle | ChunkState::Locked(_) | ChunkState::Failed | ChunkState::Waiting => {}
+            ChunkState::Idle | ChunkState::Blocked(_) | ChunkState::Failed | ChunkState::Waiting => {}
             ChunkState::Reading(table) => *table = None,
             ChunkState::WindowOpen { window, .. } | ChunkState::WindowClosed(window) => window.discard(),
         }

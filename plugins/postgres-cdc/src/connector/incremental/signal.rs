@@ -12,6 +12,10 @@ use crate::records::NamePatterns;
 pub(super) const OPEN: &str = "snapshot-window-open";
 pub(super) const CLOSE: &str = "snapshot-window-close";
 
+const ID_COLUMN: usize = 0;
+const TYPE_COLUMN: usize = 1;
+const DATA_COLUMN: usize = 2;
+
 /// Settings for signals and incremental snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::connector) struct SignalSettings {
@@ -53,28 +57,28 @@ pub(in crate::connector) struct Execute {
 impl Signal {
     /// Returns whether a row is an `execute-snapshot` signal.
     pub fn is_execute(row: &[Datum]) -> bool {
-        text(row, 1) == "execute-snapshot"
+        text(row, TYPE_COLUMN) == "execute-snapshot"
     }
 
     /// Parses an inserted row. Returns `None` if no action is needed, and an error if the signal is invalid or
     /// unsupported.
     pub fn read(row: &[Datum]) -> Result<Option<Signal>, String> {
-        let id = text(row, 0);
+        let id = text(row, ID_COLUMN);
         Signal::read_row(id, row).map_err(|reason| format!("ignoring signal {id:?}: {reason}"))
     }
 
     fn read_row(id: &str, row: &[Datum]) -> Result<Option<Signal>, String> {
-        let data = text(row, 2);
+        let data = text(row, DATA_COLUMN);
         let data = || match data.trim() {
             "" => Ok(Json::Null),
             data => serde_json::from_str::<Json>(data).map_err(|error| format!("its data is not valid JSON: {error}")),
         };
-        Ok(Some(match text(row, 1) {
+        Ok(Some(match text(row, TYPE_COLUMN) {
             "execute-snapshot" => Signal::Execute(Execute::read(id, &data()?)?),
             "stop-snapshot" => {
                 let data = data()?;
                 check_type(&data)?;
-                let tables = string_list(&data, "data-collections")?;
+                let tables = table_patterns(&data, "data-collections")?;
                 Signal::Stop(if tables.is_empty() { None } else { Some(NamePatterns::from_expressions(&tables)?) })
             }
             "pause-snapshot" => Signal::Pause,
@@ -92,14 +96,14 @@ impl Signal {
     /// Parses a deleted row. With `insert_delete`, the deletion of the opening watermark serves as the closing
     /// watermark.
     pub fn from_deleted_row(row: &[Datum]) -> Signal {
-        Signal::Close(text(row, 0).to_owned())
+        Signal::Close(text(row, ID_COLUMN).to_owned())
     }
 }
 
 impl Execute {
     fn read(id: &str, data: &Json) -> Result<Execute, String> {
         check_type(data)?;
-        let tables = string_list(data, "data-collections")?;
+        let tables = table_patterns(data, "data-collections")?;
         if tables.is_empty() {
             return Err("its data has no data-collections field listing the tables to snapshot".to_owned());
         }
@@ -163,13 +167,13 @@ fn check_type(data: &Json) -> Result<(), String> {
 }
 
 /// Reads a list of table name patterns. A missing field yields an empty list.
-fn string_list(data: &Json, field: &str) -> Result<Vec<String>, String> {
-    let string_list = match &data[field] {
+fn table_patterns(data: &Json, field: &str) -> Result<Vec<String>, String> {
+    let patterns = match &data[field] {
         Json::Null => Some(vec![]),
-        Json::Array(string_list) => string_list.iter().map(|text| text.as_str().map(unquote)).collect(),
+        Json::Array(items) => items.iter().map(|text| text.as_str().map(unquote)).collect(),
         _ => None,
     };
-    string_list.ok_or_else(|| format!("{field} must be a list of strings"))
+    patterns.ok_or_else(|| format!("{field} must be a list of strings"))
 }
 
 /// Removes quotes, which Debezium allows in names.

@@ -14,7 +14,7 @@ const SECONDS_PER_DAY: i64 = 86_400;
 /// Identifies a chunk in its opening and closing watermark rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::connector) struct Watermark {
-    /// A UUID. With the `-close` suffix it fits in a 42-character column.
+    /// A UUID. With the `-close` suffix it has 42 characters, which the ID column must be able to hold.
     chunk_id: String,
     opened_at: String,
     table: String,
@@ -23,9 +23,9 @@ pub(in crate::connector) struct Watermark {
 
 impl Watermark {
     /// Creates the watermark for a chunk that is read at `now`, in nanoseconds since the Unix epoch.
-    pub fn new(chunk: String, requested: &RequestedTable, now: i64) -> Watermark {
+    pub fn new(chunk_id: String, requested: &RequestedTable, now: i64) -> Watermark {
         Watermark {
-            chunk_id: chunk,
+            chunk_id,
             opened_at: format_timestamp(now),
             table: requested.table.clone(),
             signal: requested.signal.clone(),

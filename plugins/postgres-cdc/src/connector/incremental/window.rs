@@ -17,7 +17,6 @@ use crate::{Datum, Relation, ReplicaIdentity, Tuple};
 /// The next rows of a table, as returned by the chunk reader.
 pub(in crate::connector) struct Chunk {
     pub watermark: Watermark,
-    /// The table's OID.
     pub table_oid: u32,
     /// The schema-qualified table name.
     pub table: String,
@@ -176,8 +175,8 @@ pub(super) fn matches_relation(table: &str, relation: &Relation) -> bool {
     name == Some(relation.name.as_str())
 }
 
-/// Returns the values of `columns` in a changed row. An unchanged TOAST value, which the server omits, is taken from
-/// `other`, the other version (old or new) of the same row.
+/// Returns the values of `columns` in a changed row. The server omits unchanged TOAST values, so these are taken from
+/// `other`, which is the other version (old or new) of the same row.
 fn identity_values(
     relation: &Relation,
     columns: &[&str],
@@ -191,7 +190,7 @@ fn identity_values(
     columns.iter().map(column_value).collect()
 }
 
-/// Returns `None` if the server did not send the value.
+/// Returns `None` if the server did not send the value, and `Some(None)` for a null.
 fn value(datum: &Datum) -> Option<Option<Bytes>> {
     match datum {
         Datum::Null => Some(None),

@@ -9,19 +9,20 @@ use crate::Datum;
 use crate::records::{decode_hex, encode_hex};
 
 const HEADER: &[u8] = b"\xac\xed\0\x05";
+// The type codes of Java's serialization format.
 const NULL: u8 = b'p';
-/// A back-reference to an earlier item in the stream.
+/// A back-reference to an earlier item of the serialized key.
 const REFERENCE: u8 = b'q';
 const OBJECT: u8 = b's';
 const TEXT: u8 = b't';
 const ARRAY: u8 = b'u';
 const LONG_TEXT: u8 = b'|';
-/// The handle of the first class, object or array. Later handles are sequential.
+/// The handle (the number used in back-references) of the first item. Later items are numbered sequentially.
 const FIRST_HANDLE: u32 = 0x7e_0000;
 
 /// The class descriptor of `Object[]`.
 const OBJECT_ARRAY: &[u8] = b"r\0\x13[Ljava.lang.Object;\x90\xce\x58\x9f\x10\x73\x29\x6c\x02\0\0xp";
-/// Class descriptors. In the stream, each is followed by its superclass.
+/// Class descriptors. In a serialized key, each is followed by its superclass.
 const INTEGER: &[u8] = b"r\0\x11java.lang.Integer\x12\xe2\xa0\xa4\xf7\x81\x87\x38\x02\0\x01I\0\x05valuex";
 const LONG: &[u8] = b"r\0\x0ejava.lang.Long\x3b\x8b\xe4\x90\xcc\x8f\x23\xdf\x02\0\x01J\0\x05valuex";
 const UUID: &[u8] =
@@ -246,11 +247,11 @@ impl JavaObjectReader<'_> {
 fn to_modified_utf8(text: &str) -> Vec<u8> {
     let mut bytes = vec![];
     for unit in text.encode_utf16() {
-        let next = |shift: u32| 0x80 | ((unit >> shift) & 0x3f) as u8;
+        let continuation = |shift: u32| 0x80 | ((unit >> shift) & 0x3f) as u8;
         match unit {
             1..=0x7f => bytes.push(unit as u8),
-            0 | 0x80..=0x7ff => bytes.extend([0xc0 | (unit >> 6) as u8, next(0)]),
-            0x800.. => bytes.extend([0xe0 | (unit >> 12) as u8, next(6), next(0)]),
+            0 | 0x80..=0x7ff => bytes.extend([0xc0 | (unit >> 6) as u8, continuation(0)]),
+            0x800.. => bytes.extend([0xe0 | (unit >> 12) as u8, continuation(6), continuation(0)]),
         }
     }
     bytes

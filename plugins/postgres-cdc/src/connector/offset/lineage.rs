@@ -13,7 +13,7 @@ const MAX_COMMIT_USEC: &str = "max_commit_usec";
 pub(in crate::connector) struct ServerId {
     /// The system identifier, which standbys and restored physical backups share.
     pub system: String,
-    /// The timeline ID. It is 0 on a standby, whose timeline can change in the middle of a stream.
+    /// The timeline ID, or 0 for a standby, because a standby's timeline can change in the middle of a stream.
     pub timeline: u32,
     /// `SYSTEM:TIMELINE:START_TIME`, formatted once because every record's offset has it.
     encoded: ByteString,

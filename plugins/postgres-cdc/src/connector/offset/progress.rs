@@ -59,6 +59,7 @@ pub(in crate::connector) struct IncrementalProgress {
     tables: VecDeque<RequestedTable>,
     /// `tables` as JSON, cached because every record's offset contains it.
     tables_json: ByteString,
+    /// The key of the last emitted row. Like `max_key`, it is kept in its encoded form.
     last_key: Option<ByteString>,
     max_key: Option<ByteString>,
     signal: Option<ByteString>,
@@ -75,7 +76,7 @@ impl IncrementalProgress {
     pub fn add(&mut self, tables: Vec<RequestedTable>, signal: &str) {
         self.tables.extend(tables);
         self.signal = Some(signal.into());
-        self.update_table_json();
+        self.on_tables_changed();
     }
 
     /// Removes the matching tables, or all tables if `None`. Returns whether the table in progress was removed.
@@ -86,7 +87,7 @@ impl IncrementalProgress {
         if is_current_stopped {
             (self.last_key, self.max_key) = (None, None);
         }
-        self.update_table_json();
+        self.on_tables_changed();
         is_current_stopped
     }
 
@@ -99,7 +100,7 @@ impl IncrementalProgress {
     pub fn advance_to_next_table(&mut self) {
         self.tables.pop_front();
         (self.last_key, self.max_key) = (None, None);
-        self.update_table_json();
+        self.on_tables_changed();
     }
 
     /// Records that rows up to `key` have been emitted.
@@ -133,7 +134,8 @@ impl IncrementalProgress {
         Ok((read(&self.last_key)?, read(&self.max_key)?))
     }
 
-    fn update_table_json(&mut self) {
+    /// Updates `tables_json`, and resets all progress if no tables remain.
+    fn on_tables_changed(&mut self) {
         if self.is_finished() {
             *self = IncrementalProgress::default();
             return;
@@ -184,7 +186,7 @@ impl IncrementalProgress {
             signal: text(CORRELATION_ID),
             is_paused: matches!(fields.get(PAUSED), Some(Value::Boolean(true))),
         };
-        progress.update_table_json();
+        progress.on_tables_changed();
         Ok(progress)
     }
 }
