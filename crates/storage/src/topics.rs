@@ -16,9 +16,9 @@ pub(super) const COMPACT: &str = "compact";
 const MIN_COMPACTION_LAG: &str = "min.compaction.lag.ms";
 
 /// The `min.compaction.lag.ms` of the config and status topics. A worker that waits for another worker's lease to
-/// expire must see every record from that period, including superseded records. The active segment normally retains
-/// them, but a small `segment.ms` or `segment.bytes` can roll the segment early. The lag retains them regardless. The
-/// value is well above any sensible `worker.fence.timeout.ms`.
+/// expire must see every record from that period, including superseded records. Compaction skips the active segment,
+/// which normally holds these records, but a small `segment.ms` or `segment.bytes` can roll the segment early. The lag
+/// protects them even then. The value is well above any sensible `worker.fence.timeout.ms`.
 pub const COMPACTION_LAG_MS: u64 = 60_000;
 
 /// How long to wait for a newly created topic to appear in the metadata.
@@ -58,7 +58,7 @@ impl TopicPurpose {
     }
 
     /// Returns the prefix of the worker settings that control how the topic is created.
-    fn prefix(self) -> &'static str {
+    fn creation_settings_prefix(self) -> &'static str {
         match self {
             TopicPurpose::Config => "config.storage.",
             TopicPurpose::Offset | TopicPurpose::ConnectorOffset => "offset.storage.",
@@ -166,7 +166,7 @@ pub async fn create_or_check(admin: &dyn TopicAdmin, topic: &InternalTopic) -> R
     }
     create(admin, &new_topic(topic)).await.map_err(|error| match error {
         BackendError::Rejected(_) | BackendError::TooFewBrokers(_) => {
-            TopicError::CreationRejected { name: name.clone(), setting, prefix: topic.purpose.prefix(), error }
+            TopicError::CreationRejected { name: name.clone(), setting, prefix: topic.purpose.creation_settings_prefix(), error }
         }
         _ => failed(error),
     })?;

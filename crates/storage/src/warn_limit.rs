@@ -12,15 +12,14 @@ const REPEAT_AFTER: Duration = Duration::from_secs(10 * 60);
 #[derive(Debug, Default)]
 pub struct WarnLimit {
     retriable_warned_at: Option<Instant>,
-    /// The time of the last warning about a non-retriable error. It is tracked separately, so that an outage does not
-    /// hide an error that needs an operator.
-    other_warned_at: Option<Instant>,
+    /// Tracked separately, so that an outage does not hide an error that needs an operator.
+    non_retriable_warned_at: Option<Instant>,
 }
 
 impl WarnLimit {
     /// Returns whether to warn about a failure that has just happened.
     pub fn allows(&mut self, is_retriable: bool) -> bool {
-        let warned_at = if is_retriable { &mut self.retriable_warned_at } else { &mut self.other_warned_at };
+        let warned_at = if is_retriable { &mut self.retriable_warned_at } else { &mut self.non_retriable_warned_at };
         let is_due = warned_at.is_none_or(|at| at.elapsed() >= REPEAT_AFTER);
         if is_due {
             *warned_at = Some(Instant::now());
@@ -32,8 +31,8 @@ impl WarnLimit {
 /// Logs at warn level if the condition holds, and at debug level otherwise.
 #[macro_export]
 macro_rules! warn_or_debug {
-    ($warns:expr, $($event:tt)+) => {
-        if $warns { tracing::warn!($($event)+) } else { tracing::debug!($($event)+) }
+    ($should_warn:expr, $($event:tt)+) => {
+        if $should_warn { tracing::warn!($($event)+) } else { tracing::debug!($($event)+) }
     };
 }
 

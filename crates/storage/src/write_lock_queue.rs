@@ -1,14 +1,15 @@
 //! Implements the write lock queue, which decides the order when several workers want to write to the config topic at
 //! the same time. This module does no I/O.
 //!
-//! The shared transactional id alone guarantees correctness, because a worker that takes it over fences all others.
-//! However, a takeover costs a few hundred milliseconds, or half a second if the holder is in a transaction, so workers
-//! that keep taking the id from each other make no progress.
+//! Correctness does not depend on the lock. It comes from the transactional id that all workers share: a worker that
+//! takes over the id fences all others. However, a takeover costs a few hundred milliseconds, or half a second if the
+//! holder is in a transaction, so workers that keep taking the id from each other make no progress.
 //!
-//! If there are other workers, a worker therefore first joins this queue by appending a `turn-<worker>` record. The log
-//! order gives all workers the same first-come, first-served order. The worker's first transaction includes a tombstone
-//! for its record. The next worker starts when the hold time has elapsed, or earlier if the holder writes a second
-//! tombstone to signal that it has finished.
+//! The write lock tells a worker when it may take over the id. If there are other workers, a worker first joins the
+//! queue by appending a `turn-<worker>` record. The log gives all workers the same first-come, first-served order. When
+//! its turn comes, the worker holds the lock. Its first transaction includes a tombstone for its record, which dequeues
+//! it and starts its [`HOLD_TIME`]. The next worker starts when that time has elapsed, or earlier if the holder
+//! releases the lock with a second tombstone.
 //!
 //! The lock is advisory. A worker that ignores it or misjudges the timing only costs another worker a retry. Most
 //! changes to a single connector do not need the lock; see [`super::delegated_writes`].
@@ -38,8 +39,8 @@ pub const SKIP_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct WriteLockQueue {
     waiting: Vec<Arc<str>>,
-    /// The number of releases so far.
-    release_count: u64,
+    /// The number of tombstones read so far. Each one marks an acquisition, a skipped worker or a release.
+    tombstone_count: u64,
     last_holder: Option<Arc<str>>,
     /// Whether the last holder has finished writing before the end of its hold time.
     released_early: bool,
@@ -53,21 +54,23 @@ impl WriteLockQueue {
         }
     }
 
-    /// Removes a worker that has acquired the lock or was skipped. A second tombstone from the last holder releases the
-    /// lock early.
+    /// Applies a tombstone, which removes a worker that has acquired the lock or was skipped. A second tombstone from
+    /// the last holder releases the lock early.
     pub fn dequeue(&mut self, worker: &str) {
         let count_before = self.waiting.len();
         self.waiting.retain(|waiting| **waiting != *worker);
-        self.released_early = self.waiting.len() == count_before && !self.last_holder_is_other(worker);
-        self.release_count += 1;
+        let was_queued = self.waiting.len() != count_before;
+        let may_be_holder = self.holder().is_none_or(|holder| holder == worker);
+        self.released_early = !was_queued && may_be_holder;
+        self.tombstone_count += 1;
         // The tombstones of skipped workers precede the holder's tombstone, so the last tombstone identifies the
         // holder.
         self.last_holder = Some(worker.into());
     }
 
-    /// Returns a counter that increases with every release.
-    pub fn release_count(&self) -> u64 {
-        self.release_count
+    /// Returns a counter that increases with every tombstone.
+    pub fn tombstone_count(&self) -> u64 {
+        self.tombstone_count
     }
 
     /// Returns whether the last holder released the lock before the end of its hold time.
@@ -75,7 +78,7 @@ impl WriteLockQueue {
         self.released_early
     }
 
-    /// Returns the last worker to take over the id, according to the records.
+    /// Returns the last worker to acquire the lock, according to the records.
     pub fn holder(&self) -> Option<&str> {
         self.last_holder.as_deref()
     }
@@ -101,14 +104,14 @@ impl WriteLockQueue {
     }
 }
 
-/// Returns when the id becomes available, given a release observed at `released_at`. The holder's first transaction
-/// already contains its tombstone, so the holder may keep writing for the hold time unless `released_early` is set.
-pub fn available_at(released_at: Instant, released_early: bool) -> Instant {
-    if released_early { released_at } else { released_at + HOLD_TIME + HANDOVER_GRACE }
+/// Returns when the lock becomes available after a tombstone. The holder's first tombstone starts its hold time. Its
+/// second tombstone (`released_early`) frees the lock at once.
+pub fn available_at(tombstone_seen_at: Instant, released_early: bool) -> Instant {
+    if released_early { tombstone_seen_at } else { tombstone_seen_at + HOLD_TIME + HANDOVER_GRACE }
 }
 
-/// Returns when a worker may take over the id. `enqueued_at` is when it read its own queue record, and `available` is
-/// the result of [`available_at`] for the last release that it observed.
+/// Returns when a worker acquires the lock. `enqueued_at` is when it read its own queue record, and `available` is the
+/// result of [`available_at`] for the last tombstone that it saw.
 pub fn takeover_at(workers_ahead: usize, enqueued_at: Instant, available: Option<Instant>) -> Instant {
     let earliest =
         available.map_or(enqueued_at + HANDOVER_GRACE, |available| available.max(enqueued_at + HANDOVER_GRACE));
@@ -133,7 +136,7 @@ mod tests {
         assert!(queue.has_other_waiters("a") && queue.has_other_waiters("b"));
         queue.dequeue("a");
         assert!(!queue.has_other_waiters("c"));
-        assert_eq!(queue.release_count(), 2);
+        assert_eq!(queue.tombstone_count(), 2);
         assert!(queue.last_holder_is_other("c") && !queue.last_holder_is_other("a"));
     }
 
@@ -156,17 +159,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn next_worker_waits_for_hold_time() {
         let enqueued_at = Instant::now();
-        let after_release =
-            |released_at, released_early| takeover_at(0, enqueued_at, Some(available_at(released_at, released_early)));
+        let after_tombstone =
+            |tombstone_seen_at, released_early| takeover_at(0, enqueued_at, Some(available_at(tombstone_seen_at, released_early)));
         assert_eq!(takeover_at(0, enqueued_at, None), enqueued_at + HANDOVER_GRACE);
-        assert_eq!(after_release(enqueued_at - HOLD_TIME, false), enqueued_at + HANDOVER_GRACE);
-        assert_eq!(after_release(enqueued_at + HOLD_TIME, false), enqueued_at + 2 * HOLD_TIME + HANDOVER_GRACE);
+        assert_eq!(after_tombstone(enqueued_at - HOLD_TIME, false), enqueued_at + HANDOVER_GRACE);
+        assert_eq!(after_tombstone(enqueued_at + HOLD_TIME, false), enqueued_at + 2 * HOLD_TIME + HANDOVER_GRACE);
         assert_eq!(
-            after_release(enqueued_at + HOLD_TIME, true),
+            after_tombstone(enqueued_at + HOLD_TIME, true),
             enqueued_at + HOLD_TIME,
             "an early release ends the hold time"
         );
-        assert_eq!(after_release(enqueued_at, true), enqueued_at + HANDOVER_GRACE, "the grace period still applies");
+        assert_eq!(after_tombstone(enqueued_at, true), enqueued_at + HANDOVER_GRACE, "the grace period still applies");
         assert_eq!(takeover_at(2, enqueued_at, None), enqueued_at + HANDOVER_GRACE + 2 * SKIP_TIMEOUT);
     }
 }

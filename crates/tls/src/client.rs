@@ -1,9 +1,10 @@
 //! Implements the client side of TLS connections to workers.
 //!
-//! A worker sends probes to ask a peer who it is, or whether the peer can reach a third worker. These probes do not
-//! verify the peer's certificate: they contain no secrets, the response must include the random number with which the
-//! peer joined, and a worker with an expired certificate must not appear dead. Commands that send a password do verify
-//! the certificate.
+//! A worker sends probes to ask a peer who it is, or whether the peer can reach a third worker. Probes do not verify
+//! the peer's certificate, because a worker with an expired certificate must not appear dead. This is safe because a
+//! probe contains no secrets, and the response must include the random number with which the peer joined.
+//!
+//! Command-line tools that send a password do verify the certificate.
 
 use std::pin::Pin;
 use std::sync::OnceLock;

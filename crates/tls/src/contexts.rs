@@ -53,6 +53,7 @@ fn server(config: &TlsConfig, identity: &Identity, trusted: Option<Vec<X509>>) -
         ClientAuth::Requested => context.set_verify(SslVerifyMode::PEER),
         ClientAuth::Required => context.set_verify(SslVerifyMode::PEER | SslVerifyMode::FAIL_IF_NO_PEER_CERT),
     }
+    // Without a trust store, trust the worker's own certificate chain.
     stores::trust(&mut context, trusted.unwrap_or_else(|| identity.certificates().to_vec()))?;
     context.set_session_id_context(SESSION_ID_CONTEXT)?;
     Ok(context.build())

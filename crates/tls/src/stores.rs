@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use connect_config::client_settings::pem;
-use connect_config::text;
+use connect_config::text::read as read_bytes;
 use connect_config::worker::rest::{StoreSource, TlsConfig};
 use connect_keystores::{StoreError, is_store};
 use openssl::error::ErrorStack;
@@ -69,7 +69,7 @@ pub fn trust(context: &mut SslContextBuilder, certificates: Vec<X509>) -> Result
 /// Loads the worker's key and certificates. Errors name the setting.
 pub(crate) fn identity(config: &TlsConfig) -> Result<Identity, String> {
     let open = |store: &[u8]| connect_keystores::identity(store, &config.key_store_password, &config.key_password);
-    let identity = read(&config.key_store, open)
+    let identity = read_as_pem(&config.key_store, open)
         .and_then(|text| Identity::from_pem(text.as_bytes(), text.as_bytes(), &config.key_password));
     identity.map_err(|reason| {
         error_message(config, &config.key_store, ["ssl.keystore.location", "ssl.keystore.key"], &reason)
@@ -80,7 +80,7 @@ pub(crate) fn identity(config: &TlsConfig) -> Result<Identity, String> {
 pub(crate) fn trusted(config: &TlsConfig) -> Result<Option<Vec<X509>>, String> {
     let Some(source) = &config.trust_store else { return Ok(None) };
     let open = |store: &[u8]| connect_keystores::trusted(store, &config.trust_store_password);
-    let certificates = read(source, open).and_then(|text| parse_certificates(text.as_bytes()));
+    let certificates = read_as_pem(source, open).and_then(|text| parse_certificates(text.as_bytes()));
     let result = certificates.and_then(|certificates| match certificates.is_empty() {
         true => Err("the store contains no certificate".to_owned()),
         false => Ok(Some(certificates)),
@@ -104,13 +104,14 @@ fn error_message(
 }
 
 /// Returns the contents of a store as PEM, using `open` to decode a JKS or PKCS12 file.
-fn read(source: &StoreSource, open: impl FnOnce(&[u8]) -> Result<String, StoreError>) -> Result<String, String> {
+fn read_as_pem(source: &StoreSource, open: impl FnOnce(&[u8]) -> Result<String, StoreError>) -> Result<String, String> {
     let path = match source {
         StoreSource::File(path) => path,
         StoreSource::InlinePem(text) => return Ok(text.clone()),
     };
-    let content = text::read(Path::new(path))?;
-    match is_store(&content) {
+    let content = read_bytes(Path::new(path))?;
+    let is_jks_or_pkcs12 = is_store(&content);
+    match is_jks_or_pkcs12 {
         true => open(&content).map_err(|error| error.to_string()),
         false => pem::normalize_bytes(&content),
     }

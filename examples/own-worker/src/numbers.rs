@@ -88,7 +88,7 @@ impl SourceTask for NumbersTask {
         self.next = batch.end.max(self.next);
         let record = |number: i64| SourceRecord {
             source_partition: self.partition.clone(),
-            // The task resumes from this offset if this is the last record that reached Kafka.
+            // After a restart, the task resumes from the last of these offsets that was committed.
             source_offset: Arc::new(FieldMap::new().with("next", number + 1)),
             record: Record::new(self.topic.as_str(), SchemaAndValue::new(schema::INT64.clone(), number)),
         };

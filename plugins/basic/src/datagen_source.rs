@@ -198,16 +198,16 @@ impl Generator {
     }
 
     fn next(&mut self, timestamp: i64) -> Result<SourceRecord> {
-        let generated = self.config.factory.record(self.task, self.sequence)?;
+        let key_and_value = self.config.factory.record(self.task, self.sequence)?;
         self.generated += 1;
         self.sequence += 1;
         Ok(SourceRecord {
             source_partition: self.partition.clone(),
             source_offset: Arc::new(FieldMap::new().with(ByteString::from_static(SEQUENCE), self.sequence)),
             record: Record {
-                key: generated.key,
+                key: key_and_value.key,
                 timestamp: Some(timestamp),
-                ..Record::new(self.config.topic.clone(), generated.value)
+                ..Record::new(self.config.topic.clone(), key_and_value.value)
             },
         })
     }

@@ -132,7 +132,8 @@ impl Connector for DirectorySourceConnector {
         let directory = Directory::from_config(&config);
         let listing = directory.scan().await.map_err(|error| directory.list_error(error))?;
         let mut warnings = LoggedWarnings::default();
-        warnings.log_new(&listing, &directory, true);
+        let names_changed = true;
+        warnings.log_new(&listing, &directory, names_changed);
         context.set_missing_input(directory.missing_input_message(&listing).as_deref());
         *lock_names(&self.names) = listing.names;
         self.props = props;
@@ -241,10 +242,10 @@ impl LoggedWarnings {
         // Searching for rotated copies is slow with 100,000 files, so do it only when the file names have changed.
         if names_changed
             && !self.warned_about_rotation
-            && let Some((version, file)) = listing.find_rotated()
+            && let Some((rotated_name, file)) = listing.find_rotated()
         {
             self.warned_about_rotation = true;
-            tracing::warn!(directory = %path, pattern, file, version,
+            tracing::warn!(directory = %path, pattern, file, version = rotated_name,
                 "file.pattern matches both a file and what appears to be a rotated copy, so rotated lines will be \
                  sent twice; use a pattern that excludes rotated files");
         }
@@ -306,7 +307,7 @@ struct TaskState {
     files: Option<FollowedFiles>,
     /// The source partition of each file, by index.
     partitions: Vec<SourcePartition>,
-    /// Complete lines that have been read but not yet returned.
+    /// Complete lines that have been read but not yet returned, with the index of their file.
     lines: VecDeque<(usize, LineBatch)>,
     batch_size: usize,
     topic: ByteString,

@@ -6,8 +6,8 @@
 //! survive a power failure. Java does not sync.
 //!
 //! * A full disk or exceeded quota is a retriable error. The task remembers how much of the batch was written and the
-//!   retry writes the rest, so no line is torn or duplicated. The file is never truncated back, because that could
-//!   remove lines written by other tasks.
+//!   retry writes the rest, so no line is torn or duplicated. The task never truncates a partial write, because that
+//!   could remove lines written by other tasks.
 //! * Any other error, such as a read-only file system, fails the task with the file name and the cause.
 //! * If the file is deleted while open, the task fails at the next commit. After a restart, it writes the uncommitted
 //!   records to a new file.
@@ -208,13 +208,13 @@ fn write_line(buffer: &mut Vec<u8>, value: &Value) {
 #[derive(Debug, Clone, PartialEq)]
 struct BatchId {
     first: Option<(TopicPartition, i64)>,
-    records: usize,
+    record_count: usize,
 }
 
 impl BatchId {
     fn from_records(records: &[SinkRecord]) -> Self {
         let first = records.first().map(|record| (record.original.clone(), record.original_offset));
-        BatchId { first, records: records.len() }
+        BatchId { first, record_count: records.len() }
     }
 }
 

@@ -76,6 +76,9 @@ const JAVA_SETTINGS: &[&str] = &[FILE, TOPIC, BATCH_SIZE];
 pub(super) const FILENAME: &str = "filename";
 const DEFAULT_BATCH_SIZE: i32 = 2000;
 
+/// Upper limit on the capacity reserved for a batch, because `batch.size` may be very large.
+const MAX_RESERVED_RECORDS: usize = 1 << 16;
+
 /// Delay after an empty poll. It doubles with each further empty poll, up to [`MAX_POLL_INTERVAL`], which matches Java.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -358,7 +361,7 @@ impl TaskState {
         }
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let timestamp = i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX);
-        let mut records = Vec::with_capacity(self.batch_size.min(self.lines.max_remaining()).min(1 << 16));
+        let mut records = Vec::with_capacity(self.batch_size.min(self.lines.max_remaining()).min(MAX_RESERVED_RECORDS));
         while records.len() < self.batch_size
             && let Some((line, offset)) = self.lines.next()
         {

@@ -41,8 +41,8 @@ async fn concurrent_writers_rarely_fence_each_other() {
     let cluster = TestCluster::new().await;
     let (takeovers, fenced) = (Arc::<AtomicUsize>::default(), Arc::<AtomicUsize>::default());
     let stores = open_members_with_latency(&cluster, &takeovers, &fenced).await;
-    let (before, releases) =
-        (takeovers.load(Ordering::Relaxed), stores[0].snapshot().write_lock_queue().release_count());
+    let (before, tombstones_before) =
+        (takeovers.load(Ordering::Relaxed), stores[0].snapshot().write_lock_queue().tombstone_count());
     let mut clients = JoinSet::new();
     for client in 0..WORKERS * CLIENTS {
         let store = stores[client % WORKERS].clone();
@@ -62,7 +62,7 @@ async fn concurrent_writers_rarely_fence_each_other() {
     let state = stores[0].snapshot();
     assert_eq!(state.connectors().len(), WORKERS * CLIENTS * WRITES);
     let (takeovers, releases) =
-        (takeovers.load(Ordering::Relaxed) - before, state.write_lock_queue().release_count() - releases);
+        (takeovers.load(Ordering::Relaxed) - before, state.write_lock_queue().tombstone_count() - tombstones_before);
     println!("{takeovers} takeovers for {releases} lock releases; the longest write took {longest:?}");
     assert!(takeovers as u64 <= releases, "{takeovers} takeovers for {releases} lock releases");
     let fenced = fenced.load(Ordering::Relaxed);
@@ -296,7 +296,7 @@ async fn idle_holder_releases_lock_early() {
     let waited = started_at.elapsed();
     assert!(waited >= HANDOVER_GRACE && waited < HOLD_TIME, "{waited:?}");
     assert_eq!(
-        second.snapshot().write_lock_queue().release_count(),
+        second.snapshot().write_lock_queue().tombstone_count(),
         3,
         "the first worker writes a second tombstone to release the lock early"
     );

@@ -96,8 +96,8 @@ impl<F: Fold> Tail<F> {
     }
 
     /// Checks whether access has been restored. A Kafka client reports a denial only once, and also reports the end of
-    /// a partition only once. An empty batch therefore proves nothing, and only a new client can find out whether the
-    /// topic is readable again.
+    /// a partition only once. A batch with neither records nor partition ends therefore proves nothing, and only a new
+    /// client can find out whether the topic is readable again.
     fn recheck_access(&mut self, batch: &ReadBatch) {
         if batch.records.is_empty() && batch.ends.is_empty() {
             return self.replace_reader();
@@ -148,7 +148,8 @@ impl<F: Fold> Tail<F> {
                 tracing::debug!(topic, reason, wait_ms, "read access is still denied");
             }
             _ => {
-                let should_warn = !error.is_retriable() || self.warnings.allows(true);
+                let is_retriable = error.is_retriable();
+                let should_warn = !is_retriable || self.warnings.allows(is_retriable);
                 warn_or_debug!(should_warn, topic, %error, wait_ms, "read failed; retrying after a delay");
             }
         }
@@ -170,7 +171,7 @@ impl<F: Fold> Tail<F> {
     }
 }
 
-/// Returns the end offsets that the probe finds. Never completes if there is no probe.
+/// Returns the end offsets that the [`EndProbe`] finds. Never completes if there is no probe.
 async fn probe_ends(end_probe: &mut Option<EndProbe>, positions: &[i64]) -> Vec<(TopicPartition, i64)> {
     match end_probe {
         Some(end_probe) => end_probe.find_ends(positions).await,

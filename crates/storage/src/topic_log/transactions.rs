@@ -49,8 +49,8 @@ const OPEN_TRANSACTION_GRACE: Duration = Duration::from_millis(500);
 /// Upper bound of the random delay between checks of an open transaction.
 const OPEN_TRANSACTION_POLL_INTERVAL: Duration = Duration::from_millis(40);
 
-/// Minimum time allowed for an abort, even after the overall deadline.
-const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Minimum time allowed for an abort, or for reading back a committed record, even after the overall deadline.
+const MIN_FINAL_STEP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An error from a compare-and-append. The variant shows whether the records were written.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -87,7 +87,7 @@ pub struct Transactions {
     settings: ClientSettings,
     id: String,
     /// Fetches the high watermark, which a `read_committed` reader cannot see.
-    high_watermark: tokio::sync::Mutex<Box<dyn RecordReader>>,
+    high_watermark_reader: tokio::sync::Mutex<Box<dyn RecordReader>>,
     /// The writer, which is kept between calls. A call takes it out of the mutex while using it, so that a cancelled
     /// call does not leave an open transaction for the next call.
     writer: tokio::sync::Mutex<Option<HeldWriter>>,
@@ -107,11 +107,11 @@ struct HeldWriter {
 
 /// The writes of one transaction. Each method may be called several times.
 pub trait TransactionBatch: Send {
-    /// Adds newly queued writes to the batch. The rejection of such a write is reported only once the state is known to
-    /// be complete: either the log has been read to the end, or the commit has succeeded.
+    /// Adds newly queued writes to the batch. If the check rejects such a write, that is reported only once the state
+    /// is known to be complete: either the log has been read to the end, or the commit has succeeded.
     fn add_queued_writes(&mut self);
 
-    /// Returns whether to acquire the id even if there is nothing to write.
+    /// Returns whether to take over the id even if there is nothing to write.
     fn acquires_transactional_id(&self) -> bool;
 
     /// Checks the writes against the current state and returns the records to write.
@@ -122,6 +122,7 @@ pub trait TransactionBatch: Send {
     fn delegated_writes(&mut self) -> Vec<ProducerRecord>;
 }
 
+/// The result of one attempt. The lists hold the partition and offset of each record written to this topic.
 enum AttemptOutcome {
     Done(Vec<(i32, i64)>),
     /// Nothing was written, because another writer took over the id or a retriable error occurred.
@@ -132,22 +133,22 @@ enum AttemptOutcome {
 }
 
 impl Transactions {
-    /// Creates the handle. `id` is `connect-cluster-<group.id>`, the same id that the Java leader uses. `writer` and
-    /// `reader` are client settings. The writer is opened on first use.
+    /// Creates the handle. `id` is `connect-cluster-<group.id>`, the same id that the Java leader uses. The writer is
+    /// opened on first use.
     pub fn new(
         backend: Arc<dyn Backend>,
-        writer: ClientSettings,
-        reader: &ClientSettings,
+        writer_settings: ClientSettings,
+        reader_settings: &ClientSettings,
         id: impl Into<String>,
     ) -> Result<Transactions, BackendError> {
-        let high_watermark = tokio::sync::Mutex::new(backend.reader(reader, Isolation::ReadUncommitted)?);
+        let high_watermark_reader = tokio::sync::Mutex::new(backend.reader(reader_settings, Isolation::ReadUncommitted)?);
         let empty_slot = tokio::sync::Mutex::default();
         let (aborts, write_denied_reason) = (watch::Sender::default(), Mutex::default());
         Ok(Transactions {
             backend,
-            settings: writer,
+            settings: writer_settings,
             id: id.into(),
-            high_watermark,
+            high_watermark_reader,
             writer: empty_slot,
             aborts,
             write_denied_reason,
@@ -238,8 +239,8 @@ impl Transactions {
 
 impl TopicLog {
     /// Takes the records from `batch` once the whole log has been folded, and writes them in one transaction, followed
-    /// by the records that release `write_lock`. Retries if another writer intervenes. Returns the partition and offset
-    /// of each record once they have been folded, or an empty list if there was nothing to write.
+    /// by the tombstones of `write_lock`. Retries if another writer intervenes. Returns the partition and offset of
+    /// each record once they have been folded, or an empty list if there was nothing to write.
     ///
     /// The batch may include records for other topics, provided that at least one record is for this topic. This method
     /// does not wait for the records of other topics to be read, and does not return their offsets.
@@ -259,7 +260,8 @@ impl TopicLog {
         slot.take_if(|_| !write_lock.may_reuse_writer());
         for attempt in 1..=MAX_ATTEMPTS {
             if let Some(offsets) = self.resolve_in_doubt(&mut in_doubt, deadline).await {
-                write_lock.finish_write(self, true).await;
+                let committed = true;
+                write_lock.finish_write(self, committed).await;
                 return self.await_read_back(offsets, deadline).await;
             }
             let _open_connections = slot.is_none().then(|| transactions.preconnect());
@@ -405,7 +407,7 @@ impl TopicLog {
         let stable = self.end_fetcher.lock().await.reader.end_offsets(partitions, timeout).await?;
         // The next holder of the id must read up to these offsets before it writes.
         self.shared.register_awaited_ends(stable.iter().copied().enumerate());
-        let high = transactions.high_watermark.lock().await.end_offsets(partitions, timeout).await?;
+        let high = transactions.high_watermark_reader.lock().await.end_offsets(partitions, timeout).await?;
         Ok(stable.iter().zip(&high).find(|(stable, high)| stable < high).map(|(stable, _)| *stable))
     }
 
@@ -542,7 +544,7 @@ impl TopicLog {
 
     /// Tries to abort the transaction. If that fails, the next takeover of the id aborts it.
     async fn abort(&self, writer: &dyn TransactionalWriter, deadline: Instant) {
-        if let Err(error) = writer.abort(remaining(deadline).max(ABORT_TIMEOUT)).await {
+        if let Err(error) = writer.abort(remaining(deadline).max(MIN_FINAL_STEP_TIMEOUT)).await {
             let topic = &*self.shared.topic;
             tracing::debug!(topic, %error, "cannot abort the transaction; the next writer will abort it");
         }
@@ -554,14 +556,14 @@ impl TopicLog {
         deadline: Instant,
     ) -> Result<Vec<(i32, i64)>, CheckedWriteError<Infallible>> {
         for (partition, offset) in &offsets {
-            let waited = self.wait_until_folded(*partition, *offset, remaining(deadline).max(ABORT_TIMEOUT)).await;
+            let waited = self.wait_until_folded(*partition, *offset, remaining(deadline).max(MIN_FINAL_STEP_TIMEOUT)).await;
             waited.map_err(CheckedWriteError::NotReadBack)?;
         }
         Ok(offsets)
     }
 }
 
-/// Returns the records of a transaction. The write lock release records are added only if there is something else to
+/// Returns the records of a transaction. The write lock's tombstones are added only if there is something else to
 /// write.
 fn all_records(batch: &mut impl TransactionBatch, release_records: &[ProducerRecord]) -> Vec<ProducerRecord> {
     let mut records = batch.records();

@@ -31,9 +31,10 @@ pub struct WriteLock {
     /// `None` if this worker bypasses the queue.
     worker_id: Option<String>,
     state: watch::Receiver<ClusterState>,
-    /// The queue's release count at the last observed release, and the time at which that release makes the id
-    /// available.
-    last_release: (u64, Option<Instant>),
+    /// The queue's tombstone count when this worker last checked it.
+    seen_tombstones: u64,
+    /// When the lock becomes available, according to the last tombstone seen.
+    lock_available_at: Option<Instant>,
     /// The tombstones to include in the next transaction. They dequeue this worker and any earlier workers that did not
     /// use the lock. Empty if the lock was not acquired through the queue.
     release_records: Vec<ConfigRecord>,
@@ -44,14 +45,21 @@ pub struct WriteLock {
 impl WriteLock {
     /// Creates a handle. Without a `worker_id` the queue is bypassed.
     pub fn new(worker_id: Option<String>, state: watch::Receiver<ClusterState>) -> WriteLock {
-        WriteLock { worker_id, state, last_release: (0, None), release_records: Vec::new(), holds_until: None }
+        WriteLock {
+            worker_id,
+            state,
+            seen_tombstones: 0,
+            lock_available_at: None,
+            release_records: Vec::new(),
+            holds_until: None,
+        }
     }
 
-    /// Follows the topic and records when the lock is released. The future must be polled between writes. If it is not,
-    /// a release is noticed only when the next write starts, and that write waits longer than necessary.
+    /// Follows the topic and records when the lock becomes available. The future must be polled between writes. If it
+    /// is not, a tombstone is noticed only when the next write starts, and that write waits longer than necessary.
     ///
-    /// Returns when this worker has been idle with the lock while others wait for it, or when it may write and
-    /// `has_delegated_writes` returns true.
+    /// Returns in two cases: this worker has been idle with the lock while others wait for it, or
+    /// `has_delegated_writes` returns true and this worker may write.
     pub async fn next_idle_action(&mut self, has_delegated_writes: impl Fn() -> bool) -> IdleAction {
         let idle_deadline = Instant::now() + IDLE_TIMEOUT;
         loop {
@@ -63,7 +71,7 @@ impl WriteLock {
                 false => Ok(self.state.changed().await),
             };
             match changed {
-                Ok(Ok(())) => self.observe_releases(),
+                Ok(Ok(())) => self.observe_tombstones(),
                 // The log has been closed.
                 Ok(Err(_)) => std::future::pending().await,
                 Err(_) => return IdleAction::ReleaseLock,
@@ -75,7 +83,7 @@ impl WriteLock {
     pub async fn release_early(&mut self, log: &TopicLog) {
         let Some(worker_id) = self.worker_id.clone().filter(|_| self.keeps_others_waiting()) else { return };
         self.holds_until = None;
-        self.append(log, &[ConfigRecord::WriteLock(worker_id, false)]).await;
+        self.append(log, &[tombstone(worker_id)]).await;
     }
 
     fn keeps_others_waiting(&self) -> bool {
@@ -97,7 +105,7 @@ impl WriteLock {
         !is_fenced && (self.is_within_hold_time() || !state.write_lock_queue().has_other_waiters(worker_id))
     }
 
-    /// Returns the write lock records to include in the transaction.
+    /// Returns the tombstones to include in the transaction.
     pub fn release_records(&self) -> &[ConfigRecord] {
         &self.release_records
     }
@@ -122,18 +130,18 @@ impl WriteLock {
     /// Waits until this worker may take over the id. Returns immediately if there is no other member.
     pub async fn acquire(&mut self, log: &TopicLog) {
         self.release_records.clear();
-        self.observe_releases();
+        self.observe_tombstones();
         let Some(worker_id) = self.worker_id.clone().filter(|worker_id| self.has_other_writers(worker_id)) else {
             return;
         };
         let deadline = Instant::now() + MAX_WAIT;
         let mut enqueued_at = None;
         loop {
-            self.observe_releases();
+            self.observe_tombstones();
             let state = self.state.borrow().clone();
             let Some(workers_ahead) = state.write_lock_queue().ahead_of(&worker_id) else {
                 // Join the queue, or rejoin it after being skipped by a later worker.
-                let request = ConfigRecord::WriteLock(worker_id.clone(), true);
+                let request = queue_record(worker_id.clone());
                 if Instant::now() >= deadline || !self.append(log, &[request]).await {
                     return;
                 }
@@ -143,11 +151,11 @@ impl WriteLock {
             // Do not wait for workers that are no longer members.
             let members_ahead = workers_ahead.iter().filter(|worker| state.member(worker).is_some()).count();
             let start_at =
-                takeover_at(members_ahead, *enqueued_at.get_or_insert_with(Instant::now), self.last_release.1)
+                takeover_at(members_ahead, *enqueued_at.get_or_insert_with(Instant::now), self.lock_available_at)
                     .min(deadline);
             if timeout_at(start_at, self.state.changed()).await.is_err() {
                 let dequeued = workers_ahead.iter().map(|worker| worker.to_string()).chain([worker_id]);
-                self.release_records = dequeued.map(|worker| ConfigRecord::WriteLock(worker, false)).collect();
+                self.release_records = dequeued.map(tombstone).collect();
                 return;
             }
         }
@@ -158,13 +166,14 @@ impl WriteLock {
         state.write_lock_queue().has_other_waiters(worker_id) || state.members().any(|(member, _)| member != worker_id)
     }
 
-    fn observe_releases(&mut self) {
-        let (release_count, released_early) = {
+    fn observe_tombstones(&mut self) {
+        let (tombstone_count, released_early) = {
             let state = self.state.borrow_and_update();
-            (state.write_lock_queue().release_count(), state.write_lock_queue().released_early())
+            (state.write_lock_queue().tombstone_count(), state.write_lock_queue().released_early())
         };
-        if self.last_release.0 != release_count {
-            self.last_release = (release_count, Some(available_at(Instant::now(), released_early)));
+        if self.seen_tombstones != tombstone_count {
+            self.seen_tombstones = tombstone_count;
+            self.lock_available_at = Some(available_at(Instant::now(), released_early));
         }
     }
 
@@ -183,4 +192,14 @@ impl WriteLock {
         }
         outcome.is_ok()
     }
+}
+
+/// Returns the record that adds `worker` to the queue.
+fn queue_record(worker: String) -> ConfigRecord {
+    ConfigRecord::WriteLock(worker, true)
+}
+
+/// Returns the record that dequeues `worker`, or releases its lock if it has been dequeued already.
+fn tombstone(worker: String) -> ConfigRecord {
+    ConfigRecord::WriteLock(worker, false)
 }

@@ -130,11 +130,10 @@ async fn client_certificates_follow_client_auth_mode() {
         let key_store = StoreSource::InlinePem(issuer.issue("worker").pem());
         Certificates::read(config(key_store, &authority, client_auth)).unwrap()
     };
-    let clients = [
-        TlsClient::default(),
-        read(&authority, ClientAuth::None).client(),
-        read(&untrusted, ClientAuth::None).client(),
-    ];
+    let anonymous_client = TlsClient::default();
+    let trusted_client = read(&authority, ClientAuth::None).client();
+    let untrusted_client = read(&untrusted, ClientAuth::None).client();
+    let clients = [anonymous_client, trusted_client, untrusted_client];
     for (client_auth, expected) in [
         (ClientAuth::None, [true, true, true]),
         (ClientAuth::Requested, [true, true, false]),

@@ -29,10 +29,11 @@ const DEFAULT_MAX_INT: i32 = 999;
 const DEFAULT_MAX_LONG: i32 = 999_999_999;
 const DEFAULT_WORDS: i32 = 1;
 const DEFAULT_CHARS: i32 = 10;
-/// The default start of date and timestamp fields: 2026-01-01, in days and in milliseconds since the Unix epoch.
-const DEFAULT_START: (i64, i64) = (20_454, 20_454 * 86_400_000);
-/// The default step: one day for dates, and one second (in milliseconds) for timestamps.
-const DEFAULT_STEP: (i64, i64) = (1, 1000);
+/// The default start of date and timestamp fields: 2026-01-01, counted from the Unix epoch.
+const DEFAULT_START_DAYS: i64 = 20_454;
+const DEFAULT_START_MS: i64 = DEFAULT_START_DAYS * 86_400_000;
+const DEFAULT_STEP_DAYS: i64 = 1;
+const DEFAULT_STEP_MS: i64 = 1000;
 
 /// An invalid setting of a field.
 #[derive(Debug, PartialEq)]
@@ -175,11 +176,11 @@ impl FieldType {
                 Series::Steps { start: config.long(START), step: config.long(STEP) },
             ),
             FieldType::Date => {
-                Content::Integer(IntegerType::Date, series(config, times::parse_date, DEFAULT_START.0, DEFAULT_STEP.0)?)
+                Content::Integer(IntegerType::Date, series(config, times::parse_date, DEFAULT_START_DAYS, DEFAULT_STEP_DAYS)?)
             }
             FieldType::Timestamp => Content::Integer(
                 IntegerType::Timestamp,
-                series(config, times::parse_timestamp, DEFAULT_START.1, DEFAULT_STEP.1)?,
+                series(config, times::parse_timestamp, DEFAULT_START_MS, DEFAULT_STEP_MS)?,
             ),
             FieldType::Double | FieldType::Float => Content::Float {
                 is_float32: self == FieldType::Float,
@@ -230,8 +231,8 @@ fn choices_validator() -> Validator {
     })
 }
 
-fn integer_definition(setting_type: Type, max: i32) -> ConfigDef {
-    ConfigDef::new().define(key(MIN, setting_type).default_value(0)).define(key(MAX, setting_type).default_value(max))
+fn integer_definition(setting_type: Type, default_max: i32) -> ConfigDef {
+    ConfigDef::new().define(key(MIN, setting_type).default_value(0)).define(key(MAX, setting_type).default_value(default_max))
 }
 
 fn float_definition(limit: f64) -> ConfigDef {
@@ -260,8 +261,8 @@ fn temporal_definition(expected: &str, parse: fn(&str) -> Option<i64>) -> Config
 fn series(
     config: &ParsedConfig,
     parse: fn(&str) -> Option<i64>,
-    start: i64,
-    step: i64,
+    default_start: i64,
+    default_step: i64,
 ) -> Result<Series, FieldSettingError> {
     let instant = |name: &str| config.opt_string(name).and_then(parse);
     let missing_error = |present: &str, missing: &str| {
@@ -269,7 +270,7 @@ fn series(
     };
     match (instant(MIN), instant(MAX)) {
         (None, None) => {
-            Ok(Series::Steps { start: instant(START).unwrap_or(start), step: config.opt_long(STEP).unwrap_or(step) })
+            Ok(Series::Steps { start: instant(START).unwrap_or(default_start), step: config.opt_long(STEP).unwrap_or(default_step) })
         }
         (Some(_), None) => Err(missing_error(MIN, MAX)),
         (None, Some(_)) => Err(missing_error(MAX, MIN)),

@@ -18,9 +18,9 @@ pub enum Due {
 
 /// Computes how many records are due, up to `max_count`.
 ///
-/// The first record is due immediately, and the next record is due `generated / rate` seconds after it, where
-/// `generated` counts the records so far. The rate is therefore an average, and the task catches up after a slow topic
-/// or a pause. `rate` is in records per second, with 0 meaning unlimited.
+/// Record number `n`, counting from 0, is due `n / rate` seconds after the start. `generated` counts the records so
+/// far. The rate is therefore an average, and the task catches up after a slow topic or a pause. `rate` is in records
+/// per second, with 0 meaning unlimited.
 pub fn due(elapsed: Duration, generated: u64, rate: f64, max_count: u64) -> Due {
     if max_count == 0 {
         return Due::In(MAX_WAIT);

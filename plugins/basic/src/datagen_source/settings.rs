@@ -179,7 +179,8 @@ struct Validation {
     /// Number of leading entries of `values` that belong to defined settings.
     defined_count: usize,
     fields: Vec<Field>,
-    key: Option<usize>,
+    /// The index of the key field in `fields`.
+    key_index: Option<usize>,
     props: Props,
 }
 
@@ -197,7 +198,7 @@ pub fn parse_config(props: &Props) -> Result<DatagenConfig> {
     }
     let config = definition().parse(&validation.props)?;
     // Any 64-bit pattern is a valid seed.
-    let factory = RecordFactory::new(config.long(SEED) as u64, validation.fields, validation.key)?;
+    let factory = RecordFactory::new(config.long(SEED) as u64, validation.fields, validation.key_index)?;
     Ok(DatagenConfig {
         topic: config.string(TOPIC).into(),
         rate: config.double(RATE),
@@ -210,7 +211,7 @@ pub fn parse_config(props: &Props) -> Result<DatagenConfig> {
 fn run_validation(props: &Props) -> Validation {
     let props = templates::with_template_defaults(props);
     let values = definition().validate(&props);
-    let mut validation = Validation { defined_count: values.len(), values, fields: Vec::new(), key: None, props };
+    let mut validation = Validation { defined_count: values.len(), values, fields: Vec::new(), key_index: None, props };
     if validation.is_valid(FIELDS) {
         validation.validate_fields();
     }
@@ -257,8 +258,8 @@ impl Validation {
         }
         let key = self.props.get(KEY_FIELD).map(|key| key.trim().to_owned()).filter(|key| !key.is_empty());
         if let Some(key) = key {
-            self.key = names.iter().position(|name| *name == key);
-            if self.key.is_none() {
+            self.key_index = names.iter().position(|name| *name == key);
+            if self.key_index.is_none() {
                 self.add_error(KEY_FIELD, &format!("{key:?} is not listed in `{FIELDS}` ({})", names.join(", ")));
             }
         }

@@ -11,7 +11,7 @@ use crate::file_source::line_batch::LineBatch;
 use crate::file_source::reader::BLOCK_BYTES;
 
 /// Maximum number of files that a task keeps open, not counting rotated ones. The least recently visited file is closed
-/// first. A file is closed last if it was rotated recently and the old file may still receive lines.
+/// first. However, a path whose rotated files may still receive lines is closed only if there is no other choice.
 pub const MAX_OPEN_FILES: usize = 64;
 /// Maximum size of an incomplete line that stays buffered. A longer line is dropped from memory, and read again when
 /// its file grows.
@@ -68,7 +68,7 @@ impl FollowedFiles {
             self.open_indexes.push_back(visited_index);
         }
         if self.open_indexes.len() > MAX_OPEN_FILES {
-            let has_rotated_files = |index: &usize| self.files[*index].follower.waits_for_late_lines();
+            let has_rotated_files = |index: &usize| self.files[*index].follower.has_rotated_files();
             let evict_position = self.open_indexes.iter().position(|index| !has_rotated_files(index)).unwrap_or(0);
             if let Some(index) = self.open_indexes.remove(evict_position) {
                 self.files[index].follower.close();

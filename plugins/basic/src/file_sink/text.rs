@@ -77,7 +77,8 @@ fn java_hash(key: &Value) -> Option<u32> {
     let hash_long = |bits: u64| (bits ^ (bits >> 32)) as u32;
     Some(match key {
         Value::Null => 0,
-        Value::Boolean(key) => [1237, 1231][usize::from(*key)],
+        Value::Boolean(true) => 1231,
+        Value::Boolean(false) => 1237,
         Value::Int8(_) | Value::Int16(_) | Value::Int32(_) => key.as_i64()? as u32,
         Value::Int64(key) | Value::Timestamp(key) => hash_long(*key as u64),
         Value::Date(days) => hash_long((i64::from(*days) * DAY_MS) as u64),

@@ -5,7 +5,8 @@ use std::ffi::CStr;
 use std::mem::MaybeUninit;
 use std::sync::LazyLock;
 
-/// 1900-01-01 in seconds since the Unix epoch. Java applies the current standard time to all earlier dates.
+/// 1900-01-01 in seconds since the Unix epoch. For all earlier dates, Java uses the zone's present-day UTC offset
+/// without daylight saving time.
 const START_OF_1900: i64 = -2_208_988_800;
 
 /// A day in January 2026 and one in July 2026, in seconds since the Unix epoch. If the zone has daylight saving time,
@@ -25,7 +26,8 @@ struct LocalTime {
 /// Returns the UTC offset in seconds and the time zone abbreviation at a time given in seconds since the Unix epoch.
 pub(super) fn local_time(seconds: i64) -> (i64, String) {
     let reference = |is_dst: bool| REFERENCE_TIMES.iter().find(|time| time.is_dst == is_dst);
-    let time = match reference(false) {
+    let standard_time = REFERENCE_TIMES.iter().find(|time| !time.is_dst);
+    let time = match standard_time {
         Some(standard) if seconds < START_OF_1900 => standard.clone(),
         _ => query_local_time(seconds),
     };

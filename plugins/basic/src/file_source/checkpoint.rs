@@ -8,7 +8,9 @@
 //! | `position` | number of bytes of the file that have been consumed |
 //! | `private.file` | the file's [fingerprint](file_fingerprint), used to recognize it after a rename |
 //! | `private.incomplete` | true if the last line was sent without its terminator |
-//! | `private.rotated` | rotated files that may still grow, as `fingerprint@position`; `+` marks an incomplete line |
+//! | `private.rotated` | rotated files that may still grow, each as `fingerprint@position` |
+//!
+//! A `+` after the position of a rotated file means that its last line was sent without its terminator.
 
 use connect_api::{ByteString, ConnectError, FieldMap, Result, Value};
 use twox_hash::XxHash3_64;
@@ -43,6 +45,11 @@ pub fn same_inode(one: i64, other: i64) -> bool {
     (one ^ other) >> CONTENT_BITS == 0
 }
 
+/// Returns whether a fingerprint has the hash of this inode.
+pub fn matches_inode(fingerprint: i64, inode: u64) -> bool {
+    same_inode(fingerprint, file_fingerprint(inode, &[]))
+}
+
 /// Identifies a file and how much of it has been consumed.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Checkpoint {
@@ -52,10 +59,10 @@ pub struct Checkpoint {
     /// or a user.
     pub fingerprint: Option<i64>,
     /// Whether the last line was sent without its terminator.
-    pub mid_line: bool,
-    /// The first bytes of the file, if this process has read them. `tail` likewise holds the last bytes before
-    /// `position`.
+    pub sent_unterminated: bool,
+    /// The first bytes of the file, if this process has read them.
     pub head: Vec<u8>,
+    /// The last bytes before `position`, if this process has read them.
     pub tail: Vec<u8>,
 }
 
@@ -65,7 +72,7 @@ impl Checkpoint {
         let checkpoint = Checkpoint {
             position: parse_position(offset)?.unwrap_or(0),
             fingerprint: offset.get(FILE).and_then(Value::as_i64),
-            mid_line: matches!(offset.get(INCOMPLETE), Some(Value::Boolean(true))),
+            sent_unterminated: matches!(offset.get(INCOMPLETE), Some(Value::Boolean(true))),
             ..Checkpoint::default()
         };
         let rotated = offset.get(ROTATED).and_then(Value::as_str).unwrap_or_default();
@@ -79,14 +86,14 @@ impl Checkpoint {
         Some(Checkpoint {
             position: digits.unwrap_or(position).parse().ok()?,
             fingerprint: Some(fingerprint.parse().ok()?),
-            mid_line: digits.is_some(),
+            sent_unterminated: digits.is_some(),
             ..Checkpoint::default()
         })
     }
 
     /// Encodes the checkpoint as an entry of `private.rotated`.
     pub fn to_text(&self) -> String {
-        let end = if self.mid_line { "+" } else { "" };
+        let end = if self.sent_unterminated { "+" } else { "" };
         format!("{}@{}{end}", self.fingerprint.unwrap_or_default(), self.position)
     }
 
@@ -97,7 +104,7 @@ impl Checkpoint {
         if let Some(fingerprint) = self.fingerprint {
             offset.insert(ByteString::from_static(FILE), Value::Int64(fingerprint));
         }
-        if self.mid_line {
+        if self.sent_unterminated {
             offset.insert(ByteString::from_static(INCOMPLETE), Value::Boolean(true));
         }
         if !rotated.is_empty() {
@@ -144,10 +151,10 @@ mod tests {
         let checkpoint = Checkpoint {
             position: 7,
             fingerprint: Some(file_fingerprint(5, b"one\ntwo")),
-            mid_line: true,
+            sent_unterminated: true,
             ..Checkpoint::default()
         };
-        let rotated = [Checkpoint { position: 3, mid_line: false, ..checkpoint.clone() }, checkpoint.clone()];
+        let rotated = [Checkpoint { position: 3, sent_unterminated: false, ..checkpoint.clone() }, checkpoint.clone()];
         let offset = checkpoint.to_offset(&rotated.each_ref().map(Checkpoint::to_text).join(" "));
         assert_eq!(Checkpoint::from_offset(&offset).unwrap(), (checkpoint, rotated.to_vec()));
     }

@@ -1,7 +1,7 @@
 //! Follows a file as it grows or is rotated, truncated, copied, saved by an editor or deleted.
 //!
 //! A path refers to a series of files over time. The current file is always read to its end, even if the path now
-//! refers to a different one. What happens next depends on where the lines that were already read are now:
+//! refers to a different one. What happens next depends on what became of the file:
 //!
 //! * The file has been renamed, so it was rotated. It stays open for [`ROTATED_FILE_WAIT`] because its writer may still
 //!   have it open. Meanwhile, the next file is read from the start.
@@ -22,7 +22,7 @@ use rustix::fs::Stat;
 use tracing::{info, warn};
 
 use super::charset::Charset;
-use super::checkpoint::{Checkpoint, file_fingerprint, same_inode};
+use super::checkpoint::{Checkpoint, matches_inode};
 use super::line_batch::LineBatch;
 use super::lines::{Lines, MAX_LINE_BYTES, SplitError};
 use super::path_hints;
@@ -34,9 +34,9 @@ use super::siblings;
 pub const ROTATED_FILE_WAIT: Duration = Duration::from_secs(5 * 60);
 /// Maximum number of rotated files kept open per path. The newest ones are kept.
 pub const MAX_ROTATED_FILES: usize = 8;
-/// How long to wait for a file to grow again after it became shorter than the read position. An editor that saves a
-/// file in place truncates it first. The same limit applies while waiting for a newly created file to become readable.
-pub const SAVE_WAIT: Duration = Duration::from_millis(500);
+/// How long to wait for another program to finish changing the file. An editor that saves in place first makes the file
+/// shorter than the read position, and logrotate creates a file that is not readable at first.
+pub const SETTLE_TIME: Duration = Duration::from_millis(500);
 /// The coarsest timestamp resolution of file systems. Two writes within this time are indistinguishable unless the file
 /// grows.
 const MTIME_RESOLUTION: Duration = Duration::from_secs(1);
@@ -102,9 +102,9 @@ pub struct FileFollower {
     idle: bool,
     /// When the follower first found that the file at the path is shorter than the read position, or is not readable
     /// yet.
-    save_wait_started_at: Option<Instant>,
+    settling_since: Option<Instant>,
     /// The status message while the path does not exist. It is logged once, not on every read.
-    missing: Option<Box<str>>,
+    missing_status: Option<Box<str>>,
     /// Whether the warning about invalid UTF-8 has been logged.
     invalid_utf8_logged: bool,
 }
@@ -118,8 +118,8 @@ struct CurrentFile {
 }
 
 impl CurrentFile {
-    fn has_same_stat(&self, file: &Metadata) -> bool {
-        self.reader.metadata().is_ok_and(|now| FileStat::from_metadata(&now) == FileStat::from_metadata(file))
+    fn has_same_stat(&self, earlier: &Metadata) -> bool {
+        self.reader.metadata().is_ok_and(|latest| FileStat::from_metadata(&latest) == FileStat::from_metadata(earlier))
     }
 }
 
@@ -191,8 +191,8 @@ impl FileFollower {
             stat: None,
             unchanged_since: now,
             idle: false,
-            save_wait_started_at: None,
-            missing: None,
+            settling_since: None,
+            missing_status: None,
             invalid_utf8_logged: false,
         })
     }
@@ -217,18 +217,19 @@ impl FileFollower {
     }
 
     /// Returns whether any rotated file may still be written to.
-    pub fn waits_for_late_lines(&self) -> bool {
+    pub fn has_rotated_files(&self) -> bool {
         !self.rotated.is_empty()
     }
 
-    /// Returns whether the last read stopped at its work limit, so the next one may find lines immediately.
+    /// Returns whether the last read stopped at its limit for scanning NUL bytes, so the next one may find lines
+    /// immediately.
     pub fn has_more(&self) -> bool {
         self.current.as_ref().is_some_and(|current| current.reader.has_more())
     }
 
     /// Returns the file's stat if reads will find nothing until that stat changes.
     pub fn idle_stat(&self) -> Option<FileStat> {
-        let needs_polling = self.waits_for_late_lines() || self.options.incomplete_line_timeout.is_some();
+        let needs_polling = self.has_rotated_files() || self.options.incomplete_line_timeout.is_some();
         self.stat.filter(|_| self.idle && !needs_polling)
     }
 
@@ -284,7 +285,7 @@ impl FileFollower {
         let Some(timeout) = self.options.incomplete_line_timeout else { return false };
         let is_incomplete = match &self.current {
             Some(current) => current.reader.has_incomplete_line(),
-            None => !self.checkpoint.mid_line && self.stat.is_some_and(|stat| stat.length > self.checkpoint.position),
+            None => !self.checkpoint.sent_unterminated && self.stat.is_some_and(|stat| stat.length > self.checkpoint.position),
         };
         is_incomplete && now.saturating_duration_since(self.unchanged_since) >= timeout
     }
@@ -306,7 +307,7 @@ impl FileFollower {
             Ok(ReadOutcome::End) if current.reader.has_cr_terminated_line() => current.reader.flush_line(),
             // If the file has changed since the stat, the rest of the line is probably still being written.
             Ok(ReadOutcome::End)
-                if is_incomplete_line_overdue && current_metadata.is_none_or(|file| current.has_same_stat(file)) =>
+                if is_incomplete_line_overdue && current_metadata.is_none_or(|earlier| current.has_same_stat(earlier)) =>
             {
                 current.reader.flush_line()
             }
@@ -331,7 +332,8 @@ impl FileFollower {
                 return Ok(LineBatch::default());
             }
             let path_metadata = self.stat(now)?;
-            return self.read_current(path_metadata.as_ref(), false, now);
+            let is_incomplete_line_overdue = false;
+            return self.read_current(path_metadata.as_ref(), is_incomplete_line_overdue, now);
         }
         if lines.has_invalid_utf8() && !self.invalid_utf8_logged {
             self.invalid_utf8_logged = true;
@@ -348,7 +350,7 @@ impl FileFollower {
     fn handle_end_of_file(&mut self, path_metadata: Option<&Metadata>, now: Instant) -> Result<bool, FollowError> {
         self.update_missing(path_metadata.is_none());
         let Some(path_metadata) = path_metadata else {
-            if self.is_expired(now) {
+            if self.is_deleted_and_idle(now) {
                 self.close_current();
                 self.idle = true;
             }
@@ -359,6 +361,7 @@ impl FileFollower {
         }
         let has_preallocated_space =
             self.current.as_ref().is_some_and(|current| current.reader.has_preallocated_space());
+        // A write to preallocated space leaves the length unchanged, so a stat reveals it only by its timestamps.
         let stat_detects_changes =
             !has_preallocated_space || now.saturating_duration_since(self.unchanged_since) >= MTIME_RESOLUTION;
         self.idle = stat_detects_changes && !self.has_more();
@@ -367,10 +370,10 @@ impl FileFollower {
 
     /// Returns whether the current file has been deleted and not written to for a long time. Such a file must be
     /// closed, so that its disk space is freed.
-    fn is_expired(&self, now: Instant) -> bool {
+    fn is_deleted_and_idle(&self, now: Instant) -> bool {
         self.current.as_ref().is_some_and(|current| {
             now.saturating_duration_since(current.last_grew_at.max(self.unchanged_since)) >= ROTATED_FILE_WAIT
-                && current.reader.metadata().is_ok_and(|file| file.nlink() == 0)
+                && current.reader.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
         })
     }
 
@@ -379,7 +382,7 @@ impl FileFollower {
     fn handle_replaced_file(&mut self, now: Instant) -> Result<bool, FollowError> {
         let file = match self.open_file() {
             // logrotate creates the new file with restricted permissions and relaxes them afterwards.
-            Err(FollowError::Unreadable(_)) if self.within_save_wait(now) => return Ok(false),
+            Err(FollowError::Unreadable(_)) if self.start_or_continue_settling(now) => return Ok(false),
             file => file?,
         };
         let examine_error = |error: io::Error| self.follow_error("examine", error.into());
@@ -397,9 +400,9 @@ impl FileFollower {
                         // The new file contains the incomplete line too.
                         self.close_current();
                     }
-                    return self.switch_to(file, &checkpoint, false, now);
+                    return self.switch_to_original(file, &checkpoint, now);
                 }
-                ContentMatch::Shorter if self.within_save_wait(now) => return Ok(false),
+                ContentMatch::Shorter if self.start_or_continue_settling(now) => return Ok(false),
                 _ => {}
             }
         }
@@ -410,14 +413,15 @@ impl FileFollower {
     /// between.
     fn start_next_file(&mut self, file_at_path: File, now: Instant) -> Result<bool, FollowError> {
         let Some(current) = &self.current else { return Ok(false) };
-        let is_known = |file: &Metadata| {
-            current.reader.is_same_file(file) || self.rotated.iter().any(|rotated| rotated.reader.is_same_file(file))
+        let is_known = |metadata: &Metadata| {
+            current.reader.is_same_file(metadata)
+                || self.rotated.iter().any(|rotated| rotated.reader.is_same_file(metadata))
         };
         let next = siblings::next_version(&self.path, &current.reader, &is_known, &*self.options.is_followed_elsewhere);
         let (path, file) = next.unwrap_or_else(|| (self.path.clone(), file_at_path));
         info!(file = %self.path.display(), position = self.position(), next = %path.display(),
             "the file was rotated or replaced; reading the next file from the start");
-        self.switch_to(file, &Checkpoint::default(), false, now)
+        self.switch_to_original(file, &Checkpoint::default(), now)
     }
 
     /// Opens the file that matches the checkpoint, under whatever name it now has. Returns `false` if there is nothing
@@ -428,14 +432,16 @@ impl FileFollower {
         let content_match = file.as_ref().map(|file| match_checkpoint(file, &checkpoint)).transpose();
         let content_match = content_match.map_err(|error| self.follow_error("read", error.into()))?;
         let has_same_inode = |path_metadata: &Metadata| {
-            checkpoint.fingerprint.is_none_or(|file| same_inode(file, file_fingerprint(path_metadata.ino(), &[])))
+            checkpoint.fingerprint.is_none_or(|fingerprint| matches_inode(fingerprint, path_metadata.ino()))
         };
         let is_same_file = content_match == Some(ContentMatch::Same) && path_metadata.is_some_and(has_same_inode);
+        // If the file at the path has the right content, it is preferred to a copy or backup.
+        let rotated_only = content_match == Some(ContentMatch::Same);
         if !is_same_file
             && let Some(found) = siblings::find(
                 &self.path,
                 &checkpoint,
-                content_match == Some(ContentMatch::Same),
+                rotated_only,
                 &*self.options.is_followed_elsewhere,
             )
         {
@@ -449,23 +455,29 @@ impl FileFollower {
             return Ok(false);
         };
         match content_match {
-            ContentMatch::Same => return self.switch_to(file, &checkpoint, false, now),
+            ContentMatch::Same => return self.switch_to_original(file, &checkpoint, now),
             // An empty file may be refilled with either the old or new content, so wait.
             ContentMatch::Shorter if path_metadata.is_some_and(|path_metadata| path_metadata.len() == 0) => {
                 self.idle = true;
                 return Ok(false);
             }
-            ContentMatch::Shorter if self.within_save_wait(now) => return Ok(false),
+            ContentMatch::Shorter if self.start_or_continue_settling(now) => return Ok(false),
             _ => {}
         }
         warn!(file = %self.path.display(), position = checkpoint.position,
             "the lines read so far are no longer in the file or in any rotated copy; reading the file from the \
              start. Lines after this position, and files rotated in the meantime, may be lost");
-        self.switch_to(file, &Checkpoint::default(), false, now)
+        self.switch_to_original(file, &Checkpoint::default(), now)
     }
 
-    /// Switches to another file and always returns `true`. The previous file is kept open because it may still be
-    /// written to.
+    /// Like [`FileFollower::switch_to`], for a file that is not a rotation tool's copy.
+    fn switch_to_original(&mut self, file: File, checkpoint: &Checkpoint, now: Instant) -> Result<bool, FollowError> {
+        let is_copy = false;
+        self.switch_to(file, checkpoint, is_copy, now)
+    }
+
+    /// Switches to another file and always returns `true`. Unless the previous file is a copy, it is kept open because
+    /// it may still be written to.
     fn switch_to(
         &mut self,
         file: File,
@@ -483,21 +495,22 @@ impl FileFollower {
         if self.rotated.len() > MAX_ROTATED_FILES {
             self.rotated.remove(0);
         }
-        self.save_wait_started_at = None;
+        self.settling_since = None;
         Ok(true)
     }
 
     /// Reopens the rotated files listed in the stored offset.
     fn reopen_rotated_files(&mut self, now: Instant) {
         for checkpoint in std::mem::take(&mut self.unopened_rotated) {
-            let found = siblings::find(&self.path, &checkpoint, true, &*self.options.is_followed_elsewhere);
+            let rotated_only = true;
+            let found = siblings::find(&self.path, &checkpoint, rotated_only, &*self.options.is_followed_elsewhere);
             if found.is_none() {
                 info!(file = %self.path.display(), position = checkpoint.position,
                     "a rotated file no longer exists; lines written to it after rotation may be lost");
             }
             if let Some(found) = found
                 && let Ok(reader) = FileReader::new(found.file, &checkpoint, self.options.charset)
-                && reader.metadata().is_ok_and(|file| may_grow(&file, &checkpoint))
+                && reader.metadata().is_ok_and(|metadata| may_grow(&metadata, &checkpoint))
             {
                 self.rotated.push(RotatedFile { reader, last_grew_at: now });
             }
@@ -535,9 +548,9 @@ impl FileFollower {
                 lines = reader.flush_line();
             }
             if !lines.is_empty() {
-                let (file, mid_line) = (reader.identity().clone(), reader.checkpoint().mid_line);
+                let (identity, sent_unterminated) = (reader.identity().clone(), reader.checkpoint().sent_unterminated);
                 let (checkpoint, others) = (self.current_checkpoint(), encode_rotated(&self.rotated, Some(index)));
-                return Ok(Some(LineBatch::rotated(lines, file, mid_line, &checkpoint, others)));
+                return Ok(Some(LineBatch::rotated(lines, identity, sent_unterminated, &checkpoint, others)));
             }
             if idle_time < ROTATED_FILE_WAIT {
                 index += 1;
@@ -563,8 +576,9 @@ impl FileFollower {
         }
     }
 
-    fn within_save_wait(&mut self, now: Instant) -> bool {
-        now.saturating_duration_since(*self.save_wait_started_at.get_or_insert(now)) < SAVE_WAIT
+    /// Starts the [`SETTLE_TIME`] unless it has started already. Returns `false` once it has elapsed.
+    fn start_or_continue_settling(&mut self, now: Instant) -> bool {
+        now.saturating_duration_since(*self.settling_since.get_or_insert(now)) < SETTLE_TIME
     }
 
     /// Opens the file at the path. Returns `None` if it has just been removed.
@@ -578,21 +592,21 @@ impl FileFollower {
 
     /// Returns the status message while the file does not exist.
     pub fn missing_file_status(&self) -> Option<&str> {
-        self.missing.as_deref()
+        self.missing_status.as_deref()
     }
 
     fn update_missing(&mut self, missing: bool) {
-        if missing == self.missing.is_some() || self.options.may_be_missing {
+        if missing == self.missing_status.is_some() || self.options.may_be_missing {
             return;
         }
         let (file, position) = (self.path.display(), self.position());
         if missing {
             let hint = path_hints::hint(&self.path);
             warn!(%file, position, "the file does not exist; waiting for it{hint}");
-            self.missing = Some(format!("the file {file} does not exist{hint}").into());
+            self.missing_status = Some(format!("the file {file} does not exist{hint}").into());
         } else {
             info!(%file, position, "the file now exists");
-            self.missing = None;
+            self.missing_status = None;
         }
     }
 
@@ -617,9 +631,9 @@ impl FileFollower {
 }
 
 /// Returns whether a rotated file has data after the checkpoint or may still receive some.
-fn may_grow(file: &Metadata, checkpoint: &Checkpoint) -> bool {
+fn may_grow(metadata: &Metadata, checkpoint: &Checkpoint) -> bool {
     let is_expired = |time: SystemTime| time.elapsed().is_ok_and(|age| age > ROTATED_FILE_WAIT);
-    file.len() > checkpoint.position || !file.modified().is_ok_and(is_expired)
+    metadata.len() > checkpoint.position || !metadata.modified().is_ok_and(is_expired)
 }
 
 /// Encodes the rotated files for an offset, omitting the one at index `except`.

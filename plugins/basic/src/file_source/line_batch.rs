@@ -32,7 +32,7 @@ enum Origin {
     Rotated {
         file: FileIdentity,
         /// Whether the line is sent without its terminator.
-        mid_line: bool,
+        sent_unterminated: bool,
         /// The encoded checkpoints of the other rotated files.
         other_rotated: String,
     },
@@ -75,11 +75,11 @@ impl LineBatch {
     pub fn rotated(
         lines: Lines,
         file: FileIdentity,
-        mid_line: bool,
+        sent_unterminated: bool,
         checkpoint: &Checkpoint,
         other_rotated: String,
     ) -> LineBatch {
-        let origin = Origin::Rotated { file, mid_line, other_rotated };
+        let origin = Origin::Rotated { file, sent_unterminated, other_rotated };
         LineBatch { lines, offset: checkpoint.to_offset(""), offset_template: None, origin }
     }
 
@@ -112,12 +112,12 @@ impl Iterator for LineBatch {
                 checkpoint::set_position(&mut offset, line.end);
                 checkpoint::set_fingerprint(&mut offset, file.fingerprint(line.end));
             }
-            Origin::Rotated { file, mid_line, other_rotated } => {
+            Origin::Rotated { file, sent_unterminated, other_rotated } => {
                 let fingerprint = file.fingerprint(line.end);
                 let consumed = Checkpoint {
                     position: line.end,
                     fingerprint: Some(fingerprint),
-                    mid_line: *mid_line,
+                    sent_unterminated: *sent_unterminated,
                     ..Checkpoint::default()
                 };
                 checkpoint::set_rotated(&mut offset, format!("{other_rotated} {}", consumed.to_text()).trim_start());

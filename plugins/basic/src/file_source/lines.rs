@@ -37,7 +37,7 @@ pub struct LineSplitter {
     text_started: bool,
     /// Whether the last line was returned without its terminator. If the terminator arrives later, it must not produce
     /// an empty line.
-    mid_line: bool,
+    sent_unterminated: bool,
 }
 
 /// Why input cannot be split into lines.
@@ -59,11 +59,11 @@ impl LineSplitter {
     }
 
     /// Sets whether the line before the start position was returned without its terminator.
-    pub fn with_mid_line(self, mid_line: bool) -> Self {
-        LineSplitter { mid_line, ..self }
+    pub fn with_sent_unterminated(self, sent_unterminated: bool) -> Self {
+        LineSplitter { sent_unterminated, ..self }
     }
 
-    /// Returns the start position of the incomplete line.
+    /// Returns the position after the last line returned, which is where an incomplete line starts.
     pub fn position(&self) -> u64 {
         self.position
     }
@@ -74,15 +74,15 @@ impl LineSplitter {
     }
 
     /// Returns whether the last line was returned without its terminator.
-    pub fn is_mid_line(&self) -> bool {
-        self.mid_line
+    pub fn sent_unterminated(&self) -> bool {
+        self.sent_unterminated
     }
 
     /// Returns whether the incomplete line ends in a `\r` and is only waiting for a possible `\n`.
     pub fn has_cr_terminated_line(&self) -> bool {
         let held_back_len = self.pending.len() - self.charset.searchable_len(&self.pending);
         let cr_len = if matches!(self.charset, Charset::Utf16 { .. }) { 2 } else { 1 };
-        self.text_started && !self.mid_line && held_back_len == cr_len
+        self.text_started && !self.sent_unterminated && held_back_len == cr_len
     }
 
     /// Takes the buffer that holds the incomplete line. The caller either appends to it and passes it to
@@ -123,7 +123,7 @@ impl LineSplitter {
     /// Returns the complete lines in the buffer and keeps the remainder.
     pub fn split(&mut self, mut buffer: Vec<u8>) -> Result<Lines, SplitError> {
         let text_started = self.text_started || self.skip_preamble(&mut buffer)?;
-        if !text_started || self.mid_line && !self.skip_late_terminator(&mut buffer) {
+        if !text_started || self.sent_unterminated && !self.skip_late_terminator(&mut buffer) {
             self.pending = buffer;
             return Ok(Lines::default());
         }
@@ -147,13 +147,13 @@ impl LineSplitter {
     /// Returns the incomplete line without waiting for its terminator, or no lines if nothing is buffered.
     pub fn flush_line(&mut self) -> Lines {
         let length = self.charset.searchable_len(&self.pending);
-        if length == 0 || self.mid_line {
+        if length == 0 || self.sent_unterminated {
             return Lines::default();
         }
         let rest = self.pending.split_off(length);
         let text = decode_line(self.charset, &std::mem::replace(&mut self.pending, rest));
         self.position += length as u64;
-        (self.searched_len, self.text_started, self.mid_line) = (0, true, true);
+        (self.searched_len, self.text_started, self.sent_unterminated) = (0, true, true);
         Lines { last: Some(Line { text, end: self.position }), ..Lines::default() }
     }
 
@@ -180,7 +180,7 @@ impl LineSplitter {
         if let Some((0, end)) = self.charset.first_line(buffer) {
             self.skip_bytes(buffer, end);
         }
-        self.mid_line = false;
+        self.sent_unterminated = false;
         true
     }
 
@@ -382,7 +382,7 @@ mod tests {
             assert!(splitter.split(Vec::from(*b"a")).is_ok_and(|lines| lines.is_empty()));
             let flushed: Vec<Line> = splitter.flush_line().collect();
             assert_eq!(flushed, [Line { text: "a".into(), end: 1 }]);
-            assert!(splitter.is_mid_line() && splitter.flush_line().is_empty(), "once");
+            assert!(splitter.sent_unterminated() && splitter.flush_line().is_empty(), "once");
             let lines = split_with(splitter, &later.as_bytes().chunks(1).collect::<Vec<_>>()).0;
             assert_eq!(lines, [(next.0.to_owned(), next.1)], "{later:?}");
         }

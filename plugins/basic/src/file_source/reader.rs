@@ -16,8 +16,8 @@ pub const BLOCK_BYTES: usize = 256 << 10;
 /// keeps a file with many NULs from blocking the shared thread. The next read continues the scan.
 pub const MAX_NUL_SCAN_BYTES: u64 = if cfg!(test) { 1 << 20 } else { 64 << 20 };
 
-/// Number of recently read bytes that the reader remembers. It compares them, and the first bytes, with the file, to
-/// detect that the file was truncated and has grown again.
+/// Number of recently read bytes that the reader remembers. If the file no longer has these bytes or the same first
+/// bytes, it was truncated, even if it has grown again since.
 const TAIL_BYTES: usize = 64;
 
 /// A line reader for one open file.
@@ -87,8 +87,8 @@ pub fn match_checkpoint(file: &File, checkpoint: &Checkpoint) -> io::Result<Cont
         None => true,
         // The fingerprint covers the whole head, so a shorter file can only be compared with the buffered bytes.
         Some(_) if head.len() < consumed => checkpoint.head.is_empty() || checkpoint.head.starts_with(&head),
-        // A user who sets the position manually keeps the old fingerprint, which covers the bytes up to the old
-        // position.
+        // If a user sets the position manually, the fingerprint still covers the bytes up to the old position, so try
+        // every length.
         Some(fingerprint) => {
             head_matches(fingerprint, consumed) || (0..=head.len()).any(|length| head_matches(fingerprint, length))
         }
@@ -103,9 +103,10 @@ pub fn match_checkpoint(file: &File, checkpoint: &Checkpoint) -> io::Result<Cont
         return Ok(ContentMatch::Same);
     }
     let tail = bytes_before(file, checkpoint.position)?;
-    // If earlier lines were added or removed, the position is very unlikely to follow a line terminator.
+    // Without remembered bytes, check that the position follows a line terminator. That is very unlikely if earlier
+    // lines were added or removed.
     let end_matches = if checkpoint.tail.is_empty() {
-        checkpoint.mid_line || matches!(tail[..], [.., b'\n' | b'\r'] | [.., b'\n' | b'\r', 0])
+        checkpoint.sent_unterminated || matches!(tail[..], [.., b'\n' | b'\r'] | [.., b'\n' | b'\r', 0])
     } else {
         tail.ends_with(&checkpoint.tail)
     };
@@ -138,7 +139,7 @@ impl FileReader {
             file,
             identity: FileIdentity { inode: metadata.ino(), head },
             device: metadata.dev(),
-            splitter: LineSplitter::new(position, charset).with_mid_line(checkpoint.mid_line),
+            splitter: LineSplitter::new(position, charset).with_sent_unterminated(checkpoint.sent_unterminated),
             tail,
             nuls_until: 0,
             has_more: false,
@@ -247,7 +248,7 @@ impl FileReader {
 
     /// Returns whether there is an incomplete line that has not been sent.
     pub fn has_incomplete_line(&self) -> bool {
-        self.splitter.pending_bytes() > 0 && !self.splitter.is_mid_line()
+        self.splitter.pending_bytes() > 0 && !self.splitter.sent_unterminated()
     }
 
     /// Returns the number of buffered bytes of an incomplete line.
@@ -295,7 +296,7 @@ impl FileReader {
         Checkpoint {
             position,
             fingerprint,
-            mid_line: self.splitter.is_mid_line(),
+            sent_unterminated: self.splitter.sent_unterminated(),
             head: self.identity.head.clone(),
             tail,
         }

@@ -99,7 +99,7 @@ fn stale_reader() -> FileReader {
 
 #[test]
 fn reads_lines_written_after_rotation() {
-    for restarts in [false, true] {
+    for with_restart in [false, true] {
         let mut log = LogFixture::new("1\n2\n");
         assert_eq!(log.read(), "1 2");
         log.rename("app.log", "app.log.1");
@@ -109,15 +109,15 @@ fn reads_lines_written_after_rotation() {
         log.append("a\n");
         assert_eq!(log.read(), "a");
         append(&log.sibling("app.log.1"), "4\n5");
-        assert_eq!(log.read(), "4", "{restarts}");
+        assert_eq!(log.read(), "4", "{with_restart}");
         log.rename("app.log.1", "app.log.2");
-        if restarts {
+        if with_restart {
             log.restart();
         }
         log.advance(ROTATED_FILE_WAIT - Duration::from_secs(1));
         log.append("b\n");
         append(&log.sibling("app.log.2"), "\n");
-        assert_eq!(log.read(), "5 b", "{restarts}");
+        assert_eq!(log.read(), "5 b", "{with_restart}");
         log.advance(ROTATED_FILE_WAIT);
         assert_eq!(log.read(), "");
         append(&log.sibling("app.log.2"), "6\n");
@@ -180,17 +180,17 @@ fn unrelated_logs_are_not_treated_as_rotated_files() {
 
 #[test]
 fn copytruncate_copy_is_read_to_its_end() {
-    for (restarts, later) in [(false, "a\n"), (true, "a\n"), (false, "a\nb\nc\nd\ne\n"), (true, "a\nb\nc\nd\ne\n")] {
+    for (with_restart, later) in [(false, "a\n"), (true, "a\n"), (false, "a\nb\nc\nd\ne\n"), (true, "a\nb\nc\nd\ne\n")] {
         let mut log = LogFixture::new("1\n2\n");
         assert_eq!(log.read(), "1 2");
         log.append("3\n");
         fs::copy(&log.path, log.sibling("app.log.1")).expect("copy");
         // The writer has the file open in append mode.
         fs::write(&log.path, later).expect("write");
-        if restarts {
+        if with_restart {
             log.restart();
         }
-        assert_eq!(log.read(), format!("3 {}", later.trim_end().replace('\n', " ")), "{restarts}");
+        assert_eq!(log.read(), format!("3 {}", later.trim_end().replace('\n', " ")), "{with_restart}");
         log.append("f\n");
         log.restart();
         assert_eq!(log.read(), "f");
@@ -233,7 +233,7 @@ fn large_hole_is_skipped_incrementally() {
 #[test]
 fn preallocated_space_is_not_read_as_text() {
     let timeout = Duration::from_secs(3);
-    for restarts in [false, true] {
+    for with_restart in [false, true] {
         let mut log =
             LogFixture::with("", FollowOptions { incomplete_line_timeout: Some(timeout), ..FollowOptions::default() });
         let program = File::options().write(true).open(&log.path).expect("open");
@@ -245,26 +245,26 @@ fn preallocated_space_is_not_read_as_text() {
         assert_eq!(log.read(), "3", "the line should not include NUL bytes");
         log.advance(timeout);
         assert_eq!(log.read(), "");
-        if restarts {
+        if with_restart {
             log.restart();
         }
         log.wait_for_new_timestamp();
         program.write_all_at(b"\n4\n", 5).expect("write");
-        assert_eq!(log.read(), "4", "{restarts}");
+        assert_eq!(log.read(), "4", "{with_restart}");
         log.rename("app.log", "app.log.1");
         program.write_all_at(b"5\n", 8).expect("write");
         log.append("a\n");
-        assert_eq!(log.read(), "5 a", "{restarts}");
+        assert_eq!(log.read(), "5 a", "{with_restart}");
         program.write_all_at(b"6\n", 10).expect("write");
-        assert_eq!(log.read(), "6", "{restarts}");
+        assert_eq!(log.read(), "6", "{with_restart}");
         program.set_len(12).expect("truncate the unused space");
-        assert_eq!(log.read(), "", "{restarts}");
+        assert_eq!(log.read(), "", "{with_restart}");
     }
 }
 
 #[test]
 fn editor_save_yields_only_new_lines() {
-    for (restarts, backup) in [(false, None), (true, None), (false, Some("app.log~")), (true, Some("app.log~"))] {
+    for (with_restart, backup) in [(false, None), (true, None), (false, Some("app.log~")), (true, Some("app.log~"))] {
         let mut log = LogFixture::new("1\n2\n");
         assert_eq!(log.read(), "1 2");
         append(&log.sibling("new"), "1\n2\n3\n");
@@ -272,10 +272,10 @@ fn editor_save_yields_only_new_lines() {
             log.rename("app.log", backup);
         }
         log.rename("new", "app.log");
-        if restarts {
+        if with_restart {
             log.restart();
         }
-        assert_eq!(log.read(), "3", "{restarts} {backup:?}");
+        assert_eq!(log.read(), "3", "{with_restart} {backup:?}");
         // Save in place, with a poll while the file is empty.
         if let Some(backup) = backup {
             fs::remove_file(log.sibling(backup)).expect("remove");
@@ -286,7 +286,7 @@ fn editor_save_yields_only_new_lines() {
         fs::write(&log.path, "1\n2").expect("write");
         assert_eq!(log.read(), "", "the save may still be in progress");
         fs::write(&log.path, "1\n2\n3\n4\n").expect("write");
-        assert_eq!(log.read(), "4", "{restarts} {backup:?}");
+        assert_eq!(log.read(), "4", "{with_restart} {backup:?}");
     }
 }
 
@@ -347,7 +347,7 @@ fn new_file_may_be_briefly_unreadable() {
     if File::open(&log.path).is_err() {
         // This part is skipped for root, which can read any file.
         assert_eq!(log.read(), "");
-        log.advance(SAVE_WAIT);
+        log.advance(SETTLE_TIME);
         assert!(log.follower.read(log.now).is_err());
     }
     fs::set_permissions(&log.path, fs::Permissions::from_mode(0o600)).expect("set permissions");
@@ -366,7 +366,7 @@ fn closing_frees_buffered_head() {
 
 #[test]
 fn rewritten_file_is_read_from_start() {
-    for restarts in [false, true] {
+    for with_restart in [false, true] {
         let mut log = LogFixture::new("1\n2\n3\n");
         assert_eq!(log.read(), "1 2 3");
         for text in ["a\nb\nc\n", "a\nx\ny\nz\n", "b\n"] {
@@ -374,18 +374,18 @@ fn rewritten_file_is_read_from_start() {
             // length is only detectable by its timestamp.
             log.wait_for_new_timestamp();
             fs::write(&log.path, text).expect("write");
-            if restarts {
+            if with_restart {
                 log.restart();
             }
             let first = log.read();
-            log.advance(SAVE_WAIT);
+            log.advance(SETTLE_TIME);
             let expected = text.trim_end().replace('\n', " ");
-            assert_eq!(format!("{first}{}", log.read()), expected, "{restarts}");
+            assert_eq!(format!("{first}{}", log.read()), expected, "{with_restart}");
             append(&log.sibling("new"), "n\n");
             log.rename("new", "app.log");
             let first = log.read();
-            log.advance(SAVE_WAIT);
-            assert_eq!(format!("{first}{}", log.read()), "n", "{restarts}");
+            log.advance(SETTLE_TIME);
+            assert_eq!(format!("{first}{}", log.read()), "n", "{with_restart}");
         }
     }
 }
@@ -393,7 +393,7 @@ fn rewritten_file_is_read_from_start() {
 #[test]
 fn unterminated_last_line_is_sent_after_timeout() {
     let timeout = Duration::from_secs(3);
-    for restarts in [false, true] {
+    for with_restart in [false, true] {
         let mut log = LogFixture::with(
             "1\n2",
             FollowOptions { incomplete_line_timeout: Some(timeout), ..FollowOptions::default() },
@@ -408,11 +408,11 @@ fn unterminated_last_line_is_sent_after_timeout() {
         assert_eq!(log.read(), "22");
         log.advance(timeout);
         assert_eq!(log.read(), "");
-        if restarts {
+        if with_restart {
             log.restart();
         }
         log.append("\n3\n");
-        assert_eq!(log.read(), "3", "the late terminator should not produce a line: {restarts}");
+        assert_eq!(log.read(), "3", "the late terminator should not produce a line: {with_restart}");
     }
 }
 
@@ -424,7 +424,8 @@ fn last_line_growing_between_stat_and_read_is_not_split() {
     log.append("1");
     let metadata = fs::metadata(&log.path).expect("file should exist");
     log.append("2");
-    assert!(log.follower.read_current(Some(&metadata), true, log.now).expect("read should succeed").is_empty());
+    let is_overdue = true;
+    assert!(log.follower.read_current(Some(&metadata), is_overdue, log.now).expect("read should succeed").is_empty());
     log.append("3\n");
     assert_eq!(log.read(), "123");
 }
@@ -432,18 +433,18 @@ fn last_line_growing_between_stat_and_read_is_not_split() {
 /// Excel's Macintosh CSV format terminates lines with `\r` alone.
 #[test]
 fn last_line_ending_in_cr_is_sent_immediately() {
-    for restarts in [false, true] {
+    for with_restart in [false, true] {
         let mut log = LogFixture::new("1\r2\r");
         assert_eq!(log.read(), "1 2");
-        if restarts {
+        if with_restart {
             log.restart();
         }
         log.append("\n3\r");
-        assert_eq!(log.read(), "3", "CR followed by LF is a single terminator: {restarts}");
+        assert_eq!(log.read(), "3", "CR followed by LF is a single terminator: {with_restart}");
         log.rename("app.log", "app.log.1");
         log.append("");
         append(&log.sibling("app.log.1"), "4\r");
-        assert_eq!(log.read(), "4", "{restarts}");
+        assert_eq!(log.read(), "4", "{with_restart}");
     }
 }
 
