@@ -13,14 +13,14 @@ use tokio::time::{Sleep, sleep};
 /// connection forever, and connections are limited (see [`Limits::connections`](super::Limits::connections)).
 pub(super) struct WriteDeadline {
     stream: TcpStream,
-    limit: Duration,
+    timeout: Duration,
     /// The timer that runs while a write is blocked.
     stall_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl WriteDeadline {
-    pub(super) fn new(stream: TcpStream, limit: Duration) -> Self {
-        WriteDeadline { stream, limit, stall_timer: None }
+    pub(super) fn new(stream: TcpStream, timeout: Duration) -> Self {
+        WriteDeadline { stream, timeout, stall_timer: None }
     }
 
     fn enforce_deadline<T>(&mut self, written: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
@@ -28,8 +28,8 @@ impl WriteDeadline {
             self.stall_timer = None;
             return written;
         }
-        let limit = self.limit;
-        ready!(self.stall_timer.get_or_insert_with(|| Box::pin(sleep(limit))).as_mut().poll(context));
+        let timeout = self.timeout;
+        ready!(self.stall_timer.get_or_insert_with(|| Box::pin(sleep(timeout))).as_mut().poll(context));
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client is not reading the response")))
     }
 }

@@ -43,9 +43,9 @@ fn symbolize(trace: &Backtrace) -> String {
     for _ in 0..2 {
         let (reply, receiver) = mpsc::channel();
         if submit((trace.clone(), reply))
-            && let Ok(names) = receiver.recv()
+            && let Ok(formatted) = receiver.recv()
         {
-            return names;
+            return formatted;
         }
     }
     "failed to resolve the backtrace symbols".into()
@@ -70,8 +70,8 @@ fn submit(request: ResolveRequest) -> bool {
 /// Formats the backtrace, or returns an explanation if the binary has no symbols.
 fn format_backtrace(trace: &Backtrace) -> String {
     // Check the first frame, which belongs to this binary. System libraries always have symbols.
-    let first = trace.frames().first().and_then(|call| call.symbols().first()?.name());
-    if first.is_some() { format!("{trace:?}") } else { NO_SYMBOLS.to_owned() }
+    let first_symbol = trace.frames().first().and_then(|frame| frame.symbols().first()?.name());
+    if first_symbol.is_some() { format!("{trace:?}") } else { NO_SYMBOLS.to_owned() }
 }
 
 fn run_resolver(incoming: Receiver<ResolveRequest>) {

@@ -20,15 +20,15 @@ pub struct ChainPlugin {
     pub name: String,
 }
 
-/// Returns the plugins in a connector's chain, using the worker's converters as defaults. Invalid transformation
-/// settings are skipped here and reported when the transformations are created.
-pub fn chain_plugins(connector: &Props, worker_default: [Option<&str>; 3]) -> Vec<ChainPlugin> {
+/// Returns the plugins in a connector's chain. `worker_converters` holds the default key, value and header converter.
+/// Invalid transformation settings are skipped here and reported when the transformations are created.
+pub fn chain_plugins(connector: &Props, worker_converters: [Option<&str>; 3]) -> Vec<ChainPlugin> {
     let converters = [
         ("key.converter", PluginCategory::Converter),
         ("value.converter", PluginCategory::Converter),
         ("header.converter", PluginCategory::HeaderConverter),
     ];
-    let converters = converters.into_iter().zip(worker_default).filter_map(|((setting, kind), worker_default)| {
+    let converters = converters.into_iter().zip(worker_converters).filter_map(|((setting, kind), worker_default)| {
         let name = connector.get(setting).map(String::as_str).or(worker_default)?;
         Some(ChainPlugin { setting: setting.to_owned(), kind, name: name.to_owned() })
     });

@@ -114,8 +114,8 @@ fn client_id_base(config: &WorkerConfig) -> String {
     }
 }
 
-/// Returns the connection settings that all of the worker's clients start from. The client id is removed, so that it
-/// does not cause unrelated clients to be shared.
+/// Returns the connection settings that all of the worker's clients start from. Clients with equal settings are shared,
+/// so the client id is removed: it would give unrelated clients the same settings.
 pub fn connection_settings(config: &WorkerConfig) -> Result<ClientSettings> {
     let mut settings = client_settings::client_settings(ClientKind::Admin, &config.client)?.settings;
     settings.remove("client.id");
@@ -145,7 +145,7 @@ pub fn target_cluster(deps: &Deps, connector: &Props) -> Result<TargetCluster> {
     check_policy(&deps.config, ClientKind::Producer, connector)?;
     let client = deps.config.client_props_of(ClientKind::Producer, connector);
     let mut settings = client_settings::client_settings(ClientKind::Admin, &client)?.settings;
-    // Remove the inherited client id, because it could cause unrelated clients to be shared.
+    // Remove the inherited client id, for the same reason as in `connection_settings`.
     settings.remove("client.id");
     let backend = deps.backend.other_cluster(&settings).unwrap_or_else(|| deps.backend.clone());
     Ok(TargetCluster { backend, client })
@@ -153,7 +153,7 @@ pub fn target_cluster(deps: &Deps, connector: &Props) -> Result<TargetCluster> {
 
 /// Returns the admin client for looking up and creating a connector's target topics.
 pub fn target_topic_admin(deps: &Deps, connector: &Props) -> Result<Arc<dyn TopicAdmin>> {
-    Ok(match topic_admin(&deps.config, connector)? {
+    Ok(match topic_admin_settings(&deps.config, connector)? {
         Some(settings) => target_cluster(deps, connector)?.backend.admin_with(&settings),
         None => deps.backend.admin(),
     })
@@ -162,13 +162,13 @@ pub fn target_topic_admin(deps: &Deps, connector: &Props) -> Result<Arc<dyn Topi
 /// Returns the settings for the admin client that creates a connector's target topics, or `None` to use the worker's.
 /// If only the producer's brokers are overridden, the admin client uses them too. Java would create the topics on the
 /// worker's brokers instead.
-fn topic_admin(config: &WorkerConfig, connector: &Props) -> Result<Option<ClientSettings>> {
+fn topic_admin_settings(config: &WorkerConfig, connector: &Props) -> Result<Option<ClientSettings>> {
     let mut resolved = connector_client_settings(config, ClientKind::Admin, connector)?;
     let mut admin_props = config.client_props_of(ClientKind::Admin, connector);
     let producer = config.client_props_of(ClientKind::Producer, connector);
-    let is_explicit = config.props.contains_key("admin.bootstrap.servers")
+    let has_admin_brokers = config.props.contains_key("admin.bootstrap.servers")
         || connector.contains_key("admin.override.bootstrap.servers");
-    if !is_explicit && producer.get("bootstrap.servers") != admin_props.get("bootstrap.servers") {
+    if !has_admin_brokers && producer.get("bootstrap.servers") != admin_props.get("bootstrap.servers") {
         admin_props = producer;
         admin_props.extend(with_prefix(connector, "admin.override."));
         resolved = client_settings::client_settings(ClientKind::Admin, &admin_props)?;
@@ -287,7 +287,7 @@ mod tests {
     fn topics_are_created_on_producer_cluster_by_default() {
         let config = worker(&[("client.id", "mine")]);
         let brokers = |config: &WorkerConfig, connector: &[(&str, &str)]| {
-            let settings = topic_admin(config, &props(connector)).unwrap();
+            let settings = topic_admin_settings(config, &props(connector)).unwrap();
             settings.map(|settings| settings["bootstrap.servers"].clone())
         };
         let (producer, admin) = ("producer.override.bootstrap.servers", "admin.override.bootstrap.servers");
@@ -303,7 +303,7 @@ mod tests {
         }
         assert_eq!(brokers(&worker(&[("producer.bootstrap.servers", "c:3")]), &[]).as_deref(), Some("c:3"));
         let strict = worker(&[("connector.client.config.override.policy", "None")]);
-        assert!(topic_admin(&strict, &props(&[(admin, "d:4")])).is_err());
+        assert!(topic_admin_settings(&strict, &props(&[(admin, "d:4")])).is_err());
     }
 
     #[test]
@@ -331,11 +331,11 @@ mod tests {
                 if settings.contains_key("bootstrap.servers") || !tried.insert(settings.clone()) {
                     continue;
                 }
-                let forbidden = match kind {
+                let error = match kind {
                     ClientKind::Producer => kafka.writer(&settings, 1).err(),
                     _ => kafka.shared_reader(&settings, Isolation::ReadUncommitted).err(),
                 };
-                assert!(forbidden.is_none(), "{kind:?} with {name}={number}: {forbidden:?}");
+                assert!(error.is_none(), "{kind:?} with {name}={number}: {error:?}");
             }
             assert!(tried.len() > 30, "{tried:?}");
         }

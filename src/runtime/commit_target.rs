@@ -16,7 +16,7 @@ pub enum CommitTarget {
     /// A source task. The offsets of acknowledged records are written to the offset topic without calling plugin code.
     /// The runner notifies the task afterwards.
     Source {
-        /// The task's in-flight records.
+        /// Sends the task's records, and tracks which offsets their acknowledgements make committable.
         delivery: Arc<Delivery>,
         /// The store that the offsets are written to.
         offsets: Arc<ConnectorOffsets>,

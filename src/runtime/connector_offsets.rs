@@ -41,7 +41,7 @@ pub fn offset_store(
     let open = move || {
         let (deps, cluster, topic) = (deps.clone(), cluster.clone(), topic.clone());
         let opened = async move {
-            let open = open_topic(&deps.config, &cluster, &topic);
+            let open = create_and_open(&deps.config, &cluster, &topic);
             deps.dedicated_offset_topics.get(&cluster.client, &topic, open).await
         };
         opened.boxed()
@@ -55,8 +55,8 @@ pub fn are_in_other_cluster(deps: &Deps, connector: &Props) -> bool {
     clients::writes_to_other_cluster(&deps.config, connector) && dedicated_topic(deps, connector).is_some()
 }
 
-/// Returns a source's own offset topic, or `None` if it uses the worker's. If a source needs a topic in another cluster
-/// but does not configure one, that topic gets the same name as the worker's.
+/// Returns a source's own offset topic, or `None` if it uses the worker's. An exactly-once source that writes to
+/// another cluster always has its own topic there. By default, that topic has the same name as the worker's.
 fn dedicated_topic(deps: &Deps, connector: &Props) -> Option<String> {
     let (config, worker_topic) = (&deps.config, &*deps.config.offset_storage.name);
     let is_other_cluster = clients::writes_to_other_cluster(config, connector);
@@ -69,15 +69,15 @@ fn dedicated_topic(deps: &Deps, connector: &Props) -> Option<String> {
     (!is_sink && !is_worker_topic).then(|| topic.to_owned())
 }
 
-/// Creates the topic with the settings of the worker's offset topic if it is missing, and reads it.
-async fn open_topic(
+/// Creates the topic with the settings of the worker's offset topic if it is missing, and opens it.
+async fn create_and_open(
     worker: &WorkerConfig,
     cluster: &TargetCluster,
     topic: &str,
 ) -> Result<TopicOffsetStore, OffsetError> {
     let wanted = internal_topic_spec(TopicPurpose::ConnectorOffset, topic, &worker.offset_storage);
     create_or_check(&*cluster.backend.admin(), &wanted).await?;
-    Ok(read(cluster, worker, topic).await?)
+    Ok(open_existing(cluster, worker, topic).await?)
 }
 
 /// Describes an internal topic according to the worker's settings. Unset values use the broker's defaults.
@@ -93,10 +93,10 @@ pub fn internal_topic_spec(purpose: TopicPurpose, name: &str, settings: &Storage
 
 /// Opens an existing offset topic with the given worker's client settings.
 pub async fn open(backend: Arc<dyn Backend>, worker: &WorkerConfig, topic: &str) -> Result<TopicOffsetStore, LogError> {
-    read(&TargetCluster { backend, client: worker.client.clone() }, worker, topic).await
+    open_existing(&TargetCluster { backend, client: worker.client.clone() }, worker, topic).await
 }
 
-async fn read(cluster: &TargetCluster, worker: &WorkerConfig, topic: &str) -> Result<TopicOffsetStore, LogError> {
+async fn open_existing(cluster: &TargetCluster, worker: &WorkerConfig, topic: &str) -> Result<TopicOffsetStore, LogError> {
     let client = |kind| {
         let settings = clients::internal_client_settings_for_cluster(&cluster.client, worker, kind);
         settings.map_err(|error| LogError::Unusable { topic: topic.into(), reason: error.to_string() })

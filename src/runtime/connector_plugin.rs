@@ -32,8 +32,8 @@ pub fn jar_implementation<'a>(registry: &'a Registry, plugin: &InstalledPlugin) 
     registry.installed().find(|other| other.java.is_some() && other.class == plugin.class)
 }
 
-/// Selects the version of a converter, transformation or predicate that runs in the worker process. Jars are never
-/// selected.
+/// Selects the requested version of a converter, transformation or predicate that runs in the worker process. Keeps
+/// `plugin` if that version is in a jar.
 pub fn choose_chain_plugin<'a>(
     registry: &'a Registry,
     plugin: &'a InstalledPlugin,

@@ -1,11 +1,11 @@
 //! Implements the connector runner, which starts a connector, fetches its task configurations, and then waits for
 //! requests from the connector or the user.
 //!
-//! The worker controls the runner with *directives*: run, pause, halt (the STOPPED target state), suspend (the worker
-//! has temporarily lost its permission to run anything) and stop.
+//! The worker controls the runner with *directives*: `Run`, `Pause`, `TargetStopped` (the user stopped the connector),
+//! `Suspend` (the worker has temporarily lost its permission to run anything) and `Stop` (the runner must exit).
 //!
-//! A connector that is paused or stopped by its target state is stopped and dropped, and a new instance is created on
-//! resume. Java reuses the instance, which is why Java connectors have to support a second `start`.
+//! On `Pause` and `TargetStopped`, the runner calls the connector's `stop` and drops the instance. It creates a new one
+//! on resume. Kafka Connect reuses the instance, which is why Java connectors have to support a second `start`.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ struct ConnectorRunner {
     first_instance: Option<Box<dyn Connector>>,
     config: PackedConfig,
     limit: TaskLimit,
-    runtime: Arc<ConnectorRequests>,
+    requests: Arc<ConnectorRequests>,
     control: Control,
 }
 
@@ -47,7 +47,7 @@ struct ConnectorRequests {
     /// The first error that the connector raised, which becomes its failure.
     raised_error: Mutex<Option<ConnectError>>,
     offsets: Arc<dyn OffsetStorageReader>,
-    /// The connector's current phase, through which missing input is reported in the status.
+    /// The connector's current phase. It also holds the stall reasons for the status, such as missing input.
     phase: Arc<PhaseCell>,
 }
 
@@ -102,12 +102,13 @@ pub fn prepare(
     let found = found.map_err(|error| Failure::from_message(Phase::Configure, error.to_string()))?;
     let selected = select(registry, found, config.settings(), default_converters(worker));
     selected.check(config.settings()).map_err(|error| Failure::new(Phase::Configure, &error))?;
-    let (plugin, loaded) = (selected.plugin.clone(), selected.log_choice(registry, config.settings()));
+    let plugin = selected.plugin.clone();
+    let plugin_status = selected.log_and_describe(registry, config.settings());
     let kill_handle = KillHandle::default();
     let first_instance = make(&plugin, &kill_handle)?;
     let blocking = panics::catch(|| first_instance.blocking()).map_err(|panic| panic.into_failure(Phase::Configure))?;
     let (wakeup, phase) = (Arc::<Notify>::default(), control.phase.clone());
-    let runtime =
+    let requests =
         Arc::new(ConnectorRequests { wakeup: wakeup.clone(), raised_error: Mutex::default(), offsets, phase });
     let has_jvm = plugin.java.is_some();
     let mut runner = ConnectorRunner {
@@ -116,7 +117,7 @@ pub fn prepare(
         first_instance: Some(first_instance),
         config: config.packed(),
         limit,
-        runtime,
+        requests,
         control,
     };
     Ok(PreparedRunner {
@@ -126,7 +127,7 @@ pub fn prepare(
         commit: None,
         registration: None,
         kill_handle: has_jvm.then_some(kill_handle),
-        plugin: loaded,
+        plugin: plugin_status,
     })
 }
 
@@ -158,7 +159,7 @@ impl ConnectorRunner {
         self.control.phase.enter(Phase::Stop);
         let stopped = connector.stop().await;
         self.control.phase.enter(Phase::Idle);
-        self.runtime.set_missing_input(None);
+        self.requests.set_missing_input(None);
         if let Err(error) = stopped {
             tracing::warn!(%error, "stop failed");
         }
@@ -167,19 +168,19 @@ impl ConnectorRunner {
 
     async fn start_and_serve(&mut self, connector: &mut dyn Connector) -> RunnerResult {
         self.control.phase.enter(Phase::Start);
-        let (context, config) = (ConnectorContext::new(self.runtime.clone()), self.config.unpacked());
+        let (context, config) = (ConnectorContext::new(self.requests.clone()), self.config.unpacked());
         let started = connector.start(context, config.into_settings()).await;
         started.map_err(|error| Failure::new(Phase::Start, &error))?;
         self.control.report(Report::Running);
         // Discard any pending reconfiguration request, because the task configurations generated next satisfy it.
-        let _ = self.runtime.wakeup.notified().now_or_never();
+        let _ = self.requests.wakeup.notified().now_or_never();
         self.generate_task_configs(connector).await?;
         loop {
             self.control.phase.enter(Phase::Idle);
             // The connector may have raised an error while starting.
             self.check_raised_error()?;
             tokio::select! {
-                _ = self.runtime.wakeup.notified() => {
+                _ = self.requests.wakeup.notified() => {
                     self.check_raised_error()?;
                     Box::pin(self.wait_while_suspended()).await;
                     if self.control.directive() != Directive::Run {
@@ -200,7 +201,7 @@ impl ConnectorRunner {
     }
 
     fn check_raised_error(&self) -> RunnerResult {
-        let raised_error = self.runtime.raised_error().take();
+        let raised_error = self.requests.raised_error().take();
         raised_error.map_or(Ok(()), |error| Err(Failure::new(Phase::Idle, &error)))
     }
 
@@ -311,7 +312,7 @@ mod tests {
     /// A connector that exposes its context and optionally raises an error on start.
     struct RaisingConnector {
         context: Arc<Mutex<Option<ConnectorContext>>>,
-        on_start: bool,
+        raises_on_start: bool,
     }
 
     #[async_trait]
@@ -320,7 +321,7 @@ mod tests {
             ConfigDef::new()
         }
         async fn start(&mut self, context: ConnectorContext, _: Props) -> connect_api::Result<()> {
-            if self.on_start {
+            if self.raises_on_start {
                 context.raise_error(ConnectError::fatal("broken"));
             }
             *self.context.lock() = Some(context);
@@ -338,16 +339,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn first_raised_error_fails_connector() {
-        for on_start in [true, false] {
+        for raises_on_start in [true, false] {
             let context = Arc::<Mutex<Option<ConnectorContext>>>::default();
             let shared = context.clone();
             let make = move || {
-                Ok(Box::new(RaisingConnector { context: shared.clone(), on_start }) as Box<dyn SourceConnector>)
+                Ok(Box::new(RaisingConnector { context: shared.clone(), raises_on_start }) as Box<dyn SourceConnector>)
             };
             let plugin = InstalledPlugin::source("FileStreamSource", make, "Task", || unreachable!());
             let (mut fixture, runner) = Fixture::with(Registry::built_in().with_installed([plugin]), Directive::Run);
             let runner = tokio::spawn(runner);
-            if !on_start {
+            if !raises_on_start {
                 assert_eq!(fixture.count_task_config_reports().await, 1);
                 let context = context.lock().take().unwrap();
                 context.raise_error(ConnectError::fatal("broken"));

@@ -27,7 +27,8 @@ const DLQ_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// bytes.
 const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 
-/// Builds the error handling and dead letter queue of a source task. Only skipped records go to the queue.
+/// Builds the error handling and dead letter queue of a source task. Only skipped records go to the queue, so there is
+/// no queue unless `errors.tolerance=all`.
 pub fn for_source(
     deps: &Deps,
     id: &ConnectorTaskId,
@@ -73,7 +74,8 @@ pub fn dead_letters_skipped_records(connector: &Props) -> bool {
 }
 
 fn source_queue(deps: &Deps, settings: DeadLetterSettings, connector: &Props) -> Result<SourceDeadLetterQueue> {
-    let converter = task_runner::converter(&deps.registry, JSON_CONVERTER, &Props::new(), false)?;
+    let is_key = false;
+    let converter = task_runner::converter(&deps.registry, JSON_CONVERTER, &Props::new(), is_key)?;
     Ok(SourceDeadLetterQueue::new(settings, clients::target_topic_admin(deps, connector)?, converter))
 }
 
@@ -154,6 +156,7 @@ fn classes(deps: &Deps, connector: &Props) -> StepClasses {
         };
     let mut names =
         chain_entries.iter().filter(|chain_plugin| chain_plugin.kind != PluginCategory::Predicate).map(qualified_name);
+    // `chain_plugins` lists the three converters first.
     let [key, value, header] = std::array::from_fn(|_| names.next().unwrap_or_default());
     StepClasses { key, value, header, transformations: names.collect() }
 }

@@ -1,11 +1,13 @@
 //! Sets up the transactions of exactly-once sources. Each task writes under its own transactional id, which is the same
 //! id that Java uses.
 //!
-//! The cluster decides which worker runs each task, as it does for other connectors. The transactional id adds fencing:
-//! a worker that keeps running a task after a takeover can no longer commit. A *task set* is one generation of a
-//! connector's tasks. Before the tasks of a new set start, one of them fences the ids of the previous set and records
-//! that in the config topic; see [`fencing`](connect_storage::fencing). If two tasks do this concurrently, one may
-//! fence a running task, which then restarts.
+//! The workers decide who runs each task, as they do for other connectors. The transactional id adds fencing: a worker
+//! that keeps running a task after a takeover can no longer commit.
+//!
+//! A *task set* is one generation of a connector's tasks. Before the tasks of a new set start, one of them fences the
+//! ids of the previous set and records that in the config topic; see [`fencing`](connect_storage::fencing). The sets
+//! use the same ids. If two tasks fence concurrently, the slower one may therefore fence a new task that is already
+//! running, which then restarts.
 //!
 //! A dead worker leaves transactions open, and acquiring an id blocks until the brokers have aborted its transaction.
 //! The worker that takes over a task therefore acquires and releases the id early, while it has to wait anyway for the
@@ -30,13 +32,13 @@ use connect_storage::fencing::FencingState;
 pub use producers::TaskSetRef;
 use producers::TransactionalProducers;
 
-/// How long each task waits for the preceding task to do the fencing. Fencing takes well under a second, plus a few
-/// milliseconds per previous task.
+/// How much longer task n + 1 waits than task n before it does the fencing itself. Task 0 does not wait. Fencing takes
+/// well under a second, plus a few milliseconds per task of the previous set.
 const FENCING_DELAY: Duration = Duration::from_secs(5);
 /// The additional wait for each task of the previous set.
 const FENCING_DELAY_PER_TASK: Duration = Duration::from_millis(50);
 
-/// Number of staggered delays. All further tasks use the longest delay.
+/// The task number at which the delay stops growing.
 const FENCING_DELAY_STEPS: u32 = 4;
 
 /// The number of threads that a task's producer uses with a small cluster: two internal ones, the coordinator's, and
@@ -128,16 +130,16 @@ pub async fn fence_previous_tasks(
 }
 
 /// Acquires and releases the id of a task that is about to start, which aborts any open transaction of the previous
-/// owner.
+/// holder.
 pub async fn fence_early(
     deps: &Deps,
     id: &ConnectorTaskId,
     props: &Props,
     set: TaskSetRef,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<(), InitTransactionsError> {
     let producers = producers_for(deps, &id.connector, props, set)?;
-    producers.fence_early(id.task, limit).await
+    producers.fence_early(id.task, timeout).await
 }
 
 fn producers_for(
@@ -210,15 +212,15 @@ mod tests {
     #[test]
     fn boundary_follows_connector_settings() {
         let interval = |ms| TransactionBoundary::Interval(Duration::from_millis(ms));
-        for (word, ms, expected) in [
+        for (setting, ms, expected) in [
             ("", "", TransactionBoundary::Poll),
             ("poll", "250", TransactionBoundary::Poll),
             ("connector", "250", TransactionBoundary::Task),
             ("Interval", "", interval(60_000)),
             ("interval", " 250 ", interval(250)),
         ] {
-            let found = boundary(&worker(), &props([(BOUNDARY, word), (INTERVAL_MS, ms)]));
-            assert_eq!(found.unwrap(), expected, "{word} {ms}");
+            let found = boundary(&worker(), &props([(BOUNDARY, setting), (INTERVAL_MS, ms)]));
+            assert_eq!(found.unwrap(), expected, "{setting} {ms}");
         }
         assert!(boundary(&worker(), &props([(BOUNDARY, "interval"), (INTERVAL_MS, "soon")])).is_err());
     }

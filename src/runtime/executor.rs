@@ -33,8 +33,8 @@ use connect_storage::status_records::UnitId;
 /// does not declare itself as blocking. Beyond that, the runtime has to start replacement threads.
 const SPARE_THREADS: usize = 4;
 
-/// Number of runtime threads kept free for timers and other runners. A runner uses one of these threads only through
-/// `block_in_place`, which starts a replacement thread.
+/// Number of runtime threads that hung runners must never use up, so that timers and other runners keep going. A runner
+/// is polled on one of these threads only through `block_in_place`, which starts a replacement thread.
 const FREE_THREADS: usize = 2;
 
 /// The hang timeout: if no poll returns for this long, all runners being polled are considered hung. This is longer
@@ -43,7 +43,7 @@ const FREE_THREADS: usize = 2;
 const HANG_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// How often to check for a free poll slot while waiting.
-const SLOT_POLL_INTERVAL: Duration = Duration::from_micros(250);
+const POLL_SLOT_CHECK_INTERVAL: Duration = Duration::from_micros(250);
 
 fn worker_threads() -> usize {
     thread::available_parallelism().map_or(1, usize::from) + SPARE_THREADS
@@ -60,13 +60,14 @@ pub fn plugin_tokio_runtime() -> std::io::Result<Runtime> {
 /// Limits how many runners are polled concurrently. The limit is the number of threads that are not kept free, plus the
 /// number of hung runners.
 struct PollSlots {
-    count: usize,
+    /// Number of threads that are not kept free.
+    base_slots: usize,
     /// Number of runners currently being polled. This includes runners that are blocked in plugin code, possibly
     /// forever.
     polling: AtomicUsize,
     /// Number of those runners that are considered hung. Each one adds a poll slot. A runner in such a slot uses
     /// `block_in_place`, so that tokio starts a replacement thread.
-    hanging: AtomicUsize,
+    hung: AtomicUsize,
     /// Total number of polls that have returned.
     returns: AtomicUsize,
     /// The runners that have exhausted their coop budget since the last [`PluginExecutor::rescue_stuck_runners`]. Tokio
@@ -101,9 +102,9 @@ impl HangDetector {
 }
 
 impl PollSlots {
-    fn new(count: usize) -> Self {
-        let [polling, hanging, returns] = [(); 3].map(|()| AtomicUsize::new(0));
-        PollSlots { count, polling, hanging, returns, deferred: Mutex::default() }
+    fn new(base_slots: usize) -> Self {
+        let [polling, hung, returns] = [(); 3].map(|()| AtomicUsize::new(0));
+        PollSlots { base_slots, polling, hung, returns, deferred: Mutex::default() }
     }
 
     fn deferred(&self) -> MutexGuard<'_, HashMap<RunnerId, Waker>> {
@@ -112,23 +113,23 @@ impl PollSlots {
 
     /// Acquires a slot if one is free. It must be released with [`PollSlots::leave`].
     fn try_enter(&self) -> Option<PollMode> {
-        let slots = self.count + self.hanging.load(Ordering::Acquire);
+        let slots = self.base_slots + self.hung.load(Ordering::Acquire);
         let one_more = |polling| (polling < slots).then_some(polling + 1);
         let before = self.polling.fetch_update(Ordering::AcqRel, Ordering::Acquire, one_more).ok()?;
-        Some(if before < self.count { PollMode::Direct } else { PollMode::BlockInPlace })
+        Some(if before < self.base_slots { PollMode::Direct } else { PollMode::BlockInPlace })
     }
 
     /// Acquires a slot, blocking until one is free.
     fn enter(&self) -> PollMode {
-        if let Some(slot) = self.try_enter() {
-            return slot;
+        if let Some(mode) = self.try_enter() {
+            return mode;
         }
         let returns = || self.returns.load(Ordering::Acquire);
         let mut detector = HangDetector { since: Instant::now(), returns: returns() };
         loop {
-            thread::sleep(SLOT_POLL_INTERVAL);
-            if let Some(slot) = self.try_enter() {
-                return slot;
+            thread::sleep(POLL_SLOT_CHECK_INTERVAL);
+            if let Some(mode) = self.try_enter() {
+                return mode;
             }
             if detector.is_hung(Instant::now(), returns()) {
                 self.mark_all_hung();
@@ -139,15 +140,16 @@ impl PollSlots {
     /// Marks all runners being polled as hung, and adds extra slots if many are, because more hangs are then likely.
     fn mark_all_hung(&self) {
         let polling = self.polling.load(Ordering::Acquire);
+        let extra_slots = polling.saturating_sub(self.base_slots) / 2;
         // `fetch_max` counts the same runners only once, however many threads are waiting.
-        self.hanging.fetch_max(polling.max(self.count) + polling.saturating_sub(self.count) / 2, Ordering::AcqRel);
+        self.hung.fetch_max(polling.max(self.base_slots) + extra_slots, Ordering::AcqRel);
     }
 
     fn leave(&self) {
         self.returns.fetch_add(1, Ordering::AcqRel);
         let polling = self.polling.fetch_sub(1, Ordering::AcqRel) - 1;
-        if self.hanging.load(Ordering::Acquire) > polling {
-            self.hanging.fetch_min(polling, Ordering::AcqRel);
+        if self.hung.load(Ordering::Acquire) > polling {
+            self.hung.fetch_min(polling, Ordering::AcqRel);
         }
     }
 }
@@ -159,7 +161,7 @@ pub const CALLS_MAX: usize = 32;
 const CALLS_WAITING_MAX: usize = 1024;
 
 /// How long a call may wait for a slot. Together with the validation timeout, this stays below the request timeout.
-const SLOT_TIMEOUT: Duration = Duration::from_secs(20);
+const CALL_SLOT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Slots for plugin calls, granted in FIFO order.
 struct CallSlots {
@@ -179,7 +181,7 @@ impl CallSlots {
             return Ok(slot);
         }
         let _waiting = self.waiting.try_acquire().map_err(|_| CallError::Busy)?;
-        match tokio::time::timeout(SLOT_TIMEOUT, self.free.clone().acquire_owned()).await {
+        match tokio::time::timeout(CALL_SLOT_TIMEOUT, self.free.clone().acquire_owned()).await {
             Ok(Ok(slot)) => Ok(slot),
             _ => Err(CallError::Busy),
         }
@@ -192,7 +194,7 @@ pub struct PluginExecutor {
     runtime: Handle,
     /// Slots for plugin calls outside of runners.
     calls: Arc<CallSlots>,
-    threads: Arc<PollSlots>,
+    poll_slots: Arc<PollSlots>,
     pub(crate) thread_budget: thread_budget::ThreadBudget,
     zombies: Zombies,
 }
@@ -204,7 +206,7 @@ impl PluginExecutor {
             runtime,
             zombies: Zombies::new(metrics),
             calls: Arc::new(CallSlots::new()),
-            threads: Arc::new(PollSlots::new(worker_threads() - FREE_THREADS)),
+            poll_slots: Arc::new(PollSlots::new(worker_threads() - FREE_THREADS)),
             thread_budget: Default::default(),
         }
     }
@@ -218,9 +220,9 @@ impl PluginExecutor {
     /// thread. Also wakes another thread to drive the timers, in case the hung thread was driving them. The worker
     /// calls this periodically.
     pub fn rescue_stuck_runners(&self) {
-        let deferred = std::mem::take(&mut *self.threads.deferred());
+        let deferred = std::mem::take(&mut *self.poll_slots.deferred());
         deferred.into_values().for_each(Waker::wake);
-        if self.threads.polling.load(Ordering::Acquire) > 0 {
+        if self.poll_slots.polling.load(Ordering::Acquire) > 0 {
             // The thread that wakes up for this empty task then takes over the timer driver.
             drop(self.runtime.spawn(async {}));
         }
@@ -232,8 +234,8 @@ impl PluginExecutor {
     }
 
     /// Calls plugin code outside of a runner, on a thread that may block. The call waits while [`CALLS_MAX`] others are
-    /// running, and `limit` starts once it has a slot. A call that times out is abandoned, and keeps its thread and
-    /// slot until it returns.
+    /// running. The timeout `limit` starts once the call has a slot. A call that times out is abandoned, and keeps its
+    /// thread and slot until it returns.
     pub async fn call<T: Send + 'static>(
         &self,
         unit: UnitId,
@@ -278,7 +280,7 @@ pub enum CallError {
 /// and further runners are polled with `block_in_place`.
 struct HangTolerant<F> {
     runner: F,
-    threads: Arc<PollSlots>,
+    poll_slots: Arc<PollSlots>,
     usage: Arc<ThreadUsage>,
     runtime: Handle,
     /// The latest waker from the runtime, and the wrapper built from it.
@@ -317,11 +319,14 @@ type RunnerId = usize;
 
 /// A waker that lets other threads steal the woken runner if its own thread might never poll it.
 ///
-/// A task woken by a runtime thread goes into that thread's LIFO slot, from which other threads cannot steal. Spawning
-/// another task displaces it. If the thread is polling a runner, that poll may never return, so the woken runner is
-/// displaced immediately. Otherwise a timer or I/O caused the wakeup, and the runner is polled next on the same thread;
-/// it is only displaced if another runner is polled first. Displacing it unconditionally would wake another thread for
-/// every record, which took most of the CPU time of a slow source.
+/// A tokio task woken by a runtime thread goes into that thread's LIFO slot, from which other threads cannot steal.
+/// Spawning another tokio task displaces it. There are two cases:
+///
+/// - The thread is polling a runner. That poll may never return, so the woken runner is displaced immediately.
+/// - A timer or I/O caused the wakeup. The woken runner is normally polled next on the same thread, so it is displaced
+///   only if another runner is polled first.
+///
+/// Always displacing it would wake another thread for every record, which took most of the CPU time of a slow source.
 struct StealableWaker {
     waker: Waker,
     runner: RunnerId,
@@ -403,15 +408,15 @@ impl<F: Future + Unpin> Future for HangTolerant<F> {
             flush_lifo_slot(&self.runtime);
         }
         IS_POLLING.set(true);
-        let poll = match self.threads.enter() {
+        let poll = match self.poll_slots.enter() {
             PollMode::Direct => Pin::new(&mut self.runner).poll(&mut context),
             PollMode::BlockInPlace => block_in_place(|| Pin::new(&mut self.runner).poll(&mut context)),
         };
         IS_POLLING.set(false);
         if poll.is_pending() && !coop::has_budget_remaining() {
-            self.threads.deferred().insert(self.id(), waker);
+            self.poll_slots.deferred().insert(self.id(), waker);
         }
-        self.threads.leave();
+        self.poll_slots.leave();
         poll
     }
 }
@@ -439,7 +444,8 @@ impl RunnerHandle {
     }
 }
 
-/// Starts `future` as a runner. `on_exit` is called once, on the runner's thread, unless the runner is abandoned.
+/// Starts `future` as a runner. If it is `blocking`, it gets its own thread, called `name`. `on_exit` is called once,
+/// on the runner's thread, unless the runner is abandoned.
 pub fn start(
     executor: &PluginExecutor,
     blocking: bool,
@@ -451,16 +457,16 @@ pub fn start(
     let span = tracing::Span::current();
     let (usage, zombies) = (Arc::<ThreadUsage>::default(), executor.zombies.clone());
     let guarded = async move {
-        let end = match Caught(Box::pin(future)).await {
-            Ok(end) => end,
+        let result = match Caught(Box::pin(future)).await {
+            Ok(result) => result,
             Err(panic) => Err(panic_failure(panic, &phase)),
         };
-        on_exit(end);
+        on_exit(result);
     };
     if !blocking {
         let wrapped = HangTolerant {
             runner: Box::pin(guarded.instrument(span)),
-            threads: executor.threads.clone(),
+            poll_slots: executor.poll_slots.clone(),
             usage: usage.clone(),
             runtime: executor.runtime.clone(),
             wakers: None,
@@ -533,8 +539,8 @@ mod tests {
                 thread::yield_now();
             }
         }
-        let named = executor.zombies.oldest(1);
-        assert_eq!((&named[0].unit, named[0].phase), (&unit(), Phase::Validate));
+        let oldest = executor.zombies.oldest(1);
+        assert_eq!((&oldest[0].unit, oldest[0].phase), (&unit(), Phase::Validate));
         let one_more =
             async { tokio::time::timeout(Duration::from_millis(1), executor.call(unit(), long, || 7)).await };
         assert!(runtime.block_on(one_more).is_err(), "the call must wait for a slot");
@@ -586,34 +592,34 @@ mod tests {
         };
         let (waited, ()) = future::join(waits, one_more).await;
         assert!(waited.iter().all(|slot| matches!(slot, Err(CallError::Busy))));
-        assert_eq!(started_at.elapsed(), SLOT_TIMEOUT);
+        assert_eq!(started_at.elapsed(), CALL_SLOT_TIMEOUT);
         drop(taken);
         assert!(slots.acquire().await.is_ok());
     }
 
     #[test]
     fn threads_are_replaced_only_if_no_poll_returns() {
-        let threads = PollSlots::new(2);
-        assert_eq!([(); 3].map(|()| threads.try_enter()), [Some(PollMode::Direct), Some(PollMode::Direct), None]);
-        assert_eq!(threads.enter(), PollMode::BlockInPlace, "both runners hang");
+        let poll_slots = PollSlots::new(2);
+        assert_eq!([(); 3].map(|()| poll_slots.try_enter()), [Some(PollMode::Direct), Some(PollMode::Direct), None]);
+        assert_eq!(poll_slots.enter(), PollMode::BlockInPlace, "both runners hang");
         assert_eq!(
-            [(); 2].map(|()| threads.try_enter()),
+            [(); 2].map(|()| poll_slots.try_enter()),
             [Some(PollMode::BlockInPlace), None],
             "only two extra slots are added"
         );
-        assert_eq!(threads.enter(), PollMode::BlockInPlace, "the extra runners hang too");
+        assert_eq!(poll_slots.enter(), PollMode::BlockInPlace, "the extra runners hang too");
         for _ in 0..4 {
-            threads.leave();
+            poll_slots.leave();
         }
         assert_eq!(
-            [(); 3].map(|()| threads.try_enter()),
+            [(); 3].map(|()| poll_slots.try_enter()),
             [Some(PollMode::Direct), Some(PollMode::BlockInPlace), None],
             "one runner is still hung"
         );
         for _ in 0..3 {
-            threads.leave();
+            poll_slots.leave();
         }
-        assert_eq!([(); 3].map(|()| threads.try_enter()), [Some(PollMode::Direct), Some(PollMode::Direct), None]);
+        assert_eq!([(); 3].map(|()| poll_slots.try_enter()), [Some(PollMode::Direct), Some(PollMode::Direct), None]);
     }
 
     #[test]
@@ -623,6 +629,7 @@ mod tests {
         for step in 1..20 {
             assert!(!detector.is_hung(started_at + HANG_TIMEOUT / 2 * step, 7 + step as usize));
         }
+        // The count of returned polls stays at its last value from here on.
         assert!(!detector.is_hung(started_at + HANG_TIMEOUT / 2 * 20, 26));
         assert!(detector.is_hung(started_at + HANG_TIMEOUT / 2 * 21, 26));
     }
@@ -633,11 +640,11 @@ mod tests {
         let runtime = plugin_tokio_runtime().unwrap();
         let executor = PluginExecutor::new(runtime.handle().clone(), Metrics::new());
         for blocking in [false, true] {
-            let (ends, ended) = mpsc::channel();
+            let (result_sender, ended) = mpsc::channel();
             let phase = Arc::<PhaseCell>::default();
             phase.enter(Phase::Put);
             let panics = Box::pin(async { panic!("on purpose") });
-            super::start(&executor, blocking, "pump", phase, panics, move |end| ends.send(end).unwrap()).unwrap();
+            super::start(&executor, blocking, "pump", phase, panics, move |end| result_sender.send(end).unwrap()).unwrap();
             let end: RunnerResult = ended.recv_timeout(Duration::from_secs(20)).expect("the runner reports its end");
             let failure = end.unwrap_err();
             assert_eq!(failure.phase, Phase::Put);
@@ -657,16 +664,16 @@ mod tests {
         for _ in 0..50 {
             start(Box::pin(async { hang() }), Box::new(|_| unreachable!("the runner hangs")));
         }
-        let (ends, ended) = mpsc::channel();
+        let (result_sender, ended) = mpsc::channel();
         for _ in 0..50 {
-            let ends = ends.clone();
+            let result_sender = result_sender.clone();
             let waits = async {
                 // Timers must keep working too.
                 let waited = tokio::time::timeout(Duration::from_millis(1), std::future::pending::<()>()).await;
                 assert!(waited.is_err());
                 Ok(())
             };
-            start(Box::pin(waits), Box::new(move |end| ends.send(end).unwrap()));
+            start(Box::pin(waits), Box::new(move |end| result_sender.send(end).unwrap()));
         }
         for _ in 0..50 {
             assert_eq!(ended.recv_timeout(Duration::from_secs(20)), Ok(Ok(())));
@@ -694,9 +701,9 @@ mod tests {
     fn woken_runner_is_not_blocked_by_runner_polled_first() {
         for _ in 0..10 {
             wake_and_hang(|executor, wakes| {
-                let (threads, runtime) = (executor.threads.clone(), executor.runtime.clone());
+                let (poll_slots, runtime) = (executor.poll_slots.clone(), executor.runtime.clone());
                 let runner = Box::pin(async { hang() });
-                let hangs = HangTolerant { runner, threads, usage: Arc::default(), runtime, wakers: None };
+                let hangs = HangTolerant { runner, poll_slots, usage: Arc::default(), runtime, wakers: None };
                 executor.runtime.spawn(async move {
                     wakes.notify_one();
                     drop(hangs.await);
@@ -733,10 +740,10 @@ mod tests {
     ) {
         let runtime = plugin_tokio_runtime().unwrap();
         let executor = PluginExecutor::new(runtime.handle().clone(), Metrics::new());
-        let (ends, ended) = mpsc::channel();
+        let (result_sender, ended) = mpsc::channel();
         super::start(&executor, false, "pump", Arc::default(), neighbour, |_| {}).unwrap();
         let runner = runner(executor.clone()).map(Ok);
-        super::start(&executor, false, "pump", Arc::default(), runner, move |end| ends.send(end).unwrap()).unwrap();
+        super::start(&executor, false, "pump", Arc::default(), runner, move |end| result_sender.send(end).unwrap()).unwrap();
         let end = (0..200).find_map(|_| {
             executor.rescue_stuck_runners();
             ended.recv_timeout(Duration::from_millis(100)).ok()
@@ -757,7 +764,7 @@ mod tests {
         let executor = PluginExecutor::new(runtime.handle().clone(), Metrics::new());
         let wakes = Arc::new(tokio::sync::Notify::new());
         let woken = wakes.clone();
-        let (ends, ended) = mpsc::channel();
+        let (result_sender, ended) = mpsc::channel();
         let (waits, waiting) = mpsc::channel();
         let waiter = Box::pin(async move {
             let mut notified = std::pin::pin!(woken.notified());
@@ -766,7 +773,7 @@ mod tests {
             notified.await;
             Ok(())
         });
-        super::start(&executor, false, "pump", Arc::default(), waiter, move |end| ends.send(end).unwrap()).unwrap();
+        super::start(&executor, false, "pump", Arc::default(), waiter, move |end| result_sender.send(end).unwrap()).unwrap();
         waiting.recv_timeout(Duration::from_secs(20)).unwrap();
         start(&executor, wakes);
         let end = ended.recv_timeout(Duration::from_secs(20));

@@ -17,7 +17,8 @@ use connect_config::connector::JAVA_SETTINGS;
 use connect_pipeline::{ChainStep, RejectedRecord, RemoteChain, RemoteError};
 use connect_rest_model::ConnectorTaskId;
 
-/// Creates the JVM chain for a task, and the kill handle for its JVM. Errors name the offending setting.
+/// Creates the JVM chain for a task of the connector class `class`, and the kill handle for its JVM. Errors name the
+/// offending setting.
 pub fn for_task(
     id: &ConnectorTaskId,
     class: &str,
@@ -83,8 +84,8 @@ impl JvmChain {
             ChainPart::Key => ChainStep::Converter("key"),
             ChainPart::Value => ChainStep::Converter("value"),
             ChainPart::Header => ChainStep::Converter("header"),
-            ChainPart::Transformation(number) => {
-                ChainStep::Transformation(number, self.aliases.get(number).cloned().unwrap_or_default())
+            ChainPart::Transformation(position) => {
+                ChainStep::Transformation(position, self.aliases.get(position).cloned().unwrap_or_default())
             }
         };
         RemoteError::Rejected(Box::new(RejectedRecord { index, step, error, record }))
@@ -158,19 +159,19 @@ mod tests {
         let chain = |settings: &[(&str, &str)]| {
             let connector = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
             let id = ConnectorTaskId { connector: "orders".to_owned(), task: 0 };
-            let in_java = select_chain(&registry, &connector, default_converters(&worker));
-            let chain = in_java.map(|in_java| for_task(&id, "a.Source", &connector, &in_java, &registry, &worker));
+            let jvm_choice = select_chain(&registry, &connector, default_converters(&worker));
+            let chain = jvm_choice.map(|jvm_choice| for_task(&id, "a.Source", &connector, &jvm_choice, &registry, &worker));
             chain.transpose().map(|chain| chain.is_some())
         };
         let own = [("transforms", "t"), ("transforms.t.type", "Own")];
         let mask = [("transforms", "t"), ("transforms.t.type", "Mask")];
-        let old = [("predicates", "p"), ("predicates.p.type", "IsOld"), ("transforms.t.predicate", "p")];
+        let is_old = [("predicates", "p"), ("predicates.p.type", "IsOld"), ("transforms.t.predicate", "p")];
         assert!(!chain(&[]).unwrap() && !chain(&own).unwrap(), "no plugin exists only in a jar");
         assert!(chain(&[("value.converter", "Thrift")]).unwrap());
-        assert!(chain(&[&mask[..], &old].concat()).unwrap());
+        assert!(chain(&[&mask[..], &is_old].concat()).unwrap());
         for (settings, expected_parts) in [
             (&[&own[..], &[("value.converter", "Thrift")]].concat(), ["transforms.t.type: my.Own", "value.converter"]),
-            (&[&own[..], &old].concat(), ["transforms.t.type: my.Own", "predicates.p.type"]),
+            (&[&own[..], &is_old].concat(), ["transforms.t.type: my.Own", "predicates.p.type"]),
         ] {
             let error = chain(settings).unwrap_err();
             assert!(expected_parts.iter().all(|part| error.message().contains(part)), "{error}");

@@ -96,7 +96,8 @@ impl JavaTask {
         Chain::Remote(java_chain::remote(JavaChain::for_java_task(&self.shared_task), &self.chain))
     }
 
-    /// Returns the fast path for writing to a sink task whose chain runs inside the task.
+    /// Returns a `put` that passes the fetched bytes straight to the JVM. This fast path exists only if the chain runs
+    /// inside the task.
     pub fn packed_put(&self) -> Option<Arc<dyn PackedPut>> {
         let (shared_task, buffer) = (self.shared_task.clone(), self.buffer.clone());
         (!self.is_chain_separate).then(|| Arc::new(JvmPackedPut { shared_task, buffer }) as _)

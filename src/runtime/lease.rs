@@ -17,7 +17,8 @@ pub fn now() -> Millis {
     Millis(time.tv_sec as u64 * 1000 + time.tv_nsec as u64 / 1_000_000)
 }
 
-/// The lease expiry for all units of one status partition. The herder renews it once for all of them.
+/// The lease expiry of all units whose records are in the same partition of the status topic. The herder renews it once
+/// for all of them.
 #[derive(Debug, Clone, Default)]
 pub struct PartitionLease(Arc<AtomicU64>);
 
@@ -74,11 +75,11 @@ mod tests {
         let partition = PartitionLease::default();
         let (one, other) = (partition.unit_lease(), partition.unit_lease());
         assert!(!one.is_valid() && !other.is_valid());
-        let far = Some(now().plus(60_000));
-        partition.set(far);
+        let in_a_minute = Some(now().plus(60_000));
+        partition.set(in_a_minute);
         assert!(one.is_valid() && other.is_valid());
         one.clone().revoke();
-        partition.set(far);
+        partition.set(in_a_minute);
         assert!(!one.is_valid() && other.is_valid());
         partition.set(None);
         assert!(!other.is_valid());

@@ -40,8 +40,8 @@ thread_local! {
 }
 
 /// Installs a hook that saves the message, location and backtrace of a panic for [`catch`] on the same thread. Panics
-/// outside of [`catch`], such as on a plugin's own threads, go to the previous hook. If the message contains a secret,
-/// a redacted line is printed instead. Repeated calls have no effect.
+/// outside of [`catch`], such as on a plugin's own threads, go to the previous hook. If such a panic's message contains
+/// a secret, a redacted line is printed instead. Repeated calls have no effect.
 pub fn install_panic_hook() {
     static INSTALLED: Once = Once::new();
     INSTALLED.call_once(|| {

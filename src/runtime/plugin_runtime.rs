@@ -101,7 +101,7 @@ pub fn select<'a>(
     PluginSelection { plugin, rejection: None, java_chain: select_chain(registry, props, defaults) }
 }
 
-/// Decides whether the chain of a built-in connector runs in a JVM.
+/// Decides whether the chain of a built-in connector runs in a JVM. Returns `None` if it runs in the worker.
 pub fn select_chain<'a>(
     registry: &'a Registry,
     props: &Props,
@@ -163,15 +163,16 @@ fn plugin_settings(
     [key, value, header]: DefaultConverters<'_>,
 ) -> Option<Props> {
     if props.contains_key(&chain_plugin.setting) {
-        let alias = chain_plugin.setting.strip_suffix(".type").unwrap_or(&chain_plugin.setting);
-        return Some(with_prefix(props, &format!("{alias}.")));
+        let prefix = chain_plugin.setting.strip_suffix(".type").unwrap_or(&chain_plugin.setting);
+        return Some(with_prefix(props, &format!("{prefix}.")));
     }
     let default = match chain_plugin.setting.as_str() {
         "key.converter" => key,
         "value.converter" => value,
         _ => header,
     };
-    default?.1.cloned()
+    let (_class, settings) = default?;
+    settings.cloned()
 }
 
 impl PluginSelection<'_> {
@@ -210,9 +211,9 @@ impl PluginSelection<'_> {
         )))
     }
 
-    /// Logs the choice and returns it for the status. A worker without Java plugins has no choice to report, and its
-    /// statuses keep exactly the fields of Kafka Connect unless `plugin.runtime` is set.
-    pub fn log_choice(&self, registry: &Registry, props: &Props) -> Option<LoadedPlugin> {
+    /// Logs the selection and describes it for the status. Returns `None` if the worker has no Java plugins and
+    /// `plugin.runtime` is not set. There is no choice to report then, so the status has only Kafka Connect's fields.
+    pub fn log_and_describe(&self, registry: &Registry, props: &Props) -> Option<LoadedPlugin> {
         if registry.java().is_none() && registry.runtime == PluginRuntime::Auto && !props.contains_key(PLUGIN_RUNTIME) {
             return None;
         }

@@ -48,14 +48,14 @@ fn resolve_spec(spec: UnitSpec, providers: &Providers) -> Result<UnitSpec> {
         UnitSpec::Connector { name, config } => {
             UnitSpec::Connector { name, config: providers.resolve(config.settings())? }
         }
-        UnitSpec::Task { id, props, connector_props, task_count, topics, sharing, set } => UnitSpec::Task {
+        UnitSpec::Task { id, props, connector_props, task_count, topics, sharing, task_set } => UnitSpec::Task {
             connector_props: providers.resolve(&connector_props)?.into_settings(),
             props: providers.resolve(&props)?.into_settings(),
             id,
             task_count,
             topics,
             sharing,
-            set,
+            task_set,
         },
     })
 }

@@ -9,9 +9,9 @@ use connect_config::client_settings::ClientKind;
 use connect_storage::ClusterState;
 use connect_storage::records::non_null_settings;
 
-/// Returns a sink's consumer group: `connect-<name>`, unless the connector or worker overrides it. The `name` in
-/// `settings` is ignored if it differs from `connector`. It can differ because Java workers let a PATCH request change
-/// that setting to any value.
+/// Returns a sink's consumer group: `connect-<connector>`, unless the connector or worker overrides it. The `name`
+/// setting contributes only its surrounding whitespace. It cannot be trusted otherwise, because Java workers let a
+/// PATCH request change it to any value.
 pub fn consumer_group(worker: &WorkerConfig, connector: &str, settings: &Props) -> String {
     let configured_group = worker.client_props_of(ClientKind::Consumer, settings).remove("group.id");
     // As in Java, whitespace around the name in a standalone properties file is part of the group id.

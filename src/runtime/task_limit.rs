@@ -1,8 +1,8 @@
 //! Limits a connector's task count to `tasks.max`. `tasks.max.enforce` decides whether a plugin that generates more
 //! tasks fails (KIP-1004).
 //!
-//! Validation rejects a `tasks.max` above the worker's own limit, but a stored configuration may still have one. The
-//! worker then requests one task more than its limit, so a connector that needs only a few tasks keeps running.
+//! Validation rejects a `tasks.max` above the worker's own limit, but a stored configuration may still have one. Such a
+//! connector fails only if its plugin really generates more tasks than that limit.
 
 use connect_api::{ConnectError, Props, Result};
 use connect_config::connector::{
@@ -85,7 +85,7 @@ impl TaskLimit {
 fn tasks_max(connector: &Props) -> Result<usize> {
     let Some(text) = connector.get("tasks.max") else { return Ok(1) };
     match text.trim().parse::<i32>() {
-        Ok(number @ 1..) => Ok(number.unsigned_abs() as usize),
+        Ok(max @ 1..) => Ok(max.unsigned_abs() as usize),
         _ => Err(ConnectError::config(format!("tasks.max is {text:?}; it must be an integer of at least 1"))),
     }
 }

@@ -65,21 +65,24 @@ pub struct TaskInputs {
     pub topics: TopicTracker,
     /// For a sink, finds other connectors that commit to the same consumer group.
     pub sharing: GroupSharing,
-    pub set: Option<TaskSetRef>,
+    /// The generation of tasks that this task belongs to. An exactly-once source cannot start without it.
+    pub task_set: Option<TaskSetRef>,
 }
 
 /// Returns the task configurations as stored in the config topic: the generated ones plus the task class and, for
 /// sinks, the topics (Java: `AbstractHerder`/`Worker.connectorTaskConfigs`).
 pub fn task_configs(registry: &Registry, connector: &Props, configs: &[Props]) -> Vec<RawConfig> {
     let plugin = connector_plugin::find(registry, connector).ok();
-    // A Java connector reports its task class itself, because the class may depend on its settings.
+    // Only built-in connectors need their task class added. A connector from a jar puts it into the task configurations
+    // itself, because the class may depend on its settings.
     let task_class = plugin.filter(|plugin| plugin.java.is_none()).and_then(|plugin| plugin.task_class.as_deref());
-    // A jar that runs in place of a built-in class reports its task class too. A `task.class` equal to the one in the
-    // connector configuration was merely copied from the user, so it does not indicate a jar.
+    // Even if `find` returns a built-in connector, the worker may have fallen back to the same class in a jar.
     let may_be_jar = plugin.is_some_and(|plugin| connector_plugin::jar_implementation(registry, plugin).is_some());
     let complete = |config: &Props| {
         let mut raw: RawConfig = config.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
-        let is_from_jar = may_be_jar && config.get(TASK_CLASS).is_some_and(|it| Some(it) != connector.get(TASK_CLASS));
+        // The sign of a jar is a generated `task.class` that is not just a copy of the user's setting.
+        let is_from_jar =
+            may_be_jar && config.get(TASK_CLASS).is_some_and(|class| Some(class) != connector.get(TASK_CLASS));
         let task_class = task_class.filter(|_| !is_from_jar);
         raw.extend(task_class.map(|class| (TASK_CLASS.to_owned(), Some(class.to_owned()))));
         for topics in ["topics", "topics.regex"] {
@@ -104,17 +107,19 @@ pub fn prepare(
     let plugin = found.map_err(|error| Failure::new(Phase::Configure, &error))?;
     let selected = select(&deps.registry, plugin, &inputs.connector_props, default_converters(&deps.config));
     selected.check(&inputs.connector_props).map_err(|error| Failure::new(Phase::Configure, &error))?;
-    let (plugin, loaded) = (selected.plugin, selected.log_choice(&deps.registry, &inputs.connector_props));
+    let plugin = selected.plugin;
+    let plugin_status = selected.log_and_describe(&deps.registry, &inputs.connector_props);
     let java =
         plugin.java.as_ref().map(|java| JavaTask::new(&java.runtime, &java.discovered, &mut inputs, &deps.config));
     let java = java.transpose().map_err(|error| Failure::new(Phase::Configure, &error))?.map(Arc::new);
-    let (chain, kill_handle) = match (&java, &selected.java_chain) {
+    // A chain that runs in the worker is built later, inside the runner. Until then, `Local(())` stands for it.
+    let (chain_location, kill_handle) = match (&java, &selected.java_chain) {
         (Some(java), _) => (java.chain(), Some(java.kill_handle.clone())),
-        (None, Some(in_java)) => java_chain::for_task(
+        (None, Some(jvm_choice)) => java_chain::for_task(
             &inputs.id,
             &plugin.class,
             &inputs.connector_props,
-            in_java,
+            jvm_choice,
             &deps.registry,
             &deps.config,
         )
@@ -122,7 +127,7 @@ pub fn prepare(
         .map_err(|error| Failure::new(Phase::Configure, &error))?,
         (None, None) => (Chain::Local(()), None),
     };
-    if deps.replay.is_some() && !matches!((&chain, &plugin.factory), (Chain::Local(()), PluginFactory::Sink(..))) {
+    if deps.replay.is_some() && !matches!((&chain_location, &plugin.factory), (Chain::Local(()), PluginFactory::Sink(..))) {
         return Err(Failure::from_message(Phase::Configure, REPLAY_UNSUPPORTED));
     }
     let prepared = match &plugin.factory {
@@ -138,17 +143,17 @@ pub fn prepare(
                 let task = java.as_ref().map_or_else(|| make(), |java| java.source())?;
                 Ok((task.blocking(), task))
             })?;
-            prepare_source(task, inputs, chain, deps, offsets, lease, control)?
+            prepare_source(task, inputs, chain_location, deps, offsets, lease, control)?
         }
         PluginFactory::Sink(_, make) => {
             let packed_put = java.as_ref().and_then(|java| java.packed_put());
             let (make, java) = (make.clone(), java.clone());
             let make: MakeSinkTask = Box::new(move || java.as_ref().map_or_else(|| make(), |java| java.sink()));
-            prepare_sink(make, packed_put, inputs, chain, deps, offsets, control)?
+            prepare_sink(make, packed_put, inputs, chain_location, deps, offsets, control)?
         }
         _ => return Err(Failure::from_message(Phase::Configure, format!("{} has no tasks", plugin.class))),
     };
-    Ok(PreparedRunner { kill_handle, plugin: loaded, ..prepared })
+    Ok(PreparedRunner { kill_handle, plugin: plugin_status, ..prepared })
 }
 
 /// Calls a constructor and converts an error or panic into a failure.
@@ -166,13 +171,13 @@ fn prepare_source(
     lease: &Lease,
     control: Control,
 ) -> Result<PreparedRunner, Failure> {
-    let TaskInputs { id, props, connector_props, topics, set, .. } = inputs;
+    let TaskInputs { id, props, connector_props, topics, task_set, .. } = inputs;
     let registration = deps.metrics.register_task(&id.connector, id.task, TaskKind::Source);
     let metrics = registration.metrics();
-    let (delivery, transactions) = source_delivery(deps, &id, &connector_props, set, metrics.clone())?;
+    let (delivery, transactions) = source_delivery(deps, &id, &connector_props, task_set, metrics.clone())?;
     let creation = topic_creation(deps, &connector_props).map_err(|error| Failure::new(Phase::Configure, &error))?;
-    let skipped = control.phase.skipped.clone();
-    let (errors, queue) = error_handling::for_source(deps, &id, &connector_props, metrics.clone(), skipped)
+    let skipped_records = control.phase.skipped.clone();
+    let (errors, queue) = error_handling::for_source(deps, &id, &connector_props, metrics.clone(), skipped_records)
         .map_err(|error| Failure::new(Phase::Configure, &error))?;
     let timeout = deps.config.offset_flush_timeout;
     let commit = CommitTarget::Source {
@@ -186,7 +191,7 @@ fn prepare_source(
     let deps = deps.clone();
     let make: MakeSourceRunner = Box::new(move || {
         control.phase.enter(Phase::Configure);
-        let converter = chain(chain_location, SourceConverter::new, &deps, &connector_props, &metrics)?;
+        let converter = build_chain(chain_location, SourceConverter::new, &deps, &connector_props, &metrics)?;
         let mut context = SourceTaskContext::new(offsets.clone());
         if delivery.has_task_defined_boundaries() {
             context = context.with_transactions(TransactionContext::default());
@@ -230,13 +235,13 @@ async fn run_source(make: MakeSourceRunner) -> RunnerResult {
     Box::pin(runner.finish(result, panicked)).await
 }
 
-/// Creates the delivery of a source's records to Kafka and, with exactly-once enabled, the callback that opens its
-/// transactional producer.
+/// Creates the `Delivery` that sends a source's records to Kafka and tracks their acknowledgements. With exactly-once
+/// enabled, also returns the callback that opens the transactional producer.
 fn source_delivery(
     deps: &Deps,
     id: &ConnectorTaskId,
     connector: &Props,
-    set: Option<TaskSetRef>,
+    task_set: Option<TaskSetRef>,
     metrics: Arc<TaskMetrics>,
 ) -> Result<(Arc<Delivery>, Option<InitTransactions>), Failure> {
     let config_failure = |error: ConnectError| Failure::new(Phase::Configure, &error);
@@ -246,7 +251,7 @@ fn source_delivery(
     if deps.config.has_exactly_once_sources() {
         let boundary = exactly_once::boundary(&deps.config, connector).map_err(config_failure)?;
         let opener =
-            exactly_once::transaction_opener(deps, id, connector, set, client.settings).map_err(config_failure)?;
+            exactly_once::transaction_opener(deps, id, connector, task_set, client.settings).map_err(config_failure)?;
         let delivery = Delivery::transactional(boundary, client.max_bytes, metrics).map_err(producer_failure)?;
         return Ok((delivery, Some(opener)));
     }
@@ -294,36 +299,36 @@ fn prepare_sink(
     offset_backups: Arc<ConnectorOffsets>,
     control: Control,
 ) -> Result<PreparedRunner, Failure> {
-    let TaskInputs { id, props, connector_props, task_count, topics: tracker, sharing, .. } = inputs;
+    let TaskInputs { id, props, connector_props, task_count, topics: topic_tracker, sharing, .. } = inputs;
     let (blocking, task) = construct(|| make().map(|task| (task.blocking(), task)))?;
     let registration = deps.metrics.register_task(&id.connector, id.task, TaskKind::Sink);
     let metrics = registration.metrics();
     let config_failure = |error: ConnectError| Failure::new(Phase::Configure, &error);
-    let (client, topics) = consumer_and_topics(deps, &id.connector, &connector_props).map_err(config_failure)?;
-    let selection = Arc::new(PartitionSelector::new(topics, id.task, task_count));
-    let (group, reset) = (client.group.clone(), client.reset);
+    let (consumer, subscription) = consumer_and_topics(deps, &id.connector, &connector_props).map_err(config_failure)?;
+    let selection = Arc::new(PartitionSelector::new(subscription, id.task, task_count));
+    let (group, reset) = (consumer.group.clone(), consumer.reset);
     deps.lag_monitor.add(MonitoredSink {
         metrics: Arc::downgrade(&metrics),
         selection: selection.clone(),
         group,
         reset,
     });
-    let (backend, isolation) = (deps.backend.clone(), client.isolation);
-    let settings = deps.client_settings.shared(client.settings);
+    let (backend, isolation) = (deps.backend.clone(), consumer.isolation);
+    let settings = deps.client_settings.shared(consumer.settings);
     let reader_settings = settings.clone();
     let make_reader = Box::new(move || backend.shared_reader(&reader_settings, isolation));
-    let skipped = control.phase.skipped.clone();
-    let errors = error_handling::for_sink(deps, &id, &connector_props, make_reader, metrics.clone(), skipped);
-    let (errors, max_consecutive_skips) =
-        (errors.map_err(config_failure)?, max_consecutive_put_skips(&connector_props).map_err(config_failure)?);
+    let skipped_records = control.phase.skipped.clone();
+    let errors = error_handling::for_sink(deps, &id, &connector_props, make_reader, metrics.clone(), skipped_records);
+    let errors = errors.map_err(config_failure)?;
+    let max_consecutive_skips = max_consecutive_put_skips(&connector_props).map_err(config_failure)?;
     let put_tolerance =
         max_consecutive_skips.map(|max_consecutive_skips| PutTolerance { create_task: make, max_consecutive_skips });
     let channels = UnitChannels::Sink(errors.queue.as_deref().map(DeadLetterQueue::delivery));
-    let signal = Arc::<CommitSignal>::default();
-    let (commit, deps) = (Some(CommitTarget::Sink(signal.clone())), deps.clone());
+    let commit_signal = Arc::<CommitSignal>::default();
+    let (commit_target, deps) = (Some(CommitTarget::Sink(commit_signal.clone())), deps.clone());
     let run = async move {
         control.phase.enter(Phase::Configure);
-        let converter = chain(chain_location, SinkConverter::new, &deps, &connector_props, &metrics)?;
+        let converter = build_chain(chain_location, SinkConverter::new, &deps, &connector_props, &metrics)?;
         let reader = deps.backend.shared_reader(&settings, isolation);
         let reader = reader
             .map_err(|error| Failure::from_message(Phase::Configure, format!("cannot create a consumer: {error}")))?;
@@ -332,7 +337,7 @@ fn prepare_sink(
             packed_put,
             props,
             converter,
-            topics: tracker,
+            topics: topic_tracker,
             reader,
             committed: deps.backend.committed_offsets(),
             sharing,
@@ -340,22 +345,22 @@ fn prepare_sink(
             admin: deps.backend.admin(),
             selection,
             settings: SinkSettings {
-                group: client.group,
-                reset: client.reset,
-                max_poll_records: client.max_poll_records,
-                refresh_interval: client.refresh_interval,
+                group: consumer.group,
+                reset: consumer.reset,
+                max_poll_records: consumer.max_poll_records,
+                refresh_interval: consumer.refresh_interval,
                 commit_timeout: deps.config.offset_flush_timeout,
             },
             errors,
             put_tolerance,
-            commit: signal,
+            commit: commit_signal,
             control,
             metrics,
         };
         runner.run().await
     };
     let (run, registration) = (Box::pin(run), Some(registration));
-    Ok(PreparedRunner { blocking, run, channels, commit, registration, kill_handle: None, plugin: None })
+    Ok(PreparedRunner { blocking, run, channels, commit: commit_target, registration, kill_handle: None, plugin: None })
 }
 
 /// Returns the consumer settings and topics of a sink task. During a replay, the dead letter queue replaces the
@@ -373,7 +378,7 @@ fn consumer_and_topics(
 }
 
 /// Builds the chain if it runs in the worker process, and otherwise passes it through.
-fn chain<T>(
+fn build_chain<T>(
     chain_location: Chain<()>,
     make: impl FnOnce(TransformChain, Converters) -> T,
     deps: &Deps,
@@ -382,13 +387,13 @@ fn chain<T>(
 ) -> Result<Chain<T>, Failure> {
     match chain_location {
         Chain::Local(()) => {
-            let (chain, converters) = plugins(&deps.registry, &deps.config, connector)?;
+            let (transforms, converters) = transformations_and_converters(&deps.registry, &deps.config, connector)?;
             for (is_key, converter) in [(true, &converters.key), (false, &converters.value)] {
                 if let Some(plugin_metrics) = converter.plugin_metrics() {
                     metrics.publish_converter(is_key, plugin_metrics);
                 }
             }
-            Ok(Chain::Local(make(chain, converters)))
+            Ok(Chain::Local(make(transforms, converters)))
         }
         Chain::Remote(remote) => Ok(Chain::Remote(remote)),
         Chain::InTask => Ok(Chain::InTask),
@@ -397,12 +402,12 @@ fn chain<T>(
 
 /// Creates and configures the transformations and converters. Converters that the connector does not set use the
 /// worker's class and settings (Java: `Worker.startTask`).
-fn plugins(
+fn transformations_and_converters(
     registry: &Registry,
     worker: &WorkerConfig,
     connector: &Props,
 ) -> Result<(TransformChain, Converters), Failure> {
-    let chain = transformations(registry, connector);
+    let transforms = transformations(registry, connector);
     let converters = Converters {
         key: build_converter(connector, "key.converter", &worker.key_converter, |class, settings| {
             converter(registry, class, settings, true)
@@ -414,18 +419,18 @@ fn plugins(
             header_converter(registry, class, settings)
         })?,
     };
-    Ok((chain.map_err(|error| Failure::new(Phase::Configure, &error))?, converters))
+    Ok((transforms.map_err(|error| Failure::new(Phase::Configure, &error))?, converters))
 }
 
 /// Creates and configures a connector's transformations.
 pub fn transformations(registry: &Registry, connector: &Props) -> connect_api::Result<TransformChain> {
     TransformChain::from_props(
         connector,
-        |class, settings| match constructors(registry, PluginCategory::Transformation, class, settings)? {
+        |class, settings| match find_factory(registry, PluginCategory::Transformation, class, settings)? {
             PluginFactory::Transformation(make) => make(),
             _ => Err(wrong_kind_error(class)),
         },
-        |class, settings| match constructors(registry, PluginCategory::Predicate, class, settings)? {
+        |class, settings| match find_factory(registry, PluginCategory::Predicate, class, settings)? {
             PluginFactory::Predicate(make) => make(),
             _ => Err(wrong_kind_error(class)),
         },
@@ -453,7 +458,7 @@ pub fn converter(
     settings: &Props,
     is_key: bool,
 ) -> connect_api::Result<Box<dyn Converter>> {
-    let PluginFactory::Converter(make) = constructors(registry, PluginCategory::Converter, class, settings)? else {
+    let PluginFactory::Converter(make) = find_factory(registry, PluginCategory::Converter, class, settings)? else {
         return Err(wrong_kind_error(class));
     };
     let mut converter = make()?;
@@ -467,7 +472,7 @@ fn header_converter(
     settings: &Props,
 ) -> connect_api::Result<Box<dyn HeaderConverter>> {
     let PluginFactory::HeaderConverter(make) =
-        constructors(registry, PluginCategory::HeaderConverter, class, settings)?
+        find_factory(registry, PluginCategory::HeaderConverter, class, settings)?
     else {
         return Err(wrong_kind_error(class));
     };
@@ -476,8 +481,8 @@ fn header_converter(
     Ok(converter)
 }
 
-/// Returns the constructors of a plugin, in the version that its settings request.
-fn constructors<'a>(
+/// Returns the factory of a plugin, in the version that its settings request.
+fn find_factory<'a>(
     registry: &'a Registry,
     kind: PluginCategory,
     class: &str,
@@ -544,7 +549,7 @@ mod tests {
         let worker = props([("bootstrap.servers", "a:1"), ("key.converter", json), ("value.converter", json)]);
         let worker = WorkerConfig::from_props(worker).unwrap();
         for setting in ["key.converter", "value.converter", "header.converter", "transforms.a.type"] {
-            let failure = plugins(&registry, &worker, &props([("transforms", "a"), (setting, "Gone")])).err().unwrap();
+            let failure = transformations_and_converters(&registry, &worker, &props([("transforms", "a"), (setting, "Gone")])).err().unwrap();
             let first = format!("{setting} is 'Gone', which cannot be used");
             assert_eq!(failure.message, format!("{first}\nCaused by: the library is gone\nCaused by: disk full"));
         }

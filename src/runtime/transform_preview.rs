@@ -34,8 +34,8 @@ impl TransformPreview {
         let class = connector.get("connector.class").map(String::as_str).unwrap_or_default();
         let worker = json_worker()?;
         match select_chain(registry, &connector, default_converters(&worker)) {
-            Some(in_java) => {
-                let (chain, kill_handle) = java_chain::for_task(&id, class, &connector, &in_java, registry, &worker)?;
+            Some(jvm_choice) => {
+                let (chain, kill_handle) = java_chain::for_task(&id, class, &connector, &jvm_choice, registry, &worker)?;
                 Ok(TransformPreview::Java(chain, kill_handle))
             }
             None => task_runner::transformations(registry, &connector).map(TransformPreview::Native),

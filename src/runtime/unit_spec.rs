@@ -28,7 +28,8 @@ pub enum UnitSpec {
         topics: TopicTracker,
         /// For a sink, finds other connectors that commit to the same consumer group.
         sharing: GroupSharing,
-        set: Option<TaskSetRef>,
+        /// The generation of tasks that this task belongs to. An exactly-once source cannot start without it.
+        task_set: Option<TaskSetRef>,
     },
 }
 

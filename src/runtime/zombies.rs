@@ -17,8 +17,8 @@ pub const ZOMBIES_SHOWN_MAX: usize = 100;
 /// A thread that is unusable until the abandoned code returns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Zombie {
-    /// The connector or task that owns the code. For a call that only concerned a plugin's settings, this is a
-    /// connector named after the plugin class.
+    /// The connector or task that owns the code. If the call had no connector, as when it lists a plugin's settings,
+    /// the plugin class serves as the connector name.
     pub unit: UnitId,
     /// The callback that has not returned.
     pub phase: Phase,
@@ -40,8 +40,14 @@ pub struct Zombies(Arc<Shared>);
 
 struct Shared {
     metrics: Metrics,
-    /// The next sequence number, and the zombies in order of abandonment.
-    state: Mutex<(u64, BTreeMap<u64, Zombie>)>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    next_id: u64,
+    /// The zombies by id, and therefore in order of abandonment.
+    zombies: BTreeMap<u64, Zombie>,
 }
 
 impl Zombies {
@@ -51,18 +57,18 @@ impl Zombies {
     }
 
     pub fn count(&self) -> usize {
-        self.0.lock().1.len()
+        self.0.lock().zombies.len()
     }
 
     /// Counts the zombies left by connectors and tasks. Config validation calls are excluded, because they have their
     /// own limit.
     pub fn count_from_units(&self) -> usize {
-        self.0.lock().1.values().filter(|zombie| zombie.phase != Phase::Validate).count()
+        self.0.lock().zombies.values().filter(|zombie| zombie.phase != Phase::Validate).count()
     }
 
     /// Returns up to `limit` zombies, in order of abandonment.
     pub fn oldest(&self, limit: usize) -> Vec<Zombie> {
-        self.0.lock().1.values().take(limit).cloned().collect()
+        self.0.lock().zombies.values().take(limit).cloned().collect()
     }
 
     /// Adds a zombie until the returned entry is dropped.
@@ -70,16 +76,16 @@ impl Zombies {
         let Zombie { unit, phase, .. } = &zombie;
         tracing::warn!(%unit, %phase, "an abandoned plugin is still blocking a thread; it can no longer write");
         let mut state = self.0.lock();
-        let number = state.0;
-        state.0 += 1;
-        state.1.insert(number, zombie);
-        self.0.update_metric(&state.1);
-        ZombieEntry { shared: self.0.clone(), number }
+        let id = state.next_id;
+        state.next_id += 1;
+        state.zombies.insert(id, zombie);
+        self.0.update_metric(&state.zombies);
+        ZombieEntry { shared: self.0.clone(), id }
     }
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, (u64, BTreeMap<u64, Zombie>)> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 
@@ -91,14 +97,14 @@ impl Shared {
 /// Keeps a zombie in the list. It is dropped when the plugin code returns.
 pub struct ZombieEntry {
     shared: Arc<Shared>,
-    number: u64,
+    id: u64,
 }
 
 impl Drop for ZombieEntry {
     fn drop(&mut self) {
         let mut state = self.shared.lock();
-        let zombie = state.1.remove(&self.number);
-        self.shared.update_metric(&state.1);
+        let zombie = state.zombies.remove(&self.id);
+        self.shared.update_metric(&state.zombies);
         drop(state);
         if let Some(Zombie { unit, phase, since }) = zombie {
             let after = since.elapsed().unwrap_or_default();

@@ -37,7 +37,8 @@ pub trait ManagementApi: Send + Sync {
     /// Identifies this process to a worker that probes it.
     async fn identity(&self) -> HerderResult<WorkerIdentity>;
 
-    /// Probes the member that joined with `nonce`, on behalf of a worker that cannot reach it.
+    /// Probes a member on behalf of a worker that cannot reach it. `nonce` comes from the member's record, and tells
+    /// apart processes that have the same worker id.
     async fn can_reach_worker(&self, worker_id: String, nonce: u64) -> HerderResult<IndirectProbeResponse>;
 
     /// Lists the members and, if `page` is given, one page of units.
@@ -49,7 +50,8 @@ pub trait ManagementApi: Send + Sync {
     /// Lists the names of all connectors.
     async fn connectors(&self) -> HerderResult<Vec<String>>;
 
-    /// Lists all connectors with the requested parts. Connectors that lack a requested part are omitted.
+    /// Lists all connectors with their `info`, their `status` or both. If `status` is requested, connectors that have
+    /// no status yet are omitted.
     async fn expanded_connectors(&self, info: bool, status: bool) -> HerderResult<BTreeMap<String, ExpandedConnector>>;
 
     /// Returns the configuration and task ids of a connector.
@@ -102,7 +104,7 @@ pub trait ManagementApi: Send + Sync {
     /// Restarts one task.
     async fn restart_task(&self, connector: String, task: u32) -> HerderResult<()>;
 
-    /// Restarts a connector and its tasks as requested (KIP-745). Returns the status with those units restarting.
+    /// Restarts a connector and its tasks as requested (KIP-745). The returned status shows them as RESTARTING.
     async fn restart(&self, name: String, request: RestartRequest) -> HerderResult<ConnectorStatus>;
 
     /// Lists the topics that a connector has used. The list is empty for an unknown connector.

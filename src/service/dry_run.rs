@@ -25,7 +25,7 @@ impl RequestContext {
         // have just written.
         self.stores.config.log().read_to_end(BROKER_TIMEOUT).await.map_err(|error| catch_up_error(&error))?;
         let state = self.stores.config.snapshot();
-        let (config, put) = match change {
+        let (config, mode) = match change {
             ConnectorChange::Create(config) => (config, PutMode::Create(None)),
             ConnectorChange::Put(config, precondition) => (config, PutMode::Replace(precondition)),
             ConnectorChange::Patch(changes, precondition) => {
@@ -37,7 +37,7 @@ impl RequestContext {
             }
         };
         let config = validation::check(&self.deps, config).await?;
-        put.check(&state, &name)?;
+        mode.check(&state, &name)?;
         self.check_record_size(&name, &config)?;
         let action = if require_connector(&state, &name).is_ok() { DryRunAction::Update } else { DryRunAction::Create };
         Ok(DryRun { action, config: non_null_settings(&config) })

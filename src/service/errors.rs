@@ -138,8 +138,8 @@ mod tests {
         assert!(!log_error(&error).to_string().contains("take effect"), "only appends can take effect later");
     }
 
-    /// The error must be `Unavailable`, because a standalone worker retries only then when it copies offsets from a
-    /// connector's former name.
+    /// When a standalone worker copies offsets from a connector's former name, it retries only transient errors, such
+    /// as `Unavailable`.
     #[test]
     fn offset_write_timeout_is_retriable() {
         let timed_out =

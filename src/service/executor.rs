@@ -11,7 +11,7 @@ use tracing::{Instrument, Span};
 use super::{HerderError, HerderResult};
 use crate::runtime::panics::Caught;
 
-/// Maximum number of concurrent requests. The same number may wait; further requests fail with [`HerderError::Busy`].
+/// Maximum number of running requests, and also of waiting requests. Further ones fail with [`HerderError::Busy`].
 pub const REQUEST_QUEUE: usize = 1024;
 
 /// The request timeout. Java also responds with 500 after 90 s.

@@ -25,7 +25,7 @@ impl ConnectService {
     /// started are ignored.
     pub async fn follow_cluster_levels(self) {
         let mut herder_state = self.herder_state.clone();
-        // The next offset to apply. It is kept when the herder (the actor that reads the config topic) restarts.
+        // The next config topic offset to apply. It is kept when the herder (the actor that reads that topic) restarts.
         let mut next_offset = None;
         loop {
             let read = |stores: &OpenStores| (stores.config.snapshots(), stores.initial_config_offset);
@@ -83,9 +83,9 @@ pub fn sync_jvm_levels(registry: &Registry) {
 /// Returns the level changes at or after `offset`, in topic order. The order matters because a later change may apply
 /// to an ancestor of an earlier logger.
 fn levels_from(state: &ClusterState, offset: i64) -> impl Iterator<Item = (&str, &str)> {
-    let mut new: Vec<_> = state.logger_levels().filter(|(_, level)| level.offset >= offset).collect();
-    new.sort_by_key(|(_, level)| level.offset);
-    new.into_iter().map(|(name, level)| (name, &*level.value))
+    let mut changes: Vec<_> = state.logger_levels().filter(|(_, level)| level.offset >= offset).collect();
+    changes.sort_by_key(|(_, level)| level.offset);
+    changes.into_iter().map(|(name, level)| (name, &*level.value))
 }
 
 fn parse_level(level_name: &str) -> HerderResult<LoggerLevel> {

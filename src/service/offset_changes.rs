@@ -4,19 +4,21 @@
 //! connector must be stopped, and the cluster state must prove that no worker runs one of its tasks or can still start
 //! one. The same condition applies before a connector's tasks are replaced by new ones.
 //!
-//! Starting tasks again requires a transactional write to the config topic. The new offsets are therefore written in a
-//! config topic transaction too, together with a repeat of the connector's stop record. No tasks exist before that
-//! transaction, and tasks started after it read the new offsets. The change is atomic.
+//! Starting tasks again requires a transactional write to the config topic. The new offsets are written in such a
+//! transaction too, so the two cannot overlap. That transaction also repeats the connector's *stop record*, the record
+//! that set its target state to STOPPED. No tasks exist before the transaction, and tasks started after it read the new
+//! offsets. The change is atomic.
 //!
 //! A worker that was frozen while running an exactly-once source task may still commit offsets when it wakes up,
 //! although it has lost the task. The transactional ids of the previous tasks are therefore fenced first.
 //!
-//! Some offsets cannot be part of that transaction:
+//! Some offsets cannot be part of the config topic transaction:
 //!
 //! - Consumer group offsets are changed first. Each sink also keeps backups of these offsets in the offset topic,
-//!   in case the brokers expire them. The transaction updates the copies of every sink in the group, because they would
-//!   otherwise restore the old offsets. If the worker dies in between, each partition has either its old or its new
-//!   offset, and repeating the request completes the change. The group is checked again after the transaction.
+//!   in case the brokers expire them. The transaction updates the backups of every sink in the group, because they
+//!   would otherwise restore the old offsets. If the worker dies between these two steps, each partition has either its
+//!   old or its new offset, and repeating the request completes the change. After the transaction, the group's offsets
+//!   are set again if a late commit has overwritten them.
 //! - An offset file, or an offset topic in another Kafka cluster, is written in one step after the transaction.
 //!
 //! If the connector is resumed in the meantime, the client receives a conflict error.
@@ -231,8 +233,8 @@ impl RequestContext {
         if remove_others {
             let current = target.offsets.all(&target.name).await.map_err(|error| offset_read_error(&error))?;
             for (partition, _) in current {
-                let content = canonical_bytes(&partition).map_err(HerderError::Internal)?;
-                offsets.entry(content).or_insert((partition, None));
+                let key = canonical_bytes(&partition).map_err(HerderError::Internal)?;
+                offsets.entry(key).or_insert((partition, None));
             }
         }
         Ok(RequestedOffsets::Source(offsets))
@@ -273,7 +275,7 @@ impl RequestContext {
             let stop_record = |name: &String| ConfigRecord::TargetState(name.clone(), Some(TargetState::Stopped));
             Ok(stop_records.keys().map(stop_record).collect())
         };
-        let written = match self.stores.config.put_with(transactional_records.unwrap_or_default(), check).await {
+        let new_stop_offsets = match self.stores.config.put_with(transactional_records.unwrap_or_default(), check).await {
             Err(CheckedWriteError::Rejected(TargetStateChanged)) => return Ok(false),
             written => written.map_err(write_error)?,
         };
@@ -282,7 +284,7 @@ impl RequestContext {
                 let stored = target.offsets.write(connector, entries, WRITE_TIMEOUT).await;
                 stored.map_err(|error| offset_write_error(&error))?;
             }
-            let stop_records = connectors.into_iter().zip(written).collect();
+            let stop_records = connectors.into_iter().zip(new_stop_offsets).collect();
             return Ok(are_stopped(&self.stores.config.snapshot(), &stop_records));
         }
         read_back(target, entries).await?;
@@ -290,8 +292,8 @@ impl RequestContext {
     }
 }
 
-/// Returns the error for a change that was interrupted. It warns that some offsets may have changed, which the error
-/// from another attempt would not mention.
+/// Returns the error for a change that was interrupted. It warns that some offsets may have changed. A retry would only
+/// report that the connector is not stopped.
 fn concurrent_change_error(connector: &str) -> HerderError {
     HerderError::Conflict(format!(
         "Connector {connector} was resumed or modified while its offsets were being changed, so some of them may \

@@ -38,8 +38,8 @@ impl RequestContext {
         Ok(ConnectorOffsets { offsets })
     }
 
-    /// Returns the offsets of a connector whose class is not installed on this worker. A connector without input topics
-    /// cannot be a sink. A source may have a `topics` setting too, but has no consumer group with committed offsets.
+    /// Returns the offsets of a connector whose class is not installed on this worker. It is treated as a sink if it
+    /// has input topics and its consumer group has offsets. Topics alone are not enough: a source may set `topics` too.
     async fn offsets_of_unknown_type(&self, name: &str, config: &Props) -> HerderResult<Vec<ConnectorOffset>> {
         let may_be_sink = may_be_sink(&self.deps.registry, config);
         let committed = if may_be_sink { self.read_sink_offsets(name, config).await? } else { Vec::new() };
@@ -50,8 +50,8 @@ impl RequestContext {
         }
     }
 
-    /// Copies the offsets stored under `former` to the connector named in `config`, unless that connector already has
-    /// offsets.
+    /// Copies the offsets stored under the name `former` to the connector named in `config`, unless that connector
+    /// already has offsets.
     pub(super) async fn inherit_offsets(&self, config: &RawConfig, former: &str) -> HerderResult<()> {
         let config = non_null_settings(config);
         let store = self.resolve_store(&config).await?;

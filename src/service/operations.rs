@@ -112,9 +112,9 @@ impl ManagementApi for ConnectService {
         // A patch may be validated many times. It stops retrying once this future, and with it `caller`, is dropped.
         let caller = Arc::new(());
         let weak_caller = Arc::downgrade(&caller);
-        let is_awaited = move || weak_caller.strong_count() > 0;
+        let is_caller_waiting = move || weak_caller.strong_count() > 0;
         let patch = Patch::new(name, changes, precondition);
-        self.run(Needs::KAFKA, move |context| async move { patch.apply(&context, is_awaited).await }).await
+        self.run(Needs::KAFKA, move |context| async move { patch.apply(&context, is_caller_waiting).await }).await
     }
 
     async fn delete_connector(&self, name: String, precondition: Precondition) -> HerderResult<()> {

@@ -33,8 +33,8 @@ pub(super) async fn require_kafka(stores: &OpenStores) -> HerderResult<()> {
     let Ok(Ok(Some(outage))) = timeout(HERDER_TIMEOUT, query_herder(&stores.herder, GetOutage)).await else {
         return Ok(());
     };
-    let limit = if outage.has_failed_requests { CONFIRMATION_TIMEOUT } else { PROBE_TIMEOUT };
-    match stores.config.log().read_to_end(limit).await {
+    let probe_timeout = if outage.has_failed_requests { CONFIRMATION_TIMEOUT } else { PROBE_TIMEOUT };
+    match stores.config.log().read_to_end(probe_timeout).await {
         Err(error) if error.is_retriable() => {
             Err(HerderError::Unavailable(format!("{}; nothing was changed, retry later", outage.reason)))
         }

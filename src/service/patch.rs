@@ -59,17 +59,17 @@ impl Patch {
     pub(super) async fn apply(
         mut self,
         context: &RequestContext,
-        is_awaited: impl Fn() -> bool,
+        is_caller_waiting: impl Fn() -> bool,
     ) -> HerderResult<ConnectorInfo> {
-        // If this worker has not read the connector's record yet, the first transaction returns the configuration to
-        // validate.
+        // If this worker has not read the connector's record yet, there is nothing to validate. The first write then
+        // fails with `NotValidated`, which supplies the merged configuration.
         let mut unvalidated = match (&self.last_validation, context.state.connector(&self.name)) {
             (None, Some(entry)) => Some(merged(entry.config.to_raw(), &self.changes)),
             _ => None,
         };
         loop {
             if let Some(config) = unvalidated {
-                if !is_awaited() {
+                if !is_caller_waiting() {
                     // The client has given up and would not expect the change to be applied later.
                     return Err(HerderError::Lost);
                 }

@@ -1,6 +1,6 @@
-//! Restarts connectors and tasks (*units*). A unit's *owner* is the worker that runs it.
+//! Restarts connectors and tasks (*units*). A unit's *holder* is the worker that runs it.
 //!
-//! A restart request is written to the config topic, so it reaches the units' owners regardless of which worker
+//! A restart request is written to the config topic, so it reaches the units' holders regardless of which worker
 //! received it. The outcome is read from the status topic. Each status records how far its writer had read the config
 //! topic, so a status that predates the request, such as a stall report, is not mistaken for the outcome.
 
@@ -24,10 +24,11 @@ use connect_storage::config_writes;
 use connect_storage::status_records::{StatusRecord, UnitId, UnitState};
 use connect_storage::status_store::StatusState;
 
-/// How long to wait for units to report that the restart has started, and then for a task's `start` to return.
+/// How long to wait for units to report that the restart has started. The restart of a single task uses it as the time
+/// to wait for the task's `start` to return.
 const RESTART_ACK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a single-unit restart waits for the unit's owner. It is shorter than the request timeout, so that the
+/// How long a single-unit restart waits for the unit's holder. It is shorter than the request timeout, so that the
 /// client gets a specific error instead of a generic timeout.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(REQUEST_TIMEOUT.as_secs() - 15);
 
@@ -83,8 +84,8 @@ impl RequestContext {
     /// Restarts the connector and the tasks that `request` selects.
     ///
     /// Returns once the restart has started, so that a client that then reads the status does not mistake the old state
-    /// for the new one. If an owner does not respond within a few seconds, this returns anyway. The request stays in
-    /// the config topic, so the owner can still act on it later.
+    /// for the new one. If a holder does not respond within a few seconds, this returns anyway. The request stays in
+    /// the config topic, so the holder can still act on it later.
     pub(super) async fn restart(&self, name: String, request: super::RestartRequest) -> HerderResult<ConnectorStatus> {
         let super::RestartRequest { include_tasks, only_failed } = request;
         let request = RestartRequest { include_tasks, only_failed, task: None };
@@ -97,7 +98,7 @@ impl RequestContext {
         let (units, planned) = self.find_or_catch_up(plan_restart).await?;
         let request_offset = self.append_restart_request(&name, request).await?;
         let has_started = |unit: &UnitId, statuses: &StatusState| {
-            statuses.unit(unit).is_none_or(|status| owner_has_read(&status.ownership, request_offset))
+            statuses.unit(unit).is_none_or(|status| holder_has_read(&status.ownership, request_offset))
         };
         let deadline = Instant::now() + RESTART_ACK_TIMEOUT;
         self.await_statuses(deadline, |statuses| units.iter().all(|unit| has_started(unit, statuses))).await;
@@ -148,7 +149,7 @@ impl RequestContext {
 /// The progress of a unit's restart.
 #[derive(Debug, PartialEq, Eq)]
 enum RestartProgress {
-    /// No owner of the unit has read the request.
+    /// No holder of the unit has read the request.
     Pending,
     /// The unit is stopping or starting.
     InProgress,
@@ -157,7 +158,7 @@ enum RestartProgress {
 }
 
 fn progress_of(unit: &UnitId, statuses: &StatusState, request_offset: i64) -> RestartProgress {
-    match statuses.unit(unit).filter(|status| owner_has_read(&status.ownership, request_offset)) {
+    match statuses.unit(unit).filter(|status| holder_has_read(&status.ownership, request_offset)) {
         None => RestartProgress::Pending,
         Some(status) => {
             start_outcome(unit, &status.reported).map_or(RestartProgress::InProgress, RestartProgress::Finished)
@@ -202,8 +203,8 @@ fn mark_restarting(status: &mut ConnectorStatus, units: &[UnitId]) {
     }
 }
 
-/// Returns whether the unit has an owner that had read the config record at offset `record` when it wrote the status.
-fn owner_has_read(ownership: &OwnershipRecord, record: i64) -> bool {
+/// Returns whether the unit has a holder that had read the config record at offset `record` when it wrote the status.
+fn holder_has_read(ownership: &OwnershipRecord, record: i64) -> bool {
     matches!(ownership, OwnershipRecord::ConnectNode(fields) if fields.config_offset >= record && fields.held)
 }
 
@@ -224,7 +225,7 @@ mod tests {
             worker: 0,
             home_worker: None,
         };
-        let has_read = |fields, request| owner_has_read(&OwnershipRecord::ConnectNode(fields), request);
+        let has_read = |fields, request| holder_has_read(&OwnershipRecord::ConnectNode(fields), request);
         assert!(has_read(fields, 5) && !has_read(fields, 6));
         assert!(!has_read(OwnershipFields { held: false, ..fields }, 5), "the unit was released");
     }

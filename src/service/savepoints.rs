@@ -49,8 +49,8 @@ impl RequestContext {
         if let Some(current) = self.topic_ids(connector, names).await? {
             for entry in &mut offsets {
                 let topic = entry.partition.as_deref().and_then(topic_of).unwrap_or_default();
-                let is_same = current.get(&topic).is_some_and(|id| topics.get(&topic) == Some(id));
-                if !is_same {
+                let is_original_topic = current.get(&topic).is_some_and(|id| topics.get(&topic) == Some(id));
+                if !is_original_topic {
                     entry.offset = None;
                 }
             }
@@ -91,8 +91,8 @@ impl RequestContext {
         let savepoint = Savepoint { name: name.to_owned(), nonce: fastrand::i64(..), saved_ms, offsets, topics };
         let written = savepoints::put(&*self.stores.offsets, connector, &savepoint, WRITE_TIMEOUT).await;
         written.map_err(|error| offset_write_error(&error))?;
-        let is_other = |other: &Savepoint| other.name == name && other.nonce != savepoint.nonce;
-        if self.all_savepoints(connector).await?.iter().any(is_other) {
+        let is_competing = |other: &Savepoint| other.name == name && other.nonce != savepoint.nonce;
+        if self.all_savepoints(connector).await?.iter().any(is_competing) {
             self.remove_savepoint(connector, &savepoint).await?;
             return Err(name_conflict(connector, name));
         }

@@ -232,7 +232,7 @@ impl RunningUnits {
                     task_count: tasks.len() as u32,
                     topics: self.topic_tracker(run, context.topic_resets.clone()),
                     sharing: self.group_sharing(name, context),
-                    set: set.map(|(config, set)| TaskSetRef::new(config.clone(), set.commit_offset)),
+                    task_set: set.map(|(config, set)| TaskSetRef::new(config.clone(), set.commit_offset)),
                 })
             }
         }

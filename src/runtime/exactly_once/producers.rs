@@ -29,7 +29,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const FENCING_CONCURRENCY: u32 = 8;
 
 /// The librdkafka setting for how long a producer waits for a missing topic. After that, the records fail and their
-/// transaction is aborted. The task is then restarted under the `LOST_JVM_POLICY` rule of the restart policy.
+/// transaction is aborted. The task is then restarted under the same rule as a task that lost its JVM
+/// (`LOST_JVM_POLICY`).
 const MISSING_TOPIC_MS: (&str, &str) = ("topic.metadata.propagation.max.ms", "60000");
 
 /// The task set that a task belongs to.
@@ -113,15 +114,15 @@ impl TransactionalProducers {
         }
     }
 
-    /// Fences the ids of the previous set and records that in the config topic.
+    /// Fences the ids of the previous set, which had `previous_tasks` tasks, and records that in the config topic.
     pub async fn fence(&self, previous_tasks: u32) -> Result<(), InitTransactionsError> {
         for first in (0..previous_tasks).step_by(FENCING_CONCURRENCY as usize) {
             // If another task finished the fencing first, the new tasks may already hold their ids.
             if !matches!(self.fencing(), FencingState::Required { .. }) {
                 return Ok(());
             }
-            let last = previous_tasks.min(first.saturating_add(FENCING_CONCURRENCY));
-            try_join_all((first..last).map(|task| self.acquire(task, ACQUIRE_TIMEOUT))).await?;
+            let end = previous_tasks.min(first.saturating_add(FENCING_CONCURRENCY));
+            try_join_all((first..end).map(|task| self.acquire(task, ACQUIRE_TIMEOUT))).await?;
         }
         let (connector, commit_offset) = (self.connector.clone(), self.set.commit_offset);
         let build_records = move |state: &ClusterState| -> Result<Vec<ConfigRecord>, Infallible> {
@@ -142,9 +143,9 @@ impl TransactionalProducers {
     /// Acquires and releases the id of a task in this set, which aborts any open transaction of the previous holder.
     /// The task cannot reuse this producer, because the previous holder may still be alive and reacquire the id while
     /// its lease lasts.
-    pub async fn fence_early(&self, task: u32, limit: Duration) -> Result<(), InitTransactionsError> {
+    pub async fn fence_early(&self, task: u32, timeout: Duration) -> Result<(), InitTransactionsError> {
         match self.fencing() {
-            FencingState::Done => self.acquire(task, limit).await.map(drop),
+            FencingState::Done => self.acquire(task, timeout).await.map(drop),
             // Do nothing, because tasks of the previous set may still use the ids until a task of this set fences them
             // all.
             FencingState::Required { .. } | FencingState::Outdated => Ok(()),
@@ -152,9 +153,9 @@ impl TransactionalProducers {
     }
 
     /// Acquires a task's id, after which the previous holder can no longer commit.
-    async fn acquire(&self, task: u32, limit: Duration) -> Result<Arc<dyn TransactionalWriter>, InitTransactionsError> {
+    async fn acquire(&self, task: u32, timeout: Duration) -> Result<Arc<dyn TransactionalWriter>, InitTransactionsError> {
         let id = transactional_id(&self.group_id, &self.connector, task);
-        let acquired = self.backend.transactional_writer(&self.settings, &id, limit).await;
+        let acquired = self.backend.transactional_writer(&self.settings, &id, timeout).await;
         acquired.map_err(|error| acquire_error(&id, &error))
     }
 }
@@ -230,9 +231,9 @@ mod tests {
         assert_eq!(producers.fencing(), FencingState::Required { previous_tasks: 0 });
         producers.fence(0).await.unwrap();
         assert!(producers.open(0).await.is_ok(), "the task set is current");
-        let other = Commit { tasks: 0, config: None, predecessor_commit: None };
+        let newer_set = Commit { tasks: 0, config: None, predecessor_commit: None };
         let writer = producers.backend.writer(&ClientSettings::new(), 1 << 20).unwrap();
-        assert_eq!(writer.send(&[ConfigRecord::Commit("a".into(), other).encode(CONFIGS)]).unwrap(), 1);
+        assert_eq!(writer.send(&[ConfigRecord::Commit("a".into(), newer_set).encode(CONFIGS)]).unwrap(), 1);
         assert_eq!(producers.fencing(), FencingState::Done, "the new commit has not been read yet");
         let opened = producers.open(0).await.map(drop);
         assert!(matches!(opened, Err(InitTransactionsError { is_transient: true, .. })), "{opened:?}");
@@ -270,8 +271,8 @@ mod tests {
     #[test]
     fn missing_topic_does_not_exhaust_restarts() {
         let (_, wait_ms) = MISSING_TOPIC_MS;
-        let longest = wait_ms.parse::<u64>().unwrap() * u64::from(LOST_JVM_POLICY.attempts_max);
-        assert!(longest > LOST_JVM_POLICY.window_ms, "{longest}");
+        let time_to_exhaust_ms = wait_ms.parse::<u64>().unwrap() * u64::from(LOST_JVM_POLICY.attempts_max);
+        assert!(time_to_exhaust_ms > LOST_JVM_POLICY.window_ms, "{time_to_exhaust_ms}");
     }
 
     #[test]

@@ -28,7 +28,7 @@ fn outcome(registry: &Registry, class: &str, settings: &[(&str, &str)]) -> Strin
     let plugin = registry.find_installed(PluginCategory::Connector, class).unwrap();
     let selected = select(registry, plugin, &props, [Some((JSON, None)), Some((JSON, None)), None]);
     match selected.check(&props) {
-        Ok(()) => selected.log_choice(registry, &props).map_or("not shown", |loaded| loaded.runtime).to_owned(),
+        Ok(()) => selected.log_and_describe(registry, &props).map_or("not shown", |loaded| loaded.runtime).to_owned(),
         Err(error) => error.to_string(),
     }
 }

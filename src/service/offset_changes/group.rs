@@ -1,8 +1,8 @@
 //! Changes the offsets of a sink's consumer group.
 //!
 //! Several sinks can share a group through `consumer.override.group.id`, and each keeps its own backups of the
-//! group's offsets in the offset topic, in case the brokers expire them. All copies are changed together, because a
-//! stale copy would restore the old offset.
+//! group's offsets in the offset topic, in case the brokers expire them. All backups are changed together, because a
+//! stale backup would restore the old offset.
 
 use connect_api::sink::Offsets;
 
@@ -37,7 +37,7 @@ impl RequestContext {
     }
 
     /// Returns the offsets at which the group's sinks would resume. If the group has lost an offset, the target
-    /// connector's copy takes precedence over the other copies.
+    /// connector's backup takes precedence over those of the other sinks.
     pub(super) async fn group_resume_offsets(&self, target: &TargetConnector) -> HerderResult<Offsets> {
         let mut all = Offsets::new();
         for sink in target.connectors() {
@@ -56,11 +56,11 @@ impl RequestContext {
     ) -> HerderResult<Vec<OffsetEntry>> {
         let group = &target.group;
         if offsets.values().any(Option::is_none) {
-            // Refresh the copies first. If this worker dies before removing them, a sink then resumes at its last
-            // position rather than at an older commit.
+            // Some offsets will be removed, so refresh the backups first. If this worker dies before it removes the
+            // backups too, a sink then resumes at its last position rather than at an older commit.
             for sink in target.connectors() {
-                let copied = self.sink_offsets(sink, group).sync_backups(WRITE_TIMEOUT).await;
-                copied.map_err(|error| group_read_error(&error, group))?;
+                let synced = self.sink_offsets(sink, group).sync_backups(WRITE_TIMEOUT).await;
+                synced.map_err(|error| group_read_error(&error, group))?;
             }
         }
         let changed = self.sink_offsets(&target.name, group).set(offsets).await;
@@ -81,9 +81,9 @@ impl RequestContext {
             return Ok(());
         }
         tracing::warn!(connector, group, "a late commit overwrote the new offsets; setting them again");
-        let copies = self.set_group_offsets(target, offsets).await?;
+        let backups = self.set_group_offsets(target, offsets).await?;
         for sink in target.connectors() {
-            let written = self.stores.offsets.write(sink, &copies, WRITE_TIMEOUT).await;
+            let written = self.stores.offsets.write(sink, &backups, WRITE_TIMEOUT).await;
             written.map_err(|error| offset_write_error(&error))?;
         }
         Ok(())

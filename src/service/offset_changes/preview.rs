@@ -60,8 +60,8 @@ impl RequestContext {
                 partition: raw_partition(&target.name, partition)?,
                 from: to_json(from)?,
                 to: to_json(*to)?,
-                read_again: distances.map(|(back, _)| back),
-                left_out: distances.map(|(_, ahead)| ahead),
+                read_again: distances.map(|(reread, _)| reread),
+                left_out: distances.map(|(_, skipped)| skipped),
             })
         });
         previewed.collect()

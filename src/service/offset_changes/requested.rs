@@ -41,12 +41,11 @@ pub(super) fn parse_sink_offsets(requested: &[OffsetChange]) -> HerderResult<New
         let partition = fields("partition", requested.partition.as_deref())?.ok_or("the partition is missing")?;
         let topic = partition.get("kafka_topic").filter(|topic| !matches!(topic, Value::Null));
         let topic = topic.ok_or("kafka_topic is missing")?.to_string();
-        let number = integer_field(&partition, "kafka_partition")?;
-        let number =
-            i32::try_from(number).map_err(|_| format!("kafka_partition is {number}, which is out of range"))?;
+        let index = integer_field(&partition, "kafka_partition")?;
+        let index = i32::try_from(index).map_err(|_| format!("kafka_partition is {index}, which is out of range"))?;
         let offset = fields("offset", requested.offset.as_deref())?;
         let offset = offset.map(|offset| integer_field(&offset, "kafka_offset")).transpose()?;
-        Ok((TopicPartition::new(topic, number), offset))
+        Ok((TopicPartition::new(topic, index), offset))
     })
 }
 

@@ -1,7 +1,7 @@
 //! Tests for offset changes that race with target state changes, on a complete in-memory worker.
 //!
-//! A *stop record* is the config topic record that stopped a connector. A sink's *copies* are the backups of its
-//! committed offsets that it keeps in the offset topic.
+//! A *stop record* is the config topic record that stopped a connector. A sink keeps *backups* (*copies* in test
+//! names) of its committed offsets in the offset topic.
 
 use std::sync::Arc;
 
@@ -244,8 +244,8 @@ fn savepoint_does_not_apply_to_recreated_topic() {
         committed.commit("sinks", &[(at.clone(), 3)]).await.unwrap();
         fixture.context().create_savepoint("s", "three").await.unwrap();
         let to = OffsetTarget::Savepoint("three".into());
-        for (is_same, expected) in [(true, Some(3)), (false, None)] {
-            if !is_same {
+        for (is_original_topic, expected) in [(true, Some(3)), (false, None)] {
+            if !is_original_topic {
                 backend.admin().delete_topic("t").await.unwrap();
                 assert_eq!(fixture.context().change_offsets("s", &to).await, CHANGE_SUCCEEDED, "the topic is deleted");
                 create_topic_t(&*backend).await;
@@ -298,7 +298,7 @@ fn offset_change_requires_all_sinks_in_group_stopped() {
     });
 }
 
-/// If a sink kept its old copies, it would restore the old offsets when it starts.
+/// If a sink kept its old backups, it would restore the old offsets when it starts.
 #[test]
 fn offset_change_updates_copies_of_all_sinks_in_group() {
     with_worker(async |fixture| {
