@@ -4,12 +4,12 @@ use std::ffi::{c_int, c_long};
 
 /// The ids of two mimalloc 2 options, which are their positions in mimalloc's C header. The Rust crate has no constants
 /// for them.
-const PURGE_DELAY: c_int = 15;
-const ARENA_PURGE_MULT: c_int = 24;
+const PURGE_DELAY_OPTION: c_int = 15;
+const ARENA_PURGE_MULT_OPTION: c_int = 24;
 
-/// How long freed memory is kept before it is returned to the operating system. The default of 10 ms is shorter than a
-/// database takes to write a batch. A sink would then fault in the memory again for every batch, which costs a seventh
-/// of its CPU time.
+/// How long freed memory is kept before it is returned to the operating system. The default of 10 ms is less than the
+/// time that a database takes to write a batch. A sink would then fault in the memory again for every batch, which
+/// costs a seventh of its CPU time.
 const PURGE_DELAY_MS: c_long = 100;
 
 unsafe extern "C" {
@@ -21,10 +21,10 @@ unsafe extern "C" {
 pub fn keep_memory_between_batches() {
     // SAFETY: the calls take only integers, validate them, and write to a table that no other thread is reading.
     unsafe {
-        mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS);
+        mi_option_set_default(PURGE_DELAY_OPTION, PURGE_DELAY_MS);
         // Whole segments are purged after a multiple of the delay. With the default multiplier that would take one
         // second, so set the multiplier to 1.
-        mi_option_set_default(ARENA_PURGE_MULT, 1);
+        mi_option_set_default(ARENA_PURGE_MULT_OPTION, 1);
     }
 }
 

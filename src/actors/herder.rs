@@ -361,7 +361,7 @@ impl StreamHandler<StatusUpdate> for Herder {
             self.topic_state.statuses = stores.status.snapshot();
         }
         for change in changes {
-            let (unit, parent_connector) = (wanted::name(&change.unit), wanted::connector_of_task(&change.unit));
+            let (unit, parent_connector) = (wanted::unit_name(&change.unit), wanted::connector_of_task(&change.unit));
             let (partition, ownership) = (change.partition, change.ownership);
             self.step(Event::StatusRead { unit, parent_connector, partition, ownership }, context);
         }

@@ -27,7 +27,7 @@ pub struct RunId {
     pub herder: u64,
     /// The number of the claim that the unit runs under.
     pub claim: u64,
-    /// The number of earlier starts under this claim. A manual restart keeps the claim.
+    /// The number of earlier starts under this claim. A restart keeps the claim.
     pub start: u32,
 }
 
@@ -90,7 +90,7 @@ pub enum UnitEvent {
     Paused,
     /// The connector was stopped by its target state.
     Stopped,
-    /// The unit has failed and stays failed.
+    /// The unit has failed. It stays failed until the herder restarts it.
     Failed(Failure),
     /// The unit has made no progress for a while, or `None` if it is making progress again.
     Stalled(Option<Stall>),

@@ -11,7 +11,7 @@ use connect_pipeline::flush_offsets;
 use connect_storage::offset_store::OffsetError;
 use connect_storage::status_records::UnitId;
 
-/// Delay after committing a due transaction before waiting for the next one.
+/// The pause between starting a transaction's commit and checking whether a transaction is due again.
 const TRANSACTION_RECHECK_DELAY: Duration = Duration::from_millis(100);
 
 /// Minimum commit interval. A timer with a zero interval would fire continuously and block the thread that all actors
@@ -50,8 +50,8 @@ impl OffsetCommitter {
                     match flushed {
                         Ok(0) => {}
                         Ok(partitions) => tracing::debug!(%unit, partitions, "wrote offsets"),
-                        // No warning is needed. Either the transaction continues, or it is lost and the task then
-                        // fails.
+                        // No warning is needed: either the transaction can still finish, or the task fails and reports
+                        // the error.
                         Err(error @ OffsetError::Transaction(_)) => {
                             tracing::debug!(%unit, %error, "the transaction has not finished");
                         }

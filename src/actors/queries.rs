@@ -22,7 +22,8 @@ use connect_storage::topic_log::LogError;
 pub struct OpenStores {
     /// The config topic.
     pub config: Arc<ConfigStore>,
-    /// The config topic offset reached when the topic was opened. Earlier records trigger no actions.
+    /// The config topic offset reached when the topic was opened. Logger level changes before this offset are not
+    /// applied.
     pub initial_config_offset: i64,
     /// The status topic.
     pub status: Arc<StatusStore>,
@@ -82,15 +83,16 @@ pub struct UnitsPage {
 #[rtype(result = "ClusterView")]
 pub struct GetClusterView(pub Option<UnitsPage>);
 
-/// Returns details about units that their status records do not contain. Each unit is passed with the state shown to
-/// the client, so that the details do not contradict it.
+/// Returns details about units that their status records do not contain. The caller passes each unit with the state
+/// that it will show to the REST client, so that the details do not contradict that state.
 #[derive(Message)]
 #[rtype(result = "Vec<UnitDetails>")]
 pub struct GetUnitDetails(pub Vec<(UnitId, Option<UnitState>)>);
 
 /// Details about a unit in addition to its status record.
 pub struct UnitDetails {
-    /// For a unit that runs on this worker, its current stall, which may not be in the status topic yet.
+    /// The unit's current stall, which may not be in the status topic yet. `None` if the unit does not run on this
+    /// worker, and `Some(None)` if it runs here and is not stalled.
     pub local_stall: Option<Option<StallView>>,
     /// Why the unit is not running.
     pub waiting: Option<String>,

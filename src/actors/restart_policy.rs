@@ -2,10 +2,12 @@
 //! `restart.policy=on-failure` and the rule for units that lost their JVM. The logic is pure: time and randomness are
 //! passed in.
 //!
-//! There are two counters. The number of consecutive backoffs determines the delay. The delay doubles each time and
-//! resets once the unit has run for the maximum backoff, which bounds the restart rate of a unit that keeps failing.
-//! The number of failures within the window determines whether to restart at all. Above the limit, the circuit breaker
-//! opens: automatic restarts stop, and an operator has to intervene.
+//! There are two counters:
+//!
+//! * The number of consecutive backoffs determines the delay, which doubles each time. It resets only after a run that
+//!   lasts as long as the maximum backoff, so a unit that keeps failing cannot restart in a tight loop.
+//! * The number of failures within `restart.window.ms` determines whether to restart at all. Above
+//!   `restart.max.attempts`, the circuit breaker opens: automatic restarts stop, and an operator has to intervene.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,15 +20,16 @@ use connect_config::connector::RestartOnFailure;
 const DOUBLINGS_MAX: u32 = 30;
 
 /// The rule for a unit that lost its JVM and is not known to have caused it. The unit is restarted immediately,
-/// regardless of its connector's policy. If the unit that kills the JVM is identified, the default policy leaves that
-/// unit failed, so the other units never reach `attempts_max`. If the culprit is not identified, `attempts_max` ends
-/// the restart loop.
+/// regardless of its connector's policy.
+///
+/// A unit that is known to have killed the JVM follows its connector's policy instead. By default it stays failed, so
+/// the other units never reach `attempts_max`. If the culprit is unknown, `attempts_max` ends the restart loop.
 pub const LOST_JVM_POLICY: RestartOnFailure =
     RestartOnFailure { backoff_initial_ms: 0, backoff_max_ms: 0, attempts_max: 10, window_ms: 300_000 };
 
-/// Returns the restart delay in milliseconds for a task that exceeded this transaction timeout. The cause, such as a
-/// missing topic, may persist. So failures are spaced far enough apart that they never exhaust the restarts of
-/// [`LOST_JVM_POLICY`].
+/// Returns the restart delay in milliseconds for a task that exceeded this transaction timeout. Such a task is
+/// restarted under [`LOST_JVM_POLICY`] too. The cause, such as a missing topic, may persist, so the delay spaces the
+/// failures far enough apart that they never reach `attempts_max`.
 pub fn delay_after_transaction_timeout(timeout: Duration) -> u64 {
     let spacing = Duration::from_millis(LOST_JVM_POLICY.window_ms) / LOST_JVM_POLICY.attempts_max;
     spacing.saturating_sub(timeout).as_millis() as u64
@@ -135,9 +138,9 @@ mod tests {
     const POLICY: RestartOnFailure =
         RestartOnFailure { backoff_initial_ms: 1000, backoff_max_ms: 300_000, attempts_max: 25, window_ms: 7_200_000 };
 
-    /// Simulates a unit that fails after each of the given run times. Returns the backoffs, and the time at which the
-    /// breaker opened, if it did.
-    fn waits(
+    /// Simulates a unit that fails after each of the given run times. `None` is a run that never started. Returns the
+    /// backoffs, and the time at which the breaker opened, if it did.
+    fn simulate(
         policy: &RestartOnFailure,
         runs: impl IntoIterator<Item = Option<u64>>,
         jitter: f64,
@@ -161,23 +164,24 @@ mod tests {
 
     #[test]
     fn backoff_doubles_up_to_maximum() {
-        let (found, open) = waits(&POLICY, [None; 11], 1.0);
+        let (found, opened_at) = simulate(&POLICY, [None; 11], 1.0);
         let expected: Vec<u64> = (0..9).map(|n| 1000 << n).chain([300_000, 300_000]).collect();
-        assert_eq!((found, open), (expected, None));
-        let even = RestartOnFailure { backoff_max_ms: 1000, ..POLICY };
-        assert_eq!(waits(&even, [None; 3], 1.0).0, [1000, 1000, 1000]);
+        assert_eq!((found, opened_at), (expected, None));
+        let constant = RestartOnFailure { backoff_max_ms: 1000, ..POLICY };
+        assert_eq!(simulate(&constant, [None; 3], 1.0).0, [1000, 1000, 1000]);
     }
 
     /// With the defaults, a unit retries through an outage for at least 44 minutes and gives up after at most 89.
     #[test]
     fn breaker_opens_when_max_attempts_is_exceeded() {
-        let (slow, latest_open) = waits(&POLICY, [None; 100], 1.0);
-        let (fast, earliest_open) = waits(&POLICY, [None; 100], 0.0);
+        // The first nine backoffs double from 1 s and add up to 511 s. The other 16 have the maximum length.
+        let (slow, latest_open) = simulate(&POLICY, [None; 100], 1.0);
+        let (fast, earliest_open) = simulate(&POLICY, [None; 100], 0.0);
         assert_eq!((slow.len(), fast.len()), (25, 25));
         assert_eq!(latest_open, Some(511_000 + 16 * 300_000));
         assert_eq!(earliest_open, Some((511_000 + 16 * 300_000) / 2));
         let one = RestartOnFailure { attempts_max: 1, ..POLICY };
-        assert_eq!(waits(&one, [None; 2], 1.0), (vec![1000], Some(1000)));
+        assert_eq!(simulate(&one, [None; 2], 1.0), (vec![1000], Some(1000)));
     }
 
     #[test]
@@ -193,10 +197,10 @@ mod tests {
     fn long_run_resets_backoff() {
         let long = POLICY.backoff_max_ms;
         let runs = [None, None, Some(long - 1), Some(long), None];
-        assert_eq!(waits(&POLICY, runs, 1.0).0, [1000, 2000, 4000, 1000, 2000]);
+        assert_eq!(simulate(&POLICY, runs, 1.0).0, [1000, 2000, 4000, 1000, 2000]);
         // A window shorter than the maximum backoff also resets the backoff.
         let short = RestartOnFailure { window_ms: 10_000, attempts_max: 3, ..POLICY };
-        assert_eq!(waits(&short, [None, None, Some(9_999), Some(10_000)], 1.0).0, [1000, 2000, 4000, 1000]);
+        assert_eq!(simulate(&short, [None, None, Some(9_999), Some(10_000)], 1.0).0, [1000, 2000, 4000, 1000]);
     }
 
     #[test]
@@ -221,8 +225,8 @@ mod tests {
     #[test]
     fn rare_failures_never_open_breaker() {
         let policy = RestartOnFailure { attempts_max: 1, ..POLICY };
-        let (found, open) = waits(&policy, [Some(policy.window_ms); 1000], 1.0);
-        assert_eq!((found, open), (vec![1000; 1000], None));
+        let (found, opened_at) = simulate(&policy, [Some(policy.window_ms); 1000], 1.0);
+        assert_eq!((found, opened_at), (vec![1000; 1000], None));
     }
 
     #[test]
@@ -260,12 +264,12 @@ mod tests {
     #[test]
     fn lost_process_restarts_without_policy() {
         let policy = RestartOnFailure { attempts_max: 1, ..POLICY };
-        let waits = |attempt, wait_ms| RestartDecision::Wait { attempt, wait_ms };
+        let wait = |attempt, wait_ms| RestartDecision::Wait { attempt, wait_ms };
         for (lost_jvm, policy, expected) in [
             (false, None, None),
-            (false, Some(&policy), Some((waits(1, 1000), policy))),
-            (true, None, Some((waits(1, 0), LOST_JVM_POLICY))),
-            (true, Some(&policy), Some((waits(1, 0), LOST_JVM_POLICY))),
+            (false, Some(&policy), Some((wait(1, 1000), policy))),
+            (true, None, Some((wait(1, 0), LOST_JVM_POLICY))),
+            (true, Some(&policy), Some((wait(1, 0), LOST_JVM_POLICY))),
         ] {
             let found = FailureCounters::default().record_failure(lost_jvm, policy, Some(5), Millis(5), 1.0);
             assert_eq!(found, expected, "{lost_jvm} {policy:?}");
@@ -275,20 +279,20 @@ mod tests {
     #[test]
     fn repeated_process_loss_exhausts_restarts() {
         let policy = RestartOnFailure { attempts_max: 1, ..POLICY };
-        let most = LOST_JVM_POLICY.attempts_max;
+        let attempts_max = LOST_JVM_POLICY.attempts_max;
         for policy in [None, Some(&policy)] {
             let mut failures = FailureCounters::default();
-            let mut lost = |at| failures.record_failure(true, policy, Some(1000), Millis(at), 1.0);
-            for attempt in 1..=most {
+            let mut lose_jvm_at = |at| failures.record_failure(true, policy, Some(1000), Millis(at), 1.0);
+            for attempt in 1..=attempts_max {
                 let immediate = RestartDecision::Wait { attempt, wait_ms: 0 };
-                assert_eq!(lost(u64::from(attempt)), Some((immediate, LOST_JVM_POLICY)));
+                assert_eq!(lose_jvm_at(u64::from(attempt)), Some((immediate, LOST_JVM_POLICY)));
             }
-            let beyond = match policy {
+            let after_last_attempt = match policy {
                 Some(policy) => (RestartDecision::Wait { attempt: 1, wait_ms: 1000 }, *policy),
-                None => (RestartDecision::GiveUp { failures: most + 1 }, LOST_JVM_POLICY),
+                None => (RestartDecision::GiveUp { failures: attempts_max + 1 }, LOST_JVM_POLICY),
             };
-            assert_eq!(lost(1000), Some(beyond));
-            let later = lost(2 * LOST_JVM_POLICY.window_ms).map(|(decision, _)| decision);
+            assert_eq!(lose_jvm_at(1000), Some(after_last_attempt));
+            let later = lose_jvm_at(2 * LOST_JVM_POLICY.window_ms).map(|(decision, _)| decision);
             assert_eq!(later, Some(RestartDecision::Wait { attempt: 1, wait_ms: 0 }), "old failures are not counted");
         }
     }
@@ -310,13 +314,13 @@ mod tests {
     /// The culprit fails on every start and kills the JVM that it shares with other units.
     #[test]
     fn culprit_under_default_policy_cannot_exhaust_restarts_of_other_units() {
-        let (between, _) = waits(&POLICY, [None; 100], 0.0);
-        for first in 0..between.len() {
-            let within = between[first..].iter().scan(0, |passed, wait| {
+        let (backoffs, _) = simulate(&POLICY, [None; 100], 0.0);
+        for first in 0..backoffs.len() {
+            let elapsed = backoffs[first..].iter().scan(0, |passed, wait| {
                 *passed += wait;
                 Some(*passed)
             });
-            let more = within.take_while(|passed| *passed < LOST_JVM_POLICY.window_ms).count();
+            let more = elapsed.take_while(|passed| *passed < LOST_JVM_POLICY.window_ms).count();
             assert!(more < LOST_JVM_POLICY.attempts_max as usize, "{more} more failures after failure {first}");
         }
     }

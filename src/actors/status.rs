@@ -45,12 +45,12 @@ pub struct WriteStatus {
     pub purpose: WritePurpose,
 }
 
-/// Herder to status actor: write no more states for this unit. The response is sent once no write is in flight.
+/// Herder to status actor: drop the unit's queued state writes, and respond once it has no write in flight.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct SealUnit {
     pub unit: UnitId,
-    /// Echoed in the response.
+    /// The number of the unit's claim, which is echoed in the response.
     pub claim: u64,
 }
 
@@ -62,7 +62,7 @@ pub enum StatusResponse {
     Written(Token, Result<(), LogError>),
     /// A state write for this unit, started at the given time, failed without an acknowledgement.
     Unacknowledged(UnitId, Millis),
-    /// The unit is sealed and has no state write in flight.
+    /// The response to [`SealUnit`], with its claim number: the unit has no write in flight.
     Sealed(UnitId, u64),
 }
 
@@ -226,8 +226,7 @@ impl Handler<WriteStatus> for StatusActor {
         Failpoint::StatusActor.hit();
         let queue = self.queues.entry(unit.clone()).or_default();
         if let WritePurpose::Ownership(_) = purpose {
-            // The ownership record supersedes queued states: they must not be written after it, and need not be written
-            // before it.
+            // Drop the queued states, because the ownership record supersedes them.
             queue.waiting.retain(|(_, purpose)| *purpose != WritePurpose::State);
             queue.in_backoff = false;
         }

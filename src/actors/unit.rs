@@ -44,7 +44,7 @@ use connect_storage::status_records::UnitId;
 /// Grace period after a stop deadline, which gives the runner time to notice the deadline before it is abandoned.
 const ABANDON_GRACE: Duration = Duration::from_millis(500);
 
-/// How often a unit with a JVM is checked during an orderly stop.
+/// How often a unit with a JVM is checked during a graceful stop.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The actor for one connector or task.
@@ -122,7 +122,8 @@ struct RunnerEnded(RunnerResult);
 struct RunnerReported(Report);
 
 impl UnitActor {
-    /// Creates the actor without starting the unit. The runner publishes its current activity in `phase`.
+    /// Creates the actor without starting the unit. The runner records in `phase` what it is doing, such as which
+    /// callback it is in.
     pub fn new(start: StartUnit, deps: Arc<Deps>, worker: WeakAddr<Worker>, phase: Arc<PhaseCell>) -> Self {
         let StartUnit { run, spec, target, lease, offsets } = start;
         // Use the error level, so that the span still identifies the unit when only errors are logged.
@@ -176,7 +177,7 @@ impl UnitActor {
     ) {
         let spec = spec.and_then(|spec| self.reject_unsupported(&spec).map(|()| spec));
         match spec.and_then(|spec| self.try_start_runner(spec, resources, context.address().downgrade())) {
-            Ok(running) => self.runner = Some(running),
+            Ok(active) => self.runner = Some(active),
             Err(failure) => self.on_failed(failure),
         }
     }
@@ -200,13 +201,13 @@ impl UnitActor {
         let store = connector_offsets::offset_store(&self.deps, spec.connector_settings(), &resources.offsets);
         let store = store.map_err(|error| Failure::new(Phase::Configure, &error))?;
         let lease = resources.lease.clone();
-        let reports = unit.clone();
+        let reporting_unit = unit.clone();
         let control = Control::new(
             self.directive.subscribe(),
             self.phase.clone(),
             Box::new(move || lease.remaining()),
             Box::new(move |report| {
-                if let Some(unit) = reports.upgrade() {
+                if let Some(unit) = reporting_unit.upgrade() {
                     unit.do_send(RunnerReported(report));
                 }
             }),
@@ -295,10 +296,10 @@ impl UnitActor {
 
     fn set_directive(&self) {
         self.directive.send_if_modified(|directive| {
-            let wanted = directive_for(self.target, self.suspended);
-            let changed = !matches!(directive, Directive::Stop { .. }) && *directive != wanted;
+            let new_directive = directive_for(self.target, self.suspended);
+            let changed = !matches!(directive, Directive::Stop { .. }) && *directive != new_directive;
             if changed {
-                *directive = wanted;
+                *directive = new_directive;
             }
             changed
         });
@@ -309,11 +310,11 @@ impl UnitActor {
         if self.runner.is_none() {
             return self.end(context);
         }
-        if hard && let Some(running) = &self.runner {
-            running.channels.close();
+        if hard && let Some(active) = &self.runner {
+            active.channels.close();
         }
         self.directive.send_replace(Directive::Stop { deadline, commit: !hard });
-        if !hard && self.runner.as_ref().is_some_and(|running| running.kill_handle.is_some()) {
+        if !hard && self.runner.as_ref().is_some_and(|active| active.kill_handle.is_some()) {
             return self.check_stop(StopTimer::new(deadline, self.deps.config.task_shutdown_graceful_timeout), context);
         }
         let timeout = deadline.saturating_duration_since(Instant::now()) + ABANDON_GRACE;
@@ -322,7 +323,7 @@ impl UnitActor {
 
     /// Monitors the graceful stop of a unit that has a JVM.
     fn check_stop(&mut self, mut timer: StopTimer, context: &mut Context<Self>) {
-        let Some(kill_handle) = self.runner.as_ref().and_then(|running| running.kill_handle.as_ref()) else { return };
+        let Some(kill_handle) = self.runner.as_ref().and_then(|active| active.kill_handle.as_ref()) else { return };
         // A hard stop has taken over. It has its own timer, and is never postponed.
         if !matches!(*self.directive.borrow(), Directive::Stop { commit: true, .. }) {
             return;
@@ -369,6 +370,7 @@ impl UnitActor {
         channels.close();
         let (phase, elapsed) = self.phase.current();
         let zombie = Zombie::new(self.run.unit.clone(), phase, elapsed);
+        // If the unit is stuck in a built-in plugin, killing the JVM of its converters would not help.
         let Some(kill_handle) = kill_handle.filter(|_| !self.phase.is_outside_remote_chain()) else {
             runner.abandon(zombie);
             return None;
@@ -389,7 +391,7 @@ impl UnitActor {
         context.wait(killed.into_actor(self).map(|_, unit, context| next(unit, context)));
     }
 
-    /// Logs the number of skipped records. The task itself has already warned about the first one.
+    /// Logs the number of skipped records if there are several. The task itself has warned about the first one.
     fn warn_about_skipped(&self, SkippedSummary { count, dead_letter_topic, .. }: &SkippedSummary) {
         if *count > 1 {
             self.span
@@ -408,10 +410,10 @@ impl UnitActor {
     fn on_callback_overdue(&mut self, context: &mut Context<Self>) {
         let (phase, _) = self.phase.current();
         let timeout = self.deps.config.task_callback_timeout;
-        let Some(running) = &self.runner else { return };
+        let Some(active) = &self.runner else { return };
         if !self.stopping && self.phase.is_overdue(timeout) {
-            // Killing a JVM frees its threads, so no zombie remains.
-            let hung = running.kill_handle.is_none() || self.phase.is_outside_remote_chain();
+            // `hung` means that a zombie thread remains. A callback in a JVM leaves none, because the JVM is killed.
+            let hung = active.kill_handle.is_none() || self.phase.is_outside_remote_chain();
             let message = format!("the callback did not return within {} ms and was abandoned", timeout.as_millis());
             let hang = Failure::from_message(phase, message);
             // If the runner had already failed and hung during cleanup, report the original failure.
@@ -423,7 +425,7 @@ impl UnitActor {
     }
 }
 
-/// Returns the runner's directive for a target state and suspension.
+/// Returns the directive, which tells the runner what to do, for a target state and suspension.
 fn directive_for(target: TargetState, suspended: bool) -> Directive {
     match target {
         _ if suspended => Directive::Suspend,
@@ -491,26 +493,27 @@ impl Handler<RunnerReported> for UnitActor {
 impl Handler<RunnerEnded> for UnitActor {
     type Result = ();
     fn handle(&mut self, RunnerEnded(end): RunnerEnded, context: &mut Context<Self>) {
-        // After a panic or a broken connection, the plugin was never stopped. Kill its JVM before reporting the end.
-        let kill_handle = self.runner.as_ref().and_then(|running| running.kill_handle.clone());
+        // A plugin that is still attached to its JVM was never stopped, because of a panic or a broken connection. Kill
+        // the JVM first, and then handle this message again.
+        let kill_handle = self.runner.as_ref().and_then(|active| active.kill_handle.clone());
         if let Some(kill_handle) = kill_handle.filter(KillHandle::is_attached) {
             let reason = format!("{} ended without stopping its plugin", self.run.unit);
             let killed = tokio::task::spawn_blocking(move || kill_handle.kill(&reason));
             context.wait(killed.into_actor(self).map(|_, unit, context| unit.handle(RunnerEnded(end), context)));
             return;
         }
-        // The runner was already abandoned.
-        let Some(running) = self.runner.take() else { return };
+        // Without a runner, there is nothing to do: it has already been abandoned.
+        let Some(active) = self.runner.take() else { return };
         let _entered = self.span.clone().entered();
         // Close the channels here, in case the runner panicked during cleanup before it closed them.
-        running.channels.close();
+        active.channels.close();
         match end {
             Err(failure) if self.stopping => {
                 tracing::warn!(phase = %failure.phase, message = failure.message, "failed while stopping");
                 self.end(context);
             }
             Err(failure) => {
-                let restartable_cause = running.kill_handle.as_ref().and_then(KillHandle::lost_jvm);
+                let restartable_cause = active.kill_handle.as_ref().and_then(KillHandle::lost_jvm);
                 let restartable_cause = restartable_cause.or_else(|| failure.restartable_cause.clone());
                 self.on_failed(Failure { restartable_cause, ..failure });
             }
@@ -594,8 +597,8 @@ impl Handler<ApplyCommand> for UnitActor {
                 tracing::debug!("resumed");
             }
             UnitCommand::Reconfigure => {
-                if let Some(running) = &self.runner {
-                    running.channels.reconfigure();
+                if let Some(active) = &self.runner {
+                    active.channels.reconfigure();
                 }
             }
             UnitCommand::Stop { deadline, hard } => return self.stop(deadline, hard, context),

@@ -81,7 +81,7 @@ impl SupervisedUnit {
         }
     }
 
-    /// Returns whether the unit is only waiting for work. If so, any future stall starts after this moment.
+    /// Returns whether the unit is only waiting for work, so that no stall or slow callback can have begun yet.
     fn is_idle(&self) -> bool {
         self.phase.is_quiescent() && self.delivery().is_none_or(|(delivery, _)| delivery.is_quiescent())
     }
@@ -148,31 +148,30 @@ impl Worker {
     }
 
     fn start_herder(&mut self, context: &mut Context<Self>) {
-        let worker = context.address();
-        let address = worker.clone();
+        let address = context.address();
         self.herder_count += 1;
         let number = self.herder_count;
         let (shared, deps) = (self.herder_shared.clone(), self.deps.clone());
-        let worker = WorkerMailbox { start: worker.clone().recipient(), control: worker.recipient() };
+        let mailbox = WorkerMailbox { start: address.clone().recipient(), control: address.clone().recipient() };
         self.herder = Some(supervision::start_supervised(
-            move |context| Herder::new(number, shared, deps, worker, &context.address()),
+            move |context| Herder::new(number, shared, deps, mailbox, &context.address()),
             move |panic| address.do_send(ChildEnded { child: Child::Herder, panic }),
         ));
     }
 
     fn start_committer(
         &mut self,
-        unit: RunId,
+        run: RunId,
         target: CommitTarget,
         restarts: RestartCounter,
         context: &mut Context<Self>,
     ) {
-        let Some(running) = self.units.get_mut(&unit) else { return };
+        let Some(running) = self.units.get_mut(&run) else { return };
         let interval = self.deps.config.offset_flush_interval;
-        let (unit_id, actor_target) = (unit.unit.clone(), target.clone());
+        let (unit_id, actor_target) = (run.unit.clone(), target.clone());
         let actor = supervision::start_supervised(
             move |_| OffsetCommitter::new(unit_id, actor_target, interval),
-            exit_notifier(unit, Child::Committer, context.address().downgrade()),
+            exit_notifier(run, Child::Committer, context.address().downgrade()),
         );
         running.committer = Some(Box::new(SupervisedCommitter { actor, target, restarts }));
     }
@@ -224,8 +223,8 @@ impl Worker {
         }
     }
 
-    fn remove_unit(&mut self, unit: &RunId) {
-        if let Some(SupervisedUnit { committer: Some(committer), .. }) = self.units.remove(unit) {
+    fn remove_unit(&mut self, run: &RunId) {
+        if let Some(SupervisedUnit { committer: Some(committer), .. }) = self.units.remove(run) {
             committer.actor.do_send(StopCommitter);
         }
     }
@@ -245,7 +244,7 @@ impl Worker {
     }
 
     /// Handles the herder's exit. Without a herder, leases are not renewed and ownership records are not read, so all
-    /// units stop without committing. A new herder then rejoins the cluster.
+    /// units stop without committing. A new herder then rejoins the group.
     fn herder_ended(&mut self, panic: Option<Panic>, context: &mut Context<Self>) {
         self.herder = None;
         self.crashed.clear();
@@ -253,13 +252,13 @@ impl Worker {
             (Some(panic), _) => {
                 tracing::error!(message = panic.message, "herder crashed; starting a new herder to rejoin the cluster")
             }
-            // Another running process uses this worker id.
+            // The herder stopped because another running process uses this worker id, so continue with the next id.
             (None, Some(identity)) if self.herder_shared.stopped.get().is_none() => {
                 // Record the new id in the span. Log lines then show it next to the previous id.
                 tracing::Span::current().record("worker", &*identity.worker_id);
                 self.herder_shared.identity = identity;
             }
-            // The herder left the cluster gracefully, or has set a stop reason.
+            // The herder left the group gracefully, or has set a stop reason.
             (None, _) => return context.stop(),
         }
         let deadline = Instant::now();
@@ -285,17 +284,24 @@ impl Actor for Worker {
 impl Handler<StartUnit> for Worker {
     type Result = ();
     fn handle(&mut self, start: StartUnit, context: &mut Context<Self>) {
-        let unit = start.run.clone();
+        let run = start.run.clone();
         let worker = context.address().downgrade();
-        let on_exit = exit_notifier(unit.clone(), Child::Unit, worker.clone());
+        let on_exit = exit_notifier(run.clone(), Child::Unit, worker.clone());
         let deps = self.deps.clone();
         let phase = Arc::<PhaseCell>::default();
         let shared_phase = phase.clone();
         let actor = supervision::start_supervised(move |_| UnitActor::new(start, deps, worker, phase), on_exit);
-        let (committer, stopping, stalled, idle_until) = (None, false, None, Instant::now());
         self.units.insert(
-            unit,
-            SupervisedUnit { actor, phase: shared_phase, committer, stopping, stalled, idle_until, skipped: None },
+            run,
+            SupervisedUnit {
+                actor,
+                phase: shared_phase,
+                committer: None,
+                stopping: false,
+                stalled: None,
+                idle_until: Instant::now(),
+                skipped: None,
+            },
         );
     }
 }
@@ -344,8 +350,8 @@ struct RestartCommitter(RunId, CommitTarget, RestartCounter);
 
 impl Handler<RestartCommitter> for Worker {
     type Result = ();
-    fn handle(&mut self, RestartCommitter(unit, target, restarts): RestartCommitter, context: &mut Context<Self>) {
-        self.start_committer(unit, target, restarts, context);
+    fn handle(&mut self, RestartCommitter(run, target, restarts): RestartCommitter, context: &mut Context<Self>) {
+        self.start_committer(run, target, restarts, context);
     }
 }
 
@@ -354,27 +360,27 @@ impl Handler<ChildEnded> for Worker {
     fn handle(&mut self, ChildEnded { child, panic }: ChildEnded, context: &mut Context<Self>) {
         match child {
             Child::Herder => self.herder_ended(panic, context),
-            Child::Committer(unit) => {
-                let committer = self.units.get_mut(&unit).and_then(|running| running.committer.take());
+            Child::Committer(run) => {
+                let committer = self.units.get_mut(&run).and_then(|running| running.committer.take());
                 let (Some(committer), Some(panic)) = (committer, panic) else { return };
-                tracing::error!(unit = %unit.unit, message = panic.message, "offset committer crashed; restarting it");
+                tracing::error!(unit = %run.unit, message = panic.message, "offset committer crashed; restarting it");
                 let SupervisedCommitter { target, mut restarts, .. } = *committer;
                 let wait = restarts.next_backoff();
-                context.notify_later(RestartCommitter(unit, target, restarts), wait);
+                context.notify_later(RestartCommitter(run, target, restarts), wait);
             }
-            Child::Unit(unit) => {
+            Child::Unit(run) => {
                 let Some(panic) = panic else { return };
                 // Dropping the actor has closed its runner's channels.
-                let stopping = self.units.get(&unit).is_some_and(|running| running.stopping);
-                self.remove_unit(&unit);
+                let stopping = self.units.get(&run).is_some_and(|running| running.stopping);
+                self.remove_unit(&run);
                 if !stopping {
-                    self.register_crashed_task(&unit);
+                    self.register_crashed_task(&run);
                 }
                 let failure = panic.into_failure(Phase::Idle);
-                tracing::error!(unit = %unit.unit, message = failure.message, "the actor of a unit crashed");
-                self.report_to_herder(UnitReport { run: unit.clone(), event: UnitEvent::Failed(failure) });
+                tracing::error!(unit = %run.unit, message = failure.message, "the actor of a unit crashed");
+                self.report_to_herder(UnitReport { run: run.clone(), event: UnitEvent::Failed(failure) });
                 if stopping {
-                    self.report_to_herder(UnitReport { run: unit, event: UnitEvent::Ended });
+                    self.report_to_herder(UnitReport { run, event: UnitEvent::Ended });
                 }
             }
         }

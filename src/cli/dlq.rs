@@ -23,7 +23,7 @@ use cluster::{ClusterReader, DeadLetterQueue};
 use connect_backend::{Backend, ConsumerRecord, TopicPartition};
 use connect_config::WorkerConfig;
 use connect_pipeline::DeadLetterHeaders;
-use output::{DeadLetterView, escape_for_terminal, line, time};
+use output::{DeadLetterView, escape_for_terminal, format_time, json_line};
 
 /// Options of `connect-node dlq`.
 #[derive(Debug, clap::Args)]
@@ -147,8 +147,8 @@ impl QueueSummary {
         QueueSummary { connector, topic, records: 0, not_replayed: 0, newest: None }
     }
 
-    /// Counts a record if it belongs to this connector. `next_offsets` holds the offsets at which the next replay
-    /// starts.
+    /// Counts a record unless its headers name another connector. `next_offsets` holds the offsets at which the next
+    /// replay starts.
     fn count(&mut self, partition: &TopicPartition, record: &ConsumerRecord, next_offsets: &Offsets) {
         if !DeadLetterHeaders::parse(&record.headers).may_belong_to(&self.connector) {
             return;
@@ -185,7 +185,7 @@ async fn list(cluster: &ClusterReader) -> Result<Vec<QueueSummary>> {
 }
 
 fn json_lines(summaries: &[QueueSummary]) -> Result<String> {
-    summaries.iter().map(line).collect()
+    summaries.iter().map(json_line).collect()
 }
 
 fn table(summaries: &[QueueSummary]) -> String {
@@ -194,7 +194,7 @@ fn table(summaries: &[QueueSummary]) -> String {
     }
     let heading = ["CONNECTOR", "TOPIC", "RECORDS", "NOT REPLAYED", "NEWEST"].map(str::to_owned);
     let row = |summary: &QueueSummary| {
-        let newest = summary.newest.map_or_else(|| "-".to_owned(), time);
+        let newest = summary.newest.map_or_else(|| "-".to_owned(), format_time);
         let (connector, topic) = (escape_for_terminal(&summary.connector), escape_for_terminal(&summary.topic));
         [connector, topic, summary.records.to_string(), summary.not_replayed.to_string(), newest]
     };
@@ -212,7 +212,7 @@ async fn show(cluster: &ClusterReader, options: &Show) -> Result<()> {
     let ranges = cluster.offset_ranges(&topic).await?.with_context(|| format!("topic {topic} does not exist"))?;
     let ranges: Vec<_> = ranges.into_iter().map(|range| range.starting_at(options.from)).collect();
     let mut remaining = options.limit;
-    let mut next = None;
+    let mut first_unshown = None;
     let mut out = io::BufWriter::new(io::stdout().lock());
     let write = |partition: &TopicPartition, record: &ConsumerRecord| -> Result<bool> {
         let is_from_connector = |connector: &String| DeadLetterHeaders::parse(&record.headers).may_belong_to(connector);
@@ -220,18 +220,18 @@ async fn show(cluster: &ClusterReader, options: &Show) -> Result<()> {
             return Ok(true);
         }
         if remaining == 0 {
-            next = Some((partition.clone(), record.offset));
+            first_unshown = Some((partition.clone(), record.offset));
             return Ok(false);
         }
         remaining -= 1;
         let view = DeadLetterView::new(partition, record, options.content);
-        let text = if options.json { line(&view)? } else { view.to_string() };
+        let text = if options.json { json_line(&view)? } else { view.to_string() };
         out.write_all(text.as_bytes())?;
         Ok(true)
     };
     cluster.read(&ranges, write).await?;
     out.flush()?;
-    if let Some((partition, offset)) = next {
+    if let Some((partition, offset)) = first_unshown {
         writeln!(
             io::stderr(),
             "more records follow, starting at offset {offset} of {partition}; use --from or --limit to see them"

@@ -1,6 +1,8 @@
-//! Hands the internal topics back to Java workers. Removes the records that only connect-node understands, rewrites
-//! records that a Java worker without exactly-once support would misread, and restores expired offsets of sink consumer
-//! groups.
+//! `connect-node leave --hand-back`: prepares the internal topics for Java workers. The command:
+//!
+//! * removes the records that only connect-node understands,
+//! * overwrites aborted records, which a Java worker without exactly-once support would take as committed, and
+//! * restores the expired offsets of sink consumer groups.
 //!
 //! After a clean shutdown of the last worker, little is left to do: at most, aborted records from the worker's final
 //! minute remain. After a crash, this command does the cleanup that the worker could not.
@@ -43,8 +45,7 @@ const MAX_ATTEMPTS: usize = 5;
 const TOMBSTONE_AUTHOR: &str = "connect-node leave --hand-back";
 
 /// Prepares the topics in `config` for Java workers, calling `report` with a message for each finding or action. An
-/// error tells the operator what to do before trying again. After an error, nothing that a live worker needs has been
-/// changed.
+/// error tells the operator what to do before trying again. A failed attempt changes nothing that a live worker needs.
 pub async fn hand_back(
     backend: Arc<dyn Backend>,
     config: &WorkerConfig,
@@ -145,8 +146,8 @@ async fn remove_dead_workers(store: &ConfigStore, client: &TlsClient, report: &m
 }
 
 async fn ensure_none_alive(client: &TlsClient, members: &[(String, Arc<MemberEntry>)]) -> Result<()> {
-    let requests = members.iter().map(|(_, entry)| is_alive(client, &entry.record.rest_url, entry.record.nonce));
-    let responses = join_all(requests).await;
+    let probes = members.iter().map(|(_, entry)| is_alive(client, &entry.record.rest_url, entry.record.nonce));
+    let responses = join_all(probes).await;
     let live: Vec<_> = members.iter().zip(responses).filter(|(_, alive)| *alive).map(|(member, _)| member).collect();
     let names: Vec<_> = live.iter().map(|(id, entry)| format!("{id} ({})", entry.record.rest_url)).collect();
     ensure!(
@@ -172,7 +173,7 @@ async fn is_alive(client: &TlsClient, url: &str, nonce: Nonce) -> bool {
 }
 
 /// Sends a liveness check through the config topic, because the workers' addresses may be unreachable from here.
-/// Returns the first worker that responds.
+/// Returns the id of the first worker that responds.
 async fn find_live_worker_via_topic(
     store: &ConfigStore,
     members: &[(String, Arc<MemberEntry>)],
@@ -206,15 +207,15 @@ async fn find_live_worker_via_topic(
     };
     tokio::select! {
         found = await_response => Ok(found),
-        requests = send_checks => {
-            requests?;
+        sent = send_checks => {
+            sent?;
             Ok(None)
         }
     }
 }
 
-/// Rewrites each committed record that is followed by an aborted record with the same key. A Java worker without
-/// exactly-once support also reads aborted records, and would otherwise use the aborted value.
+/// Writes a key's committed value again if its last record was aborted. A Java worker without exactly-once support also
+/// reads aborted records, and would otherwise use the aborted value.
 async fn rewrite_aborted_configs(store: &ConfigStore, report: &mut impl FnMut(String)) -> Result<()> {
     for _ in 0..MAX_ATTEMPTS {
         let aborted_keys = store.aborted_keys(BROKER_TIMEOUT).await?;

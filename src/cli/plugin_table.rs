@@ -56,14 +56,14 @@ pub fn run(registry: &Registry, arguments: &Arguments) -> Result<()> {
     let text = match arguments.json {
         true => serde_json::to_string_pretty(&report)? + "\n",
         false if io::stdout().is_terminal() => report.table(),
-        false => report.lines(),
+        false => report.tab_separated(),
     };
     Ok(io::stdout().write_all(text.as_bytes())?)
 }
 
 fn report(registry: &Registry, config: &JavaConfig) -> Report {
     let mut plugins: Vec<PluginRow> = registry.installed().map(PluginRow::from).collect();
-    let java = match JavaRuntime::open_retrying_failed(config) {
+    let java_notes = match JavaRuntime::open_retrying_failed(config) {
         Ok(Some(java)) => {
             plugins.extend(java.plugins().iter().map(|plugin| PluginRow::from_java_plugin(plugin, None)));
             let java_env = java.environment();
@@ -71,8 +71,8 @@ fn report(registry: &Registry, config: &JavaConfig) -> Report {
                 .cache
                 .as_ref()
                 .map(|dir| format!("the results of scanning jars are cached in {}", dir.display()));
-            let java = format!("Java plugins run with {}", java_env.java.display());
-            [java, format!("Kafka's jars are in {}", java_env.libs.display())].into_iter().chain(cache).collect()
+            let runs_with = format!("Java plugins run with {}", java_env.java.display());
+            [runs_with, format!("Kafka's jars are in {}", java_env.libs.display())].into_iter().chain(cache).collect()
         }
         Ok(None) => vec![
             "no Java plugins found: set plugin.path to their location and java.libs to the directory of Kafka's jars"
@@ -89,7 +89,7 @@ fn report(registry: &Registry, config: &JavaConfig) -> Report {
         }
     };
     plugins.sort();
-    Report { plugins, java }
+    Report { plugins, java: java_notes }
 }
 
 impl From<&InstalledPlugin> for PluginRow {
@@ -145,7 +145,7 @@ impl Report {
 
     /// Formats one line per plugin with tab-separated type, class, version, location and error. Notes follow on lines
     /// that start with `#`.
-    fn lines(&self) -> String {
+    fn tab_separated(&self) -> String {
         let plugins = self.plugins.iter().map(|plugin| {
             let error = plugin.error.as_deref().map(collapse_whitespace).unwrap_or_default();
             format!("{}\t{error}\n", plugin.columns().join("\t"))
@@ -162,14 +162,14 @@ fn collapse_whitespace(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn line(kind: &'static str, class: &str, error: Option<&str>) -> PluginRow {
+    fn row(kind: &'static str, class: &str, error: Option<&str>) -> PluginRow {
         let (version, location) = ("1.10".to_owned(), "/plugins/a".to_owned());
         PluginRow { kind, class: class.to_owned(), version, location, error: error.map(str::to_owned) }
     }
 
     fn sample_report() -> Report {
         let plugins =
-            vec![line("sink", "a.B", None), line("configprovider", "a.Provider", Some("there are\n none yet"))];
+            vec![row("sink", "a.B", None), row("configprovider", "a.Provider", Some("there are\n none yet"))];
         Report { plugins, java: vec!["Kafka's jars are in /libs".to_owned()] }
     }
 
@@ -186,7 +186,7 @@ mod tests {
         let expected = "sink\ta.B\t1.10\t/plugins/a\t\n\
                         configprovider\ta.Provider\t1.10\t/plugins/a\tthere are none yet\n\
                         # Kafka's jars are in /libs\n";
-        assert_eq!(sample_report().lines(), expected);
+        assert_eq!(sample_report().tab_separated(), expected);
     }
 
     #[test]

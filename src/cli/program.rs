@@ -44,8 +44,7 @@ const INVALID_GROUP_CONFIG: &str =
 /// How error messages refer to the setting that selects a worker's port.
 const LISTENERS_SETTING: &str = "the `listeners` setting";
 
-/// The PID of a container's init process. Linux ignores signals for which this process has no handler, instead of
-/// terminating it.
+/// The PID of a container's init process. Linux does not terminate that process on a signal that it has no handler for.
 const INIT_PID: u32 = 1;
 
 /// A Kafka Connect worker with no rebalances. Only Java plugins need a JVM.
@@ -231,8 +230,8 @@ impl Program {
     }
 
     /// Logs the version and the main settings at startup.
-    fn log_startup(&self, bootstrap_servers: &str, group: Option<&str>, settings: Option<&Path>) {
-        let settings = settings.map_or("the environment".into(), Path::to_string_lossy);
+    fn log_startup(&self, bootstrap_servers: &str, group: Option<&str>, config_file: Option<&Path>) {
+        let settings = config_file.map_or("the environment".into(), Path::to_string_lossy);
         tracing::info!(
             version = self.version,
             bootstrap_servers,
@@ -244,7 +243,7 @@ impl Program {
     }
 }
 
-/// Warns that a distributed worker ignores connector files. Java ignores them silently.
+/// Warns that a distributed worker ignores connector files. Kafka Connect ignores them silently.
 fn warn_ignored_connector_files(connectors: &[PathBuf]) {
     for file in connectors {
         tracing::warn!(file = %file.display(), "ignoring connector file: in distributed mode, create connectors \
@@ -308,18 +307,18 @@ fn run_topics(mut arguments: topics::Arguments) -> Result<()> {
     topics::run(backend, &arguments, &internal_topics)
 }
 
-/// Returns the client settings for `topics`. If neither the options nor the file name any brokers, the worker settings
-/// in the environment are used. Credentials from the environment are only sent to the brokers that the environment
-/// names.
+/// Returns the Kafka client settings for `topics`, and the properties that they came from. Also fills in the brokers,
+/// from the first source that names any: the options, the `--command-config` file, or the environment. Credentials from
+/// the environment are only sent to the brokers that the environment names.
 fn topics_client_settings(arguments: &mut topics::Arguments, worker_props: &Props) -> Result<(ClientSettings, Props)> {
-    let client = match arguments.command_config.as_deref() {
+    let (settings, props) = match arguments.command_config.as_deref() {
         Some(file) => read_client_settings(file)?,
         None if arguments.has_servers() || !worker_props.contains_key("bootstrap.servers") => Default::default(),
         None => resolve_client_settings(worker_props.clone()).context("invalid settings in the environment")?,
     };
-    arguments.default_servers_from(&client.1);
+    arguments.default_servers_from(&props);
     arguments.default_servers_from(worker_props);
-    Ok(client)
+    Ok((settings, props))
 }
 
 /// Treats a closed output pipe as success. This happens when the output is piped to `head`, for example.

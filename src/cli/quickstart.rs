@@ -19,7 +19,7 @@ use crate::service::{ConnectService, HerderError, ManagementApi, Precondition};
 use connect_config::WorkerConfig;
 use connect_rest_model::ConnectorInfo;
 use connect_storage::config_records::TargetState;
-use files::{DATA, DemoFiles};
+use files::{DATA_DIRECTORY, DemoFiles};
 use screen::quoted;
 
 /// Names of the two connectors and of the topic between them.
@@ -31,7 +31,7 @@ const TOPIC: &str = "quickstart-lines";
 const GROUP: &str = "connect-node-quickstart";
 
 /// The default working directory.
-const DIRECTORY: &str = "connect-node-quickstart";
+const DEFAULT_DIRECTORY: &str = "connect-node-quickstart";
 
 /// How often the progress line is updated.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -52,7 +52,7 @@ pub struct Arguments {
     #[arg(long, alias = "bootstrap-servers", value_name = "HOST:PORT")]
     bootstrap_server: Option<String>,
     /// Directory for the sample files and, without Kafka, the topics. A later run resumes from it, even after a crash.
-    #[arg(long, visible_alias = "dir", value_name = "DIR", default_value = DIRECTORY)]
+    #[arg(long, visible_alias = "dir", value_name = "DIR", default_value = DEFAULT_DIRECTORY)]
     directory: PathBuf,
     /// Port of the REST API on the loopback interface.
     #[arg(long, default_value_t = 8083)]
@@ -71,7 +71,7 @@ pub fn run(arguments: Arguments, program: &str, registry: Registry) -> Result<()
     fs::create_dir_all(&arguments.directory)
         .with_context(|| format!("cannot create {}; choose another --directory", arguments.directory.display()))?;
     let directory = arguments.directory.canonicalize()?;
-    let data = directory.join(DATA);
+    let data = directory.join(DATA_DIRECTORY);
     let DemoFiles { input, output } = DemoFiles::first(&directory);
     // Reject a directory whose output file was not created by an earlier quickstart.
     ensure!(
@@ -119,7 +119,7 @@ async fn run_demo(
 
 /// Returns the worker configuration for the quickstart data in the current directory, or `None` if there is none.
 pub fn existing_worker_config() -> Result<Option<WorkerConfig>> {
-    let data = Path::new(DIRECTORY).join(DATA);
+    let data = Path::new(DEFAULT_DIRECTORY).join(DATA_DIRECTORY);
     data.exists().then(|| worker_config(&format!("embedded:{}", data.display()), 0)).transpose()
 }
 
@@ -167,8 +167,8 @@ async fn find_files(service: &ConnectService, directory: &Path, existing: &BTree
         return Ok(files);
     }
     if is_new {
-        // A deleted connector leaves its offsets behind, but they can only be queried while a connector with that name
-        // exists. So create the source, in the stopped state.
+        // The source's offsets show which files the cluster has already read. A deleted connector leaves its offsets
+        // behind, but they can only be queried while the connector exists, so create it in the stopped state.
         let (config, initial_state) = (source_config(&DemoFiles::first(directory)), Some(TargetState::Stopped));
         let created = service.create_connector(SOURCE.to_owned(), config, initial_state).await;
         created.with_context(|| format!("cannot create connector {SOURCE}"))?;
@@ -243,14 +243,14 @@ async fn start_connectors(service: &ConnectService, files: &DemoFiles) -> Result
 
 async fn wait_until_ready(node: &Node) -> Result<()> {
     let started_at = Instant::now();
-    let mut notified = false;
+    let mut printed_reason = false;
     while node.is_running() {
         match node.service().health().await {
             Ok(_) => return Ok(()),
             Err(HerderError::Unavailable(reason)) if started_at.elapsed() < START_TIMEOUT => {
-                if started_at.elapsed() > SLOW_START_THRESHOLD && !notified {
+                if started_at.elapsed() > SLOW_START_THRESHOLD && !printed_reason {
                     eprintln!("{reason}; still trying ...");
-                    notified = true;
+                    printed_reason = true;
                 }
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
@@ -266,7 +266,7 @@ fn print_intro(program: &str, arguments: &Arguments, node: &Node, files: &DemoFi
     let location = match &arguments.bootstrap_server {
         Some(servers) => format!("Kafka at {servers}"),
         None => {
-            format!("{} (pass --bootstrap-server HOST:PORT to use Kafka)", arguments.directory.join(DATA).display())
+            format!("{} (pass --bootstrap-server HOST:PORT to use Kafka)", arguments.directory.join(DATA_DIRECTORY).display())
         }
     };
     let (input, output) = (quoted(&files.input), quoted(&files.output));
@@ -285,12 +285,12 @@ fn print_intro(program: &str, arguments: &Arguments, node: &Node, files: &DemoFi
 /// Prints, on exit, which data remains and how to remove it.
 fn print_cleanup_hint(arguments: &Arguments, directory: &Path) -> Result<()> {
     // Start a new line so that the progress line is not overwritten.
-    let line = if io::stdout().is_terminal() { "\n" } else { "" };
+    let newline = if io::stdout().is_terminal() { "\n" } else { "" };
     let location = directory.display();
     let files: Vec<String> = files::to_remove(directory).iter().map(|path| quoted(path)).collect();
     let mut text = match &arguments.bootstrap_server {
-        None => format!("{line}All data is in {location}."),
-        Some(servers) => format!("{line}The files are in {location} and the topics are in Kafka at {servers}."),
+        None => format!("{newline}All data is in {location}."),
+        Some(servers) => format!("{newline}The files are in {location} and the topics are in Kafka at {servers}."),
     };
     text.push_str(&format!(" The next run resumes from there. To remove everything:\n  rm -r {}\n", files.join(" ")));
     if let Some(servers) = &arguments.bootstrap_server {
@@ -352,12 +352,12 @@ struct LineCounter {
     path: PathBuf,
     position: u64,
     lines: u64,
-    block: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 impl LineCounter {
     fn new(path: &Path) -> Self {
-        LineCounter { path: path.to_owned(), position: 0, lines: 0, block: vec![0; 256 * 1024] }
+        LineCounter { path: path.to_owned(), position: 0, lines: 0, buffer: vec![0; 256 * 1024] }
     }
 
     fn count(&mut self) -> io::Result<u64> {
@@ -368,12 +368,12 @@ impl LineCounter {
         };
         file.seek(SeekFrom::Start(self.position))?;
         loop {
-            let length = file.read(&mut self.block)?;
+            let length = file.read(&mut self.buffer)?;
             if length == 0 {
                 return Ok(self.lines);
             }
             self.position += length as u64;
-            self.lines += memchr::memchr_iter(b'\n', &self.block[..length]).count() as u64;
+            self.lines += memchr::memchr_iter(b'\n', &self.buffer[..length]).count() as u64;
         }
     }
 }

@@ -54,8 +54,7 @@ pub fn settings(worker_properties: &Path) -> Result<StandaloneConfig> {
 }
 
 /// Reads all connector files, starts the worker and creates the connectors sequentially in the background, while the
-/// REST API is already serving. The first connector that cannot be created stops the worker (Java:
-/// `ConnectStandalone`).
+/// REST API is already serving. As in Kafka Connect, the first connector that cannot be created stops the worker.
 pub fn start(
     config: StandaloneConfig,
     connector_files: &[PathBuf],
@@ -127,20 +126,20 @@ pub async fn create(service: &ConnectService, name: &str, connector: ConnectorFi
         InitialState::Stopped => TargetState::Stopped,
     });
     let config = connector.config;
-    if let Some(former) = &connector.former_name {
-        inherit_former_offsets(service, &config, former).await?;
+    if let Some(former_name) = &connector.former_name {
+        inherit_former_offsets(service, &config, former_name).await?;
     }
-    let mut tried = false;
+    let mut is_retry = false;
     loop {
         let (name, config) = (name.to_owned(), config.clone());
         match service.create_connector(name, config, initial_state).await {
             Ok(_) => break,
             // An earlier attempt succeeded, but its response was lost.
-            Err(HerderError::Conflict(_)) if tried => break,
+            Err(HerderError::Conflict(_)) if is_retry => break,
             Err(error) if error.is_transient() => wait_until_ready(service).await?,
             Err(error) => bail!(error),
         }
-        tried = true;
+        is_retry = true;
     }
     while !has_started(service, name).await? {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -148,18 +147,18 @@ pub async fn create(service: &ConnectService, name: &str, connector: ConnectorFi
     Ok(())
 }
 
-/// Takes over the offsets stored under `former`, which is the name that Kafka Connect and connect-node 0.1.0 derived
-/// for the connector from the same file.
+/// Takes over the offsets stored under `former_name`. Kafka Connect and connect-node 0.1.0 garble a non-ASCII name in a
+/// properties file, and stored the offsets under the garbled name.
 async fn inherit_former_offsets(
     service: &ConnectService,
     config: &BTreeMap<String, Option<String>>,
-    former: &str,
+    former_name: &str,
 ) -> Result<()> {
     loop {
-        let (config, former) = (config.clone(), former.to_owned());
-        match service.inherit_offsets(config, former).await {
+        let (config, former_name) = (config.clone(), former_name.to_owned());
+        match service.inherit_offsets(config, former_name).await {
             Err(error) if error.is_transient() => wait_until_ready(service).await?,
-            taken => return taken.map_err(anyhow::Error::from),
+            result => return result.map_err(anyhow::Error::from),
         }
     }
 }
@@ -182,8 +181,8 @@ async fn has_started(service: &ConnectService, name: &str) -> Result<bool> {
     }
 }
 
-/// Waits until the worker accepts requests, which requires the brokers. As elsewhere, there is no timeout: the log
-/// shows what the worker is waiting for, and a signal stops it.
+/// Waits until the worker accepts requests, which requires the brokers. There is no timeout: the log shows what the
+/// worker is waiting for, and a signal stops it.
 async fn wait_until_ready(service: &ConnectService) -> Result<()> {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -208,7 +207,7 @@ mod tests {
             path
         };
         let (one, two) = (file("one.properties", "name=x\n"), file("two.json", r#"{"name":"y"}"#));
-        let names: Vec<_> = read_all(&[one.clone(), two]).unwrap().into_iter().map(|specs| specs.name).collect();
+        let names: Vec<_> = read_all(&[one.clone(), two]).unwrap().into_iter().map(|spec| spec.name).collect();
         assert_eq!(names, ["x", "y"]);
         for (bad, words) in [
             (file("bad.json", "{"), ["bad.json", "JSON"]),

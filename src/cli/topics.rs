@@ -24,8 +24,8 @@ pub use internal::{InternalTopics, internal_topics_in};
 /// Maximum number of records per read.
 const MAX_RECORDS_PER_READ: usize = 1000;
 /// Maximum bytes of records in flight.
-const MAX_BYTES: usize = 16 << 20;
-/// Maximum line length in bytes, larger than any record that `message.max.bytes` allows.
+const MAX_IN_FLIGHT_BYTES: usize = 16 << 20;
+/// Maximum line length in bytes, far above the usual `message.max.bytes`.
 const MAX_LINE_BYTES: u64 = 64 << 20;
 /// The UTF-8 byte order mark.
 const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
@@ -165,7 +165,7 @@ async fn execute(backend: &Arc<dyn Backend>, arguments: &Arguments, internal_top
         }
         Command::Produce { topic } => {
             let topic = arguments.topic(Some(topic))?;
-            let writer = backend.writer(&ClientSettings::new(), MAX_BYTES)?;
+            let writer = backend.writer(&ClientSettings::new(), MAX_IN_FLIGHT_BYTES)?;
             produce(&*writer, topic, &mut io::stdin().lock()).await
         }
         Command::Create(options) => {
@@ -272,10 +272,10 @@ async fn send_lines(
     input: &mut impl BufRead,
     acks: &mut Vec<Ack>,
 ) -> Result<()> {
-    for number in 1u64.. {
-        let not_stored = || format!("line {number} was not stored");
+    for line_number in 1u64.. {
+        let not_stored = || format!("line {line_number} was not stored");
         let Some(mut line) = read_line(input).with_context(not_stored)? else { break };
-        if number == 1 {
+        if line_number == 1 {
             line = strip_bom(line).with_context(not_stored)?;
         } else if line.starts_with(UTF8_BOM) {
             // Concatenated files have a byte order mark before each part.
@@ -283,6 +283,7 @@ async fn send_lines(
         }
         let record = ProducerRecord { key: None, ..ProducerRecord::keyed(topic.to_owned(), "", Some(line)) };
         while writer.send(std::slice::from_ref(&record)).with_context(not_stored)? == 0 {
+            // The writer is full, so wait for acknowledgements.
             writer.changed().await;
             take_acks(writer, acks)?;
         }
@@ -290,7 +291,8 @@ async fn send_lines(
     Ok(())
 }
 
-/// Collects acknowledgements, keeps only the failures and returns an error for the first failed line.
+/// Collects acknowledgements and returns an error for the first failed line. The failures stay in `acks`, so that a
+/// later call still sees them.
 fn take_acks(writer: &dyn RecordWriter, acks: &mut Vec<Ack>) -> Result<()> {
     writer.take_acks(acks);
     acks.retain(|ack| matches!(ack, Ack::Failed { .. }));
@@ -307,7 +309,7 @@ fn take_acks(writer: &dyn RecordWriter, acks: &mut Vec<Ack>) -> Result<()> {
 /// Strips a byte order mark from the first line. Fails if the input is not line-oriented text.
 fn strip_bom(line: Bytes) -> Result<Bytes> {
     match text::byte_order_mark_len(&line) {
-        Ok(bytes) => Ok(line.slice(bytes..)),
+        Ok(bom_len) => Ok(line.slice(bom_len..)),
         Err(error) => bail!("standard input {error}"),
     }
 }

@@ -23,7 +23,7 @@ use connect_config::{text, typos};
 use connect_converters::json::JsonConverter;
 use connect_pipeline::{ChainStep, RejectedRecord, RemoteError};
 
-/// Maximum line length in bytes, larger than any record that `message.max.bytes` allows.
+/// Maximum line length in bytes, far above the usual `message.max.bytes`.
 const MAX_LINE_BYTES: u64 = 64 << 20;
 
 /// Options of `connect-node transform`.
@@ -124,18 +124,18 @@ fn read_connector(path: &Path) -> Result<Props> {
 /// Returns a warning for each setting whose name is one typo away from a setting of the chain.
 fn misspelled_settings(connector: &Props, registry: &Registry) -> Vec<String> {
     let mut known = Vec::new();
-    for (list, kind, common) in [
+    for (prefix, kind, common_settings) in [
         ("transforms", PluginCategory::Transformation, &["type", "plugin.version", "predicate", "negate"][..]),
         ("predicates", PluginCategory::Predicate, &["type", "plugin.version"]),
     ] {
-        known.push(list.to_owned());
-        for alias in connector.get(list).into_iter().flat_map(|aliases| aliases.split(',')).map(str::trim) {
+        known.push(prefix.to_owned());
+        for alias in connector.get(prefix).into_iter().flat_map(|aliases| aliases.split(',')).map(str::trim) {
             // A missing or broken plugin is reported when the chain is built.
-            let class = connector.get(&format!("{list}.{alias}.type"));
+            let class = connector.get(&format!("{prefix}.{alias}.type"));
             let plugin = class.and_then(|class| registry.find_installed(kind, class.trim()).ok());
             let definition = plugin.and_then(|plugin| plugin.config().ok()).unwrap_or_default();
-            let names = definition.keys().iter().map(|key| key.name.as_str()).chain(common.iter().copied());
-            known.extend(names.map(|name| format!("{list}.{alias}.{name}")));
+            let names = definition.keys().iter().map(|key| key.name.as_str()).chain(common_settings.iter().copied());
+            known.extend(names.map(|name| format!("{prefix}.{alias}.{name}")));
         }
     }
     let config = connector.keys().map(|name| (name.clone(), None)).collect();
@@ -161,7 +161,8 @@ async fn transform_lines(
     output: &mut impl Write,
 ) -> Result<()> {
     let mut json = JsonConverter::default();
-    json.configure(&JSON_SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())).into(), false)?;
+    let is_key = false;
+    json.configure(&JSON_SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())).into(), is_key)?;
     let (mut records, mut failed) = (0u64, 0u64);
     let mut is_first = true;
     while let Some(mut line) = read_line(input)? {
@@ -211,7 +212,8 @@ async fn transform_line(
             let empty_map = SourcePartition::default();
             let record = SourceRecord { source_partition: empty_map.clone(), source_offset: empty_map, record };
             let mut converted = Vec::new();
-            chain.convert(&[record], false, &mut converted).await.map_err(java_chain_error)?;
+            let resume = false;
+            chain.convert(&[record], resume, &mut converted).await.map_err(java_chain_error)?;
             converted.pop().flatten()
         }
     };
@@ -225,8 +227,8 @@ fn java_chain_error(error: RemoteError) -> anyhow::Error {
         RemoteError::Rejected(rejected) => *rejected,
     };
     anyhow::Error::new(error).context(match step {
-        ChainStep::Transformation(number, name) => {
-            format!("transformation '{name}' (number {} of the chain) failed", number + 1)
+        ChainStep::Transformation(index, name) => {
+            format!("transformation '{name}' (number {} of the chain) failed", index + 1)
         }
         ChainStep::Converter(part) => format!("the {part} of the record cannot be represented as JSON"),
     })

@@ -17,10 +17,10 @@
 //!
 //! 1. The old holder has read its own last member record. Its lease lasts at most the duration in that record, measured
 //!    from an end offset request sent before the new claim became visible.
-//! 2. The old holder has not read that record. It still stays within that duration, because a shorter duration applies
-//!    from the moment it is written. There are two exceptions: a delayed record with a shorter duration may be stored
-//!    after a newer record, and a sleeping task runner may not have seen its shortened deadline yet. Both effects end
-//!    one fence timeout after the record, so the new holder also waits until then.
+//! 2. The old holder has not read that record. It still stays within that duration, because a worker applies a shorter
+//!    duration as soon as it writes the record. There are two exceptions: a delayed record with a shorter duration may
+//!    be stored after a newer record, and a sleeping task runner may not have seen its shortened deadline yet. Both
+//!    effects end one fence timeout after the record, so the new holder also waits until then.
 //! 3. Compaction removed the end record, because a delayed record of the same incarnation was stored after it. The old
 //!    holder then never learns that it was evicted, while other workers may have seen only the end record. The wait of
 //!    those workers is still long enough: if the old holder advertises a longer duration after the end record, it uses
@@ -37,8 +37,9 @@
 //!
 //! # When the wait starts
 //!
-//! The wait starts when the replacing claim is read, not when the end record is read. A holder that reads the config
-//! topic from a stale leader never sees the end record, but it does see the claim in the status topic.
+//! The wait starts when the new claim is read, not when the end record is read. A holder that reads the config topic
+//! from a stale leader (a broker that no longer leads the partition) never sees the end record, but it does see the
+//! claim in the status topic.
 
 use std::collections::BTreeMap;
 
@@ -84,7 +85,7 @@ impl AdvertisedLeases {
     }
 
     /// Returns the time until which a unit may keep running under a claim that has just been replaced. `fence_wait_ms`
-    /// is the wait for a lease of the full fence timeout.
+    /// is [`wait_ms`] of the fence timeout, and thus the longest wait.
     pub(super) fn runs_until(&self, replaced: &OwnershipFields, now: Millis, fence_wait_ms: u64) -> Millis {
         let longest = now.plus(fence_wait_ms);
         match self.0.get(&replaced.incarnation) {
@@ -144,8 +145,9 @@ mod tests {
         leases.runs_until(&claim, Millis(now), FENCE_WAIT).since(Millis(now))
     }
 
-    /// Applies the member records two seconds apart, at offsets 10, 11 and so on. `None` is a tombstone.
-    fn read(records: &[Option<Option<u64>>]) -> AdvertisedLeases {
+    /// Applies the member records two seconds apart, at offsets 10, 11 and so on. `None` is a tombstone, and `Some`
+    /// holds the record's `lease_ms`.
+    fn leases_after(records: &[Option<Option<u64>>]) -> AdvertisedLeases {
         let mut leases = AdvertisedLeases::default();
         for (number, record) in (0..).zip(records) {
             let members: Vec<Member> = record.iter().map(|lease_ms| member(*lease_ms)).collect();
@@ -168,13 +170,13 @@ mod tests {
             (&[], FENCE_WAIT, "the incarnation is unknown"),
         ];
         for (records, expected, what) in cases {
-            assert_eq!(takeover_wait(&read(records), 9, 4000), expected, "{what}");
+            assert_eq!(takeover_wait(&leases_after(records), 9, 4000), expected, "{what}");
         }
     }
 
     #[test]
     fn recently_shortened_lease_extends_takeover_wait() {
-        let mut leases = read(&[Some(Some(1000))]);
+        let mut leases = leases_after(&[Some(Some(1000))]);
         leases.update(&[member(Some(500))], 11, true, Millis(2000));
         leases.update(&[], 12, true, Millis(2100));
         assert_eq!(
@@ -187,20 +189,20 @@ mod tests {
 
     #[test]
     fn lagging_reader_ignores_advertised_duration() {
-        let mut leases = read(&[Some(Some(500))]);
+        let mut leases = leases_after(&[Some(Some(500))]);
         leases.update(&[], 12, false, Millis(4000));
         assert_eq!(takeover_wait(&leases, 9, 4000), FENCE_WAIT);
         leases.update(&[], 13, true, Millis(5000));
-        assert_eq!(takeover_wait(&leases, 9, 5000), FENCE_WAIT, "later folds do not restore the duration");
+        assert_eq!(takeover_wait(&leases, 9, 5000), FENCE_WAIT, "later records do not restore the duration");
     }
 
     #[test]
     fn claim_written_after_incarnation_ended_gets_full_wait() {
-        let leases = read(&[Some(Some(500)), None]);
+        let leases = leases_after(&[Some(Some(500)), None]);
         assert_eq!((takeover_wait(&leases, 10, 4000), takeover_wait(&leases, 11, 4000)), (575, FENCE_WAIT));
-        let back = read(&[Some(Some(500)), None, Some(Some(500)), None]);
+        let rejoined = leases_after(&[Some(Some(500)), None, Some(Some(500)), None]);
         assert_eq!(
-            (takeover_wait(&back, 12, 8000), takeover_wait(&back, 13, 8000)),
+            (takeover_wait(&rejoined, 12, 8000), takeover_wait(&rejoined, 13, 8000)),
             (575, FENCE_WAIT),
             "the latest end record applies"
         );
@@ -208,7 +210,7 @@ mod tests {
 
     #[test]
     fn ended_incarnations_expire() {
-        let mut leases = read(&[Some(Some(500)), None]);
+        let mut leases = leases_after(&[Some(Some(500)), None]);
         leases.update(&[], 12, true, Millis(2000 + RETENTION_MS - 1));
         assert_eq!(leases.0.len(), 1);
         leases.update(&[], 13, true, Millis(2000 + RETENTION_MS));

@@ -6,17 +6,18 @@
 //!
 //! The lease for a partition expires a fixed time after the oldest unacknowledged append to it began (see `lease`).
 //! Appends are tracked per partition, because one status partition that rejects writes must not stop the units of the
-//! others. An append that was *given up* without a response keeps counting until a later append to the same partition
-//! is acknowledged.
+//! others. An append is *abandoned* if it fails without a response. It still counts as unacknowledged until a later
+//! append to the same partition is acknowledged.
 //!
 //! A worker without a lease writes no status records, so a suspect partition is tested with a *write check*: a record
 //! that has no effect. A partition becomes suspect in three cases:
 //!
-//! * An append to it was given up.
-//! * A compare-and-append is slow. Such a write also waits for the write lock and the transaction coordinator, so its
-//!   delay does not count against the lease. It only triggers a write check of the config topic.
-//! * Gossip loses a member. This worker may be the one that is cut off, and would not notice if it had nothing to
-//!   write, so all partitions are checked.
+//! * An append to it was abandoned.
+//! * A compare-and-append (a conditional write to the config topic) is slow. Such a write also waits for the write lock
+//!   and the transaction coordinator, so its delay does not count against the lease. It only triggers a write check of
+//!   the config topic.
+//! * Another member's gossip heartbeats stop. This worker may be the one that is cut off, and would not notice if it
+//!   had nothing to write, so all partitions are checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,6 +34,9 @@ const WRITE_CHECK_INTERVAL_MS: u64 = 2_000;
 
 /// A partition of the status topic, or `None` for the config topic.
 pub(super) type Partition = Option<i32>;
+
+/// The only partition of the config topic.
+pub(super) const CONFIG_PARTITION: Partition = None;
 
 /// An append that is in flight.
 struct PendingAppend {
@@ -98,7 +102,7 @@ impl PendingAppends {
         let is_unconditional = self.unconditional.contains_key(&token);
         let (partition, since, kind) = self.take(token)?;
         if is_unconditional && is_unacknowledged {
-            self.give_up(partition, since);
+            self.mark_abandoned(partition, since);
         }
         Some(kind)
     }
@@ -106,11 +110,11 @@ impl PendingAppends {
     /// Marks the partition's leader as suspect and makes a write check due immediately. The entry is backdated to about
     /// when the lost member was last seen, because the leader may have been stale since then.
     pub(super) fn suspect(&mut self, partition: Partition, now: Millis) {
-        self.give_up(partition, Millis(now.0.saturating_sub(SUSPECT_AFTER_MS)));
+        self.mark_abandoned(partition, Millis(now.0.saturating_sub(SUSPECT_AFTER_MS)));
     }
 
-    /// Records that a write that began at `since` was given up.
-    pub(super) fn give_up(&mut self, partition: Partition, since: Millis) {
+    /// Records that a write that began at `since` was abandoned.
+    pub(super) fn mark_abandoned(&mut self, partition: Partition, since: Millis) {
         self.abandoned_since.entry(partition).or_insert(since);
     }
 
@@ -123,7 +127,7 @@ impl PendingAppends {
 
     fn take(&mut self, token: Token) -> Option<(Partition, Millis, AppendKind)> {
         if let Some(since) = self.conditional.remove(&token) {
-            return Some((None, since, AppendKind::Member));
+            return Some((CONFIG_PARTITION, since, AppendKind::Member));
         }
         let PendingAppend { since, partition, unit } = self.unconditional.remove(&token)?;
         if let Some(tokens) = self.by_partition.get_mut(&partition) {
@@ -157,7 +161,7 @@ impl PendingAppends {
     /// checked recently.
     pub(super) fn partitions_to_check(&self, now: Millis) -> Vec<Partition> {
         let abandoned_since = self.abandoned_since.iter().map(|(partition, since)| (*partition, *since));
-        let stuck = self.conditional.first_key_value().map(|(_, since)| (None, *since));
+        let stuck = self.conditional.first_key_value().map(|(_, since)| (CONFIG_PARTITION, *since));
         let due = abandoned_since.chain(stuck).filter(|(_, since)| now.since(*since) >= SUSPECT_AFTER_MS);
         let due: BTreeSet<Partition> = due.map(|(partition, _)| partition).collect();
         let is_being_checked = |partition: &Partition| {

@@ -1,9 +1,10 @@
 //! Assigns units to a set of workers, each of which can run every unit. The algorithm is a variant of rendezvous
 //! hashing that avoids moving running units.
 //!
-//! A *unit* is a connector or a task. A unit's *holder* is the worker that
-//! has claimed it, and its *owner* is the worker that this module selects. An *incarnation* is one period of a worker's
-//! membership.
+//! A *unit* is a connector or a task. A unit's *holder* is the worker that has claimed it, and its *owner* is the
+//! worker that this module selects. An *incarnation* is one period of a worker's membership. A member's *load* is its
+//! number of units, and its *share* is the mean load rounded down. A member is *unsettled* from when it joins until it
+//! first holds its share.
 //!
 //! Plain bounded-load rendezvous hashing moves unrelated units, because every added unit shifts the bound. In a
 //! measurement with 5 members, 146 of 499 additions moved other units. This algorithm therefore takes the current
@@ -13,18 +14,18 @@
 //!    it.
 //! 2. *Place*: the remaining units are placed in hash order. Unsettled members below their share are preferred, then
 //!    members below 1.1 times the mean load. Among these, the member with the fewest tasks of the same connector wins,
-//!    and the highest score breaks ties.
-//! 3. *Level*: a member is *unsettled* from when it joins until it first holds its share, which is the mean load
-//!    rounded down. An unsettled member takes as few units as necessary from members above the mean. It first takes
-//!    units whose home (see step 4) is another worker, as these may have to move anyway, and then the units for which
-//!    it has the highest score. Nothing else affects the order, so the remaining moves do not depend on the completed
-//!    ones.
+//!    and the highest score (see below) breaks ties.
+//! 3. *Level*: an unsettled member takes as few units as necessary from members above the mean. It first takes units
+//!    whose home (see step 4) is another worker, as these may have to move anyway, and then the units for which it has
+//!    the highest score. Nothing else affects the order, so a worker that recomputes the assignment midway arrives at
+//!    the same remaining moves.
 //! 4. *Return*: when a worker leaves or crashes, it becomes the *home* of the units that it held. They return when it
 //!    rejoins, up to 1.1 times the mean load. If the returning units amount to at least three fifths of the mean load,
 //!    the worker takes no others. A restart then moves that worker's units twice and moves nothing else.
 //!
-//! A worker is the *second choice* for a unit if the preferred members are full. It delays its claim briefly, because
-//! workers whose views are a few milliseconds apart can disagree about which members are full.
+//! An owner is the *second choice* for a unit if step 2 would have chosen another member, had that member not been full
+//! (at 1.1 times the mean load). The owner then delays its claim briefly, because workers whose views are a few
+//! milliseconds apart can disagree about which members are full.
 //!
 //! As a result, adding or deleting a unit moves no other unit, losing a member moves only its units, and a new member
 //! takes only its share. Running the algorithm on its own output changes nothing. Workers that briefly see different
@@ -64,7 +65,7 @@ pub(super) struct AssignableUnit<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Owner {
     pub(super) incarnation: Incarnation,
-    /// Whether this worker was chosen only because a preferred member is full.
+    /// Whether the owner was chosen only because a preferred member is full.
     pub(super) second_choice: bool,
 }
 
@@ -87,9 +88,9 @@ pub(super) fn accepts_units(member: &&Member) -> bool {
     member.state == MemberState::Joined
 }
 
-/// Returns the digest of a unit's home: the worker that the unit returns to when that worker rejoins. `last` is the
-/// unit's ownership record. The record's writer is the home if it no longer accepts units. Otherwise the home stored in
-/// the record applies.
+/// Returns the digest of a unit's home: the worker that the unit returns to when that worker rejoins. The digest is the
+/// hash of the worker ID, and `last` is the unit's ownership record. The record's writer is the home if it no longer
+/// accepts units. Otherwise the home stored in the record applies.
 pub(super) fn home_worker(last: &OwnershipRecord, accepts_units: impl Fn(Incarnation) -> bool) -> Option<u64> {
     match last {
         OwnershipRecord::ConnectNode(fields) if accepts_units(fields.incarnation) => fields.home_worker,
@@ -100,20 +101,22 @@ pub(super) fn home_worker(last: &OwnershipRecord, accepts_units: impl Fn(Incarna
 
 /// Returns the home to store in this worker's claim of the unit.
 ///
-/// A worker that [lacks](ShareState::Lacking) its share takes another worker's unit permanently. The home is also
-/// cleared if the home worker is an active member, unless that worker's release shows that it is leaving.
+/// The home is kept if it is this worker. Another worker remains the home only if both of these hold:
+///
+/// * This worker does not [lack](ShareState::Lacking) its share. If it does, it takes the unit permanently.
+/// * The home worker is away: it does not accept units, or it has released this unit.
 pub(super) fn home_of_claim(
     last: &OwnershipRecord,
     members: &[Member],
     own_digest: u64,
     share: ShareState,
 ) -> Option<u64> {
-    let eligible = || members.iter().filter(accepts_units);
-    let home_worker = home_worker(last, |incarnation| eligible().any(|member| member.incarnation == incarnation))?;
-    let has_left = || {
+    let accepting = || members.iter().filter(accepts_units);
+    let home_worker = home_worker(last, |incarnation| accepting().any(|member| member.incarnation == incarnation))?;
+    let has_released = || {
         last.holder().is_none() && matches!(last, OwnershipRecord::ConnectNode(fields) if fields.worker == home_worker)
     };
-    let is_away = || has_left() || eligible().all(|member| member.id.digest() != home_worker);
+    let is_away = || has_released() || accepting().all(|member| member.id.digest() != home_worker);
     (home_worker == own_digest || share != ShareState::Lacking && is_away()).then_some(home_worker)
 }
 
@@ -159,9 +162,9 @@ pub(super) struct Assigner<'a> {
 
 impl<'a> Assigner<'a> {
     pub(super) fn new<'m>(members: impl IntoIterator<Item = &'m Member>, units: &'a [AssignableUnit<'a>]) -> Self {
-        let mut eligible: Vec<&Member> = members.into_iter().filter(accepts_units).collect();
-        eligible.sort_by(|one, other| one.id.cmp(&other.id));
-        let count = eligible.len().max(1);
+        let mut accepting: Vec<&Member> = members.into_iter().filter(accepts_units).collect();
+        accepting.sort_by(|one, other| one.id.cmp(&other.id));
+        let count = accepting.len().max(1);
         let (mean, max_load) = (units.len() / count, (11 * units.len()).div_ceil(10 * count));
         let slot = |member: &&Member| {
             let seed = member.id.digest();
@@ -172,7 +175,7 @@ impl<'a> Assigner<'a> {
         };
         Assigner {
             units,
-            slots: eligible.iter().map(slot).collect(),
+            slots: accepting.iter().map(slot).collect(),
             placements: vec![None; units.len()],
             mean,
             max_load,
@@ -203,8 +206,8 @@ impl<'a> Assigner<'a> {
     /// Returns the owner of each unit, in input order. All owners are `None` if no member accepts units.
     pub(super) fn owners(mut self, rules: Rules) -> Vec<Option<Owner>> {
         if !self.slots.is_empty() {
-            let free = self.keep(rules);
-            self.place_unassigned(&free);
+            let unplaced = self.keep(rules);
+            self.place_unassigned(&unplaced);
             if rules.level() {
                 self.level();
             }
@@ -223,8 +226,8 @@ impl<'a> Assigner<'a> {
         self.slots[placement.slot].load += 1;
     }
 
-    /// Assigns units to their returning home worker, or else to their current holder. Returns the remaining units in
-    /// hash order.
+    /// Assigns each unit to its home worker if that worker has rejoined, or else to its holder (steps 4 and 1). Returns
+    /// the remaining units in hash order.
     fn keep(&mut self, rules: Rules) -> Vec<usize> {
         let units = self.units;
         let index_by = |key: fn(&MemberSlot) -> u64| {
@@ -233,7 +236,7 @@ impl<'a> Assigner<'a> {
             slots
         };
         let (by_incarnation, by_digest) = (index_by(|slot| slot.incarnation.0 as u64), index_by(|slot| slot.seed));
-        let mut free = Vec::new();
+        let mut unplaced = Vec::new();
         for (unit, assignable) in units.iter().enumerate() {
             let home_slot = assignable
                 .home_worker
@@ -245,16 +248,16 @@ impl<'a> Assigner<'a> {
             }
             match home_slot.or_else(|| find_slot(&by_incarnation, holder?.0 as u64)) {
                 Some(slot) => self.assign_to(unit, Placement { slot, second_choice: false }),
-                None => free.push(unit),
+                None => unplaced.push(unit),
             }
         }
-        free.sort_by_cached_key(|unit| (score(units[*unit].name, 0), *unit));
-        free
+        unplaced.sort_by_cached_key(|unit| (score(units[*unit].name, 0), *unit));
+        unplaced
     }
 
-    fn place_unassigned(&mut self, free: &[usize]) {
-        let mut task_counts = TaskCounts::new(self, free);
-        for unit in free {
+    fn place_unassigned(&mut self, unplaced: &[usize]) {
+        let mut task_counts = TaskCounts::new(self, unplaced);
+        for unit in unplaced {
             let unit = *unit;
             if let Some(placement) = self.best_placement(unit, &task_counts) {
                 self.assign_to(unit, placement);
@@ -263,8 +266,8 @@ impl<'a> Assigner<'a> {
         }
     }
 
-    /// Returns the best member for a free unit. At least one member has capacity, because the total capacity is 1.1
-    /// times the number of units.
+    /// Returns the best member for an unplaced unit. At least one member has capacity, because the total capacity is
+    /// 1.1 times the number of units.
     fn best_placement(&self, unit: usize, task_counts: &TaskCounts<'_>) -> Option<Placement> {
         let (name, counts) = (self.units[unit].name, task_counts.counts(self.units[unit].parent_connector));
         let (mut below_share, mut with_capacity, mut overall) =
@@ -353,10 +356,10 @@ struct TaskCounts<'a> {
 }
 
 impl<'a> TaskCounts<'a> {
-    fn new(assigner: &Assigner<'a>, free: &[usize]) -> Self {
+    fn new(assigner: &Assigner<'a>, unplaced: &[usize]) -> Self {
         let mut task_counts =
             TaskCounts { members: assigner.slots.len(), start_by_connector: HashMap::new(), counts: Vec::new() };
-        for connector in free.iter().filter_map(|unit| assigner.units[*unit].parent_connector) {
+        for connector in unplaced.iter().filter_map(|unit| assigner.units[*unit].parent_connector) {
             let next = task_counts.start_by_connector.len() * task_counts.members;
             task_counts.start_by_connector.entry(connector).or_insert(next);
         }

@@ -228,7 +228,7 @@ impl ControlPlane {
             }
             Event::EndOffsetsFailed { token } => self.lease.discard_request(token),
             Event::OldestAppend(since) => self.oldest_caller_append = since,
-            Event::WriteAbandoned { partition, since } => self.appends.give_up(partition, since),
+            Event::WriteAbandoned { partition, since } => self.appends.mark_abandoned(partition, since),
             Event::ProbeCompleted { incarnation, result, replacement_age, .. } => {
                 self.membership.handle_probe_result(incarnation, result, now);
                 self.apply_peer_replacement_age(replacement_age, now);

@@ -85,7 +85,7 @@ impl Herder {
             Action::WriteClaim { token, unit, fields, .. } => self.write_ownership_record(token, &unit, fields),
             Action::WriteRelease { token, unit, fields, .. } => self.write_ownership_record(token, &unit, fields),
             Action::WriteTombstone { token, unit, .. } => {
-                let unit = wanted::parse(&unit);
+                let unit = wanted::parse_unit_name(&unit);
                 self.remove_topics_of_deleted_connector(unit.connector(), context);
                 self.remove_offsets_of_deleted_sink(unit.connector(), context);
                 self.writes.write(unit, None, WritePurpose::Ownership(token));
@@ -102,9 +102,9 @@ impl Herder {
                 let (units, mut unit_context) = self.split();
                 units.start_claimed(&unit, claim, &mut unit_context);
             }
-            Action::StopUnit { unit, claim, hard } => self.stop_unit(wanted::parse(&unit), claim, hard, context),
-            Action::SuspendUnit { unit, claim } => self.suspend_unit(&wanted::parse(&unit), claim, true),
-            Action::ResumeUnit { unit, claim } => self.suspend_unit(&wanted::parse(&unit), claim, false),
+            Action::StopUnit { unit, claim, hard } => self.stop_unit(wanted::parse_unit_name(&unit), claim, hard, context),
+            Action::SuspendUnit { unit, claim } => self.suspend_unit(&wanted::parse_unit_name(&unit), claim, true),
+            Action::ResumeUnit { unit, claim } => self.suspend_unit(&wanted::parse_unit_name(&unit), claim, false),
             Action::Left => self.stop_process(StopReason::Requested, context),
             Action::Exit { reason } => self.exit(&reason, context),
         }
@@ -343,7 +343,7 @@ impl Herder {
 
     fn write_ownership_record(&mut self, token: Token, unit: &str, fields: OwnershipFields) {
         if fields.held { Failpoint::ClaimWrite } else { Failpoint::ReleaseWrite }.hit();
-        let unit = wanted::parse(unit);
+        let unit = wanted::parse_unit_name(unit);
         let record = self.units.record(UnitState::Unassigned, None, &unit, fields, &self.topic_state);
         self.writes.write(unit, Some(record), WritePurpose::Ownership(token));
     }

@@ -63,7 +63,7 @@ impl Handler<TopicsUsed> for Herder {
             return;
         };
         let (state, statuses) = (&self.topic_state.state, stores.status.snapshot());
-        let task_set = self.plane.ownership_fields(&wanted::name(&used.run.unit)).map(|fields| fields.task_set);
+        let task_set = self.plane.ownership_fields(&wanted::unit_name(&used.run.unit)).map(|fields| fields.task_set);
         if !state.belongs_to_current_connector(connector, task_set) {
             return;
         }

@@ -50,7 +50,7 @@ impl Herder {
                 .remaining_takeover_wait(&unit, claim, lease::now())
                 .filter(|remaining| *remaining >= MIN_REMAINING_MS);
             let Some(acquisition) =
-                remaining.and_then(|remaining| self.acquire_early_id(&wanted::parse(&unit), remaining))
+                remaining.and_then(|remaining| self.acquire_early_id(&wanted::parse_unit_name(&unit), remaining))
             else {
                 continue;
             };

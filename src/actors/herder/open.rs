@@ -11,7 +11,7 @@ use super::stores::{OpenError, Stores, open_stores};
 use super::{Herder, StopReason, wanted};
 use crate::actors::queries::{HerderState, OpenStores};
 use crate::actors::status::StatusActor;
-use crate::actors::supervision::{self, STATUS_ACTOR_RESTARTS, backoff};
+use crate::actors::supervision::{self, MAX_STATUS_ACTOR_RESTARTS, backoff};
 use connect_cluster::{AppendFailure, Event};
 use connect_storage::status_store::StatusStore;
 use connect_storage::warn_or_debug;
@@ -91,7 +91,7 @@ impl Herder {
         self.step(Event::Tick, context);
         self.topic_state.statuses = statuses.clone();
         for (unit, status) in statuses.units() {
-            let (name, parent_connector) = (wanted::name(unit), wanted::connector_of_task(unit));
+            let (name, parent_connector) = (wanted::unit_name(unit), wanted::connector_of_task(unit));
             let (partition, ownership) = (status.partition, status.ownership);
             self.step(Event::StatusRead { unit: name, parent_connector, partition, ownership }, context);
         }
@@ -152,7 +152,7 @@ impl Handler<StatusActorCrashed> for Herder {
     fn handle(&mut self, StatusActorCrashed(message): StatusActorCrashed, context: &mut Context<Self>) {
         let wait = self.writes.restarts.next_backoff();
         let count = self.writes.restarts.count;
-        if count > STATUS_ACTOR_RESTARTS {
+        if count > MAX_STATUS_ACTOR_RESTARTS {
             let reason = format!("the status actor crashed {count} times in a row; last error: {message}");
             return self.stop_process(StopReason::Failed(reason), context);
         }

@@ -84,7 +84,7 @@ impl Handler<GetUnitDetails> for Herder {
     type Result = MessageResult<GetUnitDetails>;
     /// Returns the stall, staleness and waiting reason of each requested unit, in time linear in their number.
     fn handle(&mut self, GetUnitDetails(units): GetUnitDetails, _: &mut Context<Self>) -> Self::Result {
-        let names: Vec<_> = units.iter().map(|(unit, _)| wanted::name(unit)).collect();
+        let names: Vec<_> = units.iter().map(|(unit, _)| wanted::unit_name(unit)).collect();
         let own = self.plane.incarnation();
         let reports = self.plane.report_units(&names, lease::now());
         let outage = self.outage().map(|outage| format!("this worker cannot read current statuses: {}", outage.reason));
@@ -217,7 +217,7 @@ impl Herder {
     }
 
     fn unit_view(&self, unit: &UnitReport, own_incarnation: Option<Incarnation>) -> UnitView {
-        let reported = self.topic_state.statuses.unit(&wanted::parse(&unit.name)).map(|status| &status.reported);
+        let reported = self.topic_state.statuses.unit(&wanted::parse_unit_name(&unit.name)).map(|status| &status.reported);
         let state = reported.map(|reported| reported.state);
         let id_string = |id: &WorkerId| (*id.0).to_owned();
         UnitView {

@@ -41,9 +41,9 @@ impl Herder {
     }
 
     pub(super) fn on_sealed(&mut self, unit: &UnitId, claim: u64, context: &mut Context<Self>) {
-        self.writes.on_sealed(unit, claim);
+        self.writes.on_seal_finished(unit, claim);
         self.units.on_sealed(unit, claim);
-        self.step(Event::UnitStopped { unit: wanted::name(unit), claim }, context);
+        self.step(Event::UnitStopped { unit: wanted::unit_name(unit), claim }, context);
     }
 }
 

@@ -336,7 +336,7 @@ impl Fixture {
     /// Waits until the status topic shows the unit as RUNNING.
     pub(crate) async fn wait_running(&self, unit: &'static str) {
         let state = move |herder: &mut Herder| {
-            herder.topic_state.statuses.unit(&wanted::parse(unit)).map(|status| status.reported.state)
+            herder.topic_state.statuses.unit(&wanted::parse_unit_name(unit)).map(|status| status.reported.state)
         };
         self.wait_until("the unit runs", move |herder| state(herder) == Some(UnitState::Running)).await;
     }
@@ -359,7 +359,7 @@ fn repeated_status_actor_crashes_stop_the_process() {
     with_worker(async |fixture| {
         fixture.wait_joined().await;
         run_in_actor(&fixture.herder().await, |herder, _| {
-            herder.writes.restarts.count = supervision::STATUS_ACTOR_RESTARTS
+            herder.writes.restarts.count = supervision::MAX_STATUS_ACTOR_RESTARTS
         })
         .await;
         fixture.crash_status_actor().await;
@@ -372,13 +372,13 @@ fn repeated_status_actor_crashes_stop_the_process() {
 
 fn publish(herder: &mut Herder, unit: &str) {
     let (units, mut unit_context) = herder.split();
-    units.publish(&wanted::parse(unit), &mut unit_context);
+    units.publish(&wanted::parse_unit_name(unit), &mut unit_context);
 }
 
 /// Returns the end offset of the connector's status partition and the sum of all status end offsets.
 fn status_end_offsets(herder: &mut Herder) -> (i64, i64) {
     let ends = &herder.topic_state.status_positions;
-    (ends[wanted::status_partition(&wanted::parse(CONNECTOR), ends.len()) as usize], ends.iter().sum())
+    (ends[wanted::status_partition(&wanted::parse_unit_name(CONNECTOR), ends.len()) as usize], ends.iter().sum())
 }
 
 /// An unacknowledged write may still be appended later, even if its retry succeeds. To rule that out, the control plane
@@ -416,7 +416,7 @@ fn status_actor_stops_writing_after_herder_crash() {
     with_worker(async |fixture| {
         fixture.wait_joined().await;
         let orphan = fixture.status_actor().await;
-        let unit = || wanted::parse("status-connector-orphan");
+        let unit = || wanted::parse_unit_name("status-connector-orphan");
         let record = run_in_actor(&fixture.herder().await, move |herder, _| {
             let incarnation = herder.plane.incarnation().expect("the worker has joined");
             let fields = OwnershipFields {
@@ -454,7 +454,7 @@ impl Fixture {
     /// Returns the current run of a unit.
     async fn current_run(&self, unit: &'static str) -> RunId {
         let run =
-            move |herder: &mut Herder, _: &mut Context<Herder>| herder.units.running[&wanted::parse(unit)].run.clone();
+            move |herder: &mut Herder, _: &mut Context<Herder>| herder.units.running[&wanted::parse_unit_name(unit)].run.clone();
         run_in_actor(&self.herder().await, run).await.expect("the herder is running")
     }
 
@@ -477,7 +477,7 @@ fn run_ids_differ_between_herders() {
         fixture.crash_herder().await;
         fixture
             .wait_until("the next herder runs the task", |herder| {
-                herder.units.herder_number == 2 && herder.units.running.contains_key(&wanted::parse(TASK))
+                herder.units.herder_number == 2 && herder.units.running.contains_key(&wanted::parse_unit_name(TASK))
             })
             .await;
         assert_ne!(fixture.current_run(TASK).await, before);
@@ -516,9 +516,9 @@ fn hard_stop_revokes_unit_lease() {
         let claim = fixture.current_run(TASK).await.claim;
         let herder = fixture.herder().await;
         let held = run_in_actor(&herder, move |herder, context| {
-            let lease = herder.units.running[&wanted::parse(TASK)].lease.clone();
+            let lease = herder.units.running[&wanted::parse_unit_name(TASK)].lease.clone();
             let before = lease.is_valid();
-            herder.stop_unit(wanted::parse(TASK), claim, true, context);
+            herder.stop_unit(wanted::parse_unit_name(TASK), claim, true, context);
             herder.renew_leases();
             (before, lease.is_valid())
         });
@@ -538,7 +538,7 @@ fn restart_request_from_before_join_is_ignored() {
         fixture.crash_herder().await;
         fixture
             .wait_until("the next herder runs the connector", |herder| {
-                let running = herder.units.running.get(&wanted::parse("status-connector-a"));
+                let running = herder.units.running.get(&wanted::parse_unit_name("status-connector-a"));
                 herder.units.herder_number == 2 && running.is_some_and(|running| running.state.0 == UnitState::Running)
             })
             .await;
@@ -547,7 +547,7 @@ fn restart_request_from_before_join_is_ignored() {
         let paused = |herder: &mut Herder| herder.topic_state.state.target_state("a") == TargetState::Paused;
         fixture.wait_until("the herder has read the change", paused).await;
         let still_running = move |herder: &mut Herder, _: &mut Context<Herder>| {
-            let running = &herder.units.running[&wanted::parse("status-connector-a")];
+            let running = &herder.units.running[&wanted::parse_unit_name("status-connector-a")];
             running.run == before && !running.restart_after_stop
         };
         assert_eq!(run_in_actor(&fixture.herder().await, still_running).await, Some(true));
@@ -560,7 +560,7 @@ fn seal_waits_for_in_flight_write() {
     with_worker(async |fixture| {
         fixture.wait_joined().await;
         let (writer, herder) = (fixture.status_actor().await, fixture.herder().await);
-        let unit = || wanted::parse("status-connector-sealed");
+        let unit = || wanted::parse_unit_name("status-connector-sealed");
         let record = run_in_actor(&herder, move |herder, _| {
             let incarnation = herder.plane.incarnation().expect("the worker has joined");
             herder.writes.seals.insert((unit(), 77));
@@ -595,11 +595,11 @@ fn suspended_gauge_clears_when_last_suspended_unit_stops() {
         fixture.wait_running(TASK).await;
         let suspended = || fixture.metrics.worker().suspended.load(Ordering::Relaxed);
         let claim = fixture.current_run(TASK).await.claim;
-        run_in_actor(&fixture.herder().await, move |herder, _| herder.suspend_unit(&wanted::parse(TASK), claim, true))
+        run_in_actor(&fixture.herder().await, move |herder, _| herder.suspend_unit(&wanted::parse_unit_name(TASK), claim, true))
             .await;
         assert!(suspended());
         run_in_actor(&fixture.herder().await, move |herder, context| {
-            herder.on_sealed(&wanted::parse(TASK), claim, context)
+            herder.on_sealed(&wanted::parse_unit_name(TASK), claim, context)
         })
         .await;
         assert!(!suspended());
@@ -618,11 +618,11 @@ fn no_state_is_written_after_seal() {
             let (sender, mut sent) = actix::dev::channel::channel(16);
             let writer = herder.writes.writer.replace(Addr::new(sender));
             publish(herder, TASK);
-            herder.seal(wanted::parse(TASK), claim, context);
+            herder.seal(wanted::parse_unit_name(TASK), claim, context);
             publish(herder, TASK);
             let count = std::iter::from_fn(|| sent.next().now_or_never().flatten()).count();
             herder.writes.writer = writer;
-            herder.on_sealed(&wanted::parse(TASK), claim, context);
+            herder.on_sealed(&wanted::parse_unit_name(TASK), claim, context);
             count
         });
         assert_eq!(sent.await, Some(2), "a state and a seal");

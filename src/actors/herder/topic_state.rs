@@ -1,5 +1,5 @@
-//! Holds the contents of the internal topics, and the offsets up to which the control plane has processed them. The
-//! statuses may already include records beyond those offsets.
+//! Holds the contents of the internal topics, and the offsets up to which the control plane has processed them.
+//! `statuses` may already include records that the control plane has not processed yet.
 
 use connect_storage::ClusterState;
 use connect_storage::status_store::StatusState;

@@ -4,7 +4,8 @@
 //!
 //! A claim is this worker's recorded ownership of a unit, and a run is one start of the unit under that claim. A lease
 //! is the time-limited permission to keep running. Sealing a stopped unit blocks further status writes and waits for
-//! those in flight.
+//! those in flight. A hard stop commits no offsets and writes no status, because another worker may already hold the
+//! unit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use super::restart_schedule::RestartSchedule;
 use super::restart_state::{DueAction, restart_settings};
 use super::running::RunningUnit;
 use super::topic_state::TopicState;
-use super::wanted::{last_task_change_offset, lost_tasks, name, parse};
+use super::wanted::{last_task_change_offset, lost_tasks, parse_unit_name, unit_name};
 use super::writes::StatusWrites;
 use crate::actors::messages::{ControlUnit, RunId, StartUnit, TopicsUsed, UnitCommand};
 use crate::actors::status::WritePurpose;
@@ -122,18 +123,18 @@ impl RunningUnits {
         }
     }
 
-    /// Starts a unit once its claim has been read back and the previous owner's lease has expired.
+    /// Starts a unit once its claim has been read back and the previous holder's lease has expired.
     pub(super) fn start_claimed(&mut self, unit: &Unit, claim: u64, context: &mut UnitContext<'_>) {
         Failpoint::ClaimRun.hit();
-        let partition = self.leases.entry(unit.status_partition).or_default();
-        partition.set(context.plane.lease_deadline(unit.status_partition));
-        let lease = partition.unit_lease();
-        self.start(RunId { unit: parse(&unit.name), herder: self.herder_number, claim, start: 0 }, lease, context);
+        let partition_lease = self.leases.entry(unit.status_partition).or_default();
+        partition_lease.set(context.plane.lease_deadline(unit.status_partition));
+        let lease = partition_lease.unit_lease();
+        self.start(RunId { unit: parse_unit_name(&unit.name), herder: self.herder_number, claim, start: 0 }, lease, context);
     }
 
     fn start(&mut self, run: RunId, lease: Lease, context: &mut UnitContext<'_>) {
         let (unit, state) = (run.unit.clone(), &context.topic_state.state);
-        // The desired units are derived from the same state, so the connector exists.
+        // The wanted units are derived from the same state, so the connector exists.
         let Some(connector) = state.connector(unit.connector()) else { return };
         let target = state.target_state(unit.connector());
         let tasks_requested_at = last_task_change_offset(state, unit.connector());
@@ -146,7 +147,7 @@ impl RunningUnits {
                 running.restart_state = old.restart_state.for_next_run();
             }
             Some(_) => {}
-            None => self.count_connector(&unit, true),
+            None => self.count_added_connector(&unit),
         }
         self.running.insert(unit.clone(), Box::new(running));
         self.update_connector_metrics(&unit, context.topic_state);
@@ -172,15 +173,16 @@ impl RunningUnits {
         }
     }
 
-    fn count_connector(&self, unit: &UnitId, is_added: bool) {
-        let connectors = &self.deps.metrics.worker().connectors;
-        match (unit, is_added) {
-            (UnitId::Connector(_), true) => _ = connectors.fetch_add(1, Relaxed),
-            (UnitId::Connector(name), false) => {
-                connectors.fetch_sub(1, Relaxed);
-                self.deps.metrics.forget_connector(name);
-            }
-            (UnitId::Task(..), _) => {}
+    fn count_added_connector(&self, unit: &UnitId) {
+        if let UnitId::Connector(_) = unit {
+            self.deps.metrics.worker().connectors.fetch_add(1, Relaxed);
+        }
+    }
+
+    fn count_removed_connector(&self, unit: &UnitId) {
+        if let UnitId::Connector(name) = unit {
+            self.deps.metrics.worker().connectors.fetch_sub(1, Relaxed);
+            self.deps.metrics.forget_connector(name);
         }
     }
 
@@ -282,13 +284,15 @@ impl RunningUnits {
     }
 
     /// Stops a unit and starts it again under the same claim, with the configuration that is current at that time.
+    /// Returns false if the unit is not running or is already being stopped for the control plane.
     fn restart(&mut self, unit: &UnitId) -> bool {
         let Some(running) = self.running.get_mut(unit).filter(|running| !running.stopping) else { return false };
         if !running.restart_after_stop {
             running.restart_after_stop = true;
             running.restart_state.cancel_restart(unit, &mut self.restart_schedule);
             let run = running.run.clone();
-            self.send_stop(run, false);
+            let hard = false;
+            self.send_stop(run, hard);
         }
         true
     }
@@ -356,14 +360,14 @@ impl RunningUnits {
         self.act_on_restart_request(connector, context);
     }
 
-    /// Skips the restart requests from before this incarnation joined. They applied to the units that were running
-    /// then.
+    /// Skips the restart requests from before this worker joined, which applied to the units that were running then. An
+    /// incarnation is the config topic offset of the `joined` record.
     pub(super) fn on_joined(&mut self, incarnation: Incarnation) {
         self.restarts_seen = self.restarts_seen.max(incarnation.0);
     }
 
-    /// Restarts the local units selected by the connector's latest restart request. Restarts are only triggered by
-    /// reading the log; also acting on the append's acknowledgement would restart the units twice.
+    /// Restarts the local units selected by the connector's latest restart request. Even a request that this worker
+    /// wrote takes effect only when it is read back. Acting on the write as well would restart the units twice.
     fn act_on_restart_request(&mut self, connector: &str, context: &mut UnitContext<'_>) {
         let Some(request) =
             context.topic_state.state.restart(connector).filter(|request| request.offset > self.restarts_seen)
@@ -405,7 +409,7 @@ impl RunningUnits {
         self.worker.control.do_send(ControlUnit { run: running.run.clone(), command: UnitCommand::Reconfigure });
     }
 
-    /// Records that a unit is running, or was paused or stopped normally.
+    /// Records a state that a unit has reported: running, paused or stopped. Failures go to `on_failed`.
     pub(super) fn on_state_reported(&mut self, unit: &UnitId, state: UnitState, context: &mut UnitContext<'_>) {
         if let Some(running) = self.running.get_mut(unit) {
             let was_waiting = running.restart_state.is_waiting();
@@ -469,7 +473,7 @@ impl RunningUnits {
         }
     }
 
-    /// Writes the state of a unit, if there is anything to report in addition to its claim.
+    /// Writes the state of a unit, unless it would add nothing to the claim, which is also a status record.
     pub(super) fn publish(&self, unit: &UnitId, context: &mut UnitContext<'_>) {
         if self.running.get(unit).is_some_and(|running| running.has_status_to_report()) {
             self.write_state(unit, context);
@@ -482,7 +486,7 @@ impl RunningUnits {
         if self.suspended.contains(unit) || context.writes.is_sealed(unit, running.run.claim) {
             return;
         }
-        let Some(fields) = context.plane.ownership_fields(&name(unit)) else { return };
+        let Some(fields) = context.plane.ownership_fields(&unit_name(unit)) else { return };
         let (state, trace) = running.state.clone();
         let restart = running.restart_state.status().cloned().map(Box::new);
         let stall = running.stall().cloned().map(Box::new);
@@ -544,7 +548,7 @@ impl RunningUnits {
             // released.
             removed.lease.revoke();
         }
-        self.count_connector(unit, false);
+        self.count_removed_connector(unit);
         self.suspended.remove(unit);
         self.update_suspended_metric();
         self.update_restart_metrics(unit.connector());
@@ -571,17 +575,17 @@ impl RunningUnits {
     }
 
     /// Re-evaluates the restart policy after the connector's configuration or target state has changed. The change may
-    /// fix the failure or rule out a restart. A failed unit waits for the initial backoff, which gives outdated tasks
-    /// time to be replaced.
+    /// fix the failure or rule out a restart. A failed unit is not restarted at once but after the initial backoff, so
+    /// that the connector has time to replace its outdated tasks.
     pub(super) fn reevaluate_restart(&mut self, unit: &UnitId, context: &mut UnitContext<'_>) {
         let Some(running) = self.running.get_mut(unit) else { return };
         if let Some(connector) = context.topic_state.state.connector(unit.connector()) {
             running.restart_state.set_config_offset(connector.offset);
         }
-        let (restart, had_restart_status) = (running.restart_after_stop, running.restart_state.status().is_some());
+        let (is_restarting, had_restart_status) = (running.restart_after_stop, running.restart_state.status().is_some());
         let failed = running.restart_state.has_failed();
         self.reset_failures(unit);
-        if restart {
+        if is_restarting {
             return;
         }
         if failed {
@@ -623,7 +627,8 @@ impl RunningUnits {
         }
     }
 
-    /// Updates the metrics for a connector's scheduled restarts and open breakers.
+    /// Updates the metrics for a connector's scheduled restarts, and for the units whose circuit breaker is open
+    /// because they failed too often.
     fn update_restart_metrics(&self, connector: &str) {
         let mut counts: Option<FailedUnitCounts> = None;
         let units = self.connector_units(connector);

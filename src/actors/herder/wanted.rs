@@ -1,5 +1,5 @@
-//! Derives the desired units (the connectors and tasks that should run) from the config topic state. The functions are
-//! pure. The control plane, which assigns units to workers, identifies them by opaque names.
+//! Derives the *wanted* units, which are the connectors and tasks that need an owner, from the config topic state. The
+//! functions are pure. The control plane, which assigns units to workers, identifies them by opaque names.
 
 use std::sync::Arc;
 
@@ -13,22 +13,23 @@ use connect_storage::records::non_null_settings;
 use connect_storage::status_records::{StatusTopicRecord, UnitId};
 
 /// Returns a unit's name in the control plane, which is the key of its status record.
-pub(super) fn name(unit: &UnitId) -> Arc<str> {
+pub(super) fn unit_name(unit: &UnitId) -> Arc<str> {
     // The key is valid UTF-8.
     Arc::from(String::from_utf8_lossy(&unit.key()))
 }
 
-/// The inverse of [`name`].
-pub(super) fn parse(name: &str) -> UnitId {
+/// The inverse of [`unit_name`].
+pub(super) fn parse_unit_name(name: &str) -> UnitId {
     let key = bytes::Bytes::copy_from_slice(name.as_bytes());
+    // Decode the key as a tombstone, because only the unit is needed.
     match StatusTopicRecord::decode(0, Some(&key), None) {
         Ok(StatusTopicRecord::Status(unit, None)) => unit,
         other => unreachable!("the control plane only uses names created by `name`, but got {name}: {other:?}"),
     }
 }
 
-/// Returns the connector that a task belongs to, because a connector's tasks are reconfigured together. Returns `None`
-/// for a connector.
+/// Returns the connector that a task belongs to, or `None` if the unit is a connector. The control plane needs this
+/// because a connector's tasks are reconfigured together.
 pub(super) fn connector_of_task(unit: &UnitId) -> Option<Arc<str>> {
     match unit {
         UnitId::Connector(_) => None,
@@ -58,18 +59,19 @@ pub(super) fn status_partition(unit: &UnitId, status_partitions: usize) -> i32 {
 }
 
 /// Returns the units of a connector that need an owner: the connector itself, even if it is stopped, and the tasks of
-/// the current set.
+/// its current task set.
 fn wanted(state: &ClusterState, connector: &str, status_partitions: usize) -> Vec<Unit> {
     let Some(entry) = state.connector(connector) else { return Vec::new() };
     // The tasks need the connector's plugin too.
     let class = entry.config.get("connector.class").and_then(Option::as_deref).unwrap_or_default();
     let plugin: Arc<str> = class.trim().into();
     // Default converters can be ignored, because a worker does not start without them.
-    let chain_entries = chain_plugins(&non_null_settings(&entry.config), [None; 3]);
+    let default_converters = [None; 3];
+    let chain_entries = chain_plugins(&non_null_settings(&entry.config), default_converters);
     let chain_plugins: Arc<[String]> =
         chain_entries.iter().map(|chain_plugin| chain_plugin.kind.qualify(&chain_plugin.name)).collect();
     let unit = |unit: UnitId, task_set| Unit {
-        name: name(&unit),
+        name: unit_name(&unit),
         parent_connector: connector_of_task(&unit),
         task_set,
         status_partition: status_partition(&unit, status_partitions),
@@ -86,7 +88,7 @@ fn wanted(state: &ClusterState, connector: &str, status_partitions: usize) -> Ve
     wanted
 }
 
-/// Returns the changes to a connector's desired units between two states.
+/// Returns the changes to a connector's wanted units between two states.
 pub(super) fn changes(
     before: &ClusterState,
     after: &ClusterState,
@@ -101,7 +103,8 @@ pub(super) fn changes(
     removed.into_iter().chain(new.map(|(_, unit)| WantedChange::Wanted(unit))).collect()
 }
 
-/// Returns the offset of the latest record that affects which tasks a connector has: its commit or its target state.
+/// Returns the offset of the latest record that affects which tasks a connector has: the commit record of its task set,
+/// or its target state.
 pub(super) fn last_task_change_offset(state: &ClusterState, connector: &str) -> Option<i64> {
     let commit = state.task_set(connector).map(|set| set.commit_offset);
     commit.max(state.target_state_offset(connector))
@@ -114,9 +117,11 @@ pub(super) fn last_task_change_offset(state: &ClusterState, connector: &str) -> 
 /// Tasks are lost if the connector should have some but has none, either because it was stopped and resumed or because
 /// the task records are missing from the log.
 ///
-/// The result depends only on the state, not on the transitions. A running connector may miss a stop and a resume, if
-/// both arrive together or while it has no lease. It would then not regenerate its tasks by itself. New configurations
-/// are only rejected while a stop is in effect, and the record that ends the stop triggers another request.
+/// The check uses the state rather than its changes, because a running connector may miss a stop and a resume, and then
+/// not regenerate its tasks by itself. That happens if both arrive together, or while it has no lease.
+///
+/// One request per record is enough. New configurations are only rejected while a stop is in effect, and the record
+/// that ends the stop triggers another request.
 pub(super) fn lost_tasks(state: &ClusterState, connector: &str, requested_at: Option<i64>) -> Option<i64> {
     let lost = state.task_set(connector)?.configs.is_empty() && state.target_state(connector) != TargetState::Stopped;
     // A connector that has no work also has an empty task set. It gets one redundant request and returns an empty list

@@ -42,11 +42,12 @@ impl Warnings {
 mod tests {
     use super::*;
 
-    /// Fails every three seconds for this many seconds, and returns the times of the warnings.
+    /// Reports a retriable failure every three seconds for `seconds`, and returns the times of the warnings.
     async fn fail_for(warnings: &mut Warnings, seconds: u64, is_outage: bool) -> Vec<u64> {
+        let is_retriable = true;
         let mut warned = Vec::new();
         for second in (0..seconds).step_by(3) {
-            if warnings.on_java_group_describe_failed(true, is_outage) {
+            if warnings.on_java_group_describe_failed(is_retriable, is_outage) {
                 warned.push(second);
             }
             tokio::time::advance(Duration::from_secs(3)).await;
@@ -66,6 +67,8 @@ mod tests {
     #[tokio::test]
     async fn permanent_java_group_error_warns_at_once() {
         let mut warnings = Warnings::default();
-        assert_eq!([(); 2].map(|()| warnings.on_java_group_describe_failed(false, false)), [true, false]);
+        let (is_retriable, is_outage) = (false, false);
+        assert!(warnings.on_java_group_describe_failed(is_retriable, is_outage));
+        assert!(!warnings.on_java_group_describe_failed(is_retriable, is_outage), "only the first failure warns");
     }
 }

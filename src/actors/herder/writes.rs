@@ -1,7 +1,10 @@
 //! Tracks the status topic writes that were sent to the status actor and have not completed yet.
 //!
 //! A unit is a connector or a task. An ownership record is a status record with which a worker claims or releases a
-//! unit. Sealing a stopped unit blocks further status writes for its claim.
+//! unit. Each claim has a number.
+//!
+//! A unit that has stopped is *sealed* until its in-flight writes have finished, and may write no more statuses. The
+//! herder then removes the unit, so the seal is no longer needed.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -20,7 +23,7 @@ pub(super) struct StatusWrites {
     pub(super) restarts: RestartCounter,
     /// The ownership record writes that the control plane is waiting for.
     ownership_writes: BTreeSet<Token>,
-    /// The units and claims for which no more statuses may be written.
+    /// The sealed units, each with the number of its claim.
     pub(super) seals: HashSet<(UnitId, u64)>,
 }
 
@@ -43,7 +46,8 @@ impl StatusWrites {
         true
     }
 
-    /// Returns whether the unit has stopped under this claim and is waiting for its in-flight writes to finish.
+    /// Returns whether the unit is sealed: it has stopped under this claim and is waiting for its in-flight writes to
+    /// finish.
     pub(super) fn is_sealed(&self, unit: &UnitId, claim: u64) -> bool {
         self.seals.contains(&(unit.clone(), claim))
     }
@@ -53,8 +57,8 @@ impl StatusWrites {
         self.ownership_writes.remove(&token);
     }
 
-    /// Records that a sealed unit has no more writes in flight.
-    pub(super) fn on_sealed(&mut self, unit: &UnitId, claim: u64) {
+    /// Drops the seal of a unit that has no more writes in flight. The caller removes the unit.
+    pub(super) fn on_seal_finished(&mut self, unit: &UnitId, claim: u64) {
         self.seals.remove(&(unit.clone(), claim));
     }
 

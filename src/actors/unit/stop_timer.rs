@@ -2,10 +2,10 @@
 //!
 //! Killing a unit (a connector or a task) kills its JVM, which restarts every other connector and task in that JVM.
 //! That can loop forever: a restarted connector reconfigures its tasks, which stops them again, and a slow task then
-//! gets the JVM killed again. The kill is therefore postponed while other units need the JVM, provided that the unit is
-//! still starting or the JVM was recently killed for a late stop.
+//! gets the JVM killed again. The kill is therefore postponed while other units need the JVM, in two cases: the unit is
+//! still starting, or the previous JVM was recently killed because a unit did not stop in time.
 //!
-//! The unit only reports its end once it has stopped or its JVM has exited, so it never overlaps with its successor.
+//! The unit only reports its end once it has stopped or its JVM has exited, so it never overlaps with its next run.
 //! During worker shutdown, no unit needs the JVM past its own deadline, so nothing is postponed.
 
 use std::time::Duration;
@@ -65,7 +65,8 @@ impl StopTimer {
         }
         let may_postpone = is_startup(unit.phase) || (is_late && unit.was_jvm_killed_recently);
         if may_postpone && now < self.original_deadline + MAX_POSTPONEMENT {
-            // The graceful timeout counts from the return of the slow callback.
+            // Keep moving the deadline, so that the unit still has the full graceful timeout once the slow callback
+            // returns.
             self.extended_deadline = now + self.graceful_timeout;
             return StopDecision::Extend(self.extended_deadline);
         }
@@ -87,12 +88,14 @@ mod tests {
         StoppingUnit { phase, is_callback_overdue: false, is_jvm_needed: true, was_jvm_killed_recently: false }
     }
 
-    /// Checks once a second after a stop request, and returns the second in which the unit is killed.
+    /// Checks once a second after a stop request, and returns the second in which the unit is killed. Without a
+    /// postponement that is second 6, the first after `GRACEFUL` plus `ABANDON_GRACE`. The longest postponement gives
+    /// 310.
     fn killed_at(observe: impl Fn(u64) -> StoppingUnit) -> u64 {
-        let original_deadline = Instant::now();
-        let mut timer = StopTimer::new(original_deadline + GRACEFUL, GRACEFUL);
+        let requested_at = Instant::now();
+        let mut timer = StopTimer::new(requested_at + GRACEFUL, GRACEFUL);
         let is_killed = |second: &u64| {
-            timer.decide(original_deadline + Duration::from_secs(*second), observe(*second)) == StopDecision::Kill
+            timer.decide(requested_at + Duration::from_secs(*second), observe(*second)) == StopDecision::Kill
         };
         (0..10_000).find(is_killed).expect("the wait is bounded")
     }

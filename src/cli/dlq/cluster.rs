@@ -114,7 +114,7 @@ impl ClusterReader {
         }
     }
 
-    /// Returns whether the queue is on the brokers that sinks consume from, and logs a warning if not.
+    /// Returns whether the queue is on the brokers that the worker's sinks consume from. Logs a warning if not.
     fn is_on_worker_brokers(&self, queue: &DeadLetterQueue) -> bool {
         let is_local = !clients::writes_to_other_cluster(&self.config, &queue.settings);
         if !is_local {
@@ -168,12 +168,13 @@ impl ClusterReader {
         if partitions.is_empty() {
             return Ok(Offsets::new());
         }
-        let (group, committed) = (replay_group(connector), self.backend.committed_offsets());
-        let offsets = committed.committed(&group, &partitions).await?;
+        let (group, group_offsets) = (replay_group(connector), self.backend.committed_offsets());
+        let offsets = group_offsets.committed(&group, &partitions).await?;
         let known = partitions.iter().cloned().zip(offsets);
         let mut known: Offsets = known.filter_map(|(partition, offset)| Some((partition, offset?))).collect();
-        if known.len() < partitions.len() && committed.can_change_externally() {
-            let store = self.offsets().await?;
+        // The brokers may have expired the group's offsets, so fall back to their backups in the offset topic.
+        if known.len() < partitions.len() && group_offsets.can_change_externally() {
+            let store = self.offset_store().await?;
             let mut expired =
                 SinkOffsets { backend: &*self.backend, store, connector, group: &group }.expired().await?;
             expired.retain(|partition, _| partitions.contains(partition));
@@ -182,7 +183,7 @@ impl ClusterReader {
         Ok(known)
     }
 
-    async fn offsets(&self) -> Result<&TopicOffsetStore> {
+    async fn offset_store(&self) -> Result<&TopicOffsetStore> {
         let topic = &self.config.offset_storage.name;
         let open = || connector_offsets::open(self.backend.clone(), &self.config, topic);
         Ok(self.offsets.get_or_try_init(open).await?)

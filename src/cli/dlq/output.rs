@@ -138,23 +138,23 @@ impl fmt::Display for RawBytes {
 /// Writes the record's position in the queue, followed by one indented line per known detail.
 impl fmt::Display for DeadLetterView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let time = self.timestamp.map(|ms| format!(", {}", time(ms))).unwrap_or_default();
+        let time = self.timestamp.map(|ms| format!(", {}", format_time(ms))).unwrap_or_default();
         writeln!(f, "{}-{} at offset {}{time}", escape_for_terminal(&self.topic), self.partition, self.offset)?;
-        let mut line = |name: &str, parts: &[&Option<String>], separator: &str| {
+        let mut write_detail = |name: &str, parts: &[&Option<String>], separator: &str| {
             let known: Vec<String> = parts.iter().copied().flatten().map(|part| escape_for_terminal(part)).collect();
             if known.is_empty() { Ok(()) } else { writeln!(f, "    {name}: {}", known.join(separator)) }
         };
-        let position = |it: &TopicPosition| format!("{}-{} at offset {}", it.topic, it.partition, it.offset);
-        let read = |it: &SourcePosition| format!("read from {} up to {}, for {}", it.partition, it.offset, it.topic);
-        line("was", &[&self.original.as_ref().map(position), &self.source.as_ref().map(read)], "")?;
-        line("connector", &[&self.connector, &self.task], ", task ")?;
-        line("failed", &[&self.stage, &self.class], ", ")?;
-        line("error", &[&self.exception, &self.message], ": ")?;
+        let position = |at: &TopicPosition| format!("{}-{} at offset {}", at.topic, at.partition, at.offset);
+        let source_position = |at: &SourcePosition| format!("read from {} up to {}, for {}", at.partition, at.offset, at.topic);
+        write_detail("was", &[&self.original.as_ref().map(position), &self.source.as_ref().map(source_position)], "")?;
+        write_detail("connector", &[&self.connector, &self.task], ", task ")?;
+        write_detail("failed", &[&self.stage, &self.class], ", ")?;
+        write_detail("error", &[&self.exception, &self.message], ": ")?;
         // Show only the causes from the trace. They are usually more informative than the top-level error, whereas
         // stack frames do not help users.
         let trace = self.trace.as_deref().unwrap_or_default();
         for cause in trace.lines().filter_map(|line| line.strip_prefix("Caused by: ")) {
-            line("caused by", &[&Some(cause.to_owned())], "")?;
+            write_detail("caused by", &[&Some(cause.to_owned())], "")?;
         }
         let Some(Content { key, value, headers }) = &self.content else { return Ok(()) };
         let text = |data: &Option<RawBytes>| data.as_ref().map_or_else(|| "null".to_owned(), RawBytes::to_string);
@@ -166,7 +166,7 @@ impl fmt::Display for DeadLetterView {
 }
 
 /// Formats a timestamp in UTC.
-pub fn time(ms: i64) -> String {
+pub fn format_time(ms: i64) -> String {
     Value::Timestamp(ms).to_string()
 }
 
@@ -186,7 +186,7 @@ pub fn escape_for_terminal(text: &str) -> String {
 }
 
 /// Serializes a value as one JSON line, with the characters that a terminal would interpret written as `\u` escapes.
-pub fn line(value: &impl Serialize) -> Result<String> {
+pub fn json_line(value: &impl Serialize) -> Result<String> {
     let json = serde_json::to_string(value)?;
     let mut line = String::with_capacity(json.len() + 1);
     for c in json.chars() {
@@ -266,7 +266,7 @@ mod tests {
     fn json_output_preserves_record_content() {
         let at = TopicPartition::new("dlq", 0);
         let parsed = |value: &'static [u8]| {
-            let line = line(&DeadLetterView::new(&at, &record(value), true)).unwrap();
+            let line = json_line(&DeadLetterView::new(&at, &record(value), true)).unwrap();
             assert!(line.ends_with('\n') && !line.trim_end().contains(is_terminal_control), "{line}");
             serde_json::from_str::<serde_json::Value>(&line).unwrap()
         };
@@ -278,7 +278,7 @@ mod tests {
             (&"no JSON\nat all".into(), &serde_json::json!([{"key": "h", "value": null}]))
         );
         assert_eq!(parsed(b"\x00\xff")["value"], serde_json::json!({"base64": "AP8="}));
-        let without = line(&DeadLetterView::new(&at, &record(b""), false)).unwrap();
+        let without = json_line(&DeadLetterView::new(&at, &record(b""), false)).unwrap();
         assert!(!without.contains("\"value\""), "{without}");
     }
 }

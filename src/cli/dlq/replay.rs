@@ -27,8 +27,8 @@ use connect_config::worker::{Listener, RestListener, Scheme};
 use connect_pipeline::{DeadLetterHeaders, Replay, TopicSubscription};
 use connect_storage::records::RawConfig;
 
-/// Minimum time that the connector gets at shutdown to flush buffered records. A longer worker setting takes
-/// precedence.
+/// Minimum time that the connector gets at shutdown to flush buffered records. If `task.shutdown.graceful.timeout.ms`
+/// is longer, it applies instead.
 const MIN_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often the connector and the worker are checked.
@@ -139,7 +139,7 @@ pub fn run(runtime: &Runtime, cluster: &ClusterReader, registry: Registry, argum
         format!("the replay stopped early; the next replay resumes in {topic} after the records that were written")
     })?;
     shutdown_result?;
-    // The end offsets, adjusted for records that no longer exist.
+    // The replay lowers an end offset if the last records no longer exist.
     let final_ends = replay.ends();
     let next_offsets = block_on(runtime, cluster.replay_offsets(connector, final_ends.keys()))?;
     ensure!(
@@ -155,7 +155,7 @@ pub fn run(runtime: &Runtime, cluster: &ClusterReader, registry: Registry, argum
     }
     match block_on(runtime, PendingRecords::in_queue(cluster, &queue))?.records {
         0 => Ok(()),
-        new => print_line(&format!("new records in the queue, including any that failed again: {new}")),
+        new_records => print_line(&format!("new records in the queue, including any that failed again: {new_records}")),
     }
 }
 
@@ -176,8 +176,8 @@ fn replay_worker_config(workers: &WorkerConfig) -> WorkerConfig {
         rest_advertised_listener: None,
         rest_advertised_host_name: None,
         rest_advertised_port: None,
-        // A real worker on this machine may already use the `admin.listeners` port. The REST passwords may also be
-        // unavailable here, so deny all requests instead.
+        // A real worker on this machine may already use the `admin.listeners` port. Deny all REST requests, because the
+        // configured passwords may be unavailable here.
         rest: RestConfig {
             admin_listeners: Some(vec![]),
             authentication: Authentication::DenyAll,
@@ -213,14 +213,14 @@ async fn deliver(node: &Node, replay: &Replay, connector: ConnectorFile) -> Resu
     tokio::select! {
         () = replay.wait_until_put() => Ok(()),
         failed = run => failed,
-        // The cause is reported when the worker is joined.
+        // The caller reports the cause when it waits for the worker to exit.
         () = worker_ends => Ok(()),
         _ = terminate.recv() => Err(anyhow!("SIGTERM")),
         _ = interrupt.recv() => Err(anyhow!("SIGINT")),
     }
 }
 
-/// Waits until the connector or its task fails, and returns the failure.
+/// Waits until the connector or its task fails, and returns the failure as an error. Never returns `Ok`.
 async fn wait_for_failure(service: &ConnectService, connector: &str) -> Result<()> {
     loop {
         match service.connector_status(connector.to_owned()).await {

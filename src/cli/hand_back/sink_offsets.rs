@@ -1,5 +1,5 @@
-//! Restores sink offsets that have expired from their consumer groups. connect-node keeps its own copies of these
-//! offsets, but Java workers rely on the groups alone.
+//! Restores sink offsets that have expired from their consumer groups. connect-node keeps backups of these offsets in
+//! the offset topic, but Java workers rely on the groups alone.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use connect_storage::offset_store::TopicOffsetStore;
 use connect_storage::records::non_null_settings;
 use connect_storage::sink_positions::SinkOffsets;
 
-/// Commits the copied offsets that the connectors' consumer groups no longer have.
+/// Commits the backed-up offsets that the connectors' consumer groups no longer have.
 pub(super) async fn restore_expired_offsets(
     backend: &dyn Backend,
     config: &WorkerConfig,

@@ -129,7 +129,7 @@ async fn crash_leftovers_are_cleaned_up_once() {
     store.put(|state| Ok::<_, String>(config_writes::put_tasks(state, "a", vec![config("t")]))).await.unwrap();
     let settings = clients::config_store(&cluster.config, None).unwrap();
     let id = settings.transactional_id;
-    // Another process may have taken over the worker's address.
+    // Another process, with a different nonce, now responds at the worker's address.
     cluster.join("h:1", &live_worker_url(8).await, 7).await;
     let dying_writer =
         cluster.backend.transactional_writer(&settings.transactional_writer, &id, TIMEOUT).await.unwrap();
@@ -137,10 +137,10 @@ async fn crash_leftovers_are_cleaned_up_once() {
     let stop = config_writes::put_target_state(&store.snapshot(), "a", TargetState::Stopped);
     dying_writer.send(&stop.iter().map(|record| record.encode("configs")).collect::<Vec<_>>()).await.unwrap();
     // This record is hidden by the open transaction.
-    let dead = ConfigRecord::Member("h:2".into(), store.snapshot().member("h:1").map(|entry| entry.record.clone()));
-    let plain = cluster.backend.writer(&settings.transactional_writer, 1 << 20).unwrap();
-    assert_eq!(plain.send(&[dead.encode("configs")]).unwrap(), 1);
-    plain.flush(TIMEOUT).await.unwrap();
+    let hidden_member = ConfigRecord::Member("h:2".into(), store.snapshot().member("h:1").map(|entry| entry.record.clone()));
+    let plain_writer = cluster.backend.writer(&settings.transactional_writer, 1 << 20).unwrap();
+    assert_eq!(plain_writer.send(&[hidden_member.encode("configs")]).unwrap(), 1);
+    plain_writer.flush(TIMEOUT).await.unwrap();
 
     let (messages, result) = cluster.hand_back().await;
     result.unwrap();
@@ -224,18 +224,18 @@ async fn aborted_offsets_are_superseded() {
     let aborted = store.records("a", &[(partition("f"), Some(at(9))), (partition("g"), Some(at(9)))]).unwrap();
     dying_writer.send(&aborted).await.unwrap();
     dying_writer.abort(TIMEOUT).await.unwrap();
-    for times in [1, 0] {
+    for expected_reports in [1, 0] {
         let (messages, result) = cluster.hand_back().await;
         result.unwrap();
         assert_eq!(
             messages.iter().filter(|message| message.contains("aborted offsets")).count(),
-            times,
+            expected_reports,
             "{messages:?}"
         );
     }
     let java_log_settings = LogSettings { isolation: Isolation::ReadUncommitted, ..log };
-    let read = TopicOffsetStore::open(cluster.backend.clone(), "offsets", java_log_settings).await.unwrap();
-    assert_eq!(read.all("a").await.unwrap(), [(partition("f"), at(5))]);
+    let java_view = TopicOffsetStore::open(cluster.backend.clone(), "offsets", java_log_settings).await.unwrap();
+    assert_eq!(java_view.all("a").await.unwrap(), [(partition("f"), at(5))]);
 }
 
 /// Brokers expire the offsets of a stopped sink, and Java workers have no other copy.
@@ -260,11 +260,11 @@ async fn expired_group_offsets_are_restored() {
     committed.delete(group, &[at(0, 5).0]).await.unwrap();
     committed.commit(group, &[at(1, 8)]).await.unwrap();
 
-    for times in [1, 0] {
+    for expected_reports in [1, 0] {
         let (messages, result) = cluster.hand_back().await;
         result.unwrap();
         let matching = messages.iter().filter(|message| message.contains("group connect-a had lost"));
-        assert_eq!(matching.count(), times, "{messages:?}");
+        assert_eq!(matching.count(), expected_reports, "{messages:?}");
         assert_eq!(committed.all(group).await.unwrap(), [at(0, 5), at(1, 8)]);
     }
 }

@@ -1,9 +1,11 @@
 //! Chooses the quickstart's input and output files.
 //!
-//! If the cluster's connectors use the files of the previous run, the quickstart continues with them. Any other cluster
-//! gets fresh files, for example a recreated cluster, or Kafka after a run with the embedded backend (which stores
-//! topics in a local directory). Otherwise all lines would be appended to the old output again. An input file that the
-//! cluster has read before is not fresh, because none of its lines would be sent.
+//! If the cluster's connectors already use files in the directory, the quickstart continues with those. Otherwise it
+//! picks *fresh* files. This happens when the cluster was recreated, for example, or when the previous run used the
+//! embedded backend (a local directory) instead of Kafka.
+//!
+//! * An output file is fresh if it is missing or empty. Any other file would get all lines a second time.
+//! * An input file is fresh if this cluster has not read it. From any other file, no lines would be sent.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -11,7 +13,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 /// The subdirectory for the embedded backend.
-pub(super) const DATA: &str = "data";
+pub(super) const DATA_DIRECTORY: &str = "data";
 
 /// The files that the embedded backend creates.
 const STORE_FILES: [&str; 2] = ["lock", "store.redb"];
@@ -39,8 +41,8 @@ impl DemoFiles {
         source: Option<PathBuf>,
         sink: Option<PathBuf>,
     ) -> Option<DemoFiles> {
-        let is_ours = |file: &PathBuf| existing_files.contains(file);
-        Some(DemoFiles { input: source.filter(is_ours)?, output: sink.filter(is_ours)? })
+        let existed = |file: &PathBuf| existing_files.contains(file);
+        Some(DemoFiles { input: source.filter(existed)?, output: sink.filter(existed)? })
     }
 
     /// Returns the files for a new run. `already_read` holds the files that the cluster has read before.
@@ -73,11 +75,11 @@ pub(super) fn to_remove(directory: &Path) -> BTreeSet<PathBuf> {
 fn is_ours(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_number = |rest: &str| rest.strip_prefix('-').is_some_and(|number| number.parse::<u32>().is_ok());
-    let is_numbered = |kind: &str| {
-        let rest = name.strip_suffix(".txt").and_then(|name| name.strip_prefix(kind));
+    let is_numbered = |prefix: &str| {
+        let rest = name.strip_suffix(".txt").and_then(|name| name.strip_prefix(prefix));
         rest.is_some_and(|rest| rest.is_empty() || is_number(rest))
     };
-    (is_numbered("input") || is_numbered("output")) && is_sample(path) || name == DATA && is_store(path)
+    (is_numbered("input") || is_numbered("output")) && is_sample(path) || name == DATA_DIRECTORY && is_store(path)
 }
 
 fn is_sample(path: &Path) -> bool {
@@ -110,22 +112,22 @@ mod tests {
         let directory = root.path();
         let file = |name: &str| directory.join(name);
         let files = |input: &str, output: &str| DemoFiles { input: file(input), output: file(output) };
-        let last = |source: &str, sink: &str| {
+        let previous_run = |source: &str, sink: &str| {
             DemoFiles::from_previous_run(&existing_files(directory).unwrap(), Some(file(source)), Some(file(sink)))
         };
-        let (none, all) = (BTreeSet::new(), BTreeSet::from([file("input.txt"), file("input-2.txt")]));
-        assert_eq!(DemoFiles::fresh(directory, &none), DemoFiles::first(directory));
-        assert_eq!(last("input.txt", "output.txt"), None, "the files do not exist yet");
+        let (nothing_read, both_read) = (BTreeSet::new(), BTreeSet::from([file("input.txt"), file("input-2.txt")]));
+        assert_eq!(DemoFiles::fresh(directory, &nothing_read), DemoFiles::first(directory));
+        assert_eq!(previous_run("input.txt", "output.txt"), None, "the files do not exist yet");
 
         fs::write(file("input.txt"), "one\n").unwrap();
         fs::write(file("output.txt"), "").unwrap();
         assert_eq!(
-            DemoFiles::fresh(directory, &none),
+            DemoFiles::fresh(directory, &nothing_read),
             DemoFiles::first(directory),
             "an empty output file can be reused"
         );
-        assert_eq!(last("input.txt", "output.txt"), Some(files("input.txt", "output.txt")));
-        assert_eq!(last("../input.txt", "output.txt"), None, "the input is in another directory");
+        assert_eq!(previous_run("input.txt", "output.txt"), Some(files("input.txt", "output.txt")));
+        assert_eq!(previous_run("../input.txt", "output.txt"), None, "the input is in another directory");
         assert_eq!(
             DemoFiles::from_previous_run(&existing_files(directory).unwrap(), Some(file("input.txt")), None),
             None
@@ -133,12 +135,12 @@ mod tests {
 
         fs::write(file("output.txt"), "one\n").unwrap();
         assert_eq!(
-            DemoFiles::fresh(directory, &none),
+            DemoFiles::fresh(directory, &nothing_read),
             files("input.txt", "output-2.txt"),
             "a different cluster needs a new output file"
         );
         assert_eq!(
-            DemoFiles::fresh(directory, &all),
+            DemoFiles::fresh(directory, &both_read),
             files("input-3.txt", "output-2.txt"),
             "inputs that were read before are not reused"
         );
@@ -148,7 +150,7 @@ mod tests {
     fn cleanup_excludes_user_files() {
         let root = tempfile::tempdir().unwrap();
         let file = |name: &str| root.path().join(name);
-        fs::create_dir(file(DATA)).unwrap();
+        fs::create_dir(file(DATA_DIRECTORY)).unwrap();
         super::super::write_sample(&file("input.txt"), 2).unwrap();
         for name in ["input-2.txt", "output-2.txt", "data/store.redb"] {
             fs::write(file(name), "").unwrap();

@@ -79,6 +79,7 @@ async fn exists(admin: &dyn TopicAdmin, name: &str) -> Result<bool> {
 }
 
 pub(super) async fn create(admin: &dyn TopicAdmin, name: &str, options: &Create) -> Result<()> {
+    // -1 selects the broker's default.
     let topic = NewTopic {
         name: name.to_owned(),
         partitions: options.partitions.unwrap_or(-1),

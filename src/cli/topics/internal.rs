@@ -44,12 +44,14 @@ pub(super) async fn ensure_not_internal(
         return Ok(());
     }
     let mut classifier = TopicClassifier::default();
-    let scan = read_topic(backend, topic, StartOffset::Beginning, true, |batch| {
+    let stop_at_end = true;
+    let scan = read_topic(backend, topic, StartOffset::Beginning, stop_at_end, |batch| {
         for record in &batch.records {
             if let Some(key) = &record.key {
                 classifier.add(key, record.value.as_ref());
             }
         }
+        // Read a known internal topic to its end, so that the error can list its connectors.
         Ok(configured_purpose.is_some() || !classifier.is_foreign())
     });
     let timed_out = |_| Err(anyhow!("reading it timed out after {} s", SCAN_TIMEOUT.as_secs()));

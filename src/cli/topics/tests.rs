@@ -138,7 +138,7 @@ async fn internal_topics_require_internal_flag() {
         let topic = NewTopic { name: name.to_owned(), partitions: 1, replication_factor: 1, config };
         backend.admin().create_topic(&topic).await.unwrap();
     }
-    let writer = backend.writer(&ClientSettings::new(), MAX_BYTES).unwrap();
+    let writer = backend.writer(&ClientSettings::new(), MAX_IN_FLIGHT_BYTES).unwrap();
     let connectors = ["lines", "orders"].map(|name| ConfigRecord::Connector(name.to_owned(), Some(RawConfig::new())));
     let mut records: Vec<_> = connectors.iter().map(|record| record.encode("configs")).collect();
     records.extend(["latest", "all"].map(|topic| ProducerRecord::keyed(topic, "orders", Some("{}".into()))));

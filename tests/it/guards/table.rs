@@ -489,8 +489,8 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "runs from different herders are never confused",
         file: "src/actors/herder/units.rs",
-        guard: "unit: parse(&unit.name), herder: self.herder_number,",
-        removed: "unit: parse(&unit.name), herder: 0,",
+        guard: "unit: parse_unit_name(&unit.name), herder: self.herder_number,",
+        removed: "unit: parse_unit_name(&unit.name), herder: 0,",
         test: "actors::herder::tests::run_ids_differ_between_herders",
     },
     Guard {

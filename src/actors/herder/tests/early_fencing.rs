@@ -8,7 +8,7 @@ use super::*;
 const FENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn is_running_under_new_herder(herder: &mut Herder) -> bool {
-    let running = herder.units.running.get(&wanted::parse(TASK));
+    let running = herder.units.running.get(&wanted::parse_unit_name(TASK));
     herder.units.herder_number == 2 && running.is_some_and(|running| running.state.0 == UnitState::Running)
 }
 
@@ -29,7 +29,7 @@ fn open_transaction_of_dead_worker_is_aborted_before_task_restarts() {
         fixture.crash_herder().await;
         let is_fenced = async || matches!(leftover.send_offsets("nobody", &[]).await, Err(BackendError::Fenced(_)));
         eventually("the open transaction is fenced", is_fenced).await;
-        let has_started = |herder: &mut Herder, _: &mut _| herder.units.running.contains_key(&wanted::parse(TASK));
+        let has_started = |herder: &mut Herder, _: &mut _| herder.units.running.contains_key(&wanted::parse_unit_name(TASK));
         assert_eq!(
             run_in_actor(&fixture.herder().await, has_started).await,
             Some(false),
@@ -53,7 +53,7 @@ fn task_starts_even_if_early_fencing_fails() {
         faults.set_down(true);
         fixture.crash_herder().await;
         let starts = |herder: &mut Herder| {
-            herder.units.herder_number == 2 && herder.units.running.contains_key(&wanted::parse(TASK))
+            herder.units.herder_number == 2 && herder.units.running.contains_key(&wanted::parse_unit_name(TASK))
         };
         fixture.wait_until("the task starts", starts).await;
         faults.set_down(false);

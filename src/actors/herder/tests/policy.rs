@@ -86,8 +86,8 @@ impl Fixture {
         unit: &'static str,
         predicate: impl Fn(&Observed) -> bool + Copy + Send + 'static,
     ) -> Observed {
-        self.wait_until(what, move |herder| predicate(&observe(herder, &wanted::parse(unit)))).await;
-        run_in_actor(&self.herder().await, move |herder, _| observe(herder, &wanted::parse(unit))).await.unwrap()
+        self.wait_until(what, move |herder| predicate(&observe(herder, &wanted::parse_unit_name(unit)))).await;
+        run_in_actor(&self.herder().await, move |herder, _| observe(herder, &wanted::parse_unit_name(unit))).await.unwrap()
     }
 
     /// Waits until the unit is FAILED in the status topic and has a scheduled restart.
@@ -113,7 +113,7 @@ impl Fixture {
     async fn wait_next_run(&self, before: RunId) {
         let name = before.unit.clone();
         self.wait_until("the task is restarted under the same claim", move |herder| {
-            let running = herder.units.running.get(&wanted::parse(TASK));
+            let running = herder.units.running.get(&wanted::parse_unit_name(TASK));
             running.is_some_and(|running| running.run.start > 0 && running.state.0 == UnitState::Running)
         })
         .await;
@@ -126,7 +126,7 @@ impl Fixture {
     /// new set.
     async fn wait_newer_task_set(&self, before: RunId) -> RunId {
         self.wait_until("a task of the new set runs", move |herder| {
-            let running = herder.units.running.get(&wanted::parse(TASK));
+            let running = herder.units.running.get(&wanted::parse_unit_name(TASK));
             let newer = running.filter(|running| running.run.claim > before.claim);
             newer.is_some_and(|running| running.state.0 == UnitState::Running)
         })
@@ -169,7 +169,7 @@ fn lost_jvm_causes_bounded_restarts_without_policy() {
             fixture.fail_with(TASK, lost_jvm_failure()).await;
             fixture
                 .wait_until("the task is restarted", move |herder| {
-                    let running = herder.units.running.get(&wanted::parse(TASK));
+                    let running = herder.units.running.get(&wanted::parse_unit_name(TASK));
                     running.is_some_and(|it| it.run.start == first + restart && it.state.0 == UnitState::Running)
                 })
                 .await;
@@ -367,7 +367,7 @@ fn stop_and_delete_cancel_scheduled_restart() {
         fixture.wait_restart_scheduled(TASK).await;
         fixture.set_target_state(TargetState::Stopped).await;
         let gone = |herder: &mut Herder| {
-            herder.topic_state.statuses.unit(&wanted::parse(TASK)).is_none() && herder.units.restart_schedule.is_empty()
+            herder.topic_state.statuses.unit(&wanted::parse_unit_name(TASK)).is_none() && herder.units.restart_schedule.is_empty()
         };
         fixture.wait_until("the task is gone", gone).await;
         fixture.set_target_state(TargetState::Started).await;
@@ -429,7 +429,7 @@ fn new_policy_applies_to_earlier_failure() {
                 herder.topic_state.state = apply_record(&herder.topic_state.state, &record);
             }
             let (units, mut unit_context) = herder.split();
-            units.reevaluate_restart(&wanted::parse(TASK), &mut unit_context);
+            units.reevaluate_restart(&wanted::parse_unit_name(TASK), &mut unit_context);
             herder.topic_state.state = before;
         };
         run_in_actor(&fixture.herder().await, move |herder, _| apply_settings(herder, LONG_BACKOFF)).await.unwrap();
@@ -495,9 +495,9 @@ fn hard_stopped_unit_is_not_restarted() {
         let claim = fixture.current_run(TASK).await.claim;
         let herder = fixture.herder().await;
         let stopped = run_in_actor(&herder, move |herder, context| {
-            herder.stop_unit(wanted::parse(TASK), claim, true, context);
+            herder.stop_unit(wanted::parse_unit_name(TASK), claim, true, context);
             herder.restart_due_units(lease::now().plus(WAIT_MS));
-            (herder.units.restart_schedule.is_empty(), herder.units.running[&wanted::parse(TASK)].restart_after_stop)
+            (herder.units.restart_schedule.is_empty(), herder.units.running[&wanted::parse_unit_name(TASK)].restart_after_stop)
         });
         assert_eq!(stopped.await, Some((true, false)));
     });
@@ -511,7 +511,7 @@ fn unit_without_lease_restarts_suspended() {
         fixture.wait_restart_scheduled(TASK).await;
         let before = fixture.current_run(TASK).await;
         let claim = before.claim;
-        run_in_actor(&fixture.herder().await, move |herder, _| herder.suspend_unit(&wanted::parse(TASK), claim, true))
+        run_in_actor(&fixture.herder().await, move |herder, _| herder.suspend_unit(&wanted::parse_unit_name(TASK), claim, true))
             .await;
         fixture.expire_backoffs().await;
         fixture
@@ -519,14 +519,14 @@ fn unit_without_lease_restarts_suspended() {
                 herder
                     .units
                     .running
-                    .get(&wanted::parse(TASK))
+                    .get(&wanted::parse_unit_name(TASK))
                     .is_some_and(|running| running.run.start == before.start + 1)
             })
             .await;
         let suspended =
-            |herder: &mut Herder, _: &mut Context<Herder>| herder.units.suspended.contains(&wanted::parse(TASK));
+            |herder: &mut Herder, _: &mut Context<Herder>| herder.units.suspended.contains(&wanted::parse_unit_name(TASK));
         assert_eq!(run_in_actor(&fixture.herder().await, suspended).await, Some(true));
-        run_in_actor(&fixture.herder().await, move |herder, _| herder.suspend_unit(&wanted::parse(TASK), claim, false))
+        run_in_actor(&fixture.herder().await, move |herder, _| herder.suspend_unit(&wanted::parse_unit_name(TASK), claim, false))
             .await;
         fixture.wait_running(TASK).await;
     });
@@ -543,7 +543,7 @@ fn hung_unit_is_not_restarted_while_too_many_zombies_exist() {
         fixture.wait_restart_scheduled(CONNECTOR).await;
         let hang = |phase| {
             move |herder: &mut Herder, _: &mut Context<Herder>| {
-                herder.deps.executor.zombies().add(Zombie::new(wanted::parse(TASK), phase, Duration::ZERO))
+                herder.deps.executor.zombies().add(Zombie::new(wanted::parse_unit_name(TASK), phase, Duration::ZERO))
             }
         };
         let herder = fixture.herder().await;

@@ -1,4 +1,5 @@
-//! Tests for direct probes, and of indirect probes on behalf of other workers.
+//! Tests for probes, which check whether another worker is alive. An indirect probe is made on behalf of a third
+//! worker.
 
 use futures_util::future::join_all;
 
@@ -67,8 +68,8 @@ fn concurrent_indirect_probes_are_bounded() {
 #[test]
 fn identity_is_available_before_joining() {
     with_worker(async |fixture| {
-        let first = fixture.service.identity().await.unwrap();
-        assert_eq!((&*first.worker_id, &*first.process), ("w:1", "p"));
+        let before_join = fixture.service.identity().await.unwrap();
+        assert_eq!((&*before_join.worker_id, &*before_join.process), ("w:1", "p"));
         fixture.wait_joined().await;
         let joined = fixture.service.identity().await.unwrap();
         assert_eq!((&*joined.worker_id, &*joined.process), ("w:1", "p"));

@@ -10,7 +10,7 @@ impl Fixture {
 }
 
 fn is_failed(herder: &Herder, unit: &str) -> bool {
-    herder.units.running.get(&wanted::parse(unit)).is_some_and(|running| running.state.0 == UnitState::Failed)
+    herder.units.running.get(&wanted::parse_unit_name(unit)).is_some_and(|running| running.state.0 == UnitState::Failed)
 }
 
 #[test]
@@ -26,7 +26,8 @@ fn unit_that_cannot_be_created_is_failed_in_metrics() {
             fixture.exports_metric(r#"kafka_connect_connector_status{connector="a",status="running"} 1"#)
                 && fixture.exports_metric(&class)
         );
-        // The REST API would reject the last setting, because exactly-once is disabled on this worker.
+        // The last setting makes the connector fail, because exactly-once is disabled on this worker. The REST API
+        // would reject it, so write it to the config topic directly.
         let settings = [
             ("name", "a"),
             ("connector.class", "FileStreamSource"),

@@ -1,4 +1,4 @@
-//! Tests for deriving the desired units (connectors and tasks) from the config topic state.
+//! Tests for deriving the wanted units (connectors and tasks) from the config topic state.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use connect_backend::ConsumerRecord;
 use connect_storage::config_records::{Commit, ConfigRecord};
 use connect_storage::config_writes;
 use connect_storage::fold::fold;
-use connect_storage::records::RawConfig;
+use connect_storage::random_operation::RawConfig;
 
 const PARTITIONS: usize = 3;
 const NAMES: [&str; 3] = ["a", "b", "a-0"];
@@ -23,7 +23,7 @@ fn apply_record(state: &ClusterState, record: &ConfigRecord) -> ClusterState {
 }
 
 /// Returns the records for a random user operation on a connector.
-fn records(rng: &mut fastrand::Rng, state: &ClusterState, name: &str) -> Vec<ConfigRecord> {
+fn random_operation(rng: &mut fastrand::Rng, state: &ClusterState, name: &str) -> Vec<ConfigRecord> {
     let config = || [("v".to_owned(), Some(String::new()))].into_iter().collect();
     match rng.u8(0..6) {
         0 => config_writes::delete_connector(name),
@@ -39,24 +39,24 @@ fn records(rng: &mut fastrand::Rng, state: &ClusterState, name: &str) -> Vec<Con
 #[test]
 fn incremental_changes_match_full_recomputation() {
     let mut rng = fastrand::Rng::with_seed(7);
-    let (mut state, mut reported, mut changed) = (ClusterState::default(), BTreeMap::new(), 0);
+    let (mut state, mut reported, mut change_count) = (ClusterState::default(), BTreeMap::new(), 0);
     for _ in 0..2_000 {
         let name = NAMES[rng.usize(0..NAMES.len())];
-        for record in records(&mut rng, &state, name) {
+        for record in random_operation(&mut rng, &state, name) {
             let after = apply_record(&state, &record);
             let before = std::mem::replace(&mut state, after);
             for change in changes(&before, &state, name, PARTITIONS) {
-                changed += 1;
+                change_count += 1;
                 match change {
                     WantedChange::Wanted(unit) => _ = reported.insert(unit.name.clone(), unit),
                     WantedChange::Unwanted(name) => assert!(reported.remove(&name).is_some(), "{name} was not wanted"),
                 }
             }
-            let whole = NAMES.iter().flat_map(|name| wanted(&state, name, PARTITIONS));
-            assert_eq!(reported, whole.map(|unit| (unit.name.clone(), unit)).collect(), "after {record:?}");
+            let recomputed = NAMES.iter().flat_map(|name| wanted(&state, name, PARTITIONS));
+            assert_eq!(reported, recomputed.map(|unit| (unit.name.clone(), unit)).collect(), "after {record:?}");
         }
     }
-    assert!(changed > 500, "only {changed} changes");
+    assert!(change_count > 500, "only {change_count} changes");
 }
 
 /// Returns the state after applying these writes.
