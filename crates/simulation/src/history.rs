@@ -69,9 +69,10 @@ pub struct SimulationStats {
     pub reason_checks: u64,
     /// Waiting units found in those reports.
     pub waits: usize,
-    /// The time from the last fault until every unit was running exactly once.
+    /// The time until every unit was running exactly once. It counts from when the effects of the last fault had worn
+    /// off, which is several seconds after that fault.
     pub units_healed_ms: u64,
-    /// The time from the last fault until every worker was also a settled member, meaning that it had received its
+    /// The time from the same instant until every worker was also a settled member, meaning that it had received its
     /// share of the units.
     pub healed_ms: u64,
 }

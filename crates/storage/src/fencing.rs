@@ -11,14 +11,14 @@
 use super::cluster_state::ClusterState;
 use super::config_records::ConfigRecord;
 
-/// The progress of fencing the previous set's producers (zombies) before a task set starts.
+/// The progress of fencing the previous set's producers before a task set starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FencingState {
     /// Fencing is complete, so the tasks may start.
     Done,
     /// The set is no longer current, so none of its tasks may start.
     Outdated,
-    /// Tasks `0..previous_tasks` must be fenced, and then the task count record must be written.
+    /// Tasks `0..previous_tasks` must be fenced, and then the task count record (`tasks-fencing-NAME`) must be written.
     Required { previous_tasks: u32 },
 }
 
@@ -83,10 +83,11 @@ mod tests {
 
     #[test]
     fn previous_set_is_fenced_unless_both_sets_have_one_task() {
-        for (previous_tasks, new_tasks, expected) in [(3, 1, 3), (1, 1, 0), (1, 0, 1), (0, 1, 0)] {
-            let expected_state = FencingState::Required { previous_tasks: expected };
+        let commit_offset = 3;
+        for (previous_tasks, new_tasks, tasks_to_fence) in [(3, 1, 3), (1, 1, 0), (1, 0, 1), (0, 1, 0)] {
+            let expected_state = FencingState::Required { previous_tasks: tasks_to_fence };
             assert_eq!(
-                fencing_state(&state_after_resize(previous_tasks, new_tasks), "a", 3),
+                fencing_state(&state_after_resize(previous_tasks, new_tasks), "a", commit_offset),
                 expected_state,
                 "from {previous_tasks} to {new_tasks} tasks"
             );
@@ -96,16 +97,17 @@ mod tests {
     #[test]
     fn first_set_fences_nothing_but_writes_task_count() {
         let mut records = vec![("connector-a", CONFIG), ("task-a-0", CONFIG), ("commit-a", r#"{"tasks":1}"#)];
+        let first_commit = 2;
         let first = state(&records);
-        assert_eq!(fencing_state(&first, "a", 2), FencingState::Required { previous_tasks: 0 });
-        assert_eq!(fencing_record(&first, "a", 2), Some(ConfigRecord::TaskCount("a".into(), 1)));
+        assert_eq!(fencing_state(&first, "a", first_commit), FencingState::Required { previous_tasks: 0 });
+        assert_eq!(fencing_record(&first, "a", first_commit), Some(ConfigRecord::TaskCount("a".into(), 1)));
         records.push(("tasks-fencing-a", r#"{"task-count":1}"#));
         let done = state(&records);
-        assert_eq!((fencing_state(&done, "a", 2), fencing_record(&done, "a", 2)), (FencingState::Done, None));
+        assert_eq!((fencing_state(&done, "a", first_commit), fencing_record(&done, "a", first_commit)), (FencingState::Done, None));
         records.extend([("task-a-0", CONFIG), ("commit-a", r#"{"tasks":1}"#)]);
         let replaced = state(&records);
         assert_eq!(
-            (fencing_state(&replaced, "a", 2), fencing_record(&replaced, "a", 2)),
+            (fencing_state(&replaced, "a", first_commit), fencing_record(&replaced, "a", first_commit)),
             (FencingState::Outdated, None)
         );
     }

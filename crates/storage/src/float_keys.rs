@@ -1,4 +1,4 @@
-//! Recognizes offset keys whose floats have a legacy spelling.
+//! Recognizes offset keys whose floats have a legacy spelling, that is, an older text representation.
 //!
 //! Java before 19 and connect-node 0.1 print some floats with more digits than the current format. The bytes of a key
 //! are its identity in the offset topic, so one source partition can have two keys:

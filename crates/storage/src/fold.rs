@@ -99,21 +99,20 @@ fn delete_connector(state: &mut Inner, name: &str) {
     state.connectors.remove(name);
     state.deferred.remove(name);
     if let Some(commit_offset) = state.task_sets.get(name).map(|set| set.commit_offset) {
-        let predecessor = Some(commit_offset);
         let empty_set = TaskSet {
             count: 0,
             configs: Vec::new(),
             commit_offset,
             inconsistent: false,
             applied: None,
-            predecessor_commit: predecessor,
+            predecessor_commit: Some(commit_offset),
         };
         state.task_sets.insert(name.into(), Arc::new(empty_set));
     }
 }
 
-/// Applies the deferred task records if every task number below `commit.tasks` is present. Extra records left over from
-/// a larger set are discarded.
+/// Applies the task records that were waiting for this commit, if every task number below `commit.tasks` is present.
+/// Extra records left over from a larger set are discarded.
 fn apply_commit(state: &mut Inner, name: String, commit: Commit, offset: i64) -> Option<FoldIssue> {
     let mut deferred = state.deferred.remove(&*name).unwrap_or_default();
     let leftover = deferred.split_off(&commit.tasks);

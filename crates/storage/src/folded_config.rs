@@ -14,7 +14,7 @@ type Setting = (String, Option<String>);
 pub struct FoldedConfig(Box<[Setting]>);
 
 impl FoldedConfig {
-    /// Returns the value of a setting, or `None` if the setting is absent.
+    /// Returns the value of a setting, which may be null. The outer option is `None` if the setting is absent.
     pub fn get(&self, name: &str) -> Option<&Option<String>> {
         let index = self.0.binary_search_by(|(other, _)| other.as_str().cmp(name)).ok()?;
         Some(&self.0[index].1)

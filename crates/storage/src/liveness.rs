@@ -2,8 +2,8 @@
 //! way. A probe names an incarnation, which is one period of a worker's membership.
 //!
 //! The probe and the reply are tombstones for non-existent members: `worker-<incarnation> lives?` and
-//! `worker-<incarnation> lives`. Readers of all versions therefore ignore them, and compaction removes them. They are
-//! not part of the state, because a worker that starts reading later neither sent the probe nor has to reply to it.
+//! `worker-<incarnation> lives`. They therefore change no state in readers of any version, and compaction removes them.
+//! They need not be kept, because a worker that starts reading later neither sent the probe nor has to reply to it.
 
 use super::config_records::{ConfigRecord, WORKER};
 use super::config_writes;

@@ -39,8 +39,9 @@ impl MisplacedOwnership {
         self.0.keys().copied()
     }
 
-    /// Returns the unit's effective ownership record, given the record in its `home` partition. If there are several
-    /// misplaced claims, any one of them is returned.
+    /// Returns the unit's effective ownership record, given the record in its `home` partition. The order of preference
+    /// is a claim in the home partition, any misplaced claim, another record in the home partition, and any misplaced
+    /// record.
     pub(super) fn effective_ownership(&self, home: OwnershipRecord) -> OwnershipRecord {
         if home.holder().is_some() {
             return home;
@@ -56,7 +57,15 @@ mod tests {
     use super::*;
     use connect_cluster::{Incarnation, NO_SET, OwnershipFields};
 
-    fn ours(incarnation: i64, held: bool) -> OwnershipRecord {
+    fn claim(incarnation: i64) -> OwnershipRecord {
+        ownership(incarnation, true)
+    }
+
+    fn release(incarnation: i64) -> OwnershipRecord {
+        ownership(incarnation, false)
+    }
+
+    fn ownership(incarnation: i64, held: bool) -> OwnershipRecord {
         OwnershipRecord::ConnectNode(OwnershipFields {
             incarnation: Incarnation(incarnation),
             claim: 1,
@@ -78,11 +87,11 @@ mod tests {
             assert_eq!(all.effective_ownership(home), expected, "{home:?}, {misplaced:?}");
         };
         check(OwnershipRecord::Empty, &[], OwnershipRecord::Empty);
-        check(ours(2, true), &[ours(1, true)], ours(2, true));
-        for home in [OwnershipRecord::Empty, OwnershipRecord::Java, ours(2, false)] {
-            check(home, &[OwnershipRecord::Java, ours(1, true)], ours(1, true));
+        check(claim(2), &[claim(1)], claim(2));
+        for home in [OwnershipRecord::Empty, OwnershipRecord::Java, release(2)] {
+            check(home, &[OwnershipRecord::Java, claim(1)], claim(1));
         }
-        check(ours(2, false), &[ours(1, false)], ours(2, false));
-        check(OwnershipRecord::Empty, &[ours(1, false)], ours(1, false));
+        check(release(2), &[release(1)], release(2));
+        check(OwnershipRecord::Empty, &[release(1)], release(1));
     }
 }

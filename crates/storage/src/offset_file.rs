@@ -1,9 +1,11 @@
 //! Stores the source offsets of a standalone worker in one file, in the format of Java's `FileOffsetBackingStore`.
 //!
 //! Keys and values are the same bytes as in the offset topic, and Java workers and connect-node can read each other's
-//! files. There are three differences from Java: the file is replaced atomically and synced to disk before a write is
-//! acknowledged, only one process may use it, and an unreadable file prevents startup. Java treats a truncated file as
-//! empty and loses every offset.
+//! files. There are three differences from Java:
+//!
+//! * The file is replaced atomically, and synced to disk before a write is acknowledged.
+//! * Only one process may use the file.
+//! * An unreadable file prevents startup. Java treats a truncated file as empty and loses every offset.
 //!
 //! A single thread performs the writes. Changes that arrive while it waits for the disk are written together.
 
@@ -28,12 +30,13 @@ use tokio::sync::{mpsc, oneshot};
 use self::disk::LockedFile;
 pub use self::java_map::MapError;
 use super::offset_store::{Change, OFFSET_READ_TIMEOUT, OffsetEntry, OffsetError, OffsetState, OffsetStore};
+use super::records::NO_RECORD_OFFSET;
 
 /// Maximum size of the file, for both reading and writing. Each source partition takes a few hundred bytes.
 pub const MAX_FILE_BYTES: usize = 256 * 1024 * 1024;
 
 /// Capacity of the writer thread's request queue. When it is full, callers wait.
-const QUEUED_REQUESTS: usize = 1024;
+const REQUEST_QUEUE_CAPACITY: usize = 1024;
 
 /// An error from opening, reading or writing the offset file.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -105,7 +108,7 @@ impl FileOffsetStore {
         }
         tracing::info!(path = %path.display(), entries = entries.len(), "loaded the offset file");
         let state = Arc::new(Mutex::new(state));
-        let (requests, queue) = mpsc::channel(QUEUED_REQUESTS);
+        let (requests, queue) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
         let writer = Writer { file, entries, state: state.clone() };
         let thread = thread::Builder::new().name("offset-file".into());
         thread
@@ -195,7 +198,7 @@ pub fn decode(path: &Path, content: &Bytes) -> Result<BTreeMap<Bytes, Bytes>, Of
 
 /// Applies an entry to `state`. An entry that is not a valid offset is ignored, as in the topic, but stays in the file.
 fn apply_entry(state: &mut OffsetState, path: &Path, key: &Bytes, value: Option<&Bytes>) {
-    if let Err(error) = state.apply(0, key, value) {
+    if let Err(error) = state.apply(NO_RECORD_OFFSET, key, value) {
         tracing::warn!(
             path = %path.display(),
             key = error.key,
@@ -216,25 +219,25 @@ struct Writer {
 impl Writer {
     fn run(mut self, mut queue: mpsc::Receiver<Request>) {
         let mut requests = Vec::new();
-        while queue.blocking_recv_many(&mut requests, QUEUED_REQUESTS) > 0 {
-            let (mut changes, mut waiting, mut barriers) = (Vec::new(), Vec::new(), Vec::new());
+        while queue.blocking_recv_many(&mut requests, REQUEST_QUEUE_CAPACITY) > 0 {
+            let (mut changes, mut write_replies, mut barrier_replies) = (Vec::new(), Vec::new(), Vec::new());
             for request in requests.drain(..) {
                 match request {
                     // The caller stopped waiting and has already seen the write fail.
                     Request::Write(_, reply) if reply.is_closed() => {}
                     Request::Write(requested, reply) => {
                         changes.extend(requested);
-                        waiting.push(reply);
+                        write_replies.push(reply);
                     }
-                    Request::Barrier(reply) => barriers.push(reply),
+                    Request::Barrier(reply) => barrier_replies.push(reply),
                 }
             }
             let result = self.write(changes);
             // A send fails only if the caller has stopped waiting.
-            for reply in waiting {
+            for reply in write_replies {
                 let _ = reply.send(result.clone());
             }
-            for reply in barriers {
+            for reply in barrier_replies {
                 let _ = reply.send(());
             }
         }

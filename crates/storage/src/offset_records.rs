@@ -26,8 +26,8 @@ pub struct OffsetKey {
 }
 
 impl OffsetKey {
-    pub fn decode(offset: i64, key: &Bytes) -> Result<OffsetKey, RecordError> {
-        decode_key(key).map_err(|reason| record_error(offset, key, reason))
+    pub fn decode(record_offset: i64, key: &Bytes) -> Result<OffsetKey, RecordError> {
+        decode_key(key).map_err(|reason| record_error(record_offset, key, reason))
     }
 
     /// Encodes a key exactly as Java does. Fails if the partition contains an unsupported value.
@@ -64,10 +64,11 @@ fn decode_key(key: &Bytes) -> Result<OffsetKey, Reason> {
     }
 }
 
-/// Decodes an offset, or returns `None` for a tombstone. Integers are decoded as 64-bit, as in Java.
-pub fn decode_offset(offset: i64, key: &Bytes, value: Option<&Bytes>) -> Result<Option<FieldMap>, RecordError> {
+/// Decodes the source offset in `value`, or returns `None` for a tombstone. `record_offset`, the Kafka offset, is used
+/// only in errors. Integers are decoded as 64-bit, as in Java.
+pub fn decode_offset(record_offset: i64, key: &Bytes, value: Option<&Bytes>) -> Result<Option<FieldMap>, RecordError> {
     let fields = parse_value(value).and_then(|fields| fields.as_ref().map(field_map).transpose());
-    fields.map_err(|reason| record_error(offset, key, reason))
+    fields.map_err(|reason| record_error(record_offset, key, reason))
 }
 
 /// Encodes an offset exactly as Java does. Fails if the offset contains an unsupported value.
@@ -88,9 +89,9 @@ pub fn read_fields(json: &str) -> Result<FieldMap, Reason> {
     }
 }
 
-/// Reorders the fields of a partition to the iteration order of a new Java `HashMap`. A Java worker uses this order
-/// when a user sets an offset, and nearly all Java plugins use it to look up an offset. Java does not find an offset
-/// that is stored in a different order.
+/// Reorders the fields of a source partition to the iteration order of a new Java `HashMap`. A Java worker uses this
+/// order when a user sets an offset, and nearly all Java plugins use it to look up an offset. Java does not find an
+/// offset that is stored in a different order.
 pub fn in_java_order(partition: &FieldMap) -> FieldMap {
     let mut fields: Vec<_> = partition.iter().collect();
     hash_order::sort(&mut fields, |(name, _)| name);

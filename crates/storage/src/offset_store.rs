@@ -15,7 +15,7 @@ use super::abort_repair::repair_each_key;
 use super::float_keys::{floats_match, has_legacy_double, rounded_index_key};
 use super::offset_file::OffsetFileError;
 use super::offset_records::{OffsetKey, canonical_bytes, decode_offset, encode_offset, record_error};
-use super::records::RecordError;
+use super::records::{NO_RECORD_OFFSET, RecordError};
 use super::topic_log::{Fold, LogError, LogSettings, TopicLog, home_partition};
 use super::topics::TopicError;
 use connect_backend::{Backend, ClientSettings, Isolation, ProducerRecord, ReadBatch};
@@ -161,6 +161,7 @@ impl OffsetStorageReader for ConnectorOffsets {
 struct StoredOffset {
     partition: SourcePartition,
     offset: SourceOffset,
+    /// The source partition with sorted fields. See [`canonical_bytes`].
     canonical: Bytes,
     /// Increases with each record that is read.
     sequence: u64,
@@ -199,8 +200,8 @@ impl OffsetIndex {
         }
     }
 
-    /// Finds the record of a partition. The order of preference is a key with a legacy float spelling, the exact key,
-    /// and the most recently read key with the same content.
+    /// Finds the record of a source partition. A key with a legacy float spelling is preferred, then the exact key, and
+    /// then the most recently read key with the same content.
     ///
     /// Writes reuse the key found here, so the current spelling is only written while no legacy key exists. If keys
     /// with both spellings exist, an older worker must have written the legacy key more recently. Read order cannot
@@ -227,18 +228,18 @@ impl OffsetIndex {
     }
 }
 
-fn remove_from_index(index: &mut HashMap<Bytes, Vec<Bytes>>, canonical: &Bytes, key: &Bytes) {
-    if let Some(keys) = index.get_mut(canonical) {
+fn remove_from_index(index: &mut HashMap<Bytes, Vec<Bytes>>, index_key: &Bytes, key: &Bytes) {
+    if let Some(keys) = index.get_mut(index_key) {
         keys.retain(|other| other != key);
         if keys.is_empty() {
-            index.remove(canonical);
+            index.remove(index_key);
         }
     }
 }
 
-/// Tracks a key's records in partitions other than its home partition, which is the one that the key hashes to. They
-/// were written before the topic gained partitions, or copied there by another tool. A record in the home partition is
-/// always newer. `misplaced.rs` does the same for the status topic, with different precedence rules.
+/// Tracks a key's records in Kafka partitions other than its home partition, which is the one that the key hashes to.
+/// They were written before the topic gained partitions, or copied there by another tool. A record in the home
+/// partition is always newer. `misplaced.rs` does the same for the status topic, with different precedence rules.
 struct MisplacedRecords {
     partitions: BTreeSet<i32>,
     /// Whether these records determine the offset. They do until a record is read in the home partition.
@@ -292,10 +293,10 @@ impl OffsetState {
         Ok(())
     }
 
-    /// Tracks a record read from `partition` and returns whether to apply it. `key_partition` is the partition that its
-    /// key hashes to.
-    fn should_apply(&mut self, key: &Bytes, value: Option<&Bytes>, partition: i32, key_partition: i32) -> bool {
-        if partition == key_partition {
+    /// Tracks a record read from the Kafka partition `partition`, and returns whether to apply it. `home_partition` is
+    /// the one that its key hashes to.
+    fn should_apply(&mut self, key: &Bytes, value: Option<&Bytes>, partition: i32, home_partition: i32) -> bool {
+        if partition == home_partition {
             if let Some(misplaced) = self.misplaced.get_mut(key) {
                 misplaced.is_effective = false;
             }
@@ -313,11 +314,11 @@ impl OffsetState {
     }
 
     fn contains_key(&self, key: &Bytes) -> bool {
-        let offsets = OffsetKey::decode(0, key).ok().and_then(|key| self.connectors.get(&key.connector));
+        let offsets = OffsetKey::decode(NO_RECORD_OFFSET, key).ok().and_then(|key| self.connectors.get(&key.connector));
         offsets.is_some_and(|offsets| offsets.by_key.contains_key(key))
     }
 
-    /// Returns the partitions whose misplaced records for `key` can be deleted when `value` is written.
+    /// Returns the Kafka partitions whose misplaced records for `key` can be deleted when `value` is written.
     fn obsolete_partitions(&self, key: &Bytes, value: Option<&Bytes>) -> impl Iterator<Item = i32> {
         // Keep effective records until a newer offset has been stored. If the deletion succeeded and the write failed,
         // the source would start from the beginning.
@@ -325,8 +326,8 @@ impl OffsetState {
         misplaced.into_iter().flat_map(|misplaced| misplaced.partitions.iter().copied())
     }
 
-    /// Returns the keys and values that store these offsets. A known partition reuses its existing key. Deleting a
-    /// partition deletes every key that it is stored under.
+    /// Returns the keys and values that store these offsets. A known source partition reuses its existing key. Deleting
+    /// its offset deletes every key that it is stored under.
     pub(super) fn changes(&self, connector: &str, entries: &[OffsetEntry]) -> Result<Vec<Change>, OffsetError> {
         let unstorable_error =
             |what| move |reason| OffsetError::Unstorable { connector: connector.to_owned(), what, reason };
@@ -481,7 +482,7 @@ impl OffsetStore for TopicOffsetStore {
         connector: &str,
         partitions: &[SourcePartition],
     ) -> Result<Vec<Option<SourceOffset>>, OffsetError> {
-        // Reject a partition that cannot be encoded before waiting for the log.
+        // Fail early, without waiting for the log, if a source partition cannot be encoded.
         self.state.lock().offsets(connector, partitions)?;
         self.log.read_to_end(OFFSET_READ_TIMEOUT).await?;
         self.state.lock().offsets(connector, partitions)

@@ -31,6 +31,10 @@ pub struct RecordError {
     pub reason: String,
 }
 
+/// Stands in for the Kafka offset of a record if it is unknown or irrelevant. Decoders use the offset only in a
+/// [`RecordError`].
+pub(super) const NO_RECORD_OFFSET: i64 = 0;
+
 /// Describes why a key or value cannot be decoded. [`RecordError`] adds the location.
 pub(super) type Reason = String;
 
@@ -98,7 +102,7 @@ pub(super) fn properties(object: &Object) -> Result<RawConfig, Reason> {
     let Some(Json::Object(fields)) = object.get("properties") else {
         return Err(format!("field \"properties\" must be an object, but is {}", describe(object.get("properties"))));
     };
-    let text = |(name, value): (&ByteString, &Json)| {
+    let to_setting = |(name, value): (&ByteString, &Json)| {
         let text = match value {
             Json::Null => None,
             Json::String(text) | Json::Fraction(text) => Some(text.to_string()),
@@ -111,7 +115,7 @@ pub(super) fn properties(object: &Object) -> Result<RawConfig, Reason> {
         };
         Ok((name.to_string(), text))
     };
-    fields.iter().map(text).collect()
+    fields.iter().map(to_setting).collect()
 }
 
 /// Builds `{"properties":{...}}`, the value of connector and task records.
@@ -121,8 +125,8 @@ pub(super) fn properties_value(config: &RawConfig) -> Object {
 }
 
 /// Splits `NAME-N` at the last dash, as Java does, because the name itself may contain dashes.
-pub(super) fn split_task(rest: &str) -> Result<(String, u32), Reason> {
-    let parsed = rest.rsplit_once('-').and_then(|(name, number)| Some((name.to_owned(), number.parse::<i32>().ok()?)));
+pub(super) fn split_task(key_suffix: &str) -> Result<(String, u32), Reason> {
+    let parsed = key_suffix.rsplit_once('-').and_then(|(name, number)| Some((name.to_owned(), number.parse::<i32>().ok()?)));
     match parsed {
         Some((name, number @ 0..)) => Ok((name, number.unsigned_abs())),
         _ => Err("the key must end with a dash and the task number".to_owned()),

@@ -21,7 +21,7 @@ const TOPICS: &str = "topics";
 /// A named snapshot of a connector's offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Savepoint {
-    /// The name, which is unique per connector.
+    /// The name. Only concurrent requests can create two savepoints of a connector with the same name.
     pub name: String,
     /// Distinguishes savepoints that are created concurrently under the same name.
     pub nonce: i64,

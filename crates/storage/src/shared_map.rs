@@ -77,8 +77,8 @@ impl<K, V> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let after = self.chunks.partition_point(|chunk| chunk.first().is_some_and(|(first, _)| first.borrow() <= key));
-        let index = after.saturating_sub(1);
+        let next_index = self.chunks.partition_point(|chunk| chunk.first().is_some_and(|(first, _)| first.borrow() <= key));
+        let index = next_index.saturating_sub(1);
         let position = self.chunks.get(index).map(|chunk| chunk.binary_search_by(|(other, _)| other.borrow().cmp(key)));
         (index, position.unwrap_or(Err(0)))
     }
@@ -97,8 +97,8 @@ impl<K, V> SharedMap<K, V> {
         K: Borrow<Q>,
     {
         let (index, Ok(position) | Err(position)) = self.find(key);
-        let after = self.chunks.get(index..).unwrap_or_default();
-        after.iter().flat_map(|chunk| chunk.iter()).skip(position).map(|(key, value)| (key, value))
+        let chunks = self.chunks.get(index..).unwrap_or_default();
+        chunks.iter().flat_map(|chunk| chunk.iter()).skip(position).map(|(key, value)| (key, value))
     }
 }
 

@@ -1,9 +1,10 @@
 //! Keeps backups of the offsets that sinks have committed to their consumer groups.
 //!
-//! Group offsets expire: brokers delete an offset that has not been committed for `offsets.retention.minutes`, and all
-//! offsets of a group that a Java worker left at least that long ago. The backups are stored in the offset topic under
-//! the sink's name, in the format that the REST API uses for sink offsets. A Java worker reads them as the offsets of a
-//! non-existent source.
+//! Group offsets expire: brokers delete an offset `offsets.retention.minutes` after its last commit. If a Java worker
+//! was the last member of the group, they delete all its offsets that long after it left.
+//!
+//! The backups are stored in the offset topic under the sink's name, in the format that the REST API uses for sink
+//! offsets. A Java worker reads them as the offsets of a non-existent source.
 //!
 //! Tasks write backups when they commit. [`SinkOffsets`] operates on a whole sink, whether or not it is running.
 
@@ -51,8 +52,8 @@ pub fn backup_key(partition: &TopicPartition) -> SourcePartition {
 
 /// The inverse of [`backup_key`].
 fn parse_backup_key(key: &SourcePartition) -> Option<TopicPartition> {
-    let number = i32::try_from(key.get(PARTITION)?.as_i64()?).ok()?;
-    Some(TopicPartition::new(key.get(TOPIC)?.as_str()?, number))
+    let partition = i32::try_from(key.get(PARTITION)?.as_i64()?).ok()?;
+    Some(TopicPartition::new(key.get(TOPIC)?.as_str()?, partition))
 }
 
 fn string_field<'a>(backup: &'a SourceOffset, name: &str) -> Option<&'a str> {
@@ -61,13 +62,13 @@ fn string_field<'a>(backup: &'a SourceOffset, name: &str) -> Option<&'a str> {
 
 /// Returns the offset in `backup`, if the backup belongs to this group and topic id.
 pub fn backed_up_offset(backup: &SourceOffset, group: &str, topic_id: u128) -> Option<i64> {
-    let is_same = string_field(backup, GROUP) == Some(group)
+    let applies = string_field(backup, GROUP) == Some(group)
         && string_field(backup, TOPIC_ID) == Some(&format_topic_id(topic_id));
-    if is_same { backup.get(OFFSET)?.as_i64() } else { None }
+    if applies { backup.get(OFFSET)?.as_i64() } else { None }
 }
 
-/// Deletes the backups of a deleted sink, so that a new sink with the same name starts from its group's offsets. Source
-/// offsets are kept, as in Java.
+/// Deletes the backups of a deleted sink, so that a new sink with the same name starts from its group's offsets. Any
+/// source offsets under that name are kept, as in Java.
 pub async fn delete_backups(store: &dyn OffsetStore, connector: &str, timeout: Duration) -> Result<(), OffsetError> {
     let is_backup = |(partition, offset): &(SourcePartition, SourceOffset)| {
         partition.len() == 2 && partition.get(TOPIC).is_some() && offset.get(TOPIC_ID).is_some()

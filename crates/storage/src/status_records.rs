@@ -7,7 +7,7 @@
 use bytes::Bytes;
 
 use super::records::{
-    FORMAT_VERSION, Reason, RecordError, count_field, int_field, optional_int, optional_string, parse_value,
+    FORMAT_VERSION, NO_RECORD_OFFSET, Reason, RecordError, count_field, int_field, optional_int, optional_string, parse_value,
     split_task, string_field, to_bytes,
 };
 use connect_backend::ProducerRecord;
@@ -54,7 +54,8 @@ impl std::fmt::Display for UnitId {
     }
 }
 
-/// The state of a unit (Java: `AbstractStatus.State`; DESTROYED is the tombstone).
+/// The state of a unit (Java: `AbstractStatus.State`). Java's DESTROYED has no variant, because it is stored as a
+/// tombstone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum UnitState {
     /// Not running on any worker.
@@ -202,7 +203,7 @@ pub enum StatusTopicRecord {
     TopicUse {
         topic: String,
         connector: String,
-        /// The first use of the topic. A tombstone resets it.
+        /// The first use of the topic. A tombstone removes the topic from the connector's list.
         value: Option<TopicUse>,
     },
 }
@@ -216,7 +217,7 @@ impl StatusTopicRecord {
 
     /// Returns the unit that a record key refers to.
     pub fn unit_from_key(key: Option<&Bytes>) -> Option<UnitId> {
-        match Self::decode(0, key, None) {
+        match Self::decode(NO_RECORD_OFFSET, key, None) {
             Ok(StatusTopicRecord::Status(unit, _)) => Some(unit),
             _ => None,
         }
@@ -345,8 +346,8 @@ fn restart_value(restart: &RestartStatus) -> Object {
         .with("reason", restart.reason.as_str())
 }
 
-/// Decodes the ownership fields, or returns `None` if there are none. Malformed fields are an error. Such a record
-/// claims nothing, but still replaces the previous record.
+/// Decodes the ownership fields, or returns `None` if there are none. Malformed fields are an error. The store then
+/// treats the record as unreadable: it claims nothing, but still replaces the previous record.
 fn decode_ownership(value: &Object) -> Result<Option<OwnershipFields>, Reason> {
     let Some(incarnation) = optional_int(value, "incarnation")? else { return Ok(None) };
     let claim = int_field(value, "claim")?;
@@ -373,7 +374,7 @@ fn with_ownership(value: Object, ownership: &OwnershipFields) -> Object {
     let value = value
         .with("v", FORMAT_VERSION)
         .with("incarnation", ownership.incarnation.0)
-        // The claim counter belongs to one process, so the counter never reaches 2^63.
+        // One process counts its own claims, so the number never reaches 2^63.
         .with("claim", i64::try_from(ownership.claim).unwrap_or(i64::MAX))
         .with("held", ownership.held)
         .with("at", ownership.config_offset)

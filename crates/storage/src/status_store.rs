@@ -81,6 +81,7 @@ impl StatusValue {
         match self {
             StatusValue::Tombstone => OwnershipRecord::Empty,
             StatusValue::Status(record) => record.ownership.map_or(OwnershipRecord::Java, OwnershipRecord::ConnectNode),
+            // Like a record from Java, it exists but claims nothing.
             StatusValue::Unreadable => OwnershipRecord::Java,
         }
     }
@@ -148,7 +149,8 @@ impl StatusState {
     pub fn apply(&mut self, record: StatusTopicRecord, location: RecordLocation) -> Option<StatusChange> {
         let inner = Arc::make_mut(&mut self.inner);
         match record {
-            // Ignore misplaced records. A topic that is still in use is recorded again in the home partition.
+            // Ignore misplaced topic usage records. If the connector still uses the topic, a task records that again in
+            // the home partition.
             StatusTopicRecord::TopicUse { .. } if !location.is_home() => None,
             StatusTopicRecord::TopicUse { topic, connector, value: Some(value) } => {
                 let mut topics = inner.topics.get(&connector).cloned().unwrap_or_default();
@@ -211,9 +213,9 @@ impl Inner {
         };
         let partition = location.home_partition;
         let offset = previous.as_ref().filter(|_| !is_reported).map_or(location.offset, |previous| previous.offset);
-        let home_record = (home_record != ownership).then(|| Box::new(home_record));
+        let home_ownership = (home_record != ownership).then(|| Box::new(home_record));
         let status = (ownership != OwnershipRecord::Empty)
-            .then(|| Arc::new(UnitStatus { reported, ownership, home_ownership: home_record, partition, offset }));
+            .then(|| Arc::new(UnitStatus { reported, ownership, home_ownership, partition, offset }));
         match &status {
             Some(status) => self.units.insert(unit.clone(), status.clone()),
             None => self.units.remove(&unit),
@@ -252,7 +254,7 @@ pub struct StatusChange {
     pub status: Option<Arc<UnitStatus>>,
 }
 
-/// The effect of a batch.
+/// The effect of one batch of records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StatusUpdate {
     /// One entry per status record, ordered within each partition. Topic usage records are omitted.
@@ -357,7 +359,8 @@ impl StatusStore {
 
     /// Returns the current state and positions, and a receiver for every later update.
     ///
-    /// A subscriber that stops receiving blocks the reader. [`StatusStore::put`] does not wait for the reader.
+    /// A subscriber that stops receiving blocks the reader. It may still await [`StatusStore::put`], which does not
+    /// wait for the reader.
     pub fn subscribe(&self) -> (StatusState, Vec<i64>, mpsc::Receiver<StatusUpdate>) {
         let mut folded = self.folded.lock();
         let updates = folded.subscribers.add();
@@ -374,7 +377,7 @@ impl StatusStore {
         status: Option<StatusRecord>,
         timeout: Duration,
     ) -> Result<(i32, i64), LogError> {
-        let failpoint = match status.as_ref().and_then(|status| status.ownership) {
+        let after_write_failpoint = match status.as_ref().and_then(|status| status.ownership) {
             Some(ownership) if !ownership.held => Failpoint::ReleaseWritten,
             _ => Failpoint::StatusWritten,
         };
@@ -382,7 +385,7 @@ impl StatusStore {
         let tombstone = ProducerRecord { value: None, ..record.clone() };
         Failpoint::StatusWrite.hit();
         let stored = self.log.append(vec![record], timeout).await?;
-        failpoint.hit();
+        after_write_failpoint.hit();
         // A successful append of one record returns exactly one offset.
         let location = stored.first().copied().unwrap_or((-1, -1));
         let misplaced = self.state.borrow().misplaced_partitions(unit);

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::config_records::{ConfigRecord, is_write_lock_key};
 use super::offset_records::{OffsetKey, decode_offset};
+use super::records::NO_RECORD_OFFSET;
 use super::status_records::{StatusTopicRecord, UnitId};
 use super::topics::TopicPurpose;
 
@@ -44,8 +45,8 @@ impl TopicClassifier {
         }
     }
 
-    /// Returns the purpose of the majority of the sampled records. A connector's offset topic is indistinguishable from
-    /// the worker's offset topic.
+    /// Returns the purpose that more than half of the sampled records indicate. A connector's dedicated offset topic is
+    /// indistinguishable from the worker's offset topic.
     pub fn purpose(&self) -> Option<TopicPurpose> {
         let is_majority = |purpose: &TopicPurpose| {
             let matching = self.purposes.iter().filter(|sampled| **sampled == Some(*purpose));
@@ -67,17 +68,17 @@ impl TopicClassifier {
 
 /// Returns the purpose of the topic that this record belongs in, and the connector whose existence it implies, if any.
 fn classify_record(key: &Bytes, value: &Bytes) -> Option<(TopicPurpose, Option<String>)> {
-    if let Ok(record) = ConfigRecord::decode(0, Some(key), Some(value)) {
+    if let Ok(record) = ConfigRecord::decode(NO_RECORD_OFFSET, Some(key), Some(value)) {
         let connector = if let ConfigRecord::Connector(name, Some(_)) = record { Some(name) } else { None };
         return Some((TopicPurpose::Config, connector));
     }
-    if let Ok(record) = StatusTopicRecord::decode(0, Some(key), Some(value)) {
+    if let Ok(record) = StatusTopicRecord::decode(NO_RECORD_OFFSET, Some(key), Some(value)) {
         let unit = if let StatusTopicRecord::Status(unit, Some(_)) = record { Some(unit) } else { None };
         let connector = unit.and_then(|unit| if let UnitId::Connector(name) = unit { Some(name) } else { None });
         return Some((TopicPurpose::Status, connector));
     }
-    let OffsetKey { connector, .. } = OffsetKey::decode(0, key).ok()?;
-    decode_offset(0, key, Some(value)).ok()??;
+    let OffsetKey { connector, .. } = OffsetKey::decode(NO_RECORD_OFFSET, key).ok()?;
+    let _valid_offset = decode_offset(NO_RECORD_OFFSET, key, Some(value)).ok()??;
     // Strip any internal suffix after a newline, such as the one for savepoints.
     Some((TopicPurpose::Offset, connector.lines().next().map(str::to_owned)))
 }
@@ -107,12 +108,13 @@ mod tests {
 
     #[test]
     fn config_topic_lists_existing_connectors() {
+        let unknown_record_type = (Bytes::from("a later kind"), Some(Bytes::from("{}")));
         let classifier = classify(&[
             connector("orders", Some(RawConfig::new())),
             connector("gone", Some(RawConfig::new())),
             written(&ConfigRecord::TargetState("orders".into(), Some(TargetState::Paused))),
             written(&ConfigRecord::WriteLock("a:8083".into(), true)),
-            (Bytes::from("a later kind"), Some(Bytes::from("{}"))),
+            unknown_record_type,
             connector("gone", None),
         ]);
         assert_eq!(classifier.purpose(), Some(TopicPurpose::Config));
@@ -136,13 +138,13 @@ mod tests {
 
     #[test]
     fn unrelated_topics_with_similar_keys_are_foreign() {
-        let other = |number: usize| {
+        let unrelated = |number: usize| {
             let key = ["connector-1", "task-1", r#"["a",7]"#, "17", "status-task-x"][number % 5];
             (Bytes::from(key), Some(Bytes::from(r#"{"id":1,"name":"x"}"#)))
         };
-        let few = classify(&(0..5).map(other).collect::<Vec<_>>());
+        let few = classify(&(0..5).map(unrelated).collect::<Vec<_>>());
         assert_eq!((few.purpose(), few.is_foreign()), (None, false));
-        assert!(classify(&(0..SAMPLE_SIZE).map(other).collect::<Vec<_>>()).is_foreign());
+        assert!(classify(&(0..SAMPLE_SIZE).map(unrelated).collect::<Vec<_>>()).is_foreign());
         let write_lock_record = (Bytes::from("turn-1"), Some(Bytes::from("{}")));
         assert_eq!(
             classify(&[(Bytes::from("connector-gone"), None), write_lock_record]).purpose(),

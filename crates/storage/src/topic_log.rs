@@ -55,8 +55,8 @@ const APPEND_QUEUE_CAPACITY: usize = 1024;
 const APPEND_OPERATION: &str =
     "an append (which needs a partition leader and at least min.insync.replicas in-sync replicas)";
 
-/// The number of recently read offsets that are remembered, to determine whether a transaction was committed if the
-/// response to its commit was lost.
+/// The number of recently read offsets to remember. If the response to a commit is lost, they show whether the
+/// transaction was committed.
 const RECENT_OFFSETS: usize = 4096;
 
 /// Settings for reading and writing a topic.
@@ -64,8 +64,9 @@ const RECENT_OFFSETS: usize = 4096;
 pub struct LogSettings {
     /// Client settings for the readers.
     pub reader: ClientSettings,
-    /// Client settings for the non-transactional writer. They must have a distinct `client.id`: handles with equal
-    /// settings share a client, so purging a suspended task's records would also purge this log's records.
+    /// Client settings for the non-transactional writer. They need their own `client.id`, because writers with equal
+    /// settings share one Kafka client. Otherwise, discarding the queued records of a suspended task would also discard
+    /// this log's records.
     pub writer: ClientSettings,
     /// Maximum number of bytes buffered in the writer.
     pub writer_max_bytes: usize,
@@ -239,13 +240,13 @@ impl TopicLog {
         let mut end_fetcher = backend.reader(&settings.reader, settings.isolation).map_err(failed)?;
         let (start_offsets, ends) = fetch_initial_bounds(&mut end_fetcher, &partitions).await.map_err(failed)?;
         // Initialize the positions to the start offsets, so that an empty partition counts as fully read.
-        let start = Progress {
+        let initial_progress = Progress {
             positions: start_offsets,
             lost: None,
             read_denied_reason: None,
             last_progress_at: Instant::now(),
         };
-        let (sender, progress) = watch::channel(start);
+        let (sender, progress) = watch::channel(initial_progress);
         let awaited_ends = watch::Sender::new(ends.clone());
         let (recent_offsets, cleanup_policy_warning) = (Mutex::default(), Mutex::default());
         let shared = Arc::new(Shared {
@@ -261,7 +262,7 @@ impl TopicLog {
         let (appends, requests) = mpsc::channel(APPEND_QUEUE_CAPACITY);
         let partition_check = Arc::<Notify>::default();
         let (admin, check_requested) = (backend.admin(), partition_check.clone());
-        let monitor = TopicMonitor { admin, shared: shared.clone(), count: partitions.len(), check_requested };
+        let monitor = TopicMonitor { admin, shared: shared.clone(), initial_count: partitions.len(), check_requested };
         let monitor = spawn_supervised(&shared, "partition monitor", monitor.run().boxed());
         let appender = appender::Appender::open(backend, settings, shared.clone(), requests).map_err(failed)?;
         let appender = spawn_supervised(&shared, "writer", appender.run().boxed());
@@ -354,7 +355,8 @@ impl TopicLog {
         self.progress.borrow().lost.is_some()
     }
 
-    /// Fetches the current end offsets from the leaders. Never returns offsets that were requested before the call.
+    /// Fetches the current end offsets from the leaders. The result always comes from a request that started after this
+    /// call.
     ///
     /// Requests are coalesced, because many tasks may start at the same time: all callers that arrive while a request
     /// is in flight share the response to the next request.
@@ -443,8 +445,8 @@ impl TopicLog {
 
     /// Marks the log as lost because a record is in a partition that it does not read, and returns the error.
     fn unknown_partition_error(&self, partition: i32) -> LogError {
-        let count = usize::try_from(partition).map_or(0, |index| index + 1);
-        let reason = partitions_added_reason(count, self.partitions.len());
+        let min_count = usize::try_from(partition).map_or(0, |index| index + 1);
+        let reason = partitions_added_reason(min_count, self.partitions.len());
         self.shared.mark_lost(&reason);
         LogError::Lost { topic: self.shared.topic.clone(), reason: reason.into() }
     }
@@ -463,6 +465,7 @@ impl TopicLog {
         self.shared.recent_offsets.lock().contains(&location)
     }
 
+    /// Waits until `done` accepts the positions, or until `deadline`. `timeout` is used only in the error message.
     async fn wait_for(
         &self,
         deadline: Instant,
@@ -485,6 +488,7 @@ impl TopicLog {
         }
     }
 
+    /// Waits until the reader has reached `ends`. Fails if it stalls for [`OPEN_STALL_TIMEOUT`].
     async fn wait_while_progressing(&self, ends: &[i64]) -> Result<(), LogError> {
         let mut progress = self.progress.clone();
         loop {

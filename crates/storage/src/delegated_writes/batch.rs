@@ -55,8 +55,8 @@ impl CheckedBatch {
         pending.records_to_execute(&self.initial_state, &self.records, topic, now)
     }
 
-    /// Returns the result of each write after the transaction has committed. `offsets` holds the record offsets, or
-    /// the error from reading them back. A rejected write stays rejected in both cases.
+    /// Returns the result of each write after the transaction has committed. `offsets` holds the record offsets, or the
+    /// error from reading them back. A rejected write is reported as rejected either way.
     pub fn outcomes(&self, offsets: Result<Vec<i64>, LogError>) -> Vec<WriteOutcome> {
         let mut offsets = offsets.map(Vec::into_iter);
         let outcome = |count: &Option<usize>| match (count, &mut offsets) {

@@ -29,10 +29,11 @@ pub trait ConfigLog {
     /// The delegated writes that this worker has read. The reader updates them before it publishes a snapshot.
     fn delegated_writes(&self) -> &Arc<DelegatedWrites>;
 
-    /// This worker's id, if another worker is likely to write on its behalf. A wrong guess only costs time.
+    /// This worker's id if it should delegate, because another worker probably holds the lock. `None` means that it
+    /// should write directly. A wrong guess only costs time.
     fn requester_id(&self) -> Option<&str>;
 
-    /// Returns a request number that is unique across all workers.
+    /// Returns a request id that is unique across all workers.
     fn new_request_number(&self) -> i64;
 
     /// The state after the records read so far.
@@ -100,7 +101,7 @@ async fn delegate<E: Send + 'static>(
     check: impl FnMut(&ClusterState) -> Result<Vec<ConfigRecord>, E> + Send + 'static,
 ) -> WriteResult<E> {
     let request = Arc::new(log.delegated_writes().track(request, log.now()));
-    let offset = match log.append_unchecked(request.request_record(log.topic()), COMPARE_AND_APPEND_TIMEOUT).await {
+    let request_offset = match log.append_unchecked(request.request_record(log.topic()), COMPARE_AND_APPEND_TIMEOUT).await {
         Ok(offset) => offset,
         // The request is larger than the records that it carries, so a direct write may still fit.
         Err(LogError::Backend {
@@ -112,11 +113,12 @@ async fn delegate<E: Send + 'static>(
             return Err(CheckedWriteError::Unknown(error));
         }
     };
-    if !log.wait_for_state(|state| state.next_offset() > offset && request.is_resolved(state), HOLDER_TIMEOUT).await {
+    if !log.wait_for_state(|state| state.next_offset() > request_offset && request.is_resolved(state), HOLDER_TIMEOUT).await {
         tracing::debug!(topic = log.topic(), "no worker executed the delegated write in time; writing directly");
     }
     if request.written_offsets().is_none() {
-        let result = fall_back(log, &request, offset, check).await;
+        let result = fall_back(log, &request, request_offset, check).await;
+        // Check again, because the lock holder may have executed the request during the fallback.
         if request.written_offsets().is_none() {
             let result = match result {
                 // The fallback saw the first records of the request, but the reader lagged so much that the rest may
@@ -130,8 +132,8 @@ async fn delegate<E: Send + 'static>(
         }
     }
     let offsets = request.written_offsets().unwrap_or_default();
-    let last = offsets.last().copied().unwrap_or_default();
-    let read = log.wait_until_read(last, COMPARE_AND_APPEND_TIMEOUT).await;
+    let last_offset = offsets.last().copied().unwrap_or_default();
+    let read = log.wait_until_read(last_offset, COMPARE_AND_APPEND_TIMEOUT).await;
     read.map(|()| offsets).map_err(CheckedWriteError::NotReadBack)
 }
 
@@ -143,11 +145,10 @@ enum NoWrite<E> {
 }
 
 /// Runs the check again and writes the records directly, unless the lock holder turns out to have executed the request.
-/// `offset` is the request record's offset.
 async fn fall_back<E: Send + 'static>(
     log: &impl ConfigLog,
     request: &Arc<DelegationHandle>,
-    offset: i64,
+    request_offset: i64,
     mut check: impl FnMut(&ClusterState) -> Result<Vec<ConfigRecord>, E> + Send + 'static,
 ) -> WriteResult<E> {
     let request = request.clone();
@@ -160,7 +161,7 @@ async fn fall_back<E: Send + 'static>(
         }
         // A rejection is final only if the state includes the request record. Otherwise a transaction that precedes the
         // request may still commit and make the request valid.
-        let has_read_request = state.next_offset() > offset;
+        let has_read_request = state.next_offset() > request_offset;
         check(state).map_err(|error| if has_read_request { NoWrite::Rejected(error) } else { NoWrite::Undecided })
     };
     if log.read_to_end(HOLDER_TIMEOUT).await.is_ok()

@@ -190,11 +190,11 @@ fn folding_does_not_modify_held_snapshot() {
     assert!(held.connector("a").is_some() && after.connector("a").is_none());
 }
 
-/// An operation by a worker or an operator.
+/// An operation by a worker or an operator. `name` and `worker` are indexes, and `variant` selects a configuration.
 #[derive(Debug, Clone)]
 enum Op {
-    Put { name: usize, salt: u8, initial: Option<TargetState> },
-    Tasks { name: usize, count: u8, salt: u8 },
+    Put { name: usize, variant: u8, initial: Option<TargetState> },
+    Tasks { name: usize, count: u8, variant: u8 },
     Target { name: usize, target: TargetState },
     Delete { name: usize },
     Restart { name: usize, task: Option<u32> },
@@ -209,8 +209,8 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
     let target = || prop_oneof![Just(TargetState::Started), Just(TargetState::Paused), Just(TargetState::Stopped)];
     let op = prop_oneof![
         4 => (0..2_usize, 0..3_u8, prop::option::of(target()))
-            .prop_map(|(name, salt, initial)| Op::Put { name, salt, initial }),
-        5 => (0..2_usize, 0..4_u8, 0..2_u8).prop_map(|(name, count, salt)| Op::Tasks { name, count, salt }),
+            .prop_map(|(name, variant, initial)| Op::Put { name, variant, initial }),
+        5 => (0..2_usize, 0..4_u8, 0..2_u8).prop_map(|(name, count, variant)| Op::Tasks { name, count, variant }),
         2 => (0..2_usize, target()).prop_map(|(name, target)| Op::Target { name, target }),
         2 => (0..2_usize).prop_map(|name| Op::Delete { name }),
         1 => (0..2_usize, prop::option::of(0..2_u32)).prop_map(|(name, task)| Op::Restart { name, task }),
@@ -223,12 +223,12 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
     prop::collection::vec(op, 1..40)
 }
 
-fn config(salt: u8) -> RawConfig {
-    BTreeMap::from([("salt".to_owned(), Some(salt.to_string())), ("nothing".to_owned(), None)])
+fn config(variant: u8) -> RawConfig {
+    BTreeMap::from([("salt".to_owned(), Some(variant.to_string())), ("nothing".to_owned(), None)])
 }
 
 /// Returns the records that connect-node writes for `op` in this state, or none if it would reject the operation.
-fn write(state: &ClusterState, op: &Op) -> Vec<ConfigRecord> {
+fn records_for(state: &ClusterState, op: &Op) -> Vec<ConfigRecord> {
     const NAMES: [&str; 2] = ["a", "b-1"];
     const WORKERS: [&str; 2] = ["w:1", "w:2"];
     let exists = |name: &usize| state.connector(NAMES[*name]).is_some();
@@ -237,11 +237,11 @@ fn write(state: &ClusterState, op: &Op) -> Vec<ConfigRecord> {
         state.member(WORKERS[*worker]).map(|entry| member(entry)).into_iter().collect()
     };
     match op {
-        Op::Put { name, salt, initial } => {
-            config_writes::put_connector(state, NAMES[*name], config(*salt), initial.filter(|_| !exists(name)))
+        Op::Put { name, variant, initial } => {
+            config_writes::put_connector(state, NAMES[*name], config(*variant), initial.filter(|_| !exists(name)))
         }
-        Op::Tasks { name, count, salt } if exists(name) => {
-            let configs = (0..*count).map(|_| config(*salt)).collect();
+        Op::Tasks { name, count, variant } if exists(name) => {
+            let configs = (0..*count).map(|_| config(*variant)).collect();
             config_writes::put_tasks(state, NAMES[*name], configs)
         }
         Op::Target { name, target } if exists(name) => config_writes::put_target_state(state, NAMES[*name], *target),
@@ -314,7 +314,7 @@ fn run(ops: &[Op]) -> (Vec<ConsumerRecord>, ClusterState) {
     let mut state = ClusterState::default();
     let mut offset = 0;
     for op in ops {
-        for written in write(&state, op) {
+        for written in records_for(&state, op) {
             let mut read = record(offset, "", None);
             (read.key, read.value) = (Some(written.key()), written.value());
             let (next, issues) = fold(state, &read);
@@ -336,10 +336,10 @@ fn compact(records: &[ConsumerRecord], choices: &[bool]) -> Vec<ConsumerRecord> 
     let mut kept_older = HashSet::new();
     let mut kept = Vec::new();
     for record in records {
-        let drop = *choice.next().unwrap_or(&true);
+        let may_remove = *choice.next().unwrap_or(&true);
         let superseded = last[&record.key] != record.offset;
         let is_expirable_tombstone = record.value.is_none() && !kept_older.contains(&record.key);
-        if drop && (superseded || is_expirable_tombstone) {
+        if may_remove && (superseded || is_expirable_tombstone) {
             continue;
         }
         kept_older.insert(record.key.clone());
@@ -404,7 +404,7 @@ fn folding_while_snapshots_are_held_stays_cheap() {
     const CONNECTORS: usize = 2000;
     let mut state = ClusterState::default();
     let mut held = Vec::new();
-    let before = std::time::Instant::now();
+    let started_at = std::time::Instant::now();
     for number in 0..CONNECTORS {
         let offset = number as i64;
         let issues;
@@ -413,6 +413,6 @@ fn folding_while_snapshots_are_held_stays_cheap() {
         assert_eq!(issues, []);
         held.push(state.clone());
     }
-    println!("{CONNECTORS} connectors with all snapshots held: {:?}", before.elapsed());
+    println!("{CONNECTORS} connectors with all snapshots held: {:?}", started_at.elapsed());
     assert!(held.iter().zip(1..).all(|(state, count)| state.connectors().len() == count));
 }

@@ -15,13 +15,14 @@ const PROCESS_ID_MAX_BYTES: u64 = 20;
 pub struct LockedFile {
     /// The canonical path, so that a write replaces the target of a symbolic link and not the link itself.
     path: PathBuf,
-    /// The open lock file. The lock is released when this handle is closed, even if the process is killed.
+    /// The open lock file. The operating system releases the lock even if the process is killed.
     lock: File,
 }
 
 impl Drop for LockedFile {
     fn drop(&mut self) {
-        // Closing the file is not enough: a child process that another thread is spawning may also have it open.
+        // Closing the file is not enough: the lock lasts until every handle is closed, and a child process that another
+        // thread is spawning may have inherited one.
         _ = self.lock.unlock();
     }
 }

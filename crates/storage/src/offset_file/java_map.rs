@@ -11,6 +11,7 @@ use bytes::Bytes;
 /// The magic number and version at the start of every object stream.
 const STREAM_HEADER: [u8; 4] = [0xac, 0xed, 0x00, 0x05];
 
+// The type codes of `java.io.ObjectStreamConstants`.
 const TC_NULL: u8 = 0x70;
 const TC_REFERENCE: u8 = 0x71;
 const TC_CLASSDESC: u8 = 0x72;
@@ -19,19 +20,22 @@ const TC_ARRAY: u8 = 0x75;
 const TC_BLOCKDATA: u8 = 0x77;
 const TC_ENDBLOCKDATA: u8 = 0x78;
 
-/// The handle of the first object in a stream.
+/// The handle of the first object in a stream. A handle is the number by which a back reference names an object.
 const BASE_HANDLE: u32 = 0x7e_0000;
 
 /// The bytes after `TC_CLASSDESC` for `java.util.HashMap`: the name, `serialVersionUID` 362498820763181265, the flags
 /// (serializable, has `writeObject`), two primitive fields, no annotation and no superclass. Unchanged since Java 1.2.
-const HASH_MAP: &[u8] = b"\x00\x11java.util.HashMap\x05\x07\xda\xc1\xc3\x16\x60\xd1\x03\x00\x02\
+const HASH_MAP_DESCRIPTOR: &[u8] = b"\x00\x11java.util.HashMap\x05\x07\xda\xc1\xc3\x16\x60\xd1\x03\x00\x02\
     F\x00\x0aloadFactorI\x00\x09threshold\x78\x70";
 
 /// The bytes after `TC_CLASSDESC` for `byte[]`.
-const BYTE_ARRAY: &[u8] = b"\x00\x02[B\xac\xf3\x17\xf8\x06\x08\x54\xe0\x02\x00\x00\x78\x70";
+const BYTE_ARRAY_DESCRIPTOR: &[u8] = b"\x00\x02[B\xac\xf3\x17\xf8\x06\x08\x54\xe0\x02\x00\x00\x78\x70";
 
 /// The handle of the `byte[]` class in files written by `encode`. It follows the handles of the map class and the map.
 const BYTE_ARRAY_CLASS_HANDLE: u32 = BASE_HANDLE + 2;
+
+/// The length of the data block that holds the map's capacity and size, as two `int`s.
+const SIZE_BLOCK_LEN: u8 = 8;
 
 /// Java's default load factor.
 const LOAD_FACTOR: f32 = 0.75;
@@ -63,10 +67,11 @@ pub fn encode<'a>(entries: impl ExactSizeIterator<Item = (&'a Bytes, &'a Bytes)>
     let capacity = (entries.len() * 4 / 3 + 1).next_power_of_two().max(MIN_CAPACITY);
     let mut out = STREAM_HEADER.to_vec();
     out.extend([TC_OBJECT, TC_CLASSDESC]);
-    out.extend(HASH_MAP);
+    out.extend(HASH_MAP_DESCRIPTOR);
     out.extend(LOAD_FACTOR.to_be_bytes());
-    out.extend(encode_length(capacity / 4 * 3));
-    out.extend([TC_BLOCKDATA, 8]);
+    let resize_threshold = capacity / 4 * 3;
+    out.extend(encode_length(resize_threshold));
+    out.extend([TC_BLOCKDATA, SIZE_BLOCK_LEN]);
     out.extend(encode_length(capacity));
     out.extend(encode_length(entries.len()));
     let mut class_is_written = false;
@@ -77,7 +82,7 @@ pub fn encode<'a>(entries: impl ExactSizeIterator<Item = (&'a Bytes, &'a Bytes)>
             out.extend(BYTE_ARRAY_CLASS_HANDLE.to_be_bytes());
         } else {
             out.push(TC_CLASSDESC);
-            out.extend(BYTE_ARRAY);
+            out.extend(BYTE_ARRAY_DESCRIPTOR);
             class_is_written = true;
         }
         out.extend(encode_length(array.len()));
@@ -113,7 +118,7 @@ impl Reader<'_> {
     fn read_map(&mut self) -> Result<Vec<Entry>, MapError> {
         self.require(&[TC_OBJECT], "expected a java.util.HashMap object")?;
         self.require(&[TC_CLASSDESC], "expected a class descriptor")?;
-        self.require(HASH_MAP, "the object is not a standard java.util.HashMap")?;
+        self.require(HASH_MAP_DESCRIPTOR, "the object is not a standard java.util.HashMap")?;
         self.handles.extend([Handle::MapClass, Handle::Map]);
         let start = self.position;
         let load_factor = f32::from_be_bytes(self.take()?);
@@ -122,7 +127,7 @@ impl Reader<'_> {
         }
         // Skip the threshold here and the capacity below. Java ignores them too.
         self.take::<4>()?;
-        self.require(&[TC_BLOCKDATA, 8], "expected the size of the map")?;
+        self.require(&[TC_BLOCKDATA, SIZE_BLOCK_LEN], "expected the size of the map")?;
         self.take::<4>()?;
         let start = self.position;
         let size = i32::from_be_bytes(self.take()?);
@@ -161,7 +166,7 @@ impl Reader<'_> {
         let start = self.position;
         match self.take()? {
             [TC_CLASSDESC] => {
-                self.require(BYTE_ARRAY, "a key or value is not of class byte[]")?;
+                self.require(BYTE_ARRAY_DESCRIPTOR, "a key or value is not of class byte[]")?;
                 self.handles.push(Handle::ArrayClass);
             }
             [TC_REFERENCE] => {

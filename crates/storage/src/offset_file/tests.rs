@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const EMPTY: &[u8] = include_bytes!("../../../../tests/golden/offset-files/empty.offsets");
 const NULLS_AND_SHARED: &[u8] = include_bytes!("../../../../tests/golden/offset-files/odd.offsets");
 const MANY: &[u8] = include_bytes!("../../../../tests/golden/offset-files/many.offsets");
-const WORKER: &[u8] = include_bytes!("../../../../tests/golden/offset-files/java-worker.offsets");
+const FROM_JAVA_WORKER: &[u8] = include_bytes!("../../../../tests/golden/offset-files/java-worker.offsets");
 
 fn decoded(file: &[u8]) -> Result<BTreeMap<Bytes, Bytes>, OffsetFileError> {
     decode(Path::new("x.offsets"), &Bytes::copy_from_slice(file))
@@ -62,7 +62,7 @@ fn reads_files_written_by_java() {
     let many = decoded(MANY).unwrap();
     assert_eq!(many.len(), 40);
     assert_eq!(&many[r#"["many",{"shard":39}]"#.as_bytes()][..], br#"{"n":390}"#);
-    let worker = decoded(WORKER).unwrap();
+    let worker = decoded(FROM_JAVA_WORKER).unwrap();
     let expected = [(r#"["local-file-source",{"filename":"/tmp/sa/in.txt"}]"#, r#"{"position":14}"#)];
     assert_eq!(text(&worker), expected);
 }
@@ -70,12 +70,12 @@ fn reads_files_written_by_java() {
 /// With a single entry the order, capacity and handles are fixed, so the output must match Java's exactly.
 #[test]
 fn encoding_matches_java() {
-    assert_eq!(java_map::encode(decoded(WORKER).unwrap().iter()), WORKER);
+    assert_eq!(java_map::encode(decoded(FROM_JAVA_WORKER).unwrap().iter()), FROM_JAVA_WORKER);
 }
 
 #[test]
 fn truncated_file_is_corrupt() {
-    for file in [EMPTY, NULLS_AND_SHARED, MANY, WORKER] {
+    for file in [EMPTY, NULLS_AND_SHARED, MANY, FROM_JAVA_WORKER] {
         for length in 1..file.len() {
             let error = decoded(&file[..length]).expect_err("a truncated file should be rejected");
             assert!(
@@ -104,15 +104,17 @@ fn bit_flip_is_detected_or_changes_one_string() {
 #[test]
 fn back_references_cannot_exceed_size_limit() {
     let mut file = MANY.to_vec();
-    let size =
+    // The size follows the two-byte block header and the four-byte capacity.
+    let size_position =
         file.windows(2).position(|window| window == [0x77, 8]).expect("the file should contain a size block") + 6;
     let declared_size = 1_000_000_u32;
-    file[size..size + 4].copy_from_slice(&declared_size.to_be_bytes());
+    file[size_position..size_position + 4].copy_from_slice(&declared_size.to_be_bytes());
     file.truncate(file.len() - 1);
-    // Handle 3 is the first key.
+    // Fill the map, which has 40 entries, with back references to the first key (handle 3).
     let reference = [0x71, 0, 0x7e, 0, 3];
     file.extend(reference.repeat(2 * (declared_size as usize - 40)));
-    file.push(0x78);
+    let end_of_map = 0x78;
+    file.push(end_of_map);
     assert!(java_map::decode(&file.clone().into(), usize::MAX).is_ok());
     let error = java_map::decode(&file.into(), 1 << 20).unwrap_err();
     assert!(error.reason.contains("exceed the size limit"), "{error}");
@@ -186,9 +188,9 @@ async fn corrupt_file_is_rejected_and_not_modified() {
     let error = FileOffsetStore::open(&path).err().expect("the file should be rejected as corrupt");
     assert!(matches!(error, OffsetFileError::Corrupt { .. }) && !error.is_retriable(), "{error}");
     assert_eq!(fs::read(&path).unwrap(), &NULLS_AND_SHARED[..NULLS_AND_SHARED.len() / 2]);
-    for (bad, word) in [(directory.path().to_owned(), "regular"), ("/no/such/directory/x".into(), "create it first")] {
-        let error = FileOffsetStore::open(&bad).err().expect("the path should be rejected");
-        assert!(error.to_string().contains(word), "{error}");
+    for (bad_path, expected) in [(directory.path().to_owned(), "regular"), ("/no/such/directory/x".into(), "create it first")] {
+        let error = FileOffsetStore::open(&bad_path).err().expect("the path should be rejected");
+        assert!(error.to_string().contains(expected), "{error}");
     }
 }
 

@@ -79,8 +79,8 @@ impl SinkOffsets<'_> {
     /// expired offset keeps its backup.
     pub async fn sync_backups(&self, timeout: Duration) -> Result<Vec<TopicPartition>, PositionError> {
         let mut written = Vec::new();
-        // This write can overwrite a newer backup from a concurrent task commit. The next iteration then sees the newer
-        // group offset and corrects the backup.
+        // The write below can overwrite a newer backup from a concurrent task commit. The next iteration then sees the
+        // newer group offset and corrects the backup.
         for _ in 0..MAX_SYNC_ATTEMPTS {
             let backups = self.backups().await?;
             let changed = offsets_without_backup(self.committed().await?, &backups);
@@ -101,12 +101,12 @@ impl SinkOffsets<'_> {
         Ok(written)
     }
 
-    /// Deletes the backups that belong to the sink's previous groups, for partitions where that group still has an
-    /// offset. Other consumers may move that offset, and a stale backup would apply again if the sink returned to the
-    /// group.
+    /// Deletes each backup that belongs to a group that the sink no longer uses, if that group still has an offset for
+    /// the partition. Other consumers may move that offset, which makes the backup stale. The stale backup could apply
+    /// again if the sink returned to the group.
     pub async fn delete_backups_of_previous_groups(&self, timeout: Duration) -> Result<(), OffsetError> {
-        let committed = self.backend.committed_offsets();
-        if !committed.can_change_externally() {
+        let group_offsets = self.backend.committed_offsets();
+        if !group_offsets.can_change_externally() {
             return Ok(());
         }
         let mut previous_groups: BTreeMap<String, Vec<TopicPartition>> = BTreeMap::new();
@@ -119,7 +119,7 @@ impl SinkOffsets<'_> {
         let mut deletions: Vec<OffsetEntry> = Vec::new();
         for (group, backed_up) in previous_groups {
             // If the group's offsets cannot be fetched, keep its backups until the next call.
-            let Ok(current) = committed.all(&group).await else { continue };
+            let Ok(current) = group_offsets.all(&group).await else { continue };
             let current: Offsets = current.into_iter().collect();
             let partitions_with_offset = backed_up.iter().filter(|partition| current.contains_key(partition));
             deletions.extend(partitions_with_offset.map(|partition| (backup_key(partition), None)));
@@ -127,8 +127,8 @@ impl SinkOffsets<'_> {
         if deletions.is_empty() { Ok(()) } else { self.store.write(self.connector, &deletions, timeout).await }
     }
 
-    /// Deletes the backups of those given partitions for which the group has no offset. Used to undo a sync that ran
-    /// while a user was deleting those offsets.
+    /// Deletes the backup of each partition in `partitions` for which the group has no offset. Used to undo a sync that
+    /// ran while a user was deleting those offsets.
     pub async fn delete_orphaned_backups(
         &self,
         partitions: &[TopicPartition],
@@ -147,16 +147,16 @@ impl SinkOffsets<'_> {
     /// writes those entries, a partition whose offset was deleted resumes from its old backup.
     pub async fn set(&self, offsets: &NewOffsets) -> Result<Vec<OffsetEntry>, BackendError> {
         let backups = self.backup_entries(offsets).await?;
-        let committed = self.backend.committed_offsets();
+        let group_offsets = self.backend.committed_offsets();
         let commits: Vec<_> =
             offsets.iter().filter_map(|(partition, offset)| Some((partition.clone(), (*offset)?))).collect();
         Failpoint::GroupChange.hit();
-        committed.commit(self.group, &commits).await?;
+        group_offsets.commit(self.group, &commits).await?;
         // Delete only offsets that exist, because brokers reject deletions for an unknown group.
-        let current = committed.all(self.group).await?.into_iter().map(|(partition, _)| partition);
+        let current = group_offsets.all(self.group).await?.into_iter().map(|(partition, _)| partition);
         let deletions: Vec<_> = current.filter(|partition| offsets.get(partition) == Some(&None)).collect();
         if !deletions.is_empty() {
-            committed.delete(self.group, &deletions).await?;
+            group_offsets.delete(self.group, &deletions).await?;
         }
         Failpoint::GroupChanged.hit();
         Ok(backups)
@@ -222,9 +222,9 @@ impl SinkOffsets<'_> {
     }
 }
 
-/// Returns the group offsets that have no backup. An offset is considered backed up even if the matching backup belongs
-/// to a deleted topic of the same name. Brokers are slow to drop the offsets of a deleted topic, and such an offset
-/// must not be backed up for the new topic.
+/// Returns the group offsets that have no backup. Only the offsets are compared, not the topic ids, so a backup for a
+/// deleted topic of the same name also counts. Brokers are slow to drop the offsets of a deleted topic, and such an
+/// offset must not be backed up for the new topic.
 fn offsets_without_backup(mut committed: Offsets, backups: &Backups) -> Offsets {
     let backed_up = |partition: &TopicPartition| backups.get(partition)?.get(OFFSET)?.as_i64();
     committed.retain(|partition, offset| backed_up(partition) != Some(*offset));

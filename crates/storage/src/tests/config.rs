@@ -15,6 +15,8 @@ use connect_backend::memory::Request;
 use connect_backend::{BackendError, ProducerRecord};
 use connect_cluster::Incarnation;
 
+const NO_KEYS: [&str; 0] = [];
+
 #[tokio::test(start_paused = true)]
 async fn write_is_visible_on_return_and_to_other_workers() {
     let cluster = TestCluster::new().await;
@@ -72,6 +74,7 @@ async fn caught_up_writer_does_not_fetch_end_offsets() {
     store.put(|state| create(state, "a")).await.unwrap();
     cluster.faults().fail_requests(Request::Bounds, usize::MAX, BackendError::Retriable("not now".into()));
     store.put(|state| create(state, "b")).await.unwrap();
+    // A rejection must be confirmed by reading to the end, which does need the end offset.
     let error = store.put(|state| create(state, "b")).await.unwrap_err();
     assert!(matches!(error, CheckedWriteError::NotWritten(_)), "{error}");
 }
@@ -141,9 +144,9 @@ async fn append_aborts_open_transaction_of_dead_writer() {
         .await
         .unwrap();
     let joined = config_writes::member_joined("w:1", member(1));
-    let before = tokio::time::Instant::now();
+    let started_at = tokio::time::Instant::now();
     let offset = store.append(&joined, TIMEOUT).await.unwrap();
-    assert!(before.elapsed() < Duration::from_millis(1500));
+    assert!(started_at.elapsed() < Duration::from_millis(1500));
     let state = store.snapshot();
     assert_eq!(state.member("w:1").unwrap().incarnation().0, offset);
     assert!(state.connector("half").is_none());
@@ -168,7 +171,7 @@ async fn release_blocked_readers_fences_open_transaction() {
 async fn write_times_out_during_outage_and_next_write_succeeds() {
     let cluster = TestCluster::new().await;
     let store = cluster.configs().await;
-    let before = tokio::time::Instant::now();
+    let started_at = tokio::time::Instant::now();
     let faults = cluster.faults();
     let error = store
         .put(move |state| {
@@ -178,7 +181,7 @@ async fn write_times_out_during_outage_and_next_write_succeeds() {
         .await
         .unwrap_err();
     assert!(matches!(error, CheckedWriteError::NotWritten(_)), "{error}");
-    assert!(before.elapsed() <= COMPARE_AND_APPEND_TIMEOUT + Duration::from_secs(2), "{:?}", before.elapsed());
+    assert!(started_at.elapsed() <= COMPARE_AND_APPEND_TIMEOUT + Duration::from_secs(2), "{:?}", started_at.elapsed());
     cluster.faults().set_down(false);
     store.put(|state| create(state, "a")).await.unwrap();
 }
@@ -228,7 +231,7 @@ async fn in_doubt_commit_is_neither_lost_nor_repeated() {
     for (outcome, fenced) in outcomes {
         let cluster = TestCluster::new().await;
         let in_doubt =
-            Arc::new(InDoubtCommits { outcome, late: Default::default(), remaining: AtomicUsize::new(1), fenced });
+            Arc::new(InDoubtCommits { outcome, late_writer: Default::default(), remaining: AtomicUsize::new(1), fenced });
         let backend = FaultyBackend { in_doubt: Some(in_doubt.clone()), ..FaultyBackend::new(cluster.backend.clone()) };
         let store = open_configs(Arc::new(backend)).await;
         let check_count = Arc::new(AtomicUsize::new(0));
@@ -247,17 +250,17 @@ async fn in_doubt_commit_is_neither_lost_nor_repeated() {
     }
 }
 
-/// Without the abort, the worker would wait for its own transaction to finish, just as it waits for another worker's
-/// transaction.
+/// If the worker did not abort its failed transaction, it would wait for that transaction to finish, as if another
+/// worker had opened it.
 #[tokio::test(start_paused = true)]
 async fn abortable_transaction_is_aborted_immediately() {
     let cluster = TestCluster::new().await;
     let store = cluster.configs().await;
     let error = BackendError::Abortable("the brokers have forgotten the id".into());
     cluster.faults().fail_requests(Request::CommitTransaction, 1, error);
-    let before = tokio::time::Instant::now();
+    let started_at = tokio::time::Instant::now();
     store.put(|state| create(state, "a")).await.unwrap();
-    assert!(before.elapsed() < Duration::from_millis(250), "{:?}", before.elapsed());
+    assert!(started_at.elapsed() < Duration::from_millis(250), "{:?}", started_at.elapsed());
     assert!(store.snapshot().connector("a").is_some());
 }
 
@@ -267,7 +270,7 @@ async fn queued_writes_share_a_transaction() {
     let cluster = TestCluster::new().await;
     let slow = FaultyBackend { delay: Duration::from_millis(200), ..FaultyBackend::new(cluster.backend.clone()) };
     let store = Arc::new(open_configs(Arc::new(slow)).await);
-    let before = tokio::time::Instant::now();
+    let started_at = tokio::time::Instant::now();
     let mut writes = tokio::task::JoinSet::new();
     for number in 0..WRITES {
         let store = store.clone();
@@ -283,7 +286,7 @@ async fn queued_writes_share_a_transaction() {
     let folded = store.snapshot().connectors().map(|(_, entry)| entry.offset).collect();
     assert_eq!(offsets, folded);
     // Committed one by one, the writes would take 20 s.
-    assert!(before.elapsed() < Duration::from_secs(3), "{:?}", before.elapsed());
+    assert!(started_at.elapsed() < Duration::from_secs(3), "{:?}", started_at.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
@@ -292,12 +295,12 @@ async fn oversized_record_fails_only_its_own_write() {
     let cluster = TestCluster::new().await;
     let store = cluster.configs().await;
     let large = "x".repeat(64 << 20);
-    let (left, right) = tokio::join!(
+    let (large_result, small_result) = tokio::join!(
         store.put(move |state| Ok::<_, String>(config_writes::put_connector(state, "large", config(&large), None))),
         store.put(|state| create(state, "small")),
     );
-    assert!(matches!(left, Err(CheckedWriteError::NotWritten(_))), "{left:?}");
-    right.unwrap();
+    assert!(matches!(large_result, Err(CheckedWriteError::NotWritten(_))), "{large_result:?}");
+    small_result.unwrap();
     assert_eq!(store.snapshot().connectors().map(|(name, _)| name).collect::<Vec<_>>(), ["small"]);
 }
 
@@ -355,7 +358,7 @@ async fn repair_rewrites_whole_connector() {
             .await
             .unwrap();
         let before = store.snapshot();
-        assert_eq!(store.aborted_keys(TIMEOUT).await.unwrap(), [""; 0]);
+        assert_eq!(store.aborted_keys(TIMEOUT).await.unwrap(), NO_KEYS);
         let failed_writer =
             cluster.backend.transactional_writer(&ClientSettings::new(), TRANSACTIONAL_ID, TIMEOUT).await.unwrap();
         failed_writer.begin().unwrap();
@@ -369,7 +372,7 @@ async fn repair_rewrites_whole_connector() {
         expected.sort();
         assert_eq!(keys, expected, "{case}");
         assert!(store.repair_aborted(TIMEOUT).await.unwrap() > 0, "{case}");
-        assert_eq!(store.aborted_keys(TIMEOUT).await.unwrap(), [""; 0], "{case}");
+        assert_eq!(store.aborted_keys(TIMEOUT).await.unwrap(), NO_KEYS, "{case}");
         let uncommitted_state = read_uncommitted_state(&cluster).await;
         for after in [&store.snapshot(), &uncommitted_state] {
             assert_eq!(after.connector("a").unwrap().config, config("0"), "{case}");
@@ -449,7 +452,7 @@ async fn takeover_triggers_background_repair() {
     second.put(|state| create(state, "b")).await.unwrap();
     assert!(second.snapshot().connector("b").unwrap().offset <= before + 2, "the write must not wait for the repair");
     tokio::time::sleep(2 * abort_repair::INITIAL_SCAN_DELAY).await;
-    assert_eq!(second.aborted_keys(TIMEOUT).await.unwrap(), [""; 0]);
+    assert_eq!(second.aborted_keys(TIMEOUT).await.unwrap(), NO_KEYS);
     assert_eq!(second.snapshot().connector("a").unwrap().config, config("0"));
     // One repair is enough, because the worker's own transactions hide nothing.
     let repaired_position = second.position();
@@ -466,10 +469,10 @@ async fn aborted_eviction_keeps_incarnation() {
     let failed_writer =
         cluster.backend.transactional_writer(&ClientSettings::new(), TRANSACTIONAL_ID, TIMEOUT).await.unwrap();
     failed_writer.begin().unwrap();
-    let gone = [config_writes::member_tombstone("w:1"), config_writes::member_joined("w:2", member(2))];
-    failed_writer.send(&gone.iter().map(|record| record.encode("configs")).collect::<Vec<_>>()).await.unwrap();
+    let aborted = [config_writes::member_tombstone("w:1"), config_writes::member_joined("w:2", member(2))];
+    failed_writer.send(&aborted.iter().map(|record| record.encode("configs")).collect::<Vec<_>>()).await.unwrap();
     failed_writer.abort(TIMEOUT).await.unwrap();
-    assert_eq!(store.aborted_keys(TIMEOUT).await.unwrap(), [""; 0]);
+    assert_eq!(store.aborted_keys(TIMEOUT).await.unwrap(), NO_KEYS);
     assert_eq!(store.repair_aborted(TIMEOUT).await.unwrap(), 0);
     assert_eq!(store.snapshot().member("w:1").unwrap().incarnation(), incarnation);
 }

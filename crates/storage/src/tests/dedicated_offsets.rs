@@ -27,8 +27,8 @@ async fn stores(
     create_or_check(&*backend.admin(), &internal_topic(TopicPurpose::ConnectorOffset, "own", 3)).await.unwrap();
     let open = move || {
         let (backend, topics) = (backend.clone(), topics.clone());
-        let opened = async move { Ok(TopicOffsetStore::open(backend, "own", settings()).await?) };
-        async move { topics.get(&Props::new(), "own", opened).await }.boxed()
+        let open_store = async move { Ok(TopicOffsetStore::open(backend, "own", settings()).await?) };
+        async move { topics.get(&Props::new(), "own", open_store).await }.boxed()
     };
     let dedicated = DedicatedOffsetStore::new(Box::new(open), worker_offsets.clone(), other_cluster.is_some());
     (worker_offsets, dedicated)

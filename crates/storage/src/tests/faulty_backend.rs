@@ -14,6 +14,7 @@ use connect_backend::{
 /// The actual outcome of a commit whose response was lost.
 #[derive(Clone, Copy, PartialEq)]
 pub enum CommitOutcome {
+    /// The commit never reached the brokers.
     Lost,
     Committed,
     /// The commit completes when the next writer takes over the transactional id.
@@ -24,7 +25,7 @@ pub enum CommitOutcome {
 pub struct InDoubtCommits {
     pub outcome: CommitOutcome,
     /// The writer whose commit completes late.
-    pub late: tokio::sync::Mutex<Option<Arc<dyn TransactionalWriter>>>,
+    pub late_writer: tokio::sync::Mutex<Option<Arc<dyn TransactionalWriter>>>,
     pub remaining: AtomicUsize,
     /// Whether to report the commit as fenced, as if the id had been taken over before the client resent the commit.
     pub fenced: bool,
@@ -39,8 +40,8 @@ pub struct FaultyBackend {
     pub read_delay: Duration,
     /// Whether the principal is denied read access.
     pub denies_reads: bool,
-    /// Delay before a dedicated reader learns that it has reached the end of a partition, as when brokers delay empty
-    /// fetch responses.
+    /// Delay before a reader from `reader`, but not one from `shared_reader`, learns that it has reached the end of a
+    /// partition, as when brokers delay empty fetch responses.
     pub end_delay: Duration,
     /// Delay added to each takeover of a transactional id.
     pub take_over_delay: Duration,
@@ -87,9 +88,9 @@ impl Backend for FaultyBackend {
         }
         tokio::time::sleep(self.take_over_delay).await;
         if let Some(in_doubt) = &self.in_doubt
-            && let Some(late) = in_doubt.late.lock().await.take()
+            && let Some(late_writer) = in_doubt.late_writer.lock().await.take()
         {
-            late.commit(timeout).await?;
+            late_writer.commit(timeout).await?;
         }
         self.takeovers.fetch_add(1, Ordering::Relaxed);
         let inner = self.inner.transactional_writer(settings, id, timeout).await?;
@@ -107,8 +108,8 @@ impl Backend for FaultyBackend {
             delay: self.read_delay,
             denies_reads: self.denies_reads,
             end_delay: self.end_delay,
-            late_ends: Vec::new(),
-            read: HashMap::new(),
+            held_back_ends: Vec::new(),
+            positions: HashMap::new(),
             end_offset_requests: self.end_offset_requests.clone(),
         }))
     }
@@ -138,21 +139,21 @@ struct LaggingReader {
     delay: Duration,
     denies_reads: bool,
     end_delay: Duration,
-    late_ends: Vec<(TopicPartition, i64)>,
+    held_back_ends: Vec<(TopicPartition, i64)>,
     /// The offset after the last record read from each partition.
-    read: HashMap<TopicPartition, i64>,
+    positions: HashMap<TopicPartition, i64>,
     end_offset_requests: Arc<AtomicUsize>,
 }
 
 impl LaggingReader {
     fn hold_back_ends(&mut self, batch: &mut ReadBatch) {
         for record in &batch.records {
-            self.read.insert(batch.partition(record).clone(), record.offset + 1);
+            self.positions.insert(batch.partition(record).clone(), record.offset + 1);
         }
         if batch.records.is_empty() && batch.ends.is_empty() {
-            batch.ends.append(&mut self.late_ends);
+            batch.ends.append(&mut self.held_back_ends);
         } else if !batch.ends.is_empty() {
-            self.late_ends = std::mem::take(&mut batch.ends);
+            self.held_back_ends = std::mem::take(&mut batch.ends);
         }
     }
 }
@@ -199,7 +200,7 @@ impl RecordReader for LaggingReader {
     fn position(&self, partition: &TopicPartition) -> Option<i64> {
         match self.end_delay.is_zero() {
             true => self.inner.try_lock().ok()?.position(partition),
-            false => self.read.get(partition).copied(),
+            false => self.positions.get(partition).copied(),
         }
     }
 
@@ -253,7 +254,7 @@ impl TransactionalWriter for FaultyWriter {
             match in_doubt.outcome {
                 CommitOutcome::Lost => {}
                 CommitOutcome::Committed => self.inner.commit(timeout).await?,
-                CommitOutcome::CommittedLate => *in_doubt.late.lock().await = Some(self.inner.clone()),
+                CommitOutcome::CommittedLate => *in_doubt.late_writer.lock().await = Some(self.inner.clone()),
             }
             return Err(match in_doubt.fenced {
                 true => BackendError::Fenced("no response to the commit, and another writer holds the id".into()),

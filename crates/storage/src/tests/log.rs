@@ -55,10 +55,10 @@ async fn open_reads_whole_topic_then_follows_it() {
 async fn position_advances_past_trailing_transaction_marker() {
     let cluster = TestCluster::new().await;
     let writer = cluster.backend.transactional_writer(&ClientSettings::new(), "t", TIMEOUT).await.unwrap();
-    for commit in [true, false] {
+    for should_commit in [true, false] {
         writer.begin().unwrap();
         writer.send(&[ProducerRecord::keyed("configs", "epoch", None)]).await.unwrap();
-        if commit {
+        if should_commit {
             writer.commit(TIMEOUT).await.unwrap()
         } else {
             writer.abort(TIMEOUT).await.unwrap()
@@ -141,7 +141,8 @@ async fn waits_time_out() {
     log.end_offsets(short).await.unwrap_err();
     cluster.faults().set_down(false);
     log.read_to_end(short).await.unwrap();
-    log.wait_until_folded(7, 0, short).await.unwrap_err();
+    let unknown_partition = 7;
+    log.wait_until_folded(unknown_partition, 0, short).await.unwrap_err();
 }
 
 /// Without this error, the worker would wait indefinitely and wrongly report that the brokers are unresponsive.
@@ -168,10 +169,10 @@ async fn read_denial_is_reported_until_access_is_restored() {
             let error = log.read_to_end(TIMEOUT).await.unwrap_err();
             assert!(error.is_retriable() && error.to_string().contains("no ACL"), "{error}");
         }
-        tokio::time::timeout(10 * TIMEOUT, log.lost()).await.unwrap_err();
+        assert_not_lost_for(&log, 10 * TIMEOUT).await;
         assert!(log.read_denied_reason().is_some_and(|reason| reason.contains("no ACL")), "{is_lagging}");
         cluster.faults().forbid_reading(None);
-        tokio::time::timeout(10 * TIMEOUT, log.lost()).await.unwrap_err();
+        assert_not_lost_for(&log, 10 * TIMEOUT).await;
         assert_eq!(log.read_denied_reason(), None, "{is_lagging}");
         log.read_to_end(TIMEOUT).await.unwrap();
     }
@@ -187,7 +188,7 @@ async fn concurrent_end_offset_requests_are_coalesced() {
         TopicLog::open(Arc::new(backend), "status", log_settings(Isolation::ReadCommitted), OffsetRecorder::default());
     let log = log.await.unwrap();
     let before = end_offset_requests.load(Ordering::Relaxed);
-    let stored = log.append(vec![record(1)], TIMEOUT).await.unwrap()[0];
+    let (partition, offset) = log.append(vec![record(1)], TIMEOUT).await.unwrap()[0];
     let fetch_after = async |ms| {
         tokio::time::sleep(Duration::from_millis(ms)).await;
         log.end_offsets(TIMEOUT).await.unwrap()
@@ -204,7 +205,7 @@ async fn concurrent_end_offset_requests_are_coalesced() {
         2,
         "one request for the first caller and one for all later callers"
     );
-    assert!(ends.iter().all(|ends| ends.offsets[stored.0 as usize] == stored.1 + 1));
+    assert!(ends.iter().all(|ends| ends.offsets[partition as usize] == offset + 1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -258,6 +259,10 @@ async fn open_fails_for_missing_topic() {
     let error =
         TopicLog::open(cluster.backend.clone(), "nowhere", settings, OffsetRecorder::default()).await.err().unwrap();
     assert!(matches!(error, LogError::Unusable { .. }), "{error}");
+}
+
+async fn assert_not_lost_for(log: &TopicLog, duration: Duration) {
+    tokio::time::timeout(duration, log.lost()).await.unwrap_err();
 }
 
 async fn wait_for_loss(log: &TopicLog) -> String {
@@ -317,9 +322,9 @@ async fn outage_does_not_mark_log_as_lost() {
     let cluster = TestCluster::new().await;
     let (log, _) = open(&cluster, "status").await;
     cluster.faults().set_down(true);
-    tokio::time::timeout(10 * PARTITION_CHECK_INTERVAL, log.lost()).await.unwrap_err();
+    assert_not_lost_for(&log, 10 * PARTITION_CHECK_INTERVAL).await;
     cluster.faults().set_down(false);
-    tokio::time::timeout(10 * PARTITION_CHECK_INTERVAL, log.lost()).await.unwrap_err();
+    assert_not_lost_for(&log, 10 * PARTITION_CHECK_INTERVAL).await;
     log.read_to_end(TIMEOUT).await.unwrap();
 }
 

@@ -85,7 +85,7 @@ async fn open_member(backend: Arc<dyn Backend>, worker: &str) -> ConfigStore {
     store
 }
 
-/// Returns the member record of an older worker version.
+/// Returns the member record of an older worker version, which has no `lease_ms` and does not support delegated writes.
 fn member(nonce: u64) -> MemberRecord {
     MemberRecord {
         state: MemberState::Joined,
@@ -104,6 +104,7 @@ fn member(nonce: u64) -> MemberRecord {
     }
 }
 
+/// A write check that creates a connector, or rejects the write if the connector exists.
 fn create(state: &ClusterState, name: &str) -> std::result::Result<Vec<ConfigRecord>, String> {
     if state.connector(name).is_some() {
         return Err(format!("{name} exists"));

@@ -72,7 +72,7 @@ async fn existing_key_of_equal_partition_is_reused() {
 }
 
 /// Writes offset 5 for a source partition, grows the topic from 25 to 30 partitions, and returns the source partition.
-/// Its key now hashes to a lower partition, so the old record is read last.
+/// Its key now hashes to a lower Kafka partition, so the old record is read last.
 async fn moved_partition(cluster: &TestCluster) -> SourcePartition {
     let partition_of_shard =
         |shard, count| partition_for_key(&OffsetKey::encode("c", Some(&partition(shard))).unwrap(), count);
@@ -102,8 +102,9 @@ async fn misplaced_offset_is_deleted_after_newer_one_is_stored() {
     let cluster = TestCluster::new().await;
     let moved = moved_partition(&cluster).await;
     let store = open(&cluster).await;
-    for (position, records) in [(9, 1), (10, 2), (11, 1)] {
-        assert_eq!(written_keys(&store, moved.clone(), Some(offset(position))).len(), records, "{position}");
+    // The second write also deletes the misplaced record, because only then is a newer offset known to be stored.
+    for (position, record_count) in [(9, 1), (10, 2), (11, 1)] {
+        assert_eq!(written_keys(&store, moved.clone(), Some(offset(position))).len(), record_count, "{position}");
         store.write("c", &[(moved.clone(), Some(offset(position)))], TIMEOUT).await.unwrap();
         assert_eq!(store.read("c", std::slice::from_ref(&moved)).await.unwrap(), [Some(offset(position))]);
     }

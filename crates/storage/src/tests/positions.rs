@@ -1,5 +1,5 @@
 //! Tests that a sink's positions survive the expiry of its consumer group offsets, because the offset topic holds
-//! copies.
+//! backups.
 
 use connect_api::TopicPartition;
 use connect_api::sink::Offsets;
@@ -39,14 +39,15 @@ impl IdleSinkFixture {
     /// Commits a group offset externally. `None` simulates its expiry.
     async fn set_group_offset(&self, partition: i32, offset: Option<i64>) {
         let (committed, partition) = (self.cluster.backend.committed_offsets(), TopicPartition::new("t", partition));
-        let set = match offset {
+        let result = match offset {
             Some(offset) => committed.commit(GROUP, &[(partition, offset)]).await,
             None => committed.delete(GROUP, &[partition]).await,
         };
-        set.unwrap();
+        result.unwrap();
     }
 
-    async fn copy_offsets(&self) -> usize {
+    /// Returns the number of backups written.
+    async fn sync_backups(&self) -> usize {
         self.sink(GROUP).sync_backups(TIMEOUT).await.unwrap().len()
     }
 }
@@ -58,18 +59,18 @@ fn offsets(list: &[(i32, i64)]) -> Offsets {
 #[tokio::test(start_paused = true)]
 async fn idle_sink_keeps_position_after_offsets_expire() {
     let fixture = IdleSinkFixture::new().await;
-    assert_eq!(fixture.copy_offsets().await, 0, "a sink that has never run has nothing to copy");
+    assert_eq!(fixture.sync_backups().await, 0, "a sink that has never run has nothing to back up");
     fixture.set_group_offset(0, Some(5)).await;
     fixture.set_group_offset(1, Some(7)).await;
     assert_eq!(
-        (fixture.copy_offsets().await, fixture.copy_offsets().await),
+        (fixture.sync_backups().await, fixture.sync_backups().await),
         (2, 0),
-        "unchanged offsets are not copied again"
+        "unchanged offsets are not backed up again"
     );
     fixture.set_group_offset(0, None).await;
     let sink = fixture.sink(GROUP);
     assert_eq!(sink.expired().await.unwrap(), offsets(&[(0, 5)]));
-    assert_eq!(fixture.copy_offsets().await, 0, "the copy of an expired offset is kept");
+    assert_eq!(fixture.sync_backups().await, 0, "the backup of an expired offset is kept");
     assert_eq!(sink.positions().await.unwrap(), offsets(&[(0, 5), (1, 7)]));
     fixture.set_group_offset(1, Some(2)).await;
     assert_eq!(
@@ -77,7 +78,7 @@ async fn idle_sink_keeps_position_after_offsets_expire() {
         offsets(&[(0, 5), (1, 2)]),
         "an externally committed offset takes precedence"
     );
-    assert_eq!(fixture.copy_offsets().await, 1);
+    assert_eq!(fixture.sync_backups().await, 1);
     fixture.set_group_offset(1, None).await;
     assert_eq!(sink.expired().await.unwrap(), offsets(&[(0, 5), (1, 2)]));
     assert_eq!(
@@ -93,45 +94,45 @@ async fn setting_group_offsets_updates_copies() {
     let sink = fixture.sink(GROUP);
     fixture.set_group_offset(0, Some(5)).await;
     fixture.set_group_offset(1, Some(7)).await;
-    assert_eq!(fixture.copy_offsets().await, 2);
+    assert_eq!(fixture.sync_backups().await, 2);
     let topic_partition = |partition| TopicPartition::new("t", partition);
     let new_offsets = NewOffsets::from([(topic_partition(0), Some(3)), (topic_partition(1), None)]);
     let entries = sink.set(&new_offsets).await.unwrap();
-    assert!(!sink.resumes_at(&new_offsets).await.unwrap(), "the copy of the deleted offset still exists");
+    assert!(!sink.resumes_at(&new_offsets).await.unwrap(), "the backup of the deleted offset still exists");
     fixture.store.write("sink", &entries, TIMEOUT).await.unwrap();
     assert!(sink.resumes_at(&new_offsets).await.unwrap());
     fixture.set_group_offset(0, None).await;
     assert_eq!(sink.positions().await.unwrap(), offsets(&[(0, 3)]));
 
-    // An offset is deleted while it is being copied.
+    // An offset is deleted while it is being backed up.
     fixture.set_group_offset(1, Some(9)).await;
-    let copied = sink.sync_backups(TIMEOUT).await.unwrap();
-    assert_eq!(copied, [topic_partition(1)]);
+    let backed_up = sink.sync_backups(TIMEOUT).await.unwrap();
+    assert_eq!(backed_up, [topic_partition(1)]);
     fixture.set_group_offset(1, None).await;
-    sink.delete_orphaned_backups(&copied, TIMEOUT).await.unwrap();
-    assert_eq!(sink.positions().await.unwrap(), offsets(&[(0, 3)]), "the earlier copy is kept");
+    sink.delete_orphaned_backups(&backed_up, TIMEOUT).await.unwrap();
+    assert_eq!(sink.positions().await.unwrap(), offsets(&[(0, 3)]), "the earlier backup is kept");
 }
 
-/// The copy must be deleted, because the group may have been rewound by the time the sink uses it again.
+/// The backup must be deleted, because the group may have been rewound by the time the sink uses it again.
 #[tokio::test(start_paused = true)]
 async fn copy_for_previous_group_is_deleted_if_group_has_offset() {
     let fixture = IdleSinkFixture::new().await;
     fixture.set_group_offset(0, Some(5)).await;
     fixture.set_group_offset(1, Some(7)).await;
-    assert_eq!(fixture.copy_offsets().await, 2);
+    assert_eq!(fixture.sync_backups().await, 2);
     fixture.sink(GROUP).delete_backups_of_previous_groups(TIMEOUT).await.unwrap();
     fixture.set_group_offset(1, None).await;
     assert_eq!(
         fixture.sink(GROUP).expired().await.unwrap(),
         offsets(&[(1, 7)]),
-        "copies for the current group are kept"
+        "backups for the current group are kept"
     );
     fixture.sink("other").delete_backups_of_previous_groups(TIMEOUT).await.unwrap();
     fixture.set_group_offset(0, None).await;
     assert_eq!(
         fixture.sink(GROUP).expired().await.unwrap(),
         offsets(&[(1, 7)]),
-        "the copy of an expired offset is kept"
+        "the backup of an expired offset is kept"
     );
 }
 
@@ -139,16 +140,16 @@ async fn copy_for_previous_group_is_deleted_if_group_has_offset() {
 async fn recreated_topic_has_no_position() {
     let fixture = IdleSinkFixture::new().await;
     fixture.set_group_offset(0, Some(5)).await;
-    assert_eq!(fixture.copy_offsets().await, 1);
+    assert_eq!(fixture.sync_backups().await, 1);
     fixture.cluster.backend.admin().delete_topic("t").await.unwrap();
     assert_eq!(fixture.sink(GROUP).expired().await.unwrap(), Offsets::new());
     fixture.create_topic().await;
     assert_eq!(fixture.sink(GROUP).expired().await.unwrap(), Offsets::new());
     // The brokers have not dropped the old offset yet.
     fixture.set_group_offset(0, Some(5)).await;
-    assert_eq!(fixture.copy_offsets().await, 0, "the offset belongs to the deleted topic");
+    assert_eq!(fixture.sync_backups().await, 0, "the offset belongs to the deleted topic");
     fixture.set_group_offset(0, Some(3)).await;
-    assert_eq!(fixture.copy_offsets().await, 1);
+    assert_eq!(fixture.sync_backups().await, 1);
     fixture.set_group_offset(0, None).await;
     assert_eq!(fixture.sink(GROUP).expired().await.unwrap(), offsets(&[(0, 3)]));
 }

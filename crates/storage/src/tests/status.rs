@@ -101,8 +101,8 @@ async fn subscriber_misses_no_record() {
     assert!(last < RECORDS);
     while last < RECORDS {
         let update = updates.recv().await.unwrap();
-        for read in update.changes {
-            let claim = read.ownership.holder().unwrap().claim;
+        for change in update.changes {
+            let claim = change.ownership.holder().unwrap().claim;
             assert_eq!(claim, last + 1);
             last = claim;
         }
@@ -127,31 +127,34 @@ async fn used_topics_are_kept_until_they_are_reset() {
     assert!(topics().await.is_empty());
 }
 
+/// The home partition of the unit from [`moved_unit`] before the topic grew.
+const OLD_HOME: i32 = 1;
+
 /// Returns a unit whose home partition changed when the topic grew from 5 to 50 partitions, and a store that was opened
 /// before the topic grew.
 async fn moved_unit(cluster: &TestCluster) -> (UnitId, StatusStore) {
-    let old = open(cluster).await;
+    let old_store = open(cluster).await;
     let unit = UnitId::Connector("a".into());
-    assert_eq!(put(&old, &unit, Some(status(UnitState::Running, 0, Some(held(1))))).await.0, 1);
+    assert_eq!(put(&old_store, &unit, Some(status(UnitState::Running, 0, Some(held(1))))).await.0, OLD_HOME);
     cluster.hooks().add_partitions_up_to("status", 50);
-    (unit, old)
+    (unit, old_store)
 }
 
 #[tokio::test(start_paused = true)]
 async fn misplaced_claim_holds_until_claim_in_home_partition() {
     let cluster = TestCluster::new().await;
-    let (unit, old) = moved_unit(&cluster).await;
+    let (unit, old_store) = moved_unit(&cluster).await;
     let store = open(&cluster).await;
     let state = store.snapshot();
     let unit_status = state.unit(&unit).unwrap();
     let home = unit_status.partition;
-    assert_ne!(home, 1, "the test needs a unit that moved");
+    assert_ne!(home, OLD_HOME, "the test needs a unit that moved");
     assert_eq!(
         (unit_status.ownership, unit_status.reported.state),
         (OwnershipRecord::ConnectNode(held(1)), UnitState::Running)
     );
     // A worker that opened the topic before it grew keeps writing to the old partition, and its records still apply.
-    assert_eq!(put(&old, &unit, Some(status(UnitState::Paused, 0, Some(held(2))))).await.0, 1);
+    assert_eq!(put(&old_store, &unit, Some(status(UnitState::Paused, 0, Some(held(2))))).await.0, OLD_HOME);
     store.log().read_to_end(TIMEOUT).await.unwrap();
     assert_eq!(store.snapshot().ownership(&unit), OwnershipRecord::ConnectNode(held(2)));
     let (_, _, mut updates) = store.subscribe();
@@ -160,17 +163,17 @@ async fn misplaced_claim_holds_until_claim_in_home_partition() {
     store.log().read_to_end(TIMEOUT).await.unwrap();
     let mut ownerships = Vec::new();
     while let Ok(update) = updates.try_recv() {
-        assert!(update.changes.iter().all(|read| read.partition == home));
-        ownerships.extend(update.changes.into_iter().map(|read| read.ownership));
+        assert!(update.changes.iter().all(|change| change.partition == home));
+        ownerships.extend(update.changes.into_iter().map(|change| change.ownership));
     }
     assert_eq!(
         ownerships,
         [OwnershipRecord::ConnectNode(held(9)); 2],
         "the misplaced claim is replaced immediately, then deleted"
     );
-    old.log().read_to_end(TIMEOUT).await.unwrap();
+    old_store.log().read_to_end(TIMEOUT).await.unwrap();
     assert_eq!(
-        old.snapshot().ownership(&unit),
+        old_store.snapshot().ownership(&unit),
         OwnershipRecord::Empty,
         "the worker that opened the topic earlier loses the unit"
     );
@@ -182,10 +185,10 @@ async fn misplaced_claim_holds_until_claim_in_home_partition() {
 #[tokio::test(start_paused = true)]
 async fn misplaced_claim_does_not_replace_claim_in_home_partition() {
     let cluster = TestCluster::new().await;
-    let (unit, old) = moved_unit(&cluster).await;
+    let (unit, old_store) = moved_unit(&cluster).await;
     let store = open(&cluster).await;
     put(&store, &unit, Some(status(UnitState::Running, 0, Some(held(9))))).await;
-    put(&old, &unit, Some(status(UnitState::Failed, 0, Some(held(2))))).await;
+    put(&old_store, &unit, Some(status(UnitState::Failed, 0, Some(held(2))))).await;
     store.log().read_to_end(TIMEOUT).await.unwrap();
     let state = store.snapshot();
     let unit_status = state.unit(&unit).unwrap();

@@ -57,14 +57,14 @@ impl TopicAdmin for StartingCluster {
 #[tokio::test(start_paused = true)]
 async fn creation_waits_for_enough_brokers_until_timeout() {
     let admin = memory::open("storage-topics-brokers").admin();
-    for (name, seconds, is_created) in [("soon", 10, true), ("never", 3600, false)] {
+    for (name, startup_seconds, is_created) in [("soon", 10, true), ("never", 3600, false)] {
         let brokers =
-            StartingCluster { admin: admin.clone(), all_brokers_up_at: Instant::now() + Duration::from_secs(seconds) };
+            StartingCluster { admin: admin.clone(), all_brokers_up_at: Instant::now() + Duration::from_secs(startup_seconds) };
         let created = create_or_check(&brokers, &internal_topic(TopicPurpose::Status, name, 1)).await;
         assert_eq!(created.is_ok(), is_created, "{created:?}");
-        let names_setting =
+        let error_names_setting =
             created.err().is_none_or(|error| error.to_string().contains("status.storage.replication.factor"));
-        assert!(names_setting, "{name}");
+        assert!(error_names_setting, "{name}");
     }
 }
 
@@ -113,7 +113,8 @@ async fn rejected_creation_names_the_setting() {
         (TopicPurpose::Status, "status.storage.replication.factor"),
         (TopicPurpose::ConnectorOffset, "offset.storage.replication.factor"),
     ] {
-        let error = create_or_check(&*backend.admin(), &internal_topic(purpose, "t", 0)).await.unwrap_err();
+        let invalid_partition_count = 0;
+        let error = create_or_check(&*backend.admin(), &internal_topic(purpose, "t", invalid_partition_count)).await.unwrap_err();
         assert!(!error.is_retriable() && error.to_string().contains(setting), "{error}");
     }
 }

@@ -57,8 +57,7 @@ async fn concurrent_writers_rarely_fence_each_other() {
         });
     }
     let longest = clients.join_all().await.into_iter().max().unwrap();
-    let read_all = stores[0].log().read_to_end(TIMEOUT).await;
-    read_all.unwrap();
+    stores[0].log().read_to_end(TIMEOUT).await.unwrap();
     let state = stores[0].snapshot();
     assert_eq!(state.connectors().len(), WORKERS * CLIENTS * WRITES);
     let (takeovers, releases) =
@@ -134,7 +133,8 @@ async fn delegation_reduces_latency_with_five_workers() {
         folded.sort_unstable();
         assert_eq!(written, folded, "each connector is written exactly once");
     }
-    assert!(medians[1] * 3 < medians[0], "{medians:?}");
+    let (direct_median, delegated_median) = (medians[0], medians[1]);
+    assert!(delegated_median * 3 < direct_median, "{medians:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -166,8 +166,8 @@ async fn holder_executes_delegated_writes_without_takeover() {
             });
         }
         let outcomes = clients.join_all().await;
-        let taken = |outcome: &&Result<_, _>| matches!(outcome, Err(CheckedWriteError::Rejected(_)));
-        assert_eq!(outcomes.iter().filter(taken).count(), WORKERS - 1, "{outcomes:?}");
+        let is_rejected = |outcome: &&Result<_, _>| matches!(outcome, Err(CheckedWriteError::Rejected(_)));
+        assert_eq!(outcomes.iter().filter(is_rejected).count(), WORKERS - 1, "{outcomes:?}");
         assert_eq!(outcomes.iter().filter(|outcome| outcome.is_ok()).count(), 1, "{outcomes:?}");
         let (stopped, deleted) = (name.clone(), name.clone());
         let stop = move |state: &ClusterState| {
@@ -184,7 +184,7 @@ async fn holder_executes_delegated_writes_without_takeover() {
 }
 
 /// Returns a member that executes no delegated writes, although the other workers regard it as the last holder of the
-/// id.
+/// id. With a `lease_ms`, they also believe that it supports delegated writes.
 async fn unresponsive_holder(cluster: &TestCluster, lease_ms: Option<u64>) -> ConfigStore {
     let silent = open_configs(cluster.backend.clone()).await;
     let record = MemberRecord { lease_ms, ..member(1) };
@@ -193,9 +193,10 @@ async fn unresponsive_holder(cluster: &TestCluster, lease_ms: Option<u64>) -> Co
     silent
 }
 
+/// Adds the worker to the write lock queue and removes it again, as taking the lock does.
 async fn mark_as_last_holder(silent: &ConfigStore) {
-    for waits in [true, false] {
-        silent.append(&ConfigRecord::WriteLock("silent".into(), waits), TIMEOUT).await.unwrap();
+    for is_waiting in [true, false] {
+        silent.append(&ConfigRecord::WriteLock("silent".into(), is_waiting), TIMEOUT).await.unwrap();
     }
 }
 
@@ -235,11 +236,11 @@ async fn timed_out_delegation_is_written_exactly_once() {
 #[tokio::test(start_paused = true)]
 async fn cancelled_delegation_is_not_written_later() {
     let cluster = TestCluster::new().await;
-    let rejected = FaultyBackend {
+    let unauthorized = FaultyBackend {
         denies_transactions: Arc::new(AtomicBool::new(true)),
         ..FaultyBackend::new(cluster.backend.clone())
     };
-    let [store, other] = [open_member(Arc::new(rejected), "w").await, open_member(cluster.backend.clone(), "o").await];
+    let [store, other] = [open_member(Arc::new(unauthorized), "w").await, open_member(cluster.backend.clone(), "o").await];
     let _silent = unresponsive_holder(&cluster, Some(500)).await;
     store.log().read_to_end(TIMEOUT).await.unwrap();
     let written = store.put_for_connector("a", |state| create(state, "a")).await;
@@ -273,8 +274,8 @@ async fn concurrent_creates_have_one_winner_and_leave_queue_empty() {
             clients.spawn(async move { store.put(move |state| create(state, &format!("same-{round}"))).await });
         }
         let outcomes = clients.join_all().await;
-        let taken = |outcome: &&Result<_, _>| matches!(outcome, Err(CheckedWriteError::Rejected(_)));
-        assert_eq!(outcomes.iter().filter(taken).count(), WORKERS - 1, "{outcomes:?}");
+        let is_rejected = |outcome: &&Result<_, _>| matches!(outcome, Err(CheckedWriteError::Rejected(_)));
+        assert_eq!(outcomes.iter().filter(is_rejected).count(), WORKERS - 1, "{outcomes:?}");
         assert_eq!(outcomes.iter().filter(|outcome| outcome.is_ok()).count(), 1, "{outcomes:?}");
         let takeovers = takeovers.load(Ordering::Relaxed) - before;
         assert!(takeovers <= 1, "rejected writes need no transaction, but there were {takeovers} takeovers");
@@ -327,17 +328,17 @@ async fn successful_write_is_always_visible() {
     let [other, store] =
         [open_member(cluster.backend.clone(), "other").await, open_member(cluster.backend.clone(), "w").await];
     let mut rejected = 0;
-    for taken in 1..6 {
-        let name = format!("c-{taken}");
+    for failing_checks in 1..6 {
+        let name = format!("c-{failing_checks}");
         // Make the other worker the holder of the id.
-        other.put(move |state| create(state, &format!("other-{taken}"))).await.unwrap();
+        other.put(move |state| create(state, &format!("other-{failing_checks}"))).await.unwrap();
         let (check_calls, new_name) = (AtomicUsize::new(0), name.clone());
-        let check = move |state: &ClusterState| match check_calls.fetch_add(1, Ordering::Relaxed) < taken {
+        let check = move |state: &ClusterState| match check_calls.fetch_add(1, Ordering::Relaxed) < failing_checks {
             true => Err("taken"),
             false => Ok(create(state, &new_name).unwrap()),
         };
         match store.put(check).await {
-            Ok(_) => assert!(store.snapshot().connector(&name).is_some(), "after {taken} checks"),
+            Ok(_) => assert!(store.snapshot().connector(&name).is_some(), "after {failing_checks} checks"),
             Err(CheckedWriteError::Rejected(_)) => rejected += 1,
             Err(error) => panic!("{error}"),
         }
@@ -395,15 +396,15 @@ async fn acquiring_id_takes_over_once_without_transaction() {
 async fn unauthorized_worker_reports_reason_and_does_not_block_queue() {
     let cluster = TestCluster::new().await;
     let denies = Arc::new(AtomicBool::new(true));
-    let rejected = FaultyBackend { denies_transactions: denies.clone(), ..FaultyBackend::new(cluster.backend.clone()) };
-    let (rejected, other) =
-        (open_member(Arc::new(rejected), "refused").await, open_member(cluster.backend.clone(), "other").await);
+    let unauthorized = FaultyBackend { denies_transactions: denies.clone(), ..FaultyBackend::new(cluster.backend.clone()) };
+    let (unauthorized, other) =
+        (open_member(Arc::new(unauthorized), "refused").await, open_member(cluster.backend.clone(), "other").await);
     let started_at = Instant::now();
-    assert_eq!(rejected.write_denied_reason(), None);
+    assert_eq!(unauthorized.write_denied_reason(), None);
     let errors = [
-        rejected.acquire_transactional_id().await.unwrap_err().to_string(),
-        rejected.put(|state| create(state, "a")).await.unwrap_err().to_string(),
-        rejected.write_denied_reason().unwrap().to_string(),
+        unauthorized.acquire_transactional_id().await.unwrap_err().to_string(),
+        unauthorized.put(|state| create(state, "a")).await.unwrap_err().to_string(),
+        unauthorized.write_denied_reason().unwrap().to_string(),
     ];
     for error in errors {
         assert!(error.contains(TRANSACTIONAL_ID) && error.contains("Write and Describe"), "{error}");
@@ -411,7 +412,7 @@ async fn unauthorized_worker_reports_reason_and_does_not_block_queue() {
     other.put(|state| create(state, "b")).await.unwrap();
     assert!(started_at.elapsed() < SKIP_TIMEOUT, "{:?}", started_at.elapsed());
     denies.store(false, Ordering::Relaxed);
-    rejected.put(|state| create(state, "a")).await.unwrap();
-    assert_eq!(rejected.write_denied_reason(), None);
-    assert!(!rejected.snapshot().has_write_lock_waiters());
+    unauthorized.put(|state| create(state, "a")).await.unwrap();
+    assert_eq!(unauthorized.write_denied_reason(), None);
+    assert!(!unauthorized.snapshot().has_write_lock_waiters());
 }

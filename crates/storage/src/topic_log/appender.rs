@@ -63,7 +63,7 @@ pub(super) struct Appender {
     active: BTreeMap<u64, AppendRequest>,
     /// The requests that still have unsent records, in arrival order.
     unsent: VecDeque<u64>,
-    next_request: u64,
+    next_request_number: u64,
     /// Maps a record's sequence number to its request number and its index in that request.
     in_flight: BTreeMap<u64, (u64, usize)>,
     next_sequence: u64,
@@ -86,7 +86,7 @@ impl Appender {
             queue,
             active: BTreeMap::new(),
             unsent: VecDeque::new(),
-            next_request: 0,
+            next_request_number: 0,
             in_flight: BTreeMap::new(),
             next_sequence: 0,
             acks: Vec::new(),
@@ -109,14 +109,14 @@ impl Appender {
     }
 
     fn accept(&mut self, request: AppendRequest) {
-        self.active.insert(self.next_request, request);
-        self.unsent.push_back(self.next_request);
-        self.next_request += 1;
+        self.active.insert(self.next_request_number, request);
+        self.unsent.push_back(self.next_request_number);
+        self.next_request_number += 1;
     }
 
     fn send(&mut self) {
-        while let Some(&number) = self.unsent.front() {
-            let Some(request) = self.active.get_mut(&number) else {
+        while let Some(&request_number) = self.unsent.front() {
+            let Some(request) = self.active.get_mut(&request_number) else {
                 self.unsent.pop_front();
                 continue;
             };
@@ -125,26 +125,27 @@ impl Appender {
                     // The record does not fit even in an empty buffer.
                     request.reject_unsent(BackendError::Rejected("a record is larger than the writer's buffer".into()));
                 }
+                // The writer's buffer is full. Continue after the next acknowledgement.
                 Ok(0) => return,
                 Ok(accepted) => {
                     for index in request.sent..request.sent + accepted {
-                        self.in_flight.insert(self.next_sequence, (number, index));
+                        self.in_flight.insert(self.next_sequence, (request_number, index));
                         self.next_sequence += 1;
                     }
                     request.sent += accepted;
                 }
                 Err(error) => {
-                    let writer_failure = leaves_writer_unusable(&error);
+                    let is_writer_unusable = leaves_writer_unusable(&error);
                     request.reject_unsent(error.clone());
-                    if writer_failure {
+                    if is_writer_unusable {
                         // This fails at least the current request, so the loop terminates.
                         self.replace_writer(&error);
                     }
                 }
             }
-            if self.active.get(&number).is_none_or(AppendRequest::is_sent) {
+            if self.active.get(&request_number).is_none_or(AppendRequest::is_sent) {
                 self.unsent.pop_front();
-                self.respond_if_done(number);
+                self.respond_if_done(request_number);
             }
         }
     }
@@ -175,19 +176,19 @@ impl Appender {
     }
 
     fn handle_ack(&mut self, sequence: u64, outcome: Result<(i32, i64), BackendError>) {
-        let Some((number, index)) = self.in_flight.remove(&sequence) else { return };
-        let Some(request) = self.active.get_mut(&number) else { return };
+        let Some((request_number, index)) = self.in_flight.remove(&sequence) else { return };
+        let Some(request) = self.active.get_mut(&request_number) else { return };
         request.unacknowledged -= 1;
         match outcome {
-            Ok(locations) => request.locations[index] = Some(locations),
+            Ok(location) => request.locations[index] = Some(location),
             Err(error) => _ = request.error.get_or_insert(error),
         }
-        self.respond_if_done(number);
+        self.respond_if_done(request_number);
     }
 
-    fn respond_if_done(&mut self, number: u64) {
-        if self.active.get(&number).is_some_and(|request| request.unacknowledged == 0)
-            && let Some(request) = self.active.remove(&number)
+    fn respond_if_done(&mut self, request_number: u64) {
+        if self.active.get(&request_number).is_some_and(|request| request.unacknowledged == 0)
+            && let Some(request) = self.active.remove(&request_number)
         {
             request.respond();
         }
@@ -213,7 +214,6 @@ impl Appender {
     }
 }
 
-/// Returns whether this error leaves the writer unusable.
 fn leaves_writer_unusable(error: &BackendError) -> bool {
     matches!(error, BackendError::Fatal(_) | BackendError::Revoked | BackendError::Fenced(_))
 }

@@ -104,7 +104,8 @@ impl EndProbe {
                 self.start_probe();
                 continue;
             }
-            if let Err(error) = self.reader.read(&mut batch, 1, PROBE_TIMEOUT).await {
+            let max_records = 1;
+            if let Err(error) = self.reader.read(&mut batch, max_records, PROBE_TIMEOUT).await {
                 tracing::debug!(%error, "end-of-log probe failed");
                 batch.clear();
             }
@@ -118,8 +119,8 @@ impl EndProbe {
     async fn wait_until_due(&mut self, positions: &[i64]) {
         loop {
             let due = self.schedule.next_probe_at(positions, &self.awaited_ends.borrow_and_update(), Instant::now());
-            // The log keeps the sender alive.
             let Some(due) = due else {
+                // Cannot fail, because the log keeps the sender alive.
                 _ = self.awaited_ends.changed().await;
                 continue;
             };
@@ -153,9 +154,9 @@ impl EndProbe {
         let (done, pending): (Vec<_>, Vec<_>) = std::mem::take(&mut self.pending).into_iter().partition(is_done);
         self.pending = pending;
         if let Err(error) = self.reader.remove(&done) {
-            // The reader still fetches these partitions. It could later report their end, although the main reader has
-            // not yet read the records that were discarded here. Abandon this probe. The next probe reassigns all
-            // partitions.
+            // The probe's reader still fetches these partitions. It could later report their end, although the main
+            // reader has not yet read the records that were discarded here. Abandon this probe. The next probe
+            // reassigns all partitions.
             tracing::debug!(%error, "abandoning the end-of-log probe");
             self.pending.clear();
         }

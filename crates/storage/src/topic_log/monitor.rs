@@ -26,8 +26,8 @@ pub const POLICY_CHECK_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// Minimum time between two partition checks, however often they are requested.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Spawns a background task of a log, and marks the log as lost if the task panics. A task that returns normally has
-/// already reported its reason, or has no users left.
+/// Spawns a background task of a log, and marks the log as lost if the task panics. Nothing is done if the task returns
+/// normally: it has either marked the log as lost itself, or has no users left.
 pub(super) fn spawn_supervised(
     shared: &Arc<Shared>,
     component: &'static str,
@@ -53,7 +53,7 @@ pub(super) struct TopicMonitor {
     pub(super) admin: Arc<dyn TopicAdmin>,
     pub(super) shared: Arc<Shared>,
     /// The partition count when the topic was opened.
-    pub(super) count: usize,
+    pub(super) initial_count: usize,
     /// Triggers an early check.
     pub(super) check_requested: Arc<Notify>,
 }
@@ -71,8 +71,8 @@ impl TopicMonitor {
                 // reader detects that.
                 Ok(found) => {
                     let count = found.get(&topic).map_or(0, |found| usize::try_from(found.partitions).unwrap_or(0));
-                    if count > self.count {
-                        return self.shared.mark_lost(&partitions_added_reason(count, self.count));
+                    if count > self.initial_count {
+                        return self.shared.mark_lost(&partitions_added_reason(count, self.initial_count));
                     }
                 }
                 Err(error) => tracing::debug!(topic, %error, "cannot check the partition count; will retry"),
