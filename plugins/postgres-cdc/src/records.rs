@@ -82,12 +82,12 @@ struct SharedRecordState {
 }
 
 impl RecordFactory {
-    /// Creates a factory. `database` is the database name. `run` identifies this run of the task in record headers.
-    pub fn new(settings: RecordSettings, database: &str, run: &str) -> RecordFactory {
+    /// Creates a factory. `database` is the database name. `run_id` identifies this run of the task in record headers.
+    pub fn new(settings: RecordSettings, database: &str, run_id: &str) -> RecordFactory {
         let source = SourceBlockBuilder::new(&settings.topics.prefix, database);
         let transaction = context::transaction_schema();
         let messages = MessageSchemas::new(&settings, source.schema(), &transaction);
-        let headers = if settings.has_headers { headers(&settings.topics.prefix, run) } else { Headers::new() };
+        let headers = if settings.has_headers { headers(&settings.topics.prefix, run_id) } else { Headers::new() };
         RecordFactory(Arc::new(SharedRecordState { settings, source, transaction, messages, headers }))
     }
 
@@ -136,7 +136,7 @@ impl RecordFactory {
 }
 
 /// Builds the headers that identify the connector and its run. The task ID is always 0.
-fn headers(prefix: &str, run: &str) -> Headers {
+fn headers(prefix: &str, run_id: &str) -> Headers {
     let header = |name, value: &str| Header {
         key: ByteString::from_static(name),
         value: SchemaAndValue::new(schema::STRING.clone(), value),
@@ -145,6 +145,6 @@ fn headers(prefix: &str, run: &str) -> Headers {
         header("__debezium.context.connectorLogicalName", prefix),
         header("__debezium.context.taskId", "0"),
         header("__debezium.context.connectorName", CONNECTOR),
-        header("__debezium.context.runId", run),
+        header("__debezium.context.runId", run_id),
     ]
 }

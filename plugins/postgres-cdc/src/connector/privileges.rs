@@ -1,8 +1,8 @@
 //! Checks that the database user may read the tables of a snapshot. Streaming does not need these privileges.
 //!
 //! Without this check, an unreadable table would fail the snapshot only when it is reached, possibly after thousands of
-//! others. Row-level security would also hide rows from the snapshot, although replication delivers changes to all
-//! rows.
+//! others. The check also rejects row-level security, which would hide rows from the snapshot although their changes
+//! are streamed.
 
 use connect_api::{ConnectError, Result};
 use tokio_postgres::types::Type;
@@ -26,7 +26,7 @@ const NAMES_MAX: usize = 20;
 struct UnreadableTable {
     /// The quoted, schema-qualified name.
     table: String,
-    has_policies: bool,
+    has_row_security: bool,
 }
 
 /// Fails if the user cannot read all rows of these tables.
@@ -36,25 +36,25 @@ pub(super) async fn check(session: &SqlSession, tables: &[u32]) -> Result<()> {
     for row in &rows {
         let (schema, name): (String, String) = (get(row, 0)?, get(row, 1)?);
         let table = format!("{}.{}", identifier(&schema), identifier(&name));
-        unreadable.push(UnreadableTable { table, has_policies: get(row, 2)? });
+        unreadable.push(UnreadableTable { table, has_row_security: get(row, 2)? });
     }
     error_message(&unreadable).map_or(Ok(()), |message| Err(ConnectError::config(message)))
 }
 
 /// Returns a message that lists the tables and the remedies, or `None` if there are no such tables.
 fn error_message(unreadable: &[UnreadableTable]) -> Option<String> {
-    let (with_policies, others): (Vec<&UnreadableTable>, Vec<&UnreadableTable>) =
-        unreadable.iter().partition(|unreadable| unreadable.has_policies);
+    let (with_row_security, others): (Vec<&UnreadableTable>, Vec<&UnreadableTable>) =
+        unreadable.iter().partition(|unreadable| unreadable.has_row_security);
     let others = table_list(&others).map(|tables| {
         format!("the user lacks permission to read {tables}: GRANT USAGE on their schemas and SELECT on the tables")
     });
-    let with_policies = table_list(&with_policies).map(|tables| {
+    let with_row_security = table_list(&with_row_security).map(|tables| {
         format!(
             "row-level security hides rows of {tables} from the user, although all their changes are streamed: \
              ALTER ROLE ... BYPASSRLS"
         )
     });
-    let all: Vec<String> = others.into_iter().chain(with_policies).collect();
+    let all: Vec<String> = others.into_iter().chain(with_row_security).collect();
     (!all.is_empty()).then(|| format!("{}. Alternatively, exclude these tables", all.join("; ")))
 }
 
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn error_lists_tables_and_remedies() {
-        let unreadable = |table: &str, has_policies| UnreadableTable { table: table.to_owned(), has_policies };
+        let unreadable = |table: &str, has_row_security| UnreadableTable { table: table.to_owned(), has_row_security };
         assert_eq!(error_message(&[]), None);
         let both =
             error_message(&[unreadable("a.b", false), unreadable("a.c", true), unreadable("a.d", false)]).unwrap();

@@ -48,10 +48,10 @@ pub(super) struct ChangeProcessor {
     /// The offset of the last record.
     last_record_offset: SourceOffset,
     /// Whether `offset` has moved past the offset of the last record. If so, it must be committed without a record.
-    has_advanced: bool,
+    has_unreported_offset: bool,
     /// The part of the next transaction that is already in Kafka.
     dedup: Option<DeliveredPrefix>,
-    /// The end of the WAL when the task started. All resent events come before this LSN.
+    /// The end of the WAL when the stream started. All resent events come before this LSN.
     wal_end: Lsn,
     /// The ID of the current transaction, or `None` between transactions.
     transaction: Option<u32>,
@@ -104,7 +104,7 @@ impl ChangeProcessor {
             partition,
             tables: HashMap::new(),
             last_record_offset: Arc::new(offset.fields()),
-            has_advanced: offset.event.is_none(),
+            has_unreported_offset: offset.event.is_none(),
             offset,
             dedup,
             wal_end,
@@ -134,13 +134,13 @@ impl ChangeProcessor {
             Some(lineage) => lineage.server = current.server,
             None => self.offset.lineage = Some(current),
         }
-        (self.last_record_offset, self.has_advanced) = (Arc::new(self.offset.fields()), true);
+        (self.last_record_offset, self.has_unreported_offset) = (Arc::new(self.offset.fields()), true);
     }
 
     /// Sets the new tables whose existing rows are still to be read ([`Offset::backfill`]), and ensures that the offset
     /// is committed if the value changed.
     pub fn set_backfill(&mut self, tables: Vec<String>) {
-        self.has_advanced |= self.offset.backfill != tables;
+        self.has_unreported_offset |= self.offset.backfill != tables;
         self.offset.backfill = tables;
     }
 
@@ -200,7 +200,7 @@ impl ChangeProcessor {
                 self.change(lsn, EventKind::Truncate, &relations, RowChange::Truncate, now)?;
             }
             stream::Event::LogicalMessage { is_transactional, prefix, content } => {
-                self.message(lsn, is_transactional, &prefix, content, now)?;
+                self.logical_message(lsn, is_transactional, &prefix, content, now)?;
             }
             stream::Event::Origin { name, commit } => self.origin = Some((name.into(), commit.0)),
             stream::Event::Keepalive => self.handle_keepalive(lsn),
@@ -218,11 +218,11 @@ impl ChangeProcessor {
     fn begin(&mut self, lsn: Lsn, transaction: u32, time: i64) -> Result<()> {
         (self.transaction, self.origin) = (Some(transaction), None);
         self.chunks.on_begin(transaction);
-        let is_duplicate = self.dedup.as_ref().is_some_and(|dedup| dedup.is_for_transaction(self.transaction));
-        if !is_duplicate {
+        let is_resent = self.dedup.as_ref().is_some_and(|dedup| dedup.is_for_transaction(self.transaction));
+        if !is_resent {
             self.offset.begin(lsn, transaction, time);
         }
-        if self.events.provides_transaction_metadata && (!is_duplicate || self.offset.counts.is_none()) {
+        if self.events.provides_transaction_metadata && (!is_resent || self.offset.counts.is_none()) {
             self.offset.counts = Some(TransactionCounts { transaction, tables: vec![] });
             self.pending.push(self.records.begin(&transaction_event_id(transaction, lsn), time / MICROS_PER_MILLI)?);
         }
@@ -239,7 +239,7 @@ impl ChangeProcessor {
             self.offset.counts = None;
         }
         self.last_commit = Some(end.0);
-        self.has_advanced = true;
+        self.has_unreported_offset = true;
         Ok(())
     }
 
@@ -293,7 +293,7 @@ impl ChangeProcessor {
         Ok(())
     }
 
-    fn message(&mut self, lsn: Lsn, is_transactional: bool, prefix: &str, content: Bytes, now: i64) -> Result<()> {
+    fn logical_message(&mut self, lsn: Lsn, is_transactional: bool, prefix: &str, content: Bytes, now: i64) -> Result<()> {
         if self.is_duplicate(lsn, 1) {
             return Ok(());
         }
@@ -303,7 +303,7 @@ impl ChangeProcessor {
             self.offset.time = now / NANOS_PER_MICRO;
         }
         if !is_transactional {
-            (self.last_commit, self.has_advanced) = (Some(lsn.0), true);
+            (self.last_commit, self.has_unreported_offset) = (Some(lsn.0), true);
         }
         if self.events.messages.includes(prefix) {
             let position = self.position(lsn);
@@ -329,7 +329,7 @@ impl ChangeProcessor {
         let is_between_transactions = self.transaction.is_none() && self.dedup.is_none();
         if is_between_transactions && lsn > self.offset.resume_lsn() {
             self.offset.commit(lsn);
-            self.has_advanced = true;
+            self.has_unreported_offset = true;
         }
     }
 
@@ -350,8 +350,8 @@ impl ChangeProcessor {
         }
     }
 
-    /// Moves the buffered records to `out`. Only the last record of an event carries the new offset, because a task
-    /// that resumed from that offset after an earlier record would never produce the remaining records.
+    /// Moves the buffered records to `out`. Only the last record of an event carries the new offset. If an earlier
+    /// record carried it, a crash after that record would lose the remaining ones.
     fn emit_pending(&mut self, out: &mut Vec<SourceRecord>) {
         if self.pending.is_empty() {
             return;
@@ -362,7 +362,7 @@ impl ChangeProcessor {
             let source_offset = if ordinal == last { offset.clone() } else { self.last_record_offset.clone() };
             out.push(SourceRecord { source_partition: self.partition.clone(), source_offset, record });
         }
-        (self.last_record_offset, self.has_advanced) = (offset, false);
+        (self.last_record_offset, self.has_unreported_offset) = (offset, false);
     }
 
     /// Emits a heartbeat record with the offset after the last event.
@@ -374,7 +374,7 @@ impl ChangeProcessor {
 
     /// Returns the current offset if it has advanced without producing a record.
     pub fn take_advanced_offset(&mut self) -> Option<(SourcePartition, SourceOffset)> {
-        if !std::mem::take(&mut self.has_advanced) {
+        if !std::mem::take(&mut self.has_unreported_offset) {
             return None;
         }
         self.last_record_offset = Arc::new(self.offset.fields());
@@ -394,7 +394,7 @@ impl TransactionCounts {
     }
 }
 
-/// Formats the transaction ID that Debezium puts in an event.
+/// Formats the `ID:LSN` string that identifies a transaction in Debezium's events.
 fn transaction_event_id(transaction: u32, lsn: Lsn) -> String {
     format!("{transaction}:{}", lsn.0)
 }

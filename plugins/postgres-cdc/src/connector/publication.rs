@@ -21,13 +21,13 @@ const PUBLICATION: &str = "\
     coalesce((pg_catalog.to_jsonb(p) ->> 'pubtruncate')::bool, true), \
     pg_catalog.obj_description(p.oid, 'pg_publication') FROM pg_catalog.pg_publication p WHERE p.pubname = $1";
 
-/// The comment on a publication whose operations a connector has limited. The connector adds operations only to
-/// publications that have this comment.
+/// The comment that marks a publication which a connector created with only some operations. The connector later adds
+/// operations only to publications with this comment.
 const LIMITED_COMMENT: &str = "publish is limited by skipped.operations of a Kafka Connect connector";
 
-/// Sets the lock timeout for changing a publication. Such a change waits for maintenance on the tables, but does not
-/// block readers or writers. The timeout is long because autovacuum yields only to sessions that wait longer than
-/// `deadlock_timeout` (one second).
+/// Sets the lock timeout for changing a publication. Such a change waits for maintenance on the tables, such as a
+/// vacuum, but does not block readers or writers. The timeout is long because autovacuum yields only to sessions that
+/// wait longer than `deadlock_timeout` (one second).
 const SET_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout = '10s'";
 
 /// The tables listed in a publication, without their partitions.
@@ -55,8 +55,8 @@ const PUBLISHED_TABLES: &str = "\
     SELECT p.schemaname::text, p.tablename::text FROM pg_catalog.pg_publication_tables p \
     WHERE p.pubname = $1 ORDER BY 1, 2";
 
-/// The published tables that have no usable replica identity. Unless `$2` is true, the result is empty if the
-/// publication publishes neither updates nor deletes.
+/// The published tables that have no usable replica identity. If `$2` is false, they are returned only if the
+/// publication publishes updates or deletes.
 const WITHOUT_IDENTITY: &str = "\
     SELECT t.schemaname::text, t.tablename::text FROM pg_catalog.pg_publication_tables t \
     JOIN pg_catalog.pg_publication p ON p.pubname = t.pubname \
@@ -66,7 +66,7 @@ const WITHOUT_IDENTITY: &str = "\
     AND c.relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid \
     AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident)) ORDER BY 1, 2";
 
-/// Tables that are not partitions. Whether partitions are published under their own names depends on the publication.
+/// The ordinary tables. Partitions are omitted, because a publication may publish them under the name of their root.
 const NON_PARTITION_TABLES: &str = "\
     SELECT n.nspname::text, c.relname::text FROM pg_catalog.pg_class c \
     JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
@@ -202,7 +202,8 @@ impl Publication {
         self.check_partition_names(session, filter).await
     }
 
-    /// Handles an existing publication that lacks an operation which the connector needs.
+    /// Adds any missing operations to a publication that has [`LIMITED_COMMENT`]. For other publications, or if
+    /// autocreation is disabled, only logs a warning.
     async fn check_operations(&self, session: &SqlSession, existing: &ExistingPublication) -> Result<()> {
         let missing = self.operations.without(existing.operations);
         if missing.is_empty() {
@@ -214,8 +215,9 @@ impl Publication {
             tracing::warn!(%missing, remedy = statement, "the publication omits operations that are not skipped");
             return Ok(());
         }
+        let for_any_operations = true;
         let keyless_tables =
-            table_names(&session.query(WITHOUT_IDENTITY, &[(name, Type::TEXT), (&true, Type::BOOL)]).await?)?;
+            table_names(&session.query(WITHOUT_IDENTITY, &[(name, Type::TEXT), (&for_any_operations, Type::BOOL)]).await?)?;
         if missing.needs_replica_identity() && !keyless_tables.is_empty() {
             return Err(ConnectError::config(format!(
                 "{PUBLICATION_NAME}: {name} does not publish {missing}, and the server would reject these statements \
@@ -253,8 +255,8 @@ impl Publication {
     /// breaks unrelated applications even after the connector is removed.
     pub async fn warn_about_missing_replica_identity(&self, session: &SqlSession) -> Result<()> {
         let name: &str = &self.name;
-        let tables =
-            table_names(&session.query(WITHOUT_IDENTITY, &[(&name, Type::TEXT), (&false, Type::BOOL)]).await?)?;
+        let for_any_operations = false;
+        let tables = table_names(&session.query(WITHOUT_IDENTITY, &[(&name, Type::TEXT), (&for_any_operations, Type::BOOL)]).await?)?;
         if !tables.is_empty() {
             tracing::warn!(
                 tables = table_list(&tables),
@@ -332,9 +334,9 @@ impl Publication {
     }
 
     async fn desired_tables(&self, session: &SqlSession, filter: &TableFilter) -> Result<Vec<TableName>> {
-        // Older servers can publish partitions but not partitioned tables.
-        let kinds: &[&str] = if session.version() >= 13 { &["r", "p"] } else { &["r"] };
-        let rows = session.query(PUBLISHABLE_TABLES, &[(&kinds, Type::TEXT_ARRAY)]).await?;
+        // Older servers can publish ordinary tables and partitions (`r`), but not partitioned tables (`p`).
+        let relkinds: &[&str] = if session.version() >= 13 { &["r", "p"] } else { &["r"] };
+        let rows = session.query(PUBLISHABLE_TABLES, &[(&relkinds, Type::TEXT_ARRAY)]).await?;
         Ok(table_names(&rows)?.into_iter().filter(|(schema, name)| filter.includes(schema, name)).collect())
     }
 
@@ -417,7 +419,8 @@ fn only_table_list(tables: &[TableName]) -> String {
     tables.join(", ")
 }
 
-/// Returns the listed tables that are published under partition names which the filter excludes.
+/// Returns the listed root tables that have a partition which the filter excludes. `partitions` holds (root, partition)
+/// pairs.
 fn with_excluded_partitions(partitions: &[(TableName, TableName)], filter: &TableFilter) -> Vec<TableName> {
     let is_uncaptured = |(table, part): &&(TableName, TableName)| {
         filter.selects_explicitly(&table.0, &table.1) && !filter.includes(&part.0, &part.1)

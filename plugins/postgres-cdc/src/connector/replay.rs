@@ -1,9 +1,9 @@
 //! Detects a server that was restored from a physical backup and has since written past the offset.
 //!
 //! Such a server can have the same system identifier and timeline, so it looks as if it had merely restarted. After any
-//! restart, the stream therefore starts at the slot's position instead of the offset. The transactions in between were
-//! already delivered and are skipped. If any of them committed later than every delivered transaction, the WAL has
-//! diverged.
+//! server restart, the stream therefore starts at the slot's position instead of the offset. The transactions in
+//! between were already delivered and are skipped. If any of them committed later than every delivered transaction, the
+//! WAL has diverged.
 
 use super::dedup::DeliveredPrefix;
 use super::offset::{Lineage, Offset};
@@ -24,6 +24,7 @@ pub(super) enum ReplayVerdict {
     Skip,
     /// The WAL matches up to the offset. This message and all later ones are processed normally.
     Verified,
+    /// The WAL differs from the one that the offset was read from.
     Diverged,
 }
 

@@ -27,8 +27,8 @@ pub(super) fn server(config: &ParsedConfig, props: &Props) -> Result<ServerConfi
     }
     let database = utf8_percent_encode(config.string(DATABASE_DBNAME), NON_ALPHANUMERIC);
     let url = format!("jdbc:postgresql://{}/{database}?{}", hosts.join(","), parameters.join("&"));
-    let credentials = (Some(config.string(DATABASE_USER)), config.opt_password(DATABASE_PASSWORD));
-    match JdbcUrl::parse(&url, credentials.0, credentials.1) {
+    let (user, password) = (Some(config.string(DATABASE_USER)), config.opt_password(DATABASE_PASSWORD));
+    match JdbcUrl::parse(&url, user, password) {
         Ok(JdbcUrl::Postgres(server)) => Ok(server),
         Ok(other) => Err(format!("{DATABASE_HOSTNAME}: {other} is not a PostgreSQL URL")),
         Err(error) => Err(format!("{DATABASE_HOSTNAME}: {error}")),

@@ -45,7 +45,8 @@ pub(super) struct SqlSession {
 }
 
 impl SqlSession {
-    /// Connects and runs the initial statements, which cannot override the value formats.
+    /// Connects and runs the initial statements. The value formats are set afterwards, so that the statements cannot
+    /// override them.
     pub async fn open(server: &ServerConfig, statements: Option<&str>) -> Result<SqlSession> {
         let error_context = || format!("cannot connect to {}", JdbcUrl::Postgres(server.clone()));
         let (client, driver) = connect_postgres(server).await.map_err(|error| error.with_context(error_context()))?;
@@ -94,7 +95,8 @@ impl SqlSession {
         self.driver.clone()
     }
 
-    /// Returns whether the session is closed. A server that shuts down closes ordinary sessions like this one first.
+    /// Returns whether the session is closed. During shutdown, the server closes ordinary sessions before replication
+    /// connections.
     pub fn is_closed(&self) -> bool {
         self.client.is_closed()
     }

@@ -35,7 +35,8 @@ const QUEUE_BYTES_MAX: usize = 1 << 30;
 /// pgoutput options that the connector sets itself, or that enable messages it cannot decode.
 const RESERVED_OPTIONS: &[&str] =
     &["proto_version", "publication_names", "messages", "binary", "streaming", "two_phase"];
-/// Debezium's setting for read-only incremental snapshots. It has no effect unless signals are enabled.
+/// Debezium's setting for read-only incremental snapshots. It is rejected if signals are enabled, and ignored
+/// otherwise.
 const READ_ONLY: &str = "read.only";
 /// Longer durations are capped at one year, which is effectively forever.
 const MAX_DURATION: Duration = Duration::from_secs(365 * 86_400);
@@ -94,6 +95,7 @@ pub(super) fn validate(props: &Props) -> Vec<ConfigValue> {
             ConnectorSettings::from_config(&config, props).and_then(|_| RecordSettings::new(&config, props))
     {
         let message = error.message().to_owned();
+        // The message starts with the name of the invalid setting.
         let name = message.split(':').next().unwrap_or_default().to_owned();
         match values.iter_mut().find(|value| value.name == name) {
             Some(value) => value.errors.push(message),
@@ -116,7 +118,7 @@ impl ConnectorSettings {
 
     fn read(config: &ParsedConfig, props: &Props) -> std::result::Result<ConnectorSettings, String> {
         let text = |name: &str| config.opt_string(name).filter(|text| !text.is_empty()).map(str::to_owned);
-        let interval = milliseconds(config.int(HEARTBEAT_INTERVAL_MS).into());
+        let heartbeat_interval = milliseconds(config.int(HEARTBEAT_INTERVAL_MS).into());
         let tables = TableFilter::new(config)?;
         let signals = signals(config, props, &tables)?;
         let flushes_lsn = text(LSN_FLUSH_MODE).map(|mode| !mode.eq_ignore_ascii_case("manual"));
@@ -157,7 +159,7 @@ impl ConnectorSettings {
             },
             stream_options: stream_options(config)?,
             flushes_lsn: flushes_lsn.unwrap_or_else(|| config.bool(FLUSH_LSN_SOURCE)),
-            heartbeat: (!interval.is_zero()).then(|| Heartbeat { interval, statement: text(HEARTBEAT_ACTION_QUERY) }),
+            heartbeat: (!heartbeat_interval.is_zero()).then(|| Heartbeat { interval: heartbeat_interval, statement: text(HEARTBEAT_ACTION_QUERY) }),
             max_batch_size: count(config.int(MAX_BATCH_SIZE)),
             retry_delay: milliseconds(config.long(SLOT_RETRY_DELAY_MS)),
         })
@@ -325,9 +327,9 @@ mod tests {
     /// WAL that is never released fills the server's disk.
     #[test]
     fn lsn_flush_mode_overrides_flush_lsn_source() {
-        for (mode, older, flushes_lsn) in [("connector", "false", true), ("manual", "true", false)] {
+        for (mode, flush_lsn_source, flushes_lsn) in [("connector", "false", true), ("manual", "true", false)] {
             assert_eq!(
-                parsed(&[("lsn.flush.mode", mode), ("flush.lsn.source", older)]).flushes_lsn,
+                parsed(&[("lsn.flush.mode", mode), ("flush.lsn.source", flush_lsn_source)]).flushes_lsn,
                 flushes_lsn,
                 "{mode}"
             );

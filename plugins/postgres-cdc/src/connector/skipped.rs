@@ -29,14 +29,15 @@ impl SkippedOperations {
     }
 
     /// Removes the records of skipped operations, along with their tombstones, and returns the number of events
-    /// removed. An update that changes the key produces a delete and a create, and it is possible that only one of them
-    /// is removed.
+    /// removed. An update that changes the key produces a delete and a create, which are filtered separately.
     pub fn remove_from(&self, records: &mut Vec<Record>) -> usize {
+        // Truncations are skipped before their records are built.
         if self.0.iter().all(|operation| operation == TRUNCATE) {
             return 0;
         }
         let (mut is_skipped, mut events) = (false, 0);
         records.retain(|record| {
+            // A tombstone has no value, so it keeps `is_skipped` from the delete before it.
             if let Value::Struct(event) = &record.value.value {
                 let operation = event.get("op").and_then(Value::as_str).unwrap_or_default();
                 is_skipped = self.0.iter().any(|skipped| skipped == operation);

@@ -59,7 +59,7 @@ pub(super) struct SnapshotReader {
     point: SnapshotPoint,
     pending: VecDeque<PendingTable>,
     current_table: Option<CurrentTable>,
-    /// The most recent row, held back until it is known whether more rows follow.
+    /// The most recent row. It is held back because its offset and snapshot marker depend on whether more rows follow.
     held_row: Option<HeldRow>,
     is_finished: bool,
     offsets: SnapshotOffsets,
@@ -264,12 +264,12 @@ impl SnapshotReader {
 impl SnapshotOffsets {
     /// Creates the offsets for a full snapshot, after which streaming starts at `point`.
     pub fn initial(point: SnapshotPoint, lineage: Option<&Lineage>) -> SnapshotOffsets {
-        let offset = |progress| {
-            let mut offset = Offset::for_snapshot(point.lsn, point.transaction, point.time, progress);
+        let offset = |state| {
+            let mut offset = Offset::for_snapshot(point.lsn, point.transaction, point.time, state);
             offset.lineage = lineage.map(|lineage| Lineage::new(lineage.server.clone(), point.time));
             offset
         };
-        let fields = |progress| Arc::new(offset(progress).fields());
+        let fields = |state| Arc::new(offset(state).fields());
         SnapshotOffsets {
             in_progress: fields(SnapshotState::InProgress),
             last_row: fields(SnapshotState::Completed),
@@ -400,8 +400,8 @@ mod tests {
         let columns = ["id", "my \"note\""];
         let all = "SELECT \"id\", \"my \"\"note\"\"\" FROM ONLY \"public\".\"orders\"";
         assert_eq!(table_query(&table(), &columns), all);
-        let part = CatalogTable { has_partitions: true, row_filter: Some("(id > 5)".to_owned()), ..table() };
-        assert_eq!(table_query(&part, &columns[..1]), "SELECT \"id\" FROM \"public\".\"orders\" WHERE (id > 5)");
+        let filtered = CatalogTable { has_partitions: true, row_filter: Some("(id > 5)".to_owned()), ..table() };
+        assert_eq!(table_query(&filtered, &columns[..1]), "SELECT \"id\" FROM \"public\".\"orders\" WHERE (id > 5)");
         let custom_query = wrap_custom_query("SELECT id FROM orders -- few", &columns, &["id".to_owned()]);
         assert_eq!(custom_query, "SELECT q.\"id\", NULL FROM (\nSELECT id FROM orders -- few\n) AS q");
     }

@@ -30,9 +30,9 @@ use crate::stream::{self, CreatedSlot, Lsn, StreamOptions, identifier};
 
 const NANOS_PER_MICRO: i64 = 1000;
 
-/// How long the server may take to release the slot of a connection that has just closed, and the polling interval.
-const RELEASE_WAIT: Duration = Duration::from_secs(3);
-const RELEASE_POLL: Duration = Duration::from_millis(50);
+/// How long the server may take to release the slot of a connection that has just closed.
+const SLOT_RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
+const SLOT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The largest `lock_timeout` that the server accepts, in milliseconds.
 const LOCK_TIMEOUT_MAX: u128 = i32::MAX as u128;
@@ -87,14 +87,15 @@ impl SourceOpener {
         let mut replication_session = self.replication_session().await?;
         let system = with_response_timeout(replication_session.identify()).await?;
         let (now, is_standby) = catalog::server_state(&session).await?;
+        // A standby's timeline can change in the middle of a stream, so it is not recorded.
         let timeline = if is_standby { 0 } else { system.timeline };
         let server = ServerId::new(&system.id, timeline, session.backend().server_started_at);
         let current_lineage = Lineage::new(server.clone(), now);
         let offset = self.refresh_offset(offset, slot.as_ref()).await?;
         if let Some(slot) = &mut slot {
             slot.server = server;
-            // Load the timeline switches only if new ones can be told apart from old ones. That takes either the
-            // offset's timeline or the slot's confirmed LSN, which only advances if the connector flushes LSNs.
+            // Load the timeline switches only if it is possible to tell which of them came after the offset. That
+            // requires either the offset's timeline (in its lineage) or a slot that advances as LSNs are flushed.
             if offset.as_ref().is_some_and(|offset| offset.lineage.is_some() || self.settings.flushes_lsn) {
                 slot.forks = with_response_timeout(replication_session.forks()).await?;
             }
@@ -138,17 +139,17 @@ impl SourceOpener {
         session: &SqlSession,
         offset: Option<&Offset>,
     ) -> Result<Option<ReplicationSlot>> {
-        let (rules, deadline) = (&self.settings.rules, Instant::now() + RELEASE_WAIT);
+        let (rules, deadline) = (&self.settings.rules, Instant::now() + SLOT_RELEASE_TIMEOUT);
         loop {
             let slot = catalog::slot(session, &rules.slot).await?;
             let Some(active) = slot.as_ref().filter(|slot| slot.active_pid.is_some()) else { return Ok(slot) };
             if Instant::now() >= deadline {
-                // An offset from the middle of a snapshot also counts, because the previous run may have started
-                // streaming after committing it.
+                // Any stored offset counts, even one from the middle of a snapshot. The previous run may have committed
+                // it and then started streaming.
                 let has_offset = offset.is_some() || self.stored_offset().await?.is_some();
                 return Err(rules.in_use_error(active, has_offset));
             }
-            sleep(RELEASE_POLL).await;
+            sleep(SLOT_POLL_INTERVAL).await;
         }
     }
 
@@ -205,14 +206,16 @@ impl SourceOpener {
         }
         let wal_sender = BackendProcess { pid: current_slot.active_pid.unwrap_or_default(), ..session.backend() };
         let (records, events) = (self.records.clone(), self.settings.events.clone().for_server(slot.is_on_standby));
-        let reader = events.signals.clone().map(|signals| self.chunk_reader(signals));
+        let chunk_reader = events.signals.clone().map(|signals| self.chunk_reader(signals));
         let mut processor = ChangeProcessor::new(records, events, self.partition.clone(), offset, slot.wal_end);
         if replay.is_none() {
             processor.adopt_lineage(current_lineage.clone());
         }
         let replay = replay.map(|replay| (replay, current_lineage));
         Ok(ActiveSource::Streaming(Box::new(StreamReader::new(
-            changes, wal_sender, session, processor, reader, replay,
+            changes, wal_sender, session, processor,
+            chunk_reader,
+            replay,
         ))))
     }
 
@@ -229,8 +232,8 @@ impl SourceOpener {
         })
     }
 
-    /// Starts a snapshot of the tables in [`Offset::backfill`] that have been published in the meantime, if there are
-    /// any.
+    /// Starts a snapshot of those tables in [`Offset::backfill`] that are in the publication. Returns `None` if there
+    /// are none.
     async fn backfill(&self, session: &SqlSession, offset: &Offset) -> Result<Option<ActiveSource>> {
         if offset.backfill.is_empty() {
             return Ok(None);
@@ -389,7 +392,8 @@ async fn create_temporary_slot(replication_session: &mut stream::ReplicationSess
     let command = format!("CREATE_REPLICATION_SLOT {name} TEMPORARY LOGICAL pgoutput {options}");
     let row = replication_session.command(&command).await?;
     let text = |index: usize| row.get(index).cloned().flatten();
-    match (text(1).and_then(|start| start.parse().ok()), text(2)) {
+    let (start_column, snapshot_column) = (1, 2);
+    match (text(start_column).and_then(|start| start.parse().ok()), text(snapshot_column)) {
         (Some(start), Some(snapshot)) => Ok(CreatedSlot { start, snapshot }),
         _ => Err(ConnectError::fatal("CREATE_REPLICATION_SLOT did not return a start LSN and a snapshot name")),
     }

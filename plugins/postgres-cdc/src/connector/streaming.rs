@@ -33,8 +33,9 @@ const BATCH_BYTES_MAX: usize = 16 << 20;
 /// How often to query the end of the WAL to compute the lag.
 const WAL_END_POLL_INTERVAL: Duration = Duration::from_secs(10);
 const NANOS_PER_MICRO: i64 = 1000;
-/// Timeouts for the catalog session, whose queries are fast unless a table is locked. Its writes do not wait for
-/// synchronous standbys, because the server may count the connector itself as one.
+/// Settings for the catalog session. The timeouts are short, because its queries are fast unless a table is locked. Its
+/// writes (from `heartbeat.action.query`) do not wait for synchronous standbys, because the server may count the
+/// connector itself as one.
 const SESSION_SETTINGS: &str = "SET statement_timeout = '20s'; SET lock_timeout = '1s'; SET synchronous_commit = local";
 
 /// A replication stream together with a session for catalog queries.
@@ -67,24 +68,24 @@ pub(super) struct StreamReader {
 /// The remaining capacity of one poll.
 struct PollBudget {
     records_max: usize,
-    messages: usize,
-    bytes: usize,
+    messages_left: usize,
+    bytes_left: usize,
 }
 
 impl PollBudget {
     fn new(records_max: usize) -> PollBudget {
-        PollBudget { records_max, messages: MESSAGES_MAX, bytes: BATCH_BYTES_MAX }
+        PollBudget { records_max, messages_left: MESSAGES_MAX, bytes_left: BATCH_BYTES_MAX }
     }
 
     /// Deducts a message from the budget.
     fn consume(&mut self, event: &Event) {
-        self.messages -= 1;
-        self.bytes = self.bytes.saturating_sub(event.text_bytes());
+        self.messages_left -= 1;
+        self.bytes_left = self.bytes_left.saturating_sub(event.text_bytes());
     }
 
     /// Returns whether another message fits, given the number of records so far.
     fn has_capacity(&self, records: usize) -> bool {
-        records < self.records_max && self.messages > 0 && self.bytes > 0
+        records < self.records_max && self.messages_left > 0 && self.bytes_left > 0
     }
 }
 
@@ -149,8 +150,8 @@ impl StreamReader {
         if let Some(error) = self.pending_error.take() {
             return Err(error);
         }
-        // During shutdown, the server closes ordinary sessions first and then waits for replication clients. If it
-        // rejects the new session, the error ends the stream.
+        // A closed session may mean that the server is shutting down and waiting for its replication clients. It then
+        // rejects the new session, and that error ends the stream.
         if self.catalog_session.is_closed() {
             self.catalog_session = StreamReader::open_catalog_session(settings).await?;
             self.changes.end_when_connection_closes(self.catalog_session.io_task());

@@ -22,6 +22,7 @@ use crate::records::RecordFactory;
 
 /// Initial delay before a retry. It doubles up to `slot.retry.delay.ms`.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_DOUBLINGS: u32 = 16;
 /// `poll` returns after this time, so that the task status can show what the task is waiting for.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a stopping task waits for the slot to be dropped, if `slot.drop.on.stop` is set.
@@ -36,7 +37,7 @@ pub struct PostgresConnectorTask {
 
 struct RunningTask {
     opener: Arc<SourceOpener>,
-    /// The offset to resume from on the next connection attempt. `None` means that a snapshot comes first.
+    /// The offset to resume from on the next connection attempt. `None` starts from scratch.
     offset: Option<Offset>,
     state: TaskState,
     /// Number of consecutive failed attempts.
@@ -84,7 +85,8 @@ impl SourceTask for PostgresConnectorTask {
         let opener = Arc::new(SourceOpener { settings, records, partition, offsets });
         // With `snapshot.mode=always`, every start ignores the offset.
         let offset = opener.stored_offset().await?.filter(|_| opener.settings.rules.mode != SnapshotMode::Always);
-        let state = TaskState::Opening(Box::pin(opener.clone().open(offset.clone(), true)));
+        let prepare_publication = true;
+        let state = TaskState::Opening(Box::pin(opener.clone().open(offset.clone(), prepare_publication)));
         let watch = PublicationWatcher::new(opener.settings.stream_options.status_interval);
         self.running = Some(RunningTask { opener, offset, state, failures: 0, metrics, has_opened: false, watch });
         Ok(())
@@ -209,7 +211,7 @@ impl RunningTask {
             self.offset = Some(streaming.offset().clone());
         }
         let max_backoff = self.opener.settings.retry_delay.max(Duration::from_millis(10));
-        let backoff = connect_backoff::exponential(INITIAL_BACKOFF, self.failures.min(16), max_backoff);
+        let backoff = connect_backoff::exponential(INITIAL_BACKOFF, self.failures.min(MAX_DOUBLINGS), max_backoff);
         self.failures += 1;
         self.metrics.set(None);
         self.state = TaskState::Backoff { until: Instant::now() + backoff, reason: error.message().to_owned() };

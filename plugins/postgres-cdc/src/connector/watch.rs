@@ -4,9 +4,9 @@
 //! fails if a table or operation that it captures is removed. In `filtered` mode it also publishes new tables that
 //! match its filters.
 //!
-//! A new table is first recorded in the offset, and published only once that offset is committed. Its existing rows are
-//! then read in a snapshot, which is called a backfill. In the opposite order, a crash could leave the table published
-//! while nothing shows that its backfill is still due.
+//! The existing rows of a newly published table are read in a snapshot, which is called a backfill. The table is first
+//! recorded in the offset, and published only once that offset is committed. Otherwise, a crash could leave the table
+//! published with no record that its backfill is still due.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -70,7 +70,7 @@ pub(super) struct PublicationWatcher {
     /// The tables that were published at the last check. Partitions are not tracked, because they legitimately leave a
     /// publication when they are detached.
     published: HashSet<(u32, TableName)>,
-    /// Existing tables that were published at some time.
+    /// The tables that still exist and were found published at any check.
     ever_published: HashSet<u32>,
     /// Selected tables that were found unpublished, so their rows must be read once they are published.
     awaiting_backfill: HashSet<u32>,
@@ -130,6 +130,7 @@ impl PublicationWatcher {
         tables: &[SelectedTable],
     ) -> Result<()> {
         let previous_operations = self.operations.replace(existing.operations).unwrap_or(existing.operations);
+        // The needed operations that are missing now, except those that were already missing at the last check.
         let removed_operations = publication
             .operations
             .without(existing.operations)

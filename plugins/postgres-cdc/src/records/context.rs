@@ -38,7 +38,7 @@ impl RecordContext<'_> {
     pub(super) fn transaction_block(&self, schema: &SchemaRef, earlier_events: usize) -> connect_api::Result<Value> {
         let Some(position) = self.transaction else { return Ok(Value::Null) };
         let TransactionPosition { id, total_order, table_order, skips_deletions } = position;
-        // The only possible earlier event is the delete of the old key.
+        // The only possible earlier event is the delete of the old key, which does not count if deletes are skipped.
         let earlier_events = if *skips_deletions { 0 } else { earlier_events as i64 };
         let values = vec![
             Value::String(id.clone()),

@@ -24,7 +24,7 @@ pub(super) enum ValueFormat {
     /// PostgreSQL's text output, unchanged.
     Text,
     /// A string with this logical schema name.
-    Named(&'static str),
+    NamedString(&'static str),
     /// An enum with these labels.
     Enum(Vec<String>),
     Bytes(BinaryMode),
@@ -93,7 +93,7 @@ impl ValueFormat {
             ValueFormat::Float32 => SchemaBuilder::new(SchemaType::Float32),
             ValueFormat::Float64 => SchemaBuilder::new(SchemaType::Float64),
             ValueFormat::Text | ValueFormat::DecimalString { .. } => SchemaBuilder::new(SchemaType::String),
-            ValueFormat::Named(name) => named(SchemaType::String, name),
+            ValueFormat::NamedString(name) => named(SchemaType::String, name),
             ValueFormat::Enum(labels) => enumeration(&labels.join(",")),
             ValueFormat::Bytes(mode) | ValueFormat::Unknown(mode) => mode.schema(),
             ValueFormat::Bits(length) => {
@@ -160,7 +160,7 @@ pub(super) fn enumeration(labels: &str) -> SchemaBuilder {
     named(SchemaType::String, "io.debezium.data.Enum").parameter("allowed", labels)
 }
 
-fn structure(name: &str, version: i32, doc: &str) -> SchemaBuilder {
+fn named_struct(name: &str, version: i32, doc: &str) -> SchemaBuilder {
     SchemaBuilder::new_struct().name(name).version(version).doc(doc)
 }
 
@@ -195,13 +195,13 @@ fn timestamp(unit: TimeUnit) -> SchemaBuilder {
 }
 
 fn variable_decimal() -> SchemaBuilder {
-    structure("io.debezium.data.VariableScaleDecimal", 1, "Variable scaled decimal")
+    named_struct("io.debezium.data.VariableScaleDecimal", 1, "Variable scaled decimal")
         .field("scale", schema::INT32.clone())
         .field("value", schema::BYTES.clone())
 }
 
 fn point() -> SchemaBuilder {
-    structure("io.debezium.data.geometry.Point", 1, "Geometry (POINT)")
+    named_struct("io.debezium.data.geometry.Point", 1, "Geometry (POINT)")
         .field("x", schema::FLOAT64.clone())
         .field("y", schema::FLOAT64.clone())
         .field("wkb", schema::OPTIONAL_BYTES.clone())
@@ -209,14 +209,14 @@ fn point() -> SchemaBuilder {
 }
 
 fn circle() -> SchemaBuilder {
-    structure("io.debezium.data.geometry.Circle", 1, "Geometry (CIRCLE)")
+    named_struct("io.debezium.data.geometry.Circle", 1, "Geometry (CIRCLE)")
         .optional()
         .field("center", point().build())
         .field("radius", schema::FLOAT64.clone())
 }
 
 fn line() -> SchemaBuilder {
-    structure("io.debezium.data.geometry.Line", 1, "Geometry (LINE)")
+    named_struct("io.debezium.data.geometry.Line", 1, "Geometry (LINE)")
         .optional()
         .field("a", schema::FLOAT64.clone())
         .field("b", schema::FLOAT64.clone())
@@ -225,7 +225,7 @@ fn line() -> SchemaBuilder {
 
 fn geometry() -> SchemaBuilder {
     let extensions = SchemaBuilder::map(schema::STRING.clone(), schema::STRING.clone()).optional().build();
-    structure("io.debezium.data.geometry.Geometry", 2, "Geometry")
+    named_struct("io.debezium.data.geometry.Geometry", 2, "Geometry")
         .optional()
         .field("wkb", schema::BYTES.clone())
         .field("srid", schema::OPTIONAL_INT32.clone())
@@ -233,14 +233,14 @@ fn geometry() -> SchemaBuilder {
 }
 
 fn geography() -> SchemaBuilder {
-    structure("io.debezium.data.geometry.Geography", 1, "Geography")
+    named_struct("io.debezium.data.geometry.Geography", 1, "Geography")
         .field("wkb", schema::BYTES.clone())
         .field("srid", schema::OPTIONAL_INT32.clone())
 }
 
 fn sparse_vector() -> SchemaBuilder {
     let entries = SchemaBuilder::map(schema::INT16.clone(), schema::FLOAT64.clone()).build();
-    structure("io.debezium.data.SparseDoubleVector", 1, "Sparse double vector")
+    named_struct("io.debezium.data.SparseDoubleVector", 1, "Sparse double vector")
         .field("dimensions", schema::INT16.clone())
         .field("vector", entries)
 }

@@ -86,11 +86,12 @@ impl SharedRecordState {
         let content = vec![Value::text(prefix), encode_binary(self.settings.modes.binary, content)];
         let [now_ms, ..] = context.times();
         let no_table = ByteString::new();
+        let earlier_events = 0;
         let values = vec![
             Value::text("m"),
             now_ms,
             self.source.block(context.position, &no_table, &no_table)?,
-            context.transaction_block(&self.transaction, 0)?,
+            context.transaction_block(&self.transaction, earlier_events)?,
             Struct::from_values(self.messages.content.clone(), content)?.into(),
         ];
         let topic = self.settings.topics.for_messages();

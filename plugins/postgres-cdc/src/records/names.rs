@@ -40,12 +40,14 @@ impl TopicNames {
 impl NameMode {
     /// Adjusts a schema name according to the mode.
     pub fn schema(self, name: &str) -> String {
-        self.adjusted(name, true)
+        let allows_dots = true;
+        self.adjusted(name, allows_dots)
     }
 
     /// Adjusts a field name, in which Avro does not allow dots.
     pub fn field(self, name: &str) -> String {
-        self.adjusted(name, false)
+        let allows_dots = false;
+        self.adjusted(name, allows_dots)
     }
 
     fn adjusted(self, name: &str, allows_dots: bool) -> String {
@@ -66,6 +68,7 @@ impl NameMode {
                 }
                 _ => adjusted.push('_'),
             }
+            // A leading digit is kept after the underscore.
             if index == 0 && is_digit && self == NameMode::Avro {
                 adjusted.extend(ch);
             }

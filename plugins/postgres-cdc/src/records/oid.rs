@@ -106,7 +106,7 @@ fn fraction_digits(modifier: i32) -> i32 {
     if modifier == NO_MODIFIER { DEFAULT_FRACTION_DIGITS } else { modifier.clamp(0, DEFAULT_FRACTION_DIGITS) }
 }
 
-/// Returns the width of the fractional seconds, including the decimal point.
+/// Returns the width of the fractional seconds, including the decimal point. A single digit counts as two.
 fn fraction_width(modifier: i32) -> i32 {
     match fraction_digits(modifier) {
         0 => 0,

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 /// any character.
 type Prefix = Vec<Option<char>>;
 
-/// The length of a prefix and the positions of its dots. Even a long list has few distinct shapes.
+/// The length of a prefix and the positions of its wildcard dots. Even a long list has few distinct shapes.
 type Shape = (usize, Vec<usize>);
 
 #[derive(Debug, Clone, Default)]
@@ -29,7 +29,8 @@ impl PrefixIndex {
         for ((length, dots), prefixes) in &self.0 {
             let Some(start) = name.get(..*length) else { continue };
             let mut key = start.to_vec();
-            // A dot does not match a line break.
+            // Replace the characters at the wildcard positions with `None`. A line break stays, because a dot does not
+            // match it.
             dots.iter().for_each(|dot| key[*dot] = key[*dot].filter(|ch| *ch == '\n'));
             candidates.extend(prefixes.get(&key).into_iter().flatten().map(|index| (*index, *length == name.len())));
         }

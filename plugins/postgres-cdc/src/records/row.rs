@@ -156,8 +156,8 @@ impl RowReader {
 }
 
 impl ColumnReader {
-    /// Returns `None` if the column's type is omitted from records. Key columns are never masked, because different
-    /// rows would then share a key.
+    /// Creates the reader. Returns `None` if the column's type is omitted from records. Key columns are never masked,
+    /// because different rows would then share a key.
     pub fn new(
         settings: &RecordSettings,
         types: &TypeCatalog,

@@ -35,7 +35,7 @@ pub(super) struct ColumnRules {
 }
 
 struct TransformRule {
-    columns: NamePatterns,
+    patterns: NamePatterns,
     /// Whether the patterns match type names instead of column names.
     is_for_types: bool,
     transform: ColumnTransform,
@@ -54,8 +54,8 @@ pub(super) enum ColumnTransform {
 }
 
 impl ColumnRules {
-    /// Parses the rules. `props` also contains the settings whose names carry parameters. An error names the invalid
-    /// setting.
+    /// Parses the rules. `props` also contains the settings that have no definition because their names include a
+    /// length or a salt. An error names the invalid setting.
     pub fn new(config: &ParsedConfig, props: &Props) -> Result<ColumnRules, String> {
         let patterns =
             |setting: &str, list: &str| NamePatterns::new(list).map_err(|error| format!("{setting}: {error}"));
@@ -76,19 +76,19 @@ impl ColumnRules {
                 continue;
             };
             transforms.push(TransformRule {
-                columns: patterns(display_name, columns)?,
+                patterns: patterns(display_name, columns)?,
                 is_for_types: false,
                 transform,
             });
         }
         for (setting, is_for_types) in [(COLUMN_PROPAGATE_SOURCE_TYPE, false), (DATATYPE_PROPAGATE_SOURCE_TYPE, true)] {
             transforms.push(TransformRule {
-                columns: listed(setting)?,
+                patterns: listed(setting)?,
                 is_for_types,
                 transform: ColumnTransform::PropagateSourceType,
             });
         }
-        // If several rules match a column, the first one wins.
+        // If several rules match a column, the first one in this order wins.
         transforms.sort_by_key(|rule| rule.transform.precedence());
         Ok(ColumnRules {
             included,
@@ -107,7 +107,7 @@ impl ColumnRules {
     pub fn transform(&self, column: ColumnName<'_>) -> Option<&ColumnTransform> {
         let (name, type_name) = (column.qualified(), format!("{}.{}", column.table, column.type_name));
         let is_match =
-            |rule: &&TransformRule| rule.columns.is_match(if rule.is_for_types { &type_name } else { &name });
+            |rule: &&TransformRule| rule.patterns.is_match(if rule.is_for_types { &type_name } else { &name });
         self.transforms.iter().find(is_match).map(|rule| &rule.transform)
     }
 

@@ -73,7 +73,7 @@ impl ValueFormat {
 
     /// Returns a single-element array or, for numeric elements, one element per placeholder byte.
     fn array_placeholder(&self, schema: &SchemaRef, placeholder: &Bytes) -> Option<Value> {
-        if *self == ValueFormat::Named(UUID) {
+        if *self == ValueFormat::NamedString(UUID) {
             return Some(Value::from(vec![Value::from(name_based_uuid(placeholder)?)]));
         }
         numbers(schema, placeholder).or_else(|| Some(Value::from(vec![self.unavailable(schema, placeholder)?])))

@@ -142,6 +142,7 @@ impl ChangeProcessor {
             records.append(&mut self.pending, RowChange::Read(&row), &context)?;
             self.emit_pending(out);
         }
+        // Continue after the chunk's last key, even if a change has removed that row from the window.
         match remaining.last_key.filter(|_| !remaining.is_last) {
             Some(last) => self.offset.incremental.set_last_key(&last),
             None => self.offset.incremental.advance_to_next_table(),

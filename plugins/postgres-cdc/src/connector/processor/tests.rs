@@ -58,7 +58,8 @@ fn logical(lsn: u64, is_transactional: bool, prefix: &str) -> Message {
     message(lsn, stream::Event::LogicalMessage { is_transactional, prefix: prefix.to_owned(), content })
 }
 
-/// The second transaction has changes at lower LSNs than the first, but commits right after it.
+/// Returns three transactions and a non-transactional message. The second transaction has changes at lower LSNs than
+/// the first, but commits right after it.
 fn changes() -> Vec<Message> {
     let (orders, users) = (table(1, "orders"), table(2, "users"));
     let delete = stream::Event::Delete { relation: users, old: OldTuple::Key(row(3)) };
@@ -88,7 +89,7 @@ fn signals() -> SignalSettings {
     SignalSettings { table: ("public".to_owned(), "signals".to_owned()), chunk_rows: 3, deletes_watermarks: false }
 }
 
-/// Creates a processor with these settings that resumes from `offset`.
+/// Creates a processor that uses these settings and resumes from `offset`.
 pub(super) fn processor(settings: &[(&str, &str)], offset: Offset) -> ChangeProcessor {
     let mut all = props([("database.hostname", "db1"), ("database.user", "me"), ("database.dbname", "shop")]);
     all.insert("topic.prefix".to_owned(), "shop".to_owned());

@@ -42,8 +42,8 @@ impl Interval {
         let mut words = text.split(' ');
         while let Some(word) = words.next() {
             if word.contains(':') {
-                let size = hms(word.trim_start_matches(['+', '-']))?;
-                interval.micros = if word.starts_with('-') { -size } else { size };
+                let micros = hms(word.trim_start_matches(['+', '-']))?;
+                interval.micros = if word.starts_with('-') { -micros } else { micros };
                 continue;
             }
             let count = word.parse().ok()?;

@@ -22,7 +22,7 @@ pub(super) fn variable_decimal(schema: &SchemaRef, text: &str) -> ParseResult {
 }
 
 /// Returns the number as a string, padded with zeros to the column's scale.
-pub(super) fn digits(text: &ByteString, scale: i32) -> Value {
+pub(super) fn decimal_string(text: &ByteString, scale: i32) -> Value {
     let fraction_digits = text.split_once('.').map_or(0, |(_, fraction)| fraction.len());
     let padding = usize::try_from(scale).unwrap_or(0).saturating_sub(fraction_digits);
     match &**text {

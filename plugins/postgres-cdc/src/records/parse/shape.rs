@@ -7,12 +7,16 @@ use crate::records::format::Shape;
 
 type Point = [f64; 2];
 
+// The geometry type codes of WKB.
 const POINT: u32 = 1;
 const LINE_STRING: u32 = 2;
 const POLYGON: u32 = 3;
 /// A flag in the geometry type which indicates that a spatial reference ID (SRID) follows.
 const HAS_SRID: u32 = 0x2000_0000;
 
+/// The byte order markers of WKB.
+const BIG_ENDIAN: u8 = 0;
+const LITTLE_ENDIAN: u8 = 1;
 const INVALID_SHAPE: &str = "not a valid geometric value of this type";
 
 pub(super) fn point(schema: &SchemaRef, text: &str) -> ParseResult {
@@ -62,13 +66,14 @@ pub(super) fn shape(schema: &SchemaRef, text: &str, shape: Shape) -> ParseResult
     build_struct(schema, vec![Value::Bytes(bytes.into()), Value::Null, Value::from(extensions)])
 }
 
-/// Parses a PostGIS geometry, whose text form is hex-encoded EWKB.
+/// Parses a PostGIS geometry, whose text form is hex-encoded extended WKB: a byte order marker, four bytes of geometry
+/// type and, optionally, four bytes of SRID come first.
 pub(super) fn geometry(schema: &SchemaRef, text: &str) -> ParseResult {
     let bytes = decode_hex(text).ok_or(INVALID_SHAPE)?;
     let (&order, [t1, t2, t3, t4, s1, s2, s3, s4, ..]) = bytes.split_first().ok_or(INVALID_SHAPE)? else {
         return Err(INVALID_SHAPE);
     };
-    let number = |bytes| if order == 0 { u32::from_be_bytes(bytes) } else { u32::from_le_bytes(bytes) };
+    let number = |bytes| if order == BIG_ENDIAN { u32::from_be_bytes(bytes) } else { u32::from_le_bytes(bytes) };
     let has_srid = number([*t1, *t2, *t3, *t4]) & HAS_SRID != 0;
     let srid = has_srid.then(|| number([*s1, *s2, *s3, *s4]) as i32);
     let mut values = vec![Value::Bytes(bytes.into()), Value::from(srid)];
@@ -99,7 +104,7 @@ fn numbers(text: &str) -> Result<Vec<f64>, &'static str> {
 
 /// Returns a little-endian WKB header.
 fn header(kind: u32) -> Vec<u8> {
-    let mut bytes = vec![1];
+    let mut bytes = vec![LITTLE_ENDIAN];
     bytes.extend_from_slice(&kind.to_le_bytes());
     bytes
 }
@@ -113,7 +118,8 @@ fn line_string(points: &[Point]) -> Vec<u8> {
 /// Encodes a polygon without holes. The last point of `ring` must equal the first.
 fn polygon(ring: &[Point]) -> Vec<u8> {
     let mut bytes = header(POLYGON);
-    bytes.extend_from_slice(&1u32.to_le_bytes());
+    let ring_count = 1u32;
+    bytes.extend_from_slice(&ring_count.to_le_bytes());
     write_points(&mut bytes, ring);
     bytes
 }

@@ -19,7 +19,8 @@ pub(super) fn parse(schema: &SchemaRef, text: &str, kind: TemporalKind, digits: 
         _ => None,
     };
     let numbers = match infinite {
-        // The interval schema has no field for infinite values.
+        // An infinite value has no components. An infinite interval is rejected below, because its schema has no field
+        // to mark it.
         Some(_) if kind != TemporalKind::Interval => vec![],
         _ => numbers(text, kind).ok_or(INVALID_TEMPORAL)?,
     };
@@ -41,7 +42,7 @@ fn numbers(text: &str, kind: TemporalKind) -> Option<Vec<i64>> {
     Some(match kind {
         TemporalKind::Date => date(parse_epoch_day(text)?).to_vec(),
         TemporalKind::Time => time_components(micros_of_day(text)?).to_vec(),
-        // The time is not converted to UTC.
+        // Unlike a timestamp, a time keeps its own UTC offset.
         TemporalKind::TimeInZone => {
             let (time, utc_offset) = split_offset(text)?;
             [&time_components(micros_of_day(time)?)[..], &[utc_offset]].concat()

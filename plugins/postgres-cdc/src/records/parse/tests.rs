@@ -256,7 +256,7 @@ fn parses_bytea_and_bit_strings() {
 
 #[test]
 fn parses_array_elements() {
-    let inputs = |inputs: &[&str]| Value::from(inputs.iter().map(|text| Value::text(*text)).collect::<Vec<_>>());
+    let strings = |items: &[&str]| Value::from(items.iter().map(|text| Value::text(*text)).collect::<Vec<_>>());
     assert_parses(
         &array(ValueFormat::Int32),
         [
@@ -267,7 +267,7 @@ fn parses_array_elements() {
     );
     assert_parses(
         &array(ValueFormat::Text),
-        [(r#"{a,"b c","NULL","","x\"y\\z,{"}"#, inputs(&["a", "b c", "NULL", "", "x\"y\\z,{"]))],
+        [(r#"{a,"b c","NULL","","x\"y\\z,{"}"#, strings(&["a", "b c", "NULL", "", "x\"y\\z,{"]))],
     );
     assert_rejected(&array(ValueFormat::Int32), &["", "1", "{1", "{a}", "{1 2}", r#"{"1}"#, r#"{"1"2}"#]);
     assert!(parse(&array(ValueFormat::Int32), "{{1,2},{3,4}}").unwrap_err().contains("dimensions"));
@@ -284,7 +284,7 @@ fn hstore_becomes_json_or_map() {
         &ValueFormat::Hstore(HstoreMode::Json),
         [(text, Value::text(r#"{"k":"v\"","n":null}"#)), ("", Value::text("{}"))],
     );
-    // The server writes shorter keys first.
+    // The server writes shorter keys first, but the record has them in the order of Java's `HashMap`.
     assert_parses(
         &ValueFormat::Hstore(HstoreMode::Json),
         [(r#""a"=>"1", "bb"=>"2""#, Value::text(r#"{"bb":"2","a":"1"}"#))],

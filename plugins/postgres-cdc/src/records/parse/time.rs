@@ -194,7 +194,7 @@ impl fmt::Display for IsoDate {
     }
 }
 
-/// Formats a time of day.
+/// Formats a time of day. `digits` is as in [`Fraction`].
 struct IsoTime {
     micros: i64,
     digits: usize,

@@ -82,13 +82,13 @@ fn start_processor(offset: Offset) -> ChangeProcessor {
     processor
 }
 
-/// Builds a chunk whose MVCC snapshot hides transaction `hidden` and all later ones.
+/// Builds a chunk whose MVCC snapshot hides transaction `first_invisible` and all later ones.
 fn chunk(
     processor: &ChangeProcessor,
     watermark: &str,
     request: &ChunkRequest,
     rows: &[(u64, u64)],
-    hidden: u32,
+    first_invisible: u32,
 ) -> StepOutcome {
     let max_key = request.max_key.clone().or_else(|| rows.last().map(|_| vec![KeyValue::Long(100)]));
     let rows: Vec<(Tuple, RowKey)> =
@@ -103,11 +103,11 @@ fn chunk(
         is_last: rows.len() < CHUNK_ROWS,
         rows,
         max_key,
-        visibility: MvccSnapshot::parse(&format!("{hidden}:{hidden}:")).unwrap(),
+        visibility: MvccSnapshot::parse(&format!("{first_invisible}:{first_invisible}:")).unwrap(),
     }))
 }
 
-fn request(processor: &mut ChangeProcessor) -> ChunkRequest {
+fn next_request(processor: &mut ChangeProcessor) -> ChunkRequest {
     match processor.next_step() {
         Some(SnapshotStep::Read(request)) => request,
         other => panic!("{other:?}"),
@@ -127,7 +127,7 @@ fn close_watermark(watermark: &str) -> Event {
 fn with_two_rows() -> ChangeProcessor {
     let mut processor = start_processor(Offset::starting_at(Lsn(50)));
     process_all(&mut processor, &single_event_transaction(100, 7, snapshot_signal()));
-    let first = request(&mut processor);
+    let first = next_request(&mut processor);
     let outcome = chunk(&processor, "c-1", &first, &[(1, 10), (2, 20)], 50);
     processor.complete_step(outcome);
     processor
@@ -141,7 +141,7 @@ fn chunk_rows_are_emitted_at_closing_watermark() {
     let signals = process_all(&mut processor, &single_event_transaction(100, 7, snapshot_signal()));
     assert!(!offset_of(&signals[0]).incremental.is_finished(), "the signal's offset includes the requested snapshot");
 
-    let first = request(&mut processor);
+    let first = next_request(&mut processor);
     assert_eq!((first.after.clone(), processor.next_step()), (None, None));
     assert!(processor.must_wait_for_chunk(&inserted(9, 9)) && !processor.must_wait_for_chunk(&close_watermark("c-0")));
     let outcome = chunk(&processor, "c-1", &first, &[(1, 10), (2, 20), (3, 30)], 50);
@@ -164,8 +164,8 @@ fn chunk_rows_are_emitted_at_closing_watermark() {
     assert_eq!(source.get("snapshot").and_then(Value::as_str), Some("incremental"));
 
     let mut restarted = start_processor(offset_of(&records[1]));
-    assert_eq!(request(&mut restarted).after, Some(vec![KeyValue::Long(3)]), "a restart resumes after the last row");
-    let last = request(&mut processor);
+    assert_eq!(next_request(&mut restarted).after, Some(vec![KeyValue::Long(3)]), "a restart resumes after the last row");
+    let last = next_request(&mut processor);
     assert_eq!((&last.after, &last.max_key), (&Some(vec![KeyValue::Long(3)]), &Some(vec![KeyValue::Long(100)])));
     let outcome = chunk(&processor, "c-2", &last, &[], 50);
     processor.complete_step(outcome);
@@ -213,7 +213,7 @@ fn chunk_is_reread_after_column_rename() {
         &single_event_transaction(110, 8, Event::Insert { relation: Arc::new(renamed), new: item(3, 30) }),
     );
     assert_eq!(process_all(&mut processor, &single_event_transaction(120, 9, close_watermark("c-1"))).len(), 1);
-    assert_eq!(request(&mut processor).after, None);
+    assert_eq!(next_request(&mut processor).after, None);
 }
 
 /// A transaction appears in the WAL before it becomes visible to other sessions.
@@ -222,14 +222,14 @@ fn chunk_that_misses_streamed_changes_is_reread() {
     let mut processor = start_processor(Offset::starting_at(Lsn(50)));
     process_all(&mut processor, &single_event_transaction(100, 7, snapshot_signal()));
     process_all(&mut processor, &single_event_transaction(110, 8, inserted(1, 11)));
-    for (watermark, hidden, rows) in [("c-1", 8, 1), ("c-2", 50, 2)] {
-        let first = request(&mut processor);
+    for (watermark, first_invisible, record_count) in [("c-1", 8, 1), ("c-2", 50, 2)] {
+        let first = next_request(&mut processor);
         assert_eq!(first.after, None);
-        let outcome = chunk(&processor, watermark, &first, &[(1, 10)], hidden);
+        let outcome = chunk(&processor, watermark, &first, &[(1, 10)], first_invisible);
         processor.complete_step(outcome);
         assert_eq!(
             process_all(&mut processor, &single_event_transaction(120, 9, close_watermark(watermark))).len(),
-            rows,
+            record_count,
             "{watermark}"
         );
     }
@@ -240,7 +240,7 @@ fn chunk_that_misses_streamed_changes_is_reread() {
 fn chunk_may_miss_changes_to_other_tables() {
     let mut processor = start_processor(Offset::starting_at(Lsn(50)));
     process_all(&mut processor, &single_event_transaction(100, 7, snapshot_signal()));
-    let first = request(&mut processor);
+    let first = next_request(&mut processor);
     let other = Event::Insert { relation: table(1, "orders", INT8, &["id"]), new: vec![text(5)] };
     assert_eq!(
         process_all(&mut processor, &single_event_transaction(110, 8, other)).len(),
@@ -275,13 +275,13 @@ fn chunk_is_retried_if_its_watermark_is_not_published() {
 fn failed_chunk_is_retried_with_backoff_until_a_stop_signal() {
     let mut processor = start_processor(Offset::starting_at(Lsn(50)));
     process_all(&mut processor, &single_event_transaction(100, 7, snapshot_signal()));
-    let first = request(&mut processor);
+    let first = next_request(&mut processor);
     for seconds in [1, 2, 4, 8, 16, 32, 60, 60] {
         processor.complete_step(StepOutcome::Failed("permission denied".to_owned()));
         assert!(!processor.must_wait_for_chunk(&inserted(9, 9)));
         assert_eq!(processor.next_step(), Some(SnapshotStep::Backoff(std::time::Duration::from_secs(seconds))));
         processor.complete_step(StepOutcome::Ready);
-        assert_eq!(request(&mut processor), first);
+        assert_eq!(next_request(&mut processor), first);
     }
     process_all(&mut processor, &single_event_transaction(110, 8, signal("s-2", "stop-snapshot", "")));
     assert!(processor.is_incremental_snapshot_finished());
@@ -295,14 +295,14 @@ fn streaming_continues_while_table_is_locked() {
     {
         let mut processor = start_processor(Offset::starting_at(Lsn(50)));
         process_all(&mut processor, &single_event_transaction(100, 7, snapshot_signal()));
-        request(&mut processor);
+        next_request(&mut processor);
         assert!(processor.must_wait_for_chunk(&inserted(9, 9)));
         processor.complete_step(outcome);
         assert!(!processor.must_wait_for_chunk(&inserted(9, 9)));
         assert_eq!(processor.next_step(), Some(SnapshotStep::WaitForLock("public.items".to_owned())));
         assert_eq!(processor.next_step(), None);
         processor.complete_step(StepOutcome::Ready);
-        assert_eq!(request(&mut processor).after, None);
+        assert_eq!(next_request(&mut processor).after, None);
     }
 }
 
@@ -311,7 +311,7 @@ fn signals_stop_pause_and_resume_snapshot() {
     let mut processor = start_processor(Offset::starting_at(Lsn(50)));
     let both = signal("s-1", "execute-snapshot", r#"{"data-collections": ["public.items", "public.orders"]}"#);
     process_all(&mut processor, &single_event_transaction(100, 7, both));
-    let first = request(&mut processor);
+    let first = next_request(&mut processor);
     process_all(
         &mut processor,
         &single_event_transaction(110, 8, signal("s-2", "stop-snapshot", r#"{"data-collections": [".*items"]}"#)),
@@ -327,12 +327,12 @@ fn signals_stop_pause_and_resume_snapshot() {
     let paused = process_all(&mut processor, &single_event_transaction(130, 10, signal("s-3", "pause-snapshot", "")));
     assert_eq!((processor.next_step(), start_processor(offset_of(&paused[0])).next_step()), (None, None));
     process_all(&mut processor, &single_event_transaction(140, 11, signal("s-4", "resume-snapshot", "")));
-    let second = request(&mut processor);
+    let second = next_request(&mut processor);
     assert_eq!((second.requested.table.as_str(), second.after), ("public.orders", None));
     processor.complete_step(StepOutcome::Unreadable("it has no primary key".to_owned()));
     assert!(processor.is_incremental_snapshot_finished());
-    for unknown in [signal("s-5", "schema-changes", "{}"), signal("s-6", "log", r#"{"message": "at {}"}"#)] {
-        assert_eq!(process_all(&mut processor, &single_event_transaction(150, 12, unknown)).len(), 1);
+    for other_signal in [signal("s-5", "schema-changes", "{}"), signal("s-6", "log", r#"{"message": "at {}"}"#)] {
+        assert_eq!(process_all(&mut processor, &single_event_transaction(150, 12, other_signal)).len(), 1);
     }
 }
 
@@ -349,11 +349,12 @@ struct Simulation {
     next: usize,
     running_step: Option<StepState>,
     chunks: usize,
-    /// The committed offset and the offset of the last record.
     committed: SourceOffset,
+    /// The offset of the last record.
     last: SourceOffset,
-    /// The table as reconstructed from records, and each row's highest number since the last restart.
+    /// The table as reconstructed from records.
     replica: BTreeMap<u64, u64>,
+    /// Each row's highest number since the last restart.
     numbers: BTreeMap<u64, u64>,
 }
 
