@@ -14,6 +14,7 @@ pub fn random_value(rng: &mut fastrand::Rng, schema: &SchemaRef) -> Value {
     let physical = match schema.schema_type() {
         SchemaType::Int8 => rng.i8(..).into(),
         SchemaType::Int16 => rng.i16(..).into(),
+        // A named INT32 is a Date or a Time. This range is valid for both.
         SchemaType::Int32 if schema.name().is_some() => rng.i32(0..86_400_000).into(),
         SchemaType::Int32 => rng.i32(..).into(),
         SchemaType::Int64 => (rng.i64(..) >> rng.u8(..64)).into(),

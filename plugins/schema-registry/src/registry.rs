@@ -58,11 +58,13 @@ impl SchemaKind {
     }
 
     fn name(self) -> &'static str {
-        self.table_entry().1
+        let (_, name, _) = *self.table_entry();
+        name
     }
 
     pub(crate) fn converter(self) -> &'static str {
-        self.table_entry().2
+        let (.., class) = *self.table_entry();
+        class
     }
 
     fn table_entry(self) -> &'static (SchemaKind, &'static str, &'static str) {
@@ -118,8 +120,8 @@ impl StoredSchema {
         }
     }
 
-    /// Returns whether both schemas read records identically. Equal content also counts, because ids cannot be compared
-    /// if one schema is identified by GUID.
+    /// Returns whether both schemas read records identically. They must be in the same context, and have the same id or
+    /// the same content. The content is compared because one schema may be identified by a GUID.
     pub fn is_equivalent(&self, other: &StoredSchema) -> bool {
         let has_same_content = self.text == other.text && self.references == other.references;
         self.context == other.context && (self.id == other.id || has_same_content)
@@ -133,7 +135,8 @@ impl StoredSchema {
         })
     }
 
-    /// Rejects a schema of another type, or one with a data contract rule for `mode`, since rules are not supported.
+    /// Rejects a schema of another type. Also rejects one with a data contract rule that applies in `mode` (`READ` or
+    /// `WRITE`), because rules are not supported.
     ///
     /// `wrong_type_error` is the error kind for a schema of another type. A rule always causes a config error, because
     /// the record itself is valid.
@@ -174,7 +177,7 @@ pub struct Registry {
     /// The topic of the current lookup.
     topic: Option<String>,
     /// When the previous lookup started, if it failed and will be repeated.
-    failed_at: Option<Instant>,
+    failed_lookup_start: Option<Instant>,
 }
 
 /// The outcome of [`Registry::lookup`].
@@ -195,23 +198,24 @@ impl Registry {
             kind,
             is_key,
             topic: None,
-            failed_at: None,
+            failed_lookup_start: None,
         })
     }
 
     /// Runs the requests that one record of `topic` needs. After a failed lookup, the next one is rate limited.
     pub(crate) fn lookup<T>(&mut self, topic: &str, requests: impl FnOnce(&mut Self) -> Result<T>) -> Lookup<T> {
-        if let Some(failed_at) = self.failed_at {
-            thread::sleep(FAILED_LOOKUP_INTERVAL.saturating_sub(failed_at.elapsed()));
+        if let Some(failed_lookup_start) = self.failed_lookup_start {
+            thread::sleep(FAILED_LOOKUP_INTERVAL.saturating_sub(failed_lookup_start.elapsed()));
         }
         let started = Instant::now();
-        self.client.begin(self.failed_at.is_some());
+        let keep_alive = self.failed_lookup_start.is_some();
+        self.client.begin(keep_alive);
         self.topic = Some(topic.to_owned());
         let result = requests(self);
         self.topic = None;
         let is_data_error = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Data);
         let is_permanent_error = is_data_error && !self.client.saw_volatile_response();
-        self.failed_at = (result.is_err() && !is_permanent_error).then_some(started);
+        self.failed_lookup_start = (result.is_err() && !is_permanent_error).then_some(started);
         Lookup { result, is_permanent_error }
     }
 
@@ -220,10 +224,10 @@ impl Registry {
         &self.settings
     }
 
-    /// Returns the subject for records in `topic`. `record` is the full name of the schema's top-level type, if it has
-    /// one.
-    pub fn subject(&self, topic: &str, record: Option<&str>) -> Result<String> {
-        self.settings.strategy.subject(topic, self.is_key, record)
+    /// Returns the subject for records in `topic`. `record_name` is the full name of the schema's top-level type, if it
+    /// has one.
+    pub fn subject(&self, topic: &str, record_name: Option<&str>) -> Result<String> {
+        self.settings.strategy.subject(topic, self.is_key, record_name)
     }
 
     /// Selects the schema to write with: either `schema` itself or the registered schema that the settings specify.

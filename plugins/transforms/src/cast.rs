@@ -1,9 +1,9 @@
 //! Casts the key or value, or individual fields of it, to other types (Java: `Cast`).
 //!
-//! Out-of-range numbers are narrowed as in Java: integers lose their high bits, fractions are dropped, and floating
-//! point numbers saturate at the 32-bit limits before being narrowed further. With the `strict` setting, which Java
-//! does not have, losing anything more than the fraction is an error. A string that does not fit the target type is
-//! always an error.
+//! Numbers are narrowed as in Java. An integer loses its high bits. A floating point number loses its fraction and
+//! saturates at the limits of INT32, or of INT64 for that target. For INT8 and INT16, it then loses its high bits. With
+//! the `strict` setting, which Java does not have, losing anything more than the fraction is an error. A string that
+//! does not fit the target type is always an error.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -211,7 +211,8 @@ impl Transformation for Cast {
     }
 
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
-        Ok(self.apply_to(&mut record)?.then_some(record))
+        let is_kept = self.apply_to(&mut record)?;
+        Ok(is_kept.then_some(record))
     }
 
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {
@@ -324,8 +325,8 @@ fn is_castable(schema: Option<&Schema>, value: &Value) -> bool {
     }
 }
 
-/// Returns the physical value of a date, time or timestamp. An earlier cast keeps the schema name, so a temporal schema
-/// can come with a value that is no longer temporal. Such a value is rejected, as in Java.
+/// Returns the physical value of a date, time or timestamp. Casting a whole value keeps its schema name, so after an
+/// earlier cast a plain number can have a `Date` schema. Such a value is rejected, as in Java.
 fn to_physical(schema: Option<&Schema>, value: &Value) -> Result<Value> {
     let millis = match *value {
         Value::Date(days) => Some(i64::from(days) * DAY_MS),
@@ -379,8 +380,8 @@ fn low_bits(decimal: &Decimal) -> i64 {
     const MAX_SCALE_WITHOUT_LOW_BITS: i32 = -64;
     // The integer part is zero if the scale exceeds the number of digits. A digit takes more than three bits, which
     // gives a cheap test that avoids the expensive computation below.
-    let is_fraction = 3 * i64::from(decimal.scale) >= decimal.unscaled.bits() as i64;
-    if decimal.scale <= MAX_SCALE_WITHOUT_LOW_BITS || is_fraction {
+    let is_less_than_one = 3 * i64::from(decimal.scale) >= decimal.unscaled.bits() as i64;
+    if decimal.scale <= MAX_SCALE_WITHOUT_LOW_BITS || is_less_than_one {
         return 0;
     }
     let power = BigInt::from(10).pow(decimal.scale.unsigned_abs());

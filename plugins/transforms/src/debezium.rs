@@ -101,7 +101,8 @@ fn change_event(data: &SchemaAndValue) -> Result<Option<Arc<Struct>>> {
 /// Returns the schema and value of a field, using the default if the value is null.
 fn field<'a>(data: &'a Struct, name: &str) -> Result<(&'a SchemaRef, &'a Value)> {
     let (index, field) = data.schema().field(name).ok_or_else(|| missing_field_error(name))?;
-    Ok((&field.schema, or_default(field, &data.values()[index], true)))
+    let replace_null = true;
+    Ok((&field.schema, or_default(field, &data.values()[index], replace_null)))
 }
 
 /// Returns the value of a field that must have the given type, without applying its default (Java: `Struct.getString`

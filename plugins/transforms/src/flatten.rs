@@ -73,7 +73,8 @@ impl Transformation for Flatten {
     }
 
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
-        Ok(self.apply_to(&mut record)?.then_some(record))
+        let is_kept = self.apply_to(&mut record)?;
+        Ok(is_kept.then_some(record))
     }
 
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {
@@ -122,8 +123,9 @@ fn add_fields(
 /// Appends the values of a struct in the order of [`add_fields`], or nulls if the struct is null. Structs cannot have
 /// defaults, so defaults only apply to the other fields.
 fn flatten_values(schema: &Schema, values: Option<&[Value]>, flat: &mut Vec<Value>) {
+    let replace_null = true;
     for (index, field) in schema.fields().iter().enumerate() {
-        let value = values.map(|values| or_default(field, &values[index], true));
+        let value = values.map(|values| or_default(field, &values[index], replace_null));
         match (field.schema.schema_type(), value) {
             (SchemaType::Struct(_), Some(Value::Struct(inner))) => {
                 flatten_values(&field.schema, Some(inner.values()), flat)

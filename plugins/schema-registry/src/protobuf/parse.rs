@@ -304,12 +304,12 @@ impl<'a> Parser<'a> {
                 self.position += 2;
                 field.default = Some(self.constant());
             }
-            let is_meta = self.eat('(') && {
+            let is_field_meta = self.eat('(') && {
                 let name = self.path()?;
                 matches!(name.trim_start_matches('.'), "confluent.field_meta" | "field_meta")
             };
             let params = self.rest_of_option()?;
-            if is_meta {
+            if is_field_meta {
                 field.params.extend(params);
             }
             if self.eat(']') {
@@ -448,13 +448,13 @@ fn tokens(text: &str) -> Result<Vec<Token<'_>>> {
 fn word_length(text: &str) -> usize {
     let bytes = text.as_bytes();
     let is_number = text.strip_prefix('.').unwrap_or(text).starts_with(|digit: char| digit.is_ascii_digit());
-    let is_part = |position: usize| match bytes[position] {
+    let is_word_byte = |position: usize| match bytes[position] {
         b'.' => is_number,
         // The sign of an exponent.
         b'+' | b'-' => is_number && matches!(bytes[position - 1], b'e' | b'E') && !text.starts_with("0x"),
         byte => byte.is_ascii_alphanumeric() || byte == b'_',
     };
-    (0..bytes.len()).find(|position| !is_part(*position)).unwrap_or(bytes.len())
+    (0..bytes.len()).find(|position| !is_word_byte(*position)).unwrap_or(bytes.len())
 }
 
 /// Parses the string literal at the start of `text`. Returns its content, and its length including the quotes.
@@ -475,7 +475,7 @@ fn parse_string_literal(text: &str) -> Option<(Vec<u8>, usize)> {
     }
 }
 
-/// Resolves the escapes in a string without quotes.
+/// Resolves the escape sequences in the content of a string literal.
 pub fn unescaped(mut text: &str) -> Vec<u8> {
     let mut out = Vec::new();
     while let Some((before, escape)) = text.split_once('\\') {
@@ -488,6 +488,7 @@ pub fn unescaped(mut text: &str) -> Vec<u8> {
 
 /// Appends the value of the escape sequence that follows a backslash, and returns the sequence's length.
 fn append_escape_sequence(text: &str, out: &mut Vec<u8>) -> Option<usize> {
+    // Returns the number that starts at `from`, and the position of its end.
     let digits = |from: usize, max_digits: usize, radix: u32| {
         let count = text[from..].chars().take(max_digits).take_while(|digit| digit.is_digit(radix)).count();
         (u32::from_str_radix(&text[from..from + count], radix).unwrap_or(0), from + count)
@@ -495,6 +496,7 @@ fn append_escape_sequence(text: &str, out: &mut Vec<u8>) -> Option<usize> {
     let first = text.chars().next()?;
     let (character, length) = match first {
         'x' | 'X' | '0'..='7' => {
+            // Up to three octal digits, or `x` and up to two hexadecimal digits.
             let (byte, length) = if first.is_ascii_digit() { digits(0, 3, 8) } else { digits(1, 2, 16) };
             out.push(byte as u8);
             return Some(length);

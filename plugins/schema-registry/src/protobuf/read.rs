@@ -23,7 +23,7 @@ const MAX_SCALE: u32 = 10_000;
 const DAY_MS: i32 = 24 * 60 * 60 * 1000;
 /// The prefix of the symbol that stands for an unknown enum number. As in Java, the enum name and the number follow the
 /// prefix.
-pub const UNKNOWN_SYMBOL: &str = "UNKNOWN_ENUM_VALUE_";
+pub const UNKNOWN_SYMBOL_PREFIX: &str = "UNKNOWN_ENUM_VALUE_";
 
 /// Decodes a value of one Protobuf type.
 #[derive(Debug)]
@@ -201,7 +201,7 @@ impl Symbols {
             None if self.is_closed => None,
             _ if self.as_numbers => Some(Value::Int32(number)),
             Some(symbol) => Some(Value::String(symbol.clone())),
-            None => Some(Value::text(format!("{UNKNOWN_SYMBOL}{}_{number}", self.name))),
+            None => Some(Value::text(format!("{UNKNOWN_SYMBOL_PREFIX}{}_{number}", self.name))),
         }
     }
 }
@@ -211,8 +211,8 @@ impl MessageDecoder {
     fn read(&self, schema: &SchemaRef, mut bytes: Bytes, state: &mut DecodeState) -> Result<Vec<Value>> {
         state.count_fields(self.absent.len())?;
         let mut values = self.absent.clone();
-        // A message field may occur several times, and the occurrences are merged by concatenation. The occurrences are
-        // collected by struct field index, which all members of a oneof share, so that the last member of a oneof wins.
+        // A message field may occur several times, and the occurrences are merged by concatenation. They are collected
+        // by the index of the struct field. All members of a oneof share that index, so the last member wins.
         let mut occurrences: BTreeMap<usize, (&FieldDecoder, Vec<Bytes>)> = BTreeMap::new();
         while let Some((number, wire)) = wire::next_field(&mut bytes)? {
             let Ok(position) = self.fields.binary_search_by_key(&number, |field| field.number) else {
@@ -222,11 +222,12 @@ impl MessageDecoder {
             let field = &self.fields[position];
             match wire {
                 WireValue::Bytes(part) if field.is_message() => {
-                    let pending = occurrences.entry(field.index).or_insert((field, Vec::new()));
-                    if pending.0.number != number {
-                        *pending = (field, Vec::new());
+                    let (last_field, parts) = occurrences.entry(field.index).or_insert((field, Vec::new()));
+                    if last_field.number != number {
+                        *last_field = field;
+                        *parts = Vec::new();
                     }
-                    pending.1.push(part);
+                    parts.push(part);
                 }
                 wire => {
                     if field.member.is_some() {
@@ -273,9 +274,9 @@ impl FieldDecoder {
         values: &mut [Value],
         state: &mut DecodeState,
     ) -> Result<()> {
-        let named = &struct_schema.fields()[self.index];
-        self.decode_into(&named.schema, wire, &mut values[self.index], state)
-            .map_err(|error| ConnectError::data(format!("field '{}': {error}", named.name)))
+        let struct_field = &struct_schema.fields()[self.index];
+        self.decode_into(&struct_field.schema, wire, &mut values[self.index], state)
+            .map_err(|error| ConnectError::data(format!("field '{}': {error}", struct_field.name)))
     }
 
     fn decode_into(
@@ -315,12 +316,12 @@ impl FieldDecoder {
                     (_, wire) => items.extend(decoder.value(schema, wire, state)?),
                 }
             }
-            Cardinality::Map(entry, message) => {
+            Cardinality::Map(entry_schema, message) => {
                 let (Value::Map(entries), WireValue::Bytes(bytes)) = (value, wire) else {
                     state.losses.add(Loss::UnknownField);
                     return Ok(());
                 };
-                let mut entry = message.read(entry, bytes, state)?;
+                let mut entry = message.read(entry_schema, bytes, state)?;
                 let (value, key) = (entry.pop().unwrap_or_default(), entry.pop().unwrap_or_default());
                 Arc::make_mut(entries).push((key, value));
             }
@@ -368,7 +369,7 @@ pub fn decode_scalar(scalar: Scalar, wire: WireValue) -> Result<Option<Value>> {
     }))
 }
 
-/// Decodes the first `N` integer fields of a well-known message.
+/// Decodes the integer fields with the numbers 1 to `N` of a well-known message.
 fn numbers<const N: usize>(mut bytes: Bytes) -> Result<[i64; N]> {
     let mut numbers = [0; N];
     while let Some((field, wire)) = wire::next_field(&mut bytes)? {
@@ -400,9 +401,9 @@ fn date(bytes: Bytes) -> Result<i32> {
 
 /// Decodes a time as milliseconds since midnight.
 fn time(bytes: Bytes, state: &mut DecodeState) -> Result<i32> {
-    let parts = numbers::<4>(bytes)?;
-    state.record_precision_loss(parts[3]);
-    let [hours, minutes, seconds, nanos] = parts.map(i128::from);
+    let [hours, minutes, seconds, nanos] = numbers::<4>(bytes)?;
+    state.record_precision_loss(nanos);
+    let [hours, minutes, seconds, nanos] = [hours, minutes, seconds, nanos].map(i128::from);
     let millis = ((hours * 60 + minutes) * 60 + seconds) * 1000 + nanos.div_euclid(1_000_000);
     i32::try_from(millis)
         .ok()
@@ -410,6 +411,7 @@ fn time(bytes: Bytes, state: &mut DecodeState) -> Result<i32> {
         .ok_or_else(|| ConnectError::data("a Time value is outside the range of one day"))
 }
 
+/// Decodes a `confluent.type.Decimal`, which has the unscaled value in field 1 and the scale in field 3.
 fn decimal(mut bytes: Bytes) -> Result<Decimal> {
     let (mut digits, mut scale) = (Bytes::new(), 0_i32);
     while let Some(field) = wire::next_field(&mut bytes)? {

@@ -215,8 +215,8 @@ fn wrapped_value_in_oneof_stays_wrapped() {
     let options = Options { wrapper_for_nullables: true, ..Options::default() };
     let (schema, value) = read(text, &options, &[0x0a, 3, 0x0a, 1, b'x']).unwrap();
     assert_eq!(value.to_string(), "Struct{one_0=Struct{a=x}}");
-    let own = from_connect::schema_text(&schema, &options).unwrap();
-    assert!(own.contains("google.protobuf.StringValue a = 1;") && own.contains("  string b = 2;"), "{own}");
+    let generated = from_connect::schema_text(&schema, &options).unwrap();
+    assert!(generated.contains("google.protobuf.StringValue a = 1;") && generated.contains("  string b = 2;"), "{generated}");
 }
 
 #[test]
@@ -240,9 +240,9 @@ fn written_names_and_defaults_follow_settings() {
     let options = Options { generalized_sum_types: true, ..Options::default() };
     let (schema, value) = read(text, &options, &[0x10, 1]).unwrap();
     assert_eq!(schema.fields()[0].schema.parameters()[names::GENERAL_UNION], "one");
-    let own = from_connect::schema_text(&schema, &options).unwrap();
-    assert!(own.contains("  oneof one {") && own.contains("  enum Kind {"), "{own}");
-    assert_eq!(write(&own, &schema, &value, true).unwrap(), [0x10, 1]);
+    let generated = from_connect::schema_text(&schema, &options).unwrap();
+    assert!(generated.contains("  oneof one {") && generated.contains("  enum Kind {"), "{generated}");
+    assert_eq!(write(&generated, &schema, &value, true).unwrap(), [0x10, 1]);
 }
 
 #[test]
@@ -366,12 +366,12 @@ message Order {
 /// A registry treats a message with a different scope or name as a different message.
 #[test]
 fn message_nesting_matches_java() {
-    let position = SchemaBuilder::new_struct().name("com.y.place").field("city", schema::STRING.clone()).build();
-    let person = SchemaBuilder::new_struct().name("com.y.Person").field("home", position.clone()).build();
+    let place = SchemaBuilder::new_struct().name("com.y.place").field("city", schema::STRING.clone()).build();
+    let person = SchemaBuilder::new_struct().name("com.y.Person").field("home", place.clone()).build();
     let tags = SchemaBuilder::array(schema::OPTIONAL_STRING.clone()).build();
     let order = SchemaBuilder::new_struct()
         .name("Order")
-        .field("place", position)
+        .field("place", place)
         .field("by", person)
         .field("tags", tags)
         .build();
@@ -469,23 +469,23 @@ fn deepest_schemas_and_records_fit_in_task_runner_stack() {
             bytes = outer;
         }
         let (schema, value) = read(&text, &Options::default(), &bytes).unwrap();
-        let own = from_connect::schema_text(&schema, &Options::default()).unwrap();
-        assert_eq!(write(&own, &schema, &value, true).unwrap(), bytes);
+        let generated = from_connect::schema_text(&schema, &Options::default()).unwrap();
+        assert_eq!(write(&generated, &schema, &value, true).unwrap(), bytes);
     };
     std::thread::Builder::new().stack_size(STACK_BYTES).spawn(check).unwrap().join().unwrap();
 }
 
 #[test]
 fn names_resolve_from_innermost_scope() {
-    let own = r#"syntax = "proto3"; package a.b; import "other.proto";
+    let root = r#"syntax = "proto3"; package a.b; import "other.proto";
         message M { Inner x = 1; c.Other y = 2; .a.c.Other z = 3; message Inner { Inner2 i = 1; } message Inner2 {} }
         message Inner { int32 wrong = 1; }"#;
     let other = r#"syntax = "proto3"; package a.c; message Other { int32 right = 1; }"#;
-    let types = Types::new(own, &[("other.proto", other), ("other.proto", "this duplicate is never parsed")]).unwrap();
+    let types = Types::new(root, &[("other.proto", other), ("other.proto", "this duplicate is never parsed")]).unwrap();
     let decoder =
         to_connect::record_decoder(&types, types.message_at(&[0]).unwrap(), None, &Options::default()).unwrap();
-    let fields = |name: &str| decoder.schema.field(name).unwrap().1.schema.fields()[0].name.to_string();
-    assert_eq!([fields("x"), fields("y"), fields("z")], ["i", "right", "right"]);
+    let first_field = |name: &str| decoder.schema.field(name).unwrap().1.schema.fields()[0].name.to_string();
+    assert_eq!([first_field("x"), first_field("y"), first_field("z")], ["i", "right", "right"]);
     assert_eq!(types.messages[types.message_at(&[0, 1]).unwrap()].name, "a.b.M.Inner2");
     assert_eq!(types.message_named("Inner2"), types.message_at(&[0, 1]).ok());
     assert_fails(types.message_at(&[7]), "[7]");
@@ -527,19 +527,19 @@ fn dates_and_times_use_well_known_messages() {
     };
     // One millisecond before 1970 is second -1 plus 999 ms. The date is 29 February 2000, and the time is 01:02:03.004.
     let bytes = write(&text, &schema, &value(-1, 11_016, 3_723_004), true).unwrap();
-    let seconds = [
+    let timestamp = [
         0x0a_u8, 17, 0x08, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01, 0x10, 0xc0, 0x8f, 0xae, 0xdc,
         0x03,
     ];
     let day = [0x12, 7, 0x08, 0xd0, 0x0f, 0x10, 2, 0x18, 29];
     let time = [0x1a, 11, 0x08, 1, 0x10, 2, 0x18, 3, 0x20, 0x80, 0x92, 0xf4, 0x01];
-    assert_eq!(bytes, [&seconds[..], &day, &time].concat());
+    assert_eq!(bytes, [&timestamp[..], &day, &time].concat());
     // As in Java, the end of the day wraps around to midnight.
-    let late = write(&text, &schema, &value(0, 0, 86_400_000), true).unwrap();
-    assert_eq!(late, write(&text, &schema, &value(0, 0, 0), true).unwrap());
-    for (at, on, time) in [(-1, 11_016, 3_723_004), (0, 0, 0), (i64::MAX, -719_164, 86_399_999), (i64::MIN, -1, 1)] {
-        let written = write(&text, &schema, &value(at, on, time), true).unwrap();
-        assert_eq!(read(&text, &Options::default(), &written).unwrap().1.to_string(), value(at, on, time).to_string());
+    let end_of_day = write(&text, &schema, &value(0, 0, 86_400_000), true).unwrap();
+    assert_eq!(end_of_day, write(&text, &schema, &value(0, 0, 0), true).unwrap());
+    for (at, day, time) in [(-1, 11_016, 3_723_004), (0, 0, 0), (i64::MAX, -719_164, 86_399_999), (i64::MIN, -1, 1)] {
+        let written = write(&text, &schema, &value(at, day, time), true).unwrap();
+        assert_eq!(read(&text, &Options::default(), &written).unwrap().1.to_string(), value(at, day, time).to_string());
     }
     assert_fails(read(&text, &Options::default(), &[0x12, 0]), "a date is incomplete or invalid");
     // 30 February.
@@ -562,8 +562,13 @@ fn random_schema(rng: &mut fastrand::Rng, depth: usize, is_element: bool) -> Sch
         SchemaType::String,
         SchemaType::Bytes,
     ];
-    let kinds = [13, if is_element { 14 } else { 17 }];
-    let builder = match rng.usize(..kinds[usize::from(depth > 0)]) {
+    // The first 13 cases have no nested schemas. Structs come next, and then arrays and maps.
+    let case_count = match depth {
+        0 => 13,
+        _ if is_element => 14,
+        _ => 17,
+    };
+    let builder = match rng.usize(..case_count) {
         0 => logical::decimal(rng.i32(0..5)),
         1 => logical::date(),
         2 => logical::time(),

@@ -41,7 +41,7 @@ pub fn record_decoder(
     options: &Options,
 ) -> Result<RecordDecoder> {
     let groups = &cycles::groups(&types.messages);
-    let map = |expands_groups: bool| {
+    let map_expanding_groups = |expands_groups: bool| {
         let enclosing = Vec::new();
         let mut mapper = SchemaMapper {
             types,
@@ -55,7 +55,7 @@ pub fn record_decoder(
         };
         mapper.message(message, None, options.unwrap_top_level_wrappers)
     };
-    let (builder, decoder) = map(true).or_else(|_| map(false))?;
+    let (builder, decoder) = map_expanding_groups(true).or_else(|_| map_expanding_groups(false))?;
     let builder = match (&decoder, version) {
         (Decoder::Struct(_) | Decoder::Wrapped(_), Some(version)) => builder.version(version),
         _ => builder,
@@ -78,8 +78,8 @@ struct SchemaMapper<'a> {
 }
 
 impl SchemaMapper<'_> {
-    /// Maps a message, which may correspond to a Connect logical or primitive type. `field` is the field that has this
-    /// message type.
+    /// Maps the message at `position` in [`Types::messages`]. Some messages correspond to a Connect logical or
+    /// primitive type. `field` is the field that has this message type.
     fn message(
         &mut self,
         position: usize,
@@ -179,14 +179,14 @@ impl SchemaMapper<'_> {
         Ok((builder, message_decoder))
     }
 
-    /// Maps a oneof to a struct with one field per member. Each value sets only one of the fields. `position` is the
-    /// index of that struct in its parent.
+    /// Maps a oneof to a struct with one field per member. Each value sets only one of the fields. The decoders of the
+    /// members are added to `fields`.
     fn union(
         &mut self,
         message: &types::Message,
         name: &str,
         members: &[&types::Field],
-        position: usize,
+        index_in_parent: usize,
         fields: &mut Vec<read::FieldDecoder>,
     ) -> Result<SchemaRef> {
         let builder = SchemaBuilder::new_struct().optional();
@@ -200,7 +200,7 @@ impl SchemaMapper<'_> {
             builder = builder.field(field.name.clone(), schema);
             fields.push(read::FieldDecoder {
                 number: field.number,
-                index: position,
+                index: index_in_parent,
                 member: Some(member),
                 cardinality,
             });
@@ -310,8 +310,8 @@ impl SchemaMapper<'_> {
             )));
         }
         let as_numbers = self.options.integers_for_enums;
-        let declared = enumeration.symbols.iter().find(|(symbol, _)| default == Some(str::as_bytes(symbol)));
-        let default_number = declared.or(enumeration.symbols.first()).map_or(0, |(_, number)| *number);
+        let declared_default = enumeration.symbols.iter().find(|(symbol, _)| default == Some(str::as_bytes(symbol)));
+        let default_number = declared_default.or(enumeration.symbols.first()).map_or(0, |(_, number)| *number);
         let parameter = if self.options.generalized_sum_types { names::GENERAL_ENUM } else { names::ENUM };
         let name = names::split(&enumeration.name).1.to_owned();
         let mut builder = SchemaBuilder::new(if as_numbers { SchemaType::Int32 } else { SchemaType::String })
@@ -319,8 +319,8 @@ impl SchemaMapper<'_> {
             .parameter(parameter, name.clone());
         let mut by_number: HashMap<i32, ByteString> = HashMap::new();
         for (symbol, number) in &enumeration.symbols {
-            if let Entry::Vacant(position) = by_number.entry(*number) {
-                position.insert(symbol.clone());
+            if let Entry::Vacant(entry) = by_number.entry(*number) {
+                entry.insert(symbol.clone());
                 builder = builder.parameter(format!("{parameter}.{symbol}"), number.to_string());
             }
         }

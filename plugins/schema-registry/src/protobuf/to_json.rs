@@ -59,7 +59,7 @@ impl JsonDecoder<'_> {
             (names::STRUCT | names::LIST_VALUE, Some(only)) => {
                 self.field(only, field_values.remove(&0).unwrap_or_default(), depth)
             }
-            (names::JSON_VALUE, _) => self.dynamic_value(message, field_values, depth),
+            (names::JSON_VALUE, _) => self.json_value(message, field_values, depth),
             _ => self.object(message, field_values, depth),
         }
     }
@@ -68,14 +68,14 @@ impl JsonDecoder<'_> {
     fn occurrences(&mut self, message: &Message, mut bytes: Bytes) -> Result<Occurrences> {
         self.state.count_fields(message.fields.len())?;
         let mut field_values = Occurrences::new();
-        let mut members: HashMap<usize, usize> = HashMap::new();
+        let mut member_by_oneof: HashMap<usize, usize> = HashMap::new();
         while let Some((number, wire)) = wire::next_field(&mut bytes)? {
-            let known = message.field_by_number(number).map(|index| (index, &message.fields[index]));
+            let known = message.field_position(number).map(|index| (index, &message.fields[index]));
             let Some((index, field)) = known.filter(|(_, field)| matches_wire_type(field, &wire)) else {
                 self.state.losses.add(Loss::UnknownField);
                 continue;
             };
-            let previous_member = field.oneof.and_then(|oneof| members.insert(oneof, index));
+            let previous_member = field.oneof.and_then(|oneof| member_by_oneof.insert(oneof, index));
             if let Some(previous_member) = previous_member.filter(|member| *member != index) {
                 field_values.remove(&previous_member);
             }
@@ -98,7 +98,7 @@ impl JsonDecoder<'_> {
     }
 
     /// Writes a `google.protobuf.Value`.
-    fn dynamic_value(&mut self, message: &Message, mut field_values: Occurrences, depth: usize) -> Result<()> {
+    fn json_value(&mut self, message: &Message, mut field_values: Occurrences, depth: usize) -> Result<()> {
         match field_values.pop_last().map(|(index, values)| (&message.fields[index], values)) {
             None | Some((Field { kind: Kind::Enum(_), .. }, _)) => self.out.extend_from_slice(b"null"),
             Some((field, values)) => match values.last().and_then(whole_number) {

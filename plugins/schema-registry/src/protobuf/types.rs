@@ -35,8 +35,8 @@ pub struct Types {
 pub struct Message {
     /// The full name, including the package and the enclosing messages.
     pub name: String,
-    /// The message indexes that locate this message in the schema. Empty for imported messages and generated map
-    /// entries.
+    /// The message indexes that locate this message in the schema. For example, `[1, 0]` is the first message nested in
+    /// the second top-level one. Empty for imported messages and generated map entries.
     pub indexes: Vec<usize>,
     /// `false` for proto2.
     pub is_proto3: bool,
@@ -46,6 +46,7 @@ pub struct Message {
     pub fields: Vec<Field>,
     /// Whether this message was generated for the entries of a `map` field.
     is_generated_entry: bool,
+    /// Lookup tables, built on first use.
     index: OnceLock<FieldIndex>,
 }
 
@@ -193,7 +194,7 @@ impl Enum {
 
 impl Message {
     /// Returns the position of the field with this number.
-    pub fn field_by_number(&self, number: u32) -> Option<usize> {
+    pub fn field_position(&self, number: u32) -> Option<usize> {
         self.index().by_number.get(&number).copied()
     }
 
@@ -243,25 +244,28 @@ impl Types {
     /// Parses and links a schema. `referenced` lists the import name and text of each schema that it references.
     pub fn new(text: &str, referenced: &[(&str, &str)]) -> Result<Arc<Types>> {
         let mut linker = Linker::default();
-        let mut imports = linker.declare(parse::parse(text)?, true)?;
+        let is_root = true;
+        let mut imports = linker.declare(parse::parse(text)?, is_root)?;
+        let is_root = false;
         let mut seen = HashSet::new();
         for (name, text) in referenced {
             if seen.insert((*name).to_owned()) {
-                imports.extend(linker.declare(parse::parse(text)?, false)?);
+                imports.extend(linker.declare(parse::parse(text)?, is_root)?);
             }
         }
         while let Some(name) = imports.pop() {
             if let Some(text) = well_known::text(&name)
                 && seen.insert(name)
             {
-                imports.extend(linker.declare(parse::parse(&text)?, false)?);
+                imports.extend(linker.declare(parse::parse(&text)?, is_root)?);
             }
         }
         linker.resolve()?;
         Ok(Arc::new(linker.types))
     }
 
-    /// Returns the message with these message indexes. An empty list means the first message.
+    /// Returns the position in [`Types::messages`] of the message with these [`Message::indexes`]. An empty list means
+    /// the first message.
     pub fn message_at(&self, indexes: &[usize]) -> Result<usize> {
         let indexes: &[usize] = if indexes.is_empty() { &[0] } else { indexes };
         self.messages.iter().position(|message| message.indexes == indexes).ok_or_else(|| {
@@ -272,7 +276,7 @@ impl Types {
         })
     }
 
-    /// Returns the non-imported message with this full or simple name.
+    /// Returns the position of the non-imported message with this full or simple name.
     pub fn message_named(&self, name: &str) -> Option<usize> {
         let find_by = |part: fn(&str) -> &str| {
             let is_match = |message: &Message| !message.indexes.is_empty() && part(&message.name) == part(name);
@@ -289,7 +293,7 @@ struct Linker {
     names: HashMap<String, Kind>,
     name_bytes: usize,
     lookup_bytes: usize,
-    /// The messages whose fields are not resolved yet, with their indexes.
+    /// The messages whose fields are not resolved yet, with their positions in [`Types::messages`].
     unresolved: Vec<(usize, parse::Message)>,
 }
 

@@ -12,6 +12,14 @@ use super::types::MAX_DEPTH;
 /// The maximum length of a varint.
 const MAX_VARINT_BYTES: usize = 10;
 
+// The wire types, which are the low three bits of a tag.
+const VARINT: u64 = 0;
+const FIXED64: u64 = 1;
+const LENGTH_DELIMITED: u64 = 2;
+const START_GROUP: u64 = 3;
+const END_GROUP: u64 = 4;
+const FIXED32: u64 = 5;
+
 /// The value of a field, by wire type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WireValue {
@@ -30,15 +38,15 @@ pub fn next_field(bytes: &mut Bytes) -> Result<Option<(u32, WireValue)>> {
         let number = u32::try_from(tag >> 3).ok().filter(|number| (1..=MAX_FIELD_NUMBER).contains(number));
         let number = number.ok_or_else(|| ConnectError::data("invalid field number"))?;
         let wire_type = match tag & 7 {
-            0 => WireValue::Varint(0),
-            1 => WireValue::Fixed64(0),
-            2 => WireValue::Bytes(Bytes::new()),
-            5 => WireValue::Fixed32(0),
-            3 => {
+            VARINT => WireValue::Varint(0),
+            FIXED64 => WireValue::Fixed64(0),
+            LENGTH_DELIMITED => WireValue::Bytes(Bytes::new()),
+            FIXED32 => WireValue::Fixed32(0),
+            START_GROUP => {
                 group_depth += 1;
                 continue;
             }
-            4 if group_depth > 0 => {
+            END_GROUP if group_depth > 0 => {
                 group_depth -= 1;
                 continue;
             }
@@ -71,7 +79,8 @@ impl WireValue {
         })
     }
 
-    /// Returns whether this is the zero value, which equals an absent field if presence is not tracked.
+    /// Returns whether this is the zero value, which is equivalent to an absent field if the field does not track
+    /// presence.
     pub fn is_zero(&self) -> bool {
         match self {
             WireValue::Varint(number) | WireValue::Fixed64(number) => *number == 0,
@@ -96,10 +105,10 @@ impl WireValue {
     /// Appends the value with its tag.
     pub fn put_field(&self, out: &mut Vec<u8>, number: u32) {
         let wire_type = match self {
-            WireValue::Varint(_) => 0,
-            WireValue::Fixed64(_) => 1,
-            WireValue::Bytes(_) => 2,
-            WireValue::Fixed32(_) => 5,
+            WireValue::Varint(_) => VARINT,
+            WireValue::Fixed64(_) => FIXED64,
+            WireValue::Bytes(_) => LENGTH_DELIMITED,
+            WireValue::Fixed32(_) => FIXED32,
         };
         put_varint(out, (u64::from(number) << 3) | wire_type);
         self.put(out);
@@ -108,12 +117,12 @@ impl WireValue {
 
 /// Reads the message indexes, which locate the record's message in its file. An empty list means the first message.
 pub fn read_message_indexes(bytes: &mut Bytes) -> Result<Vec<usize>> {
-    let mut index = || usize::try_from(zigzag_decode(varint(bytes)?)).map_err(|_| invalid_indexes());
-    let count = index()?;
+    let mut next_number = || usize::try_from(zigzag_decode(varint(bytes)?)).map_err(|_| invalid_indexes());
+    let count = next_number()?;
     if count > MAX_DEPTH {
         return Err(invalid_indexes());
     }
-    (0..count).map(|_| index()).collect()
+    (0..count).map(|_| next_number()).collect()
 }
 
 /// Appends the message indexes.

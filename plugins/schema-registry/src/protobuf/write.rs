@@ -8,7 +8,7 @@ use connect_api::schema::logical;
 use connect_api::{ByteString, ConnectError, Decimal, Result, SchemaRef, Value};
 
 use super::from_json;
-use super::read::UNKNOWN_SYMBOL;
+use super::read::UNKNOWN_SYMBOL_PREFIX;
 use super::types::{Scalar, Types};
 use super::wire::{WireValue, zigzag_encode};
 
@@ -90,24 +90,24 @@ impl Encoder {
             (Encoder::Enum(types, index), Value::String(text)) => {
                 // The decoder turns an undeclared enum number into a generated symbol that ends with the number.
                 // Recover the number from such a symbol.
-                let unknown = || -> Option<i32> { text.strip_prefix(UNKNOWN_SYMBOL)?.rsplit_once('_')?.1.parse().ok() };
-                let number = types.enums[*index].number(text).or_else(unknown);
+                let number_from_suffix = || -> Option<i32> { text.strip_prefix(UNKNOWN_SYMBOL_PREFIX)?.rsplit_once('_')?.1.parse().ok() };
+                let number = types.enums[*index].number(text).or_else(number_from_suffix);
                 let number = number.ok_or_else(|| ConnectError::data("the string is not a symbol of its enum"))?;
                 WireValue::Varint(i64::from(number) as u64)
             }
             (Encoder::Timestamp, value) => {
                 let millis = temporal_value(&logical::TIMESTAMP_SCHEMA, value)?;
-                message([millis.div_euclid(1000), millis.rem_euclid(1000) * 1_000_000])
+                integer_message([millis.div_euclid(1000), millis.rem_euclid(1000) * 1_000_000])
             }
             (Encoder::Date, value) => {
                 let (year, month, day) = civil_date(temporal_value(&logical::DATE_SCHEMA, value)?);
-                message([year, month, day])
+                integer_message([year, month, day])
             }
             (Encoder::Time, value) => {
                 let millis = temporal_value(&logical::TIME_SCHEMA, value)?;
                 let seconds = millis / 1000;
                 // As in Java, the end of the day wraps around to midnight.
-                message([seconds / 3600 % 24, seconds / 60 % 60, seconds % 60, millis % 1000 * 1_000_000])
+                integer_message([seconds / 3600 % 24, seconds / 60 % 60, seconds % 60, millis % 1000 * 1_000_000])
             }
             (Encoder::Decimal, Value::Decimal(number)) => decimal(number),
             (Encoder::Wrapped(encoder), value) => {
@@ -205,7 +205,7 @@ fn put_unless_zero(wire: &WireValue, out: &mut Vec<u8>, number: u32) {
 }
 
 /// Encodes a well-known message that has only integer fields.
-fn message<const N: usize>(numbers: [i64; N]) -> WireValue {
+fn integer_message<const N: usize>(numbers: [i64; N]) -> WireValue {
     let mut out = Vec::new();
     for (field, number) in (1..).zip(numbers) {
         put_unless_zero(&WireValue::Varint(number as u64), &mut out, field);
@@ -213,11 +213,12 @@ fn message<const N: usize>(numbers: [i64; N]) -> WireValue {
     WireValue::Bytes(out.into())
 }
 
+/// Encodes a `confluent.type.Decimal`, whose fields are the unscaled value, the precision and the scale.
 fn decimal(number: &Decimal) -> WireValue {
     let mut out = Vec::new();
-    let digits = number.unscaled.magnitude().to_string().len();
+    let precision = number.unscaled.magnitude().to_string().len();
     WireValue::Bytes(number.to_bytes()).put_field(&mut out, 1);
-    WireValue::Varint(digits as u64).put_field(&mut out, 2);
+    WireValue::Varint(precision as u64).put_field(&mut out, 2);
     put_unless_zero(&WireValue::Varint(i64::from(number.scale) as u64), &mut out, 3);
     WireValue::Bytes(out.into())
 }

@@ -92,18 +92,20 @@ impl Client {
     /// Fetches the latest version of a subject.
     pub fn latest(&mut self, subject: &str) -> Result<StoredSchema> {
         self.saw_volatile_response = true;
-        self.fetch_version(subject, "latest", false)
+        let includes_deleted = false;
+        self.fetch_version(subject, "latest", includes_deleted)
     }
 
     /// Fetches a version of a subject, even a deleted one, because older records may need it.
     pub fn version(&mut self, subject: &str, version: i32) -> Result<StoredSchema> {
-        self.fetch_version(subject, &version.to_string(), true)
+        let includes_deleted = true;
+        self.fetch_version(subject, &version.to_string(), includes_deleted)
     }
 
-    fn fetch_version(&mut self, subject: &str, version: &str, deleted: bool) -> Result<StoredSchema> {
+    fn fetch_version(&mut self, subject: &str, version: &str, includes_deleted: bool) -> Result<StoredSchema> {
         let description = format!("for version {version} of subject {subject}");
         let path =
-            format!("/subjects/{}/versions/{version}{}", escape_segment(subject), query(&[("deleted", deleted)]));
+            format!("/subjects/{}/versions/{version}{}", escape_segment(subject), query(&[("deleted", includes_deleted)]));
         let response = self.request(&path, None, &description, RequestTarget::Dependency)?;
         let mut found = parse_schema(&response, None).ok_or_else(|| unexpected_response(&description))?;
         if found.context.is_empty() {
@@ -180,7 +182,7 @@ fn number(response: &Object, name: &str) -> Option<i64> {
     }
 }
 
-/// Parses the schema in a response, which may omit the id.
+/// Parses the schema in a response. The response may omit the id if `known_id` is given.
 fn parse_schema(response: &Object, known_id: Option<SchemaId>) -> Option<StoredSchema> {
     let kind = match response.get("schemaType").and_then(Json::as_str) {
         None => SchemaKind::Avro,

@@ -101,10 +101,10 @@ impl FakeRegistry {
         self.state().schemas.get(id.checked_sub(1)?)?.get("schema")?.as_str().map(str::to_owned)
     }
 
-    /// Adds a version to a subject, as an external client would, and returns its id. `more` holds extra attributes,
+    /// Adds a version to a subject, as an external client would, and returns its id. `extra` holds further attributes,
     /// such as `schemaType` and `references`.
-    pub fn add(&self, subject: &str, schema: &str, more: Object) -> usize {
-        let mut entry = more;
+    pub fn add(&self, subject: &str, schema: &str, extra: Object) -> usize {
+        let mut entry = extra;
         entry.insert("schema", schema);
         self.state().context(subject).register(subject, entry)
     }
@@ -122,7 +122,7 @@ impl FakeRegistry {
         let (mut length, mut authorizations) = (0, Vec::new());
         loop {
             let mut header = String::new();
-            if stream.read_line(&mut header)? <= 2 {
+            if stream.read_line(&mut header)? <= "\r\n".len() {
                 break;
             }
             let (name, value) = header.split_once(':').unwrap_or_default();

@@ -44,7 +44,7 @@ pub struct RetryPolicy {
 impl RetryPolicy {
     /// Returns the backoff after `retry_count` retries. `jitter` is between 0 and 1, and spreads out the requests of
     /// many tasks.
-    fn wait(&self, retry_count: u32, jitter: f64) -> Duration {
+    fn backoff(&self, retry_count: u32, jitter: f64) -> Duration {
         connect_backoff::exponential(self.wait, retry_count.min(30), self.max_wait).mul_f64(jitter.clamp(0.0, 1.0))
     }
 }
@@ -80,6 +80,7 @@ pub struct RegistryResponse {
 enum RequestError {
     /// The same request may succeed later or on another endpoint.
     Transient(String),
+    /// This client does not retry the request. The error's kind may still let the task retry it.
     Permanent(ConnectError),
 }
 
@@ -155,7 +156,7 @@ impl HttpClient {
                     "the schema registry is unavailable (attempts: {attempts}): {reason}"
                 )));
             }
-            let wait = self.retries.wait(retry_count, fastrand::f64());
+            let wait = self.retries.backoff(retry_count, fastrand::f64());
             tracing::warn!(wait_ms = wait.as_millis(), "the schema registry is unavailable; retrying: {reason}");
             thread::sleep(wait.max(Duration::from_millis(10)));
             retry_count += 1;
@@ -252,7 +253,7 @@ mod tests {
         for (retry_count, jitter, expected) in
             [(0, 1.0, 1000), (1, 1.0, 2000), (2, 0.5, 2000), (3, 1.0, 5000), (u32::MAX, 1.0, 5000), (0, 0.0, 0)]
         {
-            assert_eq!(retries.wait(retry_count, jitter), millis(expected), "{retry_count}");
+            assert_eq!(retries.backoff(retry_count, jitter), millis(expected), "{retry_count}");
         }
     }
 

@@ -1,7 +1,8 @@
 //! Decides whether an error response from the registry is caused by the record being converted.
 //!
-//! `errors.tolerance=all` skips a record after a `Data` error, so that kind is reserved for registry error codes about
-//! the record's schema. Every other error is `Retriable`, because an operator can fix its cause while the task waits.
+//! `errors.tolerance=all` skips a record after a `Data` error, so that kind is used only if the registry's error code
+//! is about the record's schema. Every other error is `Retriable`, because an operator can fix its cause while the task
+//! waits.
 
 use connect_api::ErrorKind;
 

@@ -42,8 +42,9 @@ const LATEST_STRICT: &str = "latest.compatibility.strict";
 const LATEST_CACHE_TTL: &str = "latest.cache.ttl.sec";
 const NORMALIZE: &str = "normalize.schemas";
 const MAX_SCHEMAS: &str = "max.schemas.per.subject";
-const STRATEGY_SETTINGS: [&str; 2] = ["value.subject.name.strategy", "key.subject.name.strategy"];
-/// The prefix of TLS settings. It is optional for the other client settings.
+const VALUE_STRATEGY: &str = "value.subject.name.strategy";
+const KEY_STRATEGY: &str = "key.subject.name.strategy";
+/// The prefix of the client settings. It is required for TLS settings, and optional for the others.
 const CLIENT_PREFIX: &str = "schema.registry.";
 const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
 /// The prefix of settings that add HTTP headers.
@@ -107,12 +108,12 @@ pub fn definition() -> ConfigDef {
     let url =
         ConfigKey::new(URL, Type::List, High, "One or more URLs of the schema registry, such as http://host:8081.")
             .validator(urls_validator());
-    let strategies = STRATEGY_SETTINGS.into_iter().map(|name| {
+    let strategies = [VALUE_STRATEGY, KEY_STRATEGY].into_iter().map(|name| {
         let description = "The strategy that names the subject of a schema: TopicNameStrategy, RecordNameStrategy or \
              TopicRecordNameStrategy.";
         ConfigKey::new(name, Type::Class, Medium, description)
             .default_value(format!("{PACKAGE}TopicNameStrategy"))
-            .validator(strategy())
+            .validator(strategy_validator())
     });
     let bool_key = |name: &str, default: bool, description: &str| {
         ConfigKey::new(name, Type::Boolean, Medium, description).default_value(default)
@@ -141,14 +142,14 @@ pub fn definition() -> ConfigDef {
         ),
     ];
     let numbers = [
-        number(
+        int_key(
             MAX_SCHEMAS,
             1000,
             1,
             "The maximum number of schemas to cache for serialization, and separately for deserialization.",
         ),
-        number(USE_ID, -1, -1, "The id of the schema to write records with, or -1 for none."),
-        number(
+        int_key(USE_ID, -1, -1, "The id of the schema to write records with, or -1 for none."),
+        int_key(
             LATEST_CACHE_TTL,
             -1,
             -1,
@@ -170,13 +171,13 @@ fn urls_validator() -> Validator {
     })
 }
 
-fn number(name: &str, default: i32, min: i32, description: &str) -> ConfigKey {
+fn int_key(name: &str, default: i32, min: i32, description: &str) -> ConfigKey {
     let key = ConfigKey::new(name, Type::Int, Importance::Low, description);
     key.default_value(default).validator(Validator::at_least(min))
 }
 
 /// Validates the class name of a subject name strategy.
-fn strategy() -> Validator {
+fn strategy_validator() -> Validator {
     Validator::new("a subject name strategy class", |_, value| match value {
         Some(ParsedValue::Class(class)) => SubjectStrategy::from_class(class).map(drop),
         _ => Ok(()),
@@ -222,17 +223,17 @@ fn client_keys() -> impl Iterator<Item = ConfigKey> {
         ConfigKey::new(SASL_MECHANISM, Type::String, Medium, "The SASL mechanism that sasl.jaas.config is for.")
             .optional(),
         randomize.default_value(false),
-        number(CONNECT_TIMEOUT, 60_000, 1, "The timeout in milliseconds for connecting to the registry."),
-        number(READ_TIMEOUT, 60_000, 1, "The timeout in milliseconds for a response from the registry."),
-        number(MAX_RETRIES, 3, 0, "The maximum number of retries after a transient failure."),
-        number(
+        int_key(CONNECT_TIMEOUT, 60_000, 1, "The timeout in milliseconds for connecting to the registry."),
+        int_key(READ_TIMEOUT, 60_000, 1, "The timeout in milliseconds for a response from the registry."),
+        int_key(MAX_RETRIES, 3, 0, "The maximum number of retries after a transient failure."),
+        int_key(
             RETRY_WAIT,
             1000,
             0,
             "The maximum backoff in milliseconds before the first retry. It doubles with each retry.",
         ),
-        number(RETRY_MAX_WAIT, 20_000, 0, "The maximum backoff in milliseconds before any retry."),
-        number(PROXY_PORT, -1, -1, "The port of the proxy."),
+        int_key(RETRY_MAX_WAIT, 20_000, 0, "The maximum backoff in milliseconds before any retry."),
+        int_key(PROXY_PORT, -1, -1, "The port of the proxy."),
         ConfigKey::new(PROXY_HOST, Type::String, Low, "The host of the HTTP proxy for requests to the registry.")
             .optional(),
     ];
@@ -319,17 +320,18 @@ pub struct RegistrySettings {
 }
 
 impl RegistrySettings {
-    /// Reads the settings parsed with [`definition`]. As in Java, the order of precedence is `auto.register.schemas`,
-    /// `use.schema.id`, `use.latest.version`.
+    /// Reads the settings parsed with [`definition`]. As in Java, the order of precedence for writing is
+    /// `auto.register.schemas`, `use.schema.id`, `use.latest.version`.
     pub fn new(config: &ParsedConfig, is_key: bool) -> Result<RegistrySettings> {
         let reads_latest = config.bool(USE_LATEST);
+        // `use.schema.id` is -1 if no id is selected.
         let write_mode = match u32::try_from(config.int(USE_ID)) {
             _ if config.bool(AUTO_REGISTER) => WriteMode::Register,
             Ok(id) => WriteMode::Id { id, strict: config.bool(ID_STRICT) },
             Err(_) if reads_latest => WriteMode::Latest { strict: config.bool(LATEST_STRICT) },
             Err(_) => WriteMode::LookUp,
         };
-        let strategy = config.class(STRATEGY_SETTINGS[usize::from(is_key)]);
+        let strategy = config.class(if is_key { KEY_STRATEGY } else { VALUE_STRATEGY });
         Ok(RegistrySettings {
             write_mode,
             reads_latest,
@@ -354,6 +356,7 @@ pub(super) fn http_settings(props: &Props) -> Result<HttpSettings> {
         Some((name.to_owned(), value.trim().to_owned()))
     });
     let mut headers: Vec<(String, String)> = headers.collect();
+    // Like the token itself, these headers are not sent if a basic authentication source is set.
     if !props.contains_key(CREDENTIALS_SOURCE) {
         for (setting, header) in TOKEN_HEADERS {
             let is_overridden = headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(header));
@@ -383,22 +386,22 @@ pub(super) fn http_settings(props: &Props) -> Result<HttpSettings> {
 /// the URLs are used in that case.
 fn authorization(config: &ParsedConfig, props: &Props) -> Result<Option<String>> {
     let secret = |name: &str| config.opt_password(name).map(|secret| secret.value()).filter(|text| !text.is_empty());
-    let has_source = props.contains_key(CREDENTIALS_SOURCE);
-    if has_source && props.contains_key(TOKEN_SOURCE) {
+    let has_basic_source = props.contains_key(CREDENTIALS_SOURCE);
+    if has_basic_source && props.contains_key(TOKEN_SOURCE) {
         return Err(ConnectError::config(format!("only one of {CREDENTIALS_SOURCE} and {TOKEN_SOURCE} may be set")));
     }
     // As in Java, the token is ignored if a basic authentication source is set.
-    if let Some(token) = secret(TOKEN).filter(|_| !has_source) {
+    if let Some(token) = secret(TOKEN).filter(|_| !has_basic_source) {
         return Ok(Some(format!("Bearer {token}")));
     }
     let user_info = secret(USER_INFO);
     match config.string(CREDENTIALS_SOURCE) {
-        "SASL_INHERIT" => sasl_user_info(config).map(|user_info| Some(basic(&user_info))),
-        "URL" if has_source => Ok(None),
+        "SASL_INHERIT" => sasl_user_info(config).map(|user_info| Some(basic_authorization(&user_info))),
+        "URL" if has_basic_source => Ok(None),
         "USER_INFO" if user_info.is_none() => {
             Err(ConnectError::config(format!("{CREDENTIALS_SOURCE} is USER_INFO, but {USER_INFO} is missing")))
         }
-        _ => Ok(user_info.map(basic)),
+        _ => Ok(user_info.map(basic_authorization)),
     }
 }
 
@@ -418,7 +421,7 @@ fn sasl_user_info(config: &ParsedConfig) -> Result<String> {
     Ok(format!("{}:{}", part("sasl.username"), part("sasl.password")))
 }
 
-fn basic(user_info: &str) -> String {
+fn basic_authorization(user_info: &str) -> String {
     format!("Basic {}", STANDARD.encode(user_info))
 }
 
@@ -439,7 +442,7 @@ fn endpoint(url: &str, authorization: Option<&str>) -> std::result::Result<Endpo
     }
     Ok(Endpoint {
         url: format!("{scheme}://{host}{}", path.trim_end_matches('/')),
-        authorization: authorization.map(str::to_owned).or_else(|| user_info.map(basic)),
+        authorization: authorization.map(str::to_owned).or_else(|| user_info.map(basic_authorization)),
     })
 }
 
@@ -488,13 +491,13 @@ mod tests {
 
     #[test]
     fn write_mode_follows_setting_precedence() {
-        let off = (AUTO_REGISTER, "false");
+        let no_auto_register = (AUTO_REGISTER, "false");
         for (settings, expected) in [
             (&[][..], WriteMode::Register),
             (&[(USE_LATEST, "true"), (USE_ID, "7")], WriteMode::Register),
-            (&[off], WriteMode::LookUp),
-            (&[off, (USE_LATEST, "true"), (LATEST_STRICT, "false")], WriteMode::Latest { strict: false }),
-            (&[off, (USE_LATEST, "true"), (USE_ID, "7")], WriteMode::Id { id: 7, strict: true }),
+            (&[no_auto_register], WriteMode::LookUp),
+            (&[no_auto_register, (USE_LATEST, "true"), (LATEST_STRICT, "false")], WriteMode::Latest { strict: false }),
+            (&[no_auto_register, (USE_LATEST, "true"), (USE_ID, "7")], WriteMode::Id { id: 7, strict: true }),
         ] {
             let (config, _) = parsed(settings).unwrap();
             assert_eq!(RegistrySettings::new(&config, false).unwrap().write_mode, expected, "{settings:?}");

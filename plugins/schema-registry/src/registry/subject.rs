@@ -11,9 +11,9 @@ use super::{SchemaKind, StoredSchema};
 pub enum SubjectStrategy {
     /// The topic name followed by `-key` or `-value`.
     Topic,
-    /// The full name of the record.
+    /// The record name, which is the full name of the schema's top-level type.
     Record,
-    /// The topic name followed by the full name of the record.
+    /// The topic name followed by the record name.
     TopicRecord,
 }
 

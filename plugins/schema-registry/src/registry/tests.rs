@@ -83,17 +83,17 @@ fn settings_select_the_schema_for_writing() {
         SelectedSchema { id: 2, registered: None }
     );
 
-    let off = ("auto.register.schemas", "false");
-    let mut latest = registry(&fake, &[off, ("use.latest.version", "true")]);
-    let (other, strict) = latest.schema_for_writing("a", &new_schema(r#""int""#)).unwrap().registered.unwrap();
-    assert_eq!((other.id, other.version, other.text.as_str(), strict), (Id(2), Some(2), SCHEMA, true));
-    let mut by_id = registry(&fake, &[off, ("use.schema.id", "1"), ("id.compatibility.strict", "false")]);
+    let no_auto_register = ("auto.register.schemas", "false");
+    let mut latest = registry(&fake, &[no_auto_register, ("use.latest.version", "true")]);
+    let (selected, strict) = latest.schema_for_writing("a", &new_schema(r#""int""#)).unwrap().registered.unwrap();
+    assert_eq!((selected.id, selected.version, selected.text.as_str(), strict), (Id(2), Some(2), SCHEMA, true));
+    let mut by_id = registry(&fake, &[no_auto_register, ("use.schema.id", "1"), ("id.compatibility.strict", "false")]);
     assert_eq!(
         by_id
             .schema_for_writing("a", &new_schema(SCHEMA))
             .unwrap()
             .registered
-            .map(|(other, strict)| (other.id, strict)),
+            .map(|(selected, strict)| (selected.id, strict)),
         Some((Id(1), false))
     );
 }
@@ -134,8 +134,8 @@ fn transient_errors_are_retried_and_fail_over_to_next_url() {
 #[test]
 fn outages_are_retriable_and_name_the_registry() {
     let url = closed_port_url();
-    let credentials = url.replace("http://", "http://user:secret@");
-    let read = registry_at(&credentials, &[]).unwrap().schema_for_reading(Id(1));
+    let url_with_credentials = url.replace("http://", "http://user:secret@");
+    let read = registry_at(&url_with_credentials, &[]).unwrap().schema_for_reading(Id(1));
     let error = assert_fails(read, ErrorKind::Retriable, &[&url, "attempts: 3"]);
     assert!(!format!("{error:?}").contains("secret"), "{error:?}");
 

@@ -67,15 +67,15 @@ fn connector(trusted: Option<&[u8]>, identity: Option<Identity>) -> std::result:
 }
 
 /// Returns PEM data from an inline setting, or else from a file.
-fn pem(settings: &TlsSettings, text: &str, location: &str) -> Result<Option<Vec<u8>>> {
-    match (settings.get(text), settings.get(location)) {
+fn pem(settings: &TlsSettings, inline_setting: &str, path_setting: &str) -> Result<Option<Vec<u8>>> {
+    match (settings.get(inline_setting), settings.get(path_setting)) {
         (Some(text), _) => Ok(Some(text.clone().into_bytes())),
-        (None, Some(path)) => file(path).map(Some),
+        (None, Some(path)) => read_file(path).map(Some),
         (None, None) => Ok(None),
     }
 }
 
-fn file(path: &str) -> Result<Vec<u8>> {
+fn read_file(path: &str) -> Result<Vec<u8>> {
     std::fs::read(path).map_err(|error| {
         ConnectError::config(format!("cannot read {path}, which a schema.registry.ssl.* setting refers to: {error}"))
     })
@@ -119,11 +119,11 @@ fn other_error(error: impl std::error::Error + Send + Sync + 'static) -> ureq::E
 /// Converts a handshake failure. An untrusted certificate is a permanent error, while any other failure may be caused
 /// by a server that is shutting down.
 fn handshake_error(stream: MidHandshakeSslStream<TransportAdapter>) -> ureq::Error {
-    let certificate = stream.ssl().verify_result();
-    if certificate != X509VerifyResult::OK {
+    let verify_result = stream.ssl().verify_result();
+    if verify_result != X509VerifyResult::OK {
         return ureq::Error::Other(
             format!(
-                "its certificate is not trusted: {certificate}; set schema.registry.ssl.truststore.* to trust it, \
+                "its certificate is not trusted: {verify_result}; set schema.registry.ssl.truststore.* to trust it, \
                  or set schema.registry.ssl.endpoint.identification.algorithm to an empty value to disable host \
                  name verification"
             )

@@ -26,7 +26,7 @@ const VALUE_HEADER: &str = "__value_schema_id";
 /// The identifier of a record's schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SchemaId {
-    /// An id that is unique within one registry.
+    /// An id that is unique within one context of a registry.
     Id(u32),
     /// A globally unique id.
     Guid(u128),
@@ -64,13 +64,14 @@ pub fn start_record(id: u32) -> Vec<u8> {
     out
 }
 
-/// Splits a record into its schema id, type selector and payload. The `selector` callback consumes the format-specific
-/// bytes after the id, which may be in a header or in the record prefix.
+/// Splits a record into its schema id, type selector and payload. The type selector is the format-specific data after
+/// the id, and `read_selector` consumes it. The id and the selector are either in a header or at the start of the
+/// record.
 pub fn split<T>(
     bytes: &Bytes,
     headers: &[RawHeader],
     is_key: bool,
-    selector: impl FnOnce(&mut Bytes) -> Result<T>,
+    read_selector: impl FnOnce(&mut Bytes) -> Result<T>,
 ) -> Result<(SchemaId, T, Bytes)> {
     let header_name = if is_key { KEY_HEADER } else { VALUE_HEADER };
     let header = headers.iter().rev().find(|(name, _)| &**name == header_name);
@@ -78,7 +79,7 @@ pub fn split<T>(
     let prefix = header.unwrap_or(bytes);
     let (id, length) = id(prefix)?;
     let mut rest = prefix.slice(length..);
-    let selector = selector(&mut rest)?;
+    let selector = read_selector(&mut rest)?;
     Ok((id, selector, if header.is_some() { bytes.clone() } else { rest }))
 }
 

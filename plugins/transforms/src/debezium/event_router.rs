@@ -1,11 +1,15 @@
 //! Turns the rows of an outbox table into messages, so that a service can write its data and a message in one
 //! transaction (Debezium: `EventRouter`).
 //!
-//! Differences from Debezium: a message's schema is always named after its own route, not after the route of an earlier
-//! message with the same payload or version. The transformation also works in sinks. `table.field.event.timestamp` also
-//! accepts Kafka's Timestamp type. The `tracing.*` settings have no effect.
-//!
 //! A route is the value of a row's `route.by.field` column, from which the message's topic is derived.
+//!
+//! Differences from Debezium:
+//!
+//! * A message's schema is always named after its own route, not after the route of an earlier message with the same
+//!   payload or version.
+//! * The transformation also works in sinks.
+//! * `table.field.event.timestamp` also accepts Kafka's Timestamp type.
+//! * The `tracing.*` settings have no effect.
 
 use bytestring::ByteString;
 use connect_api::{
@@ -52,8 +56,10 @@ const UPDATE_CHOICES: &[(&str, UpdateBehavior)] =
     &[("warn", UpdateBehavior::Warn), ("error", UpdateBehavior::Error), ("fatal", UpdateBehavior::Fail)];
 /// Whether to skip additional columns that are missing from a row.
 const MISSING_CHOICES: &[(&str, bool)] = &[("error", false), ("ignore", true)];
+/// Whether an expanded JSON payload keeps its nulls.
 const NULL_CHOICES: &[(&str, bool)] = &[("ignore", false), ("optional_bytes", true)];
-const EMPTY_LIST_CHOICES: &[(&str, bool)] = &[("ignore", false), ("optional_string", true)];
+/// Whether an expanded JSON payload keeps its empty arrays.
+const EMPTY_ARRAY_CHOICES: &[(&str, bool)] = &[("ignore", false), ("optional_string", true)];
 
 /// Where an additional column is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,11 +107,11 @@ impl Placement {
 }
 
 struct EventRouterConfig {
-    id: String,
-    key: String,
-    payload: String,
-    timestamp: Option<String>,
-    version: Option<String>,
+    id_column: String,
+    key_column: String,
+    payload_column: String,
+    timestamp_column: Option<String>,
+    version_column: Option<String>,
     placements: Vec<Placement>,
     skips_missing_columns: bool,
     update_behavior: UpdateBehavior,
@@ -149,7 +155,7 @@ impl EventRouterConfig {
     /// Returns the message timestamp in milliseconds since 1970.
     fn timestamp(&self, event: &Struct, row: &Struct) -> Result<Option<i64>> {
         let event_time = typed_field(event, EVENT_TIME_FIELD, &SchemaType::Int64)?.as_i64();
-        let Some(column) = &self.timestamp else { return Ok(event_time) };
+        let Some(column) = &self.timestamp_column else { return Ok(event_time) };
         let time = match typed_field(row, column, &SchemaType::Int64)? {
             Value::Null => return Ok(event_time),
             Value::Timestamp(millis) => return Ok(Some(*millis)),
@@ -175,10 +181,10 @@ impl EventRouterConfig {
         topic: &str,
         schema_cache: &mut SchemaCache<SchemaRef>,
     ) -> Result<(SchemaRef, Value)> {
-        let (schema, payload) = field(row, &self.payload)?;
+        let (schema, payload) = field(row, &self.payload_column)?;
         let expanded = match (&self.json, payload) {
             (None, _) | (_, Value::Null) => return Ok((schema.clone(), payload.clone())),
-            (Some(json), Value::String(text)) => json.read(&self.payload, text, schema_cache),
+            (Some(json), Value::String(text)) => json.read(&self.payload_column, text, schema_cache),
             (Some(_), other) => Err(ConnectError::data(format!("the payload is {}, not a string", other.type_name()))),
         };
         match expanded {
@@ -207,7 +213,7 @@ impl EventRouterConfig {
         }
         let mut builder = SchemaBuilder::new_struct().name(envelope_name(row.schema(), route)).field("payload", schema);
         let mut values = vec![payload];
-        if let Some(column) = &self.version
+        if let Some(column) = &self.version_column
             && let Value::Int32(version) = typed_field(row, column, &SchemaType::Int32)?
         {
             builder = builder.version(*version);
@@ -224,10 +230,11 @@ impl EventRouterConfig {
 
     /// Adds the headers and sets the partition.
     fn apply_placements(&self, record: &mut Record, row: &Struct) -> Result<()> {
-        record.headers.push(Header { key: ByteString::from_static("id"), value: column(row, &self.id)? });
+        record.headers.push(Header { key: ByteString::from_static("id"), value: column(row, &self.id_column)? });
         // The partition in the outbox topic is meaningless in the new topic. Sink records keep it anyway, because they
         // must have a partition.
-        if record.kafka_offset.is_none() {
+        let is_source_record = record.kafka_offset.is_none();
+        if is_source_record {
             record.kafka_partition = None;
         }
         for placement in self.placements_in(row) {
@@ -332,7 +339,7 @@ fn definition() -> ConfigDef {
             EMPTY_ARRAY_BEHAVIOR,
             Medium,
             "How to handle empty arrays when expanding a JSON payload.",
-            EMPTY_LIST_CHOICES,
+            EMPTY_ARRAY_CHOICES,
         ),
         choice_key(
             FIELD_NAMES,
@@ -351,12 +358,12 @@ fn definition() -> ConfigDef {
             .default_value("outbox.event.${routedByValue}"),
         flag(TOMBSTONES, High, "Whether a message with an empty payload becomes a tombstone."),
     ];
-    let spans = [
+    let tracing_keys = [
         text("tracing.span.context.field", High, NO_TRACING_DOC).default_value("tracingspancontext"),
         text("tracing.operation.name", High, NO_TRACING_DOC).default_value("debezium-read"),
         flag("tracing.with.context.field.only", High, NO_TRACING_DOC),
     ];
-    in_group(in_group(in_group(ConfigDef::new(), "Table", table), "Router", router), "Tracing", spans)
+    in_group(in_group(in_group(ConfigDef::new(), "Table", table), "Router", router), "Tracing", tracing_keys)
 }
 
 fn in_group(definition: ConfigDef, group: &str, keys: impl IntoIterator<Item = ConfigKey>) -> ConfigDef {
@@ -376,15 +383,15 @@ impl Transformation for EventRouter {
         let text = |name: &str| config.string(name).to_owned();
         let json = JsonExpander {
             keeps_nulls: parse_choice(&config, NULL_BEHAVIOR, NULL_CHOICES),
-            keeps_empty_lists: parse_choice(&config, EMPTY_ARRAY_BEHAVIOR, EMPTY_LIST_CHOICES),
+            keeps_empty_arrays: parse_choice(&config, EMPTY_ARRAY_BEHAVIOR, EMPTY_ARRAY_CHOICES),
             adjustment: parse_choice(&config, FIELD_NAMES, ADJUSTMENTS),
         };
         self.settings = Some(EventRouterConfig {
-            id: text(ID),
-            key: text(KEY),
-            payload: text(PAYLOAD),
-            timestamp: config.opt_string(TIMESTAMP).map(str::to_owned),
-            version: config.opt_string(VERSION).map(str::to_owned),
+            id_column: text(ID),
+            key_column: text(KEY),
+            payload_column: text(PAYLOAD),
+            timestamp_column: config.opt_string(TIMESTAMP).map(str::to_owned),
+            version_column: config.opt_string(VERSION).map(str::to_owned),
             placements: Placement::parse_all(config.opt_list(PLACEMENTS).unwrap_or_default())
                 .map_err(ConnectError::config)?,
             skips_missing_columns: parse_choice(&config, MISSING_COLUMN_BEHAVIOR, MISSING_CHOICES),
@@ -416,7 +423,7 @@ impl Transformation for EventRouter {
         let payload = settings.payload(row, &record.topic, &mut self.schemas)?;
         record.timestamp = settings.timestamp(&event, row)?;
         settings.apply_placements(&mut record, row)?;
-        record.key = column(row, &settings.key)?;
+        record.key = column(row, &settings.key_column)?;
         record.value = settings.value(row, route, payload, &mut self.schemas)?;
         record.topic = self.topics.get_or_try_insert(route, || settings.topic(route))?.clone();
         Ok(Some(record))

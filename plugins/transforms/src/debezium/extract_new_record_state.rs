@@ -200,7 +200,7 @@ struct ExtractedRow {
     /// The row from which `route.by.field` is read.
     routing_row: Value,
     /// The number of trailing fields that are kept even if the `drop.fields.header.name` header lists them.
-    protected_fields: usize,
+    protected_field_count: usize,
 }
 
 #[derive(Default)]
@@ -253,19 +253,21 @@ impl ExtractNewRecordState {
     fn extract_row(&mut self, event: &Struct) -> Result<Option<ExtractedRow>> {
         let (schema, after) = field(event, "after")?;
         if !after.is_null() {
-            let (data, _) = self.build_row(event, after, false)?;
-            return Ok(Some(ExtractedRow { routing_row: data.value.clone(), data, protected_fields: 0 }));
+            let is_deleted = false;
+            let (data, _) = self.build_row(event, after, is_deleted)?;
+            return Ok(Some(ExtractedRow { routing_row: data.value.clone(), data, protected_field_count: 0 }));
         }
         let (_, before) = field(event, "before")?;
-        let (data, protected_fields) = match self.delete_handling {
+        let is_deleted = true;
+        let (data, protected_field_count) = match self.delete_handling {
             // An event with neither `before` nor `after` means that the table was truncated.
             _ if before.is_null() => return Ok(None),
             DeleteHandling::Drop => return Ok(None),
             DeleteHandling::Tombstone => (SchemaAndValue::new(schema.clone(), Value::Null), 0),
             DeleteHandling::DeleteToTombstone => (SchemaAndValue::NULL, 0),
-            DeleteHandling::Rewrite | DeleteHandling::RewriteWithTombstone => self.build_row(event, before, true)?,
+            DeleteHandling::Rewrite | DeleteHandling::RewriteWithTombstone => self.build_row(event, before, is_deleted)?,
         };
-        Ok(Some(ExtractedRow { data, routing_row: before.clone(), protected_fields }))
+        Ok(Some(ExtractedRow { data, routing_row: before.clone(), protected_field_count }))
     }
 
     /// Returns the row with all added fields, and the number of fields that come from `add.fields`.
@@ -313,24 +315,24 @@ impl ExtractNewRecordState {
         }
     }
 
-    /// Removes the named fields from a key or row, except for the last `protected_fields` fields.
+    /// Removes the named fields from a key or row, except for the last `protected_field_count` fields.
     fn drop_fields(
         &mut self,
         names: &[Value],
         data: SchemaAndValue,
-        protected_fields: usize,
+        protected_field_count: usize,
     ) -> Result<SchemaAndValue> {
         let Value::Struct(row) = &data.value else { return Ok(data) };
         let fields = row.schema().fields();
         let is_droppable = |index: usize, field: &Field| {
-            index + protected_fields < fields.len() && (field.schema.is_optional() || !self.drops_only_optional)
+            index + protected_field_count < fields.len() && (field.schema.is_optional() || !self.drops_only_optional)
         };
         let listed_names: BTreeSet<&str> = names.iter().filter_map(Value::as_str).collect();
         let is_listed = |field: &Field| listed_names.contains(&*field.name);
         let is_kept = |index: &usize| !(is_droppable(*index, &fields[*index]) && is_listed(&fields[*index]));
         let kept_indexes: Vec<usize> = (0..fields.len()).filter(is_kept).collect();
-        // If required fields may be dropped, the row is always rebuilt, with nulls replaced by defaults, even if no
-        // name matches.
+        // If required fields may be dropped, the row is rebuilt even if no listed name matches. That can replace nulls
+        // with defaults.
         if names.is_empty() || (self.drops_only_optional && kept_indexes.len() == fields.len()) {
             return Ok(data);
         }
@@ -412,16 +414,17 @@ impl Transformation for ExtractNewRecordState {
         }
         let Some(event) = change_event(&record.value)? else { return Ok(Some(record)) };
         self.add_headers(&mut record, &event)?;
-        let Some(ExtractedRow { data, routing_row, protected_fields }) = self.extract_row(&event)? else {
+        let Some(ExtractedRow { data, routing_row, protected_field_count }) = self.extract_row(&event)? else {
             return Ok(None);
         };
         self.route(&mut record, &routing_row)?;
         let dropped = self.fields_to_drop(&record)?;
         if self.drop_from_key {
             let key = std::mem::take(&mut record.key);
-            record.key = self.drop_fields(&dropped, key, 0)?;
+            let protected_field_count = 0;
+            record.key = self.drop_fields(&dropped, key, protected_field_count)?;
         }
-        record.value = self.drop_fields(&dropped, data, protected_fields)?;
+        record.value = self.drop_fields(&dropped, data, protected_field_count)?;
         Ok(Some(record))
     }
 }

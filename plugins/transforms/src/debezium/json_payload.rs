@@ -16,7 +16,7 @@ const MAX_DEPTH: usize = 100;
 
 /// The maximum number of values in an array of objects with different fields. Each object gets the fields of all the
 /// others, so a small payload can expand quadratically.
-const MERGED_VALUES_MAX: usize = 1_000_000;
+const MAX_MERGED_VALUES: usize = 1_000_000;
 
 /// Expands JSON payloads according to the configured options.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub struct JsonExpander {
     /// Whether nulls are kept, as BYTES fields.
     pub keeps_nulls: bool,
     /// Whether empty arrays are kept, as arrays of strings.
-    pub keeps_empty_lists: bool,
+    pub keeps_empty_arrays: bool,
     /// How field names are adjusted.
     pub adjustment: NameAdjustment,
 }
@@ -45,7 +45,7 @@ impl JsonExpander {
     fn is_skipped(&self, json: &Json) -> bool {
         match json {
             Json::Null => !self.keeps_nulls,
-            Json::Array(items) => items.is_empty() && !self.keeps_empty_lists,
+            Json::Array(items) => items.is_empty() && !self.keeps_empty_arrays,
             _ => false,
         }
     }
@@ -106,10 +106,10 @@ impl JsonExpander {
                 let next = self.object_schema(name, fields, depth + 1)?;
                 if next != merged_schema {
                     merged_schema = merge_structs(&merged_schema, &next)?.try_build()?;
-                    if count_fields(&merged_schema).saturating_mul(items.len()) > MERGED_VALUES_MAX {
+                    if count_fields(&merged_schema).saturating_mul(items.len()) > MAX_MERGED_VALUES {
                         return Err(ConnectError::data(format!(
                             "the payload contains an array of objects with different fields that would expand to \
-                             more than {MERGED_VALUES_MAX} values"
+                             more than {MAX_MERGED_VALUES} values"
                         )));
                     }
                 }
@@ -211,6 +211,7 @@ fn merge_structs(left: &Schema, right: &Schema) -> Result<SchemaBuilder> {
 /// determines its type.
 fn merge_field_schemas(left: &SchemaRef, right: &SchemaRef) -> Result<SchemaRef> {
     match (left.schema_type(), right.schema_type()) {
+        // Only a null is inferred as BYTES.
         (SchemaType::Bytes, _) => Ok(right.clone()),
         (SchemaType::Struct(_), SchemaType::Struct(_)) if left != right => {
             merge_structs(left, right)?.optional().try_build()
@@ -254,7 +255,7 @@ mod tests {
         assert!(read(&JsonExpander::default(), &nested(MAX_DEPTH)).is_some());
         assert!(read(&JsonExpander::default(), &nested(MAX_DEPTH + 1)).is_none());
         let lists = format!(r#"{{"a":{}{}}}"#, "[".repeat(900), "]".repeat(900));
-        assert!(read(&JsonExpander { keeps_empty_lists: true, ..JsonExpander::default() }, &lists).is_none());
+        assert!(read(&JsonExpander { keeps_empty_arrays: true, ..JsonExpander::default() }, &lists).is_none());
     }
 
     #[test]

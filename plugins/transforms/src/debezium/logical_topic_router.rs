@@ -106,14 +106,15 @@ struct EventPlan {
 }
 
 impl EventPlan {
-    fn event(&self, old: &Struct) -> Result<SchemaAndValue> {
-        let mut values = Vec::with_capacity(old.values().len());
-        for (field, value) in old.schema().fields().iter().zip(old.values()) {
+    fn event(&self, original: &Struct) -> Result<SchemaAndValue> {
+        let replace_null = true;
+        let mut values = Vec::with_capacity(original.values().len());
+        for (field, value) in original.schema().fields().iter().zip(original.values()) {
             values.push(match (&self.row, value) {
                 (Some((old, new)), Value::Struct(row)) if is_row_field(&field.name) => {
                     converted_row(row, old, new)?.into()
                 }
-                _ => or_default(field, value, true).clone(),
+                _ => or_default(field, value, replace_null).clone(),
             });
         }
         let value = build_struct(&self.schema, values)?;
@@ -134,9 +135,10 @@ fn converted_row(row: &Struct, old: &SchemaRef, new: &SchemaRef) -> Result<Struc
     Ok(converted_row)
 }
 
-/// The target topic and cached schemas for the records of one source topic.
+/// The target topic and cached schemas for the records of one original topic.
 struct Route {
     topic: ByteString,
+    /// The value of the key field that identifies the source table.
     identifier: ByteString,
     key_schemas: SchemaCache<SchemaRef>,
     event_plans: SchemaCache<Arc<EventPlan>>,

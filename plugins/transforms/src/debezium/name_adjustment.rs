@@ -22,12 +22,14 @@ pub enum NameAdjustment {
 impl NameAdjustment {
     /// Adjusts a schema name, which may contain dots.
     pub fn adjust_schema_name(self, name: String) -> ByteString {
-        self.adjusted(name.into(), true)
+        let allows_dots = true;
+        self.adjusted(name.into(), allows_dots)
     }
 
     /// Adjusts a field name.
     pub fn adjust_field_name(self, name: &ByteString) -> ByteString {
-        self.adjusted(name.clone(), false)
+        let allows_dots = false;
+        self.adjusted(name.clone(), allows_dots)
     }
 
     fn adjusted(self, name: ByteString, allows_dots: bool) -> ByteString {

@@ -15,7 +15,8 @@ fn configured(class: &str, settings: &[(&str, &str)]) -> Box<dyn Transformation>
     transformation
 }
 
-/// Builds an insert event for a row of strings. A column given as `None` has a null value and the schema default `d`.
+/// Builds an insert event for a row of strings. A column given as `None` has a null value and a schema whose default is
+/// the string `"d"`.
 fn insert_event(columns: &[(&str, Option<&str>)]) -> Record {
     let with_default = SchemaBuilder::new(SchemaType::String).optional().default_value("d").build();
     let row = columns.iter().fold(SchemaBuilder::new_struct().name("srv.t.Value").optional(), |row, (name, text)| {
