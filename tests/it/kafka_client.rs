@@ -122,7 +122,7 @@ async fn purge_by_another_writer_preserves_order() {
 }
 
 /// Sends numbers in batches of `batch_size`, and resends purged records with the next batch. Calls `after_batch` after
-/// each batch, with `true` once no new numbers remain.
+/// each batch, with an argument that says whether all numbers have been sent at least once.
 async fn send_with_purges(
     backend: &Arc<dyn Backend>,
     writer: &Arc<dyn RecordWriter>,
@@ -158,16 +158,17 @@ async fn purge_affects_only_writers_of_same_client() {
     let topic = unique("purge-shared");
     let long_linger = settings(&[("linger.ms", "60000")]);
     let [one, two] = [(); 2].map(|()| backend.writer(&long_linger, MAX_IN_FLIGHT_BYTES).unwrap());
-    let other = backend.writer(&settings(&[("linger.ms", "1000")]), MAX_IN_FLIGHT_BYTES).unwrap();
-    send_all(&other, &numbered_records(&topic, 0..10)).await;
+    let on_other_client = backend.writer(&settings(&[("linger.ms", "1000")]), MAX_IN_FLIGHT_BYTES).unwrap();
+    send_all(&on_other_client, &numbered_records(&topic, 0..10)).await;
     send_all(&one, &numbered_records(&topic, 0..10)).await;
     send_all(&two, &numbered_records(&topic, 0..10)).await;
+    // Revoking a writer purges its client. `two` has the same settings, so it shares that client.
     one.revoke();
     assert_eq!(drain_acks(&one).await, ((0..10).collect(), 0));
     assert_eq!(drain_acks(&two).await, ((0..10).collect(), 0));
-    assert_eq!(drain_acks(&other).await, (vec![], 10));
+    assert_eq!(drain_acks(&on_other_client).await, (vec![], 10));
     assert!(matches!(one.send(&numbered_records(&topic, 0..1)), Err(BackendError::Revoked)));
-    // The other writer still works, and a flush does not wait for `linger.ms`.
+    // `two` still works, and a flush does not wait for `linger.ms`.
     send_all(&two, &numbered_records(&topic, 0..10)).await;
     two.flush(Duration::from_secs(20)).await.unwrap();
     assert_eq!(drain_acks(&two).await, (vec![], 10));
@@ -182,9 +183,9 @@ async fn dropped_writer_id_is_not_reused_before_last_delivery_report() {
     let dropped = backend.writer(&long_linger, MAX_IN_FLIGHT_BYTES).unwrap();
     send_all(&dropped, &numbered_records(&topic, 0..100)).await;
     drop(dropped);
-    let late = backend.writer(&long_linger, MAX_IN_FLIGHT_BYTES).unwrap();
-    send_all(&late, &numbered_records(&topic, 100..101)).await;
-    assert_eq!(drain_acks(&late).await, (vec![], 1));
+    let created_after_drop = backend.writer(&long_linger, MAX_IN_FLIGHT_BYTES).unwrap();
+    send_all(&created_after_drop, &numbered_records(&topic, 100..101)).await;
+    assert_eq!(drain_acks(&created_after_drop).await, (vec![], 1));
     assert_eq!(drain_acks(&kept).await, (vec![], 0));
     assert_eq!(read_numbers(&backend, &topic, 101).await, (0..101).collect::<Vec<_>>());
 }
@@ -253,8 +254,8 @@ async fn config_error_names_setting_and_hides_secret() {
     let error =
         |pairs: &[(&str, &str)]| backend.writer(&settings(pairs), MAX_IN_FLIGHT_BYTES).err().unwrap().to_string();
     assert!(error(&[("no.such.setting", "1")]).contains("no.such.setting"));
-    let secret = error(&[("ssl.key.pem", "tell-nobody"), ("security.protocol", "ssl")]);
-    assert!(!secret.contains("tell-nobody"), "{secret}");
+    let message = error(&[("ssl.key.pem", "tell-nobody"), ("security.protocol", "ssl")]);
+    assert!(!message.contains("tell-nobody"), "{message}");
 }
 
 /// A block allocator that uses ordinary heap memory.
@@ -278,10 +279,10 @@ fn mixed_records(topic: &str) -> Vec<ProducerRecord> {
         _ => Some(Bytes::from(vec![0; random.usize(1..300)])),
     };
     let record = |number| {
-        let count = random.choice([0, 0, 0, 1, 2, 64, 128]).unwrap();
+        let header_count = random.choice([0, 0, 0, 1, 2, 64, 128]).unwrap();
         let header =
             |_| (random.choice(["", "name"]).unwrap().into(), data(&mut random).map(|it| it.slice(..it.len() / 100)));
-        let headers = (0..count).map(header).collect();
+        let headers = (0..header_count).map(header).collect();
         let (key, value) = (data(&mut random), data(&mut random));
         ProducerRecord { topic: topic.into(), partition: Some(0), key, value, headers, timestamp: Some(number) }
     };
@@ -295,7 +296,8 @@ fn pack(offset: i64, record: &ProducerRecord, block: &mut Vec<u8>) {
         block.extend(bytes.unwrap_or_default());
     }
     block.extend([offset, record.timestamp.unwrap()].map(i64::to_le_bytes).as_flattened());
-    block.push(1);
+    let timestamp_type_create_time = 1;
+    block.push(timestamp_type_create_time);
     bytes(block, record.key.as_deref());
     bytes(block, record.value.as_deref());
     block.extend((record.headers.len() as i32).to_le_bytes());
@@ -306,7 +308,9 @@ fn pack(offset: i64, record: &ProducerRecord, block: &mut Vec<u8>) {
 }
 
 /// Readers check the byte after a value to detect whether the record has headers. This works only as long as librdkafka
-/// leaves values in place in the fetched or decompressed batch. Packed records are copied into one block for a JVM.
+/// leaves values in place in the fetched or decompressed batch.
+///
+/// The test also reads with packing, which copies the records into one block of memory for a JVM.
 #[tokio::test]
 async fn headers_and_packed_records_survive_every_compression_codec() {
     let (backend, topic) = (open(broker().await), unique("headers"));
@@ -318,7 +322,7 @@ async fn headers_and_packed_records_survive_every_compression_codec() {
         assert_eq!(drain_acks(&writer).await, (Vec::new(), 1000));
         written.extend(mixed_records(&topic));
     }
-    let read = async |blocks: Option<Arc<dyn BlockAllocator>>| {
+    let read_all = async |blocks: Option<Arc<dyn BlockAllocator>>| {
         let mut reader = backend.shared_reader(&ClientSettings::new(), Isolation::ReadCommitted).unwrap();
         blocks.into_iter().for_each(|blocks| reader.enable_packing(blocks));
         reader.assign(&[(TopicPartition::new(&*topic, 0), StartOffset::Beginning)]).unwrap();
@@ -333,10 +337,10 @@ async fn headers_and_packed_records_survive_every_compression_codec() {
         }
         all
     };
-    for (read, written) in read(None).await.records.iter().zip(&written) {
+    for (read, written) in read_all(None).await.records.iter().zip(&written) {
         assert_eq!((&read.key, &read.value, &read.headers), (&written.key, &written.value, &written.headers));
     }
-    let (packed, mut next) = (read(Some(Arc::new(HeapBlocks))).await.packed, 0);
+    let (packed, mut next) = (read_all(Some(Arc::new(HeapBlocks))).await.packed, 0);
     for run in packed {
         let (records, mut block) = (&written[next..next + run.count], Vec::new());
         (next as i64..).zip(records).for_each(|(offset, record)| pack(offset, record, &mut block));

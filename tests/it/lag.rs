@@ -8,6 +8,9 @@ use crate::support::faulty::SINK;
 use crate::support::node::{Setup, TestNode};
 use crate::support::unique;
 
+/// The index of the `LAG` column in the output of `kafka-consumer-groups.sh`.
+const LAG_COLUMN: usize = 5;
+
 async fn write(setup: &Setup, topic: &str, count: usize) {
     setup.write(&vec![ProducerRecord::keyed(topic.to_owned(), "0", Some("1".into())); count]).await;
 }
@@ -31,7 +34,7 @@ async fn lag_of_slow_paused_and_failed_sinks_matches_kafka_consumer_groups() {
     for name in [&slow, &paused, &failed] {
         node.create(name, &sink).await;
         let committed =
-            async || groups.all(&format!("connect-{name}")).await.is_ok_and(|all| all.iter().any(|it| it.1 == 5));
+            async || groups.all(&format!("connect-{name}")).await.is_ok_and(|all| all.iter().any(|(_, offset)| *offset == 5));
         node.until("the first records are committed", committed).await;
         node.change_state(name, "pause").await;
         node.wait_for_state(name, Some(0), "PAUSED").await;
@@ -52,14 +55,14 @@ async fn lag_of_slow_paused_and_failed_sinks_matches_kafka_consumer_groups() {
     }
     write(&setup, &topic, 99).await;
 
-    let names = [&slow, &paused, &failed].map(|name| format!("connect-{name}"));
-    let arguments = [vec!["--describe"], names.iter().flat_map(|name| ["--group", name]).collect()].concat();
+    let group_ids = [&slow, &paused, &failed].map(|name| format!("connect-{name}"));
+    let arguments = [vec!["--describe"], group_ids.iter().flat_map(|id| ["--group", id]).collect()].concat();
     let table =
         run_kafka_tool(&setup.bootstrap, "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", &arguments)
             .await;
     for name in [&slow, &paused, &failed] {
         let row = table.lines().find(|row| row.starts_with(&format!("connect-{name} ")));
-        let expected = row.and_then(|row| row.split_whitespace().nth(5)?.parse().ok());
+        let expected = row.and_then(|row| row.split_whitespace().nth(LAG_COLUMN)?.parse().ok());
         assert_eq!(expected, Some(100), "{table}");
         node.until(&format!("{name} reports its lag"), async || reported_lag(&node, name).await == expected).await;
     }

@@ -2,7 +2,7 @@
 //! keeps running, and that no record is lost or duplicated.
 //!
 //! The connectors are the fault-injecting test plugins in `support::faulty`. A worker is suspended when it cannot renew
-//! its lease through Kafka, and its tasks then wait.
+//! its lease (its time-limited permission to run tasks) through Kafka. Its tasks then wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -42,7 +42,7 @@ async fn pause(node: &TestNode, source: &str) {
     node.change_state(source, "pause").await;
     node.wait_for_state(source, None, "PAUSED").await;
     node.wait_for_state(source, Some(0), "PAUSED").await;
-    let all_stored = async || {
+    let all_written = async || {
         let Body::Other(metrics) = node.get("/metrics").await.body else { panic!("metrics are text") };
         let count = |what: &str| {
             let series = format!("source_record_{what}_total{{connector=\"{source}\",task=\"0\"}} ");
@@ -50,7 +50,7 @@ async fn pause(node: &TestNode, source: &str) {
         };
         count("poll").is_some_and(|polled| count("write") == Some(polled))
     };
-    node.until("no records are in flight", all_stored).await;
+    node.until("no records are in flight", all_written).await;
 }
 
 /// Builds records with the sequence number as key and value, distributed round-robin over the partitions.
@@ -150,17 +150,17 @@ async fn only_reconfigured_connector_restarts(setup: Setup) {
         node.create(name, &[&config("10")[..], &[("topic", name)]].concat()).await;
         node.wait_until_running(name, 2).await;
     }
-    let starts = |name: &str| (faulty::calls(name, "connector.start"), faulty::calls(name, "start"));
-    assert_eq!(starts(&changed), (1, 2));
+    let connector_and_task_starts = |name: &str| (faulty::calls(name, "connector.start"), faulty::calls(name, "start"));
+    assert_eq!(connector_and_task_starts(&changed), (1, 2));
     assert_eq!(node.put_config(&changed, &[&config("20")[..], &[("topic", &changed)]].concat()).await.status, 200);
-    node.until("the connector and its tasks restart", async || starts(&changed) == (2, 4)).await;
+    node.until("the connector and its tasks restart", async || connector_and_task_starts(&changed) == (2, 4)).await;
     node.wait_until_running(&changed, 2).await;
-    assert_eq!(starts(&other), (1, 2), "the other connector must not restart");
+    assert_eq!(connector_and_task_starts(&other), (1, 2), "the other connector must not restart");
     node.delete(&changed).await;
     let gone = async || node.get(&format!("/connectors/{changed}/status")).await.status == 404;
     node.until("the connector is deleted", gone).await;
     node.wait_until_running(&other, 2).await;
-    assert_eq!(starts(&other), (1, 2), "the other connector must not restart");
+    assert_eq!(connector_and_task_starts(&other), (1, 2), "the other connector must not restart");
 }
 
 async fn identical_config_restarts_connector_but_not_tasks(setup: Setup) {
@@ -170,19 +170,19 @@ async fn identical_config_restarts_connector_but_not_tasks(setup: Setup) {
     node.create(&name, &config).await;
     node.wait_until_running(&name, 1).await;
     let config_topic = setup.get("config.storage.topic").to_owned();
-    let task_records = async || {
+    let task_config_record_count = async || {
         let key = |key: &Option<bytes::Bytes>| String::from_utf8_lossy(key.as_ref().unwrap()).into_owned();
         let keys: Vec<_> = setup.records(&config_topic).await.iter().map(|record| key(&record.0)).collect();
         keys.iter().filter(|key| key.starts_with("task-") || key.starts_with("commit-")).count()
     };
-    let before = task_records().await;
+    let before = task_config_record_count().await;
     assert_eq!(before, 2);
     assert_eq!(node.put_config(&name, &config).await.status, 200);
     node.until("the connector restarts", async || faulty::calls(&name, "connector.start") == 2).await;
     node.until("the connector generates task configs", async || faulty::calls(&name, "connector.task_configs") == 2)
         .await;
     node.wait_until_running(&name, 1).await;
-    assert_eq!(task_records().await, before, "unchanged task configs must not be rewritten");
+    assert_eq!(task_config_record_count().await, before, "unchanged task configs must not be rewritten");
     assert_eq!(faulty::calls(&name, "start"), 1, "the task must not restart");
 }
 
@@ -440,9 +440,9 @@ async fn unstarted_worker_shuts_down_promptly() {
     setup.faults().set_down(true);
     let node = setup.launch();
     assert_eq!(node.get("/health").await.status, 503);
-    let time = node.stop().await;
+    let shutdown_duration = node.stop().await;
     // Shutdown must finish long before any broker request would time out.
-    assert!(time < Duration::from_secs(15), "{time:?}");
+    assert!(shutdown_duration < Duration::from_secs(15), "{shutdown_duration:?}");
 }
 
 async fn is_suspended(node: &TestNode) -> bool {
@@ -460,9 +460,9 @@ async fn worker_suspends_during_kafka_outage_and_recovers() {
     node.wait_until_running(&source, 1).await;
     node.wait_until_running(&sink, 1).await;
     until("records arrive", async || faulty::received_records(&sink).len() > 100).await;
-    for pause_ms in [300, 3000] {
+    for outage_ms in [300, 3000] {
         setup.faults().set_down(true);
-        if pause_ms > 1000 {
+        if outage_ms > 1000 {
             node.until("the worker reports that it is suspended", async || is_suspended(&node).await).await;
             let reply = node.get("/health").await;
             let message = reply.body.json()["message"].as_str().unwrap();
@@ -470,7 +470,7 @@ async fn worker_suspends_during_kafka_outage_and_recovers() {
             // Read-only requests still succeed.
             assert_eq!(node.get(&format!("/connectors/{source}/status")).await.status, 200);
         }
-        let_time_pass(Duration::from_millis(pause_ms)).await;
+        let_time_pass(Duration::from_millis(outage_ms)).await;
         setup.faults().set_down(false);
         node.until("the lease is renewed", async || !is_suspended(&node).await).await;
         let before = faulty::received_records(&sink).len();
@@ -531,8 +531,8 @@ async fn late_and_lost_acks_cause_no_gap() {
 #[tokio::test]
 #[ignore = "slow: runs in .ci/full"]
 async fn requests_and_shutdown_time_out_during_kafka_outage() {
-    // This timeout is longer than the test waits for shutdown. The worker must not wait for it when tasks cannot commit
-    // anyway.
+    // The test does not wait this long for the shutdown. The worker must give up earlier, because its tasks cannot
+    // commit anyway.
     let setup = Setup::memory().with("task.shutdown.graceful.timeout.ms", 60_000);
     let name = unique("cut-off");
     let node = setup.start().await;
@@ -616,19 +616,19 @@ async fn failed_connector_can_be_reconfigured_and_deleted() {
     let setup = Setup::memory();
     let name = unique("repairs");
     let node = setup.start().await;
-    let broken =
+    let failing_in =
         |phase| [("connector.class", SOURCE), ("topic", &*name), ("source.rate", "100"), ("fault.phase", phase)];
     let healthy = [("connector.class", SOURCE), ("topic", &*name), ("source.rate", "100")];
-    node.create(&name, &broken("connector.start")).await;
+    node.create(&name, &failing_in("connector.start")).await;
     node.wait_for_state(&name, None, "FAILED").await;
-    assert_eq!(node.put_config(&name, &broken("start")).await.status, 200);
+    assert_eq!(node.put_config(&name, &failing_in("start")).await.status, 200);
     node.wait_for_state(&name, None, "RUNNING").await;
     node.wait_for_state(&name, Some(0), "FAILED").await;
     assert_eq!(node.put_config(&name, &healthy).await.status, 200);
     node.wait_until_running(&name, 1).await;
     // Neither a connector failure nor a connector restart affects its running tasks.
     let starts = faulty::calls(&name, "start");
-    assert_eq!(node.put_config(&name, &broken("connector.task_configs")).await.status, 200);
+    assert_eq!(node.put_config(&name, &failing_in("connector.task_configs")).await.status, 200);
     node.wait_for_state(&name, None, "FAILED").await;
     assert_eq!(node.state(&name, Some(0)).await["state"], "RUNNING");
     assert_eq!(faulty::calls(&name, "start"), starts);
@@ -659,7 +659,7 @@ async fn exceeding_tasks_max_fails_unless_enforcement_is_disabled() {
     node.wait_until_running(&name, 3).await;
 }
 
-/// Kills and restarts a dedicated broker. Tasks wait and then resume without any request.
+/// Kills and restarts a dedicated broker. Tasks wait, and then resume without being restarted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn broker_restart_loses_no_records() {

@@ -50,10 +50,10 @@ async fn worker_respects_broker_limits() {
     let copied = async || fs::metadata(&output).is_ok_and(|metadata| metadata.len() >= lines.len() as u64);
     worker.eventually("all lines are copied", copied).await;
     assert!(fs::read_to_string(&output).unwrap() == lines, "each line should be copied once, in order");
-    for size in ["1001", "1002", "1003"] {
+    for batch_size in ["1001", "1002", "1003"] {
         sleep_for(IDLE_PERIOD).await;
         // `put_config` panics if the write fails.
-        worker.put_config("lines", &[&source[..], &[("batch.size", size)]].concat()).await;
+        worker.put_config("lines", &[&source[..], &[("batch.size", batch_size)]].concat()).await;
     }
     worker
         .eventually("the connector and its task are running", async || worker.states("lines").await == ["RUNNING"; 2])
@@ -91,8 +91,8 @@ async fn source_waits_for_topic_when_auto_creation_is_off() {
     }
 }
 
-/// On a single broker, the transaction log cannot be created if only the offsets topic's replication factor has been
-/// lowered.
+/// A single broker cannot create the transaction log with the default replication factor of 3. This happens to users
+/// who lower the factor only for the consumer offsets topic.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn unavailable_transaction_log_error_names_broker_setting() {
@@ -103,12 +103,12 @@ async fn unavailable_transaction_log_error_names_broker_setting() {
     let names_setting = async || message(worker.get("/health").await.body.json()).contains(SETTING);
     worker.eventually("/health names the setting", names_setting).await;
     let config = json!({"connector.class": "FileStreamSource", "topic": "t"});
-    let rejected = async || {
+    let rejection_names_setting = async || {
         let rejected = worker.call("PUT", "/connectors/refused/config", Some(&config)).await.unwrap();
         assert_eq!(rejected.status, 503, "{rejected:?}");
         message(rejected.body.json()).contains(SETTING)
     };
-    worker.eventually("the error response also names the setting", rejected).await;
+    worker.eventually("the error response also names the setting", rejection_names_setting).await;
     let error_lines = worker.log().lines().filter(|line| line.contains("ERROR") && line.contains(SETTING)).count();
     assert_eq!(error_lines, 1, "the error should be logged once, not on every attempt: {}", worker.log_tail());
 }
@@ -152,6 +152,7 @@ async fn huge_tasks_max_is_rejected_and_a_stored_one_fails_only_its_connector() 
 fn cpu_ticks(worker: &Worker) -> u64 {
     let stat = fs::read_to_string(format!("/proc/{}/stat", worker.pid())).unwrap();
     let fields = stat.rsplit_once(')').unwrap().1.split_whitespace();
+    // Add `utime` and `stime`.
     fields.skip(11).take(2).map(|ticks| ticks.parse::<u64>().unwrap()).sum()
 }
 

@@ -48,6 +48,7 @@ async fn basic_auth_uses_java_jaas_config() {
     let mut worker = Worker::new(&format!("embedded:{}", path("data")), &settings);
     worker.environment.push(("KAFKA_OPTS", format!("-Djava.security.auth.login.config={}", path("jaas"))));
     worker.start();
+    // `ann:hunter2` in Base64.
     let credentials = [("Authorization".to_owned(), "Basic YW5uOmh1bnRlcjI=".to_owned())];
     let status = async |headers: &[(String, String)]| {
         call(worker.url(), "GET", "/health", headers, None).await.map(|reply| reply.status).ok()

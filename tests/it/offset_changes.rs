@@ -37,16 +37,16 @@ async fn sink_restores_savepoint_and_resets_offsets(setup: Setup) {
     write(&setup, &topic, 0, 5..8).await;
     node.until("all records are committed", async || is_at(8).await).await;
 
-    let restore = path("/savepoints/after%20five/restore");
+    let restore_path = path("/savepoints/after%20five/restore");
     let preview = |to: Value, read_again: u64| {
         let from = json!({"kafka_offset": 8});
         json!({"offsets": [{"partition": partition, "from": from, "to": to, "read_again": read_again, "left_out": 0}]})
     };
     let expected = (200, preview(json!({"kafka_offset": 5}), 3));
-    assert_eq!(send_write(&node, "POST", &format!("{restore}?dryRun=true"), None).await, expected);
-    assert_eq!(send_write(&node, "POST", &restore, None).await.0, 400, "the sink is still running");
+    assert_eq!(send_write(&node, "POST", &format!("{restore_path}?dryRun=true"), None).await, expected);
+    assert_eq!(send_write(&node, "POST", &restore_path, None).await.0, 400, "the sink is still running");
     node.change_state(&sink, "stop").await;
-    let (status, response) = send_write(&node, "POST", &restore, None).await;
+    let (status, response) = send_write(&node, "POST", &restore_path, None).await;
     assert_eq!(status, 200, "{response}");
     assert!(is_at(5).await);
     node.change_state(&sink, "resume").await;
@@ -55,15 +55,15 @@ async fn sink_restores_savepoint_and_resets_offsets(setup: Setup) {
     node.until("the redelivered records are committed", async || is_at(8).await).await;
 
     node.change_state(&sink, "stop").await;
-    let offsets = path("/offsets");
+    let offsets_path = path("/offsets");
     assert_eq!(
-        send_write(&node, "DELETE", &format!("{offsets}?dryRun=true"), None).await,
+        send_write(&node, "DELETE", &format!("{offsets_path}?dryRun=true"), None).await,
         (200, preview(json!(null), 8))
     );
-    let (status, response) = send_write(&node, "DELETE", &offsets, None).await;
+    let (status, response) = send_write(&node, "DELETE", &offsets_path, None).await;
     assert_eq!(status, 200, "{response}");
     assert_eq!(
-        *node.get(&offsets).await.body.json(),
+        *node.get(&offsets_path).await.body.json(),
         json!({"offsets": []}),
         "both the group offsets and their copies should be removed"
     );
@@ -73,7 +73,7 @@ async fn sink_restores_savepoint_and_resets_offsets(setup: Setup) {
 
     assert_eq!(send_write(&node, "DELETE", &path("/savepoints/after%20five"), None).await.0, 204);
     assert_eq!(
-        send_write(&node, "POST", &restore, None).await.0,
+        send_write(&node, "POST", &restore_path, None).await.0,
         400,
         "the running sink should be reported before the missing savepoint"
     );
@@ -81,8 +81,8 @@ async fn sink_restores_savepoint_and_resets_offsets(setup: Setup) {
     node.stop().await;
 }
 
-/// The task may run on either worker. It is still stopping when the offset change reaches the worker that did not
-/// receive the stop request.
+/// One worker receives the stop request. The other receives the offset change while the task is still stopping. The
+/// task may run on either of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offset_change_on_any_worker_is_seen_by_task() {
     let setup = Setup::memory();

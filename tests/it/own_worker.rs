@@ -16,9 +16,10 @@ use crate::support::process::{Worker, binary};
 const API_DEPENDENCY: &str = r#"{ path = "../../connect-api" }"#;
 const NODE_DEPENDENCY: &str = r#"{ path = "../.." }"#;
 
-/// The tokio features in the example's manifest, and their replacement: the features that the repository's tests
-/// enable. Enabling the same features avoids building any dependency twice.
-const TOKIO_FEATURES: [&str; 2] = [r#"["macros", "rt"]"#, r#"["macros", "process", "rt", "test-util"]"#];
+/// The tokio features in the example's manifest.
+const EXAMPLE_TOKIO_FEATURES: &str = r#"["macros", "rt"]"#;
+/// The tokio features that the repository's tests enable. The copy uses them too, so that no dependency is built twice.
+const TEST_TOKIO_FEATURES: &str = r#"["macros", "process", "rt", "test-util"]"#;
 /// Dependencies that are added to the manifest for the same reason.
 const EXTRA_DEV_DEPENDENCIES: &str =
     "\n[dev-dependencies.regex-syntax]\nversion = \"0.8\"\n\n[dev-dependencies.rustix]\nversion = \"1\"\n";
@@ -58,7 +59,7 @@ fn write_if_changed(path: &Path, text: &str) {
 }
 
 /// Copies the example to its own directory, with a new package name and the given dependencies.
-fn copy_example(name: &str, api: &str, node: &str, extra_manifest: &str) -> PathBuf {
+fn copy_example(name: &str, api_dependency: &str, node_dependency: &str, extra_manifest: &str) -> PathBuf {
     let (example, copy) = (root().join("examples/own-worker"), Path::new(env!("CARGO_TARGET_TMPDIR")).join(name));
     let manifest = fs::read_to_string(example.join("Cargo.toml")).unwrap();
     assert!(
@@ -66,11 +67,11 @@ fn copy_example(name: &str, api: &str, node: &str, extra_manifest: &str) -> Path
         "the dependencies in the example's manifest have changed"
     );
     let manifest = manifest
-        .replace(API_DEPENDENCY, api)
-        .replace(NODE_DEPENDENCY, node)
+        .replace(API_DEPENDENCY, api_dependency)
+        .replace(NODE_DEPENDENCY, node_dependency)
         .replace("\"own-worker\"", &format!("{name:?}"));
     // The directory may be inside the repository, so keep the copy out of its workspace.
-    let manifest = manifest.replace(TOKIO_FEATURES[0], TOKIO_FEATURES[1])
+    let manifest = manifest.replace(EXAMPLE_TOKIO_FEATURES, TEST_TOKIO_FEATURES)
         + "\n[workspace]\n"
         + EXTRA_DEV_DEPENDENCIES
         + extra_manifest;

@@ -101,16 +101,15 @@ impl DirectoryFixture {
         let lines = self.lines().await;
         assert_eq!(lines.len(), expected.len(), "{description}: some lines were duplicated");
         assert_eq!(lines.iter().cloned().collect::<BTreeSet<_>>(), expected, "{description}");
-        let mut next: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut next_by_file: BTreeMap<&str, usize> = BTreeMap::new();
         for line in &lines {
             let (file, number) = line.split_once(' ').unwrap();
-            let next = next.entry(file).or_default();
+            let next = next_by_file.entry(file).or_default();
             assert_eq!(number.parse(), Ok(*next), "{description}: lines of {file} are out of order");
             *next += 1;
         }
     }
 
-    /// Returns the number of tasks.
     async fn task_count(&self, node: &TestNode) -> usize {
         let reply = node.get(&format!("/connectors/{}/status", self.name)).await;
         reply.body.json()["tasks"].as_array().map_or(0, Vec::len)
@@ -269,10 +268,10 @@ async fn datagen_records_carry_json_schemas() {
 }
 
 /// Reads lines from a topic into `found` until it contains every line of `wanted`.
-async fn read_until(worker: &Worker, topic: &mut TopicTail, found: &mut Vec<String>, wanted: &BTreeSet<String>) {
+async fn read_until(worker: &Worker, tail: &mut TopicTail, found: &mut Vec<String>, wanted: &BTreeSet<String>) {
     let deadline = std::time::Instant::now() + crate::support::process::WAIT_TIMEOUT;
     loop {
-        topic.read(|record| found.push(String::from_utf8_lossy(record.value.as_deref().unwrap()).into_owned())).await;
+        tail.read(|record| found.push(String::from_utf8_lossy(record.value.as_deref().unwrap()).into_owned())).await;
         let seen: BTreeSet<&str> = found.iter().map(String::as_str).collect();
         if wanted.iter().all(|line| seen.contains(line.as_str())) {
             return;
@@ -323,12 +322,12 @@ async fn directory_source_loses_no_lines_when_worker_is_killed() {
     worker.start();
     read_until(&worker, &mut tail, &mut found, &files.expected()).await;
     assert_eq!(worker.terminate().await.code(), Some(0), "{}", worker.log_tail());
-    let mut last: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut last_by_file: BTreeMap<&str, usize> = BTreeMap::new();
     for line in &found {
         let (file, number) = line.split_once(' ').unwrap();
-        let (number, next) = (number.parse::<usize>().unwrap(), last.get(file).map_or(0, |last| last + 1));
+        let (number, next) = (number.parse::<usize>().unwrap(), last_by_file.get(file).map_or(0, |last| last + 1));
         assert!(number <= next, "{file}: {number} arrived before {next}");
-        last.insert(file, number);
+        last_by_file.insert(file, number);
     }
     let expected = files.expected().len();
     println!("directory: {expected} lines, {KILLS} kills; none lost, {} duplicated", found.len() - expected);
@@ -357,8 +356,8 @@ async fn verifiable_connectors_agree_through_clean_restarts() {
     let topic = unique("verifiable");
     Setup::on(&bootstrap).create_topic(&topic, 3).await;
     let json = "org.apache.kafka.connect.json.JsonConverter";
-    let converters = [("offset.flush.interval.ms", "100"), ("key.converter", json), ("value.converter", json)];
-    let mut worker = Worker::new(&bootstrap, &converters);
+    let worker_settings = [("offset.flush.interval.ms", "100"), ("key.converter", json), ("value.converter", json)];
+    let mut worker = Worker::new(&bootstrap, &worker_settings);
     worker.start();
     worker.ready().await;
     let package = "org.apache.kafka.connect.tools";

@@ -100,7 +100,8 @@ impl CdcDatabase {
             ("slot.retry.delay.ms", "500"),
         ]);
         all.extend(settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-        let configs = task_configs(PostgresConnector::default(), all, 4).await.unwrap();
+        let max_tasks = 4;
+        let configs = task_configs(PostgresConnector::default(), all, max_tasks).await.unwrap();
         assert_eq!(configs.len(), 1);
         SourceRunner::start(PostgresConnectorTask::default(), configs[0].clone(), offsets).await.unwrap()
     }

@@ -1,6 +1,7 @@
 //! Tests for the callbacks of Java source tasks and for the source task context.
 //!
-//! A `Probe` is a Java test connector whose plugins log the calls that they receive to a file, the journal.
+//! A `Probe` is a Java test connector whose plugins log the calls that they receive to a file, the journal. Its
+//! source produces the numbers from 0 to `count - 1`. `ProbeSourceTask.java` describes its other settings.
 
 use std::sync::Arc;
 
@@ -15,14 +16,15 @@ pub async fn source_gets_acks_and_reads_offsets_in_all_callbacks() {
     let probe = Probe::new("source").await;
     probe.put(SOURCE, &[("count", "20"), ("waits", "confirmed"), ("nulls", "true")]).await;
     probe.wait_for_journal("SourceTask.commitRecord 19").await;
-    let confirmed: Vec<_> = (0..20).map(|number| format!("{number} {}-0@{number}", probe.topic)).collect();
-    assert_eq!(probe.journal.entries("SourceTask.commitRecord"), confirmed);
+    let expected_acks: Vec<_> = (0..20).map(|number| format!("{number} {}-0@{number}", probe.topic)).collect();
+    assert_eq!(probe.journal.entries("SourceTask.commitRecord"), expected_acks);
     probe.wait_for_journal("offset in SourceTask.commit 20").await;
     probe.request("PUT", "/stop").await;
     probe.wait_for_states(&["STOPPED"]).await;
     assert_eq!(probe.journal.entries("offset in SourceTask.stop"), ["20"]);
     probe.request("PUT", "/resume").await;
     probe.wait_for_journal("offset in SourceTask.start 20").await;
+    // Each entry is the PID of the JVM, followed by whether `context.configs()` equals the settings of the task.
     let starts = probe.journal.entries("SourceTask.start");
     assert!(
         starts.iter().all(|start| start.ends_with(" true")),
@@ -39,13 +41,14 @@ pub async fn source_gets_acks_and_reads_offsets_in_all_callbacks() {
     probe.request("DELETE", "").await;
 }
 
-/// Covers both conversion modes: records are converted as they are polled, or on request if the connector tolerates
-/// errors.
+/// Covers both conversion modes. Normally, records are converted as they are polled. If the connector tolerates errors,
+/// the worker requests them one by one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 pub async fn source_defines_transaction_boundaries() {
     let jars = jars().await;
     let worker = Arc::new(start_worker(&[&jars.probe], &[("exactly.once.source.support", "enabled")]).await);
+    // With these settings, the source ends each transaction after a batch instead of after a given record.
     const WHOLE_BATCHES: &[(&str, &str)] = &[("whole", ""), ("batch", "4")];
     for (tolerance, batch_settings) in
         [("none", &[][..]), ("all", &[]), ("none", WHOLE_BATCHES), ("all", WHOLE_BATCHES)]
@@ -53,6 +56,7 @@ pub async fn source_defines_transaction_boundaries() {
         let probe = Probe::on(&worker, "transactions");
         let boundary = [("transaction.boundary", "connector"), ("errors.tolerance", tolerance), ("count", "20")];
         probe.put(SOURCE, &[&boundary, batch_settings].concat()).await;
+        // Each transaction has four records, and the source aborts every second transaction.
         let committed: Vec<usize> = (0..20).filter(|number| number / 4 % 2 == 0).collect();
         let is_committed = async || numbers(&worker, &probe.topic).await.len() == committed.len();
         worker.eventually("the last transaction is committed", is_committed).await;
@@ -68,8 +72,8 @@ async fn source_can_commit_large_transaction() {
     let jars = jars().await;
     let worker = Arc::new(start_worker(&[&jars.probe], &[("exactly.once.source.support", "enabled")]).await);
     let probe = Probe::on(&worker, "large");
-    let size = [("transaction.boundary", "connector"), ("count", "30"), ("ends", "30"), ("padding", "900000")];
-    probe.put(SOURCE, &size).await;
+    let one_large_transaction = [("transaction.boundary", "connector"), ("count", "30"), ("ends", "30"), ("padding", "900000")];
+    probe.put(SOURCE, &one_large_transaction).await;
     probe.wait_for_journal("SourceTask.commitRecord 29").await;
     probe.request("DELETE", "").await;
 }
@@ -138,14 +142,15 @@ async fn interrupted_poll_can_return_records() {
 #[ignore = "slow: runs in .ci/full"]
 async fn slow_final_poll_is_acknowledged() {
     let probe = Probe::new("long").await;
+    // Each `poll` takes three seconds.
     probe.put(SOURCE, &[("rests", "3000")]).await;
     probe.wait_for_journal("SourceTask.poll").await;
     probe.request("PUT", "/stop").await;
     probe.wait_for_states(&["STOPPED"]).await;
     probe.wait_for_journal("SourceTask.stop").await;
-    let (sent, confirmed) =
+    let (sent, acknowledged) =
         (numbers(&probe.worker, &probe.topic).await, probe.journal.entries("SourceTask.commitRecord"));
-    assert!(!sent.is_empty() && sent.len() == confirmed.len(), "{:?}", probe.journal.lines());
+    assert!(!sent.is_empty() && sent.len() == acknowledged.len(), "{:?}", probe.journal.lines());
     probe.request("DELETE", "").await;
 }
 
@@ -179,8 +184,8 @@ async fn non_replayable_source_loses_nothing_on_stop() {
 }
 
 /// When a task fails, it is notified of the records sent before the failure, their offsets are committed, and then it
-/// is stopped. If the failing record has already been polled, the task is notified only through `commitRecord`.
-/// `commit` is skipped, because many tasks take it to mean that all polled records were delivered.
+/// is stopped. If `poll` failed, the task is notified through both `commitRecord` and `commit`. If a polled record
+/// failed, `commit` is skipped, because many tasks take it to mean that all polled records were delivered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn failed_task_commits_sent_records_before_stop() {

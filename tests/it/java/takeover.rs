@@ -21,8 +21,10 @@ const RECORDS_PER_PHASE: usize = 50;
 /// The cluster and its connectors' destinations.
 struct Migration {
     cluster: SwitchableWorker,
-    /// The file source's topic, and the test source's topic after routing.
-    topics: [String; 2],
+    /// The file source's topic.
+    file_topic: String,
+    /// The test source's topic after routing.
+    routed_topic: String,
     /// MirrorMaker's source cluster alias, used in heartbeats and in the mirrored topic's name.
     alias: String,
     /// The topic that MirrorMaker copies.
@@ -37,7 +39,7 @@ impl Migration {
     async fn create_connectors(&self) {
         let worker = &self.cluster.worker;
         let path = worker.directory().join("lines").display().to_string();
-        let [file_topic, routed_topic] = &self.topics;
+        let (file_topic, routed_topic) = (&self.file_topic, &self.routed_topic);
         let file = [
             ("connector.class", "org.apache.kafka.connect.file.FileStreamSourceConnector"),
             ("java.process", "connector"),
@@ -79,7 +81,7 @@ impl Migration {
 
     /// Returns the number of records that the test source has produced, or 0 if its topic does not exist yet.
     async fn test_source_count(&self) -> usize {
-        Setup::on(&self.cluster.worker.setting("bootstrap.servers")).values(&self.topics[1]).await.len()
+        Setup::on(&self.cluster.worker.setting("bootstrap.servers")).values(&self.routed_topic).await.len()
     }
 
     /// Returns the name of the topic that MirrorMaker creates.
@@ -98,15 +100,15 @@ impl Migration {
         Setup::on(&self.cluster.worker.setting("bootstrap.servers")).write(&records).await;
         self.lines += RECORDS_PER_PHASE;
         let worker = &self.cluster.worker;
-        let (heartbeats, test_source_count_before) = (self.heartbeat_count().await, self.test_source_count().await);
-        let lines = async || numbers(worker, &self.topics[0]).await.len() >= self.lines;
-        worker.eventually("all lines arrive", lines).await;
+        let (heartbeats_before, test_source_count_before) = (self.heartbeat_count().await, self.test_source_count().await);
+        let has_all_lines = async || numbers(worker, &self.file_topic).await.len() >= self.lines;
+        worker.eventually("all lines arrive", has_all_lines).await;
         worker
             .eventually("the test source makes progress", async || {
                 self.test_source_count().await > test_source_count_before + RECORDS_PER_PHASE
             })
             .await;
-        worker.eventually("new heartbeats arrive", async || self.heartbeat_count().await > heartbeats).await;
+        worker.eventually("new heartbeats arrive", async || self.heartbeat_count().await > heartbeats_before).await;
         let copied = async || numbers(worker, &self.mirrored_topic()).await.len() >= self.lines;
         worker.eventually("MirrorMaker copies all records", copied).await;
         wait_for_checkpoint(worker, &self.alias, &self.source_topic, self.lines as i64).await;
@@ -117,10 +119,10 @@ impl Migration {
     /// Checks that no record was lost or duplicated.
     async fn check_no_loss_or_duplicates(&self) {
         let worker = &self.cluster.worker;
-        for topic in [&self.topics[0], &self.mirrored_topic()] {
+        for topic in [&self.file_topic, &self.mirrored_topic()] {
             assert_eq!(numbers(worker, topic).await, (0..self.lines).collect::<Vec<_>>(), "{topic}");
         }
-        let counted = rows(worker, &self.topics[1]).await;
+        let counted = rows(worker, &self.routed_topic).await;
         for (number, (key, value, headers)) in counted.iter().enumerate() {
             assert_eq!((key.as_str(), value), ("counting", &format!("{number}.")));
             assert!(headers.contains(&("from".to_owned(), "java".to_owned())), "{headers:?}");
@@ -134,14 +136,14 @@ async fn java_cluster_migrates_and_rolls_back_with_its_plugins() {
     let jars = jars().await;
     let (postgres, debezium) = debezium::prerequisites().await;
     let table = Table::new(postgres);
-    let files = plugin_dir().await;
-    let plugin_paths: [&Path; 3] = [&jars.probe, &files, &debezium];
+    let kafka_plugins = plugin_dir().await;
+    let plugin_paths: [&Path; 3] = [&jars.probe, &kafka_plugins, &debezium];
     let settings = java_plugins::settings(&plugin_paths);
     let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let cluster = SwitchableWorker::new(broker().await.bootstrap(), &settings);
-    let topics = [unique("lines"), unique("counted")];
+    let (file_topic, routed_topic) = (unique("lines"), unique("counted"));
     let mut migration =
-        Migration { cluster, topics, alias: unique("alias"), source_topic: unique("copied"), table, lines: 0 };
+        Migration { cluster, file_topic, routed_topic, alias: unique("alias"), source_topic: unique("copied"), table, lines: 0 };
     for (step, kind) in [WorkerKind::Java, WorkerKind::ConnectNode, WorkerKind::Java].into_iter().enumerate() {
         migration.cluster.start(kind).await;
         if step == 0 {

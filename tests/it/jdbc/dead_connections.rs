@@ -26,13 +26,14 @@ async fn check_dead_connection_detection(url: &str, port: u16, slow_query: &str)
     let url = JdbcUrl::parse(&url.replace("PORT", &relay.port().to_string()), None, None).unwrap();
     let database = Database::new(Settings { probe_interval: PROBE_INTERVAL, ..Settings::new(url.clone()) });
     database.connect().await.unwrap();
-    // The relay drops the traffic of the idle connection, but serves the probes.
+    // Once the connection has been idle, the relay discards its traffic. It still forwards the probes.
     relay.set_idle_timeout(PROBE_INTERVAL);
     crate::support::node::let_time_pass(2 * PROBE_INTERVAL).await;
     let error = run_query(&database, "SELECT 1").await.unwrap_err();
     assert!(error.reason() == ErrorReason::Unreachable && error.to_string().contains("stopped responding"), "{error}");
 
-    relay.set_idle_timeout(Duration::ZERO);
+    let keep_idle_connections = Duration::ZERO;
+    relay.set_idle_timeout(keep_idle_connections);
     // Use a longer interval, so that a slow login on a busy machine is not mistaken for a dead server.
     let database = Database::new(Settings { probe_interval: 3 * PROBE_INTERVAL, ..Settings::new(url) });
     run_query(&database, slow_query).await.unwrap();

@@ -96,18 +96,18 @@ impl MariaDbFixture {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_mode_resumes_after_its_offset() {
-    const FIRST: &str = "INSERT INTO orders (changed) VALUES ('2024-02-29 12:00:00.000001'), \
+    const INSERT_BEFORE_RESTART: &str = "INSERT INTO orders (changed) VALUES ('2024-02-29 12:00:00.000001'), \
                          ('2024-02-29 12:00:00.000002'), ('2024-02-29 12:00:00.000003')";
-    const LAST: &str = "INSERT INTO orders (changed) VALUES ('2024-02-29 12:00:00.000004')";
+    const INSERT_AFTER_RESTART: &str = "INSERT INTO orders (changed) VALUES ('2024-02-29 12:00:00.000004')";
     for (mode, ids_after_restart) in
         [(BULK, &[1, 2, 3, 4][..]), (INCREMENTING, &[4]), (TIMESTAMP, &[4]), (TIMESTAMP_AND_INCREMENTING, &[4])]
     {
-        let db = MariaDbFixture::new(&[ORDERS, FIRST]).await;
+        let db = MariaDbFixture::new(&[ORDERS, INSERT_BEFORE_RESTART]).await;
         let mut source = db.source(mode).await;
         assert_eq!(next_ids(&mut source, 3).await, [1, 2, 3], "{mode:?}");
         source.commit().await.unwrap();
         let mut source = source.restart(JdbcSourceTask::default()).await.unwrap();
-        db.session().run(&[LAST]).await;
+        db.session().run(&[INSERT_AFTER_RESTART]).await;
         assert_eq!(next_ids(&mut source, ids_after_restart.len()).await, ids_after_restart, "{mode:?}");
     }
 }
@@ -138,10 +138,10 @@ async fn server_time_zone_does_not_delay_rows() {
     const HOURS_AHEAD: i64 = 9;
     const DATETIME_TABLE: &str =
         "CREATE TABLE orders (id BIGINT PRIMARY KEY AUTO_INCREMENT, changed DATETIME(6) NOT NULL)";
-    const TOKYO: &str = "INSERT INTO orders (changed) VALUES (NOW(6) + INTERVAL 9 HOUR)";
+    const INSERT_IN_TOKYO_TIME: &str = "INSERT INTO orders (changed) VALUES (NOW(6) + INTERVAL 9 HOUR)";
     let started_at = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_millis() as i64;
     let (datetime_db, timestamp_db) =
-        (MariaDbFixture::new(&[DATETIME_TABLE, TOKYO]).await, MariaDbFixture::new(&[ORDERS, INSERT_ORDER]).await);
+        (MariaDbFixture::new(&[DATETIME_TABLE, INSERT_IN_TOKYO_TIME]).await, MariaDbFixture::new(&[ORDERS, INSERT_ORDER]).await);
     // Other tests are unaffected, because their sessions set their own time zone.
     datetime_db.server.run("SET GLOBAL time_zone = '+09:00'");
     assert_eq!(next_ids(&mut datetime_db.source(TIMESTAMP).await, 1).await, [1]);
@@ -206,12 +206,12 @@ async fn prepending_column_does_not_shift_values() {
 /// One view takes an hour per row, and another session has locked a table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_and_locked_tables_do_not_block_others() {
-    const SLOW: &str = "CREATE VIEW a_view AS SELECT id FROM orders WHERE SLEEP(3600) = 0";
+    const SLOW_VIEW: &str = "CREATE VIEW a_view AS SELECT id FROM orders WHERE SLEEP(3600) = 0";
     const USERS: &str = "CREATE TABLE users (id INT) WITH SYSTEM VERSIONING";
-    let tables = [ORDERS, INSERT_ORDER, SLOW, "CREATE TABLE locked (id INT)", USERS, "INSERT INTO users VALUES (1)"];
-    let db = MariaDbFixture::new(&tables).await;
-    let other = db.session();
-    other.run(&["LOCK TABLES locked WRITE"]).await;
+    let statements = [ORDERS, INSERT_ORDER, SLOW_VIEW, "CREATE TABLE locked (id INT)", USERS, "INSERT INTO users VALUES (1)"];
+    let db = MariaDbFixture::new(&statements).await;
+    let lock_holder = db.session();
+    lock_holder.run(&["LOCK TABLES locked WRITE"]).await;
     let mut source = db.source(&[("mode", "bulk"), ("table.types", "TABLE,VIEW"), ("table.blacklist", "orders")]).await;
     let records = source.poll_until(|records| !records.is_empty()).await.unwrap();
     assert_eq!(&*records[0].topic, "shop-users");
@@ -223,8 +223,8 @@ async fn slow_and_locked_tables_do_not_block_others() {
 /// By default, the driver would drain all remaining rows before closing the connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stop_does_not_drain_remaining_rows() {
-    const ENDLESS: &str = "CREATE VIEW a_view AS SELECT seq AS id FROM seq_1_to_1000000000000";
-    let db = MariaDbFixture::new(&[ENDLESS]).await;
+    const ENDLESS_VIEW: &str = "CREATE VIEW a_view AS SELECT seq AS id FROM seq_1_to_1000000000000";
+    let db = MariaDbFixture::new(&[ENDLESS_VIEW]).await;
     let mut source = db.source(&[("mode", "bulk"), ("table.types", "VIEW")]).await;
     source.poll_until(|records| !records.is_empty()).await.unwrap();
     source.stop().await.unwrap();
@@ -235,22 +235,22 @@ async fn stop_does_not_drain_remaining_rows() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sink_writes_rows_in_each_insert_mode() {
-    const OLD: [&str; 2] = [
+    const TABLE_WITH_OLD_ROWS: [&str; 2] = [
         "CREATE TABLE `update` (id BIGINT PRIMARY KEY, name TEXT)",
         "INSERT INTO `update` VALUES (1, 'old'), (2, 'old')",
     ];
-    let db = MariaDbFixture::new(&OLD).await;
+    let db = MariaDbFixture::new(&TABLE_WITH_OLD_ROWS).await;
     let (setup, topic) = (setup(), unique("orders"));
     let node = setup.start().await;
     setup.create_topic(&topic, 1).await;
     let records = [(1, "a"), (2, "b"), (3, "c"), (1, "d")].map(|(id, name)| order(&topic, id, name));
     setup.write(&records).await;
-    for (mode, keys, expected) in [
+    for (mode, pk_mode, expected) in [
         ("insert", "none", "1 a\n1 d\n2 b\n3 c"),
         ("upsert", "record_key", "1 d\n2 b\n3 c"),
         ("update", "record_value", "1 d\n2 b"),
     ] {
-        let settings = [("insert.mode", mode), ("pk.mode", keys), ("pk.fields", "id"), ("table.name.format", mode)];
+        let settings = [("insert.mode", mode), ("pk.mode", pk_mode), ("pk.fields", "id"), ("table.name.format", mode)];
         db.sink(&node, mode, &topic, &settings).await;
         node.until(&format!("{mode}: {expected}"), async || db.orders(mode) == expected).await;
     }
@@ -287,8 +287,8 @@ async fn two_tasks_create_and_evolve_one_table() {
     setup.write(&named.chain(sized).collect::<Vec<_>>()).await;
     let settings = [&UPSERT_BY_KEY[..], &[("tasks.max", "2"), ("table.name.format", "orders")]].concat();
     db.sink(&node, "shop", &topic, &settings).await;
-    let all = format!("{} {ROWS} {ROWS}", 2 * ROWS);
-    node.until("all rows are written", async || db.query(COUNT) == all).await;
+    let expected_counts = format!("{} {ROWS} {ROWS}", 2 * ROWS);
+    node.until("all rows are written", async || db.query(COUNT) == expected_counts).await;
     node.wait_until_running("shop", 2).await;
     node.stop().await;
 }
@@ -340,9 +340,9 @@ async fn overlong_string_does_not_affect_other_rows() {
     records[BAD_INDEX] = order(&topic, BAD_INDEX, "much too long");
     setup.write(&records).await;
 
-    let lenient = format!("{}&sessionVariables=sql_mode=''", db.url("root"));
+    let non_strict_url = format!("{}&sessionVariables=sql_mode=''", db.url("root"));
     let tolerant = [
-        ("connection.url", &*lenient),
+        ("connection.url", &*non_strict_url),
         ("table.name.format", "tolerant"),
         ("errors.tolerance", "all"),
         ("errors.deadletterqueue.topic.name", &*queue),
@@ -357,17 +357,17 @@ async fn overlong_string_does_not_affect_other_rows() {
     })
     .await;
 
-    db.sink(&node, "strict", &topic, &[("connection.url", &*lenient), ("table.name.format", "strict")]).await;
+    db.sink(&node, "strict", &topic, &[("connection.url", &*non_strict_url), ("table.name.format", "strict")]).await;
     let status = node.wait_for_state("strict", Some(0), "FAILED").await;
     let trace = status["trace"].as_str().unwrap();
     for fragment in [&*format!("{topic}-0 at offset {BAD_INDEX} "), ".strict: ", "'name'"] {
         assert!(trace.contains(fragment), "{fragment}: {trace}");
     }
 
-    let truncating = format!("{lenient}&jdbcCompliantTruncation=false");
-    db.sink(&node, "cut", &topic, &[("connection.url", &*truncating), ("table.name.format", "cut")]).await;
-    let name = format!("SELECT name FROM cut WHERE id = {BAD_INDEX}");
-    node.until("the string is truncated", async || db.query(&name) == "much too").await;
+    let truncating_url = format!("{non_strict_url}&jdbcCompliantTruncation=false");
+    db.sink(&node, "cut", &topic, &[("connection.url", &*truncating_url), ("table.name.format", "cut")]).await;
+    let select_name = format!("SELECT name FROM cut WHERE id = {BAD_INDEX}");
+    node.until("the string is truncated", async || db.query(&select_name) == "much too").await;
     node.stop().await;
 }
 
@@ -379,8 +379,8 @@ async fn sink_waits_for_locked_row() {
     let node = setup.start().await;
     setup.create_topic(&topic, 1).await;
     setup.write(&[order(&topic, 1, "ours")]).await;
-    let other = db.session();
-    other.run(&["START TRANSACTION", "UPDATE orders SET name = 'theirs'"]).await;
+    let lock_holder = db.session();
+    lock_holder.run(&["START TRANSACTION", "UPDATE orders SET name = 'theirs'"]).await;
     // A zero timeout makes the server report the lock conflict immediately.
     let url = format!("{}&sessionVariables=innodb_lock_wait_timeout=0", db.url("root"));
     let settings = [&UPSERT_BY_KEY[..], &[("connection.url", &*url), ("table.name.format", "orders")]].concat();
@@ -391,7 +391,7 @@ async fn sink_waits_for_locked_row() {
     };
     node.until("the sink keeps retrying", is_locked_out).await;
     assert_eq!(db.orders("orders"), "1 old");
-    other.run(&["COMMIT"]).await;
+    lock_holder.run(&["COMMIT"]).await;
     node.until("the row is written", async || db.orders("orders") == "1 ours").await;
     node.stop().await;
 }
@@ -415,8 +415,8 @@ async fn password_from_config_provider_does_not_leak() {
     let mut worker = Worker::new(&format!("embedded:{}", dir.path().join("topics").display()), &settings);
     worker.start();
     worker.ready().await;
-    let put = async |connector: &str, password: &str, extra: &[(&str, &str)]| {
-        let (url, password) = (db.url(name), format!("${{file:{file}:{password}}}"));
+    let put = async |connector: &str, password_key: &str, extra: &[(&str, &str)]| {
+        let (url, password) = (db.url(name), format!("${{file:{file}:{password_key}}}"));
         let credentials = [("connection.url", &*url), ("connection.password", &password), ("connection.attempts", "1")];
         worker.put_config(connector, &[&credentials, extra].concat()).await;
     };

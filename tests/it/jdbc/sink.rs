@@ -100,8 +100,8 @@ impl SinkDatabase {
     }
 }
 
-/// Builds a record in the JSON converter's format, with schemas. Fields must be numbers or strings. A null `value`
-/// produces a tombstone.
+/// Builds a record in the JSON converter's format, with schemas. Its key is `id`. Fields must be numbers or strings. A
+/// null `value` produces a tombstone.
 pub(super) fn record(topic: &str, partition: i32, id: usize, value: Value) -> ProducerRecord {
     let with_schema = |schema: Value, payload: Value| json!({"schema": schema, "payload": payload}).to_string();
     let field = |(name, value): (&String, &Value)| {
@@ -140,15 +140,15 @@ async fn writes_rows_in_each_insert_mode() {
         setup.write(&[order(&topic, 1, "a"), order(&topic, 2, "b"), order(&topic, 1, "A")]).await;
         db.run(&format!("CREATE TABLE \"{topic}-update\" (id BIGINT PRIMARY KEY, name TEXT)"));
         db.run(&format!("INSERT INTO \"{topic}-update\" VALUES (2, 'old')"));
-        for (mode, keys, expected) in [
+        for (mode, pk_mode, expected) in [
             ("insert", "none", "1 A\n1 a\n2 b"),
             ("multi", "none", "1 A\n1 a\n2 b"),
             ("upsert", "record_key", "1 A\n2 b"),
             ("update", "record_value", "2 b"),
         ] {
-            let (table, format) = (format!("{topic}-{mode}"), format!("${{topic}}-{mode}"));
+            let (table, table_format) = (format!("{topic}-{mode}"), format!("${{topic}}-{mode}"));
             let settings =
-                [("insert.mode", mode), ("pk.mode", keys), ("pk.fields", "id"), ("table.name.format", &*format)];
+                [("insert.mode", mode), ("pk.mode", pk_mode), ("pk.fields", "id"), ("table.name.format", &*table_format)];
             db.create_sink(&node, &table, &topic, &settings).await;
             node.until(&format!("{mode}: {expected}"), async || db.orders(&table) == expected).await;
         }
@@ -247,24 +247,24 @@ async fn large_insert_is_atomic() {
     let setup = setup();
     let node = setup.start().await;
     for db in SinkDatabase::all().await {
-        for bad in [None, Some(5), Some(ROWS - 5)] {
+        for bad_index in [None, Some(5), Some(ROWS - 5)] {
             let topic = unique("orders");
             setup.create_topic(&topic, 1).await;
             let mut records = orders(&topic, 0..ROWS);
-            if let Some(bad) = bad {
-                records[bad] = order(&topic, bad, "much too long");
+            if let Some(bad_index) = bad_index {
+                records[bad_index] = order(&topic, bad_index, "much too long");
             }
             setup.write(&records).await;
             let columns = "id BIGINT PRIMARY KEY, name VARCHAR(8) CHECK (length(name) <= 8)";
             db.run(&format!("CREATE TABLE \"{topic}\" ({columns})"));
             let settings = [("batch.size", "2000"), ("consumer.override.max.poll.records", "2000")];
             db.create_sink(&node, &topic, &topic, &settings).await;
-            match bad {
+            match bad_index {
                 None => node.until("all rows are written", async || db.count(&topic) == Some(ROWS)).await,
-                Some(bad) => {
+                Some(bad_index) => {
                     let status = node.wait_for_state(&topic, Some(0), "FAILED").await;
                     let trace = status["trace"].as_str().unwrap();
-                    assert!(trace.contains(&format!("{topic}-0 at offset {bad} ")), "{trace}");
+                    assert!(trace.contains(&format!("{topic}-0 at offset {bad_index} ")), "{trace}");
                     assert_eq!(db.count(&topic), Some(0));
                 }
             }
@@ -313,14 +313,14 @@ async fn sink_recovers_from_server_crashes() {
     setup.create_topic(&topic, 1).await;
     let node = setup.start().await;
     db.create_sink(&node, &topic, &topic, &UPSERT_BY_KEY).await;
-    let process = || db.try_run(SINK_BACKEND_PID).unwrap_or_default();
+    let sink_backend_pid = || db.try_run(SINK_BACKEND_PID).unwrap_or_default();
     let mut victim = String::new();
     for crash in 0..CRASHES {
         setup.write(&orders(&topic, crash * ROWS..(crash + 1) * ROWS)).await;
         // The server may briefly continue to list the killed process.
-        let is_new = |process: &str| !process.is_empty() && process != victim;
-        node.until("the sink has a new connection", async || is_new(&process())).await;
-        victim = process();
+        let is_new = |pid: &str| !pid.is_empty() && pid != victim;
+        node.until("the sink has a new connection", async || is_new(&sink_backend_pid())).await;
+        victim = sink_backend_pid();
         let killed = Command::new("kill").args(["-9", &victim]).status().await.unwrap();
         assert!(killed.success(), "{victim}");
     }
@@ -343,7 +343,8 @@ async fn unreachable_server_is_retried_within_connection_attempts() {
     task.start(props([("connection.url", &*url), backoff, ("max.retries", "0"), ("auto.create", "true")]))
         .await
         .unwrap();
-    relay.set_target(0);
+    let unreachable_port = 0;
+    relay.set_target(unreachable_port);
     let terminate = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity";
     server.run(&format!("{terminate} WHERE application_name = '{name}'"));
     let mut records = sink_records(&TopicPartition::new(&*name, 0), 0, ["a"]);
@@ -381,6 +382,7 @@ async fn upsert_has_no_duplicates_after_crash_between_put_and_commit() {
         assert_eq!(worker.terminate().await.code(), Some(0), "{}", worker.log_tail());
 
         setup.write(&orders(&topic, 0..ROWS)).await;
+        // The worker is killed after its third `put`.
         worker.environment = vec![("FAILPOINTS", "sink.put.done=2*off->return".to_owned())];
         worker.start();
         let status = worker.wait_for_exit(WAIT_TIMEOUT).await;

@@ -27,9 +27,9 @@ const CLASS: &str = "io.aiven.connect.jdbc.JdbcSourceConnector";
 const JAVA_RECORDS: &str = include_str!("../../../plugins/jdbc/testdata/jpg-types.jsonl");
 /// The delay after a poll that returns no records.
 const POLL_DELAY: Duration = Duration::from_millis(5);
-/// The number of transactions per writer, in a normal run and in a full run.
+/// The number of transactions per writer, as (default run, full run).
 const TRANSACTIONS: (usize, usize) = (15, 40);
-/// The duration of each writer's transactions, in milliseconds.
+/// One entry per writer: how long its transactions take, in milliseconds.
 const TRANSACTION_DURATIONS_MS: [u64; 4] = [0, 3, 20, 250];
 
 const ORDERS: &str = "CREATE TABLE orders (id bigserial PRIMARY KEY, note text, \
@@ -167,33 +167,33 @@ async fn metric_reports_remaining_rows() {
         let metrics = source.metrics();
         metrics.iter().find(|metric| metric.name.ends_with("numbers_left")).map(|metric| metric.value)
     };
-    let first = source.poll_until(|records| !records.is_empty()).await.unwrap().len();
-    assert_eq!(rows_left(&source), Some((ROWS - first) as f64));
-    next_ids(&mut source, ROWS - first).await;
+    let first_batch_len = source.poll_until(|records| !records.is_empty()).await.unwrap().len();
+    assert_eq!(rows_left(&source), Some((ROWS - first_batch_len) as f64));
+    next_ids(&mut source, ROWS - first_batch_len).await;
     assert_eq!(rows_left(&source), Some(0.0));
 }
 
-/// The first writer gets its ID or timestamp before the second writer, but commits after it.
+/// The slow writer gets its ID or timestamp before the quick writer, but commits after it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn late_committed_row_is_not_skipped() {
-    const EARLY: &str = "INSERT INTO orders (changed) VALUES ('2024-02-29 12:00:01Z')";
-    const LATE: &str = "INSERT INTO orders (changed) VALUES ('2024-02-29 12:00:02Z')";
+    const INSERT_OLDER: &str = "INSERT INTO orders (changed) VALUES ('2024-02-29 12:00:01Z')";
+    const INSERT_NEWER: &str = "INSERT INTO orders (changed) VALUES ('2024-02-29 12:00:02Z')";
     for (mode, begin, end) in [
-        (INCREMENTING, &["BEGIN", EARLY][..], &["COMMIT"][..]),
+        (INCREMENTING, &["BEGIN", INSERT_OLDER][..], &["COMMIT"][..]),
         // The transaction has allocated an ID, but has not inserted the row yet.
         (
             INCREMENTING,
             &["BEGIN", "SELECT nextval('orders_id_seq')"][..],
             &["INSERT INTO orders (id) VALUES (1)", "COMMIT"][..],
         ),
-        (TIMESTAMP, &["BEGIN", EARLY][..], &["COMMIT"][..]),
-        (TIMESTAMP_AND_INCREMENTING, &["BEGIN", "SELECT now()"][..], &[EARLY, "COMMIT"][..]),
+        (TIMESTAMP, &["BEGIN", INSERT_OLDER][..], &["COMMIT"][..]),
+        (TIMESTAMP_AND_INCREMENTING, &["BEGIN", "SELECT now()"][..], &[INSERT_OLDER, "COMMIT"][..]),
     ] {
         let db = SourceDatabase::new(&[ORDERS]).await;
         let (slow, quick) = (db.session(), db.session());
         slow.run(begin).await;
-        quick.run(&[LATE]).await;
+        quick.run(&[INSERT_NEWER]).await;
         let mut source = db.source(mode).await;
         assert_no_records(&mut source).await;
         slow.run(end).await;
@@ -208,13 +208,13 @@ async fn late_committed_row_is_not_skipped() {
 async fn server_time_zone_does_not_delay_rows() {
     const TABLE: &str = "CREATE TABLE orders (id bigserial PRIMARY KEY, changed timestamp NOT NULL)";
     for zone in ["Asia/Tokyo", "America/New_York"] {
-        let order = format!("INSERT INTO orders (changed) VALUES (now() AT TIME ZONE '{zone}')");
-        let db = SourceDatabase::new(&[TABLE, &order]).await;
+        let insert_order = format!("INSERT INTO orders (changed) VALUES (now() AT TIME ZONE '{zone}')");
+        let db = SourceDatabase::new(&[TABLE, &insert_order]).await;
         db.session().run(&[&format!("ALTER DATABASE {} SET timezone TO '{zone}'", db.name)]).await;
         assert_eq!(next_ids(&mut db.source(TIMESTAMP).await, 1).await, [1], "{zone}");
         let mut source = db.source(&[TIMESTAMP, &[("timestamp.initial", "-1")]].concat()).await;
         assert_no_records(&mut source).await;
-        db.session().run(&[&order]).await;
+        db.session().run(&[&insert_order]).await;
         assert_eq!(next_ids(&mut source, 1).await, [2], "{zone}");
     }
 }
@@ -244,7 +244,8 @@ async fn source_recovers_from_unreachable_server() {
     let relayed = SourceDatabase { port: relay.port(), name: db.name.clone() };
     let mut source = relayed.source(&[INCREMENTING, &[("connection.backoff.ms", "100")]].concat()).await;
     assert_eq!(next_ids(&mut source, 1).await, [1]);
-    relay.set_target(0);
+    let unreachable_port = 0;
+    relay.set_target(unreachable_port);
     db.session().run(&["INSERT INTO orders (note) VALUES ('b')", TERMINATE_OTHERS]).await;
     let first_error = async {
         loop {
@@ -264,11 +265,11 @@ async fn source_recovers_from_unreachable_server() {
 /// One view takes an hour per row, and another session has locked a table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_and_locked_tables_do_not_block_others() {
-    const SLOW: &str = "CREATE VIEW an_hour AS SELECT id FROM orders WHERE pg_sleep(3600) IS NOT NULL";
+    const SLOW_VIEW: &str = "CREATE VIEW an_hour AS SELECT id FROM orders WHERE pg_sleep(3600) IS NOT NULL";
     const VIEW_READERS: &str = "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND state = \
                                 'active' AND query LIKE '%an_hour%' AND pid <> pg_backend_pid()";
-    const OTHERS: &str = "CREATE TABLE locked (id int); CREATE TABLE users AS SELECT 1 AS id";
-    let db = SourceDatabase::new(&[ORDERS, "INSERT INTO orders DEFAULT VALUES", SLOW, OTHERS]).await;
+    const OTHER_TABLES: &str = "CREATE TABLE locked (id int); CREATE TABLE users AS SELECT 1 AS id";
+    let db = SourceDatabase::new(&[ORDERS, "INSERT INTO orders DEFAULT VALUES", SLOW_VIEW, OTHER_TABLES]).await;
     let lock_holder = db.session();
     lock_holder.run(&["BEGIN", "LOCK TABLE locked"]).await;
     let settings = [("mode", "bulk"), ("table.types", "TABLE,VIEW"), ("table.blacklist", "orders")];
@@ -347,6 +348,7 @@ async fn every_committed_row_arrives() {
         let writing = tokio::spawn(writers.join_all());
         let mut source = db.source(&[mode, &[("batch.max.rows", "7")]].concat()).await;
         let (mut received, mut missing, mut polls, mut deadline) = (BTreeSet::new(), BTreeSet::new(), 0, None);
+        // `missing` and `deadline` are first set when the writers have finished.
         while !writing.is_finished() || deadline.is_none() || !missing.is_empty() {
             let records = source.poll().await.unwrap();
             received.extend(ids(&records));
@@ -373,11 +375,11 @@ async fn every_committed_row_arrives() {
 
 /// Crashes the server by killing the source's backend process, which makes PostgreSQL restart. Returns `false` if there
 /// is no such process, such as during recovery.
-async fn crash(db: &SourceDatabase) -> bool {
+async fn crash_server(db: &SourceDatabase) -> bool {
     let backend_pid_sql = format!("SELECT pid FROM pg_stat_activity WHERE usename = '{}' LIMIT 1", db.name);
-    let processes = db.session().try_numbers(&backend_pid_sql).await.unwrap_or_default();
-    let Some(process) = processes.first() else { return false };
-    Command::new("kill").args(["-9", &process.to_string()]).status().await.unwrap().success()
+    let pids = db.session().try_numbers(&backend_pid_sql).await.unwrap_or_default();
+    let Some(pid) = pids.first() else { return false };
+    Command::new("kill").args(["-9", &pid.to_string()]).status().await.unwrap().success()
 }
 
 /// The task restarts and the server crashes while another session writes.
@@ -422,7 +424,7 @@ async fn every_committed_row_arrives_despite_server_crashes() {
             // The server may still be recovering.
             let committed_ids = db.session().try_numbers("SELECT id FROM orders").await;
             is_complete = committed_ids.is_ok_and(|committed_ids| committed_ids.is_subset(&received));
-        } else if crashes < CRASHES && received.len() > (crashes + 1) * ROWS / (CRASHES + 2) && crash(&db).await {
+        } else if crashes < CRASHES && received.len() > (crashes + 1) * ROWS / (CRASHES + 2) && crash_server(&db).await {
             crashes += 1;
         }
     }
@@ -485,8 +487,8 @@ async fn records_match_java() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn not_null_domain_column_is_required() {
     let table = "CREATE TABLE orders (id int PRIMARY KEY, a code, b text)";
-    let tables = ["CREATE DOMAIN code AS text NOT NULL", table, "INSERT INTO orders VALUES (1, 'a', 'b')"];
-    let db = SourceDatabase::new(&tables).await;
+    let statements = ["CREATE DOMAIN code AS text NOT NULL", table, "INSERT INTO orders VALUES (1, 'a', 'b')"];
+    let db = SourceDatabase::new(&statements).await;
     let records = db.source(&[("mode", "bulk")]).await.poll_until(|records| !records.is_empty()).await.unwrap();
     let schema = records[0].value.schema.as_ref().unwrap();
     let is_optional = |name| schema.field(name).unwrap().1.schema.is_optional();

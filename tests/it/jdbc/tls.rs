@@ -40,7 +40,8 @@ impl CertificateFiles {
     }
 }
 
-/// Asserts that connecting to each URL fails with an error that contains the given string but not the password.
+/// Asserts for each `(url, expected)` that connecting fails with an error that contains `expected` but not the
+/// password.
 async fn assert_rejected(cases: impl IntoIterator<Item = (String, &str)>) {
     for (url, expected) in cases {
         let settings = Settings { attempts: 1, ..Settings::new(JdbcUrl::parse(&url, None, None).unwrap()) };
@@ -53,13 +54,13 @@ async fn assert_rejected(cases: impl IntoIterator<Item = (String, &str)>) {
 #[ignore = "slow: runs in .ci/full"]
 async fn jdbc_and_cdc_sources_verify_postgres_certificate() {
     let server = tokio::task::spawn_blocking(dedicated_postgres).await.unwrap();
-    let (files, data) = (CertificateFiles::new(), server.run("SHOW data_directory"));
-    let (key, owner) = (Path::new(&data).join("server.pem"), fs::metadata(&data).unwrap());
+    let (files, data_directory) = (CertificateFiles::new(), server.run("SHOW data_directory"));
+    let (key, owner) = (Path::new(&data_directory).join("server.pem"), fs::metadata(&data_directory).unwrap());
     fs::copy(files.path("server"), &key).unwrap();
     chown(&key, Some(owner.uid()), Some(owner.gid())).unwrap();
     fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
     let hba_rules = "host all postgres 127.0.0.1/32 trust\nhostssl all shop 127.0.0.1/32 scram-sha-256\n";
-    fs::write(Path::new(&data).join("pg_hba.conf"), hba_rules).unwrap();
+    fs::write(Path::new(&data_directory).join("pg_hba.conf"), hba_rules).unwrap();
     server.run(&format!(
         "{ORDERS}; CREATE ROLE shop LOGIN SUPERUSER PASSWORD '{PASSWORD}'; ALTER SYSTEM SET ssl = on; \
          ALTER SYSTEM SET ssl_cert_file = 'server.pem'; ALTER SYSTEM SET ssl_key_file = 'server.pem'; \

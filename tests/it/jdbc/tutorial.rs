@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 /// A shell script that waits for the worker to start before the tutorial's remaining commands run. It also redefines
 /// `sleep` to wait until the SQLite copy has the expected rows, so that the test does not depend on the speed of the
 /// machine.
-const PRELUDE: &str = r#"
+const AFTER_WORKER_START: &str = r#"
 WORKER=$!
 until curl -sf "$REST/connectors" > /dev/null; do kill -0 "$WORKER"; sleep 0.2; done
 copied() { sqlite3 "$T/copy.db" 'SELECT * FROM orders' 2> /dev/null || true; }
@@ -36,14 +36,14 @@ async fn tutorial_works_as_written() {
     let blocks = shell_blocks("docs/start/postgres-to-sqlite.md");
     let expectations: Vec<String> = blocks.iter().filter_map(|block| expected_rows(block)).collect();
     // The test has its own PostgreSQL server, so it skips the block that starts one.
-    let [worker, server, rest @ ..] = &blocks[..] else { panic!("the tutorial has too few shell blocks: {blocks:#?}") };
-    assert!(worker.ends_with("connect-node quickstart\n") && server.starts_with("pg_virtualenv "), "{blocks:#?}");
+    let [start_worker, start_postgres, rest @ ..] = &blocks[..] else { panic!("the tutorial has too few shell blocks: {blocks:#?}") };
+    assert!(start_worker.ends_with("connect-node quickstart\n") && start_postgres.starts_with("pg_virtualenv "), "{blocks:#?}");
     assert_eq!(expectations.len(), 2, "{blocks:#?}");
 
     let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
     let log = directory.path().join("worker.log");
     let mut script =
-        format!("{SHELL_PREAMBLE}{} --port {port} > '{}' 2>&1 &{PRELUDE}", worker.trim_end(), log.display());
+        format!("{SHELL_PREAMBLE}{} --port {port} > '{}' 2>&1 &{AFTER_WORKER_START}", start_worker.trim_end(), log.display());
     for block in rest {
         script.extend(expected_rows(block).map(|rows| format!("EXPECTED_ROWS='{rows}'\n")));
         script.push_str(&block.replace("localhost:8083", &format!("localhost:{port}")));

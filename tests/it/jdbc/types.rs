@@ -140,19 +140,19 @@ fn string_and_time_cases() -> Vec<Case> {
 async fn values_are_written_to_each_column_type() {
     let db = SchemaFixture::new().await;
     let cases = [number_cases(), string_and_time_cases()].concat();
-    let table = |(index, (column, _)): (usize, &Case)| format!("CREATE TABLE t{index} (id int, value {column});");
-    db.run(&cases.iter().enumerate().map(table).collect::<String>());
+    let create_table = |(index, (column_type, _)): (usize, &Case)| format!("CREATE TABLE t{index} (id int, value {column_type});");
+    db.run(&cases.iter().enumerate().map(create_table).collect::<String>());
     let mut expected = vec![];
-    for (index, (column, rows)) in cases.iter().enumerate() {
+    for (index, (column_type, rows)) in cases.iter().enumerate() {
         let values: Vec<Value> = rows.iter().map(|(value, _)| value.clone()).chain([Value::Null]).collect();
         let inserted = db.insert(&format!("t{index}"), &values).await;
-        inserted.unwrap_or_else(|error| panic!("{column}: {error}"));
+        inserted.unwrap_or_else(|error| panic!("{column_type}: {error}"));
         let strings: Vec<&str> = rows.iter().map(|(_, text)| *text).chain(["null"]).collect();
-        expected.push(format!("{column}: {}", strings.join("|")));
+        expected.push(format!("{column_type}: {}", strings.join("|")));
     }
-    let query = |(index, (column, _)): (usize, &Case)| {
+    let query = |(index, (column_type, _)): (usize, &Case)| {
         let values = "string_agg(coalesce(value::text, 'null'), '|' ORDER BY id)";
-        format!("SELECT '{column}: ' || {values} FROM t{index};")
+        format!("SELECT '{column_type}: ' || {values} FROM t{index};")
     };
     let actual = db.run(&cases.iter().enumerate().map(query).collect::<String>());
     assert_eq!(actual.lines().collect::<Vec<_>>(), expected);
@@ -163,7 +163,7 @@ async fn values_are_written_to_each_column_type() {
 async fn invalid_value_for_column_is_row_error() {
     let db = SchemaFixture::new().await;
     let too_early = Value::Timestamp(-210_866_900_000_000);
-    for (index, (column, good, bad, sql_state)) in [
+    for (index, (column_type, good, bad, sql_state)) in [
         ("smallint", Value::Int32(1), Value::Int32(70_000), "22003"),
         ("integer", Value::Int64(1), Value::Int64(1 << 40), "22003"),
         ("real", Value::Float64(1.5), Value::Float64(1e300), "22003"),
@@ -181,10 +181,10 @@ async fn invalid_value_for_column_is_row_error() {
     .enumerate()
     {
         let table = format!("t{index}");
-        db.run(&format!("CREATE TABLE {table} (id int, value {column})"));
+        db.run(&format!("CREATE TABLE {table} (id int, value {column_type})"));
         let error = db.insert(&table, &[good.clone(), bad]).await.unwrap_err();
-        assert!(error.reason() == ErrorReason::Data && error.to_string().contains(sql_state), "{column}: {error}");
-        db.insert(&table, &[good]).await.unwrap_or_else(|error| panic!("{column}: {error}"));
-        assert_eq!(db.run(&format!("SELECT count(*) FROM {table}")), "1", "{column}");
+        assert!(error.reason() == ErrorReason::Data && error.to_string().contains(sql_state), "{column_type}: {error}");
+        db.insert(&table, &[good]).await.unwrap_or_else(|error| panic!("{column_type}: {error}"));
+        assert_eq!(db.run(&format!("SELECT count(*) FROM {table}")), "1", "{column_type}");
     }
 }

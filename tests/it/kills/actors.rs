@@ -28,7 +28,7 @@ const CONCURRENCY: usize = 4;
 enum Outcome {
     /// The worker recovers automatically and no unit stops.
     Continues,
-    /// Like `Continues`. In addition, a second worker is running and must not evict the crashed one.
+    /// Like `Continues`. In addition, a second worker is running and must not evict the worker whose actor crashed.
     NotEvicted,
     /// The worker recovers automatically: all units stop, the worker rejoins, and the units start again.
     Rejoins,
@@ -157,23 +157,22 @@ fn assert_no_gaps(what: &str, numbers: impl Iterator<Item = usize>) {
     assert_eq!(expected, LINES, "{what}: the last lines are missing");
 }
 
-/// Counts of two log messages: `joined` appears each time the worker joins the group, and `running` each time a unit
-/// starts.
+/// Counts of two log messages: one appears each time the worker joins the group, and one each time a unit starts.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct LogCounts {
-    joined: usize,
-    running: usize,
+    joins: usize,
+    unit_starts: usize,
 }
 
 impl LogCounts {
     fn from_worker(worker: &Worker) -> LogCounts {
         let log = worker.log();
         let count = |text: &str| log.matches(text).count();
-        LogCounts { joined: count(" joined incarnation="), running: count("actors::unit: running") }
+        LogCounts { joins: count(" joined incarnation="), unit_starts: count("actors::unit: running") }
     }
 
     fn since(self, before: LogCounts) -> LogCounts {
-        LogCounts { joined: self.joined - before.joined, running: self.running - before.running }
+        LogCounts { joins: self.joins - before.joins, unit_starts: self.unit_starts - before.unit_starts }
     }
 }
 
@@ -227,7 +226,8 @@ async fn run_crash_case(crash: &CrashCase) {
     }
     transfer.wait_until_committed().await;
     wait_until_all_running(&transfer.worker).await;
-    let LogCounts { joined, running } = LogCounts::from_worker(&transfer.worker).since(before);
+    let LogCounts { joins, unit_starts } = LogCounts::from_worker(&transfer.worker).since(before);
+    // A transfer has four units: two connectors with one task each.
     let (expected_joins, expected_starts) = match crash.outcome {
         Continues | RequestFails => (1, 4..=4),
         // The worker takes its share of the other worker's units.
@@ -237,13 +237,13 @@ async fn run_crash_case(crash: &CrashCase) {
         UnitFails(_) => unreachable!("handled by crash_unit_actor"),
     };
     assert!(
-        joined == expected_joins && expected_starts.contains(&running),
-        "{name}: {running} unit starts in {joined} incarnations"
+        joins == expected_joins && expected_starts.contains(&unit_starts),
+        "{name}: {unit_starts} unit starts in {joins} incarnations"
     );
     if let Some(mut other) = other {
         assert_eq!(
             LogCounts::from_worker(&other),
-            LogCounts { joined: 1, running: 4 },
+            LogCounts { joins: 1, unit_starts: 4 },
             "{name}: the other worker should hand over units and get none back"
         );
         assert!(!(other.log() + &transfer.worker.log()).contains("evicted"), "{name}: no worker should be evicted");
@@ -289,11 +289,12 @@ async fn crash_unit_actor(crash: &CrashCase, unit_type: UnitType, connector: &st
     // Two extra starts for this connector: one of its units was paused and the other failed.
     assert_eq!(
         LogCounts::from_worker(&transfer.worker).since(before),
-        LogCounts { joined: 1, running: 6 },
+        LogCounts { joins: 1, unit_starts: 6 },
         "{unit_type:?} of {connector}"
     );
     assert_eq!(transfer.worker.terminate().await.code(), Some(0), "{}", transfer.worker.log_tail());
     transfer.snapshot().await;
+    // Only a crashed task may cause duplicates, so only its check gets the snapshot.
     let snapshots_for =
         |name: &str| if unit_type == UnitType::Task && name == connector { vec![snapshot.clone()] } else { vec![] };
     let in_topic = check_topic(&transfer.numbers, transfer.appended, &snapshots_for(SOURCE));
@@ -331,8 +332,8 @@ async fn wait_for_isolated_failure(worker: &Worker, unit_type: UnitType, connect
     worker.eventually("no zombie threads remain", has_no_zombies).await;
 }
 
-/// Runs the crash case that needs a second worker. It must not run concurrently with other tests, because a worker
-/// starved of CPU appears dead to its peers.
+/// Runs the crash case that needs a second worker, which is that of the cluster actor.
+/// It must not run concurrently with other tests, because a worker starved of CPU appears dead to its peers.
 pub async fn crash_gossip_actor() {
     for case in CRASHES.iter().filter(|case| case.outcome == NotEvicted) {
         run_crash_case(case).await;

@@ -94,10 +94,10 @@ async fn assert_reports_unreachable_broker(worker: &Worker, bootstrap: &str) {
     worker.eventually("the REST server is listening", listening).await;
     let since = Instant::now();
     while since.elapsed() < SHORT_OUTAGE {
-        for (path, field) in [("/connectors", "message"), ("/health", "message"), ("/", "message")] {
+        for path in ["/connectors", "/health", "/"] {
             let requested_at = Instant::now();
             let reply = worker.get(path).await;
-            let text = reply.body.json()[field].as_str().unwrap_or_default().to_owned();
+            let text = reply.body.json()["message"].as_str().unwrap_or_default().to_owned();
             assert_eq!(reply.status, 503, "{path}: {text}");
             assert!(text.contains(bootstrap), "{path}: {text}");
             assert!(requested_at.elapsed() < REST_RESPONSE_LIMIT, "{path}: {:?}", requested_at.elapsed());

@@ -90,6 +90,7 @@ struct Case {
     topic: String,
     file: PathBuf,
     queue: String,
+    /// The number of input records written so far.
     written: usize,
 }
 
@@ -155,16 +156,16 @@ impl Case {
     }
 
     async fn write(&mut self) {
-        let next = self.written..self.written + RECORDS;
+        let numbers = self.written..self.written + RECORDS;
         if self.stage == FailureStage::SourceChain {
-            let lines: String = next.map(|number| format!("{}\n", text(number))).collect();
+            let lines: String = numbers.map(|number| format!("{}\n", text(number))).collect();
             File::options().append(true).open(&self.file).unwrap().write_all(lines.as_bytes()).unwrap();
         } else {
             let record = |number| ProducerRecord {
                 partition: Some(0),
                 ..ProducerRecord::keyed(self.topic.clone(), "key", Some(text(number).into()))
             };
-            self.setup.write(&next.map(record).collect::<Vec<_>>()).await;
+            self.setup.write(&numbers.map(record).collect::<Vec<_>>()).await;
         }
         self.written += RECORDS;
     }
@@ -190,19 +191,19 @@ impl Case {
     }
 
     async fn run_until_killed(&mut self, failpoint: Failpoint, passes: u32) {
-        let case = format!("{:?} at {}", self.stage, failpoint.name());
+        let label = format!("{:?} at {}", self.stage, failpoint.name());
         self.worker.environment = vec![("FAILPOINTS", format!("{}={passes}*off->return", failpoint.name()))];
         self.worker.start();
         let started_at = Instant::now();
         while !self.worker.has_exited() {
-            assert!(started_at.elapsed() < WAIT_TIMEOUT, "{case}: the worker did not die\n{}", self.worker.log_tail());
+            assert!(started_at.elapsed() < WAIT_TIMEOUT, "{label}: the worker did not die\n{}", self.worker.log_tail());
             if self.stage != FailureStage::SinkPut || self.written < FAILED_PUT_MAX_RECORDS {
                 self.write().await;
             }
             sleep_for(POLL_INTERVAL).await;
         }
         let status = self.worker.wait_for_exit(WAIT_TIMEOUT).await;
-        assert_eq!(status.signal(), Some(9), "{case}: {status}\n{}", self.worker.log_tail());
+        assert_eq!(status.signal(), Some(9), "{label}: {status}\n{}", self.worker.log_tail());
         self.worker.environment.clear();
     }
 

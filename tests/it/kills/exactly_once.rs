@@ -49,7 +49,7 @@ const CONCURRENCY: usize = 4;
 const LINES_PER_APPEND: usize = 200;
 const LINES_MAX: usize = 60_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Maximum delay before a freeze, chosen to interrupt a batch or a commit.
+/// Maximum delay before a freeze or a kill, chosen to interrupt a batch or a commit.
 const MAX_FAULT_DELAY: Duration = Duration::from_millis(50);
 const SOURCE: &str = "lines";
 const SETTINGS: [(&str, &str); 2] =
@@ -104,7 +104,7 @@ impl ExactlyOnceSource {
     /// Waits until all lines are committed and checks that each appears once. Many small transactions are slow on a
     /// busy machine, so the wait only times out when there is no progress.
     async fn wait_until_committed(&mut self, worker: &Worker) {
-        let mut last_progress = (self.committed.len(), Instant::now());
+        let (mut last_count, mut last_progress_at) = (self.committed.len(), Instant::now());
         loop {
             let committed = &mut self.committed;
             self.tail.read(|record| committed.push(number(record.value.as_deref().unwrap()))).await;
@@ -114,11 +114,11 @@ impl ExactlyOnceSource {
             if self.committed.len() == self.appended {
                 return;
             }
-            if self.committed.len() > last_progress.0 {
-                last_progress = (self.committed.len(), Instant::now());
+            if self.committed.len() > last_count {
+                (last_count, last_progress_at) = (self.committed.len(), Instant::now());
             }
             assert!(
-                last_progress.1.elapsed() < WAIT_TIMEOUT,
+                last_progress_at.elapsed() < WAIT_TIMEOUT,
                 "{} lines are missing\n{}",
                 self.missing(),
                 worker.log_tail()

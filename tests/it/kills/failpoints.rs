@@ -68,8 +68,8 @@ pub enum FailpointTrigger {
     OffsetChange,
 }
 
-/// Returns how many times, at most, the worker may pass the failpoint before it fires, and the trigger that makes the
-/// worker reach it. Returns `None` for actor crash failpoints, which are not durable steps.
+/// Returns `(max_passes, trigger)`: the upper limit for `passes`, and the activity that makes the worker reach the
+/// failpoint. Returns `None` for actor crash failpoints, which are not durable steps.
 pub fn kill_plan(failpoint: Failpoint) -> Option<(u32, FailpointTrigger)> {
     use Failpoint::*;
     let kill_plan = match failpoint {
@@ -267,8 +267,8 @@ async fn kill_at_any_durable_step_loses_nothing() {
         for (failpoint, (max_passes, _)) in
             subset(failpoints.iter().filter(|(_, (_, required))| *required == trigger), default_count)
         {
-            let passes = |_| (*failpoint, random.u32(0..=*max_passes), trigger);
-            cases.extend((0..rounds(ROUNDS)).map(passes));
+            let random_case = |_| (*failpoint, random.u32(0..=*max_passes), trigger);
+            cases.extend((0..rounds(ROUNDS)).map(random_case));
         }
     }
     let run = async |(failpoint, passes, trigger): (Failpoint, u32, FailpointTrigger)| {

@@ -32,6 +32,8 @@ const DEFAULT_FAILPOINT_COUNT: usize = 2;
 const CONCURRENCY: usize = 4;
 /// Lines that the sink writes before it is stopped.
 const LINES: usize = 20;
+/// The requested offset in the cases that do not reset it.
+const TARGET_OFFSET: u64 = 5;
 /// Interval between checks on a worker that is expected to die.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -101,6 +103,6 @@ async fn kill_at(failpoint: Failpoint, target: Option<u64>) {
 async fn retry_completes_offset_change_after_kill_at_any_step() {
     let mut random = random("offsets");
     let steps = subset(STEPS, DEFAULT_FAILPOINT_COUNT);
-    let cases: Vec<_> = steps.into_iter().map(|failpoint| kill_at(failpoint, random.bool().then_some(5))).collect();
+    let cases: Vec<_> = steps.into_iter().map(|failpoint| kill_at(failpoint, random.bool().then_some(TARGET_OFFSET))).collect();
     stream::iter(cases).buffer_unordered(CONCURRENCY).collect::<()>().await;
 }

@@ -15,6 +15,8 @@ use crate::support::process::{OFFSET_PARTITIONS, WAIT_TIMEOUT, Worker, holds_wit
 /// Length of a line including the newline. All lines have the same length, so a byte position converts directly to a
 /// line count.
 pub const LINE_BYTES: usize = 64;
+/// Stands for the number of a line that was torn within its digits.
+const UNKNOWN_NUMBER: usize = usize::MAX;
 
 /// Returns the line with this number.
 pub fn line(number: usize) -> String {
@@ -174,7 +176,7 @@ pub fn check_file(file: &[u8], topic: &[usize], kills: &[ProgressSnapshot]) -> u
                     .is_none_or(|torn| rest.get(numbers.len()).is_some_and(|n| line(*n).as_bytes().starts_with(torn)))
         };
         let resume_offset = (start.sink_committed..=written_up_to)
-            .filter(|&offset| topic.get(offset) == Some(&first) || first == usize::MAX)
+            .filter(|&offset| topic.get(offset) == Some(&first) || first == UNKNOWN_NUMBER)
             .find(matches_topic);
         let resume_offset = resume_offset.unwrap_or_else(|| {
             panic!(
@@ -191,7 +193,7 @@ pub fn check_file(file: &[u8], topic: &[usize], kills: &[ProgressSnapshot]) -> u
     duplicates
 }
 
-/// Returns the complete lines written during one run of the sink, and the final partial line if a kill truncated it.
+/// Returns the complete lines written during one run of the sink, and the torn line after them, if any.
 fn lines_of_run(file: &[u8], start: usize, end: usize) -> (Vec<usize>, Option<&[u8]>) {
     let mut written = &file[start..end];
     if start > 0 && file[start - 1] != b'\n' {
@@ -208,18 +210,18 @@ fn lines_of_run(file: &[u8], start: usize, end: usize) -> (Vec<usize>, Option<&[
     (numbers, Some(&written[complete_len..]).filter(|torn| !torn.is_empty()))
 }
 
-/// Parses the number of a truncated line. Returns `usize::MAX` if the line is too short.
+/// Parses the number of a torn line. Returns `UNKNOWN_NUMBER` if the line is too short.
 fn torn_line_number(torn: &[u8]) -> usize {
     let digits = torn.get(..10).map(|digits| String::from_utf8_lossy(digits).into_owned());
-    digits.and_then(|digits| digits.parse().ok()).unwrap_or(usize::MAX)
+    digits.and_then(|digits| digits.parse().ok()).unwrap_or(UNKNOWN_NUMBER)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn kill(committed: usize, topic: usize) -> ProgressSnapshot {
-        ProgressSnapshot { source_committed: committed, topic_len: topic, ..ProgressSnapshot::default() }
+    fn kill(source_committed: usize, topic_len: usize) -> ProgressSnapshot {
+        ProgressSnapshot { source_committed, topic_len, ..ProgressSnapshot::default() }
     }
 
     fn panic_message(check: impl FnOnce() -> usize) -> String {
@@ -245,7 +247,7 @@ mod tests {
     #[test]
     fn file_may_duplicate_uncommitted_records() {
         let snapshot =
-            |group, file| ProgressSnapshot { sink_committed: group, file_len: file, ..ProgressSnapshot::default() };
+            |sink_committed, file_len| ProgressSnapshot { sink_committed, file_len, ..ProgressSnapshot::default() };
         let file = written(&[0, 1, 2, 1, 2, 3]);
         assert_eq!(check_file(&file, &[0, 1, 2, 3], &[snapshot(1, 3 * LINE_BYTES)]), 2);
         assert!(
@@ -268,14 +270,9 @@ mod tests {
     fn kill_may_truncate_a_line() {
         let torn = |bytes: usize| [&written(&[0])[..], &written(&[1])[..bytes], b"\n", &written(&[1, 2])].concat();
         for bytes in [1, 9, 10, 30] {
-            let kills = [
-                ProgressSnapshot { file_len: LINE_BYTES + bytes, ..ProgressSnapshot::default() },
-                ProgressSnapshot::default(),
-            ];
-            assert_eq!(
-                check_file(&torn(bytes), &[0, 1, 2], &[ProgressSnapshot { sink_committed: 1, ..kills[0].clone() }]),
-                0
-            );
+            let at_kill =
+                ProgressSnapshot { sink_committed: 1, file_len: LINE_BYTES + bytes, ..ProgressSnapshot::default() };
+            assert_eq!(check_file(&torn(bytes), &[0, 1, 2], &[at_kill]), 0);
         }
     }
 }

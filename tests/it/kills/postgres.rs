@@ -28,8 +28,8 @@ const MAX_KILL_DELAY_MS: u64 = 1_000;
 const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 
 /// Creates a history table and a trigger function that records each change in it, within the same transaction. The
-/// history is therefore accurate even if the writer never saw the commit result. A delete counts as the row's last
-/// version.
+/// history is therefore accurate even if the writer never saw the commit result. A delete counts as one more version
+/// of the row.
 const CREATE_HISTORY: &str = "CREATE TABLE history (of_table text, id bigint, version int); \
     CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO history \
     VALUES (TG_TABLE_NAME, coalesce(NEW.id, OLD.id), coalesce(NEW.version, OLD.version + 1)); RETURN NULL; END $$";
@@ -149,23 +149,23 @@ impl Fixture {
         values.into_iter().map(|value| serde_json::from_slice(&value.unwrap()).unwrap()).collect()
     }
 
-    /// Runs a query that returns pairs of numbers.
-    async fn query_pairs(&self, query: &str) -> Versions {
+    /// Runs a query that returns row IDs and their versions.
+    async fn query_versions(&self, query: &str) -> Versions {
         let mut output = Err(String::new());
         let responds = async || {
             output = self.postgres.try_run(query);
             output.is_ok()
         };
         self.worker.eventually("the server responds", responds).await;
-        let pair = |line: &str| line.split_once('|').map(|(id, other)| (id.parse().unwrap(), other.parse().unwrap()));
+        let pair = |line: &str| line.split_once('|').map(|(id, version)| (id.parse().unwrap(), version.parse().unwrap()));
         output.unwrap().lines().map(|line| pair(line).unwrap()).collect()
     }
 
     async fn assert_table_replicated(&self, table: usize) {
         let [rows_topic, changes_topic] = self.topics(table);
-        let remaining = self.query_pairs(&format!("SELECT id, version FROM t{table}")).await;
+        let remaining = self.query_versions(&format!("SELECT id, version FROM t{table}")).await;
         let history = format!("SELECT id, max(version) FROM history WHERE of_table = 't{table}' GROUP BY id");
-        let history = self.query_pairs(&history).await;
+        let history = self.query_versions(&history).await;
         assert!(!remaining.is_empty(), "nothing was written to t{table}");
         let has_rows = async || {
             let ids: BTreeSet<i64> = self.values(&rows_topic).await.iter().map(|row| number(&row["id"])).collect();
@@ -185,8 +185,8 @@ fn number(value: &Value) -> i64 {
 fn last_versions(events: &[Value]) -> Versions {
     let mut versions = Versions::new();
     for event in events {
-        let (row, deleted) = if event["op"] == "d" { (&event["before"], 1) } else { (&event["after"], 0) };
-        let (id, version) = (number(&row["id"]), number(&row["version"]) + deleted);
+        let (row, version_increment) = if event["op"] == "d" { (&event["before"], 1) } else { (&event["after"], 0) };
+        let (id, version) = (number(&row["id"]), number(&row["version"]) + version_increment);
         let last = versions.insert(id, version).unwrap_or(-1);
         assert!(version <= last + 1, "row {id}: version {version} followed version {last}");
     }
@@ -214,10 +214,10 @@ async fn every_row_and_change_survives_worker_and_database_kills() {
     for table in 1..=rounds(ROUNDS) {
         fixture.add_table(table).await;
         control.tables.store(table + 1, Ordering::Relaxed);
-        let is_worker_first = random.bool();
-        for is_worker in [is_worker_first, !is_worker_first] {
+        let kills_worker_first = random.bool();
+        for kills_worker in [kills_worker_first, !kills_worker_first] {
             sleep_for(Duration::from_millis(random.u64(..MAX_KILL_DELAY_MS))).await;
-            if is_worker {
+            if kills_worker {
                 fixture.worker.kill().await;
                 fixture.worker.start();
             } else {

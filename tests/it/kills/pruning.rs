@@ -26,7 +26,7 @@ const MAX_KILL_DELAY: Duration = Duration::from_millis(60);
 const COMMIT_MS: &str = "20";
 /// Records per second, chosen so that each run includes several commits.
 const RATE: &str = "20000";
-const BATCH: &str = "100";
+const BATCH_SIZE: &str = "100";
 const SOURCE: &str = "pruning-source";
 
 /// The entry point of a worker process that has the test plugins. See `with_test_plugins`.
@@ -67,11 +67,11 @@ async fn pruning_upstream_loses_no_records() {
         ("value.converter", faulty::CONVERTER),
         ("topic", &topic),
         ("upstream.dir", &upstream_text),
-        ("source.batch", BATCH),
+        ("source.batch", BATCH_SIZE),
         ("source.rate", RATE),
     ];
     worker.put_config(SOURCE, &config).await;
-    let mut committed = SourceOffsetReader::new(&backend, &worker, SOURCE, "seq");
+    let mut offset_reader = SourceOffsetReader::new(&backend, &worker, SOURCE, "seq");
     let (mut tail, mut numbers, mut kills) = (TopicTail::new(&backend, &topic, 1), Vec::new(), Vec::new());
     let (mut pruned_count, kill_count) = (0, rounds(KILLS));
     for kill in 0..kill_count {
@@ -86,13 +86,13 @@ async fn pruning_upstream_loses_no_records() {
         }
         if kill + 1 == kill_count {
             // The earlier runs may all have been too short to prune anything.
-            worker.eventually("the upstream has pruned records", async || pruned(&upstream) > 0).await;
+            worker.eventually("the upstream has pruned records", async || read_pruned_count(&upstream) > 0).await;
         }
         sleep_for(MAX_KILL_DELAY.mul_f64(random.f64())).await;
         worker.kill().await;
         // Read the upstream first: everything that it has pruned must already be committed at this point.
-        pruned_count = pruned(&upstream);
-        let committed = committed.read().await as usize;
+        pruned_count = read_pruned_count(&upstream);
+        let committed = offset_reader.read().await as usize;
         tail.read(|record| numbers.push(sequence(record.value.as_deref().unwrap()))).await;
         let written = numbers.iter().max().map_or(0, |last| last + 1);
         assert!(pruned_count <= committed, "{pruned_count} records were pruned but only {committed} committed");
@@ -116,7 +116,7 @@ async fn pruning_upstream_loses_no_records() {
 }
 
 /// Returns the number of records that the upstream has pruned.
-fn pruned(directory: &std::path::Path) -> usize {
+fn read_pruned_count(directory: &std::path::Path) -> usize {
     match fs::read_to_string(directory.join(format!("{SOURCE}-0"))) {
         Ok(text) => text.parse().unwrap(),
         Err(_) => 0,

@@ -136,11 +136,11 @@ async fn run_round(converter: &str, failpoint: Failpoint) {
 #[ignore = "slow: runs in .ci/full; needs --features failpoints"]
 async fn record_is_written_or_stays_in_dlq_when_replay_is_killed() {
     let cases = [(ACCEPTING_CONVERTER, SUCCESS_STEPS), (REJECTING_CONVERTER, FAILURE_STEPS)];
-    let failpoints = cases.into_iter().flat_map(|(converter, failpoints)| {
+    let selected_cases = cases.into_iter().flat_map(|(converter, failpoints)| {
         subset(failpoints.iter().copied(), DEFAULT_FAILPOINT_COUNT)
             .into_iter()
             .map(move |failpoint| (converter, failpoint))
     });
-    let runs = failpoints.map(|(converter, failpoint)| run_round(converter, failpoint));
+    let runs = selected_cases.map(|(converter, failpoint)| run_round(converter, failpoint));
     stream::iter(runs).buffer_unordered(CONCURRENCY).collect::<()>().await;
 }

@@ -132,23 +132,26 @@ async fn rejects_group_with_live_java_workers() {
 
 /// Joins a group with protocol type `connect`, as a Java worker does. The membership lasts until the session times out.
 fn join_as_java_worker(bootstrap: &str, group: &str) -> TcpStream {
-    const JOIN_GROUP: (i16, i16) = (11, 2);
+    const JOIN_GROUP_API_KEY: i16 = 11;
+    const JOIN_GROUP_VERSION: i16 = 2;
     const SESSION_MS: i32 = 45_000;
     const COORDINATOR_ERRORS: [i16; 3] = [14, 15, 16];
     let string = |text: &str| [&(text.len() as i16).to_be_bytes()[..], text.as_bytes()].concat();
-    let (key, version) = JOIN_GROUP;
+    let (correlation_id, protocol_count, new_member_id) = (1_i32, 1_i32, "");
     let request = [
-        &key.to_be_bytes()[..],
-        &version.to_be_bytes(),
-        &1_i32.to_be_bytes(),
+        &JOIN_GROUP_API_KEY.to_be_bytes()[..],
+        &JOIN_GROUP_VERSION.to_be_bytes(),
+        &correlation_id.to_be_bytes(),
         &string("java-worker"),
         &string(group),
+        // The session timeout and the rebalance timeout.
         &SESSION_MS.to_be_bytes(),
         &SESSION_MS.to_be_bytes(),
-        &string(""),
+        &string(new_member_id),
         &string("connect"),
-        &1_i32.to_be_bytes(),
+        &protocol_count.to_be_bytes(),
         &string("compatible"),
+        // The protocol's metadata: a length and two bytes.
         &2_i32.to_be_bytes(),
         &[0, 0],
     ]

@@ -239,6 +239,7 @@ async fn killed_worker_loses_no_lines(setup: Setup) {
         if run > 1 {
             transfer.worker.start();
         }
+        // One kill in four does not wait for progress.
         if random.u8(..) < 64 {
             sleep_for(MAX_STARTUP_KILL_DELAY.mul_f64(random.f64())).await;
         } else {

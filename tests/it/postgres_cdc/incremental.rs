@@ -22,7 +22,7 @@ const ORDERS: &str = "CREATE TABLE orders (id bigint PRIMARY KEY, number int NOT
 /// Creates the only table that the initial snapshot reads. All other tables need an incremental snapshot.
 const OTHER_TABLE: &str = "CREATE TABLE other AS SELECT 1 AS id";
 const ROWS: usize = 500;
-/// The number of concurrent changes to the table, in a normal run and in a full run.
+/// The number of concurrent changes to the table, as (default run, full run).
 const CHANGES: (usize, usize) = (400, 2_000);
 const RESTARTS: usize = 6;
 
@@ -83,13 +83,13 @@ fn apply_event(received: &mut BTreeMap<i64, i64>, record: &SourceRecord) {
     if &*record.topic != "shop.public.orders" {
         return;
     }
-    let number = |row: &str, name: &str| match event.get(row) {
+    let field = |row: &str, name: &str| match event.get(row) {
         Some(Value::Struct(row)) => row.get(name).and_then(Value::as_i64),
         _ => None,
     };
-    match (number("after", "id"), number("after", "number")) {
+    match (field("after", "id"), field("after", "number")) {
         (Some(id), Some(number)) => received.insert(id, number),
-        _ => received.remove(&number("before", "id").unwrap()),
+        _ => received.remove(&field("before", "id").unwrap()),
     };
 }
 
@@ -103,7 +103,7 @@ async fn snapshot_is_consistent_under_concurrent_writes() {
     db.run(&[&signal_sql("1", "execute-snapshot", r#"{"data-collections": ["public.orders"]}"#)]).await;
     let (writer, changes) = (db.new_session(), rounds(CHANGES));
     let writing = tokio::spawn(async move { write_changes(&writer, changes).await });
-    let table = "SELECT string_agg(id || '=' || number, ' ' ORDER BY id) FROM orders";
+    let select_contents = "SELECT string_agg(id || '=' || number, ' ' ORDER BY id) FROM orders";
     let (mut received, mut polls, mut restarts) = (BTreeMap::new(), 0, 0);
     let mut deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
@@ -122,7 +122,7 @@ async fn snapshot_is_consistent_under_concurrent_writes() {
         }
         if writing.is_finished() && !snapshot_in_progress(&offsets) {
             let received: Vec<String> = received.iter().map(|(id, number)| format!("{id}={number}")).collect();
-            if received.join(" ") == db.query_string(table).await {
+            if received.join(" ") == db.query_string(select_contents).await {
                 break;
             }
         }
@@ -166,8 +166,8 @@ async fn signals_control_row_filter_and_order() {
     let mut found = next_events_for(&mut source, "notes", 4).await;
     // The order of rows with the same rank is unspecified.
     found[..2].sort();
-    let by_rank = ["r Struct{rank=1,note=a}", "r Struct{rank=1,note=b}", "r Struct{rank=2,note=c}", "r Struct{note=d}"];
-    assert_eq!(found, by_rank);
+    let sorted_by_rank = ["r Struct{rank=1,note=a}", "r Struct{rank=1,note=b}", "r Struct{rank=2,note=c}", "r Struct{note=d}"];
+    assert_eq!(found, sorted_by_rank);
 
     db.run(&[&signal_sql("3", "execute-snapshot", r#"{"data-collections": ["public.keys"]}"#)]).await;
     assert_eq!(next_events_for(&mut source, "keys", 7).await.len(), 7);

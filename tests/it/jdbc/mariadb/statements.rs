@@ -11,7 +11,7 @@ fn database(url: &str) -> Database {
     Database::new(Settings::new(JdbcUrl::parse(url, None, None).unwrap()))
 }
 
-/// Writes rows that consist of these key columns to the table `t`.
+/// Writes rows to the table `t`. Each row consists only of the columns in `keys`, and `values` lists the rows in order.
 async fn write(database: &Database, action: WriteAction, keys: &[&str], values: &[Value]) -> Result<()> {
     let table = &database.table(&TableName::new(None, "t")).await?.unwrap();
     let keys: Vec<String> = keys.iter().map(|key| (*key).to_owned()).collect();
@@ -31,6 +31,7 @@ async fn created_table_keeps_similar_keys_apart_and_defaults_intact() {
         database.create_table(&TableName::new(None, "t"), &columns).await.unwrap();
         write(&database, WriteAction::Upsert, &["code"], &["e", "E", "é", "e ", "e"].map(Value::text)).await.unwrap();
         let found = db.query("SELECT CONCAT(COUNT(*), ' ', HEX(CONVERT(MAX(folder) USING utf8mb4))) FROM t");
+        // Four distinct keys remain. The second value is the default of `folder` in hexadecimal.
         assert_eq!(found, "4 433A5C27C3A95C", "{sql_mode}");
     }
 }
@@ -55,6 +56,7 @@ async fn statements_fit_a_small_max_allowed_packet() {
     let server = tokio::task::spawn_blocking(start).await.unwrap();
     server.run("CREATE DATABASE small; CREATE TABLE small.t (body TEXT)");
     let database = database(&format!("jdbc:mariadb://127.0.0.1:{}/small?user=root", server.port));
+    // The first ten values are padded to 9000 bytes, so no two of them fit into one packet.
     let rows: Vec<Value> =
         (0..2000).map(|id| Value::from(format!("{id:>0$}", if id < 10 { 9000 } else { 0 }))).collect();
     for (action, count) in [(WriteAction::Insert, "2000"), (WriteAction::Delete, "0")] {

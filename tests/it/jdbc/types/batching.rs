@@ -7,7 +7,7 @@ use crate::support::process::{WAIT_TIMEOUT, holds_within};
 /// Pairs of id and value, with a repeated key and with keys out of order.
 const ROWS: &[(i32, i32)] = &[(2, 1), (1, 1), (2, 3), (2, 2)];
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, value int)";
-/// A trigger function that logs each row, and the number of rows that it sees in the table.
+/// A trigger function that logs each row as `id=value/count`, where `count` is the number of rows that it sees in `t`.
 const AUDIT: &str = "CREATE TABLE audit (n serial, entry text); \
     CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS $$ DECLARE r record := coalesce(new, old); BEGIN \
     INSERT INTO audit (entry) SELECT r.id || '=' || r.value || '/' || count(*) FROM t; RETURN r; END $$";
@@ -52,6 +52,7 @@ async fn trigger_created_while_the_sink_runs_is_noticed() {
     let db = SchemaFixture::new().await;
     db.database.execute(&[TABLE, AUDIT].map(str::to_owned)).await.unwrap();
     db.write("t", WriteAction::Upsert, ROWS).await.unwrap();
+    // `cmin` identifies the statement that wrote a row within its transaction.
     assert_eq!(db.run("SELECT count(DISTINCT cmin::text) FROM t"), "1", "a plain table gets one statement");
     db.run("CREATE TRIGGER a BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION audit()");
     let sees_each_row = holds_within(WAIT_TIMEOUT, async || {
@@ -83,8 +84,8 @@ async fn sequences_rules_and_cascades_see_each_row() {
 async fn batch_of_many_statements_is_atomic() {
     let db = SchemaFixture::new().await;
     db.run("CREATE TABLE t (id int PRIMARY KEY, value int CHECK (value > 0)); CREATE VIEW v AS TABLE t");
-    for (count, bad) in [(3, 1), (200, 100), (200, 199)] {
-        let rows: Vec<(i32, i32)> = (0..count).map(|id| (id, i32::from(id != bad))).collect();
+    for (count, bad_id) in [(3, 1), (200, 100), (200, 199)] {
+        let rows: Vec<(i32, i32)> = (0..count).map(|id| (id, i32::from(id != bad_id))).collect();
         let error = db.write("v", WriteAction::Insert, &rows).await.unwrap_err();
         assert!(error.is_row_error() && error.to_string().contains("23514"), "{error}");
         assert_eq!(db.run("SELECT count(*) FROM t"), "0");

@@ -9,6 +9,8 @@ use crate::support::process::{WAIT_TIMEOUT, holds_within};
 const LARGE_BATCH_ROWS: usize = 6_000;
 /// A column that records whether `INSERT` or `COPY` wrote the row.
 const COMMAND_COLUMN: &str = "command text DEFAULT split_part(current_query(), ' ', 1)";
+/// The error for a write to a `GENERATED ALWAYS` column.
+const GENERATED_ALWAYS_SQL_STATE: &str = "428C9";
 
 impl SchemaFixture {
     /// Returns a fixture whose session uses `COPY`. A session does so only if it measures a short round-trip time, so
@@ -45,27 +47,27 @@ fn large_batch(values: &[Value]) -> Vec<Value> {
 async fn large_insert_stores_same_values_as_small_insert_for_each_type() {
     let db = SchemaFixture::with_copy().await;
     let cases = [number_cases(), string_and_time_cases()].concat();
-    let table = |index: usize| format!("CREATE TABLE t{index} (id int, value {}, {COMMAND_COLUMN});", cases[index].0);
-    db.run(&(0..cases.len()).map(table).collect::<String>());
+    let create_table = |index: usize| format!("CREATE TABLE t{index} (id int, value {}, {COMMAND_COLUMN});", cases[index].0);
+    db.run(&(0..cases.len()).map(create_table).collect::<String>());
     let (mut query, mut expected) = (String::new(), vec![]);
-    for (index, (column, rows)) in cases.iter().enumerate() {
+    for (index, (column_type, rows)) in cases.iter().enumerate() {
         let values: Vec<Value> = rows.iter().map(|(value, _)| value.clone()).chain([Value::Null]).collect();
         let inserted = db.insert(&format!("t{index}"), &large_batch(&values)).await;
-        inserted.unwrap_or_else(|error| panic!("{column}: {error}"));
+        inserted.unwrap_or_else(|error| panic!("{column_type}: {error}"));
         let strings: Vec<&str> = rows.iter().map(|(_, text)| *text).chain(["null"]).collect();
-        expected.push(format!("{column}: {LARGE_BATCH_ROWS} {}", strings.join("|")));
-        let kinds = values.len();
-        let counts_by_kind = format!("SELECT id % {kinds} AS kind, value::text, count(*) FROM t{index} GROUP BY 1, 2");
-        let all = "sum(count) || ' ' || string_agg(coalesce(value, 'null'), '|' ORDER BY kind)";
-        query += &format!("SELECT '{column}: ' || {all} FROM ({counts_by_kind}) AS kinds;");
+        expected.push(format!("{column_type}: {LARGE_BATCH_ROWS} {}", strings.join("|")));
+        let value_count = values.len();
+        let counts_by_value = format!("SELECT id % {value_count} AS kind, value::text, count(*) FROM t{index} GROUP BY 1, 2");
+        let summary = "sum(count) || ' ' || string_agg(coalesce(value, 'null'), '|' ORDER BY kind)";
+        query += &format!("SELECT '{column_type}: ' || {summary} FROM ({counts_by_value}) AS kinds;");
     }
     assert_eq!(db.run(&query).lines().collect::<Vec<_>>(), expected);
 
-    let copied = |index: usize| format!("SELECT DISTINCT '{}' FROM t{index} WHERE command = 'COPY';", cases[index].0);
-    let copied = db.run(&(0..cases.len()).map(copied).collect::<String>());
-    let columns: BTreeSet<&str> = cases.iter().map(|(column, _)| *column).collect();
+    let select_type_if_copied = |index: usize| format!("SELECT DISTINCT '{}' FROM t{index} WHERE command = 'COPY';", cases[index].0);
+    let copied_types = db.run(&(0..cases.len()).map(select_type_if_copied).collect::<String>());
+    let column_types: BTreeSet<&str> = cases.iter().map(|(column_type, _)| *column_type).collect();
     let never_copied: Vec<&str> =
-        columns.into_iter().filter(|column| !copied.lines().any(|line| line == *column)).collect();
+        column_types.into_iter().filter(|column_type| !copied_types.lines().any(|line| line == *column_type)).collect();
     assert_eq!(never_copied, ["mood", "quantity"], "only user-defined types should fall back to INSERT");
 }
 
@@ -84,7 +86,7 @@ async fn large_insert_respects_rules_views_and_identity_columns() {
         db.insert("seen", &large_batch(&[Value::Int32(1)])).await.unwrap();
         db.insert("ruled", &large_batch(&[Value::Int32(2)])).await.unwrap();
         let error = db.insert("numbered", &large_batch(&[Value::Int32(3)])).await.unwrap_err();
-        assert!(error.to_string().contains("428C9"), "{error}");
+        assert!(error.to_string().contains(GENERATED_ALWAYS_SQL_STATE), "{error}");
     }
     assert_eq!(db.value_counts("base"), format!("1 x {0}\n2 x {0}", 2 * LARGE_BATCH_ROWS));
     assert_eq!([db.commands("base"), db.value_counts("ruled"), db.value_counts("numbered")], ["INSERT", "", ""]);
@@ -155,7 +157,7 @@ async fn inserts_after_rejected_copy_get_their_own_responses() {
         (db.table("computed").await, db.table("plain").await, large_batch(&[Value::Int32(1)]));
     for round in 1..=5 {
         let error = db.insert_into(&computed, &values).await.unwrap_err();
-        assert!(error.to_string().contains("428C9"), "{error}");
+        assert!(error.to_string().contains(GENERATED_ALWAYS_SQL_STATE), "{error}");
         db.insert_into(&plain, &values).await.unwrap();
         assert_eq!(
             [db.value_counts("plain"), db.commands("plain")],
