@@ -21,12 +21,12 @@ pub const PLUGINS: &[Plugin] = &[
     verifiable_sink::PLUGIN,
 ];
 
-/// Returns one copy of `props` per task, with the setting `id` set to the zero-based task number.
-fn numbered_props(props: &Props, id: &str, tasks: usize) -> Vec<Props> {
+/// Returns one copy of `props` per task, with the setting named `id_setting` set to the zero-based task number.
+fn numbered_props(props: &Props, id_setting: &str, task_count: usize) -> Vec<Props> {
     let props_for_task = |task: usize| {
         let mut props = props.clone();
-        props.insert(id.to_owned(), task.to_string());
+        props.insert(id_setting.to_owned(), task.to_string());
         props
     };
-    (0..tasks).map(props_for_task).collect()
+    (0..task_count).map(props_for_task).collect()
 }

@@ -34,8 +34,8 @@ fn append_object<'a>(out: &mut String, fields: impl Iterator<Item = (&'a str, &'
     out.push('}');
 }
 
-/// Appends a value as JSON. A struct becomes an object, whereas Java cannot serialize it and prints an error instead of
-/// the line.
+/// Appends a value as JSON. A struct becomes an object. Java cannot serialize a struct, and prints an error instead of
+/// the whole line.
 fn append(out: &mut String, value: &Value) {
     match value {
         Value::Null | Value::Boolean(_) | Value::Int8(_) | Value::Int16(_) | Value::Int32(_) | Value::Int64(_) => {

@@ -4,8 +4,8 @@
 //! Each record is printed on arrival as
 //! `{"task":0,"seqno":17,"offset":42,"time_ms":1700000000000,"name":"sink","topic":"numbers","sinkTask":1}`, and again
 //! with a trailing `"flushed":true` when its offset is about to be committed. `task` is the record's key and `seqno`
-//! its value, whatever their types. The connector sets `id` to the task number. As in Java, that setting is not in the
-//! config definition.
+//! its value, whatever their types. `sinkTask` is the number of this task, which the connector passes in the setting
+//! `id`. As in Java, that setting is not in the config definition.
 //!
 //! Java tracks unflushed records by their topic after transformations, so it never prints the flushed lines for a
 //! renamed topic. This connector tracks the records by their original topic.
@@ -129,7 +129,8 @@ impl VerifiableSinkTask {
                 offset: record.kafka_offset.into(),
                 topic: Value::String(record.topic.clone()),
             };
-            self.running()?.append(&mut lines, &received, now, false);
+            let flushed = false;
+            self.running()?.append(&mut lines, &received, now, flushed);
             match self.unflushed.get_mut(&record.original) {
                 Some(partition_records) => partition_records.push(received),
                 None => drop(self.unflushed.insert(record.original.clone(), vec![received])),
@@ -146,7 +147,8 @@ impl VerifiableSinkTask {
         let mut lines = String::new();
         for partition in offsets.keys() {
             for received in self.unflushed.remove(partition).unwrap_or_default() {
-                self.running()?.append(&mut lines, &received, now, true);
+                let flushed = true;
+                self.running()?.append(&mut lines, &received, now, flushed);
             }
         }
         Ok(lines)
@@ -175,11 +177,11 @@ mod tests {
 
     use super::*;
 
-    fn record(original: &str, offset: i64, value: i64) -> SinkRecord {
+    fn record(original_topic: &str, offset: i64, value: i64) -> SinkRecord {
         let mut record = Record::new("numbers", SchemaAndValue::new(schema::INT64.clone(), value));
         record.key = SchemaAndValue::new(None, 5i64);
         (record.kafka_partition, record.kafka_offset) = (Some(0), Some(offset));
-        let original = TopicPartition::new(original, 0);
+        let original = TopicPartition::new(original_topic, 0);
         SinkRecord { record, timestamp_type: TimestampType::CreateTime, original, original_offset: offset }
     }
 

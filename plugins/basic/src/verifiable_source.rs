@@ -7,15 +7,15 @@
 //!
 //! * `topic` is the target topic. `throughput` is in records per second per task, where a negative value means
 //!   unlimited and 0 sends a single record. `complete.record.data` makes the value a struct with the fields of the
-//!   output line instead of the number. The connector sets `id`.
+//!   output line instead of the number. The connector sets `id` to the task number.
 //! * The partition is `{"id": task}` and the offset is `{"seqno": number}`. The key is the task number as INT32, and
 //!   the value is the sequence number as INT64.
 //! * An output line is `{"task":0,"seqno":17,"time_ms":1700000000000,"name":"source","topic":"numbers"}`. The second
 //!   line for a record starts with `"committed":true`.
 //!
 //! As in Java, the settings are not in the config definition, so invalid values pass validation and fail the tasks.
-//! Unlike in Java, records are sent in batches, and the second line is also printed with `complete.record.data`, where
-//! Java prints an error instead.
+//! Unlike in Java, records are sent in batches. With `complete.record.data`, Java prints an error instead of the second
+//! line, whereas this connector prints the line.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -143,8 +143,8 @@ impl SourceTask for VerifiableSourceTask {
         let seqno = match context.offset_storage_reader().offset(&partition).await? {
             None => 0,
             Some(offset) => {
-                let last = offset.get(SEQNO).and_then(Value::as_i64).and_then(|last| last.checked_add(1));
-                last.ok_or_else(|| {
+                let next = offset.get(SEQNO).and_then(Value::as_i64).and_then(|last| last.checked_add(1));
+                next.ok_or_else(|| {
                     ConnectError::fatal(format!("the committed offset must contain an integer `{SEQNO}`"))
                 })?
             }
@@ -351,10 +351,10 @@ mod tests {
         let names: Vec<&str> = data.schema().fields().iter().map(|field| &*field.name).collect();
         assert_eq!(names, ["name", "task", "topic", "time_ms", "seqno"]);
         assert_eq!(data.get("seqno"), Some(&Value::Int64(0)));
-        let mut again = task.running().unwrap().next(&mut String::new()).unwrap();
-        assert_eq!(again.source_offset.get("seqno"), Some(&Value::Int64(1)));
-        again.record.value = SchemaAndValue::NULL;
-        task.commit_record(&again, None).await.unwrap();
+        let mut second = task.running().unwrap().next(&mut String::new()).unwrap();
+        assert_eq!(second.source_offset.get("seqno"), Some(&Value::Int64(1)));
+        second.record.value = SchemaAndValue::NULL;
+        task.commit_record(&second, None).await.unwrap();
         assert!(
             task.running().unwrap().committed_lines.contains("\"seqno\":1,"),
             "the line should contain the sequence number, not the value"

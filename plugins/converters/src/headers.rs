@@ -18,7 +18,8 @@ macro_rules! header_converter {
             }
 
             fn configure(&mut self, props: &Props) -> Result<()> {
-                Converter::configure(self$(.$field.as_mut())?, props, false)
+                let is_key = false;
+                Converter::configure(self$(.$field.as_mut())?, props, is_key)
             }
 
             fn from_connect_header(&mut self, topic: &str, _: &str, value: &SchemaAndValue) -> Result<Option<Bytes>> {

@@ -32,7 +32,7 @@ pub const SCHEMAS_CACHE_SIZE_CONFIG: &str = "schemas.cache.size";
 pub const DECIMAL_FORMAT_CONFIG: &str = "decimal.format";
 /// Whether null is replaced with the schema's default value. Defaults to `true`.
 pub const REPLACE_NULL_WITH_DEFAULT_CONFIG: &str = "replace.null.with.default";
-/// A JSON schema for all deserialized records, which then contain only the payload (KIP-1054). Requires
+/// A Connect schema, in JSON, for all deserialized records, which then contain only the payload (KIP-1054). Requires
 /// `schemas.enable`.
 pub const SCHEMA_CONTENT_CONFIG: &str = "schema.content";
 /// Whether a value that does not fit its type is an error. Defaults to `false`. Java does not have this setting.
@@ -194,6 +194,7 @@ impl JsonConverter {
             return Ok(envelope);
         }
         let Some(mut fields) = Json::read_fields(text).map_err(invalid_json_error)? else {
+            // Report a syntax error, if there is one, rather than the missing envelope.
             read_json(text)?;
             return Err(invalid_envelope_error());
         };
@@ -202,12 +203,14 @@ impl JsonConverter {
         }
         // If a name is repeated, the last value wins.
         let position_of = |target: &str| fields.iter().rposition(|(name, ..)| &**name == target);
-        let (Some(schema), Some(payload)) = (position_of(SCHEMA), position_of(PAYLOAD)) else {
+        let (Some(schema_index), Some(payload_index)) = (position_of(SCHEMA), position_of(PAYLOAD)) else {
             return Err(invalid_envelope_error());
         };
-        let schema = self.schema_reader.schema(&fields[schema].2, self.options)?;
-        let (_, payload_start, json) = fields.swap_remove(payload);
-        if (payload, fields.len()) == (1, 1) {
+        let (_, _, schema_json) = &fields[schema_index];
+        let schema = self.schema_reader.schema(schema_json, self.options)?;
+        let (_, payload_start, json) = fields.swap_remove(payload_index);
+        let is_schema_then_payload = payload_index == 1 && fields.len() == 1;
+        if is_schema_then_payload {
             self.schema_reader.cache_prefix(&text[..payload_start], schema.as_ref());
         }
         Ok((schema, json))
@@ -245,6 +248,7 @@ impl Converter for JsonConverter {
     }
 
     fn configure(&mut self, props: &Props, is_key: bool) -> Result<()> {
+        // `strict` is not in `definition()`, which lists only the settings that Java has.
         let documentation = "Whether a value that does not fit its type is an error.";
         let strict = ConfigKey::new(STRICT_CONFIG, Type::Boolean, Importance::Low, documentation).default_value(false);
         let config = settings::parse(&definition().define(strict), props, is_key)?;
@@ -339,10 +343,10 @@ mod tests {
     fn equal_schemas_are_read_once_and_shared() {
         let mut converter = converter(&[(SCHEMAS_CACHE_SIZE_CONFIG, "1")]);
         let int_envelope = Bytes::from_static(br#"{"schema":{"type":"int32"},"payload":1}"#);
-        let text = Bytes::from_static(br#"{"schema":{"type":"string"},"payload":"x"}"#);
+        let string_envelope = Bytes::from_static(br#"{"schema":{"type":"string"},"payload":"x"}"#);
         let first = converter.read(Some(&int_envelope)).unwrap().schema.unwrap();
         assert!(SchemaRef::ptr_eq(&first, &converter.read(Some(&int_envelope)).unwrap().schema.unwrap()));
-        converter.read(Some(&text)).unwrap();
+        converter.read(Some(&string_envelope)).unwrap();
         assert!(!SchemaRef::ptr_eq(&first, &converter.read(Some(&int_envelope)).unwrap().schema.unwrap()));
     }
 

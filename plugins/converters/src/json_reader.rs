@@ -19,14 +19,14 @@ const MISSING_FIELDS_MAX: usize = 5_000_000;
 /// Converts a JSON value according to `schema`. Unless `options.strict` is set, values of the wrong JSON type become 0,
 /// false or null wherever Java allows it.
 pub(super) fn read_value(schema: &SchemaRef, json: Json, options: Options) -> Result<Value> {
-    read(schema, json, &ReadContext { options, absent_fields_left: Cell::new(MISSING_FIELDS_MAX) })
+    read(schema, json, &ReadContext { options, missing_fields_left: Cell::new(MISSING_FIELDS_MAX) })
 }
 
 /// State shared by all nested values of one record.
 struct ReadContext {
     options: Options,
     /// How many more fields the record may omit.
-    absent_fields_left: Cell<usize>,
+    missing_fields_left: Cell<usize>,
 }
 
 fn read(schema: &SchemaRef, json: Json, context: &ReadContext) -> Result<Value> {
@@ -89,12 +89,12 @@ fn read_logical(schema: &Schema, json: &Json) -> Option<Result<Value>> {
     })
 }
 
-fn read_i32(json: &Json, logical: &str) -> Result<i32> {
+fn read_i32(json: &Json, type_name: &str) -> Result<i32> {
     match json {
         Json::Integer(number) => i32::try_from(*number).ok(),
         _ => None,
     }
-    .ok_or_else(|| type_error(&format!("a 32-bit integer for a {logical}"), json))
+    .ok_or_else(|| type_error(&format!("a 32-bit integer for a {type_name}"), json))
 }
 
 fn read_decimal(schema: &Schema, json: &Json) -> Result<Value> {
@@ -107,19 +107,19 @@ fn read_decimal(schema: &Schema, json: &Json) -> Result<Value> {
 }
 
 /// Reads an array. An object yields its values, and any other JSON value yields an empty array.
-fn read_array(items: &SchemaRef, json: Json, context: &ReadContext) -> Result<Value> {
+fn read_array(item_schema: &SchemaRef, json: Json, context: &ReadContext) -> Result<Value> {
     let values: Result<Vec<Value>> = match json {
-        Json::Array(elements) => elements.into_iter().map(|element| read(items, element, context)).collect(),
-        Json::Object(fields) => fields.into_iter().map(|(_, element)| read(items, element, context)).collect(),
+        Json::Array(elements) => elements.into_iter().map(|element| read(item_schema, element, context)).collect(),
+        Json::Object(fields) => fields.into_iter().map(|(_, element)| read(item_schema, element, context)).collect(),
         _ => Ok(Vec::new()),
     };
     values.map(Value::from)
 }
 
-fn read_map(keys: &SchemaRef, values: &SchemaRef, json: Json, context: &ReadContext) -> Result<Value> {
-    if *keys.schema_type() == SchemaType::String {
+fn read_map(key_schema: &SchemaRef, value_schema: &SchemaRef, json: Json, context: &ReadContext) -> Result<Value> {
+    if *key_schema.schema_type() == SchemaType::String {
         let Json::Object(fields) = json else { return Err(type_error("an object for a map with STRING keys", &json)) };
-        let entry = |(name, value)| Ok((Value::String(name), read(values, value, context)?));
+        let entry = |(name, value)| Ok((Value::String(name), read(value_schema, value, context)?));
         return fields.into_iter().map(entry).collect::<Result<Vec<_>>>().map(Value::from);
     }
     let Json::Array(pairs) = json else { return Err(type_error("an array of pairs for a map", &json)) };
@@ -132,7 +132,7 @@ fn read_map(keys: &SchemaRef, values: &SchemaRef, json: Json, context: &ReadCont
             let found = pair.len();
             ConnectError::data(format!("a map entry must be a [key, value] array, but has {found} elements"))
         })?;
-        entries.push((read(keys, key, context)?, read(values, value, context)?));
+        entries.push((read(key_schema, key, context)?, read(value_schema, value, context)?));
     }
     Ok(dedup_keys(entries).into())
 }
@@ -156,13 +156,13 @@ pub(super) fn dedup_keys(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
 /// Reads a struct. Fields that are not in the schema are ignored, and missing fields are treated as null.
 fn read_struct(schema: &SchemaRef, json: Json, context: &ReadContext) -> Result<Value> {
     let Json::Object(mut object) = json else { return Err(type_error("an object for a struct", &json)) };
-    let absent = schema.fields().len().saturating_sub(object.len());
-    let remaining = context.absent_fields_left.get().checked_sub(absent).ok_or_else(|| {
+    let missing = schema.fields().len().saturating_sub(object.len());
+    let remaining = context.missing_fields_left.get().checked_sub(missing).ok_or_else(|| {
         ConnectError::data(format!(
             "the structs in the record omit more than {MISSING_FIELDS_MAX} fields of their schemas"
         ))
     })?;
-    context.absent_fields_left.set(remaining);
+    context.missing_fields_left.set(remaining);
     let mut values = Vec::with_capacity(schema.fields().len());
     for (index, field) in schema.fields().iter().enumerate() {
         let add_field_name =
@@ -175,8 +175,9 @@ fn read_struct(schema: &SchemaRef, json: Json, context: &ReadContext) -> Result<
     Ok(Struct::from_values(schema.clone(), values)?.into())
 }
 
-/// Rejects nulls where the schema requires a value. As in Java, this check applies only to struct fields and default
-/// values. No other checks are needed, because `read` only produces values of the right type.
+/// Rejects nulls where the schema requires a value. `read` can produce one from a value of the wrong JSON type. As in
+/// Java, this check applies only to struct fields and default values. No other checks are needed, because `read` only
+/// produces values of the right type.
 pub(super) fn check_nulls(schema: &Schema, value: &Value) -> Result<()> {
     match (value, schema.schema_type()) {
         (Value::Null, _) if !schema.is_optional() => {
@@ -276,7 +277,7 @@ mod tests {
         let json = Json::read(&Bytes::from_static(br#"[{},{"a":1},{"a":1,"b":2}]"#)).unwrap().unwrap();
         let options = Options::default();
         let read =
-            |absent| read(&schema, json.clone(), &ReadContext { options, absent_fields_left: Cell::new(absent) });
+            |limit| read(&schema, json.clone(), &ReadContext { options, missing_fields_left: Cell::new(limit) });
         assert!(read(3).is_ok());
         assert!(read(2).unwrap_err().message().contains("omit more than"));
     }

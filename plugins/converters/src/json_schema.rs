@@ -11,8 +11,8 @@ use connect_json::{Json, NameCache, Object};
 /// data are processed recursively here, and a record must not be able to overflow the stack.
 pub(super) const MAX_SCHEMA_DEPTH: usize = 100;
 
-/// The upper bound for `schemas.cache.size`. A bound is needed because a cache miss compares the schema with every
-/// entry.
+/// The upper bound for `schemas.cache.size`. Larger values are reduced to it, because a cache miss compares the schema
+/// with every entry.
 const CACHE_SIZE_MAX: usize = 10_000;
 
 /// Parses and caches schemas, so that equal JSON yields the same shared schema.
@@ -51,7 +51,8 @@ impl SchemaReader {
         if let Some(schema) = self.cache.get(|known| known == json) {
             return Ok(schema.clone());
         }
-        // Make a deep copy, because parsed strings keep the buffer of their whole batch alive.
+        // Make a deep copy, because parsed strings point into the buffer of the record's batch, which the cache would
+        // keep alive.
         let copy = json.to_bytes().ok().and_then(|copy| Json::read(&copy).ok()?);
         let json = copy.unwrap_or_else(|| json.clone());
         let schema = read_optional_schema(&json, options, 0)?;

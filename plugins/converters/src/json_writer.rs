@@ -60,7 +60,8 @@ impl SchemaWriter {
             return Ok(json.clone());
         }
         let mut out = Vec::new();
-        write_schema(&mut out, schema, None, options, 1).map_err(ConnectError::from)?;
+        let (field_name, depth_in_envelope) = (None, 1);
+        write_schema(&mut out, schema, field_name, options, depth_in_envelope).map_err(ConnectError::from)?;
         let json = Bytes::from(out);
         let shared = match value {
             Value::Struct(data) if std::ptr::eq(&**data.schema(), schema) => data.schema().clone(),
@@ -88,7 +89,7 @@ enum SchemaProperty<'a> {
 fn write_schema(
     out: &mut Vec<u8>,
     schema: &Schema,
-    field: Option<&str>,
+    field_name: Option<&str>,
     options: Options,
     depth: usize,
 ) -> std::result::Result<(), Error> {
@@ -113,7 +114,7 @@ fn write_schema(
         properties.push(SchemaProperty::Parameters);
     }
     properties.extend(schema.default_value().map(SchemaProperty::Default));
-    properties.extend(field.map(SchemaProperty::Field));
+    properties.extend(field_name.map(SchemaProperty::Field));
     write_object(out, depth, properties, |out, property, depth| write_property(out, schema, property, options, depth))
 }
 
@@ -248,54 +249,54 @@ pub(super) fn write_value(
 
 fn write_map(
     out: &mut Vec<u8>,
-    keys: &Schema,
-    values: Option<&Schema>,
+    key_schema: &Schema,
+    value_schema: Option<&Schema>,
     entries: &[(Value, Value)],
     options: Options,
     depth: usize,
 ) -> std::result::Result<(), Error> {
-    if *keys.schema_type() != SchemaType::String {
+    if *key_schema.schema_type() != SchemaType::String {
         return write_array(out, depth, entries, |out, (key, value), depth| {
-            write_array(out, depth, [(Some(keys), key), (values, value)], |out, (schema, value), depth| {
+            write_array(out, depth, [(Some(key_schema), key), (value_schema, value)], |out, (schema, value), depth| {
                 write_value(out, schema, value, options, depth)
             })
         });
     }
-    if let Some(merged_entries) = merge_null_key(keys, entries, options) {
+    if let Some(merged_entries) = merge_null_key(key_schema, entries, options) {
         if options.strict {
             return Err(ConnectError::data("the null key of a map collides with another key in JSON").into());
         }
-        return write_map(out, keys, values, &merged_entries, options, depth);
+        return write_map(out, key_schema, value_schema, &merged_entries, options, depth);
     }
     write_object(out, depth, entries, |out, (key, value), depth| {
         let key = match key {
-            Value::Null => keys.default_value().filter(|_| options.replace_null_with_default).unwrap_or(key),
+            Value::Null => key_schema.default_value().filter(|_| options.replace_null_with_default).unwrap_or(key),
             key => key,
         };
-        // No key is valid for a STRING schema that has the name of a logical type.
+        // If the key schema is a STRING with the name of a logical type, no string key matches it.
         let is_logical =
-            matches!(keys.name(), Some(logical::DECIMAL | logical::DATE | logical::TIME | logical::TIMESTAMP));
+            matches!(key_schema.name(), Some(logical::DECIMAL | logical::DATE | logical::TIME | logical::TIMESTAMP));
         match key {
-            Value::String(_) if is_logical => return Err(type_mismatch_error(keys, key).into()),
+            Value::String(_) if is_logical => return Err(type_mismatch_error(key_schema, key).into()),
             Value::String(text) => write_name(out, text),
             // Java writes a null key as the string "null".
-            Value::Null if keys.is_optional() => write_name(out, "null"),
-            other => return Err(type_mismatch_error(keys, other).into()),
+            Value::Null if key_schema.is_optional() => write_name(out, "null"),
+            other => return Err(type_mismatch_error(key_schema, other).into()),
         }
-        write_value(out, values, value, options, depth)
+        write_value(out, value_schema, value, options, depth)
     })
 }
 
 /// If a null key would be serialized with the same name as another key, returns the entries with those two keys merged
 /// into one entry, which has the later value. Returns `None` for all other maps.
-fn merge_null_key(keys: &Schema, entries: &[(Value, Value)], options: Options) -> Option<Vec<(Value, Value)>> {
+fn merge_null_key(key_schema: &Schema, entries: &[(Value, Value)], options: Options) -> Option<Vec<(Value, Value)>> {
     if !entries.iter().any(|(key, _)| key.is_null()) {
         return None;
     }
-    let default = keys.default_value().filter(|default| options.replace_null_with_default && !default.is_null());
+    let default = key_schema.default_value().filter(|default| options.replace_null_with_default && !default.is_null());
     let name = match default {
         Some(default) => default.clone(),
-        None if keys.is_optional() => Value::text("null"),
+        None if key_schema.is_optional() => Value::text("null"),
         None => return None,
     };
     if !entries.iter().any(|(key, _)| *key == name) {

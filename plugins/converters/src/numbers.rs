@@ -38,6 +38,7 @@ macro_rules! converters {
 
             fn write(schema: Option<&Schema>, value: &Value) -> Result<Option<Bytes>> {
                 if value.is_null() {
+                    // Null has no bytes. `$write` only checks the schema here.
                     return $write(schema, &Value::Null).map_or_else(|| Err(Self::type_error()), |_| Ok(None));
                 }
                 $write(schema, value).map(Some).ok_or_else(Self::type_error)

@@ -50,8 +50,8 @@ impl Encoding {
             "utf-16" | "utf_16" | "utf16" | "unicode" | "unicodebig" => Encoding::Utf16,
             "utf-16be" | "utf_16be" | "x-utf-16be" | "iso-10646-ucs-2" | "unicodebigunmarked" => Encoding::Utf16Be,
             "utf-16le" | "utf_16le" | "x-utf-16le" | "unicodelittleunmarked" => Encoding::Utf16Le,
-            // Reject the WHATWG labels for UTF-16 that Java lacks, and the labels of encodings that browsers do not
-            // decode.
+            // The filter rejects two kinds of WHATWG label: those for UTF-16 that Java lacks, and those of encodings
+            // that browsers do not decode. Both have a different output encoding.
             other => {
                 let encoding = encoding_rs::Encoding::for_label(other.as_bytes());
                 Encoding::Web(encoding.filter(|encoding| encoding.output_encoding() == *encoding)?)
@@ -146,8 +146,8 @@ fn is_ascii(bytes: &[u8]) -> bool {
     combined_bits & u128::from_ne_bytes([0x80; 16]) == 0
 }
 
-/// Replaces each malformed sequence with one U+FFFD, splitting sequences as Java does: as the Unicode standard
-/// recommends, except that a three-byte surrogate counts as one sequence.
+/// Replaces each malformed sequence with one U+FFFD. Sequences are delimited as the Unicode standard recommends, except
+/// that a three-byte surrogate counts as one sequence, as in Java.
 #[cold]
 fn decode_utf8_lossy(bytes: &[u8]) -> ByteString {
     let mut text = String::with_capacity(bytes.len() + 8);
@@ -172,8 +172,8 @@ fn decode_utf8_lossy(bytes: &[u8]) -> ByteString {
     }
 }
 
-/// Decodes UTF-16. As in Java, a single U+FFFD replaces a lone low surrogate, an unpaired high surrogate together with
-/// the following unit, or a truncated final unit.
+/// Decodes UTF-16. As in Java, one U+FFFD replaces each of these: a lone low surrogate; an unpaired high surrogate
+/// together with the following code unit; a truncated final code unit.
 pub(super) fn decode_utf16(bytes: &[u8], to_code_unit: fn([u8; 2]) -> u16) -> ByteString {
     let pairs = bytes.chunks_exact(2);
     let is_truncated = !pairs.remainder().is_empty();

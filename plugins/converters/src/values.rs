@@ -56,8 +56,8 @@ pub fn parse_string(text: &str) -> SchemaAndValue {
         }
         element(text, 0).map(|(collection, _)| collection).unwrap_or_else(|NoMatch| {
             // For a malformed collection after whitespace, Java returns only the whitespace.
-            let indent = &text[..text.len() - skip_padding(text).len()];
-            with_schema(&schema::STRING, Value::text(if indent.is_empty() { text } else { indent }))
+            let leading_whitespace = &text[..text.len() - skip_padding(text).len()];
+            with_schema(&schema::STRING, Value::text(if leading_whitespace.is_empty() { text } else { leading_whitespace }))
         })
     });
     parsed.map_or(SchemaAndValue::NULL, |(schema, value)| SchemaAndValue { schema: Some(schema), value })
@@ -89,6 +89,7 @@ fn trim(text: &str) -> &str {
     text.trim_matches(|char| char <= ' ')
 }
 
+/// Parses `null`, `true` or `false`. Returns `Some(None)` for `null`, and `None` for any other word.
 fn keyword(word: &str) -> Option<Parsed> {
     if word == "null" {
         Some(None)
@@ -115,7 +116,7 @@ fn scalar(input: &str) -> Option<((SchemaRef, Value), &str)> {
     let (head, rest) = split_segment(input);
     let head = trim(head);
     if head.starts_with(|char| to_ascii_digit(char).is_some()) {
-        // The unescaped colons of a time split it into five segments.
+        // A time such as `12:34:56.789Z` is five segments: `head`, a colon, the minutes, a colon and the rest.
         let after_time = (0..4).try_fold(rest, |rest, _| (!rest.is_empty()).then(|| split_segment(rest).1));
         let time =
             after_time.and_then(|end| Some((parse_temporal(&[head, &rest[..rest.len() - end.len()]].concat())?, end)));
@@ -165,6 +166,7 @@ fn array(mut input: &str, depth: usize) -> Result<(Parsed, &str), NoMatch> {
 fn map(mut input: &str, depth: usize) -> Result<(Parsed, &str), NoMatch> {
     let (mut keys, mut values) = (Vec::new(), Vec::new());
     while after_punctuation(input, '}').is_none() {
+        // A key must not be null.
         let (key @ Some(_), rest) = element(input, depth)? else { return Err(NoMatch) };
         let (value, rest) = element(after_punctuation(rest, ':').ok_or(NoMatch)?, depth)?;
         keys.push(key);
@@ -283,8 +285,9 @@ fn integer(value: &Value) -> Result<i64, NoMatch> {
     value.as_i64().ok_or(NoMatch)
 }
 
-/// Parses a number. Integers get the smallest integer type that holds them. Other numbers get the first of FLOAT32,
-/// FLOAT64 and Decimal in which they are finite.
+/// Parses a number. Integers get the smallest integer type that holds them. Other numbers get FLOAT32 if they are
+/// finite in that type, or else FLOAT64. A number that is too large for both, or has scale 0 and exceeds 64 bits,
+/// becomes a Decimal.
 fn number(token: &str) -> Option<(SchemaRef, Value)> {
     if token.len() > MAX_NUMBER_CHARACTERS {
         return None;
@@ -319,9 +322,9 @@ fn exact_i64(decimal: &Decimal) -> Option<i64> {
     if digits == "0" {
         return Some(0);
     }
-    let zeros = digits.len() - digits.trim_end_matches('0').len();
+    let trailing_zeros = digits.len() - digits.trim_end_matches('0').len();
     let scale = i64::from(decimal.scale);
-    if digits.len() as i64 - scale > DIGITS_MAX || scale > zeros as i64 {
+    if digits.len() as i64 - scale > DIGITS_MAX || scale > trailing_zeros as i64 {
         return None;
     }
     let whole = match usize::try_from(scale) {
@@ -333,18 +336,21 @@ fn exact_i64(decimal: &Decimal) -> Option<i64> {
 
 /// Parses a date, time or timestamp. The length alone determines which format is tried.
 fn parse_temporal(text: &str) -> Option<(SchemaRef, Value)> {
+    const DATE_LENGTH: usize = "2017-01-03".len();
+    const TIME_LENGTH: usize = "12:34:56.789Z".len();
+    const TIMESTAMP_LENGTH: usize = "2017-01-03T12:34:56.789Z".len();
     let text = ascii_digits(text).replace("\\:", ":");
     let mut fields = DateParser { rest: &text };
     match text.encode_utf16().count() {
-        10 => {
+        DATE_LENGTH => {
             let days = fields.date()?;
             with_schema(&DATE, Value::Date(i32::try_from(days).ok()?))
         }
-        13 => {
+        TIME_LENGTH => {
             let millis = fields.time()?;
             with_schema(&TIME, i32::try_from(millis).map_or(Value::Timestamp(millis), Value::Time))
         }
-        24 => {
+        TIMESTAMP_LENGTH => {
             let days = fields.date()?;
             fields.literal("T")?;
             with_schema(&TIMESTAMP, Value::Timestamp(days.checked_mul(DAY_MS)?.checked_add(fields.time()?)?))
@@ -403,33 +409,34 @@ pub fn convert_to_string(value: &Value) -> connect_api::Result<Option<String>> {
         return Ok(None);
     }
     let mut out = String::new();
-    append(&mut out, value, false, 0)?;
+    append(&mut out, value, 0)?;
     Ok(Some(out))
 }
 
-fn append(out: &mut String, value: &Value, is_nested: bool, depth: usize) -> connect_api::Result<()> {
+fn append(out: &mut String, value: &Value, depth: usize) -> connect_api::Result<()> {
     if depth > MAX_DEPTH {
         return Err(ConnectError::data(format!("the value is nested deeper than {MAX_DEPTH} levels")));
     }
+    let is_nested = depth > 0;
     match value {
         Value::String(text) if is_nested => append_quoted(out, text),
         Value::String(text) => out.push_str(text),
         Value::Bytes(bytes) if is_nested => append_quoted(out, &STANDARD.encode(bytes)),
         Value::Bytes(bytes) => out.push_str(&STANDARD.encode(bytes)),
         Value::Array(items) => {
-            append_all(out, ['[', ']'], items.iter(), |out, item| append(out, item, true, depth + 1))?
+            append_all(out, ['[', ']'], items.iter(), |out, item| append(out, item, depth + 1))?
         }
         Value::Map(entries) => append_all(out, ['{', '}'], entries.iter(), |out, (key, value)| {
-            append(out, key, true, depth + 1)?;
+            append(out, key, depth + 1)?;
             out.push(':');
-            append(out, value, true, depth + 1)
+            append(out, value, depth + 1)
         })?,
         Value::Struct(data) => {
             let fields = data.schema().fields().iter().zip(data.values());
             append_all(out, ['{', '}'], fields, |out, (field, value)| {
                 append_quoted(out, &field.name);
                 out.push(':');
-                append(out, or_default(&field.schema, value), true, depth + 1)
+                append(out, or_default(&field.schema, value), depth + 1)
             })?;
         }
         Value::Date(days) => append_temporal(out, i64::from(*days) * DAY_MS),

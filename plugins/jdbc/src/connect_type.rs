@@ -12,7 +12,7 @@ use crate::granularity::Granularity;
 
 /// The schema parameter that holds the precision of a decimal.
 const PRECISION: &str = "connect.decimal.precision";
-/// Numbers with fewer digits than this fit in an INT64.
+/// Every number with fewer digits than this fits in an INT64.
 const INT64_DIGITS: i32 = 19;
 /// The scale that Confluent's connector uses for a `NUMERIC` column without a declared scale.
 pub(crate) const WIDE_SCALE: i32 = 127;
@@ -118,12 +118,13 @@ impl NumericMapping {
 
     /// Returns the type of a column with the given precision and scale.
     pub(crate) fn connect_type(self, precision: i32, scale: i32) -> ConnectType {
+        // A negative scale adds zeros before the decimal point.
         let digits = precision - scale.min(0);
-        let is_integer = scale <= 0 && digits < INT64_DIGITS;
+        let fits_integer_type = scale <= 0 && digits < INT64_DIGITS;
         let (has_small_precision, has_fraction) = (precision < INT64_DIGITS, scale > 0);
         match self {
             NumericMapping::None | NumericMapping::Text => ConnectType::Decimal { precision, scale },
-            _ if is_integer => integer_type(digits),
+            _ if fits_integer_type => integer_type(digits),
             NumericMapping::BestFit if has_fraction && has_small_precision => ConnectType::Float64,
             NumericMapping::BestFitEagerDouble if has_fraction => ConnectType::Float64,
             _ => ConnectType::Decimal { precision, scale },
@@ -140,8 +141,8 @@ impl NumericMapping {
     }
 }
 
-/// Converts the value of an incrementing column to an integer. A `numeric` column arrives as a decimal or a string.
-/// Returns `None` if the value is not an integer or does not fit in 64 bits.
+/// Converts the value of the source's `incrementing.column.name` column to an integer. A `numeric` column arrives as a
+/// decimal or a string. Returns `None` if the value is not an integer or does not fit in 64 bits.
 pub fn to_incrementing_value(value: &Value) -> Option<i64> {
     match value {
         Value::Decimal(number) if number.scale == 0 => number.unscaled.clone().try_into().ok(),

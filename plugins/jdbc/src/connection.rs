@@ -108,8 +108,8 @@ impl Connection {
         dispatch!(self, connection => connection.now().await)
     }
 
-    pub async fn wall_clock(&mut self, hours: i32) -> Result<i64> {
-        dispatch!(self, connection => connection.wall_clock(hours).await)
+    pub async fn wall_clock(&mut self, hours_from_now: i32) -> Result<i64> {
+        dispatch!(self, connection => connection.wall_clock(hours_from_now).await)
     }
 
     /// Runs parameterless statements in order.
@@ -134,7 +134,6 @@ pub(crate) struct IdleSlot(Arc<Mutex<Option<Connection>>>);
 
 impl IdleSlot {
     pub fn take(&self) -> Option<Connection> {
-        // The lock only guards a move, which cannot panic.
         self.0.lock().take().filter(|connection| !connection.is_closed())
     }
 

@@ -73,15 +73,16 @@ impl Database {
         self.idle.put_unless_broken(connection, result)
     }
 
-    /// Returns the server's current time in microseconds since the epoch. Row timestamps are based on this clock.
+    /// Returns the server's current time in microseconds since the epoch. The timestamps that the server writes to rows
+    /// come from this clock.
     pub async fn now(&self) -> Result<i64> {
         let mut connection = self.connection().await?;
         let result = connection.watchdog().watch(connection.now()).await;
         self.idle.put_unless_broken(connection, result)
     }
 
-    /// Returns the wall-clock time in the server's own time zone, `hours` from now, interpreted as UTC and in
-    /// microseconds since the epoch. The server writes such values to columns without a time zone.
+    /// Returns what a clock in the server's own time zone will show `hours` from now. The reading is converted to
+    /// microseconds since the epoch as if it were UTC. The server writes such values to columns without a time zone.
     pub async fn wall_clock(&self, hours: i32) -> Result<i64> {
         let mut connection = self.connection().await?;
         let result = connection.watchdog().watch(connection.wall_clock(hours)).await;
@@ -137,7 +138,8 @@ impl Database {
     /// Fails if the user may not write these columns. MySQL's catalog hides the columns for which the user has no
     /// privileges, so without this check they would appear to be missing.
     pub(crate) async fn check_privileges(&self, action: WriteAction, target: StatementTarget<'_>) -> Result<()> {
-        let sql = self.dialect().write_rows(action, target, 1);
+        let row_count = 1;
+        let sql = self.dialect().write_rows(action, target, row_count);
         let mut connection = self.connection().await?;
         let result = connection.watchdog().watch(connection.check_privileges(&sql)).await;
         self.idle.put_unless_broken(connection, result)
@@ -170,8 +172,8 @@ impl Database {
 }
 
 /// Classifies the error of a DDL statement. A record can cause such an error only through an invalid default value,
-/// which is a data exception. Anything else, such as an event trigger that forbids DDL, must not cause records to be
-/// skipped.
+/// which is a data exception (SQLSTATE class 22). Anything else, such as an event trigger that forbids DDL, must not
+/// cause records to be skipped.
 fn ddl_error(error: SqlError) -> SqlError {
     if error.to_string().contains("SQLSTATE 22") { error } else { error.into_non_row_error() }
 }

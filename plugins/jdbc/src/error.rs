@@ -72,8 +72,8 @@ impl SqlError {
         matches!(self.reason, ErrorReason::Data | ErrorReason::ForeignKey)
     }
 
-    /// Reclassifies the error of a step that does not depend on any row, such as logging in, so that no record is
-    /// skipped because of it.
+    /// Turns a [row error](Self::is_row_error) into a settings error, so that no record is skipped because of it. Used
+    /// for steps that do not depend on any row, such as logging in.
     #[must_use]
     pub(crate) fn into_non_row_error(self) -> Self {
         if self.is_row_error() { SqlError { reason: ErrorReason::Settings, ..self } } else { self }
@@ -118,6 +118,7 @@ pub fn classify_sqlstate(state: &str) -> ErrorReason {
     match state {
         // Undefined table, column or schema.
         "42P01" | "42703" | "3F000" => ErrorReason::Missing,
+        // Duplicate table, column, schema or other object.
         "42P07" | "42701" | "42P06" | "42710" => ErrorReason::AlreadyExists,
         // Lock not available, or statement timeout.
         "55P03" | "57014" => ErrorReason::Contention,

@@ -37,7 +37,8 @@ impl Granularity {
         ("nanos_iso_datetime_string", Granularity::NanosIsoDateTime),
     ];
 
-    /// Parses a value of the setting, ignoring case. `None` selects the Connect Timestamp type.
+    /// Parses a value of the setting, ignoring case. Returns `None` for any other name, which selects the Connect
+    /// Timestamp type.
     pub fn from_name(name: &str) -> Option<Granularity> {
         let named = Granularity::NAMES.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
         named.map(|(_, granularity)| granularity)

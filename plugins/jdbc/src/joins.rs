@@ -31,8 +31,8 @@ fn with_views<'a>(sql: &'a str, views: &'a [View]) -> Vec<&'a str> {
     while let Some(statement) = pending.pop() {
         statements.push(statement);
         let (referenced, rest): (Vec<&'a View>, _) =
-            unvisited.into_iter().partition(|view| mentions_table(statement, &view.0));
-        pending.extend(referenced.into_iter().map(|view| view.1.as_str()));
+            unvisited.into_iter().partition(|(name, _)| mentions_table(statement, name));
+        pending.extend(referenced.into_iter().map(|(_, definition)| definition.as_str()));
         unvisited = rest;
     }
     statements

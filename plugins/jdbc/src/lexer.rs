@@ -97,10 +97,11 @@ fn first_token(sql: &str, product: Product) -> Option<(TokenKind, usize)> {
     }
     Some(match sql.chars().next()? {
         '/' if sql.starts_with("/*") => (TokenKind::BlockComment, block_comment_length(sql, is_postgres)),
-        '\'' | '"' => (TokenKind::Quoted, quoted_length(sql, is_mysql)),
-        '`' if !is_postgres => (TokenKind::Quoted, quoted_length(sql, false)),
+        '\'' | '"' if is_mysql => (TokenKind::Quoted, quoted_length(sql, Backslash::Escapes)),
+        '\'' | '"' => (TokenKind::Quoted, quoted_length(sql, Backslash::IsLiteral)),
+        '`' if !is_postgres => (TokenKind::Quoted, quoted_length(sql, Backslash::IsLiteral)),
         'e' | 'E' if is_postgres && sql[1..].starts_with('\'') => {
-            (TokenKind::Quoted, 1 + quoted_length(&sql[1..], true))
+            (TokenKind::Quoted, 1 + quoted_length(&sql[1..], Backslash::Escapes))
         }
         '$' if is_postgres => {
             dollar_quoted_length(sql).map_or((TokenKind::Symbol, 1), |length| (TokenKind::Quoted, length))
@@ -115,8 +116,15 @@ fn is_word_char(c: char) -> bool {
     c.is_alphanumeric() || matches!(c, '_' | '$')
 }
 
+/// What a backslash does between quotes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Backslash {
+    Escapes,
+    IsLiteral,
+}
+
 /// Returns the length of a quoted literal or identifier, including its quotes. `sql` must start with the opening quote.
-fn quoted_length(sql: &str, has_backslash_escapes: bool) -> usize {
+fn quoted_length(sql: &str, backslash: Backslash) -> usize {
     let bytes = sql.as_bytes();
     let (quote, mut index) = (bytes[0], 1);
     while let Some(&byte) = bytes.get(index) {
@@ -124,7 +132,7 @@ fn quoted_length(sql: &str, has_backslash_escapes: bool) -> usize {
         if byte == quote && !is_doubled_quote {
             return index + 1;
         }
-        index += if is_doubled_quote || has_backslash_escapes && byte == b'\\' { 2 } else { 1 };
+        index += if is_doubled_quote || backslash == Backslash::Escapes && byte == b'\\' { 2 } else { 1 };
     }
     sql.len()
 }

@@ -7,8 +7,8 @@
 //!
 //! # Column type mapping
 //!
-//! Types and values match Java's JDBC source, including after a migration that reuses its offsets. The exceptions are
-//! the cases in which Java loses data:
+//! Types and values match Java's JDBC source. This also holds after a migration that reuses Java's offsets. The
+//! exceptions are the cases in which Java loses data:
 //!
 //! | Column | Java | This crate |
 //! |---|---|---|
@@ -17,9 +17,9 @@
 //! | MySQL: `bit(n)` | null | bytes |
 //! | SQLite: `INTEGER` of 2^31 or more | a different type | always INT64 |
 //!
-//! - With Aiven's class name, Java reads a PostgreSQL or SQLite `numeric` without a scale as null if the value has a
-//!   fraction. Here a fraction fails the query. The column is a string with `numeric.mapping=text`, and FLOAT64 with
-//!   `best_fit`.
+//! - A PostgreSQL or SQLite `numeric` without a scale may hold a value with a fraction. Aiven's Java connector reads it
+//!   as null. Under Aiven's class name, this crate fails the query instead. To read such values, set `numeric.mapping`
+//!   to `text` (a string) or `best_fit` (FLOAT64).
 //! - Java skips PostgreSQL arrays, ranges, `interval`, `inet`, `bit(n)` and extension types, or reads them as null.
 //!   This crate reads the server's text representation, with intervals in ISO 8601.
 //!

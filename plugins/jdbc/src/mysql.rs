@@ -78,10 +78,10 @@ impl Connection {
     }
 
     pub fn watchdog(&self) -> Watchdog {
-        let (settings, host, id) = (self.settings.clone(), self.host.clone(), self.conn.id());
+        let (settings, host, session_id) = (self.settings.clone(), self.host.clone(), self.conn.id());
         let server_id = self.server_id.clone();
         let interval = settings.probe_interval;
-        Watchdog::new(interval, move || probe_activity(settings.clone(), host.clone(), id, server_id.clone()))
+        Watchdog::new(interval, move || probe_activity(settings.clone(), host.clone(), session_id, server_id.clone()))
     }
 
     pub fn is_closed(&self) -> bool {
@@ -107,12 +107,12 @@ impl Connection {
         let row = self.conn.query_first::<Row, _>(sql).await.map_err(|error| to_sql_error(&error))?;
         // A query without parameters returns its values as text.
         let text = row.as_ref().and_then(|row| text(row, 0));
-        let now = text.and_then(|text| text.parse().ok());
-        now.ok_or_else(|| SqlError::new(ErrorReason::Rejected, "the query for the server time returned no value"))
+        let micros = text.and_then(|text| text.parse().ok());
+        micros.ok_or_else(|| SqlError::new(ErrorReason::Rejected, "the query for the server time returned no value"))
     }
 
-    /// Closes the socket without reading pending data. When a connection is disconnected or dropped, the driver first
-    /// reads all remaining rows, unless a call was cancelled midway. This method therefore starts a call and cancels
+    /// Closes the socket without reading pending data. Normally the driver reads all remaining rows before it closes a
+    /// connection. It skips that only if a call was cancelled midway. This method therefore starts a call and cancels
     /// it.
     async fn close(mut self) {
         let mut call = self.conn.ping();
@@ -155,7 +155,8 @@ async fn probe_activity(settings: Arc<Settings>, host: Host, id: u32, server_id:
         // A different replica has no information about our request.
         return Activity::Unknown;
     }
-    // A proxy such as ProxySQL hands out its own session ids. In that case any session of our user counts.
+    // A proxy such as ProxySQL hands out its own session ids, which shows in a `CONNECTION_ID()` that differs from the
+    // driver's. In that case any other session of our user counts.
     let sql = format!(
         "SELECT 1 FROM information_schema.PROCESSLIST WHERE (COMMAND <> 'Sleep' OR TIME < {}) AND \
          IF(CONNECTION_ID() = {}, ID = {id}, ID <> CONNECTION_ID() AND USER = SUBSTRING_INDEX(USER(), '@', 1)) LIMIT 1",

@@ -51,8 +51,8 @@ pub(crate) struct Connection {
     settings: Arc<Settings>,
     /// The task that performs the socket I/O for the client.
     driver: AbortHandle,
-    /// Whether a possibly large result is being received. If so, dropping the connection aborts it immediately.
-    /// Otherwise it is closed gracefully.
+    /// Whether a possibly large result is being received. If so, dropping the connection closes the socket immediately.
+    /// Otherwise the connection is closed gracefully.
     is_reading: bool,
     copier: Copier,
     planner: BatchPlanner,
@@ -119,8 +119,8 @@ impl Connection {
     pub async fn execute(&mut self, statements: &[String]) -> Result<()> {
         let settings = session::local_settings(&self.settings);
         for statement in statements {
-            // The settings last for one transaction. Send them in the same request as the statement, so that the server
-            // runs them in the same transaction.
+            // `SET LOCAL` settings last for one transaction. Send them in the same request as the statement, so that
+            // the server runs them in the same transaction.
             session::run(&self.client, &format!("{settings}; {statement}")).await?;
         }
         Ok(())

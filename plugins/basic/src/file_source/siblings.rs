@@ -8,7 +8,7 @@ use std::os::unix::fs::{DirEntryExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use super::checkpoint::{Checkpoint, file_fingerprint, same_inode};
+use super::checkpoint::{Checkpoint, file_fingerprint, matches_inode};
 use super::reader::{ContentMatch, FileReader, match_checkpoint};
 
 /// Maximum number of directory entries to examine.
@@ -53,7 +53,7 @@ fn siblings(
         let name =
             entry.file_name().into_string().ok().filter(|name| *name != base_name && !is_followed_elsewhere(name))?;
         let is_renamed =
-            || fingerprint.is_some_and(|fingerprint| same_inode(fingerprint, file_fingerprint(entry.ino(), &[])));
+            || fingerprint.is_some_and(|fingerprint| matches_inode(fingerprint, entry.ino()));
         if !is_version(&name, &base_name) && !is_renamed() {
             return None;
         }
@@ -65,52 +65,54 @@ fn siblings(
     (base_name, candidates)
 }
 
-/// Finds the checkpoint's file under a name other than `path`. `path_matches` means that the file at `path` has the
-/// checkpoint's content, in which case the search returns only a rotated file, and no copy or backup.
+/// Finds the checkpoint's file under a name other than `path`. With `rotated_only`, the search returns only a file that
+/// was rotated by renaming, and no copy or editor backup.
 pub fn find(
     path: &Path,
     checkpoint: &Checkpoint,
-    path_matches: bool,
+    rotated_only: bool,
     is_followed_elsewhere: &dyn Fn(&str) -> bool,
 ) -> Option<LocatedFile> {
     let fingerprint = checkpoint.fingerprint?;
     let (base_name, siblings) = siblings(path, checkpoint.fingerprint, is_followed_elsewhere);
-    let open = |sibling: &Sibling, is_copy: bool| {
+    let open = |sibling: &Sibling| {
         let file = File::open(&sibling.path).ok()?;
         let is_match =
             match_checkpoint(&file, checkpoint).is_ok_and(|content_match| content_match == ContentMatch::Same);
-        is_match.then(|| LocatedFile { file, path: sibling.path.clone(), is_copy })
+        is_match.then(|| (file, sibling.path.clone()))
     };
     let mut renamed = siblings.iter().filter(|sibling| {
-        same_inode(fingerprint, file_fingerprint(sibling.metadata.ino(), &[]))
-            && !(path_matches && is_backup(&sibling.name, &base_name))
+        matches_inode(fingerprint, sibling.metadata.ino())
+            && !(rotated_only && is_backup(&sibling.name, &base_name))
     });
-    if let Some(found) = renamed.find_map(|sibling| open(sibling, false)) {
-        return Some(found);
+    if let Some((file, path)) = renamed.find_map(open) {
+        return Some(LocatedFile { file, path, is_copy: false });
     }
     // At position 0, any file would match as a copy.
-    if path_matches || checkpoint.position == 0 {
+    if rotated_only || checkpoint.position == 0 {
         return None;
     }
     // A copy-and-truncate rotation leaves the original inode at the path. If the inode has changed, a name such as
     // `app-1.log` is more likely another program's log than a copy.
     let inode_unchanged =
-        fs::metadata(path).is_ok_and(|file| same_inode(fingerprint, file_fingerprint(file.ino(), &[])));
+        fs::metadata(path).is_ok_and(|metadata| matches_inode(fingerprint, metadata.ino()));
     let may_be_copy = |sibling: &&Sibling| {
         is_rotated(&sibling.name, &base_name) && (inode_unchanged || sibling.name.starts_with(base_name.as_str()))
     };
-    siblings.iter().filter(may_be_copy).find_map(|sibling| open(sibling, true))
+    let (file, path) = siblings.iter().filter(may_be_copy).find_map(open)?;
+    Some(LocatedFile { file, path, is_copy: true })
 }
 
 /// Returns whether a file that used to be at `path` was rotated: it is now in the same directory, under a name that is
 /// not an editor backup.
 pub fn was_rotated(path: &Path, previous: &FileReader) -> bool {
-    let Some(file) = previous.metadata().ok().filter(|file| file.nlink() > 0) else { return false };
-    let (base_name, siblings) = siblings(path, Some(file_fingerprint(file.ino(), &[])), &|_: &str| false);
+    let Some(metadata) = previous.metadata().ok().filter(|metadata| metadata.nlink() > 0) else { return false };
+    let (inode_fingerprint, exclude_none) = (file_fingerprint(metadata.ino(), &[]), |_: &str| false);
+    let (base_name, siblings) = siblings(path, Some(inode_fingerprint), &exclude_none);
     siblings.iter().any(|sibling| previous.is_same_file(&sibling.metadata) && !is_backup(&sibling.name, &base_name))
 }
 
-/// Finds the oldest unread version that was rotated after `last`.
+/// Finds the oldest unread version that was rotated after `last`, the file that has just been read to its end.
 pub fn next_version(
     path: &Path,
     last: &FileReader,
@@ -141,15 +143,16 @@ pub fn next_version(
 /// A file's creation time, which some file systems do not record, and its modification time.
 type Times = (Option<SystemTime>, Option<SystemTime>);
 
-fn times(file: &Metadata) -> Times {
-    (file.created().ok(), file.modified().ok())
+fn times(metadata: &Metadata) -> Times {
+    (metadata.created().ok(), metadata.modified().ok())
 }
 
 /// Returns whether `file` is newer than `last`. Returns `false` if creation times are unavailable and `last` is empty,
-/// because late writes may then have given an older file the newer modification time.
+/// because writes after a rotation may then have given an older file the newer modification time.
 fn is_newer(file: Times, last: Times, last_is_empty: bool) -> bool {
-    let created_later = if last.0.is_some() { file.0 > last.0 } else { !last_is_empty };
-    created_later && file.1 > last.1
+    let ((created, modified), (last_created, last_modified)) = (file, last);
+    let created_later = if last_created.is_some() { created > last_created } else { !last_is_empty };
+    created_later && modified > last_modified
 }
 
 /// Returns the part that `name` adds to `base_name`, either at the end or before the extension.

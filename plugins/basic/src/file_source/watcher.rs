@@ -90,22 +90,23 @@ fn watch_device(device: u64) {
 #[derive(Default)]
 struct DirCache {
     path: PathBuf,
-    open: Option<OwnedFd>,
+    /// Opened when a second file in the directory is checked.
+    fd: Option<OwnedFd>,
 }
 
 impl DirCache {
     fn stat(&mut self, path: &Path) -> Option<FileStat> {
         let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else { return FileStat::from_path(path) };
         if dir != self.path {
-            *self = DirCache { path: dir.to_owned(), open: None };
+            *self = DirCache { path: dir.to_owned(), fd: None };
             return FileStat::from_path(path);
         }
-        if self.open.is_none() {
+        if self.fd.is_none() {
             let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-            self.open = rustix::fs::open(dir, flags, Mode::empty()).ok();
+            self.fd = rustix::fs::open(dir, flags, Mode::empty()).ok();
         }
-        match &self.open {
-            Some(open) => rustix::fs::statat(open, name, AtFlags::empty()).ok().as_ref().map(FileStat::from_raw),
+        match &self.fd {
+            Some(fd) => rustix::fs::statat(fd, name, AtFlags::empty()).ok().as_ref().map(FileStat::from_raw),
             None => FileStat::from_path(path),
         }
     }
@@ -131,8 +132,8 @@ fn take_due(device: u64) -> VecDeque<IdleFile> {
     let mut idle_files = idle_files();
     let Some(files) = idle_files.get_mut(&device) else { return VecDeque::new() };
     let soon = Instant::now() + COALESCE_WINDOW;
-    let due = files.partition_point(|file| file.due <= soon);
-    files.drain(..due).collect()
+    let due_count = files.partition_point(|file| file.due <= soon);
+    files.drain(..due_count).collect()
 }
 
 impl IdleFile {

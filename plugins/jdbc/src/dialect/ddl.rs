@@ -51,13 +51,14 @@ impl Dialect {
     /// Returns the statements that add columns to a table.
     pub(crate) fn add_columns(&self, table: &TableName, columns: &[NewColumn], zone: &Zone) -> Result<Vec<String>> {
         let table = self.quote_table(table);
+        let key_collation = None;
         let add_clauses =
-            columns.iter().map(|column| Ok(format!("ADD {}", self.column_definition(column, zone, None)?)));
+            columns.iter().map(|column| Ok(format!("ADD {}", self.column_definition(column, zone, key_collation)?)));
         let add_clauses = add_clauses.collect::<Result<Vec<_>>>()?;
         Ok(match self.product {
             _ if add_clauses.is_empty() => vec![],
             Product::Postgres | Product::MySql => vec![format!("ALTER TABLE {table} {}", add_clauses.join(", "))],
-            Product::Sqlite => add_clauses.iter().map(|column| format!("ALTER TABLE {table} {column}")).collect(),
+            Product::Sqlite => add_clauses.iter().map(|clause| format!("ALTER TABLE {table} {clause}")).collect(),
         })
     }
 
@@ -92,7 +93,8 @@ impl Dialect {
             (Product::MySql, Some(logical)) => match logical {
                 Logical::Decimal => {
                     let scale = logical::scale_of(schema).map_err(|error| SqlError::data(error.to_string()))?;
-                    // Limit the scale. The JDBC source uses the scale 127 for columns without a declared scale.
+                    // Replace a scale that neither product supports with one that both do. The JDBC source uses the
+                    // scale 127 for columns without a declared scale.
                     let scale = if scale > MARIADB_SCALE_MAX { MYSQL_SCALE_MAX } else { scale };
                     return Ok(format!("DECIMAL(65,{scale})"));
                 }

@@ -34,44 +34,46 @@ pub(crate) struct StatementTarget<'a> {
 pub(crate) struct ArrayParam {
     /// The element type of the array, such as `text`.
     pub element_type: &'static str,
-    /// The column type without its length, because a cast to a type with a length silently truncates values.
+    /// The type to which each element is cast: the column type without its length, because a cast to a type with a
+    /// length silently truncates values.
     pub column_type: String,
 }
 
 impl Dialect {
-    /// Returns the statement for `rows` rows. Parameters are in the order given by [`Dialect::param_order`].
+    /// Returns the MySQL or SQLite statement for `row_count` rows. Parameters are in the order given by
+    /// [`Dialect::param_order`].
     ///
     /// A multi-row delete takes all values twice: once for `WHERE` and once for `ORDER BY`. The `ORDER BY` preserves
     /// the record order, which triggers and foreign keys can observe.
-    pub(crate) fn write_rows(&self, action: WriteAction, target: StatementTarget<'_>, rows: usize) -> String {
+    pub(crate) fn write_rows(&self, action: WriteAction, target: StatementTarget<'_>, row_count: usize) -> String {
         let table = self.quote_table(target.table);
         match action {
-            WriteAction::Insert => self.insert(&table, target, rows),
-            WriteAction::Upsert => format!("{} {}", self.insert(&table, target, rows), self.on_conflict(target)),
+            WriteAction::Insert => self.insert(&table, target, row_count),
+            WriteAction::Upsert => format!("{} {}", self.insert(&table, target, row_count), self.on_conflict(target)),
             WriteAction::Update => {
                 let set_clause = self.equality_list(target.non_keys, ", ");
                 format!("UPDATE {table} SET {set_clause} WHERE {}", self.equality_list(target.keys, " AND "))
             }
-            WriteAction::Delete if rows == 1 => {
+            WriteAction::Delete if row_count == 1 => {
                 format!("DELETE FROM {table} WHERE {}", self.equality_list(target.keys, " AND "))
             }
             WriteAction::Delete if target.keys.len() == 1 => {
-                let (key, list) = (self.quote_all(target.keys), vec!["?"; rows].join(","));
+                let (key, list) = (self.quote_all(target.keys), vec!["?"; row_count].join(","));
                 format!("DELETE FROM {table} WHERE {key} IN ({list}) ORDER BY FIELD({key},{list})")
             }
             // Use `OR`, because MariaDB scans the whole table for an `IN` list of multi-column keys.
             WriteAction::Delete => {
                 let row = self.equality_list(target.keys, " AND ");
-                let ranks: Vec<String> = (0..rows).map(|rank| format!("WHEN {row} THEN {rank}")).collect();
-                let condition = vec![row; rows].join(" OR ");
+                let ranks: Vec<String> = (0..row_count).map(|rank| format!("WHEN {row} THEN {rank}")).collect();
+                let condition = vec![row; row_count].join(" OR ");
                 format!("DELETE FROM {table} WHERE {condition} ORDER BY CASE {} END", ranks.join(" "))
             }
         }
     }
 
-    fn insert(&self, table: &str, target: StatementTarget<'_>, rows: usize) -> String {
+    fn insert(&self, table: &str, target: StatementTarget<'_>, row_count: usize) -> String {
         let columns = self.columns(target);
-        format!("INSERT INTO {table}({columns}) VALUES{}", tuples(target.keys.len() + target.non_keys.len(), rows))
+        format!("INSERT INTO {table}({columns}) VALUES{}", tuples(target.keys.len() + target.non_keys.len(), row_count))
     }
 
     fn columns(&self, target: StatementTarget<'_>) -> String {
@@ -108,13 +110,13 @@ impl Dialect {
     /// Returns the indexes of a row's values in the order of the statement's parameters. A row stores its keys first.
     pub(crate) fn param_order(
         action: WriteAction,
-        keys: usize,
-        non_keys: usize,
+        key_count: usize,
+        non_key_count: usize,
     ) -> impl Iterator<Item = usize> + Clone {
         let (first, last) = match action {
-            WriteAction::Update => (keys..keys + non_keys, 0..keys),
-            WriteAction::Delete => (0..keys, 0..0),
-            WriteAction::Insert | WriteAction::Upsert => (0..keys + non_keys, 0..0),
+            WriteAction::Update => (key_count..key_count + non_key_count, 0..key_count),
+            WriteAction::Delete => (0..key_count, 0..0),
+            WriteAction::Insert | WriteAction::Upsert => (0..key_count + non_key_count, 0..0),
         };
         first.chain(last)
     }
@@ -136,11 +138,11 @@ impl Dialect {
         // them.
         let rows = format!("(SELECT {}) AS r({})", arrays.join(","), names.join(","));
         let values: Vec<String> = numbered().map(|(n, param)| format!("r.c{n}::{}", param.column_type)).collect();
-        let equals = |names: &[String], values: &[String], table: &str, separator: &str| {
-            let pairs = names.iter().zip(values).map(|(name, value)| format!("{table}{}={value}", self.quote(name)));
+        let equals = |names: &[String], values: &[String], qualifier: &str, separator: &str| {
+            let pairs = names.iter().zip(values).map(|(name, value)| format!("{qualifier}{}={value}", self.quote(name)));
             pairs.collect::<Vec<_>>().join(separator)
         };
-        let (keys, non_keys) = values.split_at(target.keys.len().min(values.len()));
+        let (key_values, non_key_values) = values.split_at(target.keys.len().min(values.len()));
         match action {
             WriteAction::Insert | WriteAction::Upsert => {
                 let insert =
@@ -148,21 +150,21 @@ impl Dialect {
                 if action == WriteAction::Upsert { format!("{insert} {}", self.on_conflict(target)) } else { insert }
             }
             WriteAction::Update => {
-                let set_clause = equals(target.non_keys, non_keys, "", ",");
+                let set_clause = equals(target.non_keys, non_key_values, "", ",");
                 format!(
                     "UPDATE {table} AS t SET {set_clause} FROM {rows} WHERE {}",
-                    equals(target.keys, keys, "t.", " AND ")
+                    equals(target.keys, key_values, "t.", " AND ")
                 )
             }
             WriteAction::Delete => {
-                format!("DELETE FROM {table} AS t USING {rows} WHERE {}", equals(target.keys, keys, "t.", " AND "))
+                format!("DELETE FROM {table} AS t USING {rows} WHERE {}", equals(target.keys, key_values, "t.", " AND "))
             }
         }
     }
 }
 
 /// Returns placeholder tuples such as `(?,?),(?,?)`.
-fn tuples(columns: usize, rows: usize) -> String {
-    let tuple = format!("({})", vec!["?"; columns].join(","));
-    vec![tuple; rows].join(",")
+fn tuples(column_count: usize, row_count: usize) -> String {
+    let tuple = format!("({})", vec!["?"; column_count].join(","));
+    vec![tuple; row_count].join(",")
 }

@@ -31,6 +31,11 @@ fn table() -> TableName {
     TableName::new(None, "t")
 }
 
+const NO_KEY_COLLATION: Option<&str> = None;
+/// The names of the recorded columns that have a default value.
+const INT_WITH_DEFAULT: &str = "defi";
+const STRING_WITH_DEFAULT: &str = "defs";
+
 const PRODUCTS: [Product; 3] = [Product::Postgres, Product::MySql, Product::Sqlite];
 
 #[test]
@@ -52,12 +57,12 @@ fn column_types_match_java() {
         ("ts", optional(logical::timestamp())),
         ("arr", optional(SchemaBuilder::array(schema::INT32.clone()))),
         ("mp", optional(SchemaBuilder::map(schema::STRING.clone(), schema::INT32.clone()))),
-        ("defi", SchemaBuilder::new(SchemaType::Int32).default_value(7).build()),
+        (INT_WITH_DEFAULT, SchemaBuilder::new(SchemaType::Int32).default_value(7).build()),
     ];
     for product in PRODUCTS {
         for (name, schema) in &columns {
             let column = NewColumn { name: (*name).to_owned(), schema: schema.clone(), is_key: false };
-            let generated = Dialect::new(product).create_table(&table(), &[column], &Zone::UTC, None);
+            let generated = Dialect::new(product).create_table(&table(), &[column], &Zone::UTC, NO_KEY_COLLATION);
             match &*recorded(product, name) {
                 java_error if java_error.starts_with("ConnectException") => {
                     assert!(generated.is_err(), "{product:?} {name}")
@@ -72,16 +77,16 @@ fn column_types_match_java() {
 #[test]
 fn string_defaults_are_escaped() {
     let column = |default: &str| NewColumn {
-        name: "defs".into(),
+        name: STRING_WITH_DEFAULT.into(),
         schema: SchemaBuilder::new(SchemaType::String).default_value(default).build(),
         is_key: false,
     };
     for product in PRODUCTS {
-        let generated = Dialect::new(product).create_table(&table(), &[column("x'y")], &Zone::UTC, None).unwrap();
-        assert_eq!(generated, recorded(product, "defs").replace("'x'y'", "'x''y'"));
+        let generated = Dialect::new(product).create_table(&table(), &[column("x'y")], &Zone::UTC, NO_KEY_COLLATION).unwrap();
+        assert_eq!(generated, recorded(product, STRING_WITH_DEFAULT).replace("'x'y'", "'x''y'"));
     }
     for (product, literal) in PRODUCTS.into_iter().zip([r"E'\\'''", "_utf8mb4 X'5c27'", r"'\'''"]) {
-        let generated = Dialect::new(product).create_table(&table(), &[column("\\'")], &Zone::UTC, None).unwrap();
+        let generated = Dialect::new(product).create_table(&table(), &[column("\\'")], &Zone::UTC, NO_KEY_COLLATION).unwrap();
         assert!(generated.ends_with(&format!("DEFAULT {literal})")), "{generated}");
     }
 }
@@ -97,7 +102,7 @@ fn create_and_alter_statements_match_java() {
     let added = [column("n1", &schema::OPTIONAL_INT32, false), column("n2", &schema::OPTIONAL_STRING, false)];
     for product in PRODUCTS {
         let dialect = Dialect::new(product);
-        assert_eq!(dialect.create_table(&table(), &keys, &Zone::UTC, None).unwrap(), recorded(product, "create"));
+        assert_eq!(dialect.create_table(&table(), &keys, &Zone::UTC, NO_KEY_COLLATION).unwrap(), recorded(product, "create"));
         let statements = dialect.add_columns(&table(), &added, &Zone::UTC).unwrap();
         assert_eq!(format!("[{}]", statements.join(", ")), recorded(product, "alter"));
     }
@@ -175,9 +180,11 @@ fn multi_row_statements() {
 
 #[test]
 fn param_order_matches_statement() {
-    assert_eq!(Dialect::param_order(WriteAction::Upsert, 1, 2).collect::<Vec<_>>(), [0, 1, 2]);
-    assert_eq!(Dialect::param_order(WriteAction::Update, 1, 2).collect::<Vec<_>>(), [1, 2, 0]);
-    assert_eq!(Dialect::param_order(WriteAction::Delete, 1, 2).collect::<Vec<_>>(), [0]);
+    let (key_count, non_key_count) = (1, 2);
+    let order = |action| Dialect::param_order(action, key_count, non_key_count).collect::<Vec<_>>();
+    assert_eq!(order(WriteAction::Upsert), [0, 1, 2]);
+    assert_eq!(order(WriteAction::Update), [1, 2, 0]);
+    assert_eq!(order(WriteAction::Delete), [0]);
 }
 
 #[test]

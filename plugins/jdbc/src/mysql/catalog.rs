@@ -85,17 +85,18 @@ impl Connection {
     }
 }
 
+/// Converts a row of the [`COLUMNS`] query.
 fn column(row: &Row) -> Column {
     let field = |index: usize| text(row, index).unwrap_or_default();
-    let (type_name, extra) = (field(3), field(5).to_ascii_lowercase());
+    let (name, type_name, is_nullable, extra) = (field(2), field(3), field(4) == "YES", field(5).to_ascii_lowercase());
     // MariaDB reports a null default as the string `NULL`.
     let has_default = text(row, 6).is_some_and(|default| default != "NULL");
     let is_auto_increment = extra.contains("auto_increment");
     Column {
-        name: field(2),
+        name,
         base_type: type_name.clone(),
         type_name,
-        is_nullable: field(4) == "YES",
+        is_nullable,
         is_auto_increment,
         has_default: has_default || is_auto_increment || extra.contains("generated"),
     }

@@ -26,7 +26,8 @@ pub(super) fn to_sql_error(error: &Error) -> SqlError {
 }
 
 /// Like [`to_sql_error`], for an error of `write`. MySQL reports an exhausted `AUTO_INCREMENT` key as a duplicate key.
-/// That is not the record's fault, so it is not treated as a row error.
+/// If the server generates the primary key, a duplicate is therefore not the record's fault, and is not treated as a
+/// row error.
 pub(super) fn to_write_error(write: &Write<'_>, error: &Error) -> SqlError {
     const DUPLICATE_ENTRY: u16 = 1062;
     let is_duplicate_key =
@@ -61,6 +62,7 @@ fn classify(code: u16, state: &str) -> ErrorReason {
         // These have the SQLSTATE of a data error, but fail every row: an exhausted AUTO_INCREMENT column, and invalid
         // SQL in a trigger.
         167 | 1052 | 1136 | 1222 | 1241 => ErrorReason::Rejected,
+        // Access denied, unknown database.
         1044 | 1045 | 1049 | 1698 => ErrorReason::Settings,
         // Unknown table, unknown column.
         1051 | 1054 | 1146 => ErrorReason::Missing,
@@ -68,7 +70,8 @@ fn classify(code: u16, state: &str) -> ErrorReason {
         1050 | 1060 | 1061 => ErrorReason::AlreadyExists,
         // Foreign keys.
         1216 | 1217 | 1451 | 1452 => ErrorReason::ForeignKey,
-        // Out of range, incorrect value, too long, no default, truncated, duplicate key, check.
+        // Null not allowed, duplicate key, out of range, truncated, incorrect value, no default, too long, failed check
+        // constraint.
         1048 | 1062 | 1169 | 1264 | 1265 | 1292 | 1364 | 1366 | 1367 | 1406 | 1586 | 3140 | 3819 | 4025 => {
             ErrorReason::Data
         }

@@ -32,8 +32,8 @@ pub(super) fn param(
                 return Err(SqlError::new(ErrorReason::Missing, message));
             };
             let local = if spec.is_utc { *micros } else { zone.to_local(*micros) };
-            // The server compares a `DATE` as midnight, so round the parameter down to midnight. A date can convert to
-            // 01:00 local time, on a day when daylight saving time skips midnight.
+            // The server compares a `DATE` as midnight, so round the parameter down to midnight. Even the start of a
+            // day may need rounding: it is 01:00 local time if daylight saving time skips midnight.
             date(if is_date_only { start_of_day(local) } else { local })
         }
     }
@@ -63,12 +63,12 @@ pub(super) fn encode_value(value: &Value, zone: &Zone) -> Result<MySqlValue> {
     })
 }
 
-fn date(local: i64) -> Result<MySqlValue> {
-    let (year, month, day) = civil_date(local.div_euclid(MICROS_PER_DAY));
+fn date(local_micros: i64) -> Result<MySqlValue> {
+    let (year, month, day) = civil_date(local_micros.div_euclid(MICROS_PER_DAY));
     let year = u16::try_from(year).ok().filter(|year| *year <= 9999);
     let year =
         year.ok_or_else(|| SqlError::data("MySQL does not support dates before the year 0 or after the year 9999"))?;
-    let (hours, minutes, seconds, micros) = split_time_of_day(local.rem_euclid(MICROS_PER_DAY));
+    let (hours, minutes, seconds, micros) = split_time_of_day(local_micros.rem_euclid(MICROS_PER_DAY));
     Ok(MySqlValue::Date(year, month as u8, day as u8, hours, minutes, seconds, micros))
 }
 
@@ -130,6 +130,7 @@ mod tests {
         let columns =
             [("day".to_owned(), ColumnSpec { connect_type: ConnectType::Date, is_utc: false, is_nullable: true })];
         let noon = Param::UpperBound { micros: MICROS_PER_DAY / 2, column: "day".into() };
-        assert_eq!(param(&noon, &columns, true, &Zone::UTC), Ok(MySqlValue::Date(1970, 1, 1, 0, 0, 0, 0)));
+        let is_date_only = true;
+        assert_eq!(param(&noon, &columns, is_date_only, &Zone::UTC), Ok(MySqlValue::Date(1970, 1, 1, 0, 0, 0, 0)));
     }
 }

@@ -48,10 +48,11 @@ impl Connection {
             tokio::spawn(read(self, statement, ResultColumns::Known(decoder), params, row_sender, idle));
             return Ok(rows);
         }
-        let (row_sender, mut rows) = Rows::channel(row_schema(None, [])?, select.batch_rows);
-        let (sender, schema) = oneshot::channel();
-        tokio::spawn(read(self, statement, ResultColumns::Deferred(select.clone(), sender), params, row_sender, idle));
-        match schema.await {
+        let placeholder_schema = row_schema(None, [])?;
+        let (row_sender, mut rows) = Rows::channel(placeholder_schema, select.batch_rows);
+        let (schema_sender, schema_receiver) = oneshot::channel();
+        tokio::spawn(read(self, statement, ResultColumns::Deferred(select.clone(), schema_sender), params, row_sender, idle));
+        match schema_receiver.await {
             Ok(schema) => Ok(rows.with_schema(schema)),
             // The statement has failed, and its error arrives instead of the first rows.
             Err(_) => rows.next().await.map(|_| rows),

@@ -15,6 +15,7 @@ const MICROS_PER_SECOND: i64 = 1_000_000;
 pub(super) fn decode_value(spec: ColumnSpec, raw: MySqlValue, zone: &Zone) -> ConversionResult {
     match (spec.connect_type, raw) {
         (_, MySqlValue::NULL) => Ok(Value::Null),
+        // A `YEAR` arrives as a number, and maps to January 1.
         (ConnectType::Date, MySqlValue::Int(year)) => day(year, 1, 1),
         (ConnectType::Date, MySqlValue::UInt(year)) => day(year as i64, 1, 1),
         (ConnectType::Boolean, MySqlValue::Int(number)) => Ok(Value::Boolean(number != 0)),
@@ -40,6 +41,7 @@ pub(super) fn decode_value(spec: ColumnSpec, raw: MySqlValue, zone: &Zone) -> Co
             granularity.value(decode_timestamp(spec, &date, zone)?, zone)
         }
         (_, date @ MySqlValue::Date(..)) => Ok(Value::Timestamp(decode_timestamp(spec, &date, zone)?.div_euclid(1000))),
+        // The first two fields are `is_negative` and the number of whole days.
         (_, MySqlValue::Time(false, 0, hours, minutes, seconds, micros)) => {
             Ok(Value::Time((micros_of_day(hours, minutes, seconds, micros) / 1000) as i32))
         }
@@ -110,7 +112,7 @@ mod tests {
 
     /// Returns one column of each type, as the server sends it. `testdata/jmy-types.jsonl` holds the Java connector's
     /// output for the same columns.
-    fn raw() -> Vec<(&'static str, ColumnSpec, MySqlValue)> {
+    fn sample_columns() -> Vec<(&'static str, ColumnSpec, MySqlValue)> {
         use ColumnType as T;
         let unsigned = ColumnFlags::UNSIGNED_FLAG;
         let date = |hours, minutes, seconds, micros| MySqlValue::Date(2024, 2, 29, hours, minutes, seconds, micros);
@@ -147,7 +149,7 @@ mod tests {
     #[test]
     fn decoded_columns_match_java() {
         let recorded = first_record(include_str!("../../testdata/jmy-types.jsonl"));
-        for (name, spec, raw) in raw() {
+        for (name, spec, raw) in sample_columns() {
             let java = recorded.iter().find(|column| column.name == name).unwrap();
             assert_eq!(spec.connect_type.schema(spec.is_nullable, false), java.schema, "{name}");
             assert_eq!(decode_value(spec, raw, &Zone::UTC).unwrap_or_default(), java.value, "{name}");

@@ -17,10 +17,9 @@ use crate::zone::Zone;
 
 /// The maximum number of parameters in a statement.
 const MAX_PARAMS: usize = 65_535;
-/// The maximum size of the values in one statement, unless it has a single row. A small `max_allowed_packet` lowers the
-/// limit.
+/// The maximum size of the values in a statement with several rows. A small `max_allowed_packet` lowers the limit.
 const MAX_STATEMENT_BYTES: usize = 1 << 20;
-/// Upper bound on the protocol overhead of each value (its type and length), and of the statement as a whole.
+/// Upper bound on the protocol overhead, counted once per value (for its type and length) and once per statement.
 const OVERHEAD_BYTES: usize = 12;
 /// The maximum number of rows in one `DELETE`. To delete rows in record order, the server compares each row with each
 /// key of the statement, so the cost grows quadratically.
@@ -71,6 +70,7 @@ impl Connection {
             let is_ordered_delete = write.action == WriteAction::Delete && rows.len() > 1;
             let mut values: Vec<MySqlValue> = rows.into_iter().flatten().collect();
             if is_ordered_delete {
+                // Repeat the keys for `ORDER BY`.
                 values.extend_from_within(..);
             }
             self.conn.exec_drop(sql, Params::Positional(values)).await
@@ -125,10 +125,10 @@ fn max_rows_per_statement(write: &Write<'_>, dialect: Dialect, max_packet: usize
         WriteAction::Delete => MAX_ROWS_PER_DELETE.min(rows_max / 2),
         WriteAction::Insert | WriteAction::Upsert => rows_max,
     };
-    let [two_rows, three_rows] = [2, 3].map(|rows| dialect.write_rows(write.action, write.target(), rows).len());
+    let [two_row_sql_len, three_row_sql_len] = [2, 3].map(|rows| dialect.write_rows(write.action, write.target(), rows).len());
     // A delete lists each row's position for `ORDER BY`. Positions have up to two more digits than in these samples.
-    let sql_per_row = three_rows - two_rows + 2;
-    rows_max.min(max_packet.saturating_sub(two_rows) / sql_per_row).max(1)
+    let sql_per_row = three_row_sql_len - two_row_sql_len + 2;
+    rows_max.min(max_packet.saturating_sub(two_row_sql_len) / sql_per_row).max(1)
 }
 
 /// Encodes a value for `column`. A `FLOAT` column gets the exact binary value, because the decimal form would not match

@@ -8,8 +8,8 @@ use connect_api::Value;
 use crate::error::{Result, SqlError};
 
 const STRING_TYPES: [&str; 5] = ["text", "character varying", "bpchar", "name", "citext"];
-/// Types that parse digits as something other than a number. Date and time types are matched by prefix.
-const NON_NUMERIC_TYPES: [&str; 8] =
+/// Types that parse digits as something other than a number. Date and time types do so too; see [`is_date_or_time`].
+const TYPES_THAT_MISREAD_NUMBERS: [&str; 8] =
     ["interval", "bytea", "bit varying", "inet", "cidr", "macaddr", "macaddr8", "uuid"];
 
 /// Fails if a column of type `base_type` would misread `value`. Strings are always left to the server to parse.
@@ -24,7 +24,7 @@ pub(super) fn check(base_type: &str, value: &Value) -> Result<()> {
         Value::Boolean(_) | Value::Date(_) | Value::Time(_) | Value::Timestamp(_) => base_type != "bytea",
         // MySQL's `BIT(1)` arrives as a number.
         number if base_type == "\"bit\"" => matches!(number.as_i64(), Some(0 | 1)),
-        _ => !is_date_or_time(base_type) && !NON_NUMERIC_TYPES.contains(&base_type),
+        _ => !is_date_or_time(base_type) && !TYPES_THAT_MISREAD_NUMBERS.contains(&base_type),
     };
     if is_assignable {
         return Ok(());

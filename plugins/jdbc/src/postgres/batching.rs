@@ -16,8 +16,8 @@ use crate::error::Result;
 use crate::table::TableName;
 use crate::write::{Write, WriteAction};
 
-/// The result of a side effect lookup is cached for this many times as long as the lookup took. This bounds the share
-/// of time that the sink spends on lookups.
+/// A table's side effects are cached for the duration of their lookup times this factor. This bounds the share of time
+/// that the sink spends on lookups.
 const CACHE_DURATION_FACTOR: u32 = 20;
 const MIN_CACHE_DURATION: Duration = Duration::from_millis(50);
 const MAX_CACHE_DURATION: Duration = Duration::from_secs(1);
@@ -29,8 +29,8 @@ const ON_DELETE: i32 = 8;
 const ON_UPDATE: i32 = 16;
 
 /// Selects the fields of [`SideEffects`] for the table `$1` and its partitions. The internal trigger of a cascading
-/// foreign key is reported as a `BEFORE` row trigger, because it restricts batching in the same way. Other constraint
-/// checks are ignored.
+/// foreign key is reported with the bits of [`BEFORE_EACH_ROW`] (3), because it restricts batching in the same way.
+/// Other constraint checks are ignored.
 const SIDE_EFFECTS_QUERY: &str = "\
     WITH RECURSIVE tables(id) AS (SELECT pg_catalog.to_regclass($1)::oid \
     UNION SELECT i.inhrelid FROM pg_catalog.pg_inherits i JOIN tables t ON i.inhparent = t.id) \
