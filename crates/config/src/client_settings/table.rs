@@ -125,7 +125,7 @@ const COMMON: &[Rule] = &[
     new_rule("metrics.num.samples", Action::NoEffect(METRICS_NOTE)),
     new_rule("metrics.recording.level", Action::NoEffect(METRICS_NOTE)),
     new_rule("auto.include.jmx.reporter", Action::NoEffect(METRICS_NOTE)),
-    new_rule("config.providers", Action::Ignored("the worker's config providers also resolve client settings")),
+    new_rule("config.providers", Action::Ignored("clients use the worker's config providers, not their own")),
 ];
 
 const PRODUCER: &[Rule] = &[
@@ -188,7 +188,7 @@ const CONSUMER: &[Rule] = &[
     new_rule("max.poll.records", Action::MaxPollRecords),
     // Checksums stay disabled. librdkafka would report a checksum error and skip the records, so later offsets would be
     // committed past the skipped records.
-    new_rule("check.crcs", Action::Fixed(&["false"], "librdkafka would skip records with a bad checksum")),
+    new_rule("check.crcs", Action::Fixed(&["false"], "librdkafka would lose records with a bad checksum")),
     new_rule(
         "allow.auto.create.topics",
         Action::Fixed(
@@ -221,12 +221,18 @@ pub const DIFFERENT_DEFAULTS: &[(&str, &str, &str, &str)] = &[
     (
         "reconnect.backoff.ms",
         "50",
-        "500 (100 for consumers, 50 for producers)",
-        "librdkafka halves the value and does not increase it, so 50 for all clients would flood unavailable \
-         brokers with connection attempts.",
+        "50 for producers, 100 for consumers, 500 for admin clients",
+        "While all brokers are down, librdkafka waits only half of this value between attempts, with no exponential \
+         growth. 50 for all clients would flood the brokers with connection attempts.",
     ),
     ("request.timeout.ms", "30000", "60000 (30000 for produce requests)", "This is librdkafka's default."),
-    ("metadata.max.age.ms", "300000", "900000, refreshed every 300000", "This is librdkafka's default."),
+    (
+        "metadata.max.age.ms",
+        "300000",
+        "900000",
+        "This is librdkafka's default. It is the age at which cached metadata expires. librdkafka refreshes metadata \
+         on a separate timer, every 300000 ms.",
+    ),
     ("socket.connection.setup.timeout.ms", "10000", "30000", "This is librdkafka's default."),
     (
         "connections.max.idle.ms",
@@ -242,7 +248,7 @@ pub const DIFFERENT_DEFAULTS: &[(&str, &str, &str, &str)] = &[
         "fetch.max.wait.ms",
         "500",
         "250",
-        "Sinks share consumers, so a newly added partition waits for the fetch that is in flight.",
+        "Sinks share consumers, so a sink that starts must wait for the fetch that is already in flight.",
     ),
     (
         "fetch.max.bytes",

@@ -9,7 +9,9 @@ const TOLERANCE: &str = "errors.retriable.tolerance";
 /// Returns the definition of the setting. Kafka Connect does not have it, so it appears in a validation response only
 /// if set.
 pub fn definition() -> ConfigDef {
-    let documentation = "Whether errors.tolerance=all also skips a record when its retries are exhausted.";
+    let documentation = "With all, a record that still fails with a retriable error after errors.retry.timeout is \
+                         skipped, as in Kafka Connect. With none, it is never skipped. Applies only if \
+                         errors.tolerance is all.";
     ConfigDef::new().define(
         ConfigKey::new(TOLERANCE, Type::String, Importance::Low, documentation)
             .default_value("none")

@@ -119,9 +119,9 @@ fn define_timeouts(definition: ConfigDef) -> ConfigDef {
             key(
                 "worker.fence.timeout.ms",
                 1_000,
-                "The maximum time, in milliseconds, that a worker may keep running tasks after it loses contact \
-                 with the cluster. The limit is halved while its brokers respond promptly. All workers in a group \
-                 must use the same value; a worker with a different value is rejected.",
+                "The maximum lease duration, in milliseconds: how long a worker may keep running tasks after it \
+                 loses contact with Kafka. While the brokers respond promptly, the worker uses half of this value. \
+                 All workers in a group must use the same value; a worker with a different value is rejected.",
             )
             .validator(Validator::between(100, FENCE_MAX_MS)),
         )

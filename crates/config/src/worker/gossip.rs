@@ -72,7 +72,8 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
                 "cluster.secret",
                 Type::Password,
                 "The secret from which the gossip key is derived. It must have at least 16 bytes and be the same on \
-                 all workers. Defaults to the session key in the config topic.",
+                 all workers. Defaults to the session key in the config topic, which a worker creates if none \
+                 exists.",
             )
             .optional(),
         )

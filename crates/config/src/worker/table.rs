@@ -142,8 +142,8 @@ pub const TABLE: &[WorkerSetting] = &[
     ),
     supported(
         "topic.creation.enable",
-        "Whether a source's `topic.creation.*` settings are applied. The brokers create the topics of other sources \
-         (auto.create.topics.enable).",
+        "Whether a source's `topic.creation.*` settings are applied. A source without these settings relies on the \
+         brokers to create its topics (auto.create.topics.enable).",
     ),
     supported("topic.tracking.enable", ""),
     supported("topic.tracking.allow.reset", ""),

@@ -290,15 +290,16 @@ mod tests {
     const DIFFERENCES: &[(Code, &str)] = &[
         (
             RD_KAFKA_RESP_ERR_UNKNOWN,
-            "a coordinator returns this when two writers contact it at once; the next transaction sees what was \
-             written",
+            "retried, because a coordinator returns this when two writers contact it at once; the next transaction \
+             sees what was written",
         ),
         (RD_KAFKA_RESP_ERR_INVALID_MSG, "consumers retry, because another replica may be intact"),
         (
             RD_KAFKA_RESP_ERR_BROKER_NOT_AVAILABLE,
-            "the client has refreshed its metadata by then, and another broker may respond",
+            "the client refreshes its metadata before the retry, so another broker may respond",
         ),
-        (RD_KAFKA_RESP_ERR_RECORD_LIST_TOO_LARGE, "Java's producers use small batches from the start"),
+        (RD_KAFKA_RESP_ERR_RECORD_LIST_TOO_LARGE, "Java does not split the batch, but its batches are smaller to \
+                                                   begin with"),
         (
             RD_KAFKA_RESP_ERR_INVALID_PRODUCER_EPOCH,
             "a new client resends the records; workers share one transactional ID and fence each other routinely",
@@ -307,7 +308,8 @@ mod tests {
             RD_KAFKA_RESP_ERR_INVALID_TXN_STATE,
             "a new writer takes over the transactional ID, which ends the transaction",
         ),
-        (RD_KAFKA_RESP_ERR_INVALID_TRANSACTION_TIMEOUT, "the worker's transactions take less than a second"),
+        (RD_KAFKA_RESP_ERR_INVALID_TRANSACTION_TIMEOUT, "a lower timeout is safe, because the worker's transactions \
+                                                         take less than a second"),
         (
             RD_KAFKA_RESP_ERR_TRANSACTION_COORDINATOR_FENCED,
             "workers share one transactional ID and fence each other routinely",
