@@ -14,8 +14,9 @@ impl RequestContext {
     pub(super) fn active_topics(&self, connector: &str) -> HerderResult<Vec<String>> {
         self.check_tracking()?;
         let recorded = self.statuses.topics(connector);
-        let own = recorded.filter(|(_, used)| self.state.belongs_to_current_connector(connector, used.task_set));
-        Ok(own.map(|(topic, _)| topic.to_owned()).collect())
+        // Skip topics that were recorded for a deleted connector with the same name.
+        let current = recorded.filter(|(_, used)| self.state.belongs_to_current_connector(connector, used.task_set));
+        Ok(current.map(|(topic, _)| topic.to_owned()).collect())
     }
 
     pub(super) async fn reset_topics(&self, connector: &str) -> HerderResult<()> {

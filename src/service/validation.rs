@@ -43,7 +43,7 @@ const VALIDATE: PluginCall = PluginCall { activity: "validating its configuratio
 pub async fn check(deps: &Arc<Deps>, config: RawConfig) -> HerderResult<RawConfig> {
     let checked = call_plugin(deps, responsible_unit(&config, ""), VALIDATE, move |deps| {
         let mut warnings = warnings::for_settings(&config);
-        let error_message = match errors(deps, &config) {
+        let error_message = match errors_and_suggestions(deps, &config) {
             Ok((errors, suggestions)) if errors.is_empty() => {
                 let connector = config.get("name").and_then(Option::as_deref);
                 suggestions.iter().for_each(|suggestion| tracing::warn!(connector, "{suggestion}"));
@@ -154,7 +154,7 @@ fn responsible_unit(config: &RawConfig, plugin: &str) -> UnitId {
 
 /// Returns the errors in a configuration that is about to be written, one sentence each, and typo suggestions for its
 /// setting names.
-fn errors(deps: &Deps, config: &RawConfig) -> HerderResult<(Vec<String>, Vec<String>)> {
+fn errors_and_suggestions(deps: &Deps, config: &RawConfig) -> HerderResult<(Vec<String>, Vec<String>)> {
     let values = deps.config.providers.resolve(&non_null_settings(config));
     let values = values.map_err(|error| HerderError::BadRequest(error.to_string()))?;
     let config = with_resolved(config, &values);
@@ -174,8 +174,8 @@ fn errors(deps: &Deps, config: &RawConfig) -> HerderResult<(Vec<String>, Vec<Str
             errors.extend(invalid_topic_errors(&props));
             // Check that `topics.regex` compiles here, because a pattern that is valid in Java may use unsupported
             // syntax.
-            let unusable = errors.is_empty().then(|| TopicSubscription::from_props(&props).err()).flatten();
-            errors.extend(unusable.map(|error| error.to_string()));
+            let regex_error = errors.is_empty().then(|| TopicSubscription::from_props(&props).err()).flatten();
+            errors.extend(regex_error.map(|error| error.to_string()));
         }
         Some(PluginFactory::Source(..)) if deps.config.topic_creation_enable => {
             errors.extend(TopicCreationGroups::from_props(&props).err().map(|error| error.to_string()));
@@ -185,9 +185,11 @@ fn errors(deps: &Deps, config: &RawConfig) -> HerderResult<(Vec<String>, Vec<Str
     Ok((errors, suggestions))
 }
 
-/// Returns the worker settings that validation depends on. Only a standalone worker keeps offsets in a file.
+/// Returns the worker settings that validation depends on.
 fn worker_defaults(deps: &Deps) -> WorkerDefaults {
-    WorkerDefaults::new(&deps.config, deps.offset_file.is_none())
+    // Only a standalone worker keeps offsets in a file.
+    let is_distributed = deps.offset_file.is_none();
+    WorkerDefaults::new(&deps.config, is_distributed)
 }
 
 /// Validates a configuration. Runs plugin code on the current thread.
@@ -293,9 +295,9 @@ fn unusable(error: &ConnectError) -> HerderError {
 /// The converters, transformations and predicates available to a connector.
 struct AvailablePlugins<'a> {
     registry: &'a Registry,
-    /// Set if the whole chain runs in Java.
+    /// Set if the whole chain runs in a JVM.
     java: Option<&'a JavaRuntime>,
-    /// Why the chain runs in Java although the connector itself does not.
+    /// Why the chain runs in a JVM although the connector itself does not.
     reason: Option<&'a ChainReason>,
     /// The connector, if it is in a jar. Plugins from the same location take precedence.
     connector: Option<&'a DiscoveredPlugin>,
@@ -336,10 +338,10 @@ impl<'a> AvailablePlugins<'a> {
                 None => format!("{} is not available as a Java plugin, but the connector runs in Java", plugin.class),
             });
         }
-        // If the jar was chosen because of its settings, use its definition. The built-in one would reject them.
+        // If the JVM was requested, or chosen because a built-in plugin rejects its settings, use the jar's definition.
         let is_jar_wanted = matches!(self.reason, Some(ChainReason::Requested | ChainReason::Rejected(..)));
         Ok(match self.java {
-            // Kafka's plugins have the same settings built in and in Java. Confluent's have more settings in Java.
+            // Kafka's plugins have the same settings in both implementations. Confluent's have more in the jar.
             Some(_) if is_jar_wanted || !plugin.class.starts_with("org.apache.kafka.") => self
                 .registry
                 .select_version_or_keep(jar_implementation(self.registry, plugin).unwrap_or(plugin), version),
@@ -423,17 +425,17 @@ mod tests {
             let infos = validate_blocking(&registry, &worker, &config).map_err(|error| error.to_string()).unwrap();
             infos.errors().map(str::to_owned).collect::<Vec<_>>()
         };
-        let none = Vec::<String>::new();
-        assert_eq!(errors(&[("value.converter", "Own")]), none);
-        assert_eq!(errors(&[("value.converter", "Thrift"), ("java.options", "-Xmx1g")]), none);
+        let no_errors = Vec::<String>::new();
+        assert_eq!(errors(&[("value.converter", "Own")]), no_errors);
+        assert_eq!(errors(&[("value.converter", "Thrift"), ("java.options", "-Xmx1g")]), no_errors);
         assert_eq!(errors(&[("java.options", "-Xmx1g")]).len(), 1, "no part of the connector runs in Java");
         let avro = [("key.converter", "Avro"), ("key.converter.rule.executors", "mask")];
         assert_eq!(
             errors(&[&avro[..], &[("value.converter", "Thrift")]].concat()),
-            none,
+            no_errors,
             "the converter in the jar supports rules"
         );
-        assert_eq!(errors(&avro), none, "the jar runs, because the built-in converter rejects rules");
+        assert_eq!(errors(&avro), no_errors, "the jar runs, because the built-in converter rejects rules");
         let native = errors(&[&avro[..], &[("plugin.runtime", "native")]].concat());
         assert!(native.iter().any(|error| error.contains("data contract rules")), "{native:?}");
         let contradiction = errors(&[("value.converter", "Thrift"), ("plugin.runtime", "native")]);

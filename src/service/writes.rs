@@ -62,22 +62,23 @@ impl RequestContext {
         &self,
         name: String,
         config: RawConfig,
-        put: PutMode,
+        mode: PutMode,
     ) -> HerderResult<(bool, ConnectorInfo)> {
         let config = validation::check(&self.deps, config).await?;
-        if matches!(put, PutMode::Create(_)) {
+        if matches!(mode, PutMode::Create(_)) {
             // Avoid a transaction if the name is already taken.
             self.find_or_catch_up(|state, _| require_free_name(state, &name)).await?;
         }
         let build_config = {
             let name = name.clone();
-            move |state: &ClusterState| Ok((config.clone(), put.check(state, &name)?))
+            move |state: &ClusterState| Ok((config.clone(), mode.check(state, &name)?))
         };
         let written = write_config(&self.stores.config, &name, build_config).await.map_err(checked_write_error)?;
-        if written.new && self.deps.offset_file.is_some() {
+        let is_standalone = self.deps.offset_file.is_some();
+        if written.is_new && is_standalone {
             self.await_start(&name, written.offset).await;
         }
-        Ok((written.new, written.info(&self.deps.registry, &self.stores.config.snapshot(), &name)))
+        Ok((written.is_new, written.info(&self.deps.registry, &self.stores.config.snapshot(), &name)))
     }
 
     pub(super) async fn delete(&self, name: String, precondition: Precondition) -> HerderResult<()> {
@@ -130,8 +131,8 @@ impl RequestContext {
 
 /// The result of writing a configuration.
 pub(super) struct WrittenConfig {
-    /// Whether the connector was created.
-    new: bool,
+    /// Whether this write created the connector.
+    is_new: bool,
     /// The offset of the connector record.
     offset: i64,
     config: RawConfig,
@@ -149,29 +150,29 @@ pub(super) async fn write_config<E: Send + 'static>(
         let (planned, name) = (planned.clone(), name.to_owned());
         move |state: &ClusterState| {
             let (config, initial) = build_config(state)?;
-            let new = state.connector(&name).is_none();
+            let is_new = state.connector(&name).is_none();
             let records = config_writes::put_connector(state, &name, config.clone(), initial);
             let index = records.iter().take_while(|record| !matches!(record, ConfigRecord::Connector(..))).count();
-            *planned.lock() = Some((new, index, config));
+            *planned.lock() = Some((is_new, index, config));
             Ok(records)
         }
     };
     let offsets = store.put_for_connector(name, check).await?;
     let planned = planned.lock().take();
-    let (new, index, config) = planned.expect("the check runs before the commit");
-    // All planned records were written, in order.
-    Ok(WrittenConfig { new, offset: offsets.get(index).copied().unwrap_or(-1), config })
+    let (is_new, index, config) = planned.expect("the check runs before the commit");
+    // `index` is the position of the connector record among the planned records, which were all written in order.
+    Ok(WrittenConfig { is_new, offset: offsets.get(index).copied().unwrap_or(-1), config })
 }
 
 impl WrittenConfig {
     /// Builds the REST response. It shows the configuration that was written, even if it has been replaced since, and
     /// the currently known tasks. A new connector has no tasks yet.
     pub(super) fn info(self, registry: &Registry, state: &ClusterState, name: &str) -> ConnectorInfo {
-        let tasks = if self.new { 0 } else { state.tasks(name).len() as u32 };
+        let task_count = if self.is_new { 0 } else { state.tasks(name).len() as u32 };
         let config = non_null_settings(&self.config);
         ConnectorInfo {
             name: name.to_owned(),
-            tasks: (0..tasks).map(|task| task_id(name, task)).collect(),
+            tasks: (0..task_count).map(|task| task_id(name, task)).collect(),
             connector_type: connector_type(registry, &config),
             config,
             version: self.offset,

@@ -36,11 +36,11 @@ fn security() -> BrokerOptions {
     BrokerOptions { listeners, properties: properties.into(), ..BrokerOptions::default() }
 }
 
-/// Adds or removes a user's ACL with Kafka's `AclCommand`. The second argument is `--add` or `--remove`, and `rule` is
-/// `allow` or `deny`.
-pub async fn change(broker: &Broker, change: &str, rule: &str, user: &str, acl_args: &[&str]) {
+/// Adds or removes a user's ACL with Kafka's `AclCommand`. `action` is `--add` or `--remove`, and `rule` is `allow` or
+/// `deny`.
+pub async fn change(broker: &Broker, action: &str, rule: &str, user: &str, acl_args: &[&str]) {
     let (rule, principal) = (format!("--{rule}-principal"), format!("User:{user}"));
-    let arguments = [&[change, &rule, &principal], acl_args].concat();
+    let arguments = [&[action, &rule, &principal], acl_args].concat();
     run_kafka_tool(broker.bootstrap(), "org.apache.kafka.tools.AclCommand", &arguments).await;
 }
 

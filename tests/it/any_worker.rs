@@ -32,10 +32,11 @@ async fn writes_are_visible_on_other_worker(setup: Setup) {
     let (mut statuses, mut expected) = (Vec::new(), Vec::new());
     for round in 0..rounds(ROUNDS) {
         let name = format!("c{round}");
+        // The workers swap roles in each round.
         let (one, other) = (&nodes[round % 2], &nodes[1 - round % 2]);
         let path = |rest: &str| format!("/connectors/{name}{rest}");
-        let mut write = async |node: usize, method: &str, path: &str, body: Option<Value>, expected_status: u16| {
-            let reply = call_with_retry(&[one, other][node].url, method, path, body.as_ref()).await;
+        let mut write = async |node_index: usize, method: &str, path: &str, body: Option<Value>, expected_status: u16| {
+            let reply = call_with_retry(&[one, other][node_index].url, method, path, body.as_ref()).await;
             statuses.push((round, method.to_owned(), path.to_owned(), reply.status));
             expected.push((round, method.to_owned(), path.to_owned(), expected_status));
         };

@@ -115,6 +115,7 @@ fn record(topic: &str, key: &str, value: &str) -> ProducerRecord {
     ProducerRecord::keyed(topic, key.to_owned(), Some(Bytes::from(value.to_owned())))
 }
 
+/// Returns records for partition 0 whose values count up from 0.
 fn numbered_records(topic: &str, count: usize) -> Vec<ProducerRecord> {
     (0..count).map(|i| ProducerRecord { partition: Some(0), ..record(topic, "k", &i.to_string()) }).collect()
 }
@@ -251,8 +252,8 @@ async fn keeps_headers_timestamps_and_nulls(backend: BackendUnderTest) {
         timestamp: Some(1_700_000_000_123),
     };
     let tombstone = ProducerRecord { value: None, headers: Vec::new(), timestamp: None, ..full.clone() };
-    let bare = ProducerRecord { key: None, timestamp: Some(1), headers: Vec::new(), ..full.clone() };
-    let sent = [full, tombstone, bare];
+    let keyless = ProducerRecord { key: None, timestamp: Some(1), headers: Vec::new(), ..full.clone() };
+    let sent = [full, tombstone, keyless];
     write(&writer(&backend), &sent).await;
     let mut reader = reader_from_start(&backend, &topic);
     let mut batch = ReadBatch::default();
@@ -289,6 +290,7 @@ async fn rejects_oversized_record(backend: BackendUnderTest) {
     assert_eq!(writer.send(&[good.clone(), large.clone(), good.clone()]).unwrap(), 1);
     let error = writer.send(&[large, good.clone()]).unwrap_err();
     assert!(matches!(error, BackendError::RecordTooLarge(_)), "{error:?}");
+    // The count includes the record that the first `send` accepted.
     assert_eq!(write_and_count_acks(&writer, &[good]).await, 2);
     assert_eq!(read_records(&mut reader_from_start(&backend, &topic), 2).await.len(), 2);
 }
@@ -659,6 +661,7 @@ async fn isolates_open_and_aborted_transactions(backend: BackendUnderTest) {
     assert_eq!(all.end_offsets(&partition, WAIT_TIMEOUT).await.unwrap(), [2]);
     writer.abort(WAIT_TIMEOUT).await.unwrap();
     writer.begin().unwrap();
+    // The abort marker took offset 2.
     assert_eq!(writer.send(&[record(&topic, "k", "kept")]).await.unwrap(), [(0, 3)]);
     writer.commit(WAIT_TIMEOUT).await.unwrap();
     assert_eq!(read_records(&mut committed, 1).await, [(3, "kept".into())]);

@@ -155,12 +155,12 @@ async fn broken_records_in_internal_topics(setup: Setup) {
     node.wait_for_state(&name, Some(0), "PAUSED").await;
     node.delete(&name).await;
     node.stop().await;
-    let mut next = [0; 2];
+    let mut next_seq_by_task = [0; 2];
     for value in setup.values(&topic).await {
         let value: serde_json::Value = serde_json::from_slice(&value.unwrap()).unwrap();
         let task = value["task"].as_u64().unwrap() as usize;
-        assert_eq!(value["seq"], next[task], "task {task}");
-        next[task] += 1;
+        assert_eq!(value["seq"], next_seq_by_task[task], "task {task}");
+        next_seq_by_task[task] += 1;
     }
 }
 
@@ -286,8 +286,8 @@ async fn file_source_handles_late_deleted_and_truncated_files() {
     fs::write(&file, "3\n4\n5\n").unwrap();
     node.until("the new file is read", async || setup.values(&name).await.len() == 5).await;
     node.wait_for_state(&name, Some(0), "RUNNING").await;
-    // If the file is truncated and refilled with the same content, the source resumes after it. With different content,
-    // it starts over.
+    // If the file is truncated and refilled with the same lines, the source resumes after those lines. With different
+    // content, it starts over.
     fs::write(&file, "").unwrap();
     fs::write(&file, "3\n4\n5\n6\n").unwrap();
     node.until("the source resumes", async || setup.values(&name).await.len() == 6).await;
@@ -491,7 +491,7 @@ async fn suspicious_values_in_requests_cause_warnings() {
     let name = unique("meant");
     let config = |name, value| [("connector.class", SOURCE), ("source.rate", "1"), (name, value)];
     let assert_logged =
-        |fragments: &str| assert!(log::has_line_with(&[&*name, fragments]), "{fragments:?} is not in the log");
+        |fragment: &str| assert!(log::has_line_with(&[&*name, fragment]), "{fragment:?} is not in the log");
     node.create(&name, &config("note", "orders # all orders")).await;
     assert_logged("note: the # and the text after it are part of the value");
     assert_eq!(node.put_config(&name, &config("note", "\u{201c}orders\u{201d}")).await.status, 200);

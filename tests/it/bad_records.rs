@@ -27,8 +27,8 @@ use crate::support::{log, unique};
 
 /// The number of records in the small input: three batches, with the bad record in the second.
 const SMALL_RECORD_COUNT: usize = 3 * BATCH as usize;
-/// The number of records in the large input of a full run. The `full:10` test size multiplies it to a million, with the
-/// same results.
+/// The number of records in the large input of a full run. The `full:10` test size multiplies it to a million. The
+/// generated tables do not depend on the size.
 const LARGE_RECORD_COUNT: usize = 100_000;
 const MILLION: usize = 1_000_000;
 /// The number of records per write when filling a topic.
@@ -60,7 +60,7 @@ const SOURCE_CHAIN: &[Step] = &[
     (Component::SourcePredicate, "test", "TRANSFORMATION", TRANSFORMATION),
 ];
 /// The record exceeds Kafka's size limit.
-const LARGE: &[Step] = &[(Component::SourceTask, "large", "KAFKA_PRODUCE", SOURCE_TASK)];
+const OVERSIZED: &[Step] = &[(Component::SourceTask, "large", "KAFKA_PRODUCE", SOURCE_TASK)];
 const SINK_TASK: &str = "org.apache.kafka.connect.sink.SinkTask";
 const SOURCE_TASK: &str = "org.apache.kafka.connect.runtime.WorkerSourceTask";
 
@@ -92,18 +92,18 @@ impl Case {
     /// Returns how many steps run concurrently. Sinks share their input, but each source fills its own topic, and only
     /// one topic with a million records fits in memory.
     fn concurrency(&self) -> usize {
-        let fills_memory = self.uses_large_input && is_full() && self.steps().any(|(subject, ..)| !subject.is_sink());
+        let fills_memory = self.uses_large_input && is_full() && self.steps().any(|(component, ..)| !component.is_sink());
         if fills_memory { 1 } else { MAX_CONCURRENT_CONNECTORS }
     }
 }
 
-const SINK_PARTS: &str = "Sink converter (key, value or header), transformation or predicate";
-const SOURCE_PARTS: &str = "Source converter (key, value or header), transformation or predicate";
-const REPORTING: &str = "Sink task that reports the record";
-const FAILING: &str = "Sink task that fails in `put`";
-const FAILING_TEMPORARILY: &str = "Converter, transformation or predicate, with a retriable error that clears";
-const FAILING_PERMANENTLY: &str = "Converter, transformation or predicate, with a retriable error that persists";
-const KAFKA: &str = "Kafka, because the source record is too large";
+const BY_SINK_CHAIN: &str = "Sink converter (key, value or header), transformation or predicate";
+const BY_SOURCE_CHAIN: &str = "Source converter (key, value or header), transformation or predicate";
+const BY_REPORTING_TASK: &str = "Sink task that reports the record";
+const BY_FAILING_PUT: &str = "Sink task that fails in `put`";
+const BY_TRANSIENT_ERROR: &str = "Converter, transformation or predicate, with a retriable error that clears";
+const BY_PERSISTENT_ERROR: &str = "Converter, transformation or predicate, with a retriable error that persists";
+const BY_KAFKA: &str = "Kafka, because the source record is too large";
 const TOLERATE_NONE: &[(&str, &str)] = &[("errors.tolerance", "none")];
 const TOLERATE_ALL: &[(&str, &str)] = &[("errors.tolerance", "all")];
 const TOLERATE_ALL_IN_PUT: &[(&str, &str)] = &[("errors.tolerance", "all"), ("errors.put.tolerance", "all")];
@@ -115,92 +115,92 @@ const TOLERATE_ALL_WITH_FAST_RETRIES: &[(&str, &str)] =
 
 const CASES: [Case; 13] = [
     Case {
-        rejected_by: SINK_PARTS,
+        rejected_by: BY_SINK_CHAIN,
         steps: &[SINK_CHAIN],
         fault: DATA_ERROR_ONCE,
         settings: TOLERATE_ALL,
         uses_large_input: true,
     },
     Case {
-        rejected_by: SINK_PARTS,
+        rejected_by: BY_SINK_CHAIN,
         steps: &[SINK_CHAIN],
         fault: DATA_ERROR_ONCE,
         settings: TOLERATE_NONE,
         uses_large_input: false,
     },
     Case {
-        rejected_by: REPORTING,
+        rejected_by: BY_REPORTING_TASK,
         steps: &[REPORT],
         fault: DATA_ERROR_ONCE,
         settings: TOLERATE_ALL,
         uses_large_input: false,
     },
     Case {
-        rejected_by: REPORTING,
+        rejected_by: BY_REPORTING_TASK,
         steps: &[REPORT],
         fault: DATA_ERROR_ONCE,
         settings: TOLERATE_NONE,
         uses_large_input: false,
     },
     Case {
-        rejected_by: FAILING,
+        rejected_by: BY_FAILING_PUT,
         steps: &[PUT],
         fault: DATA_ERROR_ONCE,
         settings: TOLERATE_ALL,
         uses_large_input: false,
     },
     Case {
-        rejected_by: FAILING,
+        rejected_by: BY_FAILING_PUT,
         steps: &[PUT],
         fault: DATA_ERROR_ONCE,
         settings: TOLERATE_ALL_IN_PUT,
         uses_large_input: true,
     },
     Case {
-        rejected_by: SOURCE_PARTS,
+        rejected_by: BY_SOURCE_CHAIN,
         steps: &[SOURCE_CHAIN],
         fault: DATA_ERROR_ONCE,
         settings: TOLERATE_ALL,
         uses_large_input: true,
     },
     Case {
-        rejected_by: SOURCE_PARTS,
+        rejected_by: BY_SOURCE_CHAIN,
         steps: &[SOURCE_CHAIN],
         fault: DATA_ERROR_ONCE,
         settings: TOLERATE_NONE,
         uses_large_input: false,
     },
     Case {
-        rejected_by: FAILING_TEMPORARILY,
+        rejected_by: BY_TRANSIENT_ERROR,
         steps: &[SINK_CHAIN, SOURCE_CHAIN],
         fault: RETRIABLE_TWICE,
         settings: RETRY_FOREVER,
         uses_large_input: false,
     },
     Case {
-        rejected_by: FAILING_TEMPORARILY,
+        rejected_by: BY_TRANSIENT_ERROR,
         steps: &[SINK_CHAIN, SOURCE_CHAIN],
         fault: RETRIABLE_TWICE,
         settings: TOLERATE_ALL_WITH_FAST_RETRIES,
         uses_large_input: false,
     },
     Case {
-        rejected_by: FAILING_PERMANENTLY,
+        rejected_by: BY_PERSISTENT_ERROR,
         steps: &[SINK_CHAIN, SOURCE_CHAIN],
         fault: RETRIABLE_UNTIL_TIMEOUT,
         settings: RETRY_ONE_SECOND,
         uses_large_input: false,
     },
     Case {
-        rejected_by: KAFKA,
-        steps: &[LARGE],
+        rejected_by: BY_KAFKA,
+        steps: &[OVERSIZED],
         fault: DATA_ERROR_ONCE,
         settings: TOLERATE_ALL,
         uses_large_input: false,
     },
     Case {
-        rejected_by: KAFKA,
-        steps: &[LARGE],
+        rejected_by: BY_KAFKA,
+        steps: &[OVERSIZED],
         fault: DATA_ERROR_ONCE,
         settings: TOLERATE_NONE,
         uses_large_input: false,
@@ -224,8 +224,8 @@ impl Records {
             ..ProducerRecord::keyed(topic.clone(), "0", Some(number.to_string().into()))
         };
         for first in (0..count).step_by(WRITE_BATCH_SIZE) {
-            let some = first..count.min(first + WRITE_BATCH_SIZE);
-            setup.write(&some.map(record).collect::<Vec<_>>()).await;
+            let numbers = first..count.min(first + WRITE_BATCH_SIZE);
+            setup.write(&numbers.map(record).collect::<Vec<_>>()).await;
         }
         Records { topic, count: count as i64 }
     }
@@ -248,17 +248,17 @@ const UNRELATED_LOG_MESSAGES: [&str; 2] = ["failed to write the task configurati
 struct Fixture {
     setup: Setup,
     node: TestNode,
-    few: Records,
+    small_input: Records,
     /// Up to a million records in a full run.
-    many: Records,
+    large_input: Records,
 }
 
 impl Fixture {
     async fn new() -> Fixture {
         let setup = Setup::memory();
-        let few = Records::write(&setup, SMALL_RECORD_COUNT).await;
-        let many = Records::write(&setup, rounds((SMALL_RECORD_COUNT, LARGE_RECORD_COUNT)).min(MILLION)).await;
-        Fixture { node: setup.start().await, setup, few, many }
+        let small_input = Records::write(&setup, SMALL_RECORD_COUNT).await;
+        let large_input = Records::write(&setup, rounds((SMALL_RECORD_COUNT, LARGE_RECORD_COUNT)).min(MILLION)).await;
+        Fixture { node: setup.start().await, setup, small_input, large_input }
     }
 
     /// Runs a case with `errors.log.enable` on or off and returns its outcome.
@@ -313,7 +313,7 @@ impl<'a> ConnectorRun<'a> {
         // Predicates do not get the large input, because they belong to the same stage as transformations, which do.
         let is_predicate = matches!(step.0, Component::SinkPredicate | Component::SourcePredicate);
         let uses_large_input = case.uses_large_input && is_logged && !is_predicate;
-        let records = if uses_large_input { &fixture.many } else { &fixture.few };
+        let records = if uses_large_input { &fixture.large_input } else { &fixture.small_input };
         ConnectorRun { fixture, case, step, is_logged, records, name: unique("bad"), queue: unique("letters") }
     }
 
@@ -321,7 +321,7 @@ impl<'a> ConnectorRun<'a> {
         let config = self.config();
         let config: Vec<_> = config.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         self.fixture.node.create(&self.name, &config).await;
-        let task = self.wait_for_final_state().await;
+        let task_state = self.wait_for_final_state().await;
         let dead_letters = read_dead_letters(&self.fixture.setup, &self.queue).await;
         dead_letters.iter().for_each(|dead_letter| self.assert_dead_letter(dead_letter));
         let written =
@@ -331,15 +331,15 @@ impl<'a> ConnectorRun<'a> {
             // Free the memory for the next run.
             self.fixture.setup.backend().admin().delete_topic(&own_topic(&self.name)).await.unwrap();
         }
-        Outcome { cells: [written, table::describe_dead_letters(dead_letters.len()), task], diagnostics }
+        Outcome { cells: [written, table::describe_dead_letters(dead_letters.len()), task_state], diagnostics }
     }
 
     fn config(&self) -> Props {
-        let ConnectorRun { case, step: (subject, call, ..), records, name, queue, .. } = self;
+        let ConnectorRun { case, step: (component, call, ..), records, name, queue, .. } = self;
         let (bad, count, batch) = (records.bad_offset().to_string(), records.count.to_string(), BATCH.to_string());
         let (kind, times) = case.fault;
         let fault = [("phase", *call), ("kind", kind), ("after", &*bad), ("times", times)];
-        let mut config = faulty_config(*subject, false, &records.topic, name, &fault);
+        let mut config = faulty_config(*component, false, &records.topic, name, &fault);
         // Remove the rate limit so that the source returns full batches.
         config.remove("source.rate");
         let own = [
@@ -401,15 +401,15 @@ impl<'a> ConnectorRun<'a> {
 
     /// Asserts that a dead letter identifies the component that rejected the record and the record's origin.
     fn assert_dead_letter(&self, dead_letter: &ConsumerRecord) {
-        let ConnectorRun { step: (subject, _, stage, class), records, name, .. } = self;
+        let ConnectorRun { step: (component, _, stage, class), records, name, .. } = self;
         let bad = records.bad_offset();
         let found = ["stage", "class.name", "connector.name"].map(|part| header(dead_letter, part));
         assert_eq!(found, [*stage, *class, &**name]);
-        if subject.is_sink() {
+        if component.is_sink() {
             let (offset, found) = (bad.to_string(), ["topic", "offset"].map(|part| header(dead_letter, part)));
             assert_eq!(found, [&*records.topic, &*offset]);
-            let own = (&*dead_letter.headers[0].0, dead_letter.value.as_deref());
-            assert_eq!(own, ("h", Some(offset.as_bytes())), "the record must be unchanged");
+            let header_and_value = (&*dead_letter.headers[0].0, dead_letter.value.as_deref());
+            assert_eq!(header_and_value, ("h", Some(offset.as_bytes())), "the record must be unchanged");
         } else {
             let found = ["topic", "source.offset"].map(|part| header(dead_letter, part));
             assert_eq!(found, [own_topic(name), format!(r#"{{"seq":{}}}"#, bad + 1)]);
@@ -471,7 +471,7 @@ async fn documentation_matches_bad_record_outcomes() {
     let headers = table::headers(&fixture.example_headers().await, &stages);
     fixture.node.stop().await;
     // In-memory clusters are kept until the process exits, so free the memory for other tests.
-    fixture.setup.backend().admin().delete_topic(&fixture.many.topic).await.unwrap();
+    fixture.setup.backend().admin().delete_topic(&fixture.large_input.topic).await.unwrap();
     assert_generated("docs/guides/error-handling.md", "bad-records", &table::outcomes(&rows));
     assert_generated("docs/internals/test-matrices.md", "bad-record-diagnostics", &table::diagnostics(&rows));
     assert_generated("docs/guides/error-handling.md", "bad-record-headers", &headers);

@@ -133,8 +133,8 @@ async fn missing_acl_fails_only_affected_tasks() {
     let hidden = topic(broker, "hidden", 1, &[]).await;
     let closed = topic(broker, "closed", 1, &[]).await;
     let healthy = topic(broker, "healthy", 1, &[]).await;
-    let (user, [hidden_group, closed_group]) = ("carol", ["hidden", "closed"].map(unique));
-    let (hidden_group_id, closed_group_id) = (format!("connect-{hidden_group}"), format!("connect-{closed_group}"));
+    let (user, [hidden_group_sink, closed_group_sink]) = ("carol", ["hidden", "closed"].map(unique));
+    let (hidden_group_id, closed_group_id) = (format!("connect-{hidden_group_sink}"), format!("connect-{closed_group_sink}"));
     let everything = ["--operation", "All", "--topic", "*", "--group", "*", "--transactional-id", "*", "--cluster"];
     let all = ["--operation", "All", "--topic", &hidden, "--group", &hidden_group_id];
     let read = ["--operation", "Read", "--topic", &closed, "--group", &closed_group_id];
@@ -158,15 +158,15 @@ async fn missing_acl_fails_only_affected_tasks() {
     files.source("writes-nothing", &healthy, "a line\n", &[("producer.override.sasl.jaas.config", &nobody)]).await;
     files.sink("reads-hidden", &format!("{healthy},{hidden}")).await;
     files.sink("reads-closed", &closed).await;
-    files.sink(&hidden_group, &healthy).await;
-    files.sink(&closed_group, &healthy).await;
+    files.sink(&hidden_group_sink, &healthy).await;
+    files.sink(&closed_group_sink, &healthy).await;
     files.assert_task_fails("writes-hidden", &TOPIC_ACL, &hidden).await;
     files.assert_task_fails("writes-closed", &TOPIC_ACL, &closed).await;
     files.assert_task_fails("writes-nothing", &NO_ACL, &healthy).await;
     files.assert_task_fails("reads-hidden", &TOPIC_ACL, &hidden).await;
     files.assert_task_fails("reads-closed", &TOPIC_ACL, &closed).await;
-    files.assert_task_fails(&hidden_group, &GROUP_ACL, &hidden_group_id).await;
-    files.assert_task_fails(&closed_group, &GROUP_ACL, &closed_group_id).await;
+    files.assert_task_fails(&hidden_group_sink, &GROUP_ACL, &hidden_group_id).await;
+    files.assert_task_fails(&closed_group_sink, &GROUP_ACL, &closed_group_id).await;
     files.append("source", "second\n");
     files.wait_for_lines("sink", "second\n").await;
 
@@ -281,21 +281,22 @@ async fn source_continues_when_topic_is_recreated_with_fewer_partitions() {
     assert_eq!(files.task("source").await["state"], "RUNNING");
 }
 
-/// A throttling broker responds, and then stops reading from the client until its average rate is within the quota
-/// again.
+/// A throttling broker responds, and then stops reading from the client until the client's average rate is within the
+/// quota again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn quota_throttles_source_without_failing_it() {
     /// The quota window. A client may initially send this many seconds' worth of data in a burst.
     const WINDOW_SECONDS: usize = 10;
     const BYTES_PER_SECOND: usize = 300_000;
-    const THROTTLED: Duration = Duration::from_secs(3);
+    const MIN_THROTTLED_DURATION: Duration = Duration::from_secs(3);
     let broker = acl::broker().await;
     let (name, client) = (topic(broker, "quota", 1, &[]).await, unique("slow"));
     let quota = format!("producer_byte_rate={BYTES_PER_SECOND}");
     let arguments = ["--alter", "--add-config", &quota, "--entity-type", "clients", "--entity-name", &client];
     run_kafka_tool(broker.bootstrap(), "kafka.admin.ConfigCommand", &arguments).await;
     let files = FileWorker::start(broker.bootstrap(), &[]).await;
+    // Send twice the allowed burst, in lines of 100 bytes.
     let count = 2 * WINDOW_SECONDS * BYTES_PER_SECOND / 100;
     let lines: String = (0..count).map(|number| format!("{number:099}\n")).collect();
     let started_at = Instant::now();
@@ -308,6 +309,6 @@ async fn quota_throttles_source_without_failing_it() {
         length().await >= lines.len() as u64
     };
     files.0.eventually("all lines are copied", copied).await;
-    assert!(started_at.elapsed() > THROTTLED, "the quota did not throttle the source");
+    assert!(started_at.elapsed() > MIN_THROTTLED_DURATION, "the quota did not throttle the source");
     assert!(fs::read_to_string(files.path("sink")).unwrap() == lines, "each line must arrive once and in order");
 }

@@ -36,7 +36,7 @@ const LONG_TIMEOUT_MS: u64 = 20_000;
 const STOP_TIMEOUT_MS: u64 = 1000;
 /// How long a worker may take to shut down: the units' stop timeout plus some time for Kafka to respond. This is less
 /// than `LONG_TIMEOUT_MS`.
-const STOP_LIMIT: Duration = Duration::from_secs(15);
+const WORKER_SHUTDOWN_LIMIT: Duration = Duration::from_secs(15);
 /// Maximum number of threads that spin concurrently, to leave CPU time for other tests.
 const SPINNING_MAX: usize = 4;
 /// How many times a fault fires when the call is expected to be retried.
@@ -46,6 +46,8 @@ const METADATA_MAX_AGE_MS: u64 = 200;
 /// Duration of a slow callback. It is longer than the default of `fault.slow.ms`.
 const SLOW_MS: u64 = 300;
 
+/// Defines one test for each table column. Each line gives the test name, the fault kind, and whether the plugin
+/// declares itself as blocking.
 macro_rules! columns {
     ($($(#[$attribute:meta])* $test:ident: $kind:ident, $blocking:literal;)*) => {
         const TESTED: &[FaultKind] = &[$(FaultKind::$kind),*];
@@ -98,9 +100,9 @@ struct Case {
 
 impl Case {
     fn new(row: &'static Row, outcome: ExpectedOutcome, kind: FaultKind, blocking: bool) -> Case {
-        let name = unique(&format!("{}-{}-{}", kind.as_str(), row.subject.title().replace(' ', "-"), row.callback));
+        let name = unique(&format!("{}-{}-{}", kind.as_str(), row.component.title().replace(' ', "-"), row.callback));
         let has_early_fault = matches!(row.callback, "config" | "initialize");
-        let key = if has_early_fault { early_class(row.callback, row.subject.is_sink(), kind) } else { name.clone() };
+        let key = if has_early_fault { early_class(row.callback, row.component.is_sink(), kind) } else { name.clone() };
         Case { name, key, row, outcome, kind, blocking }
     }
 
@@ -112,7 +114,7 @@ impl Case {
 
     /// Returns the phase name under which calls to the callback are counted.
     fn phase(&self) -> String {
-        match (self.row.subject, self.row.callback) {
+        match (self.row.component, self.row.callback) {
             (Component::Connector, "config") => "config".to_owned(),
             (Component::Connector, callback) => format!("connector.{callback}"),
             (_, callback) => callback.to_owned(),
@@ -120,7 +122,7 @@ impl Case {
     }
 
     fn config(&self, healthy: &HealthyPipeline) -> Props {
-        let Case { name, row: Row { subject, .. }, outcome, kind, blocking, .. } = self;
+        let Case { name, row: Row { component, .. }, outcome, kind, blocking, .. } = self;
         let times = match (outcome, kind) {
             (ExpectedOutcome::CallRetried, _) => FAULT_COUNT.to_string(),
             (_, FaultKind::Slow) => "1".to_owned(),
@@ -131,7 +133,7 @@ impl Case {
         let faults =
             [("phase", &*phase), ("kind", kind.as_str()), ("times", &times), ("slow.ms", &slow), ("after", after)];
         let faults: &[_] = if self.has_early_fault() { &[] } else { &faults };
-        let mut config = faulty_config(*subject, *blocking, &healthy.topic, name, faults);
+        let mut config = faulty_config(*component, *blocking, &healthy.topic, name, faults);
         if self.has_early_fault() {
             config.insert("connector.class".into(), self.key.clone());
         }
@@ -144,7 +146,7 @@ impl Case {
 
     /// Returns whether the fault ties up a thread indefinitely. A pending future does not.
     fn holds_thread(&self) -> bool {
-        let is_async_callback = self.row.subject.is_async() && !matches!(self.row.callback, "config" | "validate");
+        let is_async_callback = self.row.component.is_async() && !matches!(self.row.callback, "config" | "validate");
         self.kind == FaultKind::Spin || (self.kind == FaultKind::Block && (!is_async_callback || self.blocking))
     }
 
@@ -233,7 +235,8 @@ impl Case {
                 let redelivered = async || self.delivered_offsets().windows(2).any(|pair| pair[1] <= pair[0]);
                 self.until("records are redelivered", node, redelivered).await;
                 self.assert_progress(node).await;
-                assert!(self.written(setup).await.2.is_empty(), "{name}: no offset should be committed");
+                let (_, _, sink_offsets) = self.written(setup).await;
+                assert!(sink_offsets.is_empty(), "{name}: no offset should be committed");
             }
             ExpectedOutcome::StopCompletes | ExpectedOutcome::Abandoned => self.assert_stopped(node, healthy).await,
             ExpectedOutcome::WorkerWaits => {
@@ -284,7 +287,7 @@ impl Case {
     }
 
     async fn assert_task_progress(&self, node: &TestNode) {
-        let phase = if self.row.subject.is_sink() { "put" } else { "poll" };
+        let phase = if self.row.component.is_sink() { "put" } else { "poll" };
         let before = faulty::calls(&self.name, phase);
         self.until("the task makes progress", node, async || faulty::calls(&self.name, phase) > before + 2).await;
         assert_eq!(node.state(&self.name, Some(0)).await["state"], "RUNNING", "{}", self.name);
@@ -308,7 +311,7 @@ impl Case {
             ExpectedOutcome::TaskFails(phase) => (Some(0), phase),
             ExpectedOutcome::ConnectorFails(phase) => (None, phase),
             ExpectedOutcome::RequestFails => (None, "validate"),
-            _ if self.row.subject == Component::Connector => (None, self.row.callback),
+            _ if self.row.component == Component::Connector => (None, self.row.callback),
             _ => (Some(0), self.row.callback),
         };
         json!({"connector": self.name, "task": task, "phase": phase})
@@ -378,20 +381,20 @@ async fn run_column(kind: FaultKind, blocking: bool) {
         Cell::Expected(outcome) => Some((row, outcome)),
         Cell::NotApplicable(_) => None,
     };
-    let (offsets, plugins): (Vec<_>, Vec<_>) = TABLE
+    let (offset_rows, plugin_rows): (Vec<_>, Vec<_>) = TABLE
         .iter()
         .filter_map(with_outcome)
-        .partition(|(row, _)| matches!(row.subject, Component::SourceOffsets | Component::SinkOffsets));
-    let offsets = async {
+        .partition(|(row, _)| matches!(row.component, Component::SourceOffsets | Component::SinkOffsets));
+    let run_offset_cases = async {
         // Offset commits do not involve a plugin, so they need no blocking variant.
-        for (row, _) in offsets.into_iter().filter(|_| !blocking) {
-            offsets::check_commit_recovers(row.subject, kind).await;
+        for (row, _) in offset_rows.into_iter().filter(|_| !blocking) {
+            offsets::check_commit_recovers(row.component, kind).await;
         }
     };
-    let cases = plugins.into_iter().map(|(row, outcome)| Case::new(row, outcome, kind, blocking));
+    let cases = plugin_rows.into_iter().map(|(row, outcome)| Case::new(row, outcome, kind, blocking));
     // Faults in `config` and `initialize` use dedicated connector classes, which have no blocking variant.
     let cases: Vec<_> = cases.filter(|case| !(blocking && case.has_early_fault())).collect();
-    tokio::join!(offsets, run_plugin_cases(kind, &cases));
+    tokio::join!(run_offset_cases, run_plugin_cases(kind, &cases));
 }
 
 async fn run_plugin_cases(kind: FaultKind, cases: &[Case]) {
@@ -414,7 +417,7 @@ async fn run_plugin_cases(kind: FaultKind, cases: &[Case]) {
     let before = healthy.count();
     node.until("the healthy connectors make progress", async || healthy.count() > before + 500).await;
     let time = node.stop().await;
-    assert!(time < STOP_LIMIT, "shutdown took {time:?}");
+    assert!(time < WORKER_SHUTDOWN_LIMIT, "shutdown took {time:?}");
     healthy.assert_complete();
     for case in cases {
         // Release any thread that the shutdown callback still holds.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use connect_node::backend::Backend;
 
-use crate::failover::pairs::{PAIRS, PipelineGroup};
+use crate::failover::pairs::{PAIRS, PipelineGroup, UNITS};
 use crate::kills::oracle::{TopicTail, backend};
 use crate::scenarios::client::call_with_retry;
 use crate::support::broker::{Broker, BrokerOptions};
@@ -51,10 +51,10 @@ async fn oldest_offsets(backend: &Arc<dyn Backend>, group: &WorkerGroup) -> [Opt
     oldest
 }
 
-/// Writes a new config for the connector `edited`. `number` makes the config differ from the previous ones.
-async fn reconfigure_connector(group: &WorkerGroup, number: usize) {
+/// Writes a new config for the connector `edited`. `edit` makes the config differ from the previous ones.
+async fn reconfigure_connector(group: &WorkerGroup, edit: usize) {
     let config = [("connector.class", "FileStreamSource"), ("file", "/nothing/to/read"), ("topic", "nothing")];
-    group.workers[0].put_config("edited", &[&config[..], &[("edit", &number.to_string())]].concat()).await;
+    group.workers[0].put_config("edited", &[&config[..], &[("edit", &edit.to_string())]].concat()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -102,7 +102,7 @@ async fn new_worker_takes_over_from_compacted_topics() {
     for worker in old_workers {
         pairs.group.workers[worker].kill().await;
     }
-    let assignments = pairs.group.wait_until_settled(new_worker, 4 * PAIRS + EDITED_UNITS, &[new_worker]).await;
+    let assignments = pairs.group.wait_until_settled(new_worker, UNITS + EDITED_UNITS, &[new_worker]).await;
     assert!(!assignments.keys().any(|unit| unit.starts_with(DELETED_CONNECTOR)), "{assignments:?}");
     pairs.wait_for_progress(new_worker, 0..PAIRS).await;
     let (_, written) = pairs.finish(new_worker).await;

@@ -197,7 +197,7 @@ async fn live_worker_rejoins_after_eviction(setup: Setup) {
         incarnation(&one, &id(&two)).await.is_some_and(|incarnation| incarnation > before)
     })
     .await;
-    for (worker, url, part) in [
+    for (worker, url, expected_text) in [
         (id(&one), one.url.clone(), "returned 409"),
         ("none:1".to_owned(), one.url.clone(), "returned 404"),
         ("a/b".to_owned(), one.url.clone(), "no member \"a/b\""),
@@ -205,7 +205,7 @@ async fn live_worker_rejoins_after_eviction(setup: Setup) {
         (id(&one), one.url.replace("http:", "https:"), "TLS handshake failed"),
     ] {
         let message = evict(&worker, &url).await.unwrap_err();
-        assert!(message.contains(part), "{message}");
+        assert!(message.contains(expected_text), "{message}");
     }
     assert_eq!(incarnation(&two, "none:1").await, None);
 }

@@ -90,6 +90,7 @@ async fn replay_delivers_bad_record_once_after_fix() {
     assert_eq!(read_output().lines().count(), 1, "{}", read_output());
 
     worker.put_config(&sink, &config("org.apache.kafka.connect.storage.StringConverter")).await;
+    // The second replay must not deliver the record again.
     for _ in 0..2 {
         dlq(&worker, &["replay", "--connector", &sink]).await;
         assert_eq!(dead_letter_counts(&worker, &sink).await, (2.into(), 0.into()));

@@ -164,9 +164,10 @@ fn shutdown_closes_store_cleanly() {
     assert!(has_started, "the worker did not read its internal topics");
     node.shut_down();
     node.wait().unwrap();
-    // redb sets this bit when the file needs a full repair before it can be used.
     let header = fs::read(directory.path().join("store.redb")).unwrap();
-    assert_eq!(header[9] & 2, 0);
+    // redb sets this bit when the file needs a full repair before it can be used.
+    let needs_repair = header[9] & 2 != 0;
+    assert!(!needs_repair);
 }
 
 /// Spawns `connect-node topics` on a data directory.

@@ -1,7 +1,7 @@
 //! Tests for exactly-once sources. They check the committed records, the fencing records in the config topic, and the
 //! configs that are rejected.
 //!
-//! A zombie is a producer of an old task instance that still has an open transaction. Fencing prevents it from
+//! A *zombie producer* belongs to an old task instance and still has an open transaction. Fencing prevents it from
 //! committing.
 
 mod remote_cluster;

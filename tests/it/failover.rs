@@ -43,7 +43,8 @@ async fn check_outage_and_rejoin(
     let (others, (sources, sinks)) =
         (pairs.group.others(&[victim]), pairs_on_worker(&pairs.group.workers[victim], &before));
     let (mut incarnations, starts) = (pairs.group.incarnations(others[0]).await, pairs.group.start_count());
-    let incarnation = incarnations[victim].take();
+    // Without the victim's entry, `incarnations` is the membership to expect after the eviction.
+    let old_incarnation = incarnations[victim].take();
     begin_outage(&pairs.group.workers[victim]).await;
 
     let evicted = async || pairs.group.incarnations(others[0]).await[victim].is_none();
@@ -54,11 +55,11 @@ async fn check_outage_and_rejoin(
     assert_eq!(count_moved(&before, &after), victim_units, "only the victim's units should move");
     assert_eq!(pairs.group.start_count() - starts, victim_units, "units that did not move should not restart");
     assert_eq!(pairs.group.incarnations(others[0]).await, incarnations, "only the victim should be evicted");
-    // Make sure that the new owners are processing records before the victim returns.
+    // Make sure that the new holders are processing records before the victim returns.
     pairs.wait_for_progress(others[0], sources.into_iter().chain(sinks)).await;
     end_outage(&pairs.group.workers[victim]).await;
 
-    pairs.group.wait_for_rejoin(victim, incarnation, others[0]).await;
+    pairs.group.wait_for_rejoin(victim, old_incarnation, others[0]).await;
     pairs.group.wait_until_settled(victim, UNITS, &[0, 1, 2]).await;
     pairs.wait_for_progress(victim, 0..PAIRS).await;
     incarnations[victim] = pairs.group.incarnations(victim).await[victim];
@@ -120,21 +121,23 @@ async fn partition_two_workers() -> usize {
     // Set the relay targets before the workers start and begin to probe each other.
     let group = WorkerGroup::start_with_relays(&ports.each_ref().map(|port| settings(port)), &relays).await;
     let (mut pairs, _) = PipelineGroup::start(group).await;
-    let incarnations = pairs.group.incarnations(2).await;
+    // Worker 0 is cut off from worker 1, and the third worker observes them.
+    let observer = 2;
+    let incarnations = pairs.group.incarnations(observer).await;
     assert!(incarnations.iter().all(Option::is_some), "{incarnations:?}");
     relays[1].cut_from(pairs.group.workers[0].pid());
     let has_failed_probes = async || relays[1].blocked_connections() >= BLOCKED_CONNECTIONS;
     pairs.group.workers[0].eventually("the worker has repeatedly failed to reach its peer", has_failed_probes).await;
     let count_evicted =
-        async || pairs.group.incarnations(2).await.iter().zip(&incarnations).filter(|(now, then)| now != then).count();
+        async || pairs.group.incarnations(observer).await.iter().zip(&incarnations).filter(|(now, then)| now != then).count();
     let count = count_evicted().await;
     relays[1].heal();
     for worker in &pairs.group.workers {
         worker.ready().await;
     }
-    pairs.group.wait_until_settled(2, UNITS, &[0, 1, 2]).await;
-    pairs.wait_for_progress(2, 0..PAIRS).await;
-    pairs.finish(2).await;
+    pairs.group.wait_until_settled(observer, UNITS, &[0, 1, 2]).await;
+    pairs.wait_for_progress(observer, 0..PAIRS).await;
+    pairs.finish(observer).await;
     count
 }
 

@@ -20,7 +20,7 @@ use connect_storage::topic_log::CheckedWriteError;
 /// A generous timeout, so that tests do not time out on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The number of concurrent clients. Must be below the PATCH attempt limit.
+/// The number of concurrent clients. Must be below `VALIDATIONS_MAX`.
 const CLIENTS: usize = 20;
 
 /// The number of races between two workers.
@@ -96,7 +96,8 @@ impl Fixture {
         let changes = changes.iter().map(|(name, value)| ((*name).to_owned(), Some((*value).to_owned()))).collect();
         let patch =
             Patch { last_validation, validation_count, ..Patch::new("a".into(), changes, Precondition::default()) };
-        timeout(TIMEOUT, patch.apply(&self.service.context()?, || true)).await.expect("the patch should finish in time")
+        let is_caller_waiting = || true;
+        timeout(TIMEOUT, patch.apply(&self.service.context()?, is_caller_waiting)).await.expect("the patch should finish in time")
     }
 }
 
@@ -124,15 +125,15 @@ fn responses_report_written_version() {
         let store = fixture.other_worker().await;
         assert_eq!(fixture.version_of_a(&store).await, Some(create.version));
         assert_eq!(fixture.info_of_a().await.unwrap().version, create.version);
-        let (new, put) = fixture.put_a(&[], if_version(create.version)).await.unwrap();
-        assert!(!new && put.version > create.version);
+        let (is_new, put) = fixture.put_a(&[], if_version(create.version)).await.unwrap();
+        assert!(!is_new && put.version > create.version);
         assert_eq!(fixture.version_of_a(&store).await, Some(put.version));
         let patch = fixture.patch_a(&[], if_version(put.version)).await.unwrap();
         assert!(patch.version > put.version, "a write without changes should still get a new version");
         assert_eq!(fixture.version_of_a(&store).await, Some(patch.version));
         fixture.delete_a(if_version(patch.version)).await.unwrap();
-        let (new, again) = fixture.put_a(&[], if_absent()).await.unwrap();
-        assert!(new && again.version > patch.version);
+        let (is_new, again) = fixture.put_a(&[], if_absent()).await.unwrap();
+        assert!(is_new && again.version > patch.version);
         assert_eq!(fixture.version_of_a(&store).await, Some(again.version));
     });
 }
@@ -163,8 +164,8 @@ fn failed_precondition_writes_nothing() {
         assert_eq!(fixture.version_of_a(&store).await, None);
         let (_, first) = fixture.put_a(&[], if_absent()).await.unwrap();
         let (_, second) = fixture.put_a(&[], if_present()).await.unwrap();
-        let none = Precondition { present: Some(Versions::OneOf(vec![])), absent: false };
-        for precondition in [if_version(first.version), if_version(second.version + 1), none] {
+        let no_valid_version = Precondition { present: Some(Versions::OneOf(vec![])), absent: false };
+        for precondition in [if_version(first.version), if_version(second.version + 1), no_valid_version] {
             assert!(is_precondition_failed(&fixture.put_a(&[("salt", "1")], precondition.clone()).await));
             assert!(is_precondition_failed(&fixture.patch_a(&[("salt", Some("1"))], precondition.clone()).await));
             assert!(is_precondition_failed(&fixture.delete_a(precondition).await));
@@ -296,25 +297,25 @@ fn patch_is_revalidated_after_concurrent_change() {
         fixture.wait_joined().await;
         let store = fixture.other_worker().await;
         fixture.put_a(&[], if_absent()).await.unwrap();
-        let good = Some((settings(&[("tasks.max", "1")]), Ok(())));
-        let result = fixture.resume_patch(&[("tasks.max", "0")], good, 1).await;
+        let earlier_success = Some((settings(&[("tasks.max", "1")]), Ok(())));
+        let result = fixture.resume_patch(&[("tasks.max", "0")], earlier_success, 1).await;
         assert!(
             matches!(result, Err(HerderError::BadRequest(_))),
             "the earlier success was for a different configuration: {result:?}"
         );
-        let bad = || Some((settings(&[("tasks.max", "0")]), Err(HerderError::BadRequest("tasks.max".into()))));
-        let patched = fixture.resume_patch(&[("tasks.max", "2")], bad(), 1).await.unwrap();
+        let earlier_failure = || Some((settings(&[("tasks.max", "0")]), Err(HerderError::BadRequest("tasks.max".into()))));
+        let patched = fixture.resume_patch(&[("tasks.max", "2")], earlier_failure(), 1).await.unwrap();
         assert_eq!(patched.config["tasks.max"], "2", "the earlier failure was for a different configuration");
         // Simulate a worker that had not read the connector yet.
         let patched = fixture.resume_patch(&[("tasks.max", "3")], None, 0).await.unwrap();
         assert_eq!(fixture.version_of_a(&store).await, Some(patched.version));
-        let result = fixture.resume_patch(&[("tasks.max", "0")], bad(), 1).await;
+        let result = fixture.resume_patch(&[("tasks.max", "0")], earlier_failure(), 1).await;
         assert_eq!(
             result,
             Err(HerderError::BadRequest("tasks.max".into())),
             "the earlier failure should be reused for the same configuration"
         );
-        let too_often = fixture.resume_patch(&[("tasks.max", "4")], bad(), VALIDATIONS_MAX).await;
+        let too_often = fixture.resume_patch(&[("tasks.max", "4")], earlier_failure(), VALIDATIONS_MAX).await;
         assert!(matches!(too_often, Err(HerderError::Conflict(_))), "{too_often:?}");
         assert_eq!(fixture.version_of_a(&store).await, Some(patched.version));
     });
@@ -328,7 +329,8 @@ fn abandoned_patch_is_not_retried() {
         let (_, before) = fixture.put_a(&[], if_absent()).await.unwrap();
         let changes = RawConfig::from([("late".to_owned(), Some("1".to_owned()))]);
         let patch = Patch::new("a".into(), changes, Precondition::default());
-        let patched = patch.apply(&fixture.service.context().unwrap(), || false).await;
+        let is_caller_waiting = || false;
+        let patched = patch.apply(&fixture.service.context().unwrap(), is_caller_waiting).await;
         assert_eq!(patched, Err(HerderError::Lost));
         let after = fixture.patch_a(&[], if_version(before.version)).await.unwrap();
         assert_eq!(fixture.version_of_a(&store).await, Some(after.version));

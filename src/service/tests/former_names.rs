@@ -27,8 +27,9 @@ fn source_inherits_offsets_unless_it_has_its_own() {
         let store = context.stores.offsets.clone();
         let partition = Arc::new(FieldMap::new().with("filename", "/f"));
         let offset_at = |position: i64| -> SourceOffset { Arc::new(FieldMap::new().with("position", position)) };
-        for former in [7, 9] {
-            store.write("former", &[(partition.clone(), Some(offset_at(former)))], TIMEOUT).await.unwrap();
+        // The second offset is not inherited, because by then the connector has its own.
+        for former_position in [7, 9] {
+            store.write("former", &[(partition.clone(), Some(offset_at(former_position)))], TIMEOUT).await.unwrap();
             context.inherit_offsets(&config("FileStreamSource"), "former").await.unwrap();
             assert_eq!(store.all("new").await.unwrap(), [(partition.clone(), offset_at(7))]);
         }
@@ -42,8 +43,8 @@ fn sink_inherits_group_offsets_unless_it_has_its_own() {
         let context = fixture.service.context().unwrap();
         let committed = context.deps.backend.committed_offsets();
         let partition = TopicPartition::new("t", 0);
-        for former in [7, 9] {
-            committed.commit("connect-former", &[(partition.clone(), former)]).await.unwrap();
+        for former_offset in [7, 9] {
+            committed.commit("connect-former", &[(partition.clone(), former_offset)]).await.unwrap();
             context.inherit_offsets(&config("FileStreamSink"), "former").await.unwrap();
             assert_eq!(committed.all("connect-new").await.unwrap(), [(partition.clone(), 7)]);
         }

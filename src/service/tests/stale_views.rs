@@ -43,7 +43,8 @@ fn writes_find_connector_just_created_on_another_worker() {
                 "{target:?}"
             );
         }
-        fixture.wait_running_again(-1).await;
+        let before_any_task_set = -1;
+        fixture.wait_running_again(before_any_task_set).await;
         fixture.wait_running(CONNECTOR).await;
         assert_eq!(stale_context(fixture, &before).restart_unit("a".into(), None).await, Ok(()));
         assert_eq!(stale_context(fixture, &before).restart_unit("a".into(), Some(0)).await, Ok(()));

@@ -9,8 +9,8 @@ use connect_java_host::{JavaPluginKind, PluginSpec};
 use super::{AvailablePlugins, validation_failure};
 use crate::service::HerderResult;
 
-/// The settings that select which records a transformation applies to. They shadow the transformation's own settings
-/// with these names.
+/// The settings that select which records a transformation applies to. If a transformation defines its own settings
+/// with these names, they are not reported.
 const PREDICATE_SETTINGS: [&str; 2] = ["predicate", "negate"];
 
 /// A converter, transformation or predicate that a configuration references.
@@ -124,7 +124,7 @@ mod tests {
         let referenced = referenced(&props);
         let settings: Vec<&str> = referenced.iter().map(|referenced| referenced.setting.as_str()).collect();
         assert_eq!(settings, ["value.converter", "transforms.mask.type", "predicates.old.type"]);
-        let own = |at: usize, setting: &str| referenced[at].plugin.props.get(setting).map(String::as_str);
+        let own = |index: usize, setting: &str| referenced[index].plugin.props.get(setting).map(String::as_str);
         assert_eq!((own(0, "url"), own(0, "converter.type")), (Some("http://a"), Some("value")));
         assert_eq!((own(1, "fields"), own(1, "converter.type")), (Some("name"), None));
     }

@@ -37,8 +37,8 @@ use connect_transforms::timestamp_converter;
 const BYTES_PER_INPUT_BYTE: usize = 256;
 /// Fixed memory allowance for any input. It covers tables that are built once and a few elements per nesting level.
 const BASE_ALLOWANCE: usize = 8 << 20;
-/// Fixed memory allowance for decoders that use a schema. A schema can reference a type many times, and a record can
-/// omit the fields of many structs. Each format limits how much memory these two expansions can take.
+/// Fixed memory allowance for decoders that use a schema. Small input can expand in two ways: a schema references a
+/// type many times, or a record omits fields that the decoder then fills in. Each format limits both expansions.
 const SCHEMA_ALLOWANCE: usize = 512 << 20;
 
 /// A decoder and its memory allowance.
@@ -86,8 +86,8 @@ impl Decoder {
     /// Decodes `input`. Panics if the decoder panics or uses too much memory.
     pub fn check(&self, input: &[u8]) {
         let (length, name) = (input.len(), self.name);
-        let (peak, limit) =
-            (memory::peak_bytes(|| (self.decode)(input)), self.allowance + BYTES_PER_INPUT_BYTE * length);
+        let peak = memory::peak_bytes(|| (self.decode)(input));
+        let limit = self.allowance + BYTES_PER_INPUT_BYTE * length;
         assert!(
             peak <= limit,
             "{name} used {peak} bytes for an input of {length} bytes, exceeding the limit of {limit}"
@@ -177,10 +177,11 @@ fn java_frames(input: &[u8]) {
 fn topics(input: &[u8]) {
     let (key, value) = split_input(input);
     let key = Bytes::copy_from_slice(key);
-    _ = ConfigRecord::decode(0, Some(&key), Some(&value));
-    _ = StatusTopicRecord::decode(0, Some(&key), Some(&value));
-    _ = decode_offset(0, &key, Some(&value));
-    if let Ok(OffsetKey { partition: Some(partition), .. }) = OffsetKey::decode(0, &key) {
+    let record_offset = 0;
+    _ = ConfigRecord::decode(record_offset, Some(&key), Some(&value));
+    _ = StatusTopicRecord::decode(record_offset, Some(&key), Some(&value));
+    _ = decode_offset(record_offset, &key, Some(&value));
+    if let Ok(OffsetKey { partition: Some(partition), .. }) = OffsetKey::decode(record_offset, &key) {
         _ = canonical_bytes(&partition);
     }
 }
@@ -265,8 +266,9 @@ fn sqlite_values(input: &[u8]) {
 
 /// Input: a date pattern and a string to parse with it.
 fn date_texts(input: &[u8]) {
-    _ = parse_date(input, "false");
-    _ = parse_date(input, "true");
+    for strict in ["false", "true"] {
+        _ = parse_date(input, strict);
+    }
 }
 
 /// Parses a date with `TimestampConverter`. `strict` selects whether the string must match the pattern exactly.

@@ -30,8 +30,8 @@ fn factory<const N: usize>(settings: [(&str, &str); N]) -> RecordFactory {
     RecordFactory::new(settings, "postgres", "run")
 }
 
-/// Returns the records for an inserted row, one for each group of settings. `column` is `OID MODIFIER TYPE`, followed
-/// by the element OID for an array.
+/// Returns two records for an inserted row: one with the default settings and one with `NON_DEFAULT_SETTINGS`. `column`
+/// is `OID MODIFIER TYPE`, followed by the element OID for an array.
 pub fn records(column: &str, text: &Bytes) -> Vec<Record> {
     let Some(table) = table(column) else { return Vec::new() };
     let (row, position) = ([Datum::Text(text.clone())], SourcePosition::default());

@@ -45,8 +45,8 @@ pub const CHANGES: &[&[u8]] = &[
     b"M\x01\0\0\0\0\0\0\x02\0audit\0\0\0\0\x02ok",
     b"C\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x02\x30\0\0\0\0\0\0\0\x05",
 ];
-/// Row keys as stored in incremental snapshot offsets: a null key, a key with a UUID, a string and a null, and a key
-/// written by Java that has back references to classes and numbers.
+/// Row keys as stored in incremental snapshot offsets. The first is null. The second consists of a UUID, a string and a
+/// null. The third was written by Java and has back references to classes and numbers.
 const ROW_KEYS: &[&str] = &[
     "aced000570",
     "aced0005757200135b4c6a6176612e6c616e672e4f626a6563743b90ce589f1073296c0200007870000000037372000e\
@@ -58,7 +58,7 @@ const ROW_KEYS: &[&str] = &[
      8f23df0200014a000576616c75657871007e0003000000000000000571007e00047371007e00050000000000000006",
 ];
 
-/// PostgreSQL columns and values in text format.
+/// PostgreSQL columns, described as for `rows::records`, and their values in text format.
 const ROWS: &[(&str, &str)] = &[
     ("1700 655366 numeric", "12.34"),
     ("1700 -1 numeric", "-0.5000"),
@@ -297,24 +297,25 @@ fn row() -> Vec<u8> {
 
 /// Returns frames from the JVM: a polled batch, task context requests, a failure, settings and converted records.
 fn frames() -> Vec<Vec<u8>> {
-    let number = |number: i32| number.to_le_bytes().to_vec();
+    let int = |number: i32| number.to_le_bytes().to_vec();
     let long = |number: i64| number.to_le_bytes().to_vec();
-    let text = |text: &str| [number(text.len() as i32), text.as_bytes().to_vec()].concat();
-    let (one, none) = (number(1), number(-1));
+    let text = |text: &str| [int(text.len() as i32), text.as_bytes().to_vec()].concat();
+    let (one, none) = (int(1), int(-1));
     let partition = [one.clone(), text("file"), vec![1], text("a")].concat();
     let offset = [one.clone(), text("position"), vec![2], long(7)].concat();
     let header = [one.clone(), text("h"), text("1")].concat();
     let record = [text("orders"), none.clone(), long(-1), none.clone(), text("value"), header].concat();
-    let topic_partition = [text("orders"), number(3)].concat();
-    let batch = [&one, &partition, &offset, &one, &long(0), &number(0), &none, &record].map(|part| &part[..]).concat();
+    let topic_partition = [text("orders"), int(3)].concat();
+    let batch = [&one, &partition, &offset, &one, &long(0), &int(0), &none, &record].map(|part| &part[..]).concat();
     let failure = [vec![2], text("a.Oops"), text("it is bad"), text("a.Oops: it is bad")].concat();
     let rewinds = [one.clone(), topic_partition.clone(), long(9)].concat();
-    let requests = [vec![1], long(100), rewinds.clone(), one.clone(), topic_partition, number(0)].concat();
+    let requests = [vec![1], long(100), rewinds.clone(), one.clone(), topic_partition, int(0)].concat();
     let done = [vec![1], text("later"), requests.clone()].concat();
     // Committable offsets have the same encoding as rewinds.
     let committable = [requests, rewinds].concat();
     let settings = [one.clone(), one, text("a"), text("1")].concat();
-    let converted = [&[1u8][..], &record, &[0, 2], &number(-3), &failure, &[0]].concat();
+    let converted = [&[1u8][..], &record, &[0, 2], &int(-3), &failure, &[0]].concat();
+    // The type bytes are defined in `crates/java-host/src/wire.rs`.
     let kinds = [(70, batch), (80, done), (81, committable), (68, failure), (67, settings), (82, converted)];
     kinds.into_iter().map(|(kind, payload)| [vec![kind], payload].concat()).collect()
 }

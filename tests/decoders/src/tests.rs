@@ -16,10 +16,10 @@ use super::{ALL, Decoder, samples};
 /// The stack size of the test threads. It is large because deep nesting needs more stack in unoptimized builds.
 /// Unbounded recursion still overflows this size.
 const STACK_SIZE: usize = 16 << 20;
-/// The total number of seeds, and how many of them run by default.
-const SEEDS: (u64, u64) = (2_000, 20);
-/// The number of inputs per seed.
-const INPUTS: usize = 100;
+const TOTAL_SEEDS: u64 = 2_000;
+/// How many of the seeds run by default.
+const QUICK_SEEDS: u64 = 20;
+const INPUTS_PER_SEED: usize = 100;
 /// The maximum number of mutations per input.
 const MUTATIONS_MAX: usize = 4;
 /// The maximum length of a mutated range.
@@ -69,8 +69,8 @@ fn for_each_decoder(run: fn(&Decoder)) {
         thread.spawn(move || run(decoder)).expect("spawn a thread")
     };
     let threads: Vec<_> = ALL.iter().map(start).collect();
-    let ends = ALL.iter().zip(threads).map(|(decoder, thread)| (decoder.name, thread.join()));
-    let failed: Vec<&str> = ends.filter(|(_, end)| end.is_err()).map(|(name, _)| name).collect();
+    let results = ALL.iter().zip(threads).map(|(decoder, thread)| (decoder.name, thread.join()));
+    let failed: Vec<&str> = results.filter(|(_, result)| result.is_err()).map(|(name, _)| name).collect();
     assert!(failed.is_empty(), "failed decoders: {failed:?}");
 }
 
@@ -86,7 +86,7 @@ fn mutate(random: &mut Rng, input: &mut Vec<u8>) {
                 let repeated = input[at..end].repeat(random.usize(1..=REPEATED_MAX));
                 drop(input.splice(at..at, repeated));
             }
-            // Turns a numeric field, if this is one, into an extreme value.
+            // The first five special bytes are boundary values, which turn a numeric field into an extreme number.
             3 => input[at..end].fill(SPECIAL[random.usize(..5)]),
             4 => input.insert(at, SPECIAL[random.usize(..SPECIAL.len())]),
             5 => input[at..end].iter_mut().take(1).for_each(|byte| *byte = SPECIAL[random.usize(..SPECIAL.len())]),
@@ -99,9 +99,9 @@ fn mutate(random: &mut Rng, input: &mut Vec<u8>) {
 fn mutated_inputs_do_not_panic() {
     for_each_decoder(|decoder| {
         let samples = samples::for_decoder(decoder.name);
-        for seed in seeds(0..SEEDS.0, SEEDS.1) {
+        for seed in seeds(0..TOTAL_SEEDS, QUICK_SEEDS) {
             let mut random = Rng::with_seed(seed);
-            for _ in 0..INPUTS {
+            for _ in 0..INPUTS_PER_SEED {
                 let mut input = samples[random.usize(..samples.len())].clone();
                 mutate(&mut random, &mut input);
                 check(decoder, &input);

@@ -71,6 +71,7 @@ with_reader_cases!(on_kafka:
     frequent_seeks_return_correct_records,
 );
 
+/// Returns the offsets and values that `read_records` yields for this range of `numbered_records`.
 fn values(numbers: std::ops::Range<i64>) -> Vec<(i64, String)> {
     numbers.map(|number| (number, number.to_string())).collect()
 }
@@ -160,6 +161,7 @@ async fn partition_moves_between_readers(backend: BackendUnderTest) {
     let mut readers = [(); 3].map(|()| reader(&backend, Isolation::ReadUncommitted, &[]));
     for round in 0..60 {
         let reader = &mut readers[round % 3];
+        // Jump around in the topic.
         let start = (round * 37 % 90) as i64;
         reader.add(&[(topic_partition(&topic, 0), StartOffset::At(start))]).unwrap();
         if round % 2 == 0 {
@@ -197,8 +199,8 @@ async fn dropped_reader_does_not_leave_partition_paused(backend: BackendUnderTes
     assert_eq!(read_records(&mut reader, 1).await, values(2..3));
 }
 
-/// Uses an out-of-range offset to represent all errors, because a client, shared or not, reports no error for a
-/// partition that does not exist.
+/// An out-of-range offset stands for all errors. A partition that does not exist would not do, because a client, shared
+/// or not, reports no error for it.
 async fn errors_reach_only_the_affected_reader(backend: BackendUnderTest) {
     let topic = new_topic(&backend, 1).await;
     write(&writer(&backend), &numbered_records(&topic, 2)).await;

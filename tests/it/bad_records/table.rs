@@ -37,10 +37,10 @@ pub fn ranges(numbers: impl IntoIterator<Item = i64>) -> Vec<Range<i64>> {
 
 /// Describes which of `count` records were written, given a bad record at offset `bad`.
 pub fn describe_written(offsets: &[Range<i64>], bad: i64, count: i64) -> &'static str {
-    let batch = bad - bad % BATCH;
+    let batch_start = bad - bad % BATCH;
     match offsets {
         [before, after] if (before, after) == (&(0..bad), &(bad + 1..count)) => "all other records",
-        [before] if *before == (0..batch) => "all records before its batch",
+        [before] if *before == (0..batch_start) => "all records before its batch",
         [before] if *before == (0..bad) => "all records before it",
         [all] if *all == (0..count) => "all",
         _ => panic!("no description for {offsets:?}, with a bad record at {bad} of {count}"),

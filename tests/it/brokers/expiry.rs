@@ -1,6 +1,7 @@
 //! Tests that connectors survive the expiry of idle broker state. The broker is configured to expire this state within
-//! a minute instead of a week: offsets of empty groups, transactional IDs and producer IDs. The connectors are taken
-//! over from a Java worker, whose consumer groups lose all their offsets at the same time.
+//! a minute instead of a week: offsets of empty groups, transactional IDs and producer IDs. A *simulated week* is the
+//! wait for that expiry. In a full run, the connectors are taken over from a Java worker, whose consumer groups lose
+//! all their offsets at the same time.
 
 use std::time::{Duration, Instant};
 
@@ -44,9 +45,9 @@ const LINES: usize = 100;
 /// Starts three workers that replace the Java worker and use its internal topics.
 async fn take_over(broker: &Broker, java: &Worker) -> WorkerGroup {
     let names = ["group.id", "config.storage.topic", "offset.storage.topic", "status.storage.topic"];
-    let same = names.map(|name| (name, java.setting(name)));
+    let java_settings = names.map(|name| (name, java.setting(name)));
     let first: Vec<(&str, &str)> =
-        same.iter().map(|(name, value)| (*name, &**value)).chain([FAST_COMMITS, LONG_SHUTDOWN_TIMEOUT]).collect();
+        java_settings.iter().map(|(name, value)| (*name, &**value)).chain([FAST_COMMITS, LONG_SHUTDOWN_TIMEOUT]).collect();
     let others = vec![FAST_COMMITS, LONG_SHUTDOWN_TIMEOUT];
     WorkerGroup::start_on(broker.bootstrap(), &[first, others.clone(), others], |_, _| {}).await
 }
@@ -97,8 +98,8 @@ async fn expired_broker_state_and_restarts_cause_no_loss_or_duplicates() {
 
     for week in 1..=rounds(WEEKS) {
         let started_at = Instant::now();
-        // Write to the `stopped` pipeline now, so that it commits after the `quiet` one. Once its offset has expired,
-        // both have.
+        // Write to the `stopped` pipeline now, so that it commits after the `quiet` one. When its offset has expired,
+        // the `quiet` pipeline's has therefore expired too.
         stopped.append(LINES);
         stopped.wait_for_lines(&group.workers[0], stopped.written()).await;
         change_state(&group.workers[1], &stopped.sink(), "stop", &["STOPPED"]).await;

@@ -13,7 +13,8 @@ use crate::support::group::WorkerGroup;
 use crate::support::process::sleep_for;
 use crate::support::relay::Relay;
 
-/// Broker listeners, each reached through its own relay.
+/// Broker listeners, each reached through its own relay: one for clients that close their idle connections, and one for
+/// clients that keep them.
 const LISTENERS: [&str; 2] = ["CLOSING", "KEEPING"];
 /// How long a relay keeps an idle connection.
 const RELAY_IDLE_TIMEOUT: Duration = Duration::from_secs(6);

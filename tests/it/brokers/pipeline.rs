@@ -129,17 +129,12 @@ impl FilePipeline {
     pub async fn snapshot(&self, worker: &Worker) -> ProgressSnapshot {
         // Read the offsets first, so that everything committed is included in the topic and file lengths.
         let position = SourceOffsetReader::new(&self.backend, worker, &self.source(), "position").read().await;
-        let group = self.offset().await.unwrap_or(0) as usize;
+        let sink_committed = self.offset().await.unwrap_or(0) as usize;
         // The end offset equals the line count, because the topic has no other records or transaction markers.
         let reader = self.backend.reader(&ClientSettings::new(), Isolation::ReadCommitted).unwrap();
-        let topic = reader.end_offsets(&self.partition(), WAIT_TIMEOUT).await.unwrap()[0] as usize;
-        let file = fs::metadata(&self.output).unwrap().len() as usize;
-        ProgressSnapshot {
-            source_committed: position as usize / LINE_BYTES,
-            topic_len: topic,
-            file_len: file,
-            sink_committed: group,
-        }
+        let topic_len = reader.end_offsets(&self.partition(), WAIT_TIMEOUT).await.unwrap()[0] as usize;
+        let file_len = fs::metadata(&self.output).unwrap().len() as usize;
+        ProgressSnapshot { source_committed: position as usize / LINE_BYTES, topic_len, file_len, sink_committed }
     }
 
     /// Checks that every line arrived in order and that no line was duplicated after a snapshot showed it as committed.
@@ -185,8 +180,8 @@ pub struct BackgroundLoad {
 
 impl BackgroundLoad {
     pub fn start(pipelines: Vec<FilePipeline>) -> BackgroundLoad {
-        let end = Arc::new(AtomicBool::new(false));
-        let stopped = end.clone();
+        let stop = Arc::new(AtomicBool::new(false));
+        let stopped = stop.clone();
         let task = tokio::spawn(async move {
             let mut interval = tokio::time::interval(LOAD_INTERVAL);
             while !stopped.load(Ordering::Relaxed) {
@@ -194,7 +189,7 @@ impl BackgroundLoad {
                 interval.tick().await;
             }
         });
-        BackgroundLoad { stop: end, task }
+        BackgroundLoad { stop, task }
     }
 
     pub async fn stop(self) {

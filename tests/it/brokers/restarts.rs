@@ -11,6 +11,8 @@ use crate::support::group::WorkerGroup;
 
 /// Number of broker restarts, as (default run, full run). A full run restarts each broker once.
 const RESTARTS: (usize, usize) = (1, NODES.len());
+/// Number of pipelines in the default run. A full run has three.
+const QUICK_PIPELINES: usize = 1;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
@@ -20,7 +22,7 @@ async fn rolling_broker_restart_fails_no_task_and_loses_no_data() {
     let settings: Vec<(&str, &str)> = replicas.iter().map(|name| (&**name, "3")).chain([FAST_COMMITS]).collect();
     let group = WorkerGroup::start_on(cluster.bootstrap(), &vec![settings; 3], |_, _| {}).await;
     let mut pipelines = Vec::new();
-    for (worker, name) in group.workers.iter().zip(subset(["one", "two", "three"], 1)) {
+    for (worker, name) in group.workers.iter().zip(subset(["one", "two", "three"], QUICK_PIPELINES)) {
         pipelines.push(FilePipeline::start(cluster.bootstrap(), worker, name).await);
     }
     let load = BackgroundLoad::start(pipelines.clone());
@@ -33,7 +35,8 @@ async fn rolling_broker_restart_fails_no_task_and_loses_no_data() {
         for (pipeline, snapshots) in pipelines.iter().zip(&mut snapshots) {
             snapshots.push(pipeline.snapshot(&group.workers[0]).await);
         }
-        // One of the three brokers is killed; the other two shut down gracefully.
+        // A round restarts each broker once: one is killed, and the other two shut down gracefully. The default run
+        // ends before the first kill. Larger test sizes add rounds, which kill a different broker each.
         let is_killed = (round + index) % NODES.len() == 1;
         let stopped_at = Instant::now();
         if is_killed {

@@ -10,7 +10,7 @@ use connect_test_size::rounds;
 use tokio::process::Command;
 
 use super::subject::{Component, faulty_config};
-use super::{CALLBACK_TIMEOUT_MS, STOP_LIMIT, STOP_TIMEOUT_MS, zombies};
+use super::{CALLBACK_TIMEOUT_MS, WORKER_SHUTDOWN_LIMIT, STOP_TIMEOUT_MS, zombies};
 use crate::support::faulty;
 use crate::support::healthy::HealthyPipeline;
 use crate::support::node::{Setup, TestNode, until};
@@ -54,7 +54,8 @@ async fn run_in_child_process(test: &str) {
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let limit = CHILD_TIMEOUT * rounds((1, 1)) as u32;
+    let size_multiplier = rounds((1, 1)) as u32;
+    let limit = CHILD_TIMEOUT * size_multiplier;
     let output = tokio::time::timeout(limit, child).await.expect("the child process should exit in time").unwrap();
     let printed = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && printed.contains("1 passed"), "{printed}");
@@ -81,7 +82,8 @@ fn count_connector_threads(names: &[String]) -> usize {
     std::fs::read_dir("/proc/self/task").unwrap().filter_map(name_of).filter(is_connector_thread).count()
 }
 
-/// Faults that tie up a thread. Some hold a dedicated thread and others a shared one.
+/// Faults that tie up a thread, as (component, is the plugin blocking, phase, kind). A blocking plugin holds a
+/// dedicated thread, and any other plugin a shared one.
 const THREAD_HOLDING_FAULTS: [(Component, bool, &str, &str); 4] = [
     (Component::SinkTask, true, "put", "block"),
     (Component::SourceTask, true, "poll", "spin"),
@@ -92,9 +94,9 @@ const THREAD_HOLDING_FAULTS: [(Component, bool, &str, &str); 4] = [
 /// Creates connectors whose tasks hang, waits until the tasks are abandoned, and returns the connector names.
 async fn create_abandoned_tasks(node: &TestNode, healthy: &HealthyPipeline) -> Vec<String> {
     let mut names = Vec::new();
-    for (subject, blocking, phase, kind) in THREAD_HOLDING_FAULTS {
+    for (component, blocking, phase, kind) in THREAD_HOLDING_FAULTS {
         let name = unique(kind);
-        let config = faulty_config(subject, blocking, &healthy.topic, &name, &[("phase", phase), ("kind", kind)]);
+        let config = faulty_config(component, blocking, &healthy.topic, &name, &[("phase", phase), ("kind", kind)]);
         let config: Vec<_> = config.iter().map(|(name, value)| (&**name, &**value)).collect();
         node.create(&name, &config).await;
         names.push(name);
@@ -140,7 +142,7 @@ async fn child_checks_thread_and_descriptor_leaks() {
     until(&format!("usage is back to {threads} threads and {descriptors} descriptors"), is_back_to_baseline).await;
     create_abandoned_tasks(&node, &healthy).await;
     let time = node.stop().await;
-    assert!(time < STOP_LIMIT, "shutdown took {time:?}");
+    assert!(time < WORKER_SHUTDOWN_LIMIT, "shutdown took {time:?}");
     healthy.assert_complete();
 }
 
@@ -151,10 +153,10 @@ async fn abandon_and_release(node: &TestNode, topic: &str) {
     let tasks = TASKS.to_string();
     let put = [("phase", "put"), ("kind", "block")];
     let convert = [("phase", "from_connect_data"), ("kind", "block"), ("after", "20")];
-    for (name, subject, blocking, faults) in
+    for (name, component, blocking, faults) in
         [(&sink, Component::SinkTask, true, &put[..]), (&source, Component::SourceValueConverter, false, &convert[..])]
     {
-        let config = faulty_config(subject, blocking, topic, name, faults);
+        let config = faulty_config(component, blocking, topic, name, faults);
         let config = config.iter().map(|(name, value)| (&**name, &**value));
         node.create(name, &config.chain([("tasks.max", &*tasks)]).collect::<Vec<_>>()).await;
     }

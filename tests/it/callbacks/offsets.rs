@@ -32,14 +32,14 @@ async fn commit_count(node: &TestNode, name: &str, outcome: &str) -> u64 {
     metric(node, &format!("connector_task_offset_commit_{outcome}_total"), name).await.unwrap_or_default()
 }
 
-/// Enables or disables the backend fault that corresponds to `subject` and `kind`.
-fn set_fault(setup: &Setup, subject: Component, kind: FaultKind, enabled: bool) {
+/// Enables or disables the backend fault that corresponds to `component` and `kind`.
+fn set_fault(setup: &Setup, component: Component, kind: FaultKind, enabled: bool) {
     let faults = setup.faults();
     let error = match kind {
         FaultKind::Retriable => BackendError::Retriable("on purpose".into()),
         _ => BackendError::Rejected("on purpose".into()),
     };
-    match (subject, kind) {
+    match (component, kind) {
         (Component::SinkOffsets, FaultKind::Block | FaultKind::Slow) => faults.hold_commits(enabled),
         (Component::SinkOffsets, _) => faults.fail_requests(Request::Commit, usize::from(enabled), error),
         (_, FaultKind::Block) => faults.hold_appends(enabled),
@@ -50,7 +50,7 @@ fn set_fault(setup: &Setup, subject: Component, kind: FaultKind, enabled: bool) 
 
 /// Checks that the task keeps running when an offset write or commit fails or is slow, and that a later commit includes
 /// all offsets.
-pub async fn check_commit_recovers(subject: Component, kind: FaultKind) {
+pub async fn check_commit_recovers(component: Component, kind: FaultKind) {
     let setup = Setup::memory()
         .with("offset.flush.interval.ms", FLUSH_INTERVAL_MS)
         .with("offset.flush.timeout.ms", FLUSH_TIMEOUT_MS);
@@ -60,11 +60,11 @@ pub async fn check_commit_recovers(subject: Component, kind: FaultKind) {
     let settled = async || node.get("/cluster").await.body.json()["members"][0]["settled"] == true;
     node.until("the worker has settled", settled).await;
     let name = loop {
-        if let Some(name) = try_inject_fault(&setup, &node, subject, kind).await {
+        if let Some(name) = try_inject_fault(&setup, &node, component, kind).await {
             break name;
         }
     };
-    set_fault(&setup, subject, kind, false);
+    set_fault(&setup, component, kind, false);
     let all_committed = async || {
         let offsets = node.get(&format!("/connectors/{name}/offsets")).await;
         let offset = &offsets.body.json()["offsets"][0]["offset"];
@@ -77,7 +77,7 @@ pub async fn check_commit_recovers(subject: Component, kind: FaultKind) {
         node.until("all offsets are committed", all_committed).await;
     }
     if kind != FaultKind::Slow {
-        let expected_text = match (subject, kind) {
+        let expected_text = match (component, kind) {
             (Component::SinkOffsets, FaultKind::Block) => "offset commit timed out",
             (Component::SinkOffsets, _) => "failed to commit",
             _ => "failed to write offsets",
@@ -90,7 +90,7 @@ pub async fn check_commit_recovers(subject: Component, kind: FaultKind) {
 
 /// Makes one attempt to inject the fault and returns the connector's name. Returns `None` if a commit succeeded before
 /// the fault was enabled, or if no commit hit the fault.
-async fn try_inject_fault(setup: &Setup, node: &TestNode, subject: Component, kind: FaultKind) -> Option<String> {
+async fn try_inject_fault(setup: &Setup, node: &TestNode, component: Component, kind: FaultKind) -> Option<String> {
     let (source, sink) = (unique("offsets-source"), unique("offsets-sink"));
     let (topic, total) = (own_topic(&source), RECORDS.to_string());
     let config = [("connector.class", SOURCE), ("topic", &*topic), ("source.total", &total)];
@@ -99,7 +99,7 @@ async fn try_inject_fault(setup: &Setup, node: &TestNode, subject: Component, ki
     node.wait_until_running(&source, 1).await;
     let written = async || metric(node, "source_task_source_record_write_total", &source).await == Some(RECORDS as u64);
     node.until("all records are in the topic", written).await;
-    let name = if subject == Component::SinkOffsets {
+    let name = if component == Component::SinkOffsets {
         node.create(&sink, &[("connector.class", SINK), ("topics", &topic)]).await;
         node.wait_until_running(&sink, 1).await;
         node.until("the sink has received all records", async || {
@@ -111,14 +111,14 @@ async fn try_inject_fault(setup: &Setup, node: &TestNode, subject: Component, ki
         source
     };
     if kind != FaultKind::Data {
-        set_fault(setup, subject, kind, true);
+        set_fault(setup, component, kind, true);
     }
     let succeeded = async || commit_count(node, &name, "success").await > 0;
     if succeeded().await {
-        set_fault(setup, subject, kind, false);
+        set_fault(setup, component, kind, false);
         return None;
     }
-    match (subject, kind) {
+    match (component, kind) {
         (Component::SinkOffsets, FaultKind::Slow) => {
             let held = async || setup.faults().held_commits() > 0;
             node.until("a commit is blocked", held).await;
@@ -131,7 +131,7 @@ async fn try_inject_fault(setup: &Setup, node: &TestNode, subject: Component, ki
             node.until("a commit fails or succeeds", async || failed().await || succeeded().await).await;
             // Either an in-flight commit succeeded, or another part of the worker hit the fault.
             if !failed().await {
-                set_fault(setup, subject, kind, false);
+                set_fault(setup, component, kind, false);
                 return None;
             }
         }

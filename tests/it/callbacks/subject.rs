@@ -71,28 +71,28 @@ impl Component {
     }
 }
 
-/// Returns the config of connector `name` with a faulty `subject`. `faults` holds the `fault.*` settings without their
-/// prefix. A sink reads `topic`; a source writes to its own topic.
-pub fn faulty_config(subject: Component, blocking: bool, topic: &str, name: &str, faults: &[(&str, &str)]) -> Props {
+/// Returns the config of connector `name` with a faulty `component`. `faults` holds the `fault.*` settings without
+/// their prefix. A sink reads `topic`; a source writes to its own topic.
+pub fn faulty_config(component: Component, blocking: bool, topic: &str, name: &str, faults: &[(&str, &str)]) -> Props {
     let mut config = Props::new();
     let mut set = |name: &str, value: &str| drop(config.insert(name.to_owned(), value.to_owned()));
     set(
         "connector.class",
-        match (subject.is_sink(), blocking) {
+        match (component.is_sink(), blocking) {
             (false, false) => SOURCE,
             (false, true) => BLOCKING_SOURCE,
             (true, false) => SINK,
             (true, true) => BLOCKING_SINK,
         },
     );
-    if subject.is_sink() {
+    if component.is_sink() {
         set("topics", topic);
     } else {
         set("topic", &own_topic(name));
         set("source.rate", "50");
         set("source.header", "yes");
     }
-    let (prefix, parts): (&str, &[(&str, &str)]) = match subject {
+    let (prefix, parts): (&str, &[(&str, &str)]) = match component {
         Connector | SourceTask | SinkTask | SourceOffsets | SinkOffsets => ("", &[]),
         SourceTransformation | SinkTransformation => {
             ("transforms.t.", &[("transforms", "t"), ("transforms.t.type", TRANSFORMATION)])

@@ -64,7 +64,8 @@ pub enum Cell {
 
 use Cell::{Expected, NotApplicable};
 
-/// One cell for each entry of [`FaultKind::ALL`], in the same order.
+/// One cell for each entry of [`FaultKind::ALL`], in the same order: panic, retriable error, fatal error, data error,
+/// block, slow and spin.
 pub type Cells = [Cell; FaultKind::ALL.len()];
 
 /// The situation in which the callback is called, for callbacks whose outcome depends on it.
@@ -88,7 +89,7 @@ impl CallContext {
 }
 
 pub struct Row {
-    pub subject: Component,
+    pub component: Component,
     pub callback: &'static str,
     pub context: CallContext,
     pub cells: Cells,
@@ -149,8 +150,8 @@ const SINK_OFFSETS: Cells = {
     [panic, retriable, fatal, not_applicable, block, slow, spin]
 };
 
-const fn row(subject: Component, callback: &'static str, cells: Cells) -> Row {
-    Row { subject, callback, context: CallContext::Any, cells }
+const fn row(component: Component, callback: &'static str, cells: Cells) -> Row {
+    Row { component, callback, context: CallContext::Any, cells }
 }
 
 const fn in_context(context: CallContext, row: Row) -> Row {
@@ -233,7 +234,7 @@ pub fn render_markdown() -> String {
         format!("| Component | Callback | {} |", headings.join(" | ")),
         format!("| --- | --- |{}", " --- |".repeat(headings.len())),
     ];
-    for Row { subject, callback, context, cells } in TABLE {
+    for Row { component, callback, context, cells } in TABLE {
         let cells = cells.iter().map(|cell| match cell {
             Expected(outcome) => outcome.text(),
             NotApplicable(reason) => {
@@ -245,7 +246,7 @@ pub fn render_markdown() -> String {
             }
         });
         let cells: Vec<String> = cells.collect();
-        let (title, context) = (subject.title(), context.text());
+        let (title, context) = (component.title(), context.text());
         lines.push(format!("| {title} | `{callback}`{context} | {} |", cells.join(" | ")));
     }
     lines.push(String::new());

@@ -12,8 +12,8 @@ use crate::support::unique;
 
 const PRODUCER_BOOTSTRAP: &str = "producer.override.bootstrap.servers";
 
-/// Checks exactly-once delivery and offset changes through REST. `settings` point the connector at the cluster
-/// `remote`.
+/// Checks exactly-once delivery and offset changes through REST. `name` names both the connector and its topic.
+/// `settings` point the connector at the cluster `remote`.
 async fn assert_exactly_once_on_remote(setup: Setup, remote: Setup, name: &str, settings: &[(&str, &str)]) {
     let setup = exactly_once(setup);
     let remote = remote.with("group.id", setup.get("group.id"));

@@ -89,10 +89,10 @@ impl GossipFixture {
             [&rest[..], &[FAST_COMMITS, ("cluster.advertised.listener", address)]].concat()
         };
         let settings: Vec<_> =
-            addresses.iter().map(|it| &**it).zip(ports.iter().map(|it| &**it)).map(settings).collect();
-        let group = WorkerGroup::start_on(broker().await.bootstrap(), &settings, |number, worker| {
-            relays.set_target(number, worker.port());
-            probe_relays[number].set_target(worker.port());
+            addresses.iter().map(|address| &**address).zip(ports.iter().map(|port| &**port)).map(settings).collect();
+        let group = WorkerGroup::start_on(broker().await.bootstrap(), &settings, |index, worker| {
+            relays.set_target(index, worker.port());
+            probe_relays[index].set_target(worker.port());
         })
         .await;
         let (pairs, placement) = PipelineGroup::start(group).await;
@@ -132,9 +132,11 @@ impl GossipFixture {
 /// Stops writing lines and checks that none was duplicated.
 async fn finish_without_duplicates(mut pairs: PipelineGroup, observer: usize) {
     let (_, written) = pairs.finish(observer).await;
+    // There was no failover, so the check applies from the first line.
+    let from_line = 0;
     for (pair, written) in written.iter().enumerate() {
-        assert_eq!(check_single_writer(&source(pair), &written.topic, 0), 0, "duplicates in the topic");
-        assert_eq!(check_single_writer(&sink(pair), &numbers(&written.file), 0), 0, "duplicates in the file");
+        assert_eq!(check_single_writer(&source(pair), &written.topic, from_line), 0, "duplicates in the topic");
+        assert_eq!(check_single_writer(&sink(pair), &numbers(&written.file), from_line), 0, "duplicates in the file");
     }
 }
 
