@@ -74,9 +74,11 @@ impl TableRecordBuilder {
         relation: &Relation,
         types: &TypeCatalog,
     ) -> connect_api::Result<TableRecordBuilder> {
-        let mut records = TableRecordBuilder::build(shared.clone(), relation, types, false)?;
+        let allows_null_elements = false;
+        let mut records = TableRecordBuilder::build(shared.clone(), relation, types, allows_null_elements)?;
         if records.readers().any(RowReader::has_enum_arrays) {
-            records.with_null_elements = Some(Box::new(TableRecordBuilder::build(shared, relation, types, true)?));
+            let allows_null_elements = true;
+            records.with_null_elements = Some(Box::new(TableRecordBuilder::build(shared, relation, types, allows_null_elements)?));
         }
         Ok(records)
     }
@@ -94,11 +96,12 @@ impl TableRecordBuilder {
             |part: &str| SchemaBuilder::new_struct().name(settings.schema_names.schema(&format!("{topic}.{part}")));
 
         let (mut columns, mut omitted_columns) = (vec![], vec![]);
-        for column in relation.columns.iter().enumerate() {
-            if settings.rules.includes(column_name(&table, column.1)) {
-                match ColumnReader::new(settings, types, &table, column, false, allows_null_elements)? {
+        for (position, column) in relation.columns.iter().enumerate() {
+            if settings.rules.includes(column_name(&table, column)) {
+                let is_in_key = false;
+                match ColumnReader::new(settings, types, &table, (position, column), is_in_key, allows_null_elements)? {
                     Some(reader) => columns.push(reader),
-                    None => omitted_columns.push(column.1.name.clone()),
+                    None => omitted_columns.push(column.name.clone()),
                 }
             }
         }
@@ -107,12 +110,13 @@ impl TableRecordBuilder {
         let (mut key_columns, mut has_full_old_keys) = (vec![], true);
         for position in key_positions(settings, &table, relation) {
             let column = &relation.columns[position];
+            let is_in_key = true;
             key_columns.extend(ColumnReader::new(
                 settings,
                 types,
                 &table,
                 (position, column),
-                true,
+                is_in_key,
                 allows_null_elements,
             )?);
             has_full_old_keys &= column.is_key || relation.identity == ReplicaIdentity::Full;
@@ -167,8 +171,8 @@ impl TableRecordBuilder {
     /// Appends the records of a change and returns the number of events, not counting tombstones. A key change produces
     /// two events: a delete and a create.
     ///
-    /// Only the last of these records may carry the offset after the change, because a task that resumed from that
-    /// offset after an earlier record would never produce the remaining records.
+    /// Only the last of these records may carry the offset after the change. If an earlier record carried it, a crash
+    /// after that record would lose the remaining ones.
     pub fn append(
         &self,
         out: &mut Vec<Record>,
@@ -238,11 +242,11 @@ impl TableRecordBuilder {
         context: &RecordContext<'_>,
         earlier_events: usize,
     ) -> connect_api::Result<()> {
-        let ChangeEvent { operation, key, before: old, after, mut headers } = event;
+        let ChangeEvent { operation, key, before, after, mut headers } = event;
         let [ms, us, ns] = context.times();
         let (schema, table) = &self.table;
         let values = vec![
-            old,
+            before,
             after,
             self.shared.source.block(context.position, schema, table)?,
             context.transaction_block(&self.shared.transaction, earlier_events)?,
@@ -291,7 +295,7 @@ pub(super) fn key_positions(settings: &RecordSettings, table: &str, relation: &R
     if !primary_key.is_empty() {
         return primary_key.into_iter().map(|(_, position)| position).collect();
     }
-    // With REPLICA IDENTITY FULL, every column is flagged as a key.
+    // With REPLICA IDENTITY FULL, every column is flagged as a key, so the flags do not define a record key.
     let has_key = relation.identity != ReplicaIdentity::Full;
     columns.filter(|(_, column)| has_key && column.is_key).map(|(position, _)| position).collect()
 }

@@ -85,8 +85,8 @@ fn delete_fills_not_null_columns_and_emits_tombstone() {
     assert_eq!((field_text(deletion, "op"), field_text(deletion, "after")), ("d".to_owned(), "null".to_owned()));
     assert_eq!(deletion.key.value.to_string(), "Struct{id=7}");
     assert_eq!((&tombstone.key, &tombstone.value), (&deletion.key, &SchemaAndValue::NULL));
-    let without = records([("tombstones.on.delete", "false")]);
-    let table = without.table(&users(ReplicaIdentity::Default), &TypeCatalog::default()).unwrap();
+    let without_tombstones = records([("tombstones.on.delete", "false")]);
+    let table = without_tombstones.table(&users(ReplicaIdentity::Default), &TypeCatalog::default()).unwrap();
     assert_eq!(build_records(&table, RowChange::Delete(&row(["7", "-", "-"]))).len(), 1);
 }
 
@@ -99,9 +99,9 @@ fn key_change_emits_delete_and_create() {
     assert_eq!((field_text(deletion, "op"), field_text(creation, "op")), ("d".to_owned(), "c".to_owned()));
     assert_eq!(field_text(creation, "after"), "Struct{id=8,name=b,note=__debezium_unavailable_value}");
     assert_eq!(tombstone.key.value.to_string(), "Struct{id=7}");
-    let first = |record: &Record| (record.headers[0].key.to_string(), record.headers[0].value.value.to_string());
-    assert_eq!(first(deletion), ("__debezium.newkey".to_owned(), "Struct{id=8}".to_owned()));
-    assert_eq!(first(creation), ("__debezium.oldkey".to_owned(), "Struct{id=7}".to_owned()));
+    let first_header = |record: &Record| (record.headers[0].key.to_string(), record.headers[0].value.value.to_string());
+    assert_eq!(first_header(deletion), ("__debezium.newkey".to_owned(), "Struct{id=8}".to_owned()));
+    assert_eq!(first_header(creation), ("__debezium.oldkey".to_owned(), "Struct{id=7}".to_owned()));
 }
 
 #[test]
@@ -141,14 +141,14 @@ fn key_comes_from_setting_primary_key_or_replica_identity() {
     };
     let mut relation = users(ReplicaIdentity::Default);
     assert_eq!(key(&records([("message.key.columns", "public.users:note,name")]), &relation), "Struct{note=b,name=a}");
-    let details = |relation: &mut Relation, position: usize, key: Option<usize>| {
+    let set_key_position = |relation: &mut Relation, position: usize, key: Option<usize>| {
         relation.columns[position].details.as_mut().unwrap().primary_key_position = key;
     };
-    details(&mut relation, 0, Some(1));
-    details(&mut relation, 1, Some(0));
+    set_key_position(&mut relation, 0, Some(1));
+    set_key_position(&mut relation, 1, Some(0));
     assert_eq!(key(&records([]), &relation), "Struct{name=a,id=7}");
-    details(&mut relation, 0, None);
-    details(&mut relation, 1, None);
+    set_key_position(&mut relation, 0, None);
+    set_key_position(&mut relation, 1, None);
     assert_eq!(key(&records([]), &relation), "Struct{id=7}", "falls back to the replica identity");
     relation.columns[0].is_key = false;
     assert_eq!(key(&records([]), &relation), "null");

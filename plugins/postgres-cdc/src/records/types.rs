@@ -84,7 +84,7 @@ impl TypeModes {
         };
         let value_format = self.format_for_type(base_type, types);
         let size = match value_format {
-            // The modifier is the number of dimensions, which is unconstrained if there is no modifier.
+            // A vector's modifier is its number of dimensions, or `NO_MODIFIER` if that is unconstrained.
             Some(ValueFormat::Vector | ValueFormat::HalfVector | ValueFormat::SparseVector) => {
                 ColumnSize { length: base_type.modifier, scale: 0 }
             }

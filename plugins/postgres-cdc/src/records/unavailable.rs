@@ -1,5 +1,5 @@
 //! Builds placeholders for unchanged TOAST values: large values that the server omits from an update that did not
-//! change them. It converts `unavailable.value.placeholder` to a value that matches the column's schema.
+//! change them. This module converts `unavailable.value.placeholder` to a value that matches the column's schema.
 
 use connect_api::{Bytes, Decimal, Field, Logical, Schema, SchemaRef, SchemaType, Value};
 
@@ -8,7 +8,8 @@ use super::hash::name_based_uuid;
 use super::parse::build_struct;
 
 impl ValueFormat {
-    /// Returns the placeholder value, or `None` for types that are never TOASTed.
+    /// Returns the placeholder value, or `None` for types that are never TOASTed. A type that [lacks a
+    /// placeholder](Self::lacks_placeholder) gets null if its schema is optional.
     pub fn unavailable(&self, schema: &SchemaRef, placeholder: &Bytes) -> Option<Value> {
         let text = String::from_utf8_lossy(placeholder);
         match (self, schema.schema_type()) {
@@ -22,7 +23,7 @@ impl ValueFormat {
             (ValueFormat::VariableDecimal, _) => {
                 build_struct(schema, vec![Value::Int32(0), Value::Bytes(placeholder.clone())]).ok()
             }
-            // A real vector never has zero dimensions.
+            // The placeholder has zero dimensions, which no real vector has.
             (ValueFormat::SparseVector, _) => {
                 build_struct(schema, vec![Value::Int16(0), Value::from(Vec::<(Value, Value)>::new())]).ok()
             }
@@ -47,7 +48,8 @@ impl ValueFormat {
     }
 
     /// Returns whether the type has no placeholder. That is the case if any placeholder would look like real data.
-    /// Arrays of `integer`, `bigint` and `date` have one anyway, because consumers of Debezium's records expect it.
+    /// Arrays of `integer`, `bigint` and `date` are an exception: they have a placeholder, because consumers of
+    /// Debezium's records expect it.
     pub fn lacks_placeholder(&self) -> bool {
         match self {
             ValueFormat::Vector
@@ -61,11 +63,11 @@ impl ValueFormat {
             }
             ValueFormat::Array(elements) => {
                 let schema = elements.schema().build();
-                let holds_text = matches!(
+                let can_hold_placeholder = matches!(
                     schema.schema_type(),
                     SchemaType::String | SchemaType::Bytes | SchemaType::Struct(_) | SchemaType::Map(..)
                 );
-                !holds_text || elements.lacks_placeholder()
+                !can_hold_placeholder || elements.lacks_placeholder()
             }
             _ => false,
         }

@@ -34,7 +34,7 @@ pub(super) struct Authenticator<'a> {
     /// The TLS channel binding data. See [`ConnectedSocket::binding`](super::socket::ConnectedSocket::binding).
     binding: Option<Vec<u8>>,
     /// Whether the URL requires channel binding and no bound SCRAM exchange has started yet.
-    lacks_binding: bool,
+    needs_binding: bool,
     /// The SCRAM state, kept until the server has also proved that it knows the password.
     scram: Option<ScramSha256>,
 }
@@ -44,7 +44,7 @@ impl<'a> Authenticator<'a> {
         let no_user = || StreamError::settings("a user with the replication privilege is required");
         let user = server.user.as_deref().ok_or_else(no_user)?;
         let password = server.password.as_ref().map(|password| password.value());
-        Ok(Authenticator { user, password, binding, lacks_binding: server.require_channel_binding, scram: None })
+        Ok(Authenticator { user, password, binding, needs_binding: server.require_channel_binding, scram: None })
     }
 
     /// Builds the startup message.
@@ -64,7 +64,7 @@ impl<'a> Authenticator<'a> {
     pub fn handle_request(&mut self, request: Bytes) -> Result<AuthStep> {
         let mut cursor = Cursor::new(request);
         match cursor.u32()? {
-            AUTHENTICATION_OK | PASSWORD | MD5 if self.lacks_binding => Err(channel_binding_error()),
+            AUTHENTICATION_OK | PASSWORD | MD5 if self.needs_binding => Err(channel_binding_error()),
             AUTHENTICATION_OK if self.scram.is_some() => {
                 Err(server_auth_error("it has not proved that it knows the password"))
             }
@@ -116,12 +116,12 @@ impl<'a> Authenticator<'a> {
         }
         let (mechanism, binding) = match self.binding.clone() {
             Some(binding) if offers_scram_plus => (SCRAM_SHA_256_PLUS, ChannelBinding::tls_server_end_point(binding)),
-            _ if self.lacks_binding => return Err(channel_binding_error()),
+            _ if self.needs_binding => return Err(channel_binding_error()),
             Some(_) if offers_scram => (SCRAM_SHA_256, ChannelBinding::unrequested()),
             None if offers_scram => (SCRAM_SHA_256, ChannelBinding::unsupported()),
             _ => return Err(StreamError::settings("the server does not offer SCRAM-SHA-256 authentication")),
         };
-        self.lacks_binding = false;
+        self.needs_binding = false;
         let scram = ScramSha256::new(self.password()?.as_bytes(), binding);
         let scram = self.scram.insert(scram);
         encode_message(|message| frontend::sasl_initial_response(mechanism, scram.message(), message))

@@ -11,8 +11,8 @@ pub(super) const IS_STANDBY: &str = "SELECT pg_catalog.pg_is_in_recovery()";
 /// Sets the text formats that the value parsers rely on, overriding any server, user or URL settings. This is a single
 /// statement because older servers accept only one statement per request on a replication connection.
 ///
-/// A `SQL_ASCII` database sends its bytes unchecked. The connector checks for invalid UTF-8 itself, because its error
-/// can name the column.
+/// For a `SQL_ASCII` database, it also makes the server send the bytes unchecked. The connector checks for invalid
+/// UTF-8 itself, because its error can name the column.
 pub(crate) const SET_VALUE_FORMATS: &str = "SELECT pg_catalog.set_config('TimeZone', 'UTC', false), \
      pg_catalog.set_config('DateStyle', 'ISO', false), pg_catalog.set_config('IntervalStyle', 'postgres', false), \
      pg_catalog.set_config('extra_float_digits', '3', false), pg_catalog.set_config('bytea_output', 'hex', false), \
@@ -92,14 +92,14 @@ mod tests {
 
     #[test]
     fn start_replication_quotes_names_and_values() {
-        let begin = StreamOptions {
+        let options = StreamOptions {
             from: Lsn(0x16_B374_D848),
             options: vec![("origin".into(), "it's".into())],
             ..StreamOptions::new("a", ["one", "it's \"two\""])
         };
         let head = "START_REPLICATION SLOT \"a\" LOGICAL 16/B374D848 (\"proto_version\" '1', ";
         let names = "\"publication_names\" '\"one\",\"it''s \"\"two\"\"\"', ";
-        assert_eq!(start(&begin, 14), format!("{head}{names}\"messages\" 'true', \"origin\" 'it''s')"));
-        assert_eq!(start(&begin, 13), format!("{head}{names}\"origin\" 'it''s')"));
+        assert_eq!(start(&options, 14), format!("{head}{names}\"messages\" 'true', \"origin\" 'it''s')"));
+        assert_eq!(start(&options, 13), format!("{head}{names}\"origin\" 'it''s')"));
     }
 }

@@ -86,6 +86,7 @@ impl StreamDriver {
                     self.process_incoming()?;
                 }
             }
+            // Time under backpressure does not count as silence.
             if !can_read {
                 self.last_received_at.send_replace(Instant::now());
             }
@@ -97,7 +98,7 @@ impl StreamDriver {
         let result = self.parser.read(&mut self.connection.incoming, &mut batch);
         self.sender.push(batch);
         if std::mem::take(&mut self.parser.is_reply_requested) {
-            self.schedule.request_reply();
+            self.schedule.on_reply_requested();
         }
         result
     }

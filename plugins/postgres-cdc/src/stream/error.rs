@@ -146,6 +146,7 @@ const LOAD_PUBLICATIONS_ROUTINE: &str = "LoadPublications";
 /// Classifies an error by SQLSTATE rather than by message, because messages are localized.
 fn classify(response: &ErrorResponse, phase: ProtocolPhase) -> StreamErrorKind {
     match (response.code.as_str(), phase) {
+        // The server is shutting down, has crashed, or does not accept connections yet.
         ("57P01" | "57P02" | "57P03", _) => StreamErrorKind::ServerStopped,
         (_, ProtocolPhase::Login) => StreamErrorKind::Other,
         _ if response.routine == LOAD_PUBLICATIONS_ROUTINE => StreamErrorKind::PublicationMissing,
@@ -156,8 +157,8 @@ fn classify(response: &ErrorResponse, phase: ProtocolPhase) -> StreamErrorKind {
         ("42704", ProtocolPhase::Stream) => StreamErrorKind::PublicationMissing,
         // A WAL segment is missing.
         ("58P01", ProtocolPhase::Stream) => StreamErrorKind::SlotLost,
-        // The server uses the same code in two other cases: for a slot in another database, where the error has no
-        // detail, and for a synchronized slot on a standby, where the error has a hint.
+        // An invalidated slot has a detail and no hint. The server uses the same code for a slot in another database
+        // (no detail) and for a synchronized slot on a standby (with a hint).
         ("55000", _) if response.has_detail && response.hint.is_none() => StreamErrorKind::SlotLost,
         _ => StreamErrorKind::Other,
     }
@@ -202,7 +203,7 @@ fn advice(kind: StreamErrorKind, response: &ErrorResponse) -> Option<&'static st
 mod tests {
     use super::*;
 
-    /// Builds an error response in wire format.
+    /// Builds an error response in wire format, as from a server with a German locale. `more` holds additional fields.
     fn response(code: &str, more: &str) -> ErrorResponse {
         ErrorResponse::parse(
             format!("SFEHLER\0VERROR\0C{code}\0Mnein\0{more}Fslot.c\0L1\0RReplicationSlotAcquire\0\0").as_bytes(),

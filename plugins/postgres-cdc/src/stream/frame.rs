@@ -26,6 +26,7 @@ impl Frame {
         if !(LENGTH_BYTES..=bytes_max).contains(&length) {
             return Err(Malformed("invalid message length"));
         }
+        // `length` does not count the tag.
         if incoming.len() <= length {
             return Ok(None);
         }

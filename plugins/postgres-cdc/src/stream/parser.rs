@@ -15,6 +15,10 @@ use super::pgoutput::PgOutputDecoder;
 use super::queue::Batch;
 use crate::table::Datum;
 
+/// The types of CopyData messages from the server.
+const WAL_DATA: u8 = b'w';
+const KEEPALIVE: u8 = b'k';
+
 /// Incremental parser for a replication stream.
 #[derive(Default)]
 pub(super) struct StreamParser {
@@ -56,7 +60,7 @@ impl StreamParser {
     fn message(&mut self, body: Bytes) -> DecodeResult<Option<Message>> {
         let mut cursor = Cursor::new(body);
         match cursor.u8()? {
-            b'w' => {
+            WAL_DATA => {
                 let lsn = cursor.lsn()?;
                 // Skip the end of WAL, which equals `lsn` in logical replication, and the server time.
                 cursor.lsn()?;
@@ -64,7 +68,7 @@ impl StreamParser {
                 let event = self.decoder.decode(cursor)?;
                 Ok(Some(Message { lsn, event }))
             }
-            b'k' => {
+            KEEPALIVE => {
                 let lsn = cursor.lsn()?;
                 // Skip the server time.
                 cursor.i64()?;

@@ -14,7 +14,7 @@ use crate::table::{Column, Datum, Relation, ReplicaIdentity, Tuple};
 const RELATIONS_MAX: usize = 1 << 20;
 /// The PostgreSQL epoch (2000-01-01) in microseconds since the Unix epoch.
 pub(super) const EPOCH_MICROS: i64 = 946_684_800_000_000;
-/// The schema that is sent as an empty string.
+/// The server sends this schema name as an empty string.
 const CATALOG: &str = "pg_catalog";
 
 /// Column flags in a Relation message.

@@ -108,7 +108,7 @@ impl ReplicationSession {
                 _ => return Err(Malformed("unexpected message type during authentication").into()),
             }
         }
-        let version = version(&mut connection).await?;
+        let version = read_version(&mut connection).await?;
         if version < commands::MIN_VERSION {
             let oldest = commands::MIN_VERSION;
             return Err(StreamError::settings(format!(
@@ -157,13 +157,15 @@ impl ReplicationSession {
 
     /// Creates a pgoutput slot. The server waits, without a timeout, for all open write transactions to finish.
     pub async fn create_slot(&mut self, name: &str) -> Result<CreatedSlot> {
-        self.create_slot_with(name, false).await
+        let is_failover = false;
+        self.create_slot_with(name, is_failover).await
     }
 
     /// Creates a slot that is synchronized to standbys. The server must [support failover
     /// slots](ReplicationSession::has_failover).
     pub async fn create_failover_slot(&mut self, name: &str) -> Result<CreatedSlot> {
-        self.create_slot_with(name, true).await
+        let is_failover = true;
+        self.create_slot_with(name, is_failover).await
     }
 
     async fn create_slot_with(&mut self, name: &str, is_failover: bool) -> Result<CreatedSlot> {
@@ -233,7 +235,7 @@ impl ReplicationSession {
 }
 
 /// Reads the messages that follow authentication, and returns the server's major version.
-async fn version(connection: &mut WireConnection) -> Result<u32> {
+async fn read_version(connection: &mut WireConnection) -> Result<u32> {
     let mut version = None;
     loop {
         let frame = connection.read_frame().await?;

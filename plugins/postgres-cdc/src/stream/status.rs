@@ -12,7 +12,7 @@ use super::pgoutput::EPOCH_MICROS;
 /// Minimum time between updates. A server that is shutting down responds to every update by requesting another one,
 /// until everything is acknowledged.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
-/// The update interval under backpressure, when a reply request may be stuck among unread messages.
+/// The update interval under backpressure, when the server's request for an update may be stuck among unread messages.
 const BACKPRESSURE_INTERVAL: Duration = Duration::from_secs(1);
 /// After this much silence, updates request a reply from the server.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
@@ -35,7 +35,7 @@ impl StatusSchedule {
     }
 
     /// Records that the server has requested an immediate update.
-    pub fn request_reply(&mut self) {
+    pub fn on_reply_requested(&mut self) {
         self.is_reply_requested = true;
     }
 
@@ -97,7 +97,7 @@ mod tests {
         let after = |schedule: &StatusSchedule, can_read| schedule.due(can_read) - start;
         assert_eq!(after(&schedule, true), Duration::from_secs(10));
         assert_eq!(after(&schedule, false), BACKPRESSURE_INTERVAL);
-        schedule.request_reply();
+        schedule.on_reply_requested();
         assert_eq!(after(&schedule, true), INTERVAL_MIN);
         schedule.record_sent(start);
         assert_eq!(after(&schedule, true), Duration::from_secs(10));

@@ -107,16 +107,16 @@ async fn session_with(version: &str) -> (ReplicationSession, MockServer) {
 }
 
 /// Starts a stream that begins with these messages.
-async fn stream(start: &StreamOptions, first: &[Vec<u8>]) -> (ChangeStream, MockServer) {
+async fn stream(options: &StreamOptions, first: &[Vec<u8>]) -> (ChangeStream, MockServer) {
     let (session, mut peer) = session().await;
-    let (changes, ()) = tokio::join!(session.stream(start), async {
+    let (changes, ()) = tokio::join!(session.stream(options), async {
         assert!(peer.receive(b'Q').await.starts_with(b"START_REPLICATION SLOT \"a\" LOGICAL 0/0 ("));
         peer.send(&[frame(b'W', b"\0\0\0"), first.concat()]).await;
     });
     (changes.unwrap(), peer)
 }
 
-fn start() -> StreamOptions {
+fn default_options() -> StreamOptions {
     StreamOptions::new("a", ["b"])
 }
 
@@ -225,7 +225,7 @@ async fn cancelled_command_closes_session() {
 
 #[tokio::test(start_paused = true)]
 async fn only_acknowledged_lsns_are_reported() {
-    let (mut changes, mut peer) = stream(&start(), &[message(0x100, TABLE), message(0x200, ORIGIN)]).await;
+    let (mut changes, mut peer) = stream(&default_options(), &[message(0x100, TABLE), message(0x200, ORIGIN)]).await;
     let started_at = Instant::now();
     assert_eq!([changes.next().await.unwrap().lsn, changes.next().await.unwrap().lsn], [Lsn(0x100), Lsn(0x200)]);
     assert_eq!(peer.receive_update().await, 0);
@@ -237,7 +237,7 @@ async fn only_acknowledged_lsns_are_reported() {
 
 #[tokio::test(start_paused = true)]
 async fn reply_request_triggers_immediate_update() {
-    let (mut changes, mut peer) = stream(&start(), &[]).await;
+    let (mut changes, mut peer) = stream(&default_options(), &[]).await;
     changes.acknowledge(Lsn(0x100));
     let started_at = Instant::now();
     for _ in 0..3 {
@@ -251,8 +251,8 @@ async fn reply_request_triggers_immediate_update() {
 
 #[tokio::test(start_paused = true)]
 async fn status_updates_continue_under_backpressure() {
-    let start = StreamOptions { max_queued_messages: 1, ..start() };
-    let (mut changes, mut peer) = stream(&start, &[message(1, ORIGIN)]).await;
+    let options = StreamOptions { max_queued_messages: 1, ..default_options() };
+    let (mut changes, mut peer) = stream(&options, &[message(1, ORIGIN)]).await;
     let started_at = Instant::now();
     assert_eq!(peer.receive_update().await, 0);
     // These stay unread because the queue is full.
@@ -270,7 +270,7 @@ async fn status_updates_continue_under_backpressure() {
 
 #[tokio::test(start_paused = true)]
 async fn error_is_delivered_after_earlier_messages() {
-    let (mut changes, mut peer) = stream(&start(), &[message(1, ORIGIN)]).await;
+    let (mut changes, mut peer) = stream(&default_options(), &[message(1, ORIGIN)]).await;
     peer.send(&[message(2, ORIGIN), frame(b'E', b"C58P01\0Mrequested WAL segment has already been removed\0\0")]).await;
     drop(peer);
     assert_eq!([changes.next().await.unwrap().lsn, changes.next().await.unwrap().lsn], [Lsn(1), Lsn(2)]);
@@ -282,7 +282,7 @@ async fn error_is_delivered_after_earlier_messages() {
 
 #[tokio::test(start_paused = true)]
 async fn close_waits_for_server_to_disconnect() {
-    let (changes, mut peer) = stream(&start(), &[]).await;
+    let (changes, mut peer) = stream(&default_options(), &[]).await;
     changes.acknowledge(Lsn(0x100));
     let started_at = Instant::now();
     tokio::join!(changes.close(), async {
@@ -292,7 +292,7 @@ async fn close_waits_for_server_to_disconnect() {
     });
     assert!(started_at.elapsed() < SHUTDOWN_TIMEOUT);
 
-    let (changes, _peer) = stream(&start(), &[]).await;
+    let (changes, _peer) = stream(&default_options(), &[]).await;
     let started_at = Instant::now();
     changes.close().await;
     assert!(started_at.elapsed() >= SHUTDOWN_TIMEOUT);
@@ -301,7 +301,7 @@ async fn close_waits_for_server_to_disconnect() {
 /// A paused connector consumes no messages, so only the driver can detect the shutdown.
 #[tokio::test(start_paused = true)]
 async fn stream_ends_when_sibling_connection_closes() {
-    let (mut changes, mut peer) = stream(&start(), &[message(1, ORIGIN)]).await;
+    let (mut changes, mut peer) = stream(&default_options(), &[message(1, ORIGIN)]).await;
     let other = tokio::spawn(async {});
     changes.end_when_connection_closes(other.abort_handle());
     other.await.unwrap();
@@ -313,15 +313,15 @@ async fn stream_ends_when_sibling_connection_closes() {
 
 #[tokio::test(start_paused = true)]
 async fn dropping_stream_closes_connection() {
-    let (changes, mut peer) = stream(&start(), &[]).await;
+    let (changes, mut peer) = stream(&default_options(), &[]).await;
     drop(changes);
     assert_eq!(peer.0.read(&mut [0]).await.unwrap(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn silent_server_is_pinged_regardless_of_status_interval() {
-    let start = StreamOptions { status_interval: Duration::from_secs(3600), ..start() };
-    let (mut changes, mut peer) = stream(&start, &[]).await;
+    let options = StreamOptions { status_interval: Duration::from_secs(3600), ..default_options() };
+    let (mut changes, mut peer) = stream(&options, &[]).await;
     for seconds in [10, 20] {
         assert_eq!(peer.receive(b'd').await.last(), Some(&1), "the update requests a reply");
         assert_eq!(changes.time_since_last_receive().as_secs(), seconds);
@@ -333,7 +333,7 @@ async fn silent_server_is_pinged_regardless_of_status_interval() {
 
 #[tokio::test(start_paused = true)]
 async fn backpressure_is_not_silence() {
-    let (changes, mut peer) = stream(&StreamOptions { max_queued_messages: 1, ..start() }, &[message(1, ORIGIN)]).await;
+    let (changes, mut peer) = stream(&StreamOptions { max_queued_messages: 1, ..default_options() }, &[message(1, ORIGIN)]).await;
     for _ in 0..60 {
         assert_eq!(peer.receive(b'd').await.last(), Some(&0));
     }

@@ -8,9 +8,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use super::error::{Result, StreamError};
 use super::frame::{Frame, RESPONSE_BYTES_MAX};
 
-/// The size of each read buffer allocation, and the free space required before a read. Messages received together share
-/// an allocation.
+/// The size of each read buffer allocation. Messages received together share an allocation.
 const READ_BYTES: usize = 64 << 10;
+/// The free space that the buffer must have before a read.
 const FREE_BYTES_MIN: usize = 8 << 10;
 
 /// A socket with or without TLS.

@@ -48,7 +48,7 @@ pub fn compile_encoder(
     options: &Options,
     mode: Mode,
 ) -> Result<CompiledEncoder> {
-    let mut compiler = EncoderCompiler { document, options, mode, types: 0, depth: 0, skipped: Vec::new() };
+    let mut compiler = EncoderCompiler { document, options, mode, type_count: 0, depth: 0, skipped: Vec::new() };
     let encoder = match schema {
         Some(schema) => compiler.compile_schema(schema, &document.root)?,
         None => compiler.compile_nested(None, &document.root)?,
@@ -61,7 +61,7 @@ struct EncoderCompiler<'a> {
     options: &'a Options,
     mode: Mode,
     /// The number of types compiled so far, which is limited to [`MAX_TYPES`].
-    types: usize,
+    type_count: usize,
     depth: usize,
     skipped: Vec<String>,
 }
@@ -70,7 +70,7 @@ struct EncoderCompiler<'a> {
 #[derive(Clone, Copy)]
 struct UnionMember<'a> {
     name: &'a str,
-    /// The branch at the same position in the Avro union.
+    /// The index of the Avro branch at this member's position, not counting the null branch.
     position: Option<usize>,
     /// The schema names of all members.
     siblings: &'a HashSet<&'a str>,
@@ -110,7 +110,7 @@ impl EncoderCompiler<'_> {
         for field in schema.fields() {
             let member = UnionMember { name: &field.name, position: positions.next(), siblings };
             branches.push(match self.select_branch(&field.schema, &union, Some(member)) {
-                Err(error) if self.mode == Mode::Lenient && self.types <= MAX_TYPES => {
+                Err(error) if self.mode == Mode::Lenient && self.type_count <= MAX_TYPES => {
                     (0, Encoder::Reject(error.to_string()))
                 }
                 branch => branch?,
@@ -149,7 +149,8 @@ impl EncoderCompiler<'_> {
         unnamed.sort_by_key(|index| !is_same_type(schema, union.types[*index]));
         let is_fallback = |index: &usize| union.types[*index].name.is_some() && (member.is_none() || !is_record(index));
         let fallbacks = position.into_iter().chain(0..union.types.len()).filter(is_fallback);
-        // A union that contains only null is read as an optional string.
+        // The null branch is a candidate only if it is the only branch. Connect represents such a union as an optional
+        // string.
         unnamed.retain(|index| union.types.len() == 1 || !union.types[*index].is_null());
         if is_temporal(schema) {
             // Prefer a temporal branch of the same kind (date, time or timestamp), even if its unit differs.
@@ -192,9 +193,8 @@ impl EncoderCompiler<'_> {
             .unwrap_or_else(|| ConnectError::data(format!("no branch of the union accepts {}", describe(schema)))))
     }
 
-    /// Selects a record for a struct whose name matches no branch. If the union has several records, the selected one
-    /// must have all fields of the struct, and there must be no doubt about it: either no other record has all the
-    /// fields, or it is at the position of the union member.
+    /// Selects a record for a struct whose name matches no branch. If the union has several records, only those with
+    /// all fields of the struct qualify. Of these, it selects the one at `position`, or else the only one.
     fn record_by_fields(
         &mut self,
         schema: &Schema,
@@ -227,8 +227,8 @@ impl EncoderCompiler<'_> {
 
     /// Compiles the encoder for a type that is not a union.
     fn compile_non_union(&mut self, schema: &Schema, avro: &Arc<AvroType>) -> Result<Encoder> {
-        self.types += 1;
-        if self.types > MAX_TYPES || self.depth >= MAX_DEPTH {
+        self.type_count += 1;
+        if self.type_count > MAX_TYPES || self.depth >= MAX_DEPTH {
             return Err(ConnectError::data(format!(
                 "the schema has more than {MAX_TYPES} types or {MAX_DEPTH} levels"
             )));
@@ -368,7 +368,8 @@ impl EncoderCompiler<'_> {
             .zip(0..)
             .chain(source_fields.iter().map(|field| &*field.name).zip(0..))
             .collect();
-        let matched = match_fields(fields, &by_name, false);
+        let aliases_rename = false;
+        let matched = match_fields(fields, &by_name, aliases_rename);
         let used: HashSet<usize> = matched.iter().flatten().copied().collect();
         if used.len() < source_fields.len() && is_union(schema) {
             return Err(type_mismatch(schema, avro));

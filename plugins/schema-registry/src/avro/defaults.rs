@@ -11,7 +11,7 @@ use connect_json::{Json, Object};
 use super::from_connect::has_string_keys;
 use super::names;
 use super::options::Options;
-use super::output::{put_bytes, put_count, put_long};
+use super::output::{END_OF_BLOCKS, put_bytes, put_count, put_long};
 use super::schema::{AvroType, Document, Kind, MAX_DEPTH};
 
 /// The maximum number of values and bytes in one default. A record default includes the defaults of the fields that it
@@ -70,16 +70,16 @@ pub fn value(schema: &SchemaRef, json: &Json) -> Option<Value> {
         (SchemaType::String, Json::String(text)) => Value::String(text.clone()),
         (SchemaType::Bytes, Json::String(text)) => Value::Bytes(bytes(text)?.into()),
         (SchemaType::Array(Some(items)), Json::Array(elements)) => {
-            elements.iter().map(|json| inner(items, json)).collect::<Option<Vec<Value>>>()?.into()
+            elements.iter().map(|json| nested_value(items, json)).collect::<Option<Vec<Value>>>()?.into()
         }
         (SchemaType::Map(_, Some(values)), Json::Object(fields)) => {
-            let entry = |(name, json): (&ByteString, &Json)| Some((Value::String(name.clone()), inner(values, json)?));
+            let entry = |(name, json): (&ByteString, &Json)| Some((Value::String(name.clone()), nested_value(values, json)?));
             fields.iter().map(entry).collect::<Option<Vec<(Value, Value)>>>()?.into()
         }
         (SchemaType::Struct(fields), Json::Object(object)) => {
             let object: HashMap<_, _> = object.iter().collect();
             let field = |field: &connect_api::Field| match object.get(&field.name) {
-                Some(json) => inner(&field.schema, json),
+                Some(json) => nested_value(&field.schema, json),
                 None => Some(field.schema.default_value().cloned().unwrap_or_default()),
             };
             let values = fields.iter().map(field).collect::<Option<Vec<Value>>>()?;
@@ -91,7 +91,7 @@ pub fn value(schema: &SchemaRef, json: &Json) -> Option<Value> {
 }
 
 /// Converts a nested value of a default, which may be null.
-fn inner(schema: &SchemaRef, json: &Json) -> Option<Value> {
+fn nested_value(schema: &SchemaRef, json: &Json) -> Option<Value> {
     if *json == Json::Null { Some(Value::Null) } else { value(schema, json) }
 }
 
@@ -153,7 +153,7 @@ impl DefaultEncoder<'_> {
                     put_count(out, elements.len());
                     elements.iter().try_for_each(|json| self.write(items, json, depth + 1))?;
                 }
-                self.out.push(0);
+                self.out.push(END_OF_BLOCKS);
             }
             (Kind::Map(values), Json::Object(fields)) => {
                 if !fields.is_empty() {
@@ -163,7 +163,7 @@ impl DefaultEncoder<'_> {
                         self.write(values, json, depth + 1)?;
                     }
                 }
-                self.out.push(0);
+                self.out.push(END_OF_BLOCKS);
             }
             (Kind::Record(fields), Json::Object(object)) => {
                 let object: HashMap<_, _> = object.iter().collect();

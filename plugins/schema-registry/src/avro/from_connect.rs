@@ -43,7 +43,7 @@ pub fn schema_text(schema: Option<&Schema>, options: &Options) -> Result<String>
         fingerprints: HashMap::new(),
         field_schema_names: HashSet::new(),
         unnamed_count: 0,
-        types: 0,
+        type_count: 0,
     };
     let json = writer.nullable_type(schema, "", 0)?.to_bytes();
     let json = json.map_err(|error| ConnectError::data("cannot serialize the schema as JSON").caused_by(error))?;
@@ -129,7 +129,7 @@ struct SchemaWriter<'a> {
     /// The number of unnamed structs so far.
     unnamed_count: usize,
     /// The number of types written so far, which is limited to [`MAX_TYPES`].
-    types: usize,
+    type_count: usize,
 }
 
 impl SchemaWriter<'_> {
@@ -151,8 +151,8 @@ impl SchemaWriter<'_> {
 
     /// Writes a type, ignoring whether it is optional.
     fn type_of(&mut self, schema: &Schema, namespace: &str, depth: usize) -> Result<Json> {
-        self.types += 1;
-        if depth >= MAX_DEPTH || self.types > MAX_TYPES {
+        self.type_count += 1;
+        if depth >= MAX_DEPTH || self.type_count > MAX_TYPES {
             return Err(ConnectError::data(format!(
                 "the schema has more than {MAX_DEPTH} levels, or more than {MAX_TYPES} types"
             )));
@@ -177,10 +177,10 @@ impl SchemaWriter<'_> {
                 TypeStart::New(json, _) => json,
             },
             SchemaType::Array(items) => {
-                type_object("array").with("items", self.items(items.as_ref(), namespace, depth)?)
+                type_object("array").with("items", self.nested_type(items.as_ref(), namespace, depth)?)
             }
             SchemaType::Map(keys, values) if has_string_keys(keys.as_ref(), self.options) => {
-                type_object("map").with("values", self.items(values.as_ref(), namespace, depth)?)
+                type_object("map").with("values", self.nested_type(values.as_ref(), namespace, depth)?)
             }
             SchemaType::Map(keys, values) => type_object("array")
                 .with("items", self.entry(schema, [keys.as_ref(), values.as_ref()], namespace, depth)?),
@@ -197,8 +197,8 @@ impl SchemaWriter<'_> {
         })
     }
 
-    /// Writes the type of array elements or map values.
-    fn items(&mut self, schema: Option<&SchemaRef>, namespace: &str, depth: usize) -> Result<Json> {
+    /// Writes the type of a field, of array elements or of map values. `None` means schemaless.
+    fn nested_type(&mut self, schema: Option<&SchemaRef>, namespace: &str, depth: usize) -> Result<Json> {
         match schema {
             Some(schema) => self.nullable_type(schema, namespace, depth + 1),
             None if self.named_types.contains_key(ANYTHING) => Ok(reference(ANYTHING, namespace)),
@@ -254,8 +254,8 @@ impl SchemaWriter<'_> {
         let symbols = symbols(schema, parameter);
         let parameters = schema.parameters();
         let name = parameters.get(parameter).cloned().unwrap_or_default();
-        let (mut json, type_namespace) =
-            match self.start_named_type("enum", name, schema, symbols.join(","), false, namespace)? {
+        let may_number_name = false;
+        let (mut json, type_namespace) = match self.start_named_type("enum", name, schema, symbols.join(","), may_number_name, namespace)? {
                 TypeStart::New(json, type_namespace) => (json, type_namespace),
                 already_written => return Ok(already_written),
             };
@@ -292,8 +292,8 @@ impl SchemaWriter<'_> {
                 (name, detail)
             }
         };
-        let (mut json, type_namespace) =
-            match self.start_named_type("record", name, schema, detail, false, namespace)? {
+        let may_number_name = false;
+        let (mut json, type_namespace) = match self.start_named_type("record", name, schema, detail, may_number_name, namespace)? {
                 TypeStart::New(json, type_namespace) => (json, type_namespace),
                 already_written => return Ok(already_written),
             };
@@ -342,7 +342,7 @@ impl SchemaWriter<'_> {
     ) -> Result<Json> {
         let type_name = schema.and_then(|schema| schema.name()).map(|name| self.full_name(name));
         let is_repeated = type_name.is_some_and(|name| !self.field_schema_names.insert(name));
-        let type_json = self.items(schema, namespace, depth)?;
+        let type_json = self.nested_type(schema, namespace, depth)?;
         let doc = if self.options.field_docs { schema.and_then(|schema| schema.doc()) } else { doc };
         // A type's parameters are written only with its definition, but a later field of that type may have different
         // ones.
@@ -373,7 +373,7 @@ impl SchemaWriter<'_> {
         if self.options.scrub_invalid_names { names::scrubbed_full(name) } else { name.to_owned() }
     }
 
-    /// Starts writing a named type, unless the same type was already written. If `is_generated_name` is set, a name
+    /// Starts writing a named type, unless the same type was already written. If `may_number_name` is set, a name
     /// conflict is resolved by appending a number.
     fn start_named_type(
         &mut self,
@@ -381,7 +381,7 @@ impl SchemaWriter<'_> {
         name: String,
         schema: &Schema,
         detail: String,
-        is_generated_name: bool,
+        may_number_name: bool,
         namespace: &str,
     ) -> Result<TypeStart> {
         let kind = schema.schema_type();
@@ -390,7 +390,7 @@ impl SchemaWriter<'_> {
             Some(named_type) if named_type.kind == *kind && named_type.detail == detail => {
                 return Ok(TypeStart::Reference(reference(&name, namespace)));
             }
-            Some(_) if is_generated_name => {
+            Some(_) if may_number_name => {
                 let key = (name, self.type_hash(schema, &detail));
                 if let Some(existing_name) = self.find_generated(&key, schema, &detail) {
                     return Ok(TypeStart::Reference(reference(existing_name, namespace)));

@@ -53,7 +53,7 @@ impl Warning {
 pub struct Input {
     bytes: Bytes,
     empty_items_left: usize,
-    /// Counts the unset members of structs that represent unions.
+    /// Counts the unset members of structs that represent unions, and the defaults that schema resolution fills in.
     pub absent: AbsentFieldBudget,
     /// The total size of the JSON text produced for recursive values.
     pub json_bytes: usize,
@@ -122,6 +122,7 @@ impl Input {
         }
     }
 
+    /// Reads exactly `N` bytes.
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
         let taken = *self.bytes.first_chunk::<N>().ok_or_else(unexpected_eof)?;
         self.bytes.advance(N);
@@ -197,7 +198,7 @@ impl Input {
     /// them.
     pub fn read_item<T>(&mut self, read: impl FnOnce(&mut Input) -> Result<T>) -> Result<T> {
         let before = self.bytes.len();
-        let part = read(self)?;
+        let item = read(self)?;
         if self.bytes.len() == before {
             self.empty_items_left = self.empty_items_left.checked_sub(1).ok_or_else(|| {
                 ConnectError::data(format!(
@@ -205,7 +206,7 @@ impl Input {
                 ))
             })?;
         }
-        Ok(part)
+        Ok(item)
     }
 }
 

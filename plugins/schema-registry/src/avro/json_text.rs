@@ -2,8 +2,7 @@
 //!
 //! Records and maps become objects, and bytes become base64. Decimals, NaN and the infinities become strings. Other
 //! logical types use their underlying value. A union with one non-null type is written as the plain value. In any other
-//! union, a non-null value is wrapped in an object that names its branch, which is the alternative of the union that
-//! the value belongs to: `{"long":5}`.
+//! union, a non-null value is wrapped in an object that names its branch (alternative type), as in `{"long":5}`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -215,7 +214,8 @@ fn select_branch<'a>(document: &Document, types: &[Arc<AvroType>], json: &'a Jso
 fn field_values<'a>(avro: &AvroType, fields: &[Field], object: &'a Object) -> Result<Vec<Option<&'a Json>>> {
     let values: Vec<&Json> = object.iter().map(|(_, json)| json).collect();
     let mut by_name: HashMap<&str, usize> = object.iter().map(|(name, _)| &**name).zip(0..).collect();
-    let matched = match_fields(fields, &by_name, false);
+    let aliases_rename = false;
+    let matched = match_fields(fields, &by_name, aliases_rename);
     if matched.iter().flatten().count() < values.len() {
         let mut is_used = vec![false; values.len()];
         matched.iter().flatten().for_each(|index| is_used[*index] = true);

@@ -85,9 +85,8 @@ impl<'a> Branches<'a> {
         Branches { types, unnamed, records, by_name }
     }
 
-    /// Returns the branches that match `name`, best match first. `is_taken` checks whether another source type has a
-    /// given full name. A branch with such a name is reserved for that type and does not match a name from another
-    /// namespace.
+    /// Returns the branches that match `name`, best match first. If no full name or alias matches, namespaces are
+    /// ignored. That fallback skips any branch for which `is_taken` reports that another source type has its full name.
     pub fn named(&self, name: &str, is_taken: impl Fn(&str) -> bool) -> Vec<usize> {
         let find = |match_kind, name| self.by_name.get(&(match_kind, name)).into_iter().flatten().copied();
         let exact: Vec<usize> = find(Match::Name, name).chain(find(Match::Alias, name)).collect();

@@ -2,6 +2,9 @@
 
 use connect_api::{ConnectError, Decimal, Result};
 
+/// The empty block that ends an array or map.
+pub const END_OF_BLOCKS: u8 = 0;
+
 /// Appends an integer as a zigzag varint.
 pub fn put_long(out: &mut Vec<u8>, number: i64) {
     let mut rest = ((number << 1) ^ (number >> 63)) as u64;
@@ -31,11 +34,11 @@ pub fn put_decimal(out: &mut Vec<u8>, number: &Decimal, size: Option<usize>) -> 
         put_bytes(out, &digits);
         return Ok(());
     };
-    let missing = size.checked_sub(digits.len()).ok_or_else(|| {
+    let padding = size.checked_sub(digits.len()).ok_or_else(|| {
         ConnectError::data(format!("the decimal needs {} bytes, but its Avro fixed type has {size}", digits.len()))
     })?;
     let sign = if digits.first().is_some_and(|first| *first >= 0x80) { 0xff } else { 0 };
-    out.resize(out.len() + missing, sign);
+    out.resize(out.len() + padding, sign);
     out.extend_from_slice(&digits);
     Ok(())
 }
@@ -53,6 +56,6 @@ pub fn block<T>(
             write(out, item)?;
         }
     }
-    out.push(0);
+    out.push(END_OF_BLOCKS);
     Ok(())
 }

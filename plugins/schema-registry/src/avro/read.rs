@@ -167,13 +167,14 @@ fn read_schemaless(input: &mut Input, depth: usize) -> Result<Value> {
         return Err(ConnectError::data(format!("a schemaless value is nested deeper than {MAX_DEPTH} levels")));
     }
     let mut result = Value::Null;
-    for slot in 0..FIELDS {
+    // Each field is a union of null and one type. The fields are in the order of `ANYTHING_SCHEMA`.
+    for field_index in 0..FIELDS {
         match input.count()? {
             0 => continue,
             1 => {}
             _ => return Err(ConnectError::data("union index is out of range")),
         }
-        let value = match slot {
+        let value = match field_index {
             0 => Decoder::Boolean.read(None, input)?,
             1 => Decoder::Bytes.read(None, input)?,
             2 => Decoder::Float64.read(None, input)?,
@@ -200,12 +201,13 @@ fn read_schemaless(input: &mut Input, depth: usize) -> Result<Value> {
 fn entries(decoders: &[Decoder; 2], key_first: bool, schema: Option<&SchemaRef>, input: &mut Input) -> Result<Value> {
     let keys = schema.and_then(|schema| schema.key_schema());
     let values = schema.and_then(|schema| schema.value_schema());
+    let [key_decoder, value_decoder] = decoders;
     let entries = input.blocks(|input| {
         if key_first {
-            return Ok((decoders[0].read(keys, input)?, decoders[1].read(values, input)?));
+            return Ok((key_decoder.read(keys, input)?, value_decoder.read(values, input)?));
         }
-        let value = decoders[1].read(values, input)?;
-        Ok((decoders[0].read(keys, input)?, value))
+        let value = value_decoder.read(values, input)?;
+        Ok((key_decoder.read(keys, input)?, value))
     })?;
     Ok(dedup_keys(entries).into())
 }

@@ -14,7 +14,7 @@ use super::defaults;
 use super::input::{Input, Warning, descend, with_field_name};
 use super::logical_type::{LogicalType, Rescale, check_precision};
 use super::matching::{Branches, has_name, match_fields};
-use super::output::{put_bytes, put_count, put_long};
+use super::output::{END_OF_BLOCKS, put_bytes, put_count, put_long};
 use super::read::Decoder;
 use super::schema::{AvroType, Document, Field, Kind};
 use super::write::Encoder;
@@ -41,9 +41,12 @@ enum Step {
     /// `bytes` or `string`.
     Bytes,
     BytesToString,
-    /// Copies an integer and converts its time unit. The flag is true if the writer's type is `long`, and false if it
-    /// is `int`.
-    Integer(bool, Rescale),
+    /// Copies an integer and converts its time unit.
+    Integer {
+        /// Whether the writer's type is `long` rather than `int`.
+        is_long: bool,
+        rescale: Rescale,
+    },
     IntegerToFloat,
     IntegerToDouble,
     FloatToDouble,
@@ -60,6 +63,7 @@ enum Step {
     FromUnion(Vec<Step>),
     /// Writes this branch of the reader's union.
     ToUnion(usize, Box<Step>),
+    /// The step at this index of [`Resolution::named`].
     Named(usize),
     /// A value that the reader has no field for.
     Skip(Arc<AvroType>),
@@ -80,7 +84,8 @@ impl Resolution {
     /// Compiles the conversion. Mismatches are reported by [`Resolution::convert`].
     pub fn new(writer: &Arc<Document>, reader: &Document) -> Result<Resolution> {
         let mut compiler = Compiler { writer, reader, pairs: Vec::new(), indexes: HashMap::new(), size: 0 };
-        let root = compiler.step(&writer.root, &reader.root, true);
+        let may_rename = true;
+        let root = compiler.step(&writer.root, &reader.root, may_rename);
         // Use a work list instead of recursion, because a chain of record pairs can exceed the depth of both schemas.
         let mut named = Vec::new();
         while let Some(&(from, to)) = compiler.pairs.get(named.len()) {
@@ -149,7 +154,7 @@ impl Resolution {
             put_count(out, converted.len());
             out.extend_from_slice(&elements);
         }
-        out.push(0);
+        out.push(END_OF_BLOCKS);
         Ok(())
     }
 
@@ -197,7 +202,7 @@ fn convert_leaf(step: &Step, input: &mut Input, out: &mut Vec<u8>) -> Result<()>
             }
             put_bytes(out, &bytes);
         }
-        Step::Integer(is_long, rescale) => {
+        Step::Integer { is_long, rescale } => {
             put_long(out, rescale.apply(if *is_long { input.long()? } else { input.int()?.into() })?);
         }
         Step::IntegerToFloat => {
@@ -314,7 +319,8 @@ impl<'a> Compiler<'a> {
     }
 
     fn elements(&mut self, from: &'a Arc<AvroType>, to: &'a Arc<AvroType>, wrap: fn(Box<Step>) -> Step) -> Step {
-        match self.step(from, to, true) {
+        let may_rename = true;
+        match self.step(from, to, may_rename) {
             failure @ Step::Fail(_) => failure,
             step => wrap(Box::new(step)),
         }
@@ -331,7 +337,7 @@ impl<'a> Compiler<'a> {
         if candidates.is_empty() && may_rename {
             candidates.clone_from(&to.records);
         }
-        // A branch of the same type whose logical type conflicts must not fall back to a promotion.
+        // If a branch has the same type, try no promotions, even if its logical type turns out to conflict.
         if candidates.iter().any(|index| to.types[*index].keyword() == from.keyword()) {
             candidates.retain(|index| to.types[*index].keyword() == from.keyword());
         }
@@ -368,7 +374,8 @@ impl<'a> Compiler<'a> {
             (Kind::Record(sources), Kind::Record(targets)) => {
                 self.size += sources.len() + targets.len();
                 let by_name = sources.iter().map(|field| &*field.name).zip(0..).collect();
-                let matched = match_fields(targets, &by_name, true);
+                let aliases_rename = true;
+                let matched = match_fields(targets, &by_name, aliases_rename);
                 // The specification requires matching names, but Avro's Java library does not check them. A record
                 // that was renamed without an alias is accepted as long as it loses no field.
                 if !has_name(to, from.label()) && matched.iter().flatten().count() < sources.len() {
@@ -394,7 +401,8 @@ impl<'a> Compiler<'a> {
                 break;
             }
             if let Some(index) = *source {
-                fields[index].1 = self.step(&sources[index].schema, &target.schema, true);
+                let may_rename = true;
+                fields[index].1 = self.step(&sources[index].schema, &target.schema, may_rename);
                 field_sources.push(Source::Field(index));
                 continue;
             }
@@ -424,8 +432,8 @@ fn primitive(from: &AvroType, to: &AvroType) -> Option<Step> {
     Some(match (&from.kind, &to.kind) {
         (Kind::Null, Kind::Null) => Step::Null,
         (Kind::Boolean, Kind::Boolean) => Step::Boolean,
-        (Kind::Int, Kind::Int | Kind::Long) => Step::Integer(false, Rescale::between(source, target)?),
-        (Kind::Long, Kind::Long) => Step::Integer(true, Rescale::between(source, target)?),
+        (Kind::Int, Kind::Int | Kind::Long) => Step::Integer { is_long: false, rescale: Rescale::between(source, target)? },
+        (Kind::Long, Kind::Long) => Step::Integer { is_long: true, rescale: Rescale::between(source, target)? },
         (Kind::Int | Kind::Long, Kind::Float) => Step::IntegerToFloat,
         (Kind::Int | Kind::Long, Kind::Double) => Step::IntegerToDouble,
         (Kind::Float, Kind::Float) => Step::Fixed(4),

@@ -221,7 +221,8 @@ const ATTRIBUTES: &[&str] =
 
 impl Parser {
     /// Creates a parser that rejects invalid Avro names, for schemas that are about to be registered. As in Java,
-    /// registered schemas are not checked, because the registry has accepted them and records depend on them.
+    /// schemas that are already registered are not checked, because the registry has accepted them and records depend
+    /// on them.
     pub fn validating_names() -> Parser {
         Parser { validates_names: true, ..Parser::default() }
     }

@@ -55,6 +55,7 @@ fn read_latest(schemas: &[&str], body: &[u8]) -> connect_api::Result<SchemaAndVa
     for schema in schemas {
         registry.add("t-value", schema, Object::new());
     }
+    // The magic byte and schema id 1 precede the body.
     let bytes = Bytes::from([&[0, 0, 0, 0, 1], body].concat());
     converter(&registry, &[("use.latest.version", "true")]).to_connect_data("t", &[], Some(&bytes))
 }
@@ -282,8 +283,8 @@ fn timestamp_uses_unit_of_selected_schema() {
         encoder.encode_record(&mut written, &Value::Timestamp(2)).unwrap();
         put_long(&mut expected, number);
         assert_eq!(written, expected, "{unit}");
-        let last = encoder.encode_record(&mut written, &Value::Timestamp(i64::MAX));
-        assert_eq!(last.is_ok(), unit == "millis", "{unit}");
+        let max_result = encoder.encode_record(&mut written, &Value::Timestamp(i64::MAX));
+        assert_eq!(max_result.is_ok(), unit == "millis", "{unit}");
     }
 }
 
@@ -333,11 +334,11 @@ fn field_docs_become_schema_docs() {
     assert!(schema.fields()[1].schema.parameters().is_empty());
     assert_eq!(schema.fields()[2].schema.parameters()["connect.enum.doc"], "letters");
 
-    let own = from_connect::schema_text(Some(&schema), &options).unwrap();
+    let generated = from_connect::schema_text(Some(&schema), &options).unwrap();
     for part in [r#""name":"R","doc":"all""#, r#""doc":"first","default":null"#, r#""doc":"letters","symbols":["A"]"#] {
-        assert!(own.contains(part), "{own}");
+        assert!(generated.contains(part), "{generated}");
     }
-    assert_eq!(read(&own).schema, Some(schema));
+    assert_eq!(read(&generated).schema, Some(schema));
 }
 
 #[test]

@@ -211,7 +211,8 @@ fn records_match_debezium_recording() {
         let payload = &mut expected["value"]["payload"];
         let position = position(payload);
         let context = RecordContext { position: &position, transaction: None, now: payload["ts_ns"].as_i64().unwrap() };
-        if event >= 4 {
+        let is_streamed = !matches!(change, RowChange::Read(_));
+        if is_streamed {
             // Debezium sends null for columns of type `name` in streamed changes.
             for part in ["before", "after"] {
                 if payload[part]["id"] == 1 {

@@ -79,13 +79,13 @@ fn map_entries_may_recur() {
 fn mutually_recursive_types_do_not_expand_exponentially() {
     const TYPES: usize = 30;
     // Each type has an optional field of every type.
-    let schema = (0..TYPES).rev().fold(String::new(), |next, own| {
+    let schema = (0..TYPES).rev().fold(String::new(), |next_type, index| {
         let field = |other: usize| {
-            let avro = if other == own + 1 { next.clone() } else { format!(r#""T{other}""#) };
+            let avro = if other == index + 1 { next_type.clone() } else { format!(r#""T{other}""#) };
             format!(r#"{{"name":"f{other}","type":["null",{avro}]}}"#)
         };
-        let order = (own + 1..TYPES).chain(0..=own);
-        record_schema(&format!("T{own}"), &order.map(field).collect::<Vec<String>>().join(","))
+        let order = (index + 1..TYPES).chain(0..=index);
+        record_schema(&format!("T{index}"), &order.map(field).collect::<Vec<String>>().join(","))
     });
     let bytes = [&[0, 2][..], &[0; 2 * TYPES - 2]].concat();
     let data = round_trip(&schema, &bytes);

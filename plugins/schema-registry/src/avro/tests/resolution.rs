@@ -123,6 +123,7 @@ fn unions_resolve_on_either_side() {
     assert_fails(resolve_field(r#"["int","string"]"#, r#"["null","int"]"#, r#"{"string":"x"}"#), "no branch");
 }
 
+/// A branch may match a record type with the same simple name or an alias, but never an unrelated record type.
 #[test]
 fn union_branch_never_becomes_another_record() {
     let writer = format!("[{},{}]", event("a.Created", ""), event("a.Deleted", ""));
@@ -199,6 +200,7 @@ fn defaults_are_validated() {
     assert_eq!(read(r#""double""#, r#""NaN""#).unwrap(), "Struct{v=NaN}");
     assert_eq!(read(r#"["null","int"]"#, "3").unwrap(), "Struct{v=3}");
     assert_fails(read(r#""int""#, "4294967297"), "not a valid value");
+    // `R` is the enclosing record, so this default would recurse forever.
     assert_fails(read(r#""R""#, "{}"), "not a valid value");
 }
 
