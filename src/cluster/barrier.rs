@@ -10,9 +10,11 @@
 //! includes claims that have not started yet, and units that it will own again in the new set. Otherwise two workers
 //! that own the same units in both sets would wait for each other forever.
 //!
-//! A unit of the new set starts only when every task of its connector is *quiet*. This covers the units of both sets,
-//! whether or not they have a status record. A unit is quiet if no previous holder may still be running it (see
-//! `ownership`), it is not still running on this worker for an older set, and one of these holds:
+//! A unit of the new set starts only when every task of its connector is *quiet*. Quiet means that the task cannot be
+//! running for an older set. The rule covers the tasks of both sets, whether or not they have a status record.
+//!
+//! A unit is never quiet while a previous holder may still be running it (see `ownership`), or while this worker still
+//! runs it for an older set. Otherwise it is quiet in three cases:
 //!
 //! 1. It is held for the new set. Its holder has passed this barrier or is waiting at it.
 //! 2. It was released by a worker that had already folded the new commit.
@@ -85,7 +87,7 @@ impl TaskSetTracker {
         true
     }
 
-    /// Records that all replacements folded so far happened no later than `at`.
+    /// Records that every set whose end has been folded so far ended no later than `at`.
     pub(super) fn backdate(&mut self, at: Millis) {
         let ends = self.sets.values_mut().map(|task_set| &mut task_set.previous_ended_at);
         let ends = ends
@@ -141,8 +143,8 @@ fn wait_elapsed(ended_at: Millis, caught_up_at: Option<Millis>, wait_ms: u64) ->
     caught_up_at.is_some_and(|at| at >= ended_at.plus(wait_ms))
 }
 
-/// Returns whether this unit allows the set with the given commit offset to start. `wait_elapsed` enables case 3 of the
-/// module documentation.
+/// Returns whether this unit is quiet, and so allows the task set whose commit record is at offset `commit` to start.
+/// `wait_elapsed` enables case 3 of the module documentation.
 pub(super) fn is_quiet(unit: &UnitState, commit: i64, now: Millis, wait_elapsed: bool, rules: Rules) -> bool {
     if unit.is_contested(now) {
         return false;
@@ -153,7 +155,7 @@ pub(super) fn is_quiet(unit: &UnitState, commit: i64, now: Millis, wait_elapsed:
         return false;
     }
     let wait_elapsed = wait_elapsed || !rules.barrier_wait();
-    match unit.last {
+    match unit.record {
         OwnershipRecord::ConnectNode(fields) if fields.held => fields.task_set >= commit,
         OwnershipRecord::ConnectNode(fields) => fields.config_offset >= commit || wait_elapsed,
         OwnershipRecord::Empty | OwnershipRecord::Java => wait_elapsed,
@@ -165,6 +167,9 @@ mod tests {
     use super::super::member::{Incarnation, OwnershipFields};
     use super::super::ownership::LocalRun;
     use super::*;
+
+    const HELD: bool = true;
+    const RELEASED: bool = false;
 
     fn record(held: bool, config_offset: i64, task_set: i64) -> OwnershipRecord {
         OwnershipRecord::ConnectNode(OwnershipFields {
@@ -178,9 +183,10 @@ mod tests {
         })
     }
 
+    /// Checks whether a unit with this record is quiet for the task set committed at offset 20.
     fn check(last: OwnershipRecord, wait_elapsed: bool, expected: bool) {
         let mut unit = UnitState::new(Some("c".into()), 0);
-        unit.last = last;
+        unit.record = last;
         assert_eq!(
             is_quiet(&unit, 20, Millis(5), wait_elapsed, Rules::ALL),
             expected,
@@ -191,12 +197,12 @@ mod tests {
     #[test]
     fn unit_is_quiet_if_held_for_new_set_released_after_commit_or_wait_elapsed() {
         for wait_elapsed in [false, true] {
-            check(record(true, 25, 20), wait_elapsed, true);
-            check(record(true, 19, 10), wait_elapsed, false);
-            check(record(true, 25, 10), wait_elapsed, false);
-            check(record(false, 20, 10), wait_elapsed, true);
+            check(record(HELD, 25, 20), wait_elapsed, true);
+            check(record(HELD, 19, 10), wait_elapsed, false);
+            check(record(HELD, 25, 10), wait_elapsed, false);
+            check(record(RELEASED, 20, 10), wait_elapsed, true);
         }
-        for last in [record(false, 19, 10), OwnershipRecord::Java, OwnershipRecord::Empty] {
+        for last in [record(RELEASED, 19, 10), OwnershipRecord::Java, OwnershipRecord::Empty] {
             check(last, false, false);
             check(last, true, true);
         }
@@ -205,7 +211,7 @@ mod tests {
     #[test]
     fn contested_or_locally_stopping_unit_is_not_quiet() {
         let mut unit = UnitState::new(Some("c".into()), 0);
-        unit.last = record(true, 25, 20);
+        unit.record = record(HELD, 25, 20);
         unit.contested_until = Some(Millis(6));
         assert!(!is_quiet(&unit, 20, Millis(5), true, Rules::ALL));
         assert!(is_quiet(&unit, 20, Millis(6), true, Rules::ALL));

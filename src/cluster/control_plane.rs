@@ -1,7 +1,8 @@
 //! Implements the reconciliation loop, which decides when this worker claims, starts, stops and releases each unit.
 //!
-//! A *unit* is a connector or a task. It is *wanted* if the config topic says that it should run, and *due* if it must
-//! be reconciled in the next pass. To *fold* is to apply the records of the config topic in order. The crate
+//! A *unit* is a connector or a task. It is *wanted* if the config topic says that it needs an owner, and *due* if it
+//! must be reconciled in the next pass. An *orphan* is a unit that has a status but is no longer wanted. The *caller*
+//! is the code that drives the control plane. To *fold* is to apply the records of the config topic in order. The crate
 //! documentation defines claim, holder, owner, lease, incarnation and task set.
 //!
 //! Start, restart, failover and task set changes all use the same logic. Whenever something that concerns a unit
@@ -17,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::advertised_leases::{AdvertisedLeases, wait_ms};
-use super::appends::{AppendKind, PendingAppends};
+use super::appends::{AppendKind, CONFIG_PARTITION, PendingAppends};
 use super::assignment::{ShareState, highest_scoring, home_of_claim};
 use super::barrier::{TaskSetTracker, is_quiet};
 use super::lease::Lease;
@@ -36,15 +37,15 @@ pub use report::{ClusterReport, UnitPage, UnitReport, WaitReason};
 /// Delay before a failed status write is retried.
 const WRITE_RETRY_MS: u64 = 500;
 
-/// How long a second-choice owner waits for the preferred worker to claim a unit. This is several times the latency of
-/// a record between workers. Two conflicting claims cost a wasted start and one fence timeout.
+/// How long a second-choice owner (see `assignment`) waits for the preferred worker to claim a unit. This is several
+/// times the latency of a record between workers. Two conflicting claims cost a wasted start and one fence timeout.
 const SECOND_CHOICE_DELAY_MS: u64 = 100;
 
 /// Upper bound applied to the fence timeouts of other members. Worker configuration rejects larger values.
 const FENCE_MAX_MS: u64 = 30_000;
 
-/// Limits the rate of assignments: the minimum interval between two of them in milliseconds is the number of units
-/// divided by this value. Computing an assignment takes about 1% of that interval.
+/// Limits the rate of assignments: the interval between two of them is at least 1 ms per this number of units.
+/// Computing an assignment takes about 1% of that interval.
 const UNITS_PER_ASSIGNMENT_MS: u64 = 100;
 
 /// The configuration of a [`ControlPlane`].
@@ -52,7 +53,7 @@ const UNITS_PER_ASSIGNMENT_MS: u64 = 100;
 pub struct ControlPlaneSettings {
     /// The ID of this worker.
     pub worker_id: WorkerId,
-    /// `connector.id`. Workers of different connectors must not share internal topics.
+    /// `group.id`. Workers of different groups must not share internal topics.
     pub group_id: Arc<str>,
     /// `worker.fence.timeout.ms`: the maximum lease duration. Defaults to 1000.
     pub fence_ms: u64,
@@ -86,7 +87,7 @@ pub struct ControlPlane {
     rules: Rules,
     worker_id: WorkerId,
     /// How long to wait for another worker's lease to expire, based on the longest fence timeout seen so far.
-    wait_ms: u64,
+    fence_wait_ms: u64,
     advertised_leases: AdvertisedLeases,
     lease: Lease,
     lease_tuner: LeaseTuner,
@@ -96,14 +97,14 @@ pub struct ControlPlane {
     /// When this worker last read a record that replaced a claim.
     last_replacement_at: Millis,
     appends: PendingAppends,
-    /// The start time of the oldest unacknowledged write that the caller issued itself.
+    /// The start time of the oldest unacknowledged config topic write that the caller made without an [`Action`].
     oldest_caller_append: Option<Millis>,
     /// The offset of the next config topic record to fold.
     position: i64,
-    /// Ownership records whose writers had folded further than this worker.
+    /// Ownership records whose writers had folded more of the config topic than this worker has.
     records_ahead: RecordsAhead,
-    /// The result of [`ControlPlane::has_folded_all_writer_offsets`] in the last pass.
-    previous_writer_offsets_folded: bool,
+    /// The result of [`ControlPlane::has_folded_as_far_as_all_writers`] in the last pass.
+    had_folded_as_far_as_writers: bool,
     /// The value of `position` in the last pass.
     previous_position: i64,
     /// Whether the config topic has been read to its end at least once.
@@ -116,7 +117,7 @@ pub struct ControlPlane {
     last_claim: u64,
     /// The shared inputs of the last pass. All units become due when they change.
     last_inputs: SharedInputs,
-    /// Whether this worker has left the cluster or exited.
+    /// Whether this worker has left the group or exited.
     ended: bool,
     /// The number of unit reconciliations so far.
     #[cfg(any(test, feature = "switches"))]
@@ -142,7 +143,7 @@ struct ReconcilePass {
     deadline_near: bool,
     members: Arc<[Member]>,
     /// This worker has folded at least as far as the writers of all ownership records that it has read.
-    writer_offsets_folded: bool,
+    folded_as_far_as_writers: bool,
     /// For each connector with a due claim, whether its barrier is open.
     barrier_open: BTreeMap<Arc<str>, bool>,
 }
@@ -157,7 +158,7 @@ impl ControlPlane {
     pub fn with_rules(settings: ControlPlaneSettings, rules: Rules) -> Self {
         ControlPlane {
             rules,
-            wait_ms: wait_ms(settings.fence_ms),
+            fence_wait_ms: wait_ms(settings.fence_ms),
             advertised_leases: AdvertisedLeases::default(),
             lease: Lease::new(settings.fence_ms),
             lease_tuner: LeaseTuner::new(settings.fence_ms),
@@ -170,7 +171,7 @@ impl ControlPlane {
             oldest_caller_append: None,
             position: 0,
             records_ahead: RecordsAhead::default(),
-            previous_writer_offsets_folded: true,
+            had_folded_as_far_as_writers: true,
             previous_position: 0,
             initial_read_done: false,
             assign_at: Millis(0),
@@ -209,8 +210,8 @@ impl ControlPlane {
                     // If the reader was lagging, compaction may have removed records before it read them.
                     let is_complete = self.has_lease(LeaseScope::Config, now);
                     self.advertised_leases.update(&members, position - 1, is_complete, now);
-                    let longest = members.iter().filter_map(|member| member.fence_ms).max().unwrap_or_default();
-                    self.wait_ms = self.wait_ms.max(wait_ms(longest.min(FENCE_MAX_MS)));
+                    let longest_fence_ms = members.iter().filter_map(|member| member.fence_ms).max().unwrap_or_default();
+                    self.fence_wait_ms = self.fence_wait_ms.max(wait_ms(longest_fence_ms.min(FENCE_MAX_MS)));
                 }
                 self.membership.set_members(members, now);
                 self.apply_wanted_changes(&changes, now);
@@ -240,7 +241,7 @@ impl ControlPlane {
                 if self.membership.update_peers(&peers, now) {
                     // This worker may be the one that is cut off, together with brokers that are now stale leaders.
                     // Check that all partitions still acknowledge writes.
-                    let partitions = self.lease.partitions().map(Some).chain([None]);
+                    let partitions = self.lease.partitions().map(Some).chain([CONFIG_PARTITION]);
                     partitions.for_each(|partition| self.appends.suspect(partition, now));
                 }
             }
@@ -331,19 +332,20 @@ impl ControlPlane {
         // While units are running or about to start, the view must be renewed often enough for the advertised lease
         // duration.
         let lease_ms = || self.membership.lease_ms(self.rules).unwrap_or(u64::MAX);
-        self.lease.set_required_duration(self.units.any_active_unit().map(|_| lease_ms()));
+        self.lease.set_interval_for_lease(self.units.any_active_unit().map(|_| lease_ms()));
         let last_token = &mut self.last_token;
         if let Some(token) = self.lease.start_request(now, || next_token(last_token)) {
             actions.push(Action::FetchEndOffsets { token });
         }
-        self.lease.schedule_request_at(self.sets.last_change_at().plus(self.wait_ms));
+        // The barrier wait ends only with an end offset request that is sent at or after this time.
+        self.lease.schedule_request_at(self.sets.last_change_at().plus(self.fence_wait_ms));
         let config_leased = self.has_lease(LeaseScope::Config, now);
         self.initial_read_done |= config_leased;
         let active_unit = if self.membership.shutting_down() { self.units.any_active_unit().cloned() } else { None };
         self.assign(now);
         let caught_up_at = self.lease.config_caught_up_at();
         let startup_wait_elapsed =
-            !self.rules.startup_wait() || self.sets.startup_wait_elapsed(self.lease.all_caught_up_at(), self.wait_ms);
+            !self.rules.startup_wait() || self.sets.startup_wait_elapsed(self.lease.all_caught_up_at(), self.fence_wait_ms);
         let previous_incarnation = self.membership.incarnation();
         // A non-member holds no units, and needs a lease in order to join.
         if previous_incarnation.is_none() {
@@ -366,10 +368,10 @@ impl ControlPlane {
         for action in &actions[first_new_action..] {
             match (membership_token(action), action) {
                 (Some(token), Action::EvictMember { .. }) => self.appends.add_conditional(token, now),
-                (Some(token), Action::AppendTestWrite { partition, .. }) => {
+                (Some(token), Action::AppendWriteCheck { partition, .. }) => {
                     self.appends.add_write_check(token, *partition, now);
                 }
-                (Some(token), _) => self.appends.add(token, None, None, now),
+                (Some(token), _) => self.appends.add(token, CONFIG_PARTITION, None, now),
                 (None, _) => {}
             }
         }
@@ -389,15 +391,15 @@ impl ControlPlane {
 
     /// Reconciles the units that are due.
     fn reconcile_due(&mut self, now: Millis, actions: &mut Vec<Action>) {
-        self.find_due(now);
+        self.mark_due_units(now);
         let due = self.units.take_due();
         let due: Vec<Arc<str>> = due.into_iter().filter(|unit| !self.forget_if_obsolete(unit, now)).collect();
         let Some(own_incarnation) = self.membership.incarnation() else { return };
         let SharedInputs { leaving, deadline_near, ref members, .. } = self.last_inputs;
-        let (members, writer_offsets_folded, barrier_open) =
-            (members.clone(), self.has_folded_all_writer_offsets(), self.barrier_states(&due, now));
+        let (members, folded_as_far_as_writers, barrier_open) =
+            (members.clone(), self.has_folded_as_far_as_all_writers(), self.barrier_states(&due, now));
         let pass =
-            ReconcilePass { own_incarnation, leaving, deadline_near, members, writer_offsets_folded, barrier_open };
+            ReconcilePass { own_incarnation, leaving, deadline_near, members, folded_as_far_as_writers, barrier_open };
         #[cfg(any(test, feature = "switches"))]
         {
             self.reconciliations += due.len();
@@ -408,7 +410,7 @@ impl ControlPlane {
     }
 
     /// Marks units as due for reasons other than a change to the unit itself.
-    fn find_due(&mut self, now: Millis) {
+    fn mark_due_units(&mut self, now: Millis) {
         let inputs = SharedInputs {
             own_incarnation: self.membership.incarnation(),
             leaving: self.membership.leaving(),
@@ -428,15 +430,15 @@ impl ControlPlane {
         self.assign(now);
         self.units.mark_expired_due(now);
         if self.lease.take_advanced() && self.rules.due_on_catch_up() {
-            self.sets.prune_removed_connectors(self.lease.all_caught_up_at(), self.wait_ms);
+            self.sets.prune_removed_connectors(self.lease.all_caught_up_at(), self.fence_wait_ms);
             self.units.mark_waiting_due();
         }
         if self.position != self.previous_position {
             self.previous_position = self.position;
             self.units.mark_awaiting_fold_due();
         }
-        if self.has_folded_all_writer_offsets() != self.previous_writer_offsets_folded {
-            self.previous_writer_offsets_folded = self.has_folded_all_writer_offsets();
+        if self.has_folded_as_far_as_all_writers() != self.had_folded_as_far_as_writers {
+            self.had_folded_as_far_as_writers = self.has_folded_as_far_as_all_writers();
             self.units.mark_waiting_due();
         }
         for connector in self.units.take_changed_barriers() {
@@ -462,7 +464,7 @@ impl ControlPlane {
         let is_obsolete = self.units.get(name).is_none_or(|state| {
             let caught_up_at = self.lease.caught_up_at(state.partition);
             state.is_obsolete(now)
-                && self.sets.wait_elapsed(state.parent_connector.as_ref(), caught_up_at, self.wait_ms)
+                && self.sets.wait_elapsed(state.parent_connector.as_ref(), caught_up_at, self.fence_wait_ms)
         });
         if is_obsolete {
             self.units.remove(name);
@@ -471,12 +473,12 @@ impl ControlPlane {
     }
 
     /// Returns whether this worker has folded at least as far as the writers of all ownership records that it has read.
-    fn has_folded_all_writer_offsets(&self) -> bool {
+    fn has_folded_as_far_as_all_writers(&self) -> bool {
         !self.rules.fold_before_claim() || self.records_ahead.is_caught_up(self.position)
     }
 
     /// Returns whether this worker has folded at least as far as the writer of this unit's ownership record.
-    fn has_folded_writer_offset(&self, state: &UnitState) -> bool {
+    fn has_folded_as_far_as_writer(&self, state: &UnitState) -> bool {
         !self.rules.fold_before_claim() || state.is_writer_offset_folded(self.position)
     }
 
@@ -506,10 +508,11 @@ impl ControlPlane {
             && self.units.task_states(connector).rev().all(|state| self.is_unit_quiet(connector, commit, state, now))
     }
 
-    /// Returns whether this unit allows the set with the given commit offset to start.
+    /// Returns whether this task is *quiet*: it cannot be running for a task set older than the one whose commit record
+    /// is at offset `commit` (see `barrier`).
     fn is_unit_quiet(&self, connector: &Arc<str>, commit: i64, state: &UnitState, now: Millis) -> bool {
         let wait_elapsed =
-            self.sets.wait_elapsed(Some(connector), self.lease.caught_up_at(state.partition), self.wait_ms);
+            self.sets.wait_elapsed(Some(connector), self.lease.caught_up_at(state.partition), self.fence_wait_ms);
         is_quiet(state, commit, now, wait_elapsed, self.rules)
     }
 
@@ -519,8 +522,8 @@ impl ControlPlane {
         let caught_up_at = self.lease.caught_up_at(state.partition);
         let leased = self.has_lease(LeaseScope::Status(state.partition), now);
         let commit = self.sets.commit_offset(state.parent_connector.as_ref());
-        // An orphan (a unit that has a status but is no longer wanted) is claimed for the newest set of its connector,
-        // so that the claim does not close the barrier.
+        // An orphan is claimed in order to delete its status. That claim names the connector's newest task set, so that
+        // it does not close the barrier.
         let task_set = state.wanted.as_ref().map_or(commit, |unit| unit.task_set);
         let is_assigned = is_assigned_here(name, state, pass);
         let local = state.local;
@@ -529,7 +532,7 @@ impl ControlPlane {
                 let should_run = is_assigned && state.wanted.is_some() && run.task_set == task_set;
                 self.reconcile_running(name, run, should_run, leased, pass, actions);
             }
-            LocalState::Claiming { .. } if self.rules.read_back() && !state.own_writes_read(caught_up_at) => {}
+            LocalState::Claiming { .. } if self.rules.read_back() && !state.has_read_own_writes(caught_up_at) => {}
             // The write completed and the reader has caught up since, but the claim was never read. Another record must
             // have replaced it.
             LocalState::Claiming { .. } if self.rules.read_back() => {
@@ -539,16 +542,16 @@ impl ControlPlane {
                     self.reconcile_idle(name, pass, caught_up_at, task_set, now, actions);
                 }
             }
-            LocalState::Claiming { claim, task_set: claimed }
-            | LocalState::Claimed { claim, task_set: claimed, .. }
+            LocalState::Claiming { claim, task_set: claimed_set }
+            | LocalState::Claimed { claim, task_set: claimed_set, .. }
                 if leased =>
             {
-                if !is_assigned || (claimed != task_set && self.rules.release_own()) {
+                if !is_assigned || (claimed_set != task_set && self.rules.release_own()) {
                     self.set_local_state(name, LocalState::Idle);
                     self.reconcile_idle(name, pass, caught_up_at, task_set, now, actions);
-                } else if claimed == task_set && self.is_claim_usable(state, pass, now) {
+                } else if claimed_set == task_set && self.is_claim_usable(state, pass, now) {
                     self.use_claim(name, claim, caught_up_at, now, actions);
-                } else if claimed == task_set && pass.writer_offsets_folded && state.needs_prepare(now) {
+                } else if claimed_set == task_set && pass.folded_as_far_as_writers && state.needs_prepare(now) {
                     self.set_local_state(name, LocalState::Claimed { claim, task_set, prepared: true });
                     actions.push(Action::PrepareUnit { unit: name.clone(), claim });
                     self.units.wait_for_barrier(name);
@@ -609,7 +612,7 @@ impl ControlPlane {
                 || !self.rules.barrier()
                 || pass.barrier_open.get(connector).copied().unwrap_or(false)
         });
-        is_uncontested && pass.writer_offsets_folded && is_barrier_open
+        is_uncontested && pass.folded_as_far_as_writers && is_barrier_open
     }
 
     /// Starts the unit, or deletes its status if it is an orphan.
@@ -628,7 +631,7 @@ impl ControlPlane {
                 LocalState::Running(LocalRun { claim, task_set: unit.task_set, suspended: false, stop: None }),
             );
             actions.push(Action::StartUnit { unit, claim });
-        } else if state.own_writes_read(caught_up_at) && now >= state.retry_at {
+        } else if state.has_read_own_writes(caught_up_at) && now >= state.retry_at {
             let partition = state.partition;
             let token = self.begin_status_write(name, None, now);
             actions.push(Action::WriteTombstone { token, unit: name.clone(), partition });
@@ -651,13 +654,13 @@ impl ControlPlane {
         }
         let (unit, partition, config_offset) = (name.clone(), state.partition, self.position - 1);
         if let Some(held) = state.claim_to_release(pass.own_incarnation) {
-            // A release asserts that no worker runs the unit. That is not certain while the holder that our claim
-            // replaced may still have a lease.
+            // A release asserts that no worker runs the unit. If our claim replaced another one, that is certain only
+            // once the previous holder's lease has expired.
             if state.is_contested(now) {
                 return;
             }
             // Do not repeat a release that was written but has not been read back yet.
-            if state.own_writes_read(caught_up_at) {
+            if state.has_read_own_writes(caught_up_at) {
                 // Store the home in the release, because the next claimant may not have read yet that this worker is
                 // leaving.
                 let home_worker = if pass.leaving { Some(held.worker) } else { held.home_worker };
@@ -668,22 +671,22 @@ impl ControlPlane {
             return;
         }
         let is_orphan = state.wanted.is_none();
-        let is_claim_due = !is_orphan
+        let needs_claim = !is_orphan
             || (self.rules.remove_orphans()
-                && state.last != OwnershipRecord::Empty
-                && self.sets.wait_elapsed(state.parent_connector.as_ref(), caught_up_at, self.wait_ms));
+                && state.record != OwnershipRecord::Empty
+                && self.sets.wait_elapsed(state.parent_connector.as_ref(), caught_up_at, self.fence_wait_ms));
         let is_assigned = is_assigned_here(name, state, pass);
         let is_free = state.is_claimable(
             pass.own_incarnation,
             |incarnation| self.membership.is_member(incarnation),
             self.rules.wait_release(),
         );
-        if is_assigned && is_claim_due && is_free && !self.has_folded_writer_offset(state) {
+        if is_assigned && needs_claim && is_free && !self.has_folded_as_far_as_writer(state) {
             self.units.wait_for_fold(name);
-        } else if is_assigned && is_claim_due && is_free && now >= state.claim_at {
+        } else if is_assigned && needs_claim && is_free && now >= state.claim_at {
             self.last_claim += 1;
             let (claim, worker) = (self.last_claim, self.worker_id.digest());
-            let home_worker = home_of_claim(&state.last, &pass.members, worker, self.share);
+            let home_worker = home_of_claim(&state.record, &pass.members, worker, self.share);
             let token = self.begin_status_write(name, Some(claim), now);
             self.set_local_state(name, LocalState::Claiming { claim, task_set });
             let fields = OwnershipFields {
@@ -750,7 +753,7 @@ impl ControlPlane {
                 config_offset: self.position - 1,
                 task_set: run.task_set,
                 worker: self.worker_id.digest(),
-                home_worker: state.last.holder().and_then(|held| held.home_worker),
+                home_worker: state.record.holder().and_then(|held| held.home_worker),
             }),
             _ => None,
         }
@@ -792,7 +795,7 @@ impl ControlPlane {
 
 /// What to do after an event has been applied.
 enum NextStep {
-    /// Defer any action until the next progress event.
+    /// Defer any action until a later event.
     Wait,
     /// Produce the actions that are due.
     Advance,
@@ -815,7 +818,7 @@ fn membership_token(action: &Action) -> Option<Token> {
         | Action::AppendDraining { token, .. }
         | Action::AppendSettled { token, .. }
         | Action::AppendMemberTombstone { token }
-        | Action::AppendTestWrite { token, .. }
+        | Action::AppendWriteCheck { token, .. }
         | Action::EvictMember { token, .. } => Some(*token),
         _ => None,
     }

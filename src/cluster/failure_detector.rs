@@ -4,18 +4,18 @@
 //! leaves or is evicted. A *lease* is a worker's time-limited permission to run units, renewed by reading the internal
 //! topics to their end.
 //!
-//! * *Watched members*: each worker watches its successors in the ring of worker IDs, so every member is watched by a
-//!   few others. Members that gossip has lost are watched in addition to these, so that simultaneous failures are
-//!   detected in parallel.
+//! * *Watched members*: each worker regularly probes its successors in the ring of worker IDs, so every member is
+//!   watched by a few others. A successor that gossip has *lost* (no longer reports as alive) is watched but does not
+//!   count towards that number, so that simultaneous failures are detected in parallel.
 //! * *Late members*: if a watched member's heartbeats are late, it is probed immediately, both directly and indirectly.
 //!   Probes of a dead machine run until they time out, so starting them early lets their timeouts run in parallel with
 //!   gossip's own detection delay. If the heartbeats resume, a failed probe counts as an ordinary failure.
 //! * *Failed members*: a member is evicted if it responds to neither direct nor indirect probes (see `probes`). It is
 //!   also evicted if it is alive but gossips that it has had no lease for [`MAX_TIME_WITHOUT_LEASE_MS`], because it
 //!   cannot run its units.
-//! * *Isolation*: a worker that has reached no member since the suspect fell silent is probably cut off itself. It
-//!   delays the eviction, so that the other workers, if they are alive, can evict it first. It never evicts a member
-//!   whose gossip still arrives, because then only its own outbound connections are broken.
+//! * *Isolation*: a worker that has reached no member since the suspected member stopped responding is probably cut off
+//!   itself. It delays the eviction, so that the other workers, if they are alive, can evict it first. It never evicts
+//!   a member whose gossip still arrives, because then only its own outbound connections are broken.
 //!
 //! The time limits here are checked on every step, which happens at least as often as end offsets are requested, so
 //! they need no deadlines of their own.
@@ -29,7 +29,7 @@ use super::probes::{Liveness, ProbeOptions, Probes};
 use super::protocol::{Action, Peer, ProbeResult, Token};
 
 /// The number of ring successors that each member watches, not counting members that gossip has lost.
-const NEIGHBOURS: usize = 2;
+const WATCHED_SUCCESSORS: usize = 2;
 
 /// The number of probe rounds for a member that gossip has lost, if gossip has lost all other members too.
 const ROUNDS_WITHOUT_RELAYS: u32 = 2;
@@ -60,10 +60,10 @@ pub(super) struct FailureDetector {
     watched: Arc<[Member]>,
     /// The members that can relay indirect probes. Members that gossip has lost come last.
     relays: Vec<WorkerId>,
-    live_relays: usize,
+    live_relay_count: usize,
     probes: Probes,
     /// The incarnations that gossip reports as alive, even if their records have not been read, and since when each has
-    /// been without a lease. Bounded by gossip's maximum cluster size.
+    /// been without a lease (`None` if it has one). Bounded by gossip's maximum cluster size.
     live: BTreeMap<Incarnation, Option<Millis>>,
     /// The live incarnations whose heartbeats are late.
     late: BTreeSet<Incarnation>,
@@ -82,7 +82,7 @@ impl FailureDetector {
             ring: Arc::new([]),
             watched: Arc::new([]),
             relays: Vec::new(),
-            live_relays: 0,
+            live_relay_count: 0,
             probes: Probes::default(),
             live: BTreeMap::new(),
             late: BTreeSet::new(),
@@ -126,7 +126,7 @@ impl FailureDetector {
         let is_lost = |member: &Member| self.lost.contains(&member.incarnation);
         let mut live_count = 0;
         let watched = self.ring.iter().take_while(|member| {
-            let is_needed = live_count < NEIGHBOURS;
+            let is_needed = live_count < WATCHED_SUCCESSORS;
             live_count += usize::from(!is_lost(member));
             is_needed
         });
@@ -137,7 +137,7 @@ impl FailureDetector {
         }
         // Lost members can still relay probes, because gossip itself may be what is broken.
         let (lost, not_lost): (Vec<&Member>, Vec<&Member>) = self.ring.iter().partition(|member| is_lost(member));
-        self.live_relays = not_lost.len();
+        self.live_relay_count = not_lost.len();
         self.relays = not_lost.into_iter().chain(lost).map(|member| member.id.clone()).collect();
     }
 
@@ -157,7 +157,7 @@ impl FailureDetector {
     /// Returns the current verdict on the member, and emits any probes that are due.
     pub(super) fn verdict(&mut self, member: &Member, now: Millis, actions: &mut Vec<Action>) -> Liveness {
         let is_lost = self.lost.contains(&member.incarnation);
-        let max_rounds = is_lost.then_some(if self.live_relays > 0 { 1 } else { ROUNDS_WITHOUT_RELAYS });
+        let max_rounds = is_lost.then_some(if self.live_relay_count > 0 { 1 } else { ROUNDS_WITHOUT_RELAYS });
         let is_late = self.late.contains(&member.incarnation);
         self.probes.verdict(member, ProbeOptions { relays: &self.relays, max_rounds, is_late }, now, actions)
     }

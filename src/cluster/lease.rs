@@ -27,17 +27,17 @@
 //! leases:
 //!
 //! * An end offset grants no lease if it is below a position that another member had gossiped before the request was
-//!   sent. The gossiped position cannot be used in its place, because the true end may be higher still. A stale leader
-//!   is thus exposed as soon as gossip delivers a newer position.
+//!   sent. This exposes a stale leader as soon as gossip delivers a newer position. Reading up to the gossiped position
+//!   grants no lease either, because the true end may be higher still.
 //! * A stale leader cannot acknowledge writes. The lease for a partition ends when one of this worker's appends to that
-//!   partition, or to the config topic, has been unacknowledged for [`APPEND_TIMEOUT_MS`]. An abandoned append counts
-//!   until a later append to the same partition is acknowledged.
+//!   partition, or to the config topic, has been unacknowledged for [`APPEND_TIMEOUT_MS`]. An append that failed
+//!   without a response counts as unacknowledged until a later append to the same partition is acknowledged.
 //!
 //! # Request rate
 //!
-//! A worker with units sends four requests per lease duration, and an extra request when a wait depends on one. A
-//! worker without units sends only one request every 2F/3, because these requests are most of the load that it puts on
-//! the brokers.
+//! A worker with units sends four requests per lease duration, and an extra request at the end of a barrier wait (see
+//! `barrier`), so that new tasks start without delay. A worker without units sends only one request every 2F/3, because
+//! these requests are most of the load that it puts on the brokers.
 
 use std::collections::VecDeque;
 
@@ -58,8 +58,9 @@ const MAX_REQUESTS: usize = 16;
 /// An end offset that no reader can reach.
 const UNREACHABLE_OFFSET: i64 = i64::MAX;
 
-/// The slot of the config topic; status partition `p` is slot `p + 1`.
-const CONFIG: usize = 0;
+/// The vectors in this module have one *slot* per partition. This is the config topic's slot, and status partition `p`
+/// has slot `p + 1`.
+const CONFIG_SLOT: usize = 0;
 
 struct EndOffsetsRequest {
     token: Token,
@@ -121,11 +122,11 @@ impl Lease {
         Some(token)
     }
 
-    /// Sets the request interval for a lease of `ms` milliseconds, capped at the fence timeout. `None` means that this
-    /// worker has no units.
-    pub(super) fn set_required_duration(&mut self, ms: Option<u64>) {
-        self.interval_ms = match ms {
-            Some(ms) => (ms.min(self.fence_ms) / REQUESTS_PER_LEASE).max(1),
+    /// Sets the request interval for a lease of `lease_ms` milliseconds, capped at the fence timeout. `None` means that
+    /// this worker has no units.
+    pub(super) fn set_interval_for_lease(&mut self, lease_ms: Option<u64>) {
+        self.interval_ms = match lease_ms {
+            Some(lease_ms) => (lease_ms.min(self.fence_ms) / REQUESTS_PER_LEASE).max(1),
             None => interval_without_units_ms(self.fence_ms),
         };
         // Bring the next request forward, so that the first unit does not wait for the longer idle interval.
@@ -137,8 +138,8 @@ impl Lease {
         self.interval_ms
     }
 
-    /// Makes the next request due no later than `at`, because a wait needs a request sent at or after that time. Does
-    /// nothing if such a request was already sent.
+    /// Makes the next request due no later than `at`, because a barrier wait needs a request sent at or after that
+    /// time. Does nothing if such a request was already sent.
     pub(super) fn schedule_request_at(&mut self, at: Millis) {
         if at > self.last_request_at {
             self.next_request_at = self.next_request_at.min(at);
@@ -159,7 +160,7 @@ impl Lease {
         ends.extend(status);
         for (slot, (end, position)) in ends.iter().zip(&request.positions).enumerate() {
             if end < position {
-                let topic = if slot == CONFIG {
+                let topic = if slot == CONFIG_SLOT {
                     "the config topic".to_string()
                 } else {
                     format!("partition {} of the status topic", slot - 1)
@@ -231,7 +232,7 @@ impl Lease {
     /// topic's.
     pub(super) fn caught_up_at(&self, partition: i32) -> Option<Millis> {
         let status = self.caught_up_at.get(usize::try_from(partition).ok()? + 1).copied().flatten()?;
-        Some(status.min(self.caught_up_at[CONFIG]?))
+        Some(status.min(self.caught_up_at[CONFIG_SLOT]?))
     }
 
     /// Returns the numbers of all status partitions.
@@ -246,7 +247,7 @@ impl Lease {
 
     /// Returns the caught-up time of the config topic.
     pub(super) fn config_caught_up_at(&self) -> Option<Millis> {
-        self.caught_up_at[CONFIG]
+        self.caught_up_at[CONFIG_SLOT]
     }
 
     /// Returns the earliest caught-up time of all partitions, or `None` if any partition has never caught up.
@@ -269,9 +270,9 @@ impl Lease {
     }
 
     /// Returns when a lease expires, given the caught-up time and the start time of the oldest unacknowledged append.
-    pub(super) fn expiry(&self, caught_up_at: Option<Millis>, append: Option<Millis>) -> Option<Millis> {
+    pub(super) fn expiry(&self, caught_up_at: Option<Millis>, append_started_at: Option<Millis>) -> Option<Millis> {
         let until = caught_up_at?.plus(self.fence_ms);
-        Some(append.map_or(until, |since| until.min(since.plus(APPEND_TIMEOUT_MS))))
+        Some(append_started_at.map_or(until, |since| until.min(since.plus(APPEND_TIMEOUT_MS))))
     }
 }
 
@@ -283,17 +284,17 @@ fn interval_without_units_ms(fence_ms: u64) -> u64 {
 mod tests {
     use super::*;
 
-    const T: Token = Token(1);
+    const TOKEN: Token = Token(1);
 
     fn with_units() -> Lease {
         let mut lease = Lease::new(1000);
-        lease.set_required_duration(Some(1000));
+        lease.set_interval_for_lease(Some(1000));
         lease
     }
 
     fn with_request_at(at: u64) -> Lease {
         let mut lease = with_units();
-        assert_eq!(lease.start_request(Millis(at), || T), Some(T));
+        assert_eq!(lease.start_request(Millis(at), || TOKEN), Some(TOKEN));
         lease
     }
 
@@ -304,7 +305,7 @@ mod tests {
     #[test]
     fn lease_starts_when_request_is_sent() {
         let mut lease = with_request_at(100);
-        lease.handle_end_offsets(T, 5, vec![3]).unwrap();
+        lease.handle_end_offsets(TOKEN, 5, vec![3]).unwrap();
         assert_eq!(until(&lease, 0), None);
         lease.update_positions(5, &[2]);
         assert_eq!(until(&lease, 0), None, "one record is missing");
@@ -315,7 +316,7 @@ mod tests {
     #[test]
     fn lease_needs_config_topic_and_own_partition() {
         let mut lease = with_request_at(0);
-        lease.handle_end_offsets(T, 5, vec![3, 7]).unwrap();
+        lease.handle_end_offsets(TOKEN, 5, vec![3, 7]).unwrap();
         lease.update_positions(4, &[3, 6]);
         assert_eq!((until(&lease, 0), until(&lease, 1)), (None, None));
         lease.update_positions(5, &[3, 6]);
@@ -328,7 +329,7 @@ mod tests {
     #[test]
     fn older_requests_keep_lease_on_busy_partition() {
         let mut lease = with_request_at(0);
-        lease.handle_end_offsets(T, 0, vec![100]).unwrap();
+        lease.handle_end_offsets(TOKEN, 0, vec![100]).unwrap();
         assert_eq!(lease.start_request(Millis(250), || Token(2)), Some(Token(2)));
         lease.handle_end_offsets(Token(2), 0, vec![200]).unwrap();
         lease.update_positions(0, &[150]);
@@ -348,23 +349,23 @@ mod tests {
     #[test]
     fn shorter_lease_shortens_request_interval() {
         let mut lease = with_request_at(0);
-        lease.set_required_duration(Some(500));
+        lease.set_interval_for_lease(Some(500));
         assert_eq!(lease.next_request_at(), Millis(125));
         assert_eq!(lease.start_request(Millis(130), || Token(2)), Some(Token(2)));
         assert_eq!(lease.next_request_at(), Millis(255));
         lease.schedule_request_at(Millis(120));
         assert_eq!(lease.next_request_at(), Millis(255), "a later request was already sent");
-        lease.set_required_duration(Some(5000));
+        lease.set_interval_for_lease(Some(5000));
         assert_eq!(lease.interval_ms(), 250, "no lease lasts longer than the fence timeout");
     }
 
     #[test]
     fn requests_less_often_without_units() {
         let mut lease = Lease::new(1000);
-        assert_eq!(lease.start_request(Millis(1), || T), Some(T));
-        lease.set_required_duration(None);
+        assert_eq!(lease.start_request(Millis(1), || TOKEN), Some(TOKEN));
+        lease.set_interval_for_lease(None);
         assert_eq!((lease.next_request_at(), lease.interval_ms()), (Millis(667), 666));
-        lease.set_required_duration(Some(1000));
+        lease.set_interval_for_lease(Some(1000));
         assert_eq!(lease.next_request_at(), Millis(251), "the first unit does not wait");
     }
 
@@ -386,8 +387,8 @@ mod tests {
         let mut lease = with_request_at(0);
         lease.update_positions(9, &[9]);
         lease.handle_end_offsets(Token(7), 1, vec![1]).unwrap();
-        lease.discard_request(T);
-        lease.handle_end_offsets(T, 1, vec![1]).unwrap();
+        lease.discard_request(TOKEN);
+        lease.handle_end_offsets(TOKEN, 1, vec![1]).unwrap();
         assert_eq!(until(&lease, 0), None);
     }
 
@@ -395,9 +396,9 @@ mod tests {
     fn end_offset_below_earlier_position_means_data_loss() {
         let mut lease = with_units();
         lease.update_positions(10, &[4]);
-        lease.start_request(Millis(0), || T);
+        lease.start_request(Millis(0), || TOKEN);
         lease.update_positions(12, &[4]);
-        assert!(lease.handle_end_offsets(T, 11, vec![4]).is_ok(), "the reader advanced after the request was sent");
+        assert!(lease.handle_end_offsets(TOKEN, 11, vec![4]).is_ok(), "the reader advanced after the request was sent");
         lease.start_request(Millis(250), || Token(2));
         assert_eq!(
             lease.handle_end_offsets(Token(2), 12, vec![3]).unwrap_err(),
@@ -410,8 +411,8 @@ mod tests {
         let mut lease = with_units();
         lease.update_positions(5, &[3, 7]);
         lease.set_peer_positions([(5, &[4][..]), (2, &[3, 7, 99])].into_iter());
-        assert_eq!(lease.start_request(Millis(100), || T), Some(T));
-        lease.handle_end_offsets(T, 5, vec![3, 7]).unwrap();
+        assert_eq!(lease.start_request(Millis(100), || TOKEN), Some(TOKEN));
+        lease.handle_end_offsets(TOKEN, 5, vec![3, 7]).unwrap();
         assert_eq!((until(&lease, 0), until(&lease, 1)), (None, Some(1100)));
         lease.update_positions(5, &[4, 7]);
         assert_eq!(until(&lease, 0), None, "the true end may be beyond that member's position");

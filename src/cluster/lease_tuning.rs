@@ -8,8 +8,8 @@
 //! speed up failover, a settled worker advertises half the fence timeout, as long as it renews its view of the log fast
 //! enough.
 //!
-//! The cost is that a stall that lasts longer than half the fence timeout pauses units that a longer lease would have
-//! kept running. If such delays accumulate, because brokers are slow or the machine is busy, the worker advertises the
+//! The cost is that a delay of more than half the fence timeout pauses units that a longer lease would have kept
+//! running. If late renewals accumulate, because brokers are slow or the machine is busy, the worker advertises the
 //! full fence timeout. It switches back after it has been on time for a hundred times as long as it was late. This
 //! hysteresis keeps changes rare, because each change is a record that all workers read.
 
@@ -18,7 +18,7 @@ use super::member::Millis;
 /// Milliseconds of timely renewals that cancel one millisecond of lateness.
 const PENALTY_FACTOR: u64 = 100;
 
-/// The cap on accumulated lateness, in fence timeouts. Without it, hours of lateness would count for weeks.
+/// The cap on accumulated lateness, in fence timeouts. Without it, hours of lateness would take weeks to cancel.
 const MAX_LATE_FENCE_TIMEOUTS: u64 = 5;
 
 pub(super) struct LeaseTuner {
@@ -136,6 +136,7 @@ mod tests {
         let mut tuner = LeaseTuner::new(1000);
         tuner.observe(Some(Millis(10_000)), INTERVAL, Millis(10_000));
         tuner.observe(Some(Millis(10_000)), INTERVAL, Millis(12_000));
+        // The renewal is late from 375 ms to 1000 ms. The rest of the 2000 ms counts as on time.
         assert_eq!(tuner.penalty, 625 * PENALTY_FACTOR - 1375);
         tuner.observe(None, INTERVAL, Millis(13_000));
         assert_eq!(tuner.duration_ms(), 500, "no penalty accrues without a view");

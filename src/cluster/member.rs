@@ -82,8 +82,8 @@ pub enum MemberState {
     Draining,
 }
 
-/// A worker whose last `worker-*` record has a value. A tombstone removes the member, regardless of which worker wrote
-/// it.
+/// A worker whose last `worker-*` record in the config topic has a value. A tombstone removes the member, whoever wrote
+/// that tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub id: WorkerId,
@@ -146,9 +146,10 @@ pub struct OwnershipFields {
     pub worker: u64,
     /// The digest of the worker that the unit returns to when that worker rejoins.
     ///
-    /// In a claim, this is the previous holder if it was away when the unit was taken over, or the writer itself if it
-    /// took the unit back. It is `None` if the unit was taken permanently. In a release by a leaving worker, it is that
-    /// worker.
+    /// * In a claim that takes the unit over from an absent worker: that worker.
+    /// * In a claim that takes the unit back: the writer.
+    /// * In a claim that takes the unit permanently: `None`.
+    /// * In a release by a leaving worker: that worker.
     pub home_worker: Option<u64>,
 }
 

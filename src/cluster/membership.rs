@@ -1,4 +1,4 @@
-//! Manages this worker's membership of the cluster: joining, eviction and rejoining, draining and leaving.
+//! Manages this worker's membership of the group: joining, eviction and rejoining, draining and leaving.
 //!
 //! A *unit* is a connector or a task. To *fold* is to apply the records of the config topic in order. A *lease* is a
 //! worker's time-limited permission to run units, renewed by reading the internal topics to their end.
@@ -8,11 +8,13 @@
 //! incarnation. A join with an unknown outcome is never resent. The next attempt uses a new nonce, and whichever of the
 //! process's records is last in the topic applies.
 //!
-//! * *Join*: a worker joins once it has read the config topic to its end, the Java consumer group is empty, and either
-//!   a watched member responds or all are found dead. Without that probe, a worker that is cut off would join and evict
-//!   every member. An evicted worker that reaches no member waits longer. If there are other members, the worker also
-//!   waits until no lease can be based on a view older than its own (see `barrier`). If its worker ID is already a
-//!   member, it exits if that process is alive and otherwise overwrites the record.
+//! * *Join*: a worker joins once all of these hold:
+//!   * It has read the config topic to its end, and the group has no Java workers.
+//!   * One of the members that it probes responds, or all of them are found dead. Without these probes, a worker that
+//!     is cut off would join and evict every member. An evicted worker that reaches no member waits longer.
+//!   * No lease can be based on a view older than its own (see `barrier`), or there are no other members.
+//!   * No live process has its worker ID. If one has, the worker exits, unless that process is leaving. The record of a
+//!     dead process is overwritten.
 //! * *Becoming a member*: the worker acts as a member only after it has folded its own record, never on the
 //!   acknowledgement alone.
 //! * *Another `group.id`*: if a live worker of another group joined first, this worker exits, because the connectors of
@@ -46,15 +48,15 @@ use super::rules::Rules;
 const JAVA_GROUP_INTERVAL_MS: u64 = 3_000;
 
 /// Initial backoff between join attempts.
-const BACK_OFF_MS: u64 = 1_000;
+const INITIAL_BACKOFF_MS: u64 = 1_000;
 /// Maximum backoff between join attempts.
-const MAX_BACK_OFF_MS: u64 = 60_000;
+const MAX_BACKOFF_MS: u64 = 60_000;
 
 /// Delay before a failed write of this worker's member record is retried.
 const RETRY_MS: u64 = 500;
 
-/// Minimum interval between records that advertise a lease duration. Their acknowledgements are not tracked, so this
-/// interval is what prevents duplicate writes when brokers are slow.
+/// Minimum interval between records that advertise a lease duration. Their acknowledgements are not tracked, so only
+/// this interval prevents duplicate writes when brokers are slow.
 const ADVERTISE_INTERVAL_MS: u64 = 5_000;
 
 /// How long a worker holds its share before it marks itself as settled. Without this delay, another worker could read
@@ -142,7 +144,7 @@ pub(super) struct Membership {
     /// When this worker was evicted. Cleared when it rejoins.
     evicted_at: Option<Millis>,
     /// Whether the last check found Java workers in the group, or `None` before the first check.
-    java_live: Option<bool>,
+    found_java_workers: Option<bool>,
     java_check_at: Millis,
     backoff_count: u32,
     /// The shutdown deadline, once shutdown has been requested.
@@ -169,7 +171,7 @@ impl Membership {
             join_attempts: 0,
             phase: Phase::Discovering,
             members: Arc::new([]),
-            java_live: None,
+            found_java_workers: None,
             java_check_at: Millis(0),
             backoff_count: 0,
             deadline: None,
@@ -192,7 +194,7 @@ impl Membership {
         &self.members
     }
 
-    /// Returns whether the incarnation is a current member. It is not if it has ended or has not been folded yet.
+    /// Returns whether the incarnation is a current member. False if it has ended or has not been folded yet.
     pub(super) fn is_member(&self, incarnation: Incarnation) -> bool {
         self.members.iter().any(|member| member.incarnation == incarnation)
     }
@@ -224,8 +226,8 @@ impl Membership {
     }
 
     /// Returns whether the last check found Java workers in the group.
-    pub(super) fn java_live(&self) -> bool {
-        self.java_live == Some(true)
+    pub(super) fn has_java_workers(&self) -> bool {
+        self.found_java_workers == Some(true)
     }
 
     pub(super) fn set_members(&mut self, members: Arc<[Member]>, now: Millis) {
@@ -259,7 +261,7 @@ impl Membership {
     }
 
     pub(super) fn set_java_group_live(&mut self, live: bool) {
-        self.java_live = Some(live);
+        self.found_java_workers = Some(live);
     }
 
     pub(super) fn shut_down(&mut self, deadline: Millis) {
@@ -315,22 +317,22 @@ impl Membership {
     }
 
     fn back_off(&mut self, now: Millis) {
-        let wait = connect_backoff::exponential_ms(BACK_OFF_MS, self.backoff_count, MAX_BACK_OFF_MS);
+        let wait = connect_backoff::exponential_ms(INITIAL_BACKOFF_MS, self.backoff_count, MAX_BACKOFF_MS);
         self.backoff_count += 1;
         self.phase = Phase::BackOff { until: now.plus(wait) };
     }
 
-    /// Returns the nonce of join attempt `number`. It is derived from the seed with SplitMix64, so that a process can
+    /// Returns the nonce of a join attempt. It is derived from the seed with SplitMix64, so that a process can
     /// recognize all its nonces.
-    fn nonce(&self, number: u64) -> Nonce {
-        let mut z = self.nonce_seed.wrapping_add(number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    fn nonce(&self, attempt: u64) -> Nonce {
+        let mut z = self.nonce_seed.wrapping_add(attempt.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         Nonce(z ^ (z >> 31))
     }
 
     fn is_own_nonce(&self, nonce: Nonce) -> bool {
-        (1..=self.join_attempts).any(|number| self.nonce(number) == nonce)
+        (1..=self.join_attempts).any(|attempt| self.nonce(attempt) == nonce)
     }
 
     fn own_record(&self) -> Option<&Member> {
@@ -357,7 +359,7 @@ impl Membership {
         // A worker that lost its lease to an unacknowledged write needs an acknowledged write to regain it, and may
         // have nothing else to write.
         let write_check =
-            |partition: &Option<i32>| Action::AppendTestWrite { token: next_token(), partition: *partition };
+            |partition: &Option<i32>| Action::AppendWriteCheck { token: next_token(), partition: *partition };
         actions.extend(context.partitions_to_check.iter().map(write_check));
         if self.deadline.is_some_and(|deadline| now >= deadline) {
             let waited_for = context.active_unit.as_deref().unwrap_or("the tombstone of this worker's member record");
@@ -391,11 +393,12 @@ impl Membership {
         actions: &mut Vec<Action>,
     ) -> Result<(), ExitReason> {
         let record = self.own_record().map(|member| (member.incarnation, self.is_own_nonce(member.nonce)));
-        // The final record of an earlier process may be stored after this process's `joined` record. Treat that as an
-        // eviction, not as a duplicate worker ID.
+        // The final record of an earlier process may be stored after this process's `joined` record. Its incarnation is
+        // lower than ours. Treat it as an eviction, not as a duplicate worker ID.
         let record =
             record.filter(|(incarnation, is_own)| *is_own || self.incarnation().is_none_or(|own| *incarnation > own));
-        let same_id = || Err(ExitReason::DuplicateWorkerId { worker: self.id.clone() });
+        let duplicate_id_error = || Err(ExitReason::DuplicateWorkerId { worker: self.id.clone() });
+        // The flag in `record` tells whether this process wrote it.
         match (self.phase, record) {
             (Phase::Discovering | Phase::Joining { .. } | Phase::BackOff { .. }, Some((incarnation, true))) => {
                 self.evicted_at = None;
@@ -410,7 +413,7 @@ impl Membership {
                 // If another process wrote the last record, it is probed before the next join attempt.
                 self.back_off(now);
             }
-            (Phase::Member { .. } | Phase::Leaving { .. }, Some((_, false))) => return same_id(),
+            (Phase::Member { .. } | Phase::Leaving { .. }, Some((_, false))) => return duplicate_id_error(),
             // An earlier join attempt of this process was stored late and is now the last record.
             (Phase::Member { incarnation: before, .. }, Some((incarnation, true))) if incarnation != before => {
                 self.phase = Phase::Member { incarnation, since: now };
@@ -420,8 +423,9 @@ impl Membership {
             (Phase::Leaving { incarnation: before, step }, Some((incarnation, true))) if incarnation != before => {
                 self.phase = Phase::Leaving { incarnation, step };
             }
+            // This worker was evicted.
             (Phase::Member { since, .. }, None) => {
-                if now.since(since) >= MAX_BACK_OFF_MS {
+                if now.since(since) >= MAX_BACKOFF_MS {
                     self.backoff_count = 0;
                 }
                 self.evicted_at = Some(now);
@@ -444,7 +448,7 @@ impl Membership {
         next_token: &mut impl FnMut() -> Token,
         actions: &mut Vec<Action>,
     ) -> Result<(), ExitReason> {
-        match self.java_live {
+        match self.found_java_workers {
             Some(true) => return Err(ExitReason::JavaGroup),
             Some(false) if context.leased => {}
             Some(false) | None => return Ok(()),

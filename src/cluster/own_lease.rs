@@ -10,8 +10,8 @@
 //! * Only one change is in flight at a time. Until a written duration has been read back, every member record repeats
 //!   it, because two records in flight could be stored in the opposite order.
 //! * A *longer* duration applies only [`PROPAGATION_DELAY_MS`] after it is read back, because others may still rely on
-//!   the previous one. For example, a worker that reads from a stale leader may have seen this incarnation end, but not
-//!   the late record that made it a member again.
+//!   the previous one. For example, a delayed record may revive this incarnation after its eviction and advertise a
+//!   longer duration. A worker that reads from a stale leader may have seen the eviction, but not that record.
 
 use super::member::Millis;
 use super::rules::Rules;
@@ -20,9 +20,9 @@ use super::rules::Rules;
 /// learn of a late record with a shorter duration.
 ///
 /// A worker that reads from a stale leader either learns through gossip that others have read further, or loses its
-/// lease because its writes are not acknowledged. Losing the lease takes five seconds. It can happen first to this
-/// worker and then to the other worker, so the delay is twice that time. There is no bound for a worker that receives
-/// no gossip while its writes reach the new leader. The simulator limits that situation to ten fence timeouts.
+/// lease because its writes are not acknowledged. Losing the lease takes five seconds. This worker and the other worker
+/// may go through that one after the other, so the delay is twice that time. There is no bound for a worker that
+/// receives no gossip while its writes reach the new leader. The simulator limits that situation to ten fence timeouts.
 const PROPAGATION_DELAY_MS: u64 = 10_000;
 
 #[derive(Default)]

@@ -17,10 +17,10 @@
 //!    for a record that repeats the same claim.
 //! 4. *Run*: the worker runs the unit while it has a lease. If any other record becomes the last one, it stops the unit
 //!    hard, without committing, because another worker may hold it.
-//! 5. *Release*: after the unit has stopped, the worker writes a release that names the claim. Releases are
-//!    level-triggered: the worker writes one whenever the ownership record names it as the holder of a unit that it is
-//!    not using. This repairs a release that was lost, or overwritten by a delayed record. Without this repair, no
-//!    worker could run the unit for as long as this worker remained a member.
+//! 5. *Release*: after the unit has stopped, the worker writes a release that names the claim. It also writes one
+//!    whenever the ownership record names it as the holder of a unit that it is not using. This repairs a release that
+//!    was lost, or overwritten by a delayed record. Without this repair, no worker could run the unit for as long as
+//!    this worker remained a member.
 //!
 //! Every ownership record contains the config topic offset that its writer had folded. A worker writes a claim only
 //! after folding as far as the writer of that unit's record, and starts a unit only after folding as far as the writers
@@ -108,7 +108,7 @@ impl BarrierView {
             LocalState::Running(run) => Some(run.task_set),
             _ => None,
         };
-        let (held, released) = match state.last {
+        let (held, released) = match state.record {
             OwnershipRecord::ConnectNode(fields) if fields.held => (Some(fields.task_set), None),
             OwnershipRecord::ConnectNode(fields) => (None, Some(fields.config_offset)),
             OwnershipRecord::Empty | OwnershipRecord::Java => (None, None),
@@ -129,13 +129,13 @@ pub(super) struct UnitState {
     /// The unit's status partition.
     pub(super) partition: i32,
     /// The last status record that was read for the unit, which is its ownership record.
-    pub(super) last: OwnershipRecord,
+    pub(super) record: OwnershipRecord,
     /// The time until which a replaced holder may still be running the unit.
     pub(super) contested_until: Option<Millis>,
     pub(super) local: LocalState,
     /// The status write in flight. There is at most one per unit.
     pub(super) writing: Option<PendingWrite>,
-    /// When the last write was acknowledged or given up. Its outcome is reflected in `last` only once the caught-up
+    /// When the last write was acknowledged or failed. Its outcome is reflected in `record` only once the caught-up
     /// time is later than this.
     pub(super) written_at: Option<Millis>,
     /// The earliest time of a claim. A second-choice owner waits, because another worker may consider itself the owner.
@@ -152,7 +152,7 @@ impl UnitState {
             owner: None,
             parent_connector,
             partition,
-            last: OwnershipRecord::Empty,
+            record: OwnershipRecord::Empty,
             contested_until: None,
             local: LocalState::Idle,
             writing: None,
@@ -163,8 +163,8 @@ impl UnitState {
     }
 
     /// Applies the unit's next status record. `own_incarnation` is this worker's incarnation. If the record replaces
-    /// another holder, the unit is contested until `runs_until`. Returns the local claim that must be stopped hard, if
-    /// any.
+    /// another worker's claim, the unit is contested until `runs_until`. Returns the local claim that must be stopped
+    /// hard, if any.
     pub(super) fn apply_record(
         &mut self,
         ownership: OwnershipRecord,
@@ -177,7 +177,7 @@ impl UnitState {
             // A holder that was replaced earlier may have a longer lease.
             self.contested_until = self.contested_until.max(Some(runs_until));
         }
-        self.last = ownership;
+        self.record = ownership;
         let held =
             ownership.holder().filter(|fields| Some(fields.incarnation) == own_incarnation).map(|fields| fields.claim);
         match self.local {
@@ -198,7 +198,7 @@ impl UnitState {
     pub(super) fn replaced_by(&self, ownership: OwnershipRecord) -> Option<&OwnershipFields> {
         let is_same_claim =
             |held: &OwnershipFields| matches!(&ownership, OwnershipRecord::ConnectNode(next) if next.same_claim(held));
-        self.last.holder().filter(|held| !is_same_claim(held))
+        self.record.holder().filter(|held| !is_same_claim(held))
     }
 
     /// Gives up the unit, because another worker holds or may hold it. Returns the claim that must be stopped hard, at
@@ -234,7 +234,7 @@ impl UnitState {
 
     /// Returns whether the reader has caught up since this worker's last write for the unit completed. If so, every
     /// such write that was stored has been read back.
-    pub(super) fn own_writes_read(&self, caught_up_at: Option<Millis>) -> bool {
+    pub(super) fn has_read_own_writes(&self, caught_up_at: Option<Millis>) -> bool {
         self.writing.is_none() && self.written_at.is_none_or(|written| caught_up_at.is_some_and(|at| at > written))
     }
 
@@ -252,13 +252,14 @@ impl UnitState {
     }
 
     /// Returns whether a claim may be written, because the unit has no holder or the holder's incarnation has ended.
+    /// `wait_release` is false only in tests that disable this rule.
     pub(super) fn is_claimable(
         &self,
         own_incarnation: Incarnation,
         is_member: impl Fn(Incarnation) -> bool,
         wait_release: bool,
     ) -> bool {
-        match self.last.holder() {
+        match self.record.holder() {
             None => true,
             Some(held) if held.incarnation == own_incarnation => false,
             Some(held) => !wait_release || !is_member(held.incarnation),
@@ -268,18 +269,19 @@ impl UnitState {
     /// Returns whether a worker at this config topic position has folded everything that the writer of the last record
     /// had folded.
     pub(super) fn is_writer_offset_folded(&self, position: i64) -> bool {
-        !matches!(self.last, OwnershipRecord::ConnectNode(fields) if fields.config_offset >= position)
+        !matches!(self.record, OwnershipRecord::ConnectNode(fields) if fields.config_offset >= position)
     }
 
     /// Returns the claim to release if the ownership record names this worker but the unit is idle here.
     pub(super) fn claim_to_release(&self, own_incarnation: Incarnation) -> Option<OwnershipFields> {
-        let held = self.last.holder().filter(|held| held.incarnation == own_incarnation)?;
+        let held = self.record.holder().filter(|held| held.incarnation == own_incarnation)?;
         (self.local == LocalState::Idle).then_some(*held)
     }
 
-    /// Returns the holder to use in the assignment, or `None` if the unit is not wanted. This worker
-    /// (`own_incarnation`) counts as the holder as soon as it writes a claim, because the claim will become the last
-    /// record once stored. Otherwise the worker would claim more units than its capacity allows.
+    /// Returns the holder to use in the assignment: `None` if the unit is not wanted, and `Some(None)` if it is free.
+    ///
+    /// This worker (`own_incarnation`) counts as the holder as soon as it writes a claim, because the claim will become
+    /// the last record once stored. Otherwise the worker would claim more than its maximum load.
     pub(super) fn holder_for_assignment(&self, own_incarnation: Option<Incarnation>) -> Option<Option<Incarnation>> {
         self.wanted.as_ref().map(|_| match self.local {
             LocalState::Claiming { .. } => own_incarnation,
@@ -289,13 +291,13 @@ impl UnitState {
 
     /// Returns the incarnation that the ownership record names as the holder.
     pub(super) fn holder(&self) -> Option<Incarnation> {
-        self.last.holder().map(|held| held.incarnation)
+        self.record.holder().map(|held| held.incarnation)
     }
 
     /// Returns the parts of the ownership record that affect the assignment: its writer, whether it is a held claim,
     /// and the unit's home (the worker that it returns to when that worker rejoins).
     pub(super) fn assignment_inputs(&self) -> Option<(Incarnation, bool, Option<u64>)> {
-        match self.last {
+        match self.record {
             OwnershipRecord::ConnectNode(fields) => Some((fields.incarnation, fields.held, fields.home_worker)),
             OwnershipRecord::Empty | OwnershipRecord::Java => None,
         }
@@ -304,7 +306,7 @@ impl UnitState {
     /// Returns whether this entry is no longer needed.
     pub(super) fn is_obsolete(&self, now: Millis) -> bool {
         self.wanted.is_none()
-            && self.last == OwnershipRecord::Empty
+            && self.record == OwnershipRecord::Empty
             && self.local == LocalState::Idle
             && self.writing.is_none()
             && !self.is_contested(now)
@@ -317,6 +319,8 @@ mod tests {
 
     const OWN: Option<Incarnation> = Some(Incarnation(7));
     const WAIT: u64 = 1100;
+    const HELD: bool = true;
+    const RELEASED: bool = false;
 
     fn record(incarnation: i64, claim: u64, held: bool) -> OwnershipRecord {
         OwnershipRecord::ConnectNode(OwnershipFields {
@@ -345,26 +349,26 @@ mod tests {
     #[test]
     fn replacing_held_claim_makes_unit_contested() {
         let contested = |records: &[OwnershipRecord]| read(LocalState::Idle, records).0;
-        assert_eq!(contested(&[record(3, 1, true)]), None, "the first claim replaces nothing");
-        assert_eq!(contested(&[record(3, 1, true), record(3, 1, true)]), None, "a later status of the same claim");
-        assert_eq!(contested(&[record(3, 1, true), record(3, 1, false)]), None, "a release of the same claim");
-        assert_eq!(contested(&[record(3, 1, false), record(4, 1, true)]), None, "the previous claim was released");
-        assert_eq!(contested(&[record(3, 1, true), record(4, 1, true)]), Some(1 + WAIT));
+        assert_eq!(contested(&[record(3, 1, HELD)]), None, "the first claim replaces nothing");
+        assert_eq!(contested(&[record(3, 1, HELD), record(3, 1, HELD)]), None, "a later status of the same claim");
+        assert_eq!(contested(&[record(3, 1, HELD), record(3, 1, RELEASED)]), None, "a release of the same claim");
+        assert_eq!(contested(&[record(3, 1, RELEASED), record(4, 1, HELD)]), None, "the previous claim was released");
+        assert_eq!(contested(&[record(3, 1, HELD), record(4, 1, HELD)]), Some(1 + WAIT));
         assert_eq!(
-            contested(&[record(3, 1, true), record(3, 2, true)]),
+            contested(&[record(3, 1, HELD), record(3, 2, HELD)]),
             Some(1 + WAIT),
             "another claim by the same incarnation"
         );
         assert_eq!(
-            contested(&[record(3, 2, true), record(3, 1, false)]),
+            contested(&[record(3, 2, HELD), record(3, 1, RELEASED)]),
             Some(1 + WAIT),
             "the release of another claim"
         );
-        assert_eq!(contested(&[record(3, 1, true), OwnershipRecord::Empty]), Some(1 + WAIT));
-        assert_eq!(contested(&[record(3, 1, true), OwnershipRecord::Java]), Some(1 + WAIT));
-        assert_eq!(contested(&[record(7, 1, true), record(4, 1, true)]), None, "replacing our own claim needs no wait");
+        assert_eq!(contested(&[record(3, 1, HELD), OwnershipRecord::Empty]), Some(1 + WAIT));
+        assert_eq!(contested(&[record(3, 1, HELD), OwnershipRecord::Java]), Some(1 + WAIT));
+        assert_eq!(contested(&[record(7, 1, HELD), record(4, 1, HELD)]), None, "replacing our own claim needs no wait");
         assert_eq!(
-            contested(&[record(3, 1, true), record(4, 1, true), record(4, 1, false)]),
+            contested(&[record(3, 1, HELD), record(4, 1, HELD), record(4, 1, RELEASED)]),
             Some(1 + WAIT),
             "releasing the second claim does not end the wait for the first"
         );
@@ -373,7 +377,7 @@ mod tests {
     #[test]
     fn longest_lease_of_replaced_holders_applies() {
         let mut unit = UnitState::new(None, 0);
-        for (claim, runs_until) in [(record(3, 1, true), 0), (record(4, 1, true), 1100), (record(5, 1, true), 600)] {
+        for (claim, runs_until) in [(record(3, 1, HELD), 0), (record(4, 1, HELD), 1100), (record(5, 1, HELD), 600)] {
             unit.apply_record(claim, OWN, Millis(runs_until));
         }
         assert!(unit.is_contested(Millis(1099)) && !unit.is_contested(Millis(1100)));
@@ -383,22 +387,22 @@ mod tests {
     fn claim_is_valid_from_read_back_until_replaced() {
         let claiming = LocalState::Claiming { claim: 2, task_set: -1 };
         let claimed = LocalState::Claimed { claim: 2, task_set: -1, prepared: false };
-        assert_eq!(read(claiming, &[record(7, 1, true)]).1, claiming, "an older claim of ours");
-        assert_eq!(read(claiming, &[record(8, 2, true)]).1, claiming, "the same claim number from another incarnation");
-        assert_eq!(read(claiming, &[record(7, 2, true)]).1, claimed);
-        assert_eq!(read(claiming, &[record(7, 2, true), record(7, 2, true)]).1, claimed);
+        assert_eq!(read(claiming, &[record(7, 1, HELD)]).1, claiming, "an older claim of ours");
+        assert_eq!(read(claiming, &[record(8, 2, HELD)]).1, claiming, "the same claim number from another incarnation");
+        assert_eq!(read(claiming, &[record(7, 2, HELD)]).1, claimed);
+        assert_eq!(read(claiming, &[record(7, 2, HELD), record(7, 2, HELD)]).1, claimed);
         for other in
-            [record(8, 1, true), record(7, 2, false), record(7, 1, true), OwnershipRecord::Java, OwnershipRecord::Empty]
+            [record(8, 1, HELD), record(7, 2, RELEASED), record(7, 1, HELD), OwnershipRecord::Java, OwnershipRecord::Empty]
         {
-            assert_eq!(read(claiming, &[record(7, 2, true), other]).1, LocalState::Idle, "{other:?}");
+            assert_eq!(read(claiming, &[record(7, 2, HELD), other]).1, LocalState::Idle, "{other:?}");
         }
     }
 
     #[test]
     fn replaced_claim_stops_unit_hard_once() {
         let running = LocalState::Running(LocalRun { claim: 2, task_set: -1, suspended: false, stop: None });
-        assert_eq!(read(running, &[record(7, 2, true)]).2, [0u64; 0]);
-        assert_eq!(read(running, &[record(7, 2, true), record(8, 1, true), record(8, 1, false)]).2, [2]);
+        assert_eq!(read(running, &[record(7, 2, HELD)]).2, [0u64; 0]);
+        assert_eq!(read(running, &[record(7, 2, HELD), record(8, 1, HELD), record(8, 1, RELEASED)]).2, [2]);
         let stopping =
             LocalState::Running(LocalRun { claim: 2, task_set: -1, suspended: false, stop: Some(StopMode::Graceful) });
         assert_eq!(read(stopping, &[OwnershipRecord::Java]).2, [2], "a graceful stop becomes a hard stop");
@@ -414,7 +418,7 @@ mod tests {
         unit.complete_write(Token(9), Millis(5), Some(Millis(505)));
         assert_eq!((unit.local, unit.writing), (LocalState::Idle, None));
         assert!(unit.claim_to_release(Incarnation(7)).is_none());
-        assert_eq!(unit.apply_record(record(7, 2, true), OWN, Millis(6 + WAIT)), None);
+        assert_eq!(unit.apply_record(record(7, 2, HELD), OWN, Millis(6 + WAIT)), None);
         assert_eq!(unit.claim_to_release(Incarnation(7)).map(|fields| fields.claim), Some(2));
         assert!(
             unit.claim_to_release(Incarnation(8)).is_none(),
@@ -425,29 +429,29 @@ mod tests {
     #[test]
     fn own_writes_are_read_once_caught_up_after_them() {
         let mut unit = UnitState::new(None, 0);
-        assert!(unit.own_writes_read(None));
+        assert!(unit.has_read_own_writes(None));
         unit.writing = Some(PendingWrite { token: Token(9), claim: None });
-        assert!(!unit.own_writes_read(Some(Millis(100))));
+        assert!(!unit.has_read_own_writes(Some(Millis(100))));
         unit.complete_write(Token(9), Millis(50), None);
-        assert!(!unit.own_writes_read(Some(Millis(50))));
-        assert!(unit.own_writes_read(Some(Millis(51))));
+        assert!(!unit.has_read_own_writes(Some(Millis(50))));
+        assert!(unit.has_read_own_writes(Some(Millis(51))));
     }
 
     #[test]
     fn unit_is_claimable_without_live_holder() {
         let mut unit = UnitState::new(None, 0);
-        let free =
+        let is_claimable =
             |unit: &UnitState| unit.is_claimable(Incarnation(7), |incarnation| incarnation == Incarnation(4), true);
         for (ownership, expected) in [
             (OwnershipRecord::Empty, true),
             (OwnershipRecord::Java, true),
-            (record(4, 1, false), true),
-            (record(4, 1, true), false),
-            (record(3, 1, true), true),
-            (record(7, 1, true), false),
+            (record(4, 1, RELEASED), true),
+            (record(4, 1, HELD), false),
+            (record(3, 1, HELD), true),
+            (record(7, 1, HELD), false),
         ] {
-            unit.last = ownership;
-            assert_eq!(free(&unit), expected, "{ownership:?}");
+            unit.record = ownership;
+            assert_eq!(is_claimable(&unit), expected, "{ownership:?}");
         }
     }
 }

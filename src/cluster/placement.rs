@@ -1,5 +1,5 @@
-//! Restricts each unit to the members that have its plugins: its main plugin and its *chain*, the other plugins that it
-//! needs.
+//! Restricts each unit to the members that have its plugins: its connector plugin and its *chain* (converters,
+//! transformations and predicates).
 //!
 //! A *unit* is a connector or a task. The *owner* of a unit is the worker that the assignment selects for it.
 //!
@@ -24,7 +24,7 @@ struct Pool<'a> {
     units: Vec<usize>,
 }
 
-/// Returns the owner of each unit, in input order, and whether the incarnation `own_incarnation` holds its share.
+/// Returns the owner of each unit, in input order, and whether this worker (`own_incarnation`) holds its share.
 pub(super) fn assign_owners(
     members: &[Member],
     units: &[AssignableUnit<'_>],
@@ -40,8 +40,8 @@ pub(super) fn assign_owners(
     }
     let (mut owners, mut shares) = (vec![None; units.len()], Vec::new());
     for pool in pools(&eligible, units) {
-        let pooled: Vec<AssignableUnit<'_>> = pool.units.iter().map(|unit| units[*unit]).collect();
-        let (assigned, share) = assign_pool(&pool.members, &pooled, own_incarnation, rules);
+        let pool_units: Vec<AssignableUnit<'_>> = pool.units.iter().map(|unit| units[*unit]).collect();
+        let (assigned, share) = assign_pool(&pool.members, &pool_units, own_incarnation, rules);
         for (unit, owner) in pool.units.into_iter().zip(assigned) {
             owners[unit] = owner;
         }

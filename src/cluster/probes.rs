@@ -1,4 +1,4 @@
-//! Probes another worker (a *member* of the cluster) to find out whether it is alive, before it is evicted.
+//! Probes another worker (a *member* of the group) to find out whether it is alive, before it is evicted.
 //!
 //! One failed connection proves little: the cause may be a proxy, a full backlog or a process that is shutting down. An
 //! unresponsive member is therefore probed again, and then indirectly through other members, to distinguish a broken
@@ -7,8 +7,8 @@
 //! Direct and indirect probes run concurrently in two cases:
 //!
 //! * Gossip has lost the member too. Every probe of a dead machine runs until its timeout, so sequential rounds would
-//!   be slow. Concurrent probing starts while the member's heartbeats are late, and that round becomes final if gossip
-//!   then loses the member.
+//!   be slow. Concurrent probing already starts when the member's heartbeats are late. If gossip then loses the member,
+//!   the round in flight becomes *final*: if it fails, the member is declared dead.
 //! * The connection to the member has closed and the first direct probe failed. This usually means that its process has
 //!   exited.
 //!
@@ -100,7 +100,7 @@ pub(super) struct Probes {
     probes: BTreeMap<Incarnation, ProbeState>,
     /// The earliest time of the next eviction.
     evict_at: Millis,
-    /// When any member last responded, whatever the result.
+    /// When any member last responded, even if only to say that it could not reach the target of an indirect probe.
     last_contact: Option<Millis>,
 }
 
@@ -141,8 +141,8 @@ impl Probes {
         }
     }
 
-    /// Records that some member responded. Resets dead verdicts on members that fell silent while no member was
-    /// responding, because this worker was probably the one that was cut off.
+    /// Records a response to a probe of `target`. If another member was declared dead, and nobody at all had responded
+    /// since it fell silent, its verdict is reset: this worker was probably the one that was cut off.
     fn record_contact(&mut self, target: Incarnation, now: Millis) {
         let previous_contact = self.last_contact.replace(now);
         let others = self.probes.iter_mut().filter(|(id, _)| **id != target).map(|(_, probe)| probe);
@@ -345,10 +345,13 @@ impl ProbeState {
             return;
         }
         self.failures = self.failures.saturating_add(1);
-        let wait = match (round.is_final || self.is_dead(), self.failures < DIRECT_ROUNDS) {
-            (true, _) => RECHECK_DELAY_MS,
-            (false, true) => INTERVAL_MS,
-            (false, false) => 0,
+        let wait = if round.is_final || self.is_dead() {
+            RECHECK_DELAY_MS
+        } else if self.failures < DIRECT_ROUNDS {
+            INTERVAL_MS
+        } else {
+            // The indirect round follows immediately.
+            0
         };
         self.next_at = now.plus(wait);
         if round.is_final && !self.is_dead() {

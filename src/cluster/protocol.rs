@@ -20,15 +20,16 @@
 //!
 //! # Caller obligations
 //!
-//! The safety argument depends on seven rules that only the caller can enforce:
+//! The caller is the code that drives the control plane: the herder or the simulator. The safety argument depends on
+//! seven rules that only the caller can enforce:
 //!
 //! 1. Deliver [`Event::Progress`] only after the [`Event::Folded`] and [`Event::StatusRead`] events for all records
 //!    below its positions. Otherwise a lease would cover records that have not been applied.
 //! 2. Do not combine two records into one [`Event::Folded`] if both change the task set of the same connector, or if
 //!    one removes the connector's tasks and the other restores them. The barrier must see every set that another worker
 //!    may have seen. Records may be combined freely until the config topic has been read to its end for the first time.
-//! 3. After delivering records, deliver [`Event::Progress`] before any other kind of event. Otherwise a member's
-//!    [`ReplacementAge`] could be applied to records that this member has not read.
+//! 3. After delivering records, deliver [`Event::Progress`] before any other kind of event. Otherwise another member's
+//!    [`ReplacementAge`] could be applied to records that this worker has read but that member has not.
 //! 4. Read the clock for an event before executing the actions of that step. The lease is measured from the step that
 //!    produced [`Action::FetchEndOffsets`].
 //! 5. Report the result of every [`Action`] that has a token exactly once, and within a bounded time.
@@ -154,8 +155,8 @@ pub enum Event {
         /// The token of the request.
         token: Token,
     },
-    /// The start time of the caller's oldest unacknowledged write to the config topic, or `None` if there is none.
-    /// Excludes writes requested by an [`Action`]. Delivered whenever the value changes.
+    /// The start time of the oldest unacknowledged write that the caller made to the config topic on its own, or `None`
+    /// if there is none. Excludes writes requested by an [`Action`]. Delivered whenever the value changes.
     OldestAppend(Option<Millis>),
     /// The caller abandoned an unacknowledged write that was not requested by an [`Action`]. The record may still be
     /// stored.
@@ -200,8 +201,8 @@ pub enum Event {
         /// The error message.
         error: String,
     },
-    /// A started unit has stopped, on request or spontaneously. A unit in the FAILED state has not stopped: it keeps
-    /// its claim until a stop is requested.
+    /// A started unit has stopped, on request or by itself. A unit in the FAILED state has not stopped: it keeps its
+    /// claim until a stop is requested.
     UnitStopped {
         unit: Arc<str>,
         /// The claim that the unit ran under.
@@ -281,7 +282,7 @@ pub enum Action {
     },
     /// Append a record that has no effect, to check that a suspect partition accepts writes when there is nothing else
     /// to write to it.
-    AppendTestWrite {
+    AppendWriteCheck {
         token: Token,
         /// The status partition, or `None` for the config topic.
         partition: Option<i32>,

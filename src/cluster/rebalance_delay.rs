@@ -1,5 +1,5 @@
 //! Implements `scheduled.rebalance.max.delay.ms`, the time for which the units of a lost worker wait for it to return.
-//! The default is five minutes in Java and 0 here.
+//! The default is five minutes in Kafka Connect and 0 here.
 //!
 //! A *unit* is a connector or a task. An *incarnation* is one period of a worker's membership, from joining until it
 //! leaves or is evicted.
@@ -59,7 +59,8 @@ impl RebalanceDelay {
         awaited.into_keys().collect()
     }
 
-    /// Returns the time until which this incarnation's units wait.
+    /// Returns the time until which this incarnation's units wait, or `None` if the incarnation is not lost or a worker
+    /// has joined since.
     pub(super) fn until(&self, incarnation: Incarnation, members: &[Member]) -> Option<Millis> {
         let lost = self.lost.get(&incarnation)?;
         let has_joined_since =

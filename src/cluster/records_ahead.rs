@@ -21,7 +21,7 @@ const AHEAD_TIMEOUT_MS: u64 = 2_000;
 
 #[derive(Default)]
 pub(super) struct RecordsAhead {
-    /// For each unit, the highest config topic offset in its ownership records, and when the latest such record was
+    /// For each unit with records that are ahead: the highest config topic offset in them, and when the latest one was
     /// read.
     records: BTreeMap<Arc<str>, (i64, Millis)>,
     /// Ownership records that are ignored because they appear to come from another cluster.
@@ -29,7 +29,7 @@ pub(super) struct RecordsAhead {
 }
 
 impl RecordsAhead {
-    /// Registers a record that was just read. Returns the unit's previous record if it was being ignored as foreign.
+    /// Notes a record that was just read. Returns the unit's previous record if it was being ignored as foreign.
     pub(super) fn observe(
         &mut self,
         unit: &Arc<str>,

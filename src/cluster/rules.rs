@@ -6,8 +6,8 @@
 //! leader* is a broker that has lost the leadership of a partition but still serves reads. The *barrier* delays a
 //! connector's new tasks until all its old tasks have stopped.
 //!
-//! In normal builds every rule is the constant `true`. The simulator's tests enable the switches through the `switches`
-//! Cargo feature.
+//! Each rule is a method that returns whether the rule is enabled. In normal builds it always returns `true`. The
+//! simulator's tests enable the switches through the `switches` Cargo feature.
 
 macro_rules! rules {
     ($($(#[$doc:meta])* $name:ident,)*) => {

@@ -27,6 +27,17 @@ use super::rules::Rules;
 const INCARNATION: i64 = 7;
 const NO_ACTIONS: [&str; 0] = [];
 
+// Whether an ownership record is a claim or a release.
+const HELD: bool = true;
+const RELEASED: bool = false;
+
+// Whether a peer gossips that it has a lease.
+const LEASED: bool = true;
+const UNLEASED: bool = false;
+
+const ALIVE: ProbeResult = ProbeResult::Alive;
+const NO_RESPONSE: ProbeResult = ProbeResult::NoResponse;
+
 /// A control plane under test, with a simulated clock and simulated topics. Its methods return the resulting actions as
 /// short strings (see `describe`).
 struct Scenario {
@@ -91,12 +102,12 @@ fn record(incarnation: i64, claim: u64, held: bool, config_offset: i64, task_set
 
 /// Returns an ownership record that claims a unit.
 fn held(incarnation: i64, claim: u64) -> OwnershipRecord {
-    record(incarnation, claim, true, 0, NO_SET)
+    record(incarnation, claim, HELD, 0, NO_SET)
 }
 
 /// Returns an ownership record that releases a claim.
 fn released(incarnation: i64, claim: u64) -> OwnershipRecord {
-    record(incarnation, claim, false, 0, NO_SET)
+    record(incarnation, claim, RELEASED, 0, NO_SET)
 }
 
 /// Returns the changes that turn `before` into `after`.
@@ -113,14 +124,14 @@ impl Scenario {
     }
 
     fn with_rules(rules: Rules) -> Self {
-        Self::with(0, rules)
+        Self::with_delay_and_rules(0, rules)
     }
 
     fn with_delay(return_delay_ms: u64) -> Self {
-        Self::with(return_delay_ms, Rules::ALL)
+        Self::with_delay_and_rules(return_delay_ms, Rules::ALL)
     }
 
-    fn with(return_delay_ms: u64, rules: Rules) -> Self {
+    fn with_delay_and_rules(return_delay_ms: u64, rules: Rules) -> Self {
         let settings = ControlPlaneSettings {
             worker_id: "me".into(),
             group_id: "ours".into(),
@@ -147,7 +158,7 @@ impl Scenario {
         scenario
     }
 
-    /// Returns a member without units.
+    /// Returns a worker that has joined and has no units.
     fn joined() -> Self {
         Self::new().join()
     }
@@ -175,7 +186,7 @@ impl Scenario {
         scenario.wanted = vec![unit(name, task_set)];
         scenario.fold();
         scenario.ack(&format!("claim {name} #1"));
-        let mut output = scenario.read(name, record(INCARNATION, 1, true, 8, task_set));
+        let mut output = scenario.read(name, record(INCARNATION, 1, HELD, 8, task_set));
         output.extend(scenario.wait(1250));
         assert_eq!(output, [format!("start {name} #1")]);
         scenario
@@ -187,8 +198,14 @@ impl Scenario {
         actions.into_iter().filter_map(|action| self.describe(action)).collect()
     }
 
-    /// Formats an action for assertions, or returns `None` for actions that are only recorded. `kill` is a hard stop,
-    /// `nothing` is a write check, `gone` is this worker's own tombstone, and `forget` deletes a unit's status.
+    /// Formats an action for assertions, or returns `None` for actions that are only recorded. `#1` is a claim number.
+    /// The less obvious words are:
+    ///
+    /// * `kill`: a hard stop.
+    /// * `nothing`: a write check.
+    /// * `tombstone`: the eviction of another member.
+    /// * `gone`: this worker's own tombstone.
+    /// * `forget`: the deletion of a unit's status.
     fn describe(&mut self, action: Action) -> Option<String> {
         let (output, token) = match action {
             Action::FetchEndOffsets { token: request_token } => {
@@ -212,7 +229,7 @@ impl Scenario {
             Action::AppendDraining { token, .. } => ("draining".into(), Some(token)),
             Action::AppendSettled { token, .. } => ("settled".into(), Some(token)),
             Action::AppendLease { lease_ms, .. } => (format!("lease {lease_ms}"), None),
-            Action::AppendTestWrite { token, partition } => {
+            Action::AppendWriteCheck { token, partition } => {
                 let suffix = partition.map(|partition| format!(" in {partition}")).unwrap_or_default();
                 (format!("nothing{suffix}"), Some(token))
             }
@@ -258,9 +275,12 @@ impl Scenario {
         self.step(Event::Appended { token })
     }
 
-    fn fail(&mut self, output: &str, retriable: bool) -> Vec<String> {
+    fn time_out(&mut self, output: &str) -> Vec<String> {
+        self.fail(output, AppendFailure::Unacknowledged)
+    }
+
+    fn fail(&mut self, output: &str, failure: AppendFailure) -> Vec<String> {
         let token = self.token(output);
-        let failure = if retriable { AppendFailure::Unacknowledged } else { AppendFailure::Fatal };
         self.step(Event::AppendFailed { token, failure, error: "no leader".into() })
     }
 
@@ -268,8 +288,7 @@ impl Scenario {
         self.step(Event::JavaGroup { live })
     }
 
-    fn complete_probe(&mut self, worker: &str, incarnation: i64, alive: bool) -> Vec<String> {
-        let result = if alive { ProbeResult::Alive } else { ProbeResult::NoResponse };
+    fn complete_probe(&mut self, worker: &str, incarnation: i64, result: ProbeResult) -> Vec<String> {
         self.step(Event::ProbeCompleted {
             worker: worker.into(),
             incarnation: Incarnation(incarnation),
@@ -345,7 +364,7 @@ fn unacknowledged_join_is_retried_with_new_nonce() {
     worker.report_java_group(false);
     worker.catch_up();
     let first = worker.nonce;
-    assert_eq!(worker.fail("join", true), NO_ACTIONS);
+    assert_eq!(worker.time_out("join"), NO_ACTIONS);
     assert_eq!(worker.wait(1250), ["join"]);
     let second = worker.nonce;
     assert_ne!(first, second);
@@ -375,7 +394,7 @@ fn exits_if_live_process_has_same_id() {
     worker.members = vec![member("me", 3, Nonce(99))];
     worker.fold();
     assert_eq!(worker.catch_up(), ["probe me 3"]);
-    let output = worker.complete_probe("me", 3, true);
+    let output = worker.complete_probe("me", 3, ALIVE);
     assert!(
         output.len() == 1 && output[0].starts_with("exit: another running process already uses worker ID me"),
         "{output:?}"
@@ -390,7 +409,7 @@ fn waits_for_draining_process_with_same_id() {
     worker.members = vec![Member { state: MemberState::Draining, ..member("me", 3, Nonce(99)) }];
     worker.fold();
     worker.catch_up();
-    assert_eq!(worker.complete_probe("me", 3, true), NO_ACTIONS);
+    assert_eq!(worker.complete_probe("me", 3, ALIVE), NO_ACTIONS);
     worker.members.clear();
     assert_eq!(worker.fold(), ["join"]);
 }
@@ -408,20 +427,20 @@ fn with_new_member() -> (Scenario, &'static str) {
     let output = worker.fold();
     let [probe, stop] = &output[..] else { panic!("{output:?}") };
     assert_eq!(probe, "probe other 30");
-    let gone = if stop.contains("connector-c") { "connector-c" } else { "connector-d" };
-    (worker, gone)
+    let moving = if stop.contains("connector-c") { "connector-c" } else { "connector-d" };
+    (worker, moving)
 }
 
 #[test]
 fn new_member_receives_its_share_gracefully() {
-    let (mut worker, gone) = with_new_member();
-    let claim = if gone == "connector-c" { 1 } else { 2 };
+    let (mut worker, moving) = with_new_member();
+    let claim = if moving == "connector-c" { 1 } else { 2 };
     worker.wait(250);
-    let release = format!("release {gone} #{claim} at {}", worker.config - 1);
-    assert_eq!(worker.report_stopped(gone, claim), [&*release]);
+    let release = format!("release {moving} #{claim} at {}", worker.config - 1);
+    assert_eq!(worker.report_stopped(moving, claim), [&*release]);
     worker.ack(&release);
-    assert_eq!(worker.read(gone, released(INCARNATION, claim)), NO_ACTIONS, "the unit is assigned to the other worker");
-    assert_eq!(worker.read(gone, held(30, 1)), NO_ACTIONS);
+    assert_eq!(worker.read(moving, released(INCARNATION, claim)), NO_ACTIONS, "the unit is assigned to the other worker");
+    assert_eq!(worker.read(moving, held(30, 1)), NO_ACTIONS);
     worker.members[1].settled = true;
     assert_eq!(worker.fold(), NO_ACTIONS, "no other unit moves");
 }
@@ -449,7 +468,7 @@ fn writes_settled_record_once_after_holding_its_share() {
     assert_eq!(worker.read(&name, held(INCARNATION, 1)), [format!("start {name} #1")]);
     assert_eq!(worker.wait(250), NO_ACTIONS, "other workers need time to read the claim first");
     assert_eq!(worker.wait(250), ["settled"]);
-    assert_eq!(worker.fail("settled", true), NO_ACTIONS);
+    assert_eq!(worker.time_out("settled"), NO_ACTIONS);
     assert_eq!(worker.wait(500), ["settled"]);
     worker.ack("settled");
     assert_eq!(worker.wait(750), NO_ACTIONS);
@@ -535,7 +554,7 @@ fn waits_for_live_holder_to_release() {
 #[test]
 fn waits_for_holder_whose_join_is_not_folded_yet() {
     let mut worker = Scenario::joined();
-    worker.read("connector-c", record(30, 1, true, 30, NO_SET));
+    worker.read("connector-c", record(30, 1, HELD, 30, NO_SET));
     worker.wanted = vec![unit("connector-c", NO_SET)];
     assert_eq!(worker.fold(), NO_ACTIONS);
     worker.members.push(member("other", 30, Nonce(99)));
@@ -656,12 +675,12 @@ fn claim_for_old_set_is_released_without_running() {
     worker.config = 9;
     assert_eq!(worker.fold(), NO_ACTIONS, "one status write at a time");
     worker.ack("claim task-c-0 #1");
-    assert_eq!(worker.read("task-c-0", record(INCARNATION, 1, true, 8, 3)), NO_ACTIONS);
+    assert_eq!(worker.read("task-c-0", record(INCARNATION, 1, HELD, 8, 3)), NO_ACTIONS);
     assert_eq!(worker.wait(250), ["release task-c-0 #1 at 9"]);
     worker.ack("release task-c-0 #1 at 9");
-    assert_eq!(worker.read("task-c-0", record(INCARNATION, 1, false, 9, 3)), ["claim task-c-0 #2"]);
+    assert_eq!(worker.read("task-c-0", record(INCARNATION, 1, RELEASED, 9, 3)), ["claim task-c-0 #2"]);
     worker.ack("claim task-c-0 #2");
-    assert_eq!(worker.read("task-c-0", record(INCARNATION, 2, true, 9, 9)), ["start task-c-0 #2"]);
+    assert_eq!(worker.read("task-c-0", record(INCARNATION, 2, HELD, 9, 9)), ["start task-c-0 #2"]);
 }
 
 #[test]
@@ -670,7 +689,7 @@ fn release_is_repeated_until_read_back() {
     worker.wanted.clear();
     worker.fold();
     worker.report_stopped("connector-c", 1);
-    assert_eq!(worker.fail("release connector-c #1 at 9", true), NO_ACTIONS);
+    assert_eq!(worker.time_out("release connector-c #1 at 9"), NO_ACTIONS);
     assert_eq!(worker.wait(500), ["release connector-c #1 at 9"]);
     assert_eq!(worker.ack("release connector-c #1 at 9"), NO_ACTIONS);
     assert_eq!(
@@ -685,7 +704,7 @@ fn fatal_write_error_exits_worker() {
     let mut worker = Scenario::joined();
     worker.wanted = vec![unit("connector-c", NO_SET)];
     worker.fold();
-    assert_eq!(worker.fail("claim connector-c #1", false), ["exit: cannot write to an internal topic: no leader"]);
+    assert_eq!(worker.fail("claim connector-c #1", AppendFailure::Fatal), ["exit: cannot write to an internal topic: no leader"]);
 }
 
 #[test]
@@ -702,13 +721,13 @@ fn claim_replaced_before_read_back_is_repeated() {
 #[test]
 fn claim_waits_until_fold_reaches_other_writers() {
     let mut worker = Scenario::joined();
-    worker.read("connector-c", record(3, 1, false, 12, NO_SET));
+    worker.read("connector-c", record(3, 1, RELEASED, 12, NO_SET));
     worker.wanted = vec![unit("connector-c", NO_SET)];
     assert_eq!(worker.fold(), NO_ACTIONS, "the unit may have been released for another worker");
     worker.config = 12;
     assert_eq!(worker.fold(), ["claim connector-c #1"]);
     worker.ack("claim connector-c #1");
-    assert_eq!(worker.read("connector-d", record(3, 1, false, 20, NO_SET)), NO_ACTIONS);
+    assert_eq!(worker.read("connector-d", record(3, 1, RELEASED, 20, NO_SET)), NO_ACTIONS);
     assert_eq!(worker.read("connector-c", held(INCARNATION, 1)), NO_ACTIONS);
     worker.config = 20;
     assert_eq!(worker.fold(), ["start connector-c #1", "claim connector-d #2"]);
@@ -726,16 +745,16 @@ fn new_set_starts_as_soon_as_old_set_is_quiet() {
         "the task stops even though it will run here again"
     );
     worker.ack("claim task-c-1 #2");
-    assert_eq!(worker.read("task-c-1", record(INCARNATION, 2, true, 9, 9)), NO_ACTIONS, "the old set is still running");
+    assert_eq!(worker.read("task-c-1", record(INCARNATION, 2, HELD, 9, 9)), NO_ACTIONS, "the old set is still running");
     assert_eq!(worker.report_stopped("task-c-0", 1), ["release task-c-0 #1 at 9"]);
     worker.ack("release task-c-0 #1 at 9");
     assert_eq!(
-        worker.read("task-c-0", record(INCARNATION, 1, false, 9, 3)),
+        worker.read("task-c-0", record(INCARNATION, 1, RELEASED, 9, 3)),
         ["claim task-c-0 #3", "start task-c-1 #2"],
         "a release written after the new commit opens the barrier immediately"
     );
     worker.ack("claim task-c-0 #3");
-    assert_eq!(worker.read("task-c-0", record(INCARNATION, 3, true, 9, 9)), ["start task-c-0 #3"]);
+    assert_eq!(worker.read("task-c-0", record(INCARNATION, 3, HELD, 9, 9)), ["start task-c-0 #3"]);
 }
 
 /// Commits a new set while task 1 of the old set has no record, so that a lagging worker could still claim it.
@@ -751,7 +770,7 @@ fn commit_with_unclaimed_task(rules: Rules) -> Vec<String> {
     worker.config = 9;
     assert_eq!(worker.fold(), ["claim task-c-0 #1"]);
     worker.ack("claim task-c-0 #1");
-    let mut output = worker.read("task-c-0", record(INCARNATION, 1, true, 9, 9));
+    let mut output = worker.read("task-c-0", record(INCARNATION, 1, HELD, 9, 9));
     output.extend(worker.wait(1000));
     assert_eq!(worker.pending, []);
     if output.is_empty() {
@@ -776,7 +795,7 @@ fn first_set_of_group_starts_without_waiting() {
     worker.config = 9;
     assert_eq!(worker.fold(), ["claim task-c-0 #1"]);
     worker.ack("claim task-c-0 #1");
-    assert_eq!(worker.read("task-c-0", record(INCARNATION, 1, true, 9, 9)), ["start task-c-0 #1"]);
+    assert_eq!(worker.read("task-c-0", record(INCARNATION, 1, HELD, 9, 9)), ["start task-c-0 #1"]);
 }
 
 #[test]

@@ -12,8 +12,8 @@
 //! |---|---|
 //! | The unit's own state | The unit |
 //! | State that affects its connector's barrier | The unit, and the blocked units if the barrier is now open |
-//! | One of the unit's deadlines passes | Same as above |
-//! | The caught-up time or the fold position | The units that wait for it |
+//! | One of the unit's deadlines passes | The unit, and the blocked units if the barrier is now open |
+//! | The caught-up time (see `lease`) or the fold position | The units that wait for it |
 //! | The newest task set of a connector | All tasks of the connector |
 //! | The unit's owner | The unit |
 //! | An input shared by all units | All units |
@@ -72,7 +72,7 @@ struct IndexEntries {
 
 impl IndexEntries {
     fn from_state(state: &UnitState, own_incarnation: Option<Incarnation>) -> Self {
-        let held = state.last.holder().is_some_and(|held| Some(held.incarnation) == own_incarnation);
+        let held = state.record.holder().is_some_and(|held| Some(held.incarnation) == own_incarnation);
         let waiting = match state.local {
             LocalState::Running(_) => false,
             LocalState::Claiming { .. } | LocalState::Claimed { .. } => true,
@@ -286,7 +286,7 @@ impl UnitTable {
 
     /// Returns the holder of each held unit.
     pub(super) fn holders(&self) -> impl Iterator<Item = Incarnation> {
-        self.states.values().filter_map(|state| state.last.holder()).map(|held| held.incarnation)
+        self.states.values().filter_map(|state| state.record.holder()).map(|held| held.incarnation)
     }
 
     /// Returns the commit offset of the newest task set among the connector's wanted tasks.
@@ -294,7 +294,7 @@ impl UnitTable {
         self.task_states(connector).filter_map(|state| state.wanted.as_ref()).map(|unit| unit.task_set).max()
     }
 
-    /// Sets or clears the unit's definition. Returns its connector.
+    /// Sets the unit's definition, or clears it if the unit is no longer wanted. Returns its connector if it is a task.
     pub(super) fn set_wanted(&mut self, name: &Name, wanted: Option<&Unit>) -> Option<Name> {
         if let Some(unit) = wanted {
             self.insert_if_absent(name, unit.parent_connector.as_ref(), unit.status_partition);
@@ -366,16 +366,16 @@ impl UnitTable {
 
     /// Computes the owner of each wanted unit, and returns whether this worker holds its share. Units that wait for a
     /// lost worker get no owner. If this worker is the second choice for a unit, its claim is delayed by
-    /// `second_choice_ms`.
+    /// `second_choice_delay_ms`.
     pub(super) fn assign(
         &mut self,
         members: &[Member],
         now: Millis,
-        second_choice_ms: u64,
+        second_choice_delay_ms: u64,
         rules: Rules,
     ) -> ShareState {
         self.needs_assignment = false;
-        let second_claim_at = now.plus(second_choice_ms);
+        let delayed_claim_at = now.plus(second_choice_delay_ms);
         let holders =
             self.states.values().filter_map(|state| state.holder_for_assignment(self.own_incarnation).flatten());
         let awaited = self.rebalance_delay.update(holders, members, now);
@@ -390,7 +390,7 @@ impl UnitTable {
             let (Unit { plugin, chain_plugins, .. }, parent_connector) =
                 (state.wanted.as_ref()?, state.parent_connector.as_ref());
             let held_here = self.own_incarnation.is_some() && state.holder() == self.own_incarnation;
-            let home_worker = home_worker(&state.last, |incarnation| eligible.contains(&incarnation));
+            let home_worker = home_worker(&state.record, |incarnation| eligible.contains(&incarnation));
             Some(AssignableUnit {
                 name,
                 parent_connector,
@@ -409,7 +409,7 @@ impl UnitTable {
             let incarnation = owner.map(|owner| owner.incarnation);
             let is_second_choice_here =
                 owner.is_some_and(|owner| owner.second_choice && Some(owner.incarnation) == self.own_incarnation);
-            let claim_at = if is_second_choice_here { second_claim_at } else { Millis(0) };
+            let claim_at = if is_second_choice_here { delayed_claim_at } else { Millis(0) };
             // Keep the original delay if this worker is still the second choice, and cancel it otherwise.
             if state.owner != incarnation || state.claim_at > claim_at {
                 changed.push((name.clone(), incarnation, claim_at));
@@ -455,9 +455,9 @@ impl UnitTable {
         };
         assert_eq!(self.waiting, names(&|state| IndexEntries::from_state(state, self.own_incarnation).waiting));
         assert_eq!(self.active, names(&|state| IndexEntries::from_state(state, self.own_incarnation).active));
-        for (connector, members) in &self.tasks_by_connector {
+        for (connector, tasks) in &self.tasks_by_connector {
             assert!(
-                members.iter().eq(names(&|state| state.parent_connector.as_ref() == Some(connector)).iter()),
+                tasks.iter().eq(names(&|state| state.parent_connector.as_ref() == Some(connector)).iter()),
                 "{connector}"
             );
         }

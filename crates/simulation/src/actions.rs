@@ -59,7 +59,7 @@ impl World {
             }
             // A test write only checks whether writes succeed. Sending each one to the config topic is enough, because
             // no simulated partition stays unwritable for long while others accept writes.
-            Action::AppendTestWrite { token, .. } => {
+            Action::AppendWriteCheck { token, .. } => {
                 self.record_activity("writes a write check");
                 let (done, failed) = (Event::Appended { token }, unacknowledged(token));
                 self.append(

@@ -60,14 +60,14 @@ impl Herder {
                 let record = self.member_record(MemberState::Joined, nonce, Some(incarnation), lease_ms);
                 self.advertise_lease_duration(record, context);
             }
-            Action::AppendTestWrite { token, partition: None } => {
+            Action::AppendWriteCheck { token, partition: None } => {
                 // The control plane needs a write that changes nothing, so write a tombstone for a nonexistent member,
                 // which all readers ignore. The key of the write lock cannot be used for this, because another worker
                 // may be waiting on that key.
                 let unused_member_id = format!("{} looks whether the log takes this", self.shared.identity.worker_id);
                 self.append(token, config_writes::member_tombstone(&unused_member_id), context);
             }
-            Action::AppendTestWrite { token, partition: Some(partition) } => {
+            Action::AppendWriteCheck { token, partition: Some(partition) } => {
                 let Some(status) = self.stores.as_ref().map(|stores| stores.status.clone()) else { return };
                 let append = async move { status.put_noop(partition, BROKER_TIMEOUT).await };
                 context.spawn(append.into_actor(self).map(move |result, herder, context| {

@@ -325,16 +325,16 @@ proptest! {
         cluster.apply_assignment(&members);
         let lost = lost % count;
         let held = cluster.loads(&members)[lost];
-        let mut left = members.clone();
-        left.remove(lost);
+        let mut remaining = members.clone();
+        remaining.remove(lost);
         if drains {
             members[lost].state = MemberState::Draining;
             prop_assert_eq!(cluster.apply_assignment(&members), held);
         } else {
             // The other members keep all their units.
-            prop_assert_eq!(cluster.apply_assignment(&left), 0);
+            prop_assert_eq!(cluster.apply_assignment(&remaining), 0);
         }
-        prop_assert_eq!(cluster.loads(&left).into_iter().sum::<usize>(), cluster.units.len());
+        prop_assert_eq!(cluster.loads(&remaining).into_iter().sum::<usize>(), cluster.units.len());
     }
 
     #[test]
@@ -363,7 +363,7 @@ proptest! {
         let mean = cluster.units.len() / count;
         let max_load = (11 * cluster.units.len()).div_ceil(10 * count);
         for (victim, graceful) in restarts {
-            let (before, left) = (cluster.holders_by_worker(&members), cluster.loads(&members)[victim % count]);
+            let (before, load_before) = (cluster.holders_by_worker(&members), cluster.loads(&members)[victim % count]);
             let gone = cluster.remove_member(&mut members, victim % count, graceful);
             cluster.rejoin(&mut members, gone);
             let moved = cluster
@@ -373,23 +373,23 @@ proptest! {
                 .filter(|(now, before)| now != *before)
                 .count();
             let load = cluster.loads(&members)[count - 1];
-            if 5 * left >= 3 * mean {
+            if 5 * load_before >= 3 * mean {
                 // Units that exceeded its capacity at an earlier restart may return now.
                 prop_assert!(
-                    (left.min(max_load)..=max_load).contains(&load),
+                    (load_before.min(max_load)..=max_load).contains(&load),
                     "load is {} after the restart and was {} before",
                     load,
-                    left
+                    load_before
                 );
-                prop_assert_eq!(moved, left.abs_diff(load));
+                prop_assert_eq!(moved, load_before.abs_diff(load));
             } else {
-                prop_assert!(moved <= left + mean && load >= mean, "{} of {} units moved", moved, before.len());
+                prop_assert!(moved <= load_before + mean && load >= mean, "{} of {} units moved", moved, before.len());
             }
         }
     }
 
-    /// If the new member took other units instead, the members that stand in for an absent worker could be left with
-    /// only units that will return to other workers.
+    /// If the new member took other units instead, a member could be left with only the units of an absent worker, and
+    /// would have none once that worker returns.
     #[test]
     fn new_member_prefers_units_of_absent_workers(connectors in 10usize..60) {
         let mut members = members(3, false);
@@ -438,7 +438,7 @@ proptest! {
         count in 2usize..8,
         connectors in 5usize..60,
         departures in prop::collection::vec((0usize..8, prop::bool::ANY), 1..8),
-        new in 0usize..3,
+        new_members in 0usize..3,
         rejoin_index in 0usize..8,
     ) {
         let mut members = members(count, false);
@@ -449,7 +449,7 @@ proptest! {
         for (victim, graceful) in departures.into_iter().take(count) {
             gone.push(cluster.remove_member(&mut members, victim % (count - gone.len()), graceful));
         }
-        for number in 0..new {
+        for number in 0..new_members {
             cluster.rejoin(&mut members, member(count + number, false, MemberState::Joined));
         }
         while !gone.is_empty() {
@@ -519,9 +519,9 @@ fn print_balance_and_move_table() {
             let lost = if count > 1 { with_fewer_members.apply_assignment(&members[1..]) } else { 0 };
             members.push(member(count, false, MemberState::Joined));
             let begin = std::time::Instant::now();
-            let taken = cluster.apply_assignment(&members) - units / members.len();
+            let extra_moves = cluster.apply_assignment(&members) - units / members.len();
             let ms = begin.elapsed().as_secs_f64() * 1e3;
-            println!("| {count} | {units} | {max_load:.2} | {added} | {deleted} | {lost} | {taken} | {ms:.1} |");
+            println!("| {count} | {units} | {max_load:.2} | {added} | {deleted} | {lost} | {extra_moves} | {ms:.1} |");
         }
     }
 }

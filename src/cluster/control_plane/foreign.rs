@@ -4,8 +4,9 @@
 //! A *unit* is a connector or a task. Its *ownership record* is its last status record, which names the worker that has
 //! claimed it (the *holder*) and how far that worker had read the config topic.
 //!
-//! Reading the config topic from a stale leader (a broker that has lost the leadership) causes the same symptom, unless
-//! gossip reveals that the broker is stale. Two rules keep a wrong diagnosis safe:
+//! A worker ignores foreign records. But a valid record looks foreign too if the config topic is read from a stale
+//! leader (a broker that has lost the leadership), and gossip does not reveal that. Two rules keep a wrong diagnosis
+//! safe:
 //!
 //! * An ignored record is restored if the config topic later reaches its offset. Otherwise this worker would disagree
 //!   with the others about the holder until the unit's next status record.
@@ -31,15 +32,15 @@ impl ControlPlane {
         }
         for (unit, _) in foreign {
             // A newer, valid record may have replaced the foreign one.
-            let last = self
+            let foreign_record = self
                 .units
                 .get(&unit)
                 .filter(|state| !state.is_writer_offset_folded(self.position))
-                .map(|state| state.last);
-            if let Some(last) = last {
-                self.records_ahead.ignore(&unit, last);
-                // Treat the record like a Java worker's record. If it names a holder, this worker still waits for that
-                // holder's lease to expire.
+                .map(|state| state.record);
+            if let Some(foreign_record) = foreign_record {
+                self.records_ahead.ignore(&unit, foreign_record);
+                // Substitute a Java worker's record, which leaves the unit free. If the foreign record names a holder,
+                // this worker still waits for that holder's lease to expire.
                 self.substitute_record(&unit, OwnershipRecord::Java, now, actions);
             }
         }
@@ -48,7 +49,7 @@ impl ControlPlane {
     /// Restores an ignored record just before a new record replaces it. Its holder may belong to this cluster after
     /// all, so the new claim must wait for that holder's lease.
     pub(super) fn restore_ignored(&mut self, unit: &Arc<str>, ignored: OwnershipRecord) {
-        self.units.change(unit, |state| state.last = ignored);
+        self.units.change(unit, |state| state.record = ignored);
     }
 
     fn substitute_record(

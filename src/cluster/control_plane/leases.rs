@@ -4,10 +4,14 @@
 //! the internal topics to their end. The *fence timeout* (`worker.fence.timeout.ms`) is the maximum duration of a
 //! lease.
 //!
-//! The control plane makes decisions only while its view is younger than the fence timeout. Units run only for the
-//! advertised lease duration, which may be shorter. Task runners check that deadline against the clock themselves, so a
-//! brief lapse of the shorter lease needs no action from the control plane.
+//! Each renewal sets two limits:
+//!
+//! * The control plane may make decisions for one fence timeout. `has_lease` and `is_leased` test this limit.
+//! * Units may run for the lease duration that this worker advertises in its member record, which may be shorter.
+//!   `lease_deadline` returns this limit. Task runners check it against the clock themselves, so the control plane need
+//!   not act when only this limit has passed.
 
+use super::super::appends::CONFIG_PARTITION;
 use super::super::member::Millis;
 use super::ControlPlane;
 
@@ -21,7 +25,7 @@ pub(super) enum LeaseScope {
     /// All partitions.
     All,
     /// All partitions, ignoring unacknowledged writes to status partitions.
-    Reading,
+    FollowingLog,
 }
 
 impl ControlPlane {
@@ -33,8 +37,8 @@ impl ControlPlane {
     pub fn lease_deadline(&self, partition: i32) -> Option<Millis> {
         self.membership.incarnation()?;
         let until = self.lease_end(LeaseScope::Status(partition))?;
-        let advertised =
-            self.membership.lease_ms(self.rules).filter(|_| self.rules.lease() && self.rules.advertised_lease());
+        let is_rule_enabled = self.rules.lease() && self.rules.advertised_lease();
+        let advertised = self.membership.lease_ms(self.rules).filter(|_| is_rule_enabled);
         let caught_up_at = self.lease.caught_up_at(partition)?;
         Some(advertised.map_or(until, |lease_ms| until.min(caught_up_at.plus(lease_ms))))
     }
@@ -47,7 +51,7 @@ impl ControlPlane {
     /// Like [`is_leased`](Self::is_leased), but ignores status partitions that do not acknowledge writes, because they
     /// may be unwritable for every worker.
     pub fn is_following_log(&self, now: Millis) -> bool {
-        self.membership.incarnation().is_some() && self.has_lease(LeaseScope::Reading, now)
+        self.membership.incarnation().is_some() && self.has_lease(LeaseScope::FollowingLog, now)
     }
 
     pub(super) fn has_lease(&self, scope: LeaseScope, now: Millis) -> bool {
@@ -55,39 +59,42 @@ impl ControlPlane {
     }
 
     fn lease_end(&self, scope: LeaseScope) -> Option<Millis> {
-        let (caught_up_at, append) = match scope {
-            LeaseScope::Config => (self.lease.config_caught_up_at(), self.oldest_append(None)),
+        let (caught_up_at, append_started_at) = match scope {
+            LeaseScope::Config => (self.lease.config_caught_up_at(), self.oldest_append(CONFIG_PARTITION)),
             LeaseScope::Status(partition) => (self.lease.caught_up_at(partition), self.oldest_append(Some(partition))),
             LeaseScope::All => {
-                (self.lease.all_caught_up_at(), earliest(self.oldest_append(None), self.appends.oldest()))
+                (self.lease.all_caught_up_at(), earliest(self.oldest_append(CONFIG_PARTITION), self.appends.oldest()))
             }
-            LeaseScope::Reading => (self.lease.all_caught_up_at(), self.oldest_append(None)),
+            LeaseScope::FollowingLog => (self.lease.all_caught_up_at(), self.oldest_append(CONFIG_PARTITION)),
         };
+        // Only tests disable this rule, to show that a unit runs twice without it.
         if !self.rules.lease() {
             return caught_up_at.map(|_| Millis(u64::MAX));
         }
-        if self.membership.java_live() {
+        // Java workers ignore claims, so they may be running any unit.
+        if self.membership.has_java_workers() {
             return None;
         }
-        self.lease.expiry(caught_up_at, append)
+        self.lease.expiry(caught_up_at, append_started_at)
     }
 
     /// Returns the start time of the oldest unacknowledged append that counts against a partition's lease. Appends to
     /// the config topic count against every partition.
     pub(super) fn oldest_append(&self, partition: Option<i32>) -> Option<Millis> {
-        // Ignore the caller's writes for a non-member, which runs nothing and needs a lease in order to join.
+        // The herder's own writes count only while this worker is a member. A non-member runs nothing, and needs a
+        // lease in order to join.
         let caller_since = self.oldest_caller_append.filter(|_| self.membership.incarnation().is_some());
-        let config_since = earliest(caller_since, self.appends.oldest_in(None));
+        let config_since = earliest(caller_since, self.appends.oldest_in(CONFIG_PARTITION));
         partition.map_or(config_since, |_| earliest(config_since, self.appends.oldest_in(partition)))
     }
 
     /// Returns the time until which the unit's current holder may keep running it if its claim is replaced now.
     pub(super) fn holder_runs_until(&self, unit: &str, now: Millis) -> Millis {
-        let Some(held) = self.units.get(unit).and_then(|state| state.last.holder()) else { return now };
+        let Some(held) = self.units.get(unit).and_then(|state| state.record.holder()) else { return now };
         // Without a config topic lease the advertised durations may be outdated, so wait for the full fence timeout.
         match self.has_lease(LeaseScope::Config, now) {
-            true => self.advertised_leases.runs_until(held, now, self.wait_ms),
-            false => now.plus(self.wait_ms),
+            true => self.advertised_leases.runs_until(held, now, self.fence_wait_ms),
+            false => now.plus(self.fence_wait_ms),
         }
     }
 }

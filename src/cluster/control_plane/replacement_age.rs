@@ -6,9 +6,9 @@
 //!
 //! After reading that a task set or a claim was replaced, a worker waits until no lease can be based on an older view:
 //! it must catch up with end offsets requested slightly more than one fence timeout later. A starting worker reads the
-//! whole history at once, and would have to wait as if every replacement had just happened. Probe responses therefore
-//! include the time from the member's last replacement to its caught-up time, which is when it requested the newest end
-//! offsets that it has reached.
+//! whole history at once, and would have to wait as if every replacement had just happened. A member's probe response
+//! therefore includes its *replacement age*: the time from the last replacement that it read until its caught-up time.
+//! The caught-up time is when it requested the newest end offsets that it has reached.
 //!
 //! The starting worker skips the wait only if that age is long enough and both workers are at exactly the same
 //! positions, so that they have the same view. It must wait in every other case:
@@ -27,19 +27,19 @@ impl ControlPlane {
     /// partitions.
     pub fn replacement_age(&self) -> Option<ReplacementAge> {
         let (config, status) = self.lease.positions().split_first()?;
-        let last = self.sets.last_change_at().max(self.last_replacement_at);
+        let replaced_at = self.sets.last_change_at().max(self.last_replacement_at);
         Some(ReplacementAge {
             config: *config,
             status: status.to_vec(),
-            for_ms: self.lease.all_caught_up_at()?.since(last),
+            for_ms: self.lease.all_caught_up_at()?.since(replaced_at),
         })
     }
 
     /// Records the time if this ownership record replaces a claim. Must be called before the record is applied.
     pub(super) fn record_replacement(&mut self, unit: &str, ownership: OwnershipRecord, now: Millis) {
-        // A foreign record does not show whether the unit was held, so assume that it was.
+        // A record without ownership fields does not show whether the unit was held, so assume that it was.
         let replaces =
-            |state: &UnitState| state.last == OwnershipRecord::Java || state.replaced_by(ownership).is_some();
+            |state: &UnitState| state.record == OwnershipRecord::Java || state.replaced_by(ownership).is_some();
         if self.units.get(unit).is_some_and(replaces) {
             self.last_replacement_at = now;
         }
@@ -49,7 +49,7 @@ impl ControlPlane {
     pub(super) fn apply_peer_replacement_age(&mut self, age: Option<ReplacementAge>, now: Millis) {
         let Some(age) = age.filter(|_| self.membership.incarnation().is_none()) else { return };
         let peer_positions = std::iter::once(age.config).chain(age.status.iter().copied());
-        if age.for_ms >= self.wait_ms && peer_positions.eq(self.lease.positions().iter().copied()) {
+        if age.for_ms >= self.fence_wait_ms && peer_positions.eq(self.lease.positions().iter().copied()) {
             self.sets.backdate(Millis(now.0.saturating_sub(age.for_ms)));
         }
     }

@@ -4,7 +4,8 @@
 //! A *unit* is a connector or a task. The *owner* of a unit is the worker that the assignment selects for it. A worker
 //! *claims* a unit by writing the unit's *ownership record* (its last status record), and is then its *holder*. An
 //! *incarnation* is one period of a worker's membership, from joining until it leaves or is evicted. To *fold* is to
-//! apply the records of the config topic in order.
+//! apply the records of the config topic in order. A unit is *wanted* if it needs an owner. All connectors and tasks
+//! are wanted, even paused ones, except for the tasks of a stopped connector.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -77,7 +78,8 @@ pub enum WaitReason {
     WriteInFlight,
     /// The last write to the ownership record failed and will be retried in this many milliseconds.
     WriteBackoff(u64),
-    /// This worker is the second choice, and waits this many milliseconds for the preferred worker to claim the unit.
+    /// This worker owns the unit only because the preferred worker appears to be at its maximum load. That worker may
+    /// disagree, so this one waits this many milliseconds before it claims the unit.
     SecondChoice(u64),
     /// The claim was written but has not been read back.
     ClaimNotRead,
@@ -169,14 +171,14 @@ impl ControlPlane {
         names.iter().map(report).collect()
     }
 
-    /// Returns whether no task of the connector is running or can start on any worker. This requires that the config
-    /// topic is folded past `offset`, that none of the connector's tasks is wanted, and that the barrier would open for
-    /// a set committed at `offset`.
+    /// Returns whether no task of the connector is running or can start on any worker. `offset` is the config topic
+    /// record that removed the tasks, and this worker must have folded it. The check is the same one that the barrier
+    /// would make if that record had started a new task set.
     pub fn are_tasks_stopped(&self, connector: &Arc<str>, offset: i64, now: Millis) -> bool {
         let is_stopped = |unit: &UnitState| unit.wanted.is_none() && self.is_unit_quiet(connector, offset, unit, now);
         self.position > offset
             && self.is_leased(now)
-            && self.has_folded_all_writer_offsets()
+            && self.has_folded_as_far_as_all_writers()
             && self.units.task_states(connector).all(is_stopped)
     }
 
@@ -184,7 +186,7 @@ impl ControlPlane {
     /// claim is not waiting, the unit is no longer assigned here, or this worker has no lease.
     pub fn remaining_takeover_wait(&self, unit: &str, claim: u64, now: Millis) -> Option<u64> {
         let state = self.units.get(unit).filter(|state| self.should_run_here(state))?;
-        let is_current_claim = matches!(state.local, LocalState::Claimed { claim: last, .. } if last == claim);
+        let is_current_claim = matches!(state.local, LocalState::Claimed { claim: current, .. } if current == claim);
         let until = state.contested_until.filter(|until| is_current_claim && now < *until)?;
         self.has_lease(LeaseScope::Status(state.partition), now).then(|| until.since(now))
     }
@@ -196,7 +198,7 @@ impl ControlPlane {
         blockers: &mut BarrierBlockers,
         now: Millis,
     ) -> UnitReport {
-        let holder = state.last.holder().map(|held| held.incarnation);
+        let holder = state.record.holder().map(|held| held.incarnation);
         UnitReport {
             name: name.clone(),
             owner: state.owner.filter(|_| state.wanted.is_some()).and_then(|incarnation| self.worker_of(incarnation)),
@@ -215,7 +217,7 @@ impl ControlPlane {
         let leased = self.has_lease(LeaseScope::Status(state.partition), now);
         match state.local {
             LocalState::Running(run) if run.stop.is_some() => Some(WaitReason::Stopping),
-            // Use the advertised lease, which may be shorter than the lease used for decisions.
+            // Do not use `leased`, because units run only for the advertised lease duration, which may be shorter.
             LocalState::Running(_) => {
                 let may_run = self.lease_deadline(state.partition).is_some_and(|until| now < until);
                 (!may_run).then_some(WaitReason::NoLease)
@@ -240,7 +242,7 @@ impl ControlPlane {
         if let Some(until) = state.contested_until.filter(|until| now < *until) {
             return WaitReason::Contested(until.since(now));
         }
-        if !self.has_folded_all_writer_offsets() {
+        if !self.has_folded_as_far_as_all_writers() {
             return WaitReason::ConfigTopicBehind;
         }
         match state.parent_connector.as_ref().and_then(|connector| self.barrier_blocker(connector, blockers, now)) {
@@ -265,13 +267,13 @@ impl ControlPlane {
     /// Returns the wait reason of a unit that this worker is neither claiming nor running.
     fn idle_wait_reason(&self, state: &UnitState, task_set: i64, leased: bool, now: Millis) -> Option<WaitReason> {
         let own_incarnation = self.membership.incarnation();
-        if let Some(held) = state.last.holder() {
+        if let Some(held) = state.record.holder() {
             if Some(held.incarnation) == own_incarnation {
                 return Some(WaitReason::Releasing);
             }
             if let Some(worker) = self.worker_of(held.incarnation) {
-                let is_correct = state.owner == Some(held.incarnation) && held.task_set >= task_set;
-                return (!is_correct).then_some(WaitReason::HeldBy(worker));
+                let is_held_by_owner = state.owner == Some(held.incarnation) && held.task_set >= task_set;
+                return (!is_held_by_owner).then_some(WaitReason::HeldBy(worker));
             }
         }
         let members = self.membership.members();
@@ -289,8 +291,9 @@ impl ControlPlane {
             Some(_) if !leased => WaitReason::NoLease,
             Some(_) if state.writing.is_some() => WaitReason::WriteInFlight,
             Some(_) if now < state.retry_at => WaitReason::WriteBackoff(state.retry_at.since(now)),
-            // Writing a claim depends only on this unit's ownership record. Starting the unit depends on all of them.
-            Some(_) if !self.has_folded_writer_offset(state) => WaitReason::ConfigTopicBehind,
+            // Writing a claim depends only on this unit's ownership record, whereas starting the unit depends on the
+            // records of all units.
+            Some(_) if !self.has_folded_as_far_as_writer(state) => WaitReason::ConfigTopicBehind,
             Some(_) if now < state.claim_at => WaitReason::SecondChoice(state.claim_at.since(now)),
             Some(_) => WaitReason::Due,
         })

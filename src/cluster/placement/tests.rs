@@ -81,9 +81,9 @@ fn hand_over(members: &[Member], units: &mut [Unit]) -> Vec<usize> {
 /// whether a member has the first plugin, and which chain plugins it publishes.
 fn capable_members(published: &[(bool, Option<&str>)], chain_plugins: &str) -> Vec<usize> {
     let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
-    let to_member = |(number, (has, chain_plugins)): (usize, &(bool, Option<&str>))| {
+    let to_member = |(number, (has_main_plugin, chain_plugins)): (usize, &(bool, Option<&str>))| {
         let chain_plugins = chain_plugins.map(|chain_plugins| Arc::new(words(chain_plugins).into_iter().collect()));
-        Member { chain_plugins, ..member(number, Some([*has, true, true]), true) }
+        Member { chain_plugins, ..member(number, Some([*has_main_plugin, true, true]), true) }
     };
     let (members, chain_plugins): (Vec<Member>, _) =
         (published.iter().enumerate().map(to_member).collect(), words(chain_plugins));
@@ -111,7 +111,7 @@ fn chain_restricts_placement_once_all_members_publish_chains() {
         ("", &[0, 1, 2][..]),
         ("Avro", &[0, 1]),
         ("Avro Mask", &[0]),
-        // No member has the chain plugin together with the unit's main plugin.
+        // A chain plugin is ignored if no member has it together with the unit's main plugin.
         ("Gone", &[0, 1, 2]),
         ("Avro Gone", &[0, 1]),
         ("Old", &[0, 1, 2]),

@@ -28,7 +28,7 @@ fn reconciliations_per_phase(count: usize) -> [usize; 4] {
     worker.wanted.remove(0);
     assert_eq!(worker.fold(), [format!("stop {} #1", names[0])]);
     worker.report_stopped(&names[0], 1);
-    let change = end_phase(&worker);
+    let remove_one = end_phase(&worker);
     worker.step(Event::Shutdown { deadline: Millis(worker.now + 60_000) });
     for (number, name) in names.iter().enumerate().skip(1) {
         let claim = number as u64 + 1;
@@ -36,17 +36,17 @@ fn reconciliations_per_phase(count: usize) -> [usize; 4] {
         worker.ack(&format!("release {name} #{claim} at {}", worker.config - 1));
         worker.read(name, released(INCARNATION, claim));
     }
-    [start, idle, change, end_phase(&worker)]
+    [start, idle, remove_one, end_phase(&worker)]
 }
 
 /// Counts reconciliations instead of measuring time.
 #[test]
 fn event_cost_is_independent_of_unit_count() {
-    let [start, idle, change, end] = reconciliations_per_phase(500);
+    let [start, idle, remove_one, stop] = reconciliations_per_phase(500);
     assert!(start <= 10 * 500, "{start} reconciliations to start");
     assert!(idle <= 1, "{idle} reconciliations while idle; expected at most one, for the unit that started last");
-    assert!(change <= 10, "{change} reconciliations for one unit");
-    assert!(end <= 10 * 500, "{end} reconciliations to stop");
+    assert!(remove_one <= 10, "{remove_one} reconciliations for one unit");
+    assert!(stop <= 10 * 500, "{stop} reconciliations to stop");
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn starting_and_stopping_the_tasks_of_one_connector_takes_linear_time() {
     worker.fold();
     for (name, claim) in names.iter().zip(1..) {
         worker.ack(&format!("claim {name} #{claim}"));
-        assert_eq!(worker.read(name, record(INCARNATION, claim, true, 3, 3)), [format!("start {name} #{claim}")]);
+        assert_eq!(worker.read(name, record(INCARNATION, claim, HELD, 3, 3)), [format!("start {name} #{claim}")]);
     }
     worker.wanted.clear();
     assert_eq!(worker.fold().len(), COUNT);

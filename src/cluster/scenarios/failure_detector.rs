@@ -1,4 +1,4 @@
-//! Tests that a worker probes the right members of the cluster, and evicts only those that have failed.
+//! Tests that a worker probes the right members of the group, and evicts only those that have failed.
 //!
 //! An *incarnation* is one period of a worker's membership, from joining until it leaves or is evicted. A *lease* is a
 //! worker's time-limited permission to run units, renewed by reading the internal topics to their end.
@@ -15,12 +15,13 @@ fn peer(incarnation: i64, leased: bool, late: bool) -> Peer {
 fn joins_once_a_neighbour_responds() {
     let mut worker = Scenario::new();
     worker.report_java_group(false);
+    // This worker is "me", so its successors are "n" and "o". Each incarnation is 3 plus the letter's ASCII code.
     worker.members = ["a", "n", "o", "z"].map(|id| member(id, 3 + i64::from(id.as_bytes()[0]), Nonce(99))).into();
     worker.fold();
     assert_eq!(worker.catch_up(), ["probe n 113", "probe o 114"], "the successors in the ring are probed");
-    assert_eq!(worker.complete_probe("n", 113, false), NO_ACTIONS);
+    assert_eq!(worker.complete_probe("n", 113, NO_RESPONSE), NO_ACTIONS);
     assert_eq!(
-        worker.complete_probe("o", 114, true),
+        worker.complete_probe("o", 114, ALIVE),
         NO_ACTIONS,
         "another worker may have a lease based on an older view"
     );
@@ -34,27 +35,27 @@ impl Scenario {
     fn fail_direct_probes(&mut self, id: &str, incarnation: i64) -> Vec<String> {
         let probe = format!("probe {id} {incarnation}");
         for _ in 0..2 {
-            assert_eq!(self.complete_probe(id, incarnation, false), NO_ACTIONS);
+            assert_eq!(self.complete_probe(id, incarnation, NO_RESPONSE), NO_ACTIONS);
             assert_eq!(self.wait(100), [probe.as_str()]);
         }
-        self.complete_probe(id, incarnation, false)
+        self.complete_probe(id, incarnation, NO_RESPONSE)
     }
 
     /// Fails all probes of the given members for one second. Returns the actions other than probes.
     pub(super) fn fail_probes(&mut self, mut output: Vec<String>, ids: &[(&str, i64)]) -> Vec<String> {
-        let mut rest = Vec::new();
+        let mut other_actions = Vec::new();
         for _ in 0..20 {
             let (probes, others) = output.into_iter().partition::<Vec<_>, _>(|output| output.starts_with("probe"));
-            rest.extend(others);
+            other_actions.extend(others);
             output = Vec::new();
             for (id, incarnation) in ids {
                 if probes.iter().any(|probe| probe.starts_with(&format!("probe {id} "))) {
-                    output.extend(self.complete_probe(id, *incarnation, false));
+                    output.extend(self.complete_probe(id, *incarnation, NO_RESPONSE));
                 }
             }
             output.extend(self.wait(50));
         }
-        rest
+        other_actions
     }
 
     /// Delivers a gossip update with each live peer's incarnation and whether it has a lease, and acknowledges any
@@ -84,7 +85,7 @@ impl Scenario {
         worker.members.extend(ids.iter().map(|(id, incarnation)| member(id, *incarnation, Nonce(99))));
         worker.fold();
         for (id, incarnation) in ids {
-            worker.complete_probe(id, *incarnation, true);
+            worker.complete_probe(id, *incarnation, ALIVE);
         }
         worker
     }
@@ -110,14 +111,14 @@ fn evicts_dead_neighbour_only_after_joining() {
     worker.catch_up();
     assert_eq!(worker.fail_direct_probes("other", 3), NO_ACTIONS, "no member is alive");
     assert_eq!(worker.wait(1250), ["probe other 3", "join"], "a dead member is still probed in case it recovers");
-    worker.complete_probe("other", 3, false);
+    worker.complete_probe("other", 3, NO_RESPONSE);
     assert_eq!(
         worker.fold_own_record(INCARNATION),
         ["joined 7", "probe other 3"],
         "this worker may have been the one that was cut off"
     );
     assert_eq!(worker.fail_direct_probes("other", 3), ["tombstone other 3"]);
-    assert_eq!(worker.fail("tombstone other 3", true), NO_ACTIONS);
+    assert_eq!(worker.time_out("tombstone other 3"), NO_ACTIONS);
     assert_eq!(worker.wait(1000), ["probe other 3"], "the member is probed again before the next eviction attempt");
     assert_eq!(worker.fail_direct_probes("other", 3), ["tombstone other 3"]);
     assert_eq!(worker.ack("tombstone other 3"), NO_ACTIONS, "the tombstone is acknowledged but not folded yet");
@@ -146,13 +147,13 @@ fn probes_indirectly_before_evicting() {
                     .count(),
                 0
             );
-            worker.complete_probe("o", 21, true);
+            worker.complete_probe("o", 21, ALIVE);
             assert!(worker.wait(100).contains(&"probe n 20".to_owned()));
         }
         report_probe(worker, ProbeResult::NoResponse)
     };
     assert_eq!(worker.wait(1000), ["probe n 20", "probe o 21"]);
-    worker.complete_probe("o", 21, true);
+    worker.complete_probe("o", 21, ALIVE);
     assert_eq!(fail_direct_probes(&mut worker), ["probe n 20 via o", "probe n 20 via p"]);
     assert_eq!(report_probe(&mut worker, ProbeResult::NotReached), NO_ACTIONS);
     assert_eq!(
@@ -161,7 +162,7 @@ fn probes_indirectly_before_evicting() {
         "only the link is broken, and the worker is alive"
     );
     assert!(worker.wait(1000).contains(&"probe n 20".to_owned()), "direct probes resume");
-    worker.complete_probe("o", 21, true);
+    worker.complete_probe("o", 21, ALIVE);
     assert_eq!(fail_direct_probes(&mut worker), ["probe n 20 via o", "probe n 20 via p"]);
     assert_eq!(report_probe(&mut worker, ProbeResult::NotReached), NO_ACTIONS);
     assert_eq!(report_probe(&mut worker, ProbeResult::NoResponse), ["tombstone n 20"]);
@@ -184,13 +185,13 @@ fn member_lost_by_gossip_is_probed_directly_and_indirectly_together() {
     let others = ["probe n 20 via o", "probe n 20 via p"];
     for is_already_probed in [false, true] {
         let mut worker = Scenario::with_peers(&[("n", 20), ("o", 21), ("p", 22)]);
-        worker.gossip(&[(20, true), (21, true), (22, true)]);
+        worker.gossip(&[(20, LEASED), (21, LEASED), (22, LEASED)]);
         let mut output = if is_already_probed { worker.wait(1000) } else { Vec::new() };
-        output.extend(worker.gossip(&[(21, true), (22, true)]));
+        output.extend(worker.gossip(&[(21, LEASED), (22, LEASED)]));
         assert_eq!(output.iter().filter(|output| *output == "probe n 20").count(), 1);
         assert!(others.iter().all(|other| output.iter().any(|output| output == other)), "{output:?}");
-        worker.complete_probe("o", 21, true);
-        worker.complete_probe("p", 22, true);
+        worker.complete_probe("o", 21, ALIVE);
+        worker.complete_probe("p", 22, ALIVE);
         worker.report_probe_of_n(ProbeResult::NotReached);
         worker.report_probe_of_n(ProbeResult::NoResponse);
         assert_eq!(worker.report_probe_of_n(ProbeResult::NotReached), ["tombstone n 20"]);
@@ -203,9 +204,9 @@ fn probes_of_late_member_count_when_gossip_loses_it() {
     let mut worker = Scenario::with_peers(&[("n", 20), ("o", 21), ("p", 22)]);
     assert_eq!(worker.gossip_late(&[]), NO_ACTIONS);
     assert_eq!(worker.gossip_late(&[20]), ["probe n 20", "probe n 20 via o", "probe n 20 via p"]);
-    let output = worker.gossip(&[(21, true), (22, true)]);
+    let output = worker.gossip(&[(21, LEASED), (22, LEASED)]);
     assert!(output.iter().all(|output| !output.starts_with("probe n")), "{output:?}");
-    worker.complete_probe("p", 22, true);
+    worker.complete_probe("p", 22, ALIVE);
     worker.report_probe_of_n(ProbeResult::NoResponse);
     worker.report_probe_of_n(ProbeResult::NotReached);
     assert_eq!(worker.report_probe_of_n(ProbeResult::NotReached), ["tombstone n 20"]);
@@ -219,7 +220,7 @@ fn late_member_is_not_evicted_after_one_failed_round() {
         let output = worker.report_probe_of_n(result);
         assert!(!output.contains(&"tombstone n 20".to_owned()), "{result:?}: {output:?}");
     }
-    worker.complete_probe("o", 21, true);
+    worker.complete_probe("o", 21, ALIVE);
     assert_eq!(worker.wait(100), ["probe n 20", "probe n 20 via o", "probe n 20 via p"]);
     assert_eq!(worker.gossip_late(&[]), NO_ACTIONS, "the member was only busy");
     assert_eq!(worker.report_probe_of_n(ProbeResult::Alive), NO_ACTIONS);
@@ -240,11 +241,11 @@ fn responsive_late_member_is_probed_once() {
 #[test]
 fn one_successful_probe_prevents_eviction() {
     let mut worker = Scenario::with_peers(&[("n", 20), ("o", 21), ("p", 22)]);
-    worker.gossip(&[(20, true), (21, true), (22, true)]);
-    worker.gossip(&[(21, true), (22, true)]);
+    worker.gossip(&[(20, LEASED), (21, LEASED), (22, LEASED)]);
+    worker.gossip(&[(21, LEASED), (22, LEASED)]);
     for result in [ProbeResult::NotReached, ProbeResult::Alive, ProbeResult::NoResponse] {
         worker.report_probe_of_n(result);
-        worker.complete_probe("o", 21, true);
+        worker.complete_probe("o", 21, ALIVE);
     }
     assert_eq!(worker.catch_up(), NO_ACTIONS);
     assert!(worker.wait(1000).contains(&"probe n 20".to_owned()), "the next probe follows the usual pause");
@@ -254,22 +255,22 @@ fn one_successful_probe_prevents_eviction() {
 #[test]
 fn member_is_probed_again_when_it_becomes_watched_again() {
     let mut worker = Scenario::with_peers(&[("n", 20), ("p", 22), ("q", 23)]);
-    worker.gossip(&[(20, true), (22, true), (23, true)]);
-    worker.gossip(&[(23, true)]);
-    worker.complete_probe("q", 23, true);
+    worker.gossip(&[(20, LEASED), (22, LEASED), (23, LEASED)]);
+    worker.gossip(&[(23, LEASED)]);
+    worker.complete_probe("q", 23, ALIVE);
     // Each member gets one direct probe and two indirect probes.
     for (id, incarnation) in [("n", 20), ("p", 22)].into_iter().flat_map(|dead| [dead; 3]) {
-        worker.complete_probe(id, incarnation, false);
+        worker.complete_probe(id, incarnation, NO_RESPONSE);
     }
-    let is_pending = |output: &str| worker.pending.iter().any(|(open, _)| open == output);
+    let is_pending = |output: &str| worker.pending.iter().any(|(pending, _)| pending == output);
     assert!(is_pending("tombstone n 20") && !is_pending("tombstone p 22"), "{:?}", worker.pending);
     let join = |id: &str, incarnation| member(id, incarnation, Nonce(99));
     worker.members.retain(|member| member.id != "n".into());
     worker.members.extend([join("n1", 30), join("n2", 31)]);
-    worker.gossip(&[(22, true), (23, true), (30, true), (31, true)]);
+    worker.gossip(&[(22, LEASED), (23, LEASED), (30, LEASED), (31, LEASED)]);
     worker.fold();
-    worker.complete_probe("n1", 30, true);
-    worker.complete_probe("n2", 31, true);
+    worker.complete_probe("n1", 30, ALIVE);
+    worker.complete_probe("n2", 31, ALIVE);
     worker.wait(1000);
     worker.members.retain(|member| member.id != "n1".into());
     assert_eq!(worker.fold(), ["probe p 22"]);
@@ -279,10 +280,10 @@ fn member_is_probed_again_when_it_becomes_watched_again() {
 #[test]
 fn probes_without_result_time_out() {
     let mut worker = Scenario::with_peers(&[("n", 20), ("o", 21), ("p", 22)]);
-    worker.gossip(&[(20, true), (21, true), (22, true)]);
+    worker.gossip(&[(20, LEASED), (21, LEASED), (22, LEASED)]);
     worker.wait(1000);
-    worker.gossip(&[(21, true), (22, true)]);
-    worker.complete_probe("o", 21, true);
+    worker.gossip(&[(21, LEASED), (22, LEASED)]);
+    worker.complete_probe("o", 21, ALIVE);
     worker.report_probe_of_n(ProbeResult::NotReached);
     worker.catch_up();
     let output: Vec<String> = (0..5).flat_map(|_| worker.wait(1000)).collect();
@@ -292,7 +293,7 @@ fn probes_without_result_time_out() {
 #[test]
 fn lost_member_is_probed_twice_without_relays() {
     let mut worker = Scenario::with_peers(&[("n", 20)]);
-    worker.gossip(&[(20, true)]);
+    worker.gossip(&[(20, LEASED)]);
     assert_eq!(worker.gossip(&[]), ["probe n 20"]);
     assert_eq!(worker.report_probe_of_n(ProbeResult::NoResponse), NO_ACTIONS);
     assert_eq!(worker.wait(100), ["probe n 20"]);
@@ -304,8 +305,8 @@ fn failed_probe_triggers_probes_of_other_members() {
     let mut worker = Scenario::with_peers(&[("n", 20), ("o", 21)]);
     worker.now += 500;
     worker.step(Event::Suspected { incarnation: Incarnation(20) });
-    assert_eq!(worker.complete_probe("n", 20, false), ["probe o 21"]);
-    assert_eq!(worker.complete_probe("o", 21, true), NO_ACTIONS);
+    assert_eq!(worker.complete_probe("n", 20, NO_RESPONSE), ["probe o 21"]);
+    assert_eq!(worker.complete_probe("o", 21, ALIVE), NO_ACTIONS);
 }
 
 /// A dead process closes its connections and rejects new ones. A restarting proxy does the same, but only briefly.
@@ -330,7 +331,7 @@ fn disconnected_member_survives_if_relay_reaches_it() {
     for result in [ProbeResult::NoResponse, ProbeResult::Alive, ProbeResult::NotReached] {
         assert_eq!(worker.report_probe_of_n(result), NO_ACTIONS, "{result:?}");
     }
-    worker.complete_probe("o", 21, true);
+    worker.complete_probe("o", 21, ALIVE);
     let output = worker.wait(1000);
     assert!(output.contains(&"probe n 20".to_owned()), "{output:?}");
     assert!(
@@ -362,22 +363,22 @@ fn suspected_member_is_probed_immediately() {
         NO_ACTIONS,
         "the incarnation is unknown"
     );
-    assert_eq!(worker.complete_probe("n", 20, true), NO_ACTIONS);
+    assert_eq!(worker.complete_probe("n", 20, ALIVE), NO_ACTIONS);
 }
 
 #[test]
 fn lost_members_are_watched_in_addition_to_neighbours() {
     let mut worker = Scenario::with_peers(&[("n", 20), ("o", 21), ("p", 22), ("q", 23)]);
-    assert_eq!(worker.gossip(&[(20, true), (21, true), (22, true)]), NO_ACTIONS);
-    let output = worker.gossip(&[(22, true)]);
+    assert_eq!(worker.gossip(&[(20, LEASED), (21, LEASED), (22, LEASED)]), NO_ACTIONS);
+    let output = worker.gossip(&[(22, LEASED)]);
     let direct: Vec<&String> = output.iter().filter(|output| !output.contains(" via ")).collect();
     assert_eq!(direct, ["probe n 20", "probe o 21", "probe p 22", "probe q 23"], "p and q are the two live neighbours");
     for (id, incarnation) in [("n", 20), ("o", 21), ("p", 22), ("q", 23)] {
         for _ in 0..3 {
-            worker.complete_probe(id, incarnation, true);
+            worker.complete_probe(id, incarnation, ALIVE);
         }
     }
-    assert_eq!(worker.gossip(&[(20, true), (21, true)]), NO_ACTIONS);
+    assert_eq!(worker.gossip(&[(20, LEASED), (21, LEASED)]), NO_ACTIONS);
     let mut output = worker.wait(1000);
     output.retain(|output| !output.starts_with("nothing"));
     assert_eq!(output, ["probe n 20", "probe o 21"]);
@@ -387,10 +388,10 @@ fn lost_members_are_watched_in_addition_to_neighbours() {
 #[test]
 fn detects_loss_of_member_that_gossiped_before_its_record_was_read() {
     let mut worker = Scenario::with_peers(&[("n", 20), ("o", 21)]);
-    worker.gossip(&[(20, true), (21, true), (22, true)]);
+    worker.gossip(&[(20, LEASED), (21, LEASED), (22, LEASED)]);
     worker.members.push(member("p", 22, Nonce(99)));
     worker.fold();
-    let output = worker.gossip(&[(20, true)]);
+    let output = worker.gossip(&[(20, LEASED)]);
     assert!(output.contains(&"probe p 22".to_owned()), "p is probed in addition to o, which is also lost: {output:?}");
 }
 
@@ -401,18 +402,18 @@ fn leased_worker_evicts_member_without_lease() {
         let mut output = Vec::new();
         for _ in 0..seconds {
             output.extend(worker.wait(1000).into_iter().filter(|output| !output.starts_with("probe")));
-            worker.complete_probe("n", 20, true);
+            worker.complete_probe("n", 20, ALIVE);
         }
         output
     };
-    worker.gossip(&[(20, false)]);
+    worker.gossip(&[(20, UNLEASED)]);
     // Time in which this worker has no lease does not count, because Kafka may be unavailable to all workers.
     worker.now += 60_000;
-    worker.gossip(&[(20, false)]);
+    worker.gossip(&[(20, UNLEASED)]);
     worker.catch_up();
     assert_eq!(respond_for_seconds(&mut worker, 4), NO_ACTIONS);
-    worker.gossip(&[(20, true)]);
-    worker.gossip(&[(20, false)]);
+    worker.gossip(&[(20, LEASED)]);
+    worker.gossip(&[(20, UNLEASED)]);
     assert_eq!(respond_for_seconds(&mut worker, 4), NO_ACTIONS, "the member briefly had a lease");
     assert_eq!(respond_for_seconds(&mut worker, 1), ["tombstone n 20"]);
 }
@@ -432,11 +433,11 @@ fn isolated_worker_delays_evictions() {
 fn reconnected_worker_probes_again_before_evicting() {
     let ids = [("n", 20), ("o", 21)];
     let mut worker = Scenario::with_peers(&ids);
-    worker.gossip(&[(20, true), (21, true)]);
+    worker.gossip(&[(20, LEASED), (21, LEASED)]);
     let output = worker.wait(1000);
     assert_eq!(worker.fail_probes(output, &ids), NO_ACTIONS);
     assert!(worker.wait(1000).contains(&"probe o 21".to_owned()));
-    let output = worker.complete_probe("o", 21, true);
+    let output = worker.complete_probe("o", 21, ALIVE);
     assert_eq!(output, ["probe n 20"], "the earlier verdict was reached while this worker was cut off");
     assert_eq!(worker.fail_probes(output, &[("n", 20)]), ["tombstone n 20"]);
 }
@@ -445,12 +446,12 @@ fn reconnected_worker_probes_again_before_evicting() {
 fn isolated_worker_never_evicts_gossiping_member() {
     let ids = [("n", 20), ("o", 21)];
     let mut worker = Scenario::with_peers(&ids);
-    worker.gossip(&[(20, true), (21, true)]);
+    worker.gossip(&[(20, LEASED), (21, LEASED)]);
     for _ in 0..5 {
         let output = worker.wait(1000);
         assert_eq!(worker.fail_probes(output, &ids), NO_ACTIONS, "only this worker's outbound connections are broken");
     }
-    let output = worker.gossip(&[(21, true)]);
+    let output = worker.gossip(&[(21, LEASED)]);
     assert_eq!(worker.fail_probes(output, &ids), ["tombstone n 20"]);
 }
 
@@ -458,17 +459,17 @@ fn isolated_worker_never_evicts_gossiping_member() {
 fn connected_worker_evicts_one_member_per_second() {
     let ids = [("n", 20), ("o", 21), ("p", 22)];
     let mut worker = Scenario::with_peers(&ids);
-    worker.gossip(&[(20, true), (21, true), (22, true)]);
-    worker.gossip(&[(22, true)]);
-    let mut output = worker.complete_probe("p", 22, true);
+    worker.gossip(&[(20, LEASED), (21, LEASED), (22, LEASED)]);
+    worker.gossip(&[(22, LEASED)]);
+    let mut output = worker.complete_probe("p", 22, ALIVE);
     output.extend(worker.step(Event::Tick));
     for _ in 0..2 {
-        worker.complete_probe("n", 20, false);
-        worker.complete_probe("o", 21, false);
+        worker.complete_probe("n", 20, NO_RESPONSE);
+        worker.complete_probe("o", 21, NO_RESPONSE);
         worker.wait(100);
     }
-    worker.complete_probe("n", 20, false);
-    worker.complete_probe("o", 21, false);
+    worker.complete_probe("n", 20, NO_RESPONSE);
+    worker.complete_probe("o", 21, NO_RESPONSE);
     // Members that gossip has lost are the last choice as relays.
     let report_probe = |worker: &mut Scenario, id: &str, incarnation, result| {
         worker.step(Event::ProbeCompleted {
@@ -504,5 +505,5 @@ fn evicted_isolated_worker_waits_for_response_before_rejoining() {
     assert_eq!(output, NO_ACTIONS);
     let probe = (0..8).find_map(|_| worker.wait(250).pop());
     assert_eq!(probe.as_deref(), Some("probe n 20"));
-    assert_eq!(worker.complete_probe("n", 20, true), ["join"]);
+    assert_eq!(worker.complete_probe("n", 20, ALIVE), ["join"]);
 }

@@ -52,10 +52,10 @@ fn unit_returns_to_rejoining_worker() {
     let mut worker = Scenario::joined();
     worker.members.push(Member { state: MemberState::Draining, ..member("other", 30, Nonce(99)) });
     assert_eq!(worker.fold(), ["probe other 30"]);
-    worker.read("connector-c", record_by("other", 30, 1, true));
+    worker.read("connector-c", record_by("other", 30, 1, HELD));
     worker.wanted = vec![unit("connector-c", NO_SET)];
     assert_eq!(worker.fold(), NO_ACTIONS);
-    assert_eq!(worker.read("connector-c", record_by("other", 30, 1, false)), ["claim connector-c #1"]);
+    assert_eq!(worker.read("connector-c", record_by("other", 30, 1, RELEASED)), ["claim connector-c #1"]);
     worker.ack("claim connector-c #1");
     let claim = worker.written.expect("a claim was just written");
     assert_eq!(worker.read("connector-c", OwnershipRecord::ConnectNode(claim)), ["start connector-c #1"]);

@@ -11,7 +11,7 @@ fn after_holder_is_lost(return_delay_ms: u64) -> (Scenario, Vec<String>) {
     worker.config = 30;
     worker.fold();
     worker.read("connector-c", held(30, 1));
-    worker.complete_probe("other", 30, true);
+    worker.complete_probe("other", 30, ALIVE);
     worker.members.retain(|member| member.id == "me".into());
     let output = worker.fold();
     (worker, output)

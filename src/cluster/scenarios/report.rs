@@ -8,10 +8,10 @@ use super::super::assignment::highest_scoring;
 use super::super::control_plane::{ClusterReport, UnitPage};
 use super::*;
 
-const ALL: UnitPage<'_> = UnitPage { after: None, limit: 100 };
+const ALL_UNITS: UnitPage<'_> = UnitPage { after: None, limit: 100 };
 
 fn report(worker: &Scenario) -> ClusterReport {
-    worker.plane.report(Some(ALL), Millis(worker.now))
+    worker.plane.report(Some(ALL_UNITS), Millis(worker.now))
 }
 
 /// Returns why the unit is waiting, or an empty string if it is not.
@@ -75,7 +75,7 @@ fn reports_claim_being_written_and_read_back() {
     worker.wanted = vec![unit("connector-c", NO_SET)];
     worker.fold();
     assert_eq!(wait_reason(&worker, "connector-c"), "claim not read back");
-    worker.fail("claim connector-c #1", true);
+    worker.time_out("claim connector-c #1");
     worker.now += 100;
     assert_eq!(wait_reason(&worker, "connector-c"), "a write to its ownership record failed; retrying in 400 ms");
     worker.wait(400);
@@ -135,7 +135,7 @@ fn ignored_holder_is_restored_when_config_topic_reaches_its_offset() {
     let name = (0..).map(|number| format!("connector-{number}")).find(is_theirs).unwrap();
     worker.wanted = vec![unit(&name, NO_SET)];
     worker.fold();
-    worker.read(&name, record(30, 1, true, 40, NO_SET));
+    worker.read(&name, record(30, 1, HELD, 40, NO_SET));
     assert_eq!(wait_reason(&worker, &name), "");
     let output = worker.wait(2250);
     assert!(output.contains(&format!("foreign {name} @40 of 1")), "{output:?}");
@@ -155,12 +155,12 @@ fn reports_barrier_wait_for_new_set() {
     worker.fold();
     assert_eq!(wait_reason(&worker, "task-c-0"), "an older run on this worker has not ended yet");
     worker.ack("claim task-c-1 #2");
-    worker.read("task-c-1", record(INCARNATION, 2, true, 9, 9));
+    worker.read("task-c-1", record(INCARNATION, 2, HELD, 9, 9));
     assert_eq!(wait_reason(&worker, "task-c-1"), "barrier: waits for task-c-0");
     worker.report_stopped("task-c-0", 1);
     assert_eq!(wait_reason(&worker, "task-c-0"), "an older claim of this worker is not released yet");
     worker.ack("release task-c-0 #1 at 9");
-    worker.read("task-c-0", record(INCARNATION, 1, false, 9, 3));
+    worker.read("task-c-0", record(INCARNATION, 1, RELEASED, 9, 3));
     assert_eq!(wait_reason(&worker, "task-c-1"), "");
 }
 
@@ -170,7 +170,7 @@ fn reports_fold_wait_for_claim_but_not_for_orphan() {
     worker.wanted = vec![unit("connector-c", NO_SET)];
     worker.fold();
     worker.ack("claim connector-c #1");
-    worker.read("connector-d", record(3, 1, false, 12, NO_SET));
+    worker.read("connector-d", record(3, 1, RELEASED, 12, NO_SET));
     assert_eq!(worker.read("connector-c", held(INCARNATION, 1)), NO_ACTIONS);
     assert_eq!(
         wait_reason(&worker, "connector-c"),
@@ -246,12 +246,12 @@ fn second_choice_delay_ends_when_first_choice_leaves() {
 #[test]
 fn unclaimed_unit_ignores_records_of_other_units() {
     let (mut worker, own_unit) = second_choice();
-    worker.read("connector-x", record(3, 1, false, 12, NO_SET));
+    worker.read("connector-x", record(3, 1, RELEASED, 12, NO_SET));
     assert_eq!(
         wait_reason(&worker, &own_unit),
         "the preferred worker appears full but may still claim it for another 100 ms"
     );
-    worker.read(&own_unit, record(3, 1, false, 12, NO_SET));
+    worker.read(&own_unit, record(3, 1, RELEASED, 12, NO_SET));
     worker.now += 100;
     assert_eq!(worker.step(Event::Tick), NO_ACTIONS);
     assert_eq!(
@@ -260,7 +260,7 @@ fn unclaimed_unit_ignores_records_of_other_units() {
     );
 }
 
-/// Returns a worker whose only task was removed by the record at offset 9, and then released by a writer that had
+/// Returns a worker whose only task was removed by the record at offset 9. The task's release says that its writer had
 /// folded up to `config_offset`.
 fn without_tasks(config_offset: i64) -> Scenario {
     let mut worker = Scenario::running("task-c-0", 3);
@@ -272,7 +272,7 @@ fn without_tasks(config_offset: i64) -> Scenario {
     worker.report_stopped("task-c-0", 1);
     assert!(!is_stopped(&worker), "the task is still held");
     worker.ack("release task-c-0 #1 at 9");
-    worker.read("task-c-0", record(INCARNATION, 1, false, config_offset, 3));
+    worker.read("task-c-0", record(INCARNATION, 1, RELEASED, config_offset, 3));
     worker
 }
 

@@ -14,10 +14,10 @@ fn abandoned_write_ends_lease_until_later_write_is_acknowledged() {
     worker.wanted.push(unit("connector-d", NO_SET));
     assert_eq!(worker.fold(), ["claim connector-d #2"]);
     assert_eq!(worker.wait(5000), ["suspend connector-c #1"]);
-    let output = worker.fail("claim connector-d #2", true);
+    let output = worker.time_out("claim connector-d #2");
     assert_eq!(output, ["nothing in 0"], "without a lease, a write check is the only possible write");
     assert_eq!(worker.wait(5000), NO_ACTIONS);
-    assert_eq!(worker.fail("nothing in 0", true), ["nothing in 0"]);
+    assert_eq!(worker.time_out("nothing in 0"), ["nothing in 0"]);
     assert_eq!(worker.ack("nothing in 0"), ["resume connector-c #1", "claim connector-d #3"]);
 }
 
@@ -27,7 +27,7 @@ fn losing_a_member_triggers_write_checks() {
     let mut worker = Scenario::running("connector-c", NO_SET);
     worker.members.push(member("n", 20, Nonce(99)));
     worker.fold();
-    worker.gossip_without_acks(&[(20, true)]);
+    worker.gossip_without_acks(&[(20, LEASED)]);
     let output = worker.gossip_without_acks(&[]);
     assert!(
         ["nothing", "nothing in 0"].iter().all(|write_check| output.contains(&(*write_check).to_owned())),
@@ -50,7 +50,7 @@ fn acknowledgement_clears_only_its_own_partition() {
     worker.wanted.push(unit("connector-d", NO_SET));
     assert_eq!(worker.fold(), ["claim connector-d #2"]);
     worker.ack("claim connector-d #2");
-    worker.read("connector-d", record(INCARNATION, 2, true, 8, NO_SET));
+    worker.read("connector-d", record(INCARNATION, 2, HELD, 8, NO_SET));
     assert_eq!(worker.wait(4999), ["nothing"], "the write check goes to the config topic");
     assert_eq!(worker.wait(1), ["suspend connector-c #1", "suspend connector-d #2"]);
     assert_eq!(worker.ack("nothing"), ["resume connector-c #1", "resume connector-d #2"]);
@@ -68,12 +68,12 @@ fn rejected_conditional_append_keeps_lease() {
     let output = worker.wait(500);
     assert_eq!(output, ["claim connector-d #3"]);
     worker.ack("claim connector-d #3");
-    worker.read("connector-d", record(INCARNATION, 3, true, 8, NO_SET));
+    worker.read("connector-d", record(INCARNATION, 3, HELD, 8, NO_SET));
     assert!(worker.wait(6000).iter().all(|output| !output.starts_with("suspend")));
 }
 
-/// If it suspended all units, a single unwritable partition (for example one with too few replicas) would eventually
-/// stop the units of all partitions.
+/// Otherwise a single unwritable partition, for example one with too few replicas, would stop the units of all
+/// partitions.
 #[test]
 fn unwritable_partition_suspends_only_its_own_units() {
     for (partition, suspends) in [(1, false), (0, true)] {
@@ -86,7 +86,7 @@ fn unwritable_partition_suspends_only_its_own_units() {
         assert_eq!(output.contains(&"suspend connector-c #1".to_owned()), suspends, "{output:?}");
         assert!(!worker.plane.is_leased(Millis(worker.now)), "the worker reports that it has no lease");
         assert!(worker.plane.is_following_log(Millis(worker.now)), "the worker is not evicted for this");
-        let again = [worker.fail(&write_check, true), worker.wait(2000)].concat();
+        let again = [worker.time_out(&write_check), worker.wait(2000)].concat();
         assert_eq!(again, [write_check.as_str()], "the write check is repeated once");
         assert_eq!(worker.ack(&write_check).contains(&"resume connector-c #1".to_owned()), suspends);
     }
@@ -95,13 +95,13 @@ fn unwritable_partition_suspends_only_its_own_units() {
 #[test]
 fn statuses_from_another_cluster_do_not_block_units() {
     let mut worker = Scenario::joined();
-    worker.read("connector-old", record(3, 1, false, 5000, NO_SET));
-    worker.read("connector-c", record(3, 1, false, 4000, NO_SET));
+    worker.read("connector-old", record(3, 1, RELEASED, 5000, NO_SET));
+    worker.read("connector-c", record(3, 1, RELEASED, 4000, NO_SET));
     worker.wanted = vec![unit("connector-c", NO_SET), unit("connector-d", NO_SET)];
     assert_eq!(worker.fold(), ["claim connector-d #1"]);
     worker.ack("claim connector-d #1");
     assert_eq!(
-        worker.read("connector-d", record(INCARNATION, 1, true, 8, NO_SET)),
+        worker.read("connector-d", record(INCARNATION, 1, HELD, 8, NO_SET)),
         NO_ACTIONS,
         "this worker may be lagging"
     );
@@ -120,7 +120,7 @@ fn statuses_from_another_cluster_do_not_block_units() {
 #[test]
 fn outdated_end_offset_does_not_mark_status_as_foreign() {
     let mut worker = Scenario::joined();
-    worker.read("connector-c", record(3, 1, false, 4000, NO_SET));
+    worker.read("connector-c", record(3, 1, RELEASED, 4000, NO_SET));
     worker.wanted = vec![unit("connector-c", NO_SET)];
     assert_eq!(worker.fold(), NO_ACTIONS);
     assert_eq!(worker.wait(1750), NO_ACTIONS);
@@ -137,7 +137,7 @@ fn outdated_end_offset_does_not_mark_status_as_foreign() {
 #[test]
 fn replacing_ignored_claim_still_waits_for_its_holder() {
     let mut worker = Scenario::joined();
-    worker.read("connector-c", record(3, 1, true, 4000, NO_SET));
+    worker.read("connector-c", record(3, 1, HELD, 4000, NO_SET));
     worker.wanted = vec![unit("connector-c", NO_SET)];
     assert_eq!(worker.fold(), NO_ACTIONS);
     assert_eq!(worker.wait(2250), ["foreign connector-c @4000 of 1", "claim connector-c #1"]);
@@ -183,7 +183,7 @@ fn exits_if_member_has_different_fence_timeout() {
         worker.members = vec![Member { fence_ms: theirs, ..member("other", 3, Nonce(99)) }];
         worker.fold();
         worker.catch_up();
-        let mut output = worker.complete_probe("other", 3, true);
+        let mut output = worker.complete_probe("other", 3, ALIVE);
         output.extend(worker.wait(1250));
         output
     };
@@ -202,7 +202,7 @@ fn exits_if_group_is_full() {
         worker.members = (0..others).map(|other| member(&format!("n{other}"), 20 + other as i64, Nonce(99))).collect();
         worker.fold();
         worker.catch_up();
-        let mut output = worker.complete_probe("n0", 20, true);
+        let mut output = worker.complete_probe("n0", 20, ALIVE);
         output.extend(worker.wait(1250));
         output.retain(|output| !output.starts_with("probe"));
         output
@@ -226,7 +226,7 @@ fn exits_if_worker_of_another_group_is_alive() {
     worker.members = vec![foreign_member("other", 3)];
     worker.fold();
     worker.catch_up();
-    let output = worker.complete_probe("other", 3, true);
+    let output = worker.complete_probe("other", 3, ALIVE);
     assert!(output.len() == 1 && output[0].starts_with(FOREIGN_GROUP_EXIT), "{output:?}");
 }
 
@@ -238,7 +238,7 @@ fn takes_over_topics_of_dead_group() {
     worker.fold();
     worker.catch_up();
     for _ in 0..3 {
-        worker.complete_probe("other", 3, false);
+        worker.complete_probe("other", 3, NO_RESPONSE);
         worker.wait(100);
     }
     let output: Vec<String> = (0..6).flat_map(|_| worker.wait(250)).collect();

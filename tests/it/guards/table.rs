@@ -48,7 +48,7 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "an owner whose status was attributed to another cluster is still waited for",
         file: "src/cluster/control_plane/foreign.rs",
-        guard: "state.last = ignored",
+        guard: "state.record = ignored",
         removed: "_ = (state, ignored)",
         test: "cluster::scenarios::safeguards::replacing_ignored_claim_still_waits_for_its_holder",
     },
@@ -412,7 +412,7 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "nothing runs without a lease",
         file: "src/cluster/control_plane/leases.rs",
-        guard: "self.lease.expiry(caught_up_at, append)",
+        guard: "self.lease.expiry(caught_up_at, append_started_at)",
         removed: "caught_up_at.map(|_| Millis(u64::MAX))",
         test: "cluster::scenarios::unacknowledged_append_ends_lease",
     },

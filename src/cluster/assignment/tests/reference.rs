@@ -40,7 +40,7 @@ impl ReferenceAssigner<'_> {
 
     fn share(&self, member: &Member) -> usize {
         match self.returning_units(member).len() {
-            returns if member.settled || 5 * returns >= 3 * self.mean() => returns,
+            returning if member.settled || 5 * returning >= 3 * self.mean() => returning,
             _ => self.mean(),
         }
     }
@@ -54,12 +54,12 @@ impl ReferenceAssigner<'_> {
     }
 
     fn sibling_count(&self, unit: usize, incarnation: Incarnation) -> usize {
-        let same = |other: usize| {
+        let is_sibling = |other: usize| {
             self.units[unit].parent_connector.is_some()
                 && self.units[other].parent_connector == self.units[unit].parent_connector
         };
         let is_on_member = |other: usize| self.owners[other].is_some_and(|owner| owner.incarnation == incarnation);
-        (0..self.units.len()).filter(|other| same(*other) && is_on_member(*other)).count()
+        (0..self.units.len()).filter(|other| is_sibling(*other) && is_on_member(*other)).count()
     }
 
     /// Returns the best member for the unit among the allowed members.
@@ -73,8 +73,8 @@ impl ReferenceAssigner<'_> {
     }
 
     fn keep_and_place(&mut self, rules: Rules) {
-        let mut free: Vec<usize> = (0..self.units.len()).collect();
-        free.sort_by_key(|unit| (score(self.units[*unit].name, 0), *unit));
+        let mut unplaced: Vec<usize> = (0..self.units.len()).collect();
+        unplaced.sort_by_key(|unit| (score(self.units[*unit].name, 0), *unit));
         let holder_of = |assigner: &Self, unit: usize| {
             let is_home = |member: &&&Member| assigner.returning_units(member).contains(&unit);
             let holds = |member: &&&Member| rules.keep() && assigner.units[unit].holder == Some(member.incarnation);
@@ -84,8 +84,8 @@ impl ReferenceAssigner<'_> {
         for unit in 0..self.units.len() {
             self.owners[unit] = holder_of(self, unit).map(|incarnation| Owner { incarnation, second_choice: false });
         }
-        free.retain(|unit| self.owners[*unit].is_none());
-        for unit in free {
+        unplaced.retain(|unit| self.owners[*unit].is_none());
+        for unit in unplaced {
             let below_share = self.best(unit, |member| self.is_below_share(member));
             let incarnation =
                 below_share.or_else(|| self.best(unit, |member| self.load(member.incarnation) < self.max_load()));
@@ -105,7 +105,7 @@ impl ReferenceAssigner<'_> {
                 let owner = self
                     .eligible
                     .iter()
-                    .find(|taker| self.owners[unit].is_some_and(|owner| owner.incarnation == taker.incarnation));
+                    .find(|candidate| self.owners[unit].is_some_and(|owner| owner.incarnation == candidate.incarnation));
                 self.units[unit].home_worker.is_some()
                     && self.units[unit].home_worker != owner.map(|owner| owner.id.digest())
             };
