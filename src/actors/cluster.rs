@@ -1,6 +1,6 @@
-//! Runs gossip for the herder: publishes this worker's metadata and reports which workers are alive. The herder is the
-//! actor that starts and stops this worker's connectors and tasks. The cluster actor stops with its herder, and is
-//! restarted if it crashes.
+//! Runs gossip for the herder: the cluster actor publishes this worker's metadata and reports which workers are alive.
+//! The herder is the actor that starts and stops this worker's connectors and tasks. The cluster actor stops with its
+//! herder, and is restarted if it crashes.
 //!
 //! The cluster actor makes no decisions. If gossip is unavailable, for example because the port is in use, dead workers
 //! are detected by probes alone.
@@ -92,20 +92,20 @@ impl ClusterActor {
         }
     }
 
-    fn open(&mut self, context: &mut Context<Self>) {
+    fn start_gossip(&mut self, context: &mut Context<Self>) {
         // The generation must increase with every start. If the clock was set back, other workers ignore this worker
         // until they have forgotten its previous generation.
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         self.settings.generation = u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX);
         let start = timeout(START_TIMEOUT, Gossip::start(self.settings.clone(), self.metadata.clone()));
         context.spawn(start.into_actor(self).map(|started, actor, context| match started {
-            Ok(Ok(gossip)) => actor.on_opened(gossip, context),
+            Ok(Ok(gossip)) => actor.on_gossip_started(gossip, context),
             Ok(Err(error)) => actor.schedule_retry(&format!("{error:#}"), context),
             Err(_) => actor.schedule_retry("timed out resolving the gossip addresses", context),
         }));
     }
 
-    fn on_opened(&mut self, gossip: Gossip, context: &mut Context<Self>) {
+    fn on_gossip_started(&mut self, gossip: Gossip, context: &mut Context<Self>) {
         tracing::info!(listen = %self.settings.listen, advertised = %gossip.address(), "gossip");
         let counters = gossip.counters();
         self.deps.metrics.set_gossip_counter(move || counters.all().to_vec());
@@ -121,7 +121,7 @@ impl ClusterActor {
         let listen = self.settings.listen;
         tracing::warn!(%listen, reason, ?wait, "gossip is unavailable, so dead workers will be detected more slowly; \
                                                 retrying");
-        context.run_later(wait, |actor, context| actor.open(context));
+        context.run_later(wait, |actor, context| actor.start_gossip(context));
     }
 }
 
@@ -135,7 +135,7 @@ impl Actor for ClusterActor {
                 context.stop();
             }
         });
-        self.open(context);
+        self.start_gossip(context);
     }
 }
 

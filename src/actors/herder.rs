@@ -117,7 +117,7 @@ struct PendingCleanups {
 }
 
 /// The transactional ids to acquire in advance. They belong to tasks that this worker has claimed, but cannot start
-/// until the previous owner's lease expires.
+/// until the previous holder's lease expires.
 #[derive(Default)]
 struct EarlyIdQueue {
     /// Queued units and their claims.
@@ -127,9 +127,9 @@ struct EarlyIdQueue {
 }
 
 impl Herder {
-    /// Creates a herder with empty state. `number` is its sequence number within this process.
+    /// Creates a herder with empty state. `herder_number` is its sequence number within this process, starting at 1.
     pub fn new(
-        number: u64,
+        herder_number: u64,
         shared: HerderShared,
         deps: Arc<Deps>,
         worker: WorkerMailbox,
@@ -154,7 +154,7 @@ impl Herder {
             timer: None,
             stores: None,
             topic_state: TopicState::default(),
-            units: RunningUnits::new(number, deps.clone(), worker, address.clone().recipient(), worker_id),
+            units: RunningUnits::new(herder_number, deps.clone(), worker, address.clone().recipient(), worker_id),
             deps,
             writes: StatusWrites::default(),
             appends: InFlightAppends::default(),
@@ -170,10 +170,10 @@ impl Herder {
     /// Passes an event to the control plane, executes the resulting actions and renews the units' leases.
     fn step(&mut self, event: Event, context: &mut Context<Self>) {
         Failpoint::Herder.hit();
-        let (mut actions, before) = (Vec::new(), self.plane.incarnation());
+        let (mut actions, previous_incarnation) = (Vec::new(), self.plane.incarnation());
         self.plane.step(event, lease::now(), &mut actions);
         let evicted_incarnation =
-            before.filter(|_| self.plane.incarnation().is_none() && self.shared.shutdown.requested_at().is_none());
+            previous_incarnation.filter(|_| self.plane.incarnation().is_none() && self.shared.shutdown.requested_at().is_none());
         if let Some(incarnation) = evicted_incarnation {
             self.gossip_state.reachability.clear();
             tracing::warn!(%incarnation, "this worker was evicted; stopping all units and rejoining once another \
@@ -232,8 +232,8 @@ impl Herder {
     fn apply_config_state(&mut self, state: ClusterState, connectors: &[String], context: &mut Context<Self>) {
         let position = state.next_offset();
         let before = std::mem::replace(&mut self.topic_state.state, state);
-        let partitions = self.topic_state.status_positions.len();
-        let changes = |name: &String| wanted::changes(&before, &self.topic_state.state, name, partitions);
+        let status_partition_count = self.topic_state.status_positions.len();
+        let changes = |name: &String| wanted::changes(&before, &self.topic_state.state, name, status_partition_count);
         let changes = connectors.iter().flat_map(changes).collect();
         let members = wanted::members(&self.topic_state.state);
         if members != wanted::members(&before) {
@@ -262,7 +262,8 @@ impl Herder {
     fn shut_down(&mut self, context: &mut Context<Self>) {
         let Some(requested_at) = self.shared.shutdown.requested_at() else { return };
         if self.stores.is_none() {
-            // The worker has not joined, so no units are running.
+            // This herder has not joined, so it runs no units. Unless it is the first herder of the process, an earlier
+            // one may have left without releasing its units.
             let stop = match self.units.herder_number {
                 1 => StopReason::Requested,
                 _ => StopReason::Failed(format!(

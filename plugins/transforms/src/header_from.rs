@@ -52,7 +52,7 @@ fn definition() -> ConfigDef {
 /// The field indexes and output schema, computed once per input schema.
 struct HeaderPlan {
     /// The indexes of the fields that are written to headers.
-    headers: Vec<usize>,
+    header_indexes: Vec<usize>,
     /// The schema and indexes of the fields that remain after a move, or `None` for a copy.
     remaining: Option<(SchemaRef, Vec<usize>)>,
 }
@@ -65,18 +65,18 @@ impl HeaderPlan {
                 "cannot create a header from field {name}, because the field does not exist"
             ))),
         };
-        let headers = names.iter().map(index_of).collect::<Result<Vec<_>>>()?;
+        let header_indexes = names.iter().map(index_of).collect::<Result<Vec<_>>>()?;
         if !is_move {
-            return Ok(HeaderPlan { headers, remaining: None });
+            return Ok(HeaderPlan { header_indexes, remaining: None });
         }
-        let moved: HashSet<&usize> = headers.iter().collect();
+        let moved: HashSet<&usize> = header_indexes.iter().collect();
         let kept_indexes: Vec<usize> = (0..schema.fields().len()).filter(|index| !moved.contains(index)).collect();
         let builder =
             kept_indexes.iter().fold(copy_metadata(schema, SchemaBuilder::new_struct()), |builder, &index| {
                 let field = &schema.fields()[index];
                 builder.field(field.name.clone(), field.schema.clone())
             });
-        Ok(HeaderPlan { headers, remaining: Some((builder.try_build()?, kept_indexes)) })
+        Ok(HeaderPlan { header_indexes, remaining: Some((builder.try_build()?, kept_indexes)) })
     }
 }
 
@@ -109,7 +109,7 @@ impl HeaderFrom {
         let value = |index: usize| {
             or_default(&schema.fields()[index], &source_struct.values()[index], self.replace_null).clone()
         };
-        for (name, &index) in self.headers.iter().zip(&plan.headers) {
+        for (name, &index) in self.headers.iter().zip(&plan.header_indexes) {
             let (field, value) = (&schema.fields()[index], value(index));
             // Unlike a struct field, a header cannot fall back to a default value.
             if value.is_null() && !field.schema.is_optional() {
@@ -159,7 +159,8 @@ impl Transformation for HeaderFrom {
     }
 
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
-        Ok(self.apply_to(&mut record)?.then_some(record))
+        let is_kept = self.apply_to(&mut record)?;
+        Ok(is_kept.then_some(record))
     }
 
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {

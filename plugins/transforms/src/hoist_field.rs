@@ -58,7 +58,8 @@ impl Transformation for HoistField {
     }
 
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
-        Ok(self.apply_to(&mut record)?.then_some(record))
+        let is_kept = self.apply_to(&mut record)?;
+        Ok(is_kept.then_some(record))
     }
 
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {

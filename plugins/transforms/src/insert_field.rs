@@ -1,8 +1,8 @@
 //! Adds fields that hold record metadata or a configured static value (Java: `InsertField`).
 //!
 //! A field name can end with `!` to make the field required, or with `?` to make it optional, which is the default. A
-//! required partition or timestamp field is an error if the record has no such value. Java instead produces a struct
-//! without the value, which every converter rejects.
+//! required partition or timestamp field is an error if the record has no such value. Java leaves the required field
+//! null instead, and the converter then rejects the struct.
 
 use connect_api::schema::{self, logical};
 use connect_api::{
@@ -73,8 +73,8 @@ impl ValueSource {
 }
 
 fn offset_of(record: &Record) -> Result<i64> {
-    let missing = "offset.field can only be used in sink connectors, because source records have no offset";
-    record.kafka_offset.ok_or_else(|| ConnectError::data(missing))
+    let message = "offset.field can only be used in sink connectors, because source records have no offset";
+    record.kafka_offset.ok_or_else(|| ConnectError::data(message))
 }
 
 /// A field to insert.
@@ -192,7 +192,8 @@ impl Transformation for InsertField {
     }
 
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
-        Ok(self.apply_to(&mut record)?.then_some(record))
+        let is_kept = self.apply_to(&mut record)?;
+        Ok(is_kept.then_some(record))
     }
 
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {

@@ -27,7 +27,7 @@ pub mod value_to_key;
 use connect_api::Plugin;
 
 /// All built-in transformations and predicates.
-pub const PLUGINS: &[Plugin] = &concat_plugins::<{ count(PLUGINS_BY_MODULE) }>(PLUGINS_BY_MODULE);
+pub const PLUGINS: &[Plugin] = &concat_plugins::<{ count_plugins(PLUGINS_BY_MODULE) }>(PLUGINS_BY_MODULE);
 
 /// The plugins of each module. Most modules have one for keys and one for values.
 const PLUGINS_BY_MODULE: &[&[Plugin]] = &[
@@ -51,7 +51,7 @@ const PLUGINS_BY_MODULE: &[&[Plugin]] = &[
     debezium::PLUGINS,
 ];
 
-const fn count(lists: &[&[Plugin]]) -> usize {
+const fn count_plugins(lists: &[&[Plugin]]) -> usize {
     let (mut count, mut list) = (0, 0);
     while list < lists.len() {
         count += lists[list].len();

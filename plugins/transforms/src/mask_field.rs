@@ -139,7 +139,7 @@ impl MaskField {
         for name in &self.fields {
             // A missing field is added with a null value.
             let value = map_entry(map, name);
-            *value = self.masked(name, value)?;
+            *value = self.masked_value(name, value)?;
         }
         Ok(())
     }
@@ -157,18 +157,18 @@ impl MaskField {
             // validation.
             let unshared = Arc::make_mut(&mut data);
             for &index in field_indexes.iter() {
-                unshared.put_at(index, self.masked(&schema.fields()[index].name, &unshared.values()[index])?)?;
+                unshared.put_at(index, self.masked_value(&schema.fields()[index].name, &unshared.values()[index])?)?;
             }
             return Ok(data);
         }
         let mut values = into_values(data, self.replace_null);
         for &index in field_indexes.iter() {
-            values[index] = self.masked(&schema.fields()[index].name, &values[index])?;
+            values[index] = self.masked_value(&schema.fields()[index].name, &values[index])?;
         }
         build_struct(&schema, values).map(Arc::new)
     }
 
-    fn masked(&self, name: &str, value: &Value) -> Result<Value> {
+    fn masked_value(&self, name: &str, value: &Value) -> Result<Value> {
         if value.is_null() {
             return Ok(Value::Null);
         }
@@ -200,7 +200,8 @@ impl Transformation for MaskField {
     }
 
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
-        Ok(self.apply_to(&mut record)?.then_some(record))
+        let is_kept = self.apply_to(&mut record)?;
+        Ok(is_kept.then_some(record))
     }
 
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {

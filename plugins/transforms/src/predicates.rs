@@ -111,21 +111,21 @@ mod tests {
     #[test]
     fn predicates_match_expected_records() {
         let tombstone = record("my-topic", SchemaAndValue::NULL);
-        let full = record("", SchemaAndValue::new(None, "v"));
+        let without_topic = record("", SchemaAndValue::new(None, "v"));
         assert!(evaluate(RecordIsTombstone, &[], &tombstone).unwrap());
-        assert!(!evaluate(RecordIsTombstone, &[], &full).unwrap());
+        assert!(!evaluate(RecordIsTombstone, &[], &without_topic).unwrap());
         for (name, expected) in [("a", true), ("A", false)] {
-            assert_eq!(evaluate(HasHeaderKey::default(), &[(NAME, name)], &full).unwrap(), expected);
+            assert_eq!(evaluate(HasHeaderKey::default(), &[(NAME, name)], &without_topic).unwrap(), expected);
         }
         for (pattern, record, expected) in [
             ("my-.*", &tombstone, true),
             ("my", &tombstone, false),
             ("(?!my).*", &tombstone, false),
-            (".*", &full, false),
+            (".*", &without_topic, false),
         ] {
             assert_eq!(evaluate(TopicNameMatches::default(), &[(PATTERN, pattern)], record).unwrap(), expected);
         }
-        assert!(evaluate(TopicNameMatches::default(), &[(PATTERN, "[")], &full).is_err());
-        assert!(evaluate(HasHeaderKey::default(), &[(NAME, "")], &full).is_err());
+        assert!(evaluate(TopicNameMatches::default(), &[(PATTERN, "[")], &without_topic).is_err());
+        assert!(evaluate(HasHeaderKey::default(), &[(NAME, "")], &without_topic).is_err());
     }
 }

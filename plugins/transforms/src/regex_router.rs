@@ -137,9 +137,9 @@ pub(crate) struct RenameRule {
 
 impl RenameRule {
     pub(crate) fn new(pattern: &str, replacement: &str) -> Result<Self> {
-        let first = compile_pattern(&translate_pattern(pattern)?)?;
-        let replacement = parse_replacement(replacement, &first.capture_names().collect::<Vec<_>>());
-        Ok(RenameRule { full_match: TopicPattern::new(pattern)?, replacement, first_match: first })
+        let first_match = compile_pattern(&translate_pattern(pattern)?)?;
+        let replacement = parse_replacement(replacement, &first_match.capture_names().collect::<Vec<_>>());
+        Ok(RenameRule { full_match: TopicPattern::new(pattern)?, replacement, first_match })
     }
 
     /// Returns the new name of a topic, or `None` if the pattern does not match.
@@ -177,7 +177,7 @@ fn definition() -> ConfigDef {
 struct RegexRouter {
     /// Set by `configure`.
     rule: Option<RenameRule>,
-    names: LastTopicCache<Option<ByteString>>,
+    new_topic: LastTopicCache<Option<ByteString>>,
 }
 
 impl Transformation for RegexRouter {
@@ -192,12 +192,13 @@ impl Transformation for RegexRouter {
     }
 
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
-        Ok(self.apply_to(&mut record)?.then_some(record))
+        let is_kept = self.apply_to(&mut record)?;
+        Ok(is_kept.then_some(record))
     }
 
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {
         if let Some(rule) = &self.rule
-            && let Some(name) = self.names.get_or_try_insert(&record.topic, |topic| rule.rename(topic))?
+            && let Some(name) = self.new_topic.get_or_try_insert(&record.topic, |topic| rule.rename(topic))?
         {
             record.topic = name;
         }

@@ -1,8 +1,7 @@
 //! Removes or renames fields (Java: `ReplaceField`).
 //!
-//! A renamed field always keeps its own value. Java differs in one case. With the rename `a:b`, it fills the output
-//! field `b` from `a`, even if the record has its own field `b` and `a` is missing or excluded. Java then uses the
-//! wrong value or fails.
+//! A renamed field always keeps its own value. Java differs in one case: the rename is `a:b`, `a` is missing or
+//! excluded, and the record has its own field `b`. Java still fills `b` from `a`, so it uses the wrong value or fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -239,7 +238,8 @@ impl Transformation for ReplaceField {
     }
 
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
-        Ok(self.apply_to(&mut record)?.then_some(record))
+        let is_kept = self.apply_to(&mut record)?;
+        Ok(is_kept.then_some(record))
     }
 
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {

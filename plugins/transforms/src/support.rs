@@ -83,8 +83,8 @@ pub fn replace_null_key() -> ConfigKey {
     ConfigKey::new(REPLACE_NULL, Type::Boolean, Importance::Medium, documentation).default_value(true)
 }
 
-/// Returns the settings with duplicates removed from the given lists. As in Java, duplicates are rejected when a new
-/// configuration is validated, but are tolerated when an existing one is started.
+/// Returns the settings with duplicates removed from the given lists. Only `configure` uses this. As in Java,
+/// validation thus rejects duplicates in a new configuration, but an existing one still starts.
 pub fn dedup_list_settings(props: &Props, lists: &[&str]) -> Props {
     let mut props = props.clone();
     for list in lists {
@@ -168,11 +168,11 @@ pub fn map_get<'a>(map: &'a [(Value, Value)], name: &str) -> Option<&'a Value> {
 
 /// Returns a mutable reference to a field of a schemaless map, inserting a null if the field is missing.
 pub fn map_entry<'a>(map: &'a mut Vec<(Value, Value)>, name: &ByteString) -> &'a mut Value {
-    let slot = map_position(map, name).unwrap_or(map.len());
-    if slot == map.len() {
+    let index = map_position(map, name).unwrap_or(map.len());
+    if index == map.len() {
         map.push((Value::String(name.clone()), Value::Null));
     }
-    &mut map[slot].1
+    &mut map[index].1
 }
 
 /// Returns the index of a field in a schemaless map.
@@ -212,7 +212,7 @@ pub fn dedup_keys(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
 
 fn has_distinct_keys(entries: &[(Value, Value)]) -> bool {
     if entries.len() <= SMALL_MAP_ENTRIES {
-        let is_new = |(slot, (key, _)): (usize, &(Value, Value))| entries[..slot].iter().all(|(known, _)| known != key);
+        let is_new = |(index, (key, _)): (usize, &(Value, Value))| entries[..index].iter().all(|(known, _)| known != key);
         return entries.iter().enumerate().all(is_new);
     }
     let mut seen = HashSet::with_capacity(entries.len());
@@ -232,8 +232,8 @@ pub fn or_default<'a>(field: &'a Field, value: &'a Value, replace_null: bool) ->
 pub fn into_values(data: Arc<Struct>, replace_null: bool) -> Vec<Value> {
     let (schema, mut values) = Arc::unwrap_or_clone(data).into_parts();
     if replace_null {
-        for (slot, value) in values.iter_mut().enumerate().filter(|(_, value)| value.is_null()) {
-            if let Some(default) = schema.fields()[slot].schema.default_value() {
+        for (index, value) in values.iter_mut().enumerate().filter(|(_, value)| value.is_null()) {
+            if let Some(default) = schema.fields()[index].schema.default_value() {
                 *value = default.clone();
             }
         }

@@ -1,7 +1,7 @@
 //! Converts timestamps between strings, Unix time and the Date, Time and Timestamp types (Java: `TimestampConverter`).
 //!
-//! Strings are parsed as leniently as in Java. For example, if the pattern has milliseconds, six fractional digits are
-//! read as a number of milliseconds, so `06:30:01.864123` is about 14 minutes too late. With the `strict` setting,
+//! Strings are parsed as leniently as in Java. For example, the pattern `HH:mm:ss.SSS` reads the fraction of
+//! `06:30:01.864123` as 864,123 milliseconds, so the result is about 14 minutes too late. With the `strict` setting,
 //! which Java does not have, such a string is an error.
 
 pub(crate) mod date_format;
@@ -246,6 +246,7 @@ struct TimestampConverter {
     /// Set by `configure`.
     conversion: Option<Conversion>,
     replace_null: bool,
+    /// The output schema and the index of the timestamp field, for each input schema.
     schemas: SchemaCache<(SchemaRef, Option<usize>)>,
 }
 
@@ -276,9 +277,9 @@ impl TimestampConverter {
             return Ok(SchemaAndValue { schema: Some(new_schema), value });
         }
         let data = into_struct(value, PURPOSE)?;
-        let old = data.schema().clone();
+        let old_schema = data.schema().clone();
         let mut values = into_values(data, self.replace_null);
-        let mut fields = old.fields().iter().zip(&mut values);
+        let mut fields = old_schema.fields().iter().zip(&mut values);
         if let Some((field, value)) = index.and_then(|index| fields.nth(index)) {
             let converted =
                 TimestampRepr::from_schema(&field.schema).and_then(|source| conversion.convert(value, source));
@@ -316,7 +317,8 @@ impl Transformation for TimestampConverter {
     }
 
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
-        Ok(self.apply_to(&mut record)?.then_some(record))
+        let is_kept = self.apply_to(&mut record)?;
+        Ok(is_kept.then_some(record))
     }
 
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {

@@ -79,7 +79,7 @@ impl Herder {
                 self.append(token, config_writes::member_tombstone(&self.shared.identity.worker_id), context);
             }
             Action::EvictMember { token, worker, incarnation } => {
-                self.compare_and_tombstone(token, worker, incarnation, context);
+                self.evict_member(token, worker, incarnation, context);
             }
             Action::Joined { incarnation } => self.on_joined(incarnation, context),
             Action::WriteClaim { token, unit, fields, .. } => self.write_ownership_record(token, &unit, fields),
@@ -307,7 +307,7 @@ impl Herder {
         Event::AppendFailed { token, failure: append_failure(&error), error: error.to_string() }
     }
 
-    fn compare_and_tombstone(
+    fn evict_member(
         &mut self,
         token: Token,
         worker: WorkerId,
@@ -342,7 +342,8 @@ impl Herder {
     }
 
     fn write_ownership_record(&mut self, token: Token, unit: &str, fields: OwnershipFields) {
-        if fields.held { Failpoint::ClaimWrite } else { Failpoint::ReleaseWrite }.hit();
+        let failpoint = if fields.held { Failpoint::ClaimWrite } else { Failpoint::ReleaseWrite };
+        failpoint.hit();
         let unit = wanted::parse_unit_name(unit);
         let record = self.units.record(UnitState::Unassigned, None, &unit, fields, &self.topic_state);
         self.writes.write(unit, Some(record), WritePurpose::Ownership(token));
@@ -360,9 +361,9 @@ impl Herder {
     }
 }
 
-/// Selects the plugin names to advertise: first connectors, then converters, transformations and predicates. A set that
-/// does not fit in what is left of `max_bytes` is omitted, and other workers then assume that this worker has all
-/// plugins of that kind.
+/// Selects the plugin names to advertise: first connectors, then converters, transformations and predicates. If a set
+/// does not fit in what is left of `max_bytes`, it and any later set are omitted. Other workers then assume that this
+/// worker has all plugins of that kind.
 fn advertised_names(names: [Arc<BTreeSet<String>>; 2], max_bytes: usize) -> [Option<Arc<BTreeSet<String>>>; 2] {
     let mut remaining = Some(max_bytes);
     names.map(|names| {
@@ -372,7 +373,8 @@ fn advertised_names(names: [Arc<BTreeSet<String>>; 2], max_bytes: usize) -> [Opt
     })
 }
 
-/// Converts the result of an indirect probe. `None` means that the intermediary did not respond.
+/// Converts the result of an indirect probe, in which another worker probes the target. `None` means that the other
+/// worker did not respond.
 fn indirect_probe_result(result: Option<bool>) -> ProbeResult {
     match result {
         Some(true) => ProbeResult::Alive,

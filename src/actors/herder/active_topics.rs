@@ -58,10 +58,10 @@ impl Herder {
 impl Handler<TopicsUsed> for Herder {
     type Result = ();
     fn handle(&mut self, used: TopicsUsed, context: &mut Context<Self>) {
-        let is_current_run = self.units.is_current_run(&used.run);
-        let (true, Some(stores), UnitId::Task(connector, task)) = (is_current_run, &self.stores, &used.run.unit) else {
+        if !self.units.is_current_run(&used.run) {
             return;
-        };
+        }
+        let (Some(stores), UnitId::Task(connector, task)) = (&self.stores, &used.run.unit) else { return };
         let (state, statuses) = (&self.topic_state.state, stores.status.snapshot());
         let task_set = self.plane.ownership_fields(&wanted::unit_name(&used.run.unit)).map(|fields| fields.task_set);
         if !state.belongs_to_current_connector(connector, task_set) {
@@ -78,11 +78,11 @@ impl Handler<TopicsUsed> for Herder {
         if topics.is_empty() {
             return;
         }
-        let value = TopicUse { task: *task, discovered_at: wall_clock_ms(), task_set };
+        let topic_use = TopicUse { task: *task, discovered_at: wall_clock_ms(), task_set };
         let (status, connector) = (stores.status.clone(), connector.clone());
         let (run, attempt) = (used.run.clone(), used.attempt + 1);
         let write = async move {
-            let recorded = status.put_topic_uses(&connector, &topics, Some(value), WRITE_TIMEOUT).await;
+            let recorded = status.put_topic_uses(&connector, &topics, Some(topic_use), WRITE_TIMEOUT).await;
             (topics, recorded)
         };
         context.spawn(write.into_actor(self).map(move |(topics, recorded), herder, context| {

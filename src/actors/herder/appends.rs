@@ -10,7 +10,7 @@ use connect_cluster::Millis;
 pub(super) struct InFlightAppends {
     /// The start time of each append, keyed by sequence number.
     in_flight: BTreeMap<u64, Millis>,
-    last_number: u64,
+    last_sequence_number: u64,
     /// The oldest start time last reported to the control plane.
     reported: Option<Millis>,
 }
@@ -18,17 +18,18 @@ pub(super) struct InFlightAppends {
 impl InFlightAppends {
     /// Registers an append and returns its sequence number.
     pub(super) fn begin(&mut self, now: Millis) -> u64 {
-        self.last_number += 1;
-        self.in_flight.insert(self.last_number, now);
-        self.last_number
+        self.last_sequence_number += 1;
+        self.in_flight.insert(self.last_sequence_number, now);
+        self.last_sequence_number
     }
 
     /// Removes an append that was acknowledged or has failed.
-    pub(super) fn end(&mut self, number: u64) {
-        self.in_flight.remove(&number);
+    pub(super) fn end(&mut self, sequence_number: u64) {
+        self.in_flight.remove(&sequence_number);
     }
 
-    /// Returns the start time of the oldest in-flight append, if it has changed since the last call.
+    /// Returns the start time of the oldest in-flight append, if it has changed since the last call. `Some(None)` means
+    /// that no append is in flight any more.
     pub(super) fn take_oldest_change(&mut self) -> Option<Option<Millis>> {
         let oldest = self.in_flight.values().next().copied();
         (oldest != std::mem::replace(&mut self.reported, oldest)).then_some(oldest)

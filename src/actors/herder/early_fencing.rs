@@ -1,5 +1,5 @@
 //! Acquires the transactional ids of source tasks early. After this worker claims a task, it must wait for the previous
-//! owner's lease to expire before it starts the task. Acquiring the id during that wait fences the previous owner's
+//! holder's lease to expire before it starts the task. Acquiring the id during that wait fences the previous holder's
 //! producer sooner. See [`exactly_once`].
 
 use std::sync::Arc;
@@ -26,8 +26,8 @@ use connect_storage::status_records::UnitId;
 /// Maximum number of ids acquired concurrently. A dead worker may leave hundreds, and each needs a temporary client.
 const MAX_CONCURRENT: usize = 32;
 
-/// The minimum time that must be left before the task may start, for an attempt to be worthwhile. Creating a client and
-/// aborting a transaction takes about this long.
+/// The id is not acquired early if the task may start in less than this time. Creating a client and aborting a
+/// transaction takes about this long.
 const MIN_REMAINING_MS: u64 = 50;
 
 impl Herder {

@@ -79,11 +79,12 @@ impl Herder {
         ));
     }
 
-    /// Returns the gossip cluster name. It includes the Kafka cluster id, so that a copy of the topics with the same
-    /// settings forms a separate cluster.
+    /// Returns the gossip cluster name. It includes the Kafka cluster id, so that workers with the same settings do not
+    /// gossip with each other if they use copies of the topics in different Kafka clusters.
     fn cluster_name(&self) -> String {
-        let (config, kafka) = (&self.deps.config, self.stores.as_ref().map_or("", |stores| &*stores.cluster_id));
-        format!("{}\n{}\n{kafka}", config.group_id, config.config_storage.name)
+        let config = &self.deps.config;
+        let kafka_cluster_id = self.stores.as_ref().map_or("", |stores| &*stores.cluster_id);
+        format!("{}\n{}\n{kafka_cluster_id}", config.group_id, config.config_storage.name)
     }
 
     /// Returns the secret from which the gossip key is derived: the configured secret, or else the session key from the
@@ -136,13 +137,13 @@ impl Herder {
 
     fn gossip_metadata(&self) -> NodeMetadata {
         let own_member = self.topic_state.state.member(&self.shared.identity.worker_id);
-        let member_incarnation = self.plane.incarnation();
+        let own_incarnation = self.plane.incarnation();
         NodeMetadata {
             nonce: own_member
-                .filter(|own_member| member_incarnation == Some(own_member.incarnation()))
+                .filter(|own_member| own_incarnation == Some(own_member.incarnation()))
                 .map(|own_member| own_member.record.nonce.0)
                 .unwrap_or_default(),
-            incarnation: member_incarnation.map(|member_incarnation| member_incarnation.0),
+            incarnation: own_incarnation.map(|incarnation| incarnation.0),
             leased: self.plane.is_following_log(lease::now()),
             load: u32::try_from(self.units.running.len()).unwrap_or(u32::MAX),
             version: env!("CARGO_PKG_VERSION").into(),
@@ -181,9 +182,8 @@ impl Handler<GossipViewChanged> for Herder {
             return;
         }
         for (id, member) in self.topic_state.state.members() {
-            let (member_incarnation, is_in) = (member.incarnation(), |peers: &[Peer]| {
-                peers.iter().any(|peer| peer.incarnation == member.incarnation())
-            });
+            let member_incarnation = member.incarnation();
+            let is_in = |peers: &[Peer]| peers.iter().any(|peer| peer.incarnation == member_incarnation);
             if is_in(&self.gossip_state.live_peers) && !is_in(&live_peers) {
                 tracing::info!(worker = id, incarnation = %member_incarnation, "lost gossip contact with a worker");
             }

@@ -117,15 +117,12 @@ impl Herder {
         };
         context.spawn(request.into_actor(self).map(move |requested, herder, context| {
             match requested {
-                Ok(())
-                    if herder
-                        .gossip_state
-                        .reachability
-                        .on_liveness_timeout(incarnation, herder.end_offsets_error.is_none()) =>
-                {
-                    herder.report_unresponsive(worker, incarnation, context);
+                Ok(()) => {
+                    let brokers_available = herder.end_offsets_error.is_none();
+                    if herder.gossip_state.reachability.on_liveness_timeout(incarnation, brokers_available) {
+                        herder.report_unresponsive(worker, incarnation, context);
+                    }
                 }
-                Ok(()) => {}
                 Err(error) => {
                     tracing::debug!(%error, "failed to send a liveness request to a worker");
                     herder.gossip_state.reachability.on_request_failed(incarnation);
@@ -146,6 +143,7 @@ impl Herder {
                 let member = self.topic_state.state.members().find(|(_, member)| member.incarnation() == incarnation);
                 let worker = member.filter(|_| is_awaited).map(|(id, _)| WorkerId::from(id));
                 if let Some(worker) = worker {
+                    // Evaluate the failed probe again, now that the response is recorded.
                     self.on_probe_result(worker, incarnation, ProbeOutcome::NoWorker, context);
                 }
             }
@@ -176,11 +174,11 @@ impl Herder {
             .state
             .members()
             .filter(|(_, member)| self.gossip_state.reachability.is_unreachable(member.incarnation()));
-        let listed: Vec<String> = members.map(|(id, member)| format!("{id} at {}", member.record.rest_url)).collect();
-        let (listed_count, omitted_count) = (listed.len().min(LISTED_MAX), listed.len().saturating_sub(LISTED_MAX));
+        let descriptions: Vec<String> = members.map(|(id, member)| format!("{id} at {}", member.record.rest_url)).collect();
+        let (listed_count, omitted_count) = (descriptions.len().min(LISTED_MAX), descriptions.len().saturating_sub(LISTED_MAX));
         let more = if omitted_count > 0 { format!(" and {omitted_count} more") } else { String::new() };
         (listed_count > 0).then(|| {
-            let listed = listed[..listed_count].join(", ");
+            let listed = descriptions[..listed_count].join(", ");
             let hint = localhost_hint(&listed);
             format!(
                 "This worker cannot reach these live workers in its group: {listed}{more}. {UNREACHABLE_ADVICE}{hint}."

@@ -22,7 +22,10 @@ impl Herder {
         let (offsets, connector) = (stores.offsets.clone(), connector.to_owned());
         // Each pass reads the offset topic to its end, so run only one at a time even if many tasks stop together.
         match self.background.cleanups.offset_backups.get_mut(&connector) {
-            Some(run_again) => return *run_again = true,
+            Some(run_again) => {
+                *run_again = true;
+                return;
+            }
             None => _ = self.background.cleanups.offset_backups.insert(connector.clone(), false),
         }
         let remove = async move {
@@ -32,7 +35,8 @@ impl Herder {
             connector
         };
         context.spawn(remove.into_actor(self).map(|connector, herder, context| {
-            if herder.background.cleanups.offset_backups.remove(&connector) == Some(true) {
+            let run_again = herder.background.cleanups.offset_backups.remove(&connector) == Some(true);
+            if run_again {
                 herder.remove_offsets_of_deleted_sink(&connector, context);
             }
         }));

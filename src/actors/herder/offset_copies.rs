@@ -1,9 +1,9 @@
 //! Copies the committed consumer group offsets of this worker's sink connectors to the offset topic as a backup,
 //! whether or not the sinks are running. Each periodic pass over the sinks is called a round.
 //!
-//! Tasks also write backups, but only when they commit. A sink that is paused, stopped or FAILED when it is taken over
-//! from a Java worker never commits, so without this module its offsets would be lost when the brokers expire its
-//! group's offsets after a week. Backups that belong to a sink's previous group are removed.
+//! Tasks also write backups, but only when they commit. A sink never commits if it was already paused, stopped or
+//! FAILED when it was taken over from a Java worker. Without this module, its offsets would be lost when the brokers
+//! expire them after a week. Backups that belong to a sink's previous group are removed.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -17,7 +17,8 @@ use connect_storage::records::non_null_settings;
 use connect_storage::sink_positions::{PositionError, SinkOffsets};
 use connect_storage::status_records::UnitId;
 
-/// How often each sink is checked. Brokers keep offsets for `offsets.retention.minutes`, which defaults to a week.
+/// How often each sink is checked. A round skips the sinks that were checked more recently. Brokers keep offsets for
+/// `offsets.retention.minutes`, which defaults to a week.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Minimum time between rounds. Rounds otherwise run at the offset commit interval.
@@ -48,8 +49,8 @@ impl OffsetBackupSchedule {
         for (connector, version) in held {
             // A connector that moves back from another worker is checked again.
             let last_check = previous_checks.remove(connector);
-            let last_check = last_check.filter(|(last_check, checked_version)| {
-                now.duration_since(*last_check) < CHECK_INTERVAL && *checked_version == version
+            let last_check = last_check.filter(|(checked_at, checked_version)| {
+                now.duration_since(*checked_at) < CHECK_INTERVAL && *checked_version == version
             });
             if last_check.is_none() {
                 due.push(connector.to_owned());
@@ -100,12 +101,12 @@ impl Herder {
         if due.is_empty() {
             return;
         }
-        let group = |connector: String| {
+        let sink_with_group = |connector: String| {
             let config = non_null_settings(&self.topic_state.state.connector(&connector)?.config);
             let is_sink = may_be_sink(&self.deps.registry, &config);
             is_sink.then(|| (consumer_group(&self.deps.config, &connector, &config), connector))
         };
-        let sinks: Vec<_> = due.into_iter().filter_map(group).collect();
+        let sinks: Vec<_> = due.into_iter().filter_map(sink_with_group).collect();
         let deps = self.deps.clone();
         let check = async move {
             let mut round = RoundOutcome::default();

@@ -19,7 +19,8 @@ use connect_storage::warn_or_debug;
 impl Herder {
     pub(super) fn start_opening(&mut self, context: &mut Context<Self>) {
         self.publish_startup_status(format!("connecting to {}", self.deps.config.bootstrap_servers), context);
-        self.start_opening_stores(0, context);
+        let failures = 0;
+        self.start_opening_stores(failures, context);
     }
 
     /// Publishes the reason why requests cannot be served yet.
@@ -30,14 +31,15 @@ impl Herder {
 
     /// Opens the internal topics. Transient errors are retried; a permanent error stops the process.
     fn start_opening_stores(&mut self, failures: u32, context: &mut Context<Self>) {
-        let (deps, writer) = (self.deps.clone(), self.shared.identity.worker_id.clone());
-        let open = async move { open_stores(&deps, writer).await };
+        let (deps, worker_id) = (self.deps.clone(), self.shared.identity.worker_id.clone());
+        let open = async move { open_stores(&deps, worker_id).await };
         context.spawn(open.into_actor(self).map(move |opened, herder, context| match opened {
             Ok(stores) => herder.on_stores_opened(stores, context),
             Err(OpenError::Unusable(reason)) => herder.stop_process(StopReason::Failed(reason), context),
             Err(OpenError::Unavailable(reason)) => {
                 let servers = &herder.deps.config.bootstrap_servers;
-                let should_warn = herder.warnings.open.allows(true);
+                let is_retriable = true;
+                let should_warn = herder.warnings.open.allows(is_retriable);
                 warn_or_debug!(should_warn, bootstrap_servers = servers, reason, "Kafka cannot be reached; retrying");
                 herder.publish_startup_status(format!("Kafka at {servers} cannot be reached: {reason}"), context);
                 context.run_later(backoff(failures + 2), move |herder, context| {

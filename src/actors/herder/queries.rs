@@ -32,7 +32,8 @@ impl Handler<GetHealth> for Herder {
             let reason = self.suspension_reason();
             return Err(format!("suspended: {reason}; tasks will resume automatically"));
         }
-        // Report these problems as healthy: a liveness probe that killed the worker would also kill its running units.
+        // The remaining problems only change the message. If the check failed, a liveness probe would kill the worker
+        // and its running units.
         let ready = match self.stores.as_ref().and_then(|stores| stores.config.write_denied_reason()) {
             Some(rejection) => format!("Worker has completed startup and can only handle read requests; {rejection}"),
             None => "Worker has completed startup and is ready to handle requests.".into(),
@@ -58,8 +59,8 @@ impl Handler<GetIdentity> for Herder {
         let member = self.topic_state.state.member(&identity.worker_id);
         // The member record may belong to another process with the same worker id. Returning its nonce would make a
         // probe of that process succeed, so only return this process's own nonce.
-        let own = member.filter(|member| self.plane.incarnation() == Some(member.incarnation()));
-        let nonce = own.map(|member| member.record.nonce.0.to_string()).unwrap_or_default();
+        let own_member = member.filter(|member| self.plane.incarnation() == Some(member.incarnation()));
+        let nonce = own_member.map(|member| member.record.nonce.0.to_string()).unwrap_or_default();
         let replacement_age = self.plane.replacement_age().and_then(ReplacementAgeView::new);
         let unjoined = WorkerIdentity::unjoined(&identity.worker_id, &identity.process);
         MessageResult(WorkerIdentity { nonce, replacement_age, ..unjoined })
@@ -85,7 +86,7 @@ impl Handler<GetUnitDetails> for Herder {
     /// Returns the stall, staleness and waiting reason of each requested unit, in time linear in their number.
     fn handle(&mut self, GetUnitDetails(units): GetUnitDetails, _: &mut Context<Self>) -> Self::Result {
         let names: Vec<_> = units.iter().map(|(unit, _)| wanted::unit_name(unit)).collect();
-        let own = self.plane.incarnation();
+        let own_incarnation = self.plane.incarnation();
         let reports = self.plane.report_units(&names, lease::now());
         let outage = self.outage().map(|outage| format!("this worker cannot read current statuses: {}", outage.reason));
         let explain = |((unit, state), report): (&(UnitId, Option<UnitState>), Option<UnitReport>)| {
@@ -94,8 +95,8 @@ impl Handler<GetUnitDetails> for Herder {
                 local_stall: running.map(|running| running.stall_view()),
                 stale: outage.clone().or_else(|| self.holder_stale_reason(report.as_ref()?, *state)),
                 waiting: report
-                    .filter(|it| !is_still_running(it, *state))
-                    .and_then(|it| waiting_reason(&it, own, *state)),
+                    .filter(|report| !is_still_running(report, *state))
+                    .and_then(|report| waiting_reason(&report, own_incarnation, *state)),
             }
         };
         MessageResult(units.iter().zip(reports).map(explain).collect())
@@ -126,12 +127,13 @@ impl Handler<AppendConfigRecord> for Herder {
             return Box::pin(std::future::ready(lost).into_actor(self));
         };
         let started_at = lease::now();
-        let number = self.appends.begin(started_at);
+        let sequence_number = self.appends.begin(started_at);
         self.report_oldest_append(context);
         let append = async move { config.append(&record, BROKER_TIMEOUT).await };
         Box::pin(append.into_actor(self).map(move |result, herder, context| {
-            herder.appends.end(number);
+            herder.appends.end(sequence_number);
             if result.as_ref().is_err_and(LogError::is_retriable) {
+                // The record may still be appended later. `None` stands for the config topic.
                 herder.step(Event::WriteAbandoned { partition: None, since: started_at }, context);
             }
             herder.report_oldest_append(context);
@@ -250,7 +252,7 @@ fn holder_staleness(worker: Option<&WorkerId>, is_alive: Option<bool>, is_leased
 fn waiting_reason(unit: &UnitReport, own_incarnation: Option<Incarnation>, state: Option<UnitState>) -> Option<String> {
     match (&unit.waiting, &unit.holder) {
         (Some(waiting), _) => Some(waiting.to_string()),
-        // A claim record has no state. The worker writes a state after it has started the unit.
+        // A claim record has the state UNASSIGNED. The holder writes another state after it has started the unit.
         (None, Some((incarnation, Some(worker))))
             if Some(*incarnation) != own_incarnation && state == Some(UnitState::Unassigned) =>
         {

@@ -11,7 +11,7 @@ use connect_storage::status_records::UnitId;
 #[derive(Default)]
 pub(super) struct RestartSchedule {
     due: BTreeSet<(Millis, UnitId)>,
-    /// The timer and its deadline.
+    /// The deadline and the handle of the timer.
     pub(super) timer: Option<(Millis, SpawnHandle)>,
 }
 

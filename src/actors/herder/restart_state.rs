@@ -33,7 +33,7 @@ struct LastFailure {
     message: String,
     /// Whether a callback failed to return.
     hung: bool,
-    /// How the unit lost its JVM, if the unit is not known to have caused it.
+    /// The reason why the unit lost its JVM. `None` if it did not lose it, or is known to have caused the loss.
     lost_jvm: Option<String>,
     /// The transaction timeout that the unit exceeded, if it failed for that reason.
     exceeded_transaction_timeout: Option<Duration>,
@@ -108,7 +108,8 @@ impl RestartState {
         true
     }
 
-    /// Schedules a restart or opens the breaker, if the unit has failed and a restart rule applies.
+    /// Schedules a restart or opens the breaker, if the unit has failed and either the connector's policy or
+    /// [`LOST_JVM_POLICY`] applies.
     pub(super) fn decide(&mut self, settings: &RestartSettings, unit: &UnitId, schedule: &mut RestartSchedule) {
         self.status = None;
         let Some(failed) = self.failed.as_ref().filter(|_| settings.should_run) else { return };
@@ -118,10 +119,8 @@ impl RestartState {
         let failures = self.failures.get_or_insert_default();
         let decided = failures.record_failure(lost_jvm, policy, ran_ms, now, fastrand::f64());
         let Some((decision, rule)) = decided else { return };
-        let (restart_status, min_wait_ms) = (
-            status(decision, &rule, failed, unit),
-            failed.exceeded_transaction_timeout.map_or(0, delay_after_transaction_timeout),
-        );
+        let restart_status = status(decision, &rule, failed, unit);
+        let min_wait_ms = failed.exceeded_transaction_timeout.map_or(0, delay_after_transaction_timeout);
         match decision {
             RestartDecision::Wait { wait_ms, .. } => {
                 let wait_ms = wait_ms.max(min_wait_ms);

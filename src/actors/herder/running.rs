@@ -32,14 +32,15 @@ pub(super) struct RunningUnit {
     pub(super) hard_stop: bool,
     /// How many times the connector has generated task configurations. Only the latest ones are written.
     pub(super) task_configs_generation: u64,
-    /// The offset of the latest commit or target state record for which this run has already generated task
-    /// configurations, or has been asked to. See [`last_task_change_offset`](super::wanted::last_task_change_offset).
+    /// The offset of the latest commit or target state record that this run has handled, by generating task
+    /// configurations or by being asked to generate them. See
+    /// [`last_task_change_offset`](super::wanted::last_task_change_offset).
     pub(super) tasks_requested_at: Option<i64>,
     /// The stall reason, if the unit is making no progress.
     stalled: Option<Box<UnitStall>>,
-    /// The records that a task has skipped.
+    /// A summary of the records that a task has skipped.
     pub(super) skipped: Option<Box<SkippedStatus>>,
-    /// The plugin implementation in use, on a worker that can run either a built-in class or a jar.
+    /// The plugin implementation in use, on a worker that can run either the built-in plugin or the Java one.
     pub(super) plugin: Option<Box<LoadedPlugin>>,
     /// The unit's failures and the restart policy's decisions.
     pub(super) restart_state: RestartState,

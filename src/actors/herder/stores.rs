@@ -79,9 +79,9 @@ impl From<LogError> for OpenError {
     }
 }
 
-/// Creates or validates the internal topics, and reads them. The cluster id is fetched from the cluster that holds the
-/// data records, so that cluster must be reachable too. `writer` is this worker's id.
-pub async fn open_stores(deps: &Deps, writer: String) -> Result<Stores, OpenError> {
+/// Creates or validates the internal topics, and reads them. The Kafka cluster id is fetched from the cluster that
+/// holds the connectors' records. If that is a different cluster, it must be reachable too.
+pub async fn open_stores(deps: &Deps, worker_id: String) -> Result<Stores, OpenError> {
     let (started_at, config, backend) = (Instant::now(), &deps.config, &deps.internal_backend);
     let cluster_id = deps.backend.admin().cluster_id().await;
     let cluster_id = cluster_id.map_err(|error| OpenError::from_backend(&error, error.to_string()))?;
@@ -98,7 +98,7 @@ pub async fn open_stores(deps: &Deps, writer: String) -> Result<Stores, OpenErro
     }
     let checked = started_at.elapsed();
     let unusable = |error: connect_api::ConnectError| OpenError::Unusable(error.to_string());
-    let config_settings = clients::config_store(config, Some(writer)).map_err(unusable)?;
+    let config_settings = clients::config_store(config, Some(worker_id)).map_err(unusable)?;
     let offset_settings = clients::internal_topic_log_settings(config, Isolation::ReadCommitted).map_err(unusable)?;
     let status_settings = clients::internal_topic_log_settings(config, Isolation::ReadUncommitted).map_err(unusable)?;
     let offsets = async {

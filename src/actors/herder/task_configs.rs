@@ -57,8 +57,8 @@ impl Herder {
     fn put_task_configs(&mut self, pending: PendingTaskConfigs, context: &mut Context<Self>) {
         let Some(store) = self.stores.as_ref().map(|stores| stores.config.clone()) else { return };
         let Some(check) = self.write_check(&pending) else { return };
-        // Usually nothing has changed, and no transaction is needed. A lagging reader may cause one redundant write,
-        // which is harmless.
+        // Usually nothing has changed, and no transaction is needed. If this worker's view of the topic lags, there may
+        // be one redundant write, which is harmless.
         if matches!(check.clone()(&self.topic_state.state), Ok(records) if records.is_empty()) {
             return;
         }
@@ -101,15 +101,15 @@ impl Herder {
         }
         // Use the offset of the connector record that this run started with, so that task configurations from an older
         // connector configuration are not attributed to a newer one.
-        let offset = running.config_offset;
+        let config_offset = running.config_offset;
         let name = pending.run.unit.connector().to_owned();
-        let entry = self.topic_state.state.connector(&name).filter(|entry| entry.offset == offset)?;
+        let entry = self.topic_state.state.connector(&name).filter(|entry| entry.offset == config_offset)?;
         let (worker_id, lease) = (self.shared.identity.worker_id.clone(), running.lease.clone());
         // Use an `Arc`, because the check is cloned and there may be thousands of configurations.
         let raw_configs: Arc<[_]> =
             task_runner::task_configs(&self.deps.registry, &non_null_settings(&entry.config), &pending.configs).into();
         Some(move |state: &ClusterState| {
-            let is_current = state.connector(&name).is_some_and(|entry| entry.offset == offset);
+            let is_current = state.connector(&name).is_some_and(|entry| entry.offset == config_offset);
             let is_member = state.member(&worker_id).is_some_and(|member| member.incarnation() == incarnation);
             if !is_current || lease.is_revoked() || state.target_state(&name) == TargetState::Stopped {
                 return Err(TaskConfigsRejection::Outdated);

@@ -58,8 +58,8 @@ macro_rules! impl_run_in_actor {
     ($($actor:ty),*) => {$(
         impl Handler<RunInActor<$actor>> for $actor {
             type Result = ();
-            fn handle(&mut self, RunInActor(what): RunInActor<$actor>, context: &mut Context<Self>) {
-                what(self, context);
+            fn handle(&mut self, RunInActor(closure): RunInActor<$actor>, context: &mut Context<Self>) {
+                closure(self, context);
             }
         }
     )*};
@@ -71,14 +71,14 @@ impl_run_in_actor!(Herder, Worker, StatusActor);
 /// panics.
 async fn run_in_actor<A, T>(
     actor: &Addr<A>,
-    what: impl FnOnce(&mut A, &mut Context<A>) -> T + Send + 'static,
+    closure: impl FnOnce(&mut A, &mut Context<A>) -> T + Send + 'static,
 ) -> Option<T>
 where
     A: Actor<Context = Context<A>> + Handler<RunInActor<A>>,
     T: Send + 'static,
 {
     let (result_tx, response) = oneshot::channel();
-    actor.do_send(RunInActor(Box::new(move |actor, context| drop(result_tx.send(what(actor, context))))));
+    actor.do_send(RunInActor(Box::new(move |actor, context| drop(result_tx.send(closure(actor, context))))));
     timeout(TIMEOUT, response).await.expect("the actor responds in time").ok()
 }
 
@@ -203,8 +203,8 @@ impl Fixture {
             tracing::Span::none(),
         );
         let shared = HerderShared { identity, herder_state, shutdown: shutdown.clone(), stopped: stopped.clone() };
-        let (ends, ended) = oneshot::channel();
-        let worker = supervision::start_supervised(|_| Worker::new(deps, shared), move |_| drop(ends));
+        let (ended_tx, ended) = oneshot::channel();
+        let worker = supervision::start_supervised(|_| Worker::new(deps, shared), move |_| drop(ended_tx));
         Fixture { worker, service, shutdown, stopped, ended, cluster, metrics }
     }
 
@@ -257,8 +257,8 @@ fn shutdown_works_while_request_queue_is_full() {
         fixture.wait_joined().await;
         let service = fixture.service.clone();
         let mut requests: Vec<_> = (0..2000).map(|_| service.connectors()).collect();
-        let full = requests.iter_mut().filter_map(|request| request.now_or_never());
-        assert!(full.filter(|response| *response == Err(HerderError::Busy)).count() > 500);
+        let immediate_responses = requests.iter_mut().filter_map(|request| request.now_or_never());
+        assert!(immediate_responses.filter(|response| *response == Err(HerderError::Busy)).count() > 500);
         fixture.shutdown.request();
         assert_eq!(fixture.wait_stopped().await, Some(StopReason::Requested));
     });
@@ -401,10 +401,10 @@ fn unacknowledged_state_write_triggers_no_op_write_to_its_partition() {
         // A lease that lapses on a busy machine adds status records, so repeat until an attempt is undisturbed.
         eventually("the state and a no-op record are written to the partition", async || {
             memory::faults(&fixture.cluster).reject_appends(1, BackendError::Retriable("on purpose".into()));
-            let (own, all) = run_in_actor(&fixture.herder().await, publish).await.unwrap();
-            fixture.wait_until("two records are written", move |herder| status_end_offsets(herder).0 >= own + 2).await;
+            let (partition_end, total) = run_in_actor(&fixture.herder().await, publish).await.unwrap();
+            fixture.wait_until("two records are written", move |herder| status_end_offsets(herder).0 >= partition_end + 2).await;
             run_in_actor(&fixture.herder().await, |herder, _| status_end_offsets(herder)).await
-                == Some((own + 2, all + 2))
+                == Some((partition_end + 2, total + 2))
         })
         .await;
     });
@@ -494,8 +494,8 @@ fn end_of_earlier_run_does_not_release_ownership() {
         fixture.wait_running(TASK).await;
         let run = fixture.current_run(TASK).await;
         let herder = fixture.herder().await;
-        let older = [RunId { herder: run.herder - 1, ..run.clone() }, RunId { claim: run.claim + 1, ..run.clone() }];
-        for run in older {
+        let other_runs = [RunId { herder: run.herder - 1, ..run.clone() }, RunId { claim: run.claim + 1, ..run.clone() }];
+        for run in other_runs {
             herder.send(UnitReport { run, event: UnitEvent::Ended }).await.unwrap();
         }
         let still_running = run_in_actor(&herder, move |herder, _| {
@@ -515,14 +515,14 @@ fn hard_stop_revokes_unit_lease() {
         fixture.wait_running(TASK).await;
         let claim = fixture.current_run(TASK).await.claim;
         let herder = fixture.herder().await;
-        let held = run_in_actor(&herder, move |herder, context| {
+        let validity_before_and_after = run_in_actor(&herder, move |herder, context| {
             let lease = herder.units.running[&wanted::parse_unit_name(TASK)].lease.clone();
             let before = lease.is_valid();
             herder.stop_unit(wanted::parse_unit_name(TASK), claim, true, context);
             herder.renew_leases();
             (before, lease.is_valid())
         });
-        assert_eq!(held.await, Some((true, false)));
+        assert_eq!(validity_before_and_after.await, Some((true, false)));
     });
 }
 
@@ -580,10 +580,10 @@ fn seal_waits_for_in_flight_write() {
         faults.hold_acks(true);
         writer.send(WriteStatus { unit: unit(), record, purpose: WritePurpose::State }).await.unwrap();
         writer.send(SealUnit { unit: unit(), claim: 77 }).await.unwrap();
-        let sealed = move |herder: &mut Herder| !herder.writes.is_sealed(&unit(), 77);
-        assert_eq!(run_in_actor(&herder, move |herder, _| sealed(herder)).await, Some(false), "a write is in flight");
+        let is_seal_finished = move |herder: &mut Herder| !herder.writes.is_sealed(&unit(), 77);
+        assert_eq!(run_in_actor(&herder, move |herder, _| is_seal_finished(herder)).await, Some(false), "a write is in flight");
         faults.hold_acks(false);
-        fixture.wait_until("the unit is sealed after the write", sealed).await;
+        fixture.wait_until("the seal is finished after the write", is_seal_finished).await;
     });
 }
 
@@ -629,7 +629,7 @@ fn no_state_is_written_after_seal() {
     });
 }
 
-/// A pause requested during a deletion is written after the deletion's records.
+/// A pause that is requested during a deletion is written after the deletion's records, and so outlives the connector.
 #[test]
 fn new_connector_ignores_leftover_target_state() {
     with_worker(async |fixture| {

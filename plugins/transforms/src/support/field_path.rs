@@ -55,12 +55,12 @@ impl fmt::Display for FieldPath {
 impl FieldPath {
     /// Parses a path. Returns a `Config` error if it is invalid.
     pub fn parse(text: &str, syntax: FieldSyntax) -> Result<FieldPath> {
-        let mut steps = match syntax {
+        let mut names = match syntax {
             FieldSyntax::V1 => vec![text.to_owned()],
             FieldSyntax::V2 => split_path(text)?,
         };
-        match steps.pop() {
-            Some(last) => Ok(FieldPath { parents: steps, last }),
+        match names.pop() {
+            Some(last) => Ok(FieldPath { parents: names, last }),
             None => Err(ConnectError::config("the field path must not be empty")),
         }
     }
@@ -81,24 +81,25 @@ impl FieldPath {
         Ok(Some(current))
     }
 
-    /// Returns the value of the field in a struct or map, or `None` if it does not exist. If `with_default` is set, a
+    /// Returns the value of the field in a struct or map, or `None` if it does not exist. If `replace_null` is set, a
     /// null is replaced with the field's default. Returns a `Data` error if the path passes through a value that has no
     /// fields.
-    pub fn find<'a>(&self, value: &'a Value, with_default: bool) -> Result<Option<&'a Value>> {
+    pub fn find<'a>(&self, value: &'a Value, replace_null: bool) -> Result<Option<&'a Value>> {
         let mut current = value;
+        let replace_null_parent = true;
         for name in &self.parents {
-            match get_field(current, name, true)? {
+            match get_field(current, name, replace_null_parent)? {
                 None | Some(Value::Null) => return Ok(None),
                 Some(inner) => current = inner,
             }
         }
-        get_field(current, &self.last, with_default)
+        get_field(current, &self.last, replace_null)
     }
 }
 
-fn get_field<'a>(data: &'a Value, name: &str, with_default: bool) -> Result<Option<&'a Value>> {
+fn get_field<'a>(data: &'a Value, name: &str, replace_null: bool) -> Result<Option<&'a Value>> {
     match data {
-        Value::Struct(data) if with_default => Ok(data.get_or_default(name)),
+        Value::Struct(data) if replace_null => Ok(data.get_or_default(name)),
         Value::Struct(data) => Ok(data.get(name)),
         Value::Map(map) => Ok(map_get(map, name)),
         other => Err(no_fields_error(name, other.type_name())),
@@ -111,26 +112,26 @@ fn no_fields_error(name: &str, type_name: &str) -> ConnectError {
 
 /// Splits a V2 path into field names. An empty path has no names.
 fn split_path(path: &str) -> Result<Vec<String>> {
-    let mut steps = Vec::new();
+    let mut names = Vec::new();
     let mut rest = path;
     while !rest.is_empty() {
-        let (step, tail) = match rest.strip_prefix('`') {
+        let (name, tail) = match rest.strip_prefix('`') {
             Some(quoted) => parse_quoted_name(quoted).ok_or_else(|| {
                 let remedy = "a name in backticks needs a closing backtick before a dot or at the end of the path";
                 ConnectError::config(format!("invalid field path {path:?}: {remedy}"))
             })?,
             None => {
-                let (step, tail) = rest.split_once('.').unwrap_or((rest, ""));
-                (step.to_owned(), tail)
+                let (name, tail) = rest.split_once('.').unwrap_or((rest, ""));
+                (name.to_owned(), tail)
             }
         };
-        steps.push(step);
+        names.push(name);
         rest = tail;
     }
     if path.ends_with('.') {
-        steps.push(String::new());
+        names.push(String::new());
     }
-    Ok(steps)
+    Ok(names)
 }
 
 /// Parses a quoted name whose opening backtick has been removed. Returns the name and the rest of the path after the

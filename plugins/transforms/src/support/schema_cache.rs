@@ -38,6 +38,7 @@ impl<T: Clone> SchemaCache<T> {
             }
         }
         let (cached_schema, value) = &mut self.entries[0];
+        // Remember this copy of the schema, so that the next lookup matches by pointer.
         if pointer_match.is_none() {
             *cached_schema = schema.clone();
         }

@@ -89,7 +89,7 @@ const LETTERS: &[(char, CalendarField, FieldStyle)] = &[
 #[derive(Debug)]
 pub(crate) struct DateFormat {
     items: Vec<PatternItem>,
-    /// The start of the century that two-digit years fall in, in milliseconds since 1970.
+    /// The start of the 100-year window that two-digit years fall in, in milliseconds since 1970.
     century_start: i64,
 }
 
@@ -191,6 +191,7 @@ impl PatternField {
             FieldStyle::Month if self.is_number() => write_number(out, value, self.count),
             FieldStyle::Month => self.write_name(out, MONTHS, value),
             FieldStyle::Name(names) => self.write_name(out, names, value),
+            // `value` counts from Sunday as 1.
             FieldStyle::IsoWeekday => write_number(out, (value + 5) % 7 + 1, self.count),
             FieldStyle::ZoneName => {
                 out.push_str(if self.count > SHORT_NAME_LEN { zones::UTC_NAME } else { zones::UTC })

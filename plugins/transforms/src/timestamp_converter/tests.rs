@@ -19,7 +19,7 @@ fn timestamp(is_optional: bool) -> SchemaRef {
 
 #[test]
 fn timestamp_converts_to_every_target_type() {
-    for (target, form, expected) in [
+    for (target, repr, expected) in [
         ("string", TimestampRepr::Text, Value::text("2017-01-03 06:30")),
         ("unix", TimestampRepr::Unix, Value::Int64(TUESDAY)),
         ("Date", TimestampRepr::Date, Value::Date(17_169)),
@@ -29,8 +29,8 @@ fn timestamp_converts_to_every_target_type() {
         let settings = [(TARGET_TYPE, target), (FORMAT, PATTERN)];
         let data = SchemaAndValue::new(timestamp(true), Value::Timestamp(TUESDAY));
         let found = converted(&settings, data).unwrap();
-        assert_eq!(found, SchemaAndValue::new(form.schema(true), expected.clone()));
-        // Without a schema, the representation is inferred from the value. Strings and numbers are accepted too.
+        assert_eq!(found, SchemaAndValue::new(repr.schema(true), expected.clone()));
+        // Without a schema, the representation is inferred from the value. So a number is accepted too.
         for source in [Value::Timestamp(TUESDAY), Value::Int64(TUESDAY)] {
             assert_eq!(converted(&settings, SchemaAndValue::new(None, source)).unwrap().value, expected);
         }

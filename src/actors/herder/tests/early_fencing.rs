@@ -1,4 +1,4 @@
-//! Tests that transactional ids are acquired early, while a claimed task waits for the previous owner's lease to
+//! Tests that transactional ids are acquired early, while a claimed task waits for the previous holder's lease to
 //! expire. The tests crash the herder, because the next herder treats a crashed one like a dead worker.
 
 use super::*;
@@ -24,10 +24,10 @@ fn open_transaction_of_dead_worker_is_aborted_before_task_restarts() {
         fixture.wait_running(TASK).await;
         // The task has nothing to write, so it does not notice that it was fenced.
         let backend = memory::open(&fixture.cluster);
-        let leftover = backend.transactional_writer(&ClientSettings::new(), "g-a-0", TIMEOUT).await.unwrap();
-        leftover.begin().unwrap();
+        let old_producer = backend.transactional_writer(&ClientSettings::new(), "g-a-0", TIMEOUT).await.unwrap();
+        old_producer.begin().unwrap();
         fixture.crash_herder().await;
-        let is_fenced = async || matches!(leftover.send_offsets("nobody", &[]).await, Err(BackendError::Fenced(_)));
+        let is_fenced = async || matches!(old_producer.send_offsets("nobody", &[]).await, Err(BackendError::Fenced(_)));
         eventually("the open transaction is fenced", is_fenced).await;
         let has_started = |herder: &mut Herder, _: &mut _| herder.units.running.contains_key(&wanted::parse_unit_name(TASK));
         assert_eq!(

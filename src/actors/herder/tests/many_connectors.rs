@@ -21,10 +21,6 @@ const IDLE_MEASUREMENT: Duration = Duration::from_secs(5);
 /// How long to wait after a change. Longer than a restart of the connector and its tasks.
 const WAIT_AFTER_CHANGE: Duration = Duration::from_millis(500);
 
-async fn pause(time: Duration) {
-    tokio::time::sleep(time).await;
-}
-
 /// Returns the name and configuration of a connector, alternating between sources and sinks.
 fn settings(number: usize) -> (String, BTreeMap<String, Option<String>>) {
     let name = format!("c-{number}");
@@ -59,7 +55,7 @@ impl Fixture {
         let started_at = Instant::now();
         while self.count(UnitState::Running).await != units {
             assert!(started_at.elapsed() < 3 * TIMEOUT, "timed out waiting for {units} running units");
-            pause(POLL_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -101,6 +97,7 @@ fn cpu_time() -> Duration {
     const TICK: Duration = Duration::from_millis(10);
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let (_, fields) = stat.rsplit_once(')').unwrap();
+    // Sum `utime` and `stime`.
     let ticks: u32 = fields.split_whitespace().skip(11).take(2).map(|field| field.parse::<u32>().unwrap()).sum();
     TICK * ticks
 }
@@ -128,18 +125,18 @@ fn many_connectors_in_figures() {
         }
         println!("... all statuses after {:?}", started_at.elapsed());
         let before = cpu_time();
-        pause(IDLE_MEASUREMENT).await;
+        tokio::time::sleep(IDLE_MEASUREMENT).await;
         let share = (cpu_time() - before).as_secs_f64() / IDLE_MEASUREMENT.as_secs_f64();
         let threads = std::fs::read_dir("/proc/self/task").unwrap().count();
         println!("... idle: {:.1} % of a core, {threads} threads", share * 100.0);
         let before = fixture.status_offsets().await;
-        let one = fixture.put(0, Some(("batch.size", "17"))).await;
-        pause(WAIT_AFTER_CHANGE).await;
+        let change_latency = fixture.put(0, Some(("batch.size", "17"))).await;
+        tokio::time::sleep(WAIT_AFTER_CHANGE).await;
         fixture.wait_running_units(2 * many).await;
         let after = fixture.status_offsets().await;
         let touched =
             after.iter().filter(|(unit, at)| unit.connector() != "c-0" && before.get(unit) != Some(at)).count();
-        println!("... one change after {one:?}, {touched} other units touched");
+        println!("... one change after {change_latency:?}, {touched} other units touched");
         let started_at = Instant::now();
         fixture.crash_herder().await;
         fixture
@@ -163,13 +160,13 @@ fn many_connectors_in_figures() {
         let started_at = Instant::now();
         let delete = |number: usize| {
             let service = fixture.service.clone();
-            let (name, always) = (format!("c-{number}"), Precondition::default());
-            async move { service.delete_connector(name, always).await.unwrap() }
+            let (name, precondition) = (format!("c-{number}"), Precondition::default());
+            async move { service.delete_connector(name, precondition).await.unwrap() }
         };
         futures_util::stream::iter(0..many).map(delete).buffer_unordered(CLIENTS).collect::<Vec<()>>().await;
         while !fixture.status_offsets().await.is_empty() {
             assert!(started_at.elapsed() < 3 * TIMEOUT, "timed out waiting for the statuses to be removed");
-            pause(POLL_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         println!("... all deleted after {:?}", started_at.elapsed());
     });
@@ -182,18 +179,18 @@ fn creations_wait_while_all_validation_slots_are_taken() {
     with_worker(async |fixture| {
         fixture.wait_joined().await;
         let executor = run_in_actor(&fixture.herder().await, |herder, _| herder.deps.executor.clone()).await.unwrap();
-        let (returns, returned) = std::sync::mpsc::channel::<()>();
-        let returned = Arc::new(std::sync::Mutex::new(returned));
+        let (unblock_tx, unblock_rx) = std::sync::mpsc::channel::<()>();
+        let unblock_rx = Arc::new(std::sync::Mutex::new(unblock_rx));
         let blocking_calls = (0..CALLS_MAX).map(|_| {
-            let returned = returned.clone();
+            let unblock_rx = unblock_rx.clone();
             // Blocks until the sender is dropped.
-            executor.call(UnitId::Connector("a".into()), TIMEOUT, move || returned.lock().unwrap().recv())
+            executor.call(UnitId::Connector("a".into()), TIMEOUT, move || unblock_rx.lock().unwrap().recv())
         });
         let creations = (0..MANY).map(|number| fixture.put(number, None));
         let all_submitted = async {
             // Requests start in order, so all creations have started by the time this one returns.
             fixture.service.connectors().await.unwrap();
-            drop(returns);
+            drop(unblock_tx);
         };
         // `put` panics if the request is rejected.
         let (blocking_calls, _, ()) =
@@ -214,13 +211,13 @@ fn starts_and_connectors_are_counted() {
         fixture.put(0, Some(("file", "/"))).await;
         eventually("the task fails", async || fixture.count(UnitState::Failed).await == 1).await;
         let worker = fixture.metrics.worker();
-        let starts = |starts: &connect_metrics::StartCounters| {
+        let attempts_and_failures = |starts: &connect_metrics::StartCounters| {
             [&starts.attempts, &starts.failures].map(|count| count.load(Ordering::Relaxed))
         };
-        assert_eq!((starts(&worker.connector_starts), starts(&worker.task_starts)), ([3, 0], [3, 1]));
+        assert_eq!((attempts_and_failures(&worker.connector_starts), attempts_and_failures(&worker.task_starts)), ([3, 0], [3, 1]));
         assert_eq!(worker.connectors.load(Ordering::Relaxed), 2);
         fixture.crash_herder().await;
-        let restarted = async || starts(&worker.connector_starts)[0] == 5;
+        let restarted = async || attempts_and_failures(&worker.connector_starts)[0] == 5;
         eventually("the next herder starts the connectors", restarted).await;
         assert_eq!(worker.connectors.load(Ordering::Relaxed), 2);
     });

@@ -14,9 +14,9 @@ use connect_storage::fold::fold;
 use connect_storage::status_records::RestartStatus;
 
 /// The restart backoff in these tests. It is longer than any test runs.
-const WAIT_MS: u64 = 3_600_000;
+const BACKOFF_MS: u64 = 3_600_000;
 
-/// Connector settings for a restart backoff of [`WAIT_MS`].
+/// Connector settings for a restart backoff of [`BACKOFF_MS`].
 const LONG_BACKOFF: &[(&str, &str)] = &[
     ("restart.policy", "on-failure"),
     ("restart.backoff.initial.ms", "3600000"),
@@ -92,17 +92,17 @@ impl Fixture {
 
     /// Waits until the unit is FAILED in the status topic and has a scheduled restart.
     async fn wait_restart_scheduled(&self, unit: &'static str) -> RestartStatus {
-        let waits = |observed: &Observed| {
+        let is_waiting = |observed: &Observed| {
             observed.state == Some(UnitState::Failed) && observed.is_scheduled && observed.restart.is_some()
         };
-        self.wait_observed("a restart is scheduled", unit, waits).await.restart.expect("the wait succeeded")
+        self.wait_observed("a restart is scheduled", unit, is_waiting).await.restart.expect("the wait succeeded")
     }
 
     /// Expires all restart backoffs.
     async fn expire_backoffs(&self) {
-        let passes =
-            |herder: &mut Herder, _: &mut Context<Herder>| herder.restart_due_units(lease::now().plus(WAIT_MS));
-        run_in_actor(&self.herder().await, passes).await.unwrap();
+        let expire =
+            |herder: &mut Herder, _: &mut Context<Herder>| herder.restart_due_units(lease::now().plus(BACKOFF_MS));
+        run_in_actor(&self.herder().await, expire).await.unwrap();
     }
 
     async fn set_target_state(&self, target: TargetState) {
@@ -111,14 +111,14 @@ impl Fixture {
 
     /// Waits until the run after `before` is running under the same claim.
     async fn wait_next_run(&self, before: RunId) {
-        let name = before.unit.clone();
+        let unit = before.unit.clone();
         self.wait_until("the task is restarted under the same claim", move |herder| {
             let running = herder.units.running.get(&wanted::parse_unit_name(TASK));
             running.is_some_and(|running| running.run.start > 0 && running.state.0 == UnitState::Running)
         })
         .await;
         let run =
-            run_in_actor(&self.herder().await, move |herder, _| herder.units.running[&name].run.clone()).await.unwrap();
+            run_in_actor(&self.herder().await, move |herder, _| herder.units.running[&unit].run.clone()).await.unwrap();
         assert_eq!(run, RunId { start: before.start + 1, ..before });
     }
 
@@ -176,13 +176,13 @@ fn lost_jvm_causes_bounded_restarts_without_policy() {
         }
         let shows_reason =
             |observed: &Observed| observed.state == Some(UnitState::Running) && observed.restart.is_some();
-        let runs = fixture
+        let restart = fixture
             .wait_observed("the task is running and shows the restart reason", TASK, shows_reason)
             .await
             .restart
             .unwrap();
-        assert_eq!((runs.breaker_open, runs.next_at_ms), (false, None));
-        assert!(runs.reason.starts_with("was restarted because the Java process was ended by b-0"), "{runs:?}");
+        assert_eq!((restart.breaker_open, restart.next_at_ms), (false, None));
+        assert!(restart.reason.starts_with("was restarted because the Java process was ended by b-0"), "{restart:?}");
         fixture.fail_with(TASK, lost_jvm_failure()).await;
         let is_open = |observed: &Observed| observed.restart.as_ref().is_some_and(|restart| restart.breaker_open);
         let open = fixture.wait_observed("the breaker opens", TASK, is_open).await;
@@ -198,8 +198,8 @@ fn restart_after_short_transaction_timeout_is_delayed() {
     with_worker(async |fixture| {
         fixture.start_with_settings(&[]).await;
         fixture.fail_with(TASK, Failure { exceeded_timeout: Some(Duration::ZERO), ..lost_jvm_failure() }).await;
-        let waits = fixture.wait_restart_scheduled(TASK).await;
-        assert!(waits.next_at_ms.expect("a restart is scheduled") - waits.since_ms >= 30_000, "{waits:?}");
+        let scheduled = fixture.wait_restart_scheduled(TASK).await;
+        assert!(scheduled.next_at_ms.expect("a restart is scheduled") - scheduled.since_ms >= 30_000, "{scheduled:?}");
     });
 }
 
@@ -223,11 +223,11 @@ fn failed_unit_restarts_after_backoff_under_same_claim() {
         fixture.start_with_settings(LONG_BACKOFF).await;
         let before = fixture.current_run(TASK).await;
         fixture.fail(TASK).await;
-        let waits = fixture.wait_restart_scheduled(TASK).await;
-        assert_eq!((waits.breaker_open, waits.attempt), (false, 1));
-        let wait_ms = waits.next_at_ms.expect("a restart is scheduled") - waits.since_ms;
-        assert!((WAIT_MS as i64 / 2..=WAIT_MS as i64 + 10_000).contains(&wait_ms), "{waits:?}");
-        assert!(waits.reason.contains("failed in poll: on purpose"), "{waits:?}");
+        let scheduled = fixture.wait_restart_scheduled(TASK).await;
+        assert_eq!((scheduled.breaker_open, scheduled.attempt), (false, 1));
+        let wait_ms = scheduled.next_at_ms.expect("a restart is scheduled") - scheduled.since_ms;
+        assert!((BACKOFF_MS as i64 / 2..=BACKOFF_MS as i64 + 10_000).contains(&wait_ms), "{scheduled:?}");
+        assert!(scheduled.reason.contains("failed in poll: on purpose"), "{scheduled:?}");
         assert!(fixture.has_metric(r#"kafka_connect_worker_connector_restart_waiting_count{connector="a"} 1"#));
         let held = |herder: &mut Herder, _: &mut Context<Herder>| herder.plane.ownership_fields(TASK).is_some();
         assert_eq!(
@@ -237,12 +237,12 @@ fn failed_unit_restarts_after_backoff_under_same_claim() {
         );
         fixture.expire_backoffs().await;
         fixture.wait_next_run(before).await;
-        let runs = fixture
+        let running = fixture
             .wait_observed("the task is running", TASK, |observed| observed.state == Some(UnitState::Running))
             .await;
         assert_eq!(
-            runs.restart,
-            Some(RestartStatus { next_at_ms: None, ..waits }),
+            running.restart,
+            Some(RestartStatus { next_at_ms: None, ..scheduled }),
             "the status shows the recent failure"
         );
         assert!(
@@ -289,10 +289,10 @@ fn too_many_failures_open_breaker_until_manual_restart() {
         fixture.expire_backoffs().await;
         assert_eq!(fixture.current_run(TASK).await.start, 1, "the task is not restarted");
         fixture.service.restart_task("a".into(), 0).await.unwrap();
-        let runs = fixture
+        let running = fixture
             .wait_observed("the task is running", TASK, |observed| observed.state == Some(UnitState::Running))
             .await;
-        assert_eq!(runs.restart, None);
+        assert_eq!(running.restart, None);
         assert!(fixture.has_metric(r#"kafka_connect_worker_connector_restart_breaker_open_count{connector="a"} 0"#));
         fixture.fail(TASK).await;
         assert_eq!(fixture.wait_restart_scheduled(TASK).await.attempt, 1, "earlier failures are not counted");
@@ -472,10 +472,10 @@ fn new_holder_starts_failed_unit_immediately() {
             })
             .await;
         for unit in [CONNECTOR, TASK] {
-            let runs = |observed: &Observed| {
+            let runs_without_history = |observed: &Observed| {
                 observed.state == Some(UnitState::Running) && observed.restart.is_none() && !observed.is_scheduled
             };
-            fixture.wait_observed("the unit is running", unit, runs).await;
+            fixture.wait_observed("the unit is running", unit, runs_without_history).await;
         }
         assert!(
             !fixture.metrics.render().unwrap().contains("restart_waiting"),
@@ -496,7 +496,7 @@ fn hard_stopped_unit_is_not_restarted() {
         let herder = fixture.herder().await;
         let stopped = run_in_actor(&herder, move |herder, context| {
             herder.stop_unit(wanted::parse_unit_name(TASK), claim, true, context);
-            herder.restart_due_units(lease::now().plus(WAIT_MS));
+            herder.restart_due_units(lease::now().plus(BACKOFF_MS));
             (herder.units.restart_schedule.is_empty(), herder.units.running[&wanted::parse_unit_name(TASK)].restart_after_stop)
         });
         assert_eq!(stopped.await, Some((true, false)));
@@ -558,7 +558,7 @@ fn hung_unit_is_not_restarted_while_too_many_zombies_exist() {
         // Zombie threads from config validation do not count towards the limit.
         threads.pop();
         threads.extend(run_in_actor(&herder, hang(Phase::Validate)).await);
-        run_in_actor(&herder, |herder, _| herder.restart_due_units(lease::now().plus(3 * WAIT_MS))).await.unwrap();
+        run_in_actor(&herder, |herder, _| herder.restart_due_units(lease::now().plus(3 * BACKOFF_MS))).await.unwrap();
         fixture.wait_running(TASK).await;
     });
 }

@@ -152,7 +152,7 @@ impl ParsedFields {
         (self.set_order(field) > 0).then(|| self.values[field as usize])
     }
 
-    /// Returns the set order of whichever field was set last, or 0 unless both fields are set.
+    /// Returns the set order of whichever field was set last. Returns 0 if either field is unset.
     fn joint_set_order(&self, a: CalendarField, b: CalendarField) -> u32 {
         let (a, b) = (self.set_order(a), self.set_order(b));
         if a.min(b) == 0 { 0 } else { a.max(b) }
@@ -176,7 +176,7 @@ impl ParsedFields {
     fn day(&self) -> i64 {
         let in_era = |year: i64| if self.get(CalendarField::Era) == Some(0) { 1 - year } else { year };
         if self.set_order(CalendarField::WeekYear) > self.set_order(CalendarField::Year) {
-            return self.day_of_week_year(in_era(self.values[CalendarField::WeekYear as usize]));
+            return self.day_in_week_year(in_era(self.values[CalendarField::WeekYear as usize]));
         }
         let year = in_era(self.get(CalendarField::Year).unwrap_or(DEFAULT_YEAR));
         let month = self.get(CalendarField::Month).unwrap_or(1);
@@ -194,12 +194,12 @@ impl ParsedFields {
                 // Negative numbers count from the end of the month.
                 let count = get_or_one(CalendarField::WeekdayInMonth);
                 let next_month = days_from_civil(year, month + 1, 1);
-                let last = if count >= 0 {
+                let period_end = if count >= 0 {
                     first_of_month + DAYS_PER_WEEK * count
                 } else {
                     next_month + DAYS_PER_WEEK * (count + 1)
                 };
-                on_or_before(last - 1, self.get(CalendarField::Weekday).unwrap_or(SUNDAY))
+                on_or_before(period_end - 1, self.get(CalendarField::Weekday).unwrap_or(SUNDAY))
             }
             DayRule::DayOfYear => first_of_year + get_or_one(CalendarField::DayOfYear) - 1,
             DayRule::WeekOfYear => {
@@ -208,7 +208,8 @@ impl ParsedFields {
         }
     }
 
-    fn day_of_week_year(&self, year: i64) -> i64 {
+    /// Resolves the week and the weekday within a week year to days since 1970.
+    fn day_in_week_year(&self, year: i64) -> i64 {
         let mut week = self.get(CalendarField::WeekOfYear).unwrap_or(1);
         let mut weekday = self.get(CalendarField::Weekday).unwrap_or(SUNDAY);
         // An out-of-range weekday comes from the pattern letter `u`, for which Monday is 1.
@@ -234,9 +235,9 @@ impl ParsedFields {
         ];
         let candidates = RULES.into_iter().filter(|&(_, field, _)| self.get(field).is_some());
         let best = candidates.max_by_key(|&(_, field, needs_weekday)| {
-            let completed =
+            let completed_order =
                 if needs_weekday { self.joint_set_order(field, CalendarField::Weekday) } else { self.set_order(field) };
-            (completed, self.set_order(field))
+            (completed_order, self.set_order(field))
         });
         match best {
             Some((rule, ..)) => rule,

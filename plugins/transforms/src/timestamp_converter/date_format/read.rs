@@ -20,7 +20,7 @@ struct DateParser<'a> {
     /// between that year and the one 100 years later.
     is_year_ambiguous: bool,
     /// Whether every number has at least as many digits as its pattern field has letters.
-    is_exact: bool,
+    has_enough_digits: bool,
 }
 
 impl DateFormat {
@@ -31,7 +31,7 @@ impl DateFormat {
 
     /// Like `read`, but rejects trailing text, numbers with fewer digits than the pattern, and out-of-range values.
     pub(crate) fn read_exactly(&self, text: &str) -> Option<i64> {
-        let (DateParser { position: parsed_len, fields, is_exact, .. }, millis) = self.parse_fields(text)?;
+        let (DateParser { position: parsed_len, fields, has_enough_digits, .. }, millis) = self.parse_fields(text)?;
         let local = CivilTime::new(millis.checked_add(fields.get(CalendarField::Offset).unwrap_or(0) * MINUTE_MS)?);
         let is_in_range = |item: &PatternItem| match item {
             PatternItem::Field(part) if part.field != CalendarField::Offset => {
@@ -39,33 +39,33 @@ impl DateFormat {
             }
             PatternItem::Field(_) | PatternItem::Literal(_) => true,
         };
-        (is_exact && parsed_len == text.len() && self.items.iter().all(is_in_range)).then_some(millis)
+        (has_enough_digits && parsed_len == text.len() && self.items.iter().all(is_in_range)).then_some(millis)
     }
 
     /// Parses a string and returns the final parser state and the resulting instant.
     fn parse_fields<'a>(&self, text: &'a str) -> Option<(DateParser<'a>, i64)> {
-        let mut reader =
-            DateParser { text, position: 0, fields: ParsedFields::default(), is_year_ambiguous: false, is_exact: true };
+        let mut parser =
+            DateParser { text, position: 0, fields: ParsedFields::default(), is_year_ambiguous: false, has_enough_digits: true };
         for (index, item) in self.items.iter().enumerate() {
             match item {
                 PatternItem::Literal(literal) => {
-                    text[reader.position..].strip_prefix(literal.as_str())?;
-                    reader.position += literal.len();
+                    text[parser.position..].strip_prefix(literal.as_str())?;
+                    parser.position += literal.len();
                 }
                 PatternItem::Field(part) => {
                     // If two numbers have no separator, the pattern determines the width of the first.
                     let next = self.items.get(index + 1);
                     let is_fixed_width = matches!(next, Some(PatternItem::Field(next)) if next.is_number());
-                    reader.read(*part, is_fixed_width, self.century_start)?;
+                    parser.read(*part, is_fixed_width, self.century_start)?;
                 }
             }
         }
-        let mut millis = reader.fields.millis();
-        if reader.is_year_ambiguous && millis < self.century_start {
-            reader.fields.add_years(CENTURY);
-            millis = reader.fields.millis();
+        let mut millis = parser.fields.millis();
+        if parser.is_year_ambiguous && millis < self.century_start {
+            parser.fields.add_years(CENTURY);
+            millis = parser.fields.millis();
         }
-        Some((reader, millis))
+        Some((parser, millis))
     }
 }
 
@@ -83,7 +83,7 @@ impl DateParser<'_> {
             _ if part.is_number() => {
                 let end = if is_fixed_width { self.position + part.count } else { text.len() };
                 let (value, length) = read_number(text.get(start..end)?)?;
-                self.is_exact &= length >= part.count;
+                self.has_enough_digits &= length >= part.count;
                 (self.field_value(part, value, length, century_start), length)
             }
             // Java skips whitespace only before numbers.
@@ -103,9 +103,9 @@ impl DateParser<'_> {
             FieldStyle::IsoWeekday if (1..=7).contains(&number) => number % 7 + 1,
             FieldStyle::Year if part.count <= 2 && length == 2 && number >= 0 => {
                 let (first_year, ..) = civil_date(century_start.div_euclid(DAY_MS));
-                let first_two_digits = first_year % CENTURY;
-                self.is_year_ambiguous = number == first_two_digits;
-                first_year - first_two_digits + number + if number < first_two_digits { CENTURY } else { 0 }
+                let first_year_in_century = first_year % CENTURY;
+                self.is_year_ambiguous = number == first_year_in_century;
+                first_year - first_year_in_century + number + if number < first_year_in_century { CENTURY } else { 0 }
             }
             _ => number,
         }

@@ -30,12 +30,11 @@ fn every_pattern_letter_formats_like_java() {
     ] {
         assert_eq!(formatted(pattern, TUESDAY), text, "{pattern}");
     }
-    // Noon and midnight; a week that belongs to the next year; years before Christ; the Julian calendar.
-    assert_eq!(formatted("HH kk KK hh a", 0), "00 24 00 12 AM");
-    assert_eq!(formatted("kk KK hh a", DAY_MS / 2), "12 00 12 PM");
-    assert_eq!(formatted("yyyy YYYY ww", -DAY_MS), "1969 1970 01");
-    assert_eq!(formatted("yyyy-MM-dd G", -62_170_000_000_000), "0002-12-01 BC");
-    assert_eq!(formatted("yyyy-MM-dd", -12_300_000_000_000), "1580-03-14");
+    assert_eq!(formatted("HH kk KK hh a", 0), "00 24 00 12 AM", "midnight");
+    assert_eq!(formatted("kk KK hh a", DAY_MS / 2), "12 00 12 PM", "noon");
+    assert_eq!(formatted("yyyy YYYY ww", -DAY_MS), "1969 1970 01", "a week that belongs to the next year");
+    assert_eq!(formatted("yyyy-MM-dd G", -62_170_000_000_000), "0002-12-01 BC", "a year before Christ");
+    assert_eq!(formatted("yyyy-MM-dd", -12_300_000_000_000), "1580-03-14", "the Julian calendar");
 }
 
 #[test]
@@ -68,6 +67,7 @@ fn parsing_is_as_lenient_as_java() {
         ("EEE", "Tue", Some(5 * DAY_MS)),
         ("d MMMM yyyy", "3 jan 2017", Some(1_483_401_600_000)),
         ("yyyy-MM-dd G", "0044-03-15 BC", Some(-63_517_996_800_000)),
+        // A number that does not fit in 64 bits is read as `i32::MAX`.
         ("yyyy", "99999999999999999999", DateFormat::new("yyyy").unwrap().read("2147483647")),
     ] {
         assert_eq!(read(pattern, text), millis, "{pattern}: {text}");
@@ -108,6 +108,7 @@ fn strict_parsing_requires_exact_match() {
 #[test]
 fn zones_are_read_by_offset_and_by_name() {
     const HOUR_MS: i64 = 60 * 60 * 1000;
+    // Each text is midnight in its zone. The expected value is the same instant in hours after midnight UTC.
     for (pattern, text, hours) in [
         ("H z", "0 GMT", Some(0)),
         ("H z", "0 PST", Some(8)),
