@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::kills::oracle::{TopicTail, backend};
 use crate::scenarios::client::call_with_retry;
-use crate::standalone::{append, lines_worker, stored_position};
+use crate::standalone::{append, file_copy_worker, stored_position};
 use crate::support::node::{Setup, lines};
 use crate::support::process::Worker;
 use crate::support::unique;
@@ -28,20 +28,20 @@ const ENV_REFERENCE: &str = "${env:CANARY}";
 /// leaks.
 struct Secrets {
     /// The common prefix of all secrets.
-    secret: String,
+    prefix: String,
     dir: TempDir,
 }
 
 impl Secrets {
     fn new() -> Secrets {
-        let secrets = Secrets { secret: unique("canary"), dir: tempfile::tempdir().unwrap() };
+        let secrets = Secrets { prefix: unique("canary"), dir: tempfile::tempdir().unwrap() };
         fs::write(secrets.path("db.properties"), format!("secret={}\n", secrets.secret("file"))).unwrap();
         fs::write(secrets.path("secret"), secrets.secret("folder")).unwrap();
         secrets
     }
 
     fn secret(&self, location: &str) -> String {
-        format!("{}-{location}", self.secret)
+        format!("{}-{location}", self.prefix)
     }
 
     fn path(&self, name: &str) -> String {
@@ -75,7 +75,7 @@ impl Secrets {
 
     /// Asserts that `text` contains `expected_text` and none of the secrets.
     fn assert_hidden(&self, location: &str, text: &str, expected_text: &str) {
-        assert!(!text.contains(&self.secret), "{location} leaks a secret: {text}");
+        assert!(!text.contains(&self.prefix), "{location} leaks a secret: {text}");
         assert!(text.contains(expected_text), "{location} does not contain {expected_text}: {text}");
     }
 }
@@ -89,9 +89,9 @@ async fn put_connectors(worker: &Worker, secrets: &Secrets) {
     let (input, out, dir_reference) = (secrets.path("input"), secrets.path("refusing.out"), secrets.dir_reference());
     worker.put_config("source", &[("connector.class", "FileStreamSource"), ("file", &input), ("topic", "lines")]).await;
     let sink = [("connector.class", "FileStreamSink"), ("topics", "lines")];
-    let (file, no_file) = (secrets.path(ENV_REFERENCE), format!("/no/such/folder/{}", secrets.file_reference()));
+    let (file, unopenable_file) = (secrets.path(ENV_REFERENCE), format!("/no/such/folder/{}", secrets.file_reference()));
     worker.put_config("copy", &[&sink[..], &[("file", &*file)]].concat()).await;
-    worker.put_config("failing", &[&sink[..], &[("file", &*no_file)]].concat()).await;
+    worker.put_config("failing", &[&sink[..], &[("file", &*unopenable_file)]].concat()).await;
     let rejecting = [
         ("file", &*out),
         ("value.converter", "org.apache.kafka.connect.json.JsonConverter"),
@@ -159,11 +159,11 @@ async fn secrets_do_not_leak_into_responses_logs_or_topics() {
 
     assert_eq!(worker.terminate().await.code(), Some(0), "{}", worker.log_tail());
     secrets.assert_hidden("the log", &worker.log(), &secrets.dir_reference());
-    let (backend, topic) = (backend(&bootstrap), |which: &str| worker.setting(&format!("{which}.storage.topic")));
+    let (backend, internal_topic) = (backend(&bootstrap), |which: &str| worker.setting(&format!("{which}.storage.topic")));
     for (topic, expected_text) in [
-        (topic("config"), ENV_REFERENCE),
-        (topic("offset"), "input"),
-        (topic("status"), &*secrets.file_reference()),
+        (internal_topic("config"), ENV_REFERENCE),
+        (internal_topic("offset"), "input"),
+        (internal_topic("status"), &*secrets.file_reference()),
         ("letters".to_owned(), &*secrets.dir_reference()),
     ] {
         secrets.assert_hidden(&topic, &topic_contents(&backend, &topic).await, expected_text);
@@ -194,14 +194,14 @@ async fn assert_errors_show_references(worker: &Worker, secrets: &Secrets) {
         assert_eq!(rejected.status, 400, "{rejected:?}");
         fragments
             .iter()
-            .for_each(|word| secrets.assert_hidden("an error response", &rejected.body.json().to_string(), word));
+            .for_each(|fragment| secrets.assert_hidden("an error response", &rejected.body.json().to_string(), fragment));
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn standalone_worker_resolves_references() {
     let (secrets, topic) = (Secrets::new(), unique("planted"));
-    let mut worker = secrets.worker(|settings| lines_worker("memory:planted", &topic, settings));
+    let mut worker = secrets.worker(|settings| file_copy_worker("memory:planted", &topic, settings));
     let file = secrets.path(&secrets.dir_reference());
     worker.add_connector_file(
         "copy",
@@ -223,19 +223,19 @@ async fn standalone_worker_resolves_references() {
 async fn task_restart_resolves_references_again() {
     let (dir, topic, sink) = (tempfile::tempdir().unwrap(), unique("restarts"), unique("sink"));
     let location = |name: &str| dir.path().join(name).display().to_string();
-    let settings = location("paths.properties");
-    let write_properties = |line: &str| fs::write(&settings, line).unwrap();
+    let properties_file = location("paths.properties");
+    let write_properties = |line: &str| fs::write(&properties_file, line).unwrap();
     write_properties(&format!("out={}\n", location("one")));
     let setup = Setup::memory()
         .with("config.providers", "file")
         .with("config.providers.file.class", FILE_PROVIDER)
-        .with("config.providers.file.param.allowed.paths", &settings);
+        .with("config.providers.file.param.allowed.paths", &properties_file);
     let node = setup.start().await;
     setup.create_topic(&topic, 1).await;
     let write = async |value: &'static str| {
         setup.write(&[ProducerRecord::keyed(topic.clone(), "k", Some(Bytes::from_static(value.as_bytes())))]).await;
     };
-    let file = format!("${{file:{settings}:out}}");
+    let file = format!("${{file:{properties_file}:out}}");
     let config = [("connector.class", "FileStreamSink"), ("topics", &*topic), ("file", &*file)];
     let converters = [("key.converter", STRING), ("value.converter", STRING)];
     node.create(&sink, &[&config[..], &converters].concat()).await;
@@ -283,24 +283,24 @@ async fn missing_provider_class_rejects_only_connectors_that_use_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn altering_offsets_uses_current_resolved_values() {
     let (dir, source, secret) = (tempfile::tempdir().unwrap(), unique("source"), unique("canary"));
-    let (settings, input) = (dir.path().join("source.properties"), dir.path().join("input"));
+    let (properties_file, input) = (dir.path().join("source.properties"), dir.path().join("input"));
     let write_properties = |file: &str, lines: &str| {
-        fs::write(&settings, format!("file={file}\nlines={lines}\nsupport=requested\n")).unwrap();
+        fs::write(&properties_file, format!("file={file}\nlines={lines}\nsupport=requested\n")).unwrap();
     };
-    let (location, input) = (settings.display().to_string(), input.display().to_string());
+    let (location, input) = (properties_file.display().to_string(), input.display().to_string());
     write_properties(&input, "5");
     let setup = Setup::memory()
         .with("config.providers", "file")
         .with("config.providers.file.class", FILE_PROVIDER)
         .with("config.providers.file.param.allowed.paths", &location);
     let node = setup.start().await;
-    let [file, lines, support] = ["file", "lines", "support"].map(|key| format!("${{file:{location}:{key}}}"));
+    let [file_reference, lines_reference, support_reference] = ["file", "lines", "support"].map(|key| format!("${{file:{location}:{key}}}"));
     let config = [
         ("connector.class", "FileStreamSource"),
         ("topic", &*source),
-        ("file", &*file),
-        ("batch.size", &*lines),
-        ("exactly.once.support", &*support),
+        ("file", &*file_reference),
+        ("batch.size", &*lines_reference),
+        ("exactly.once.support", &*support_reference),
     ];
     node.create(&source, &config).await;
     node.wait_until_running(&source, 1).await;
@@ -309,7 +309,7 @@ async fn altering_offsets_uses_current_resolved_values() {
     let path = format!("/connectors/{source}/offsets");
     let change = async || call_with_retry(&node.url, "PATCH", &path, Some(&offsets)).await;
     assert_eq!(change().await.status, 200);
-    for ((file_value, lines_value), fragment) in [(("", "5"), "`file` is not set"), ((&*input, &*secret), &*lines)] {
+    for ((file_value, lines_value), fragment) in [(("", "5"), "`file` is not set"), ((&*input, &*secret), &*lines_reference)] {
         write_properties(file_value, lines_value);
         let rejected = change().await;
         let text = rejected.body.json().to_string();

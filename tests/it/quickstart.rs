@@ -129,11 +129,11 @@ async fn worker_logs_version_and_config_at_startup() {
         worker.start();
         worker.ready().await;
         let log = worker.log();
-        let settings = worker.properties().display().to_string();
-        let first = log.lines().find(|line| line.contains("starting connect-node"));
-        let first = first.unwrap_or_else(|| panic!("{}", worker.log_tail()));
-        for part in [env!("CARGO_PKG_VERSION"), &servers, &settings] {
-            assert!(first.contains(part), "{part} is not in {first}");
+        let properties_file = worker.properties().display().to_string();
+        let startup_line = log.lines().find(|line| line.contains("starting connect-node"));
+        let startup_line = startup_line.unwrap_or_else(|| panic!("{}", worker.log_tail()));
+        for part in [env!("CARGO_PKG_VERSION"), &servers, &properties_file] {
+            assert!(startup_line.contains(part), "{part} is not in {startup_line}");
         }
         assert!(worker.terminate().await.success());
     }

@@ -23,10 +23,10 @@ async fn validate(node: &TestNode, config: &[(&str, &str)]) -> (u16, Value) {
     (reply.status, reply.body.json().clone())
 }
 
-/// Builds an internal topic record in the format of a Java worker. `topic` is the name of the setting that configures
+/// Builds an internal topic record in the format of a Java worker. `topic_setting` is the worker setting that names
 /// the topic.
-fn record(setup: &Setup, topic: &str, key: &str, value: Value) -> ProducerRecord {
-    ProducerRecord::keyed(setup.get(topic), Bytes::from(key.to_owned()), Some(Bytes::from(value.to_string())))
+fn record(setup: &Setup, topic_setting: &str, key: &str, value: Value) -> ProducerRecord {
+    ProducerRecord::keyed(setup.get(topic_setting), Bytes::from(key.to_owned()), Some(Bytes::from(value.to_string())))
 }
 
 async fn topics(node: &TestNode, name: &str) -> Value {
@@ -51,18 +51,19 @@ async fn reported_version_is_at_least_4_3() {
 async fn validation_panic_fails_only_the_request() {
     let setup = Setup::memory();
     let node = setup.start().await;
-    let faulty = [
+    let panicking_config = [
         ("name", "validated"),
         ("connector.class", SOURCE),
         ("fault.phase", "connector.validate"),
         ("fault.kind", "panic"),
     ];
-    let (status, body) = validate(&node, &faulty).await;
+    let (status, body) = validate(&node, &panicking_config).await;
     let message = body["message"].as_str().unwrap();
     assert_eq!(status, 500, "{message}");
     assert!(message.contains("the plugin failed") && !message.contains("stack backtrace"), "{message}");
-    assert_eq!(node.put_config("validated", &faulty).await.status, 500);
-    let (status, body) = validate(&node, &faulty[..2]).await;
+    assert_eq!(node.put_config("validated", &panicking_config).await.status, 500);
+    let without_fault = &panicking_config[..2];
+    let (status, body) = validate(&node, without_fault).await;
     assert_eq!((status, body["error_count"].clone()), (200, json!(0)), "the worker must keep serving requests");
 }
 
@@ -94,12 +95,12 @@ async fn unsupported_setting_passes_validation_but_is_rejected_on_write() {
     assert_eq!(node.call("PUT", "/connectors/nulled/config", Some(config_with_null)).await.status, 400);
 }
 
-/// A Java worker created the connector. connect-node must not run it while ignoring the setting.
+/// A Java worker created the connector. connect-node cannot meet its requirement, so it must not run it.
 #[tokio::test]
 async fn migrated_connector_with_unmet_requirement_fails_and_keeps_offsets() {
     let setup = Setup::memory();
     setup.start().await.stop().await;
-    let record = |topic: &str, key: &str, value: Value| record(&setup, topic, key, value);
+    let record = |topic_setting: &str, key: &str, value: Value| record(&setup, topic_setting, key, value);
     let config = json!({"name": "left", "connector.class": FILE_SOURCE, "topic": "t", "file": "/f", "tasks.max": "1",
                         EXACTLY_ONCE_REQUIRED.0: EXACTLY_ONCE_REQUIRED.1});
     let task = json!({"task.class": "org.apache.kafka.connect.file.FileStreamSourceTask", "topic": "t", "file": "/f"});

@@ -3,8 +3,10 @@
 //! A scenario is a list of steps. A step is either a request with its expected response, optionally repeated until a
 //! condition holds (`until`), or an action on the files that connectors read and write. `${p}` expands to a prefix
 //! unique to the run and `${dir}` to a directory for the run. Values that differ between workers (messages, versions,
-//! IDs) are masked, and list order is ignored. Steps marked `quirk` are those where Kafka Connect's status code is
-//! accidental, usually 500 for a bad request body; other suitable error codes are accepted for them.
+//! IDs) are replaced by placeholders, and list order is ignored.
+//!
+//! A step is marked `quirk` if Kafka Connect's status code is accidental, usually 500 for a bad request body. Other
+//! suitable error codes are accepted for such a step.
 //!
 //! A scenario can also run against several workers of a group. Requests are then sent round-robin, and each worker must
 //! see the writes made through the others.

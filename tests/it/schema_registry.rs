@@ -61,6 +61,7 @@ async fn avro_round_trips_through_registry() {
     );
     assert_eq!(registry.schema(1).as_deref(), Some(schema));
     let values: Vec<_> = setup.values(&topic).await.into_iter().flatten().collect();
+    // Each value starts with a zero byte and the four-byte schema ID. `\x06` is the Avro encoding of the length 3.
     assert_eq!(values, [&b"\0\0\0\0\x01\x06one"[..], b"\0\0\0\0\x01\x06two"]);
     node.stop().await;
 }

@@ -24,8 +24,8 @@ const USER: &str = "alice";
 const PASSWORD: &str = "hunter;2 'x'";
 const WRONG_PASSWORD: &str = "not-the-pass;word";
 const STORE_PASSWORD: &str = "store-secret";
-const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
-const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 
 /// A broker with every kind of listener, and the key and trust stores for its clients.
 struct SecureBroker {
@@ -33,7 +33,7 @@ struct SecureBroker {
 }
 
 /// Returns the broker that the tests of this module share.
-async fn secure() -> SecureBroker {
+async fn secure_broker() -> SecureBroker {
     SecureBroker { broker: Broker::shared("kafka-secure", SecureBroker::configure).await }
 }
 
@@ -71,9 +71,9 @@ impl SecureBroker {
             let prefix = format!("listener.name.{listener}");
             properties.extend([
                 format!("{prefix}.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
-                format!("{prefix}.plain.sasl.jaas.config={PLAIN} required user_{USER}=\"{PASSWORD}\";"),
-                format!("{prefix}.scram-sha-256.sasl.jaas.config={SCRAM} required;"),
-                format!("{prefix}.scram-sha-512.sasl.jaas.config={SCRAM} required;"),
+                format!("{prefix}.plain.sasl.jaas.config={PLAIN_MODULE} required user_{USER}=\"{PASSWORD}\";"),
+                format!("{prefix}.scram-sha-256.sasl.jaas.config={SCRAM_MODULE} required;"),
+                format!("{prefix}.scram-sha-512.sasl.jaas.config={SCRAM_MODULE} required;"),
             ]);
         }
         let scram = |mechanism: &str| format!("{mechanism}=[name={USER},password={PASSWORD}]");
@@ -97,7 +97,7 @@ impl SecureBroker {
     fn worker(&self, listener: &str, settings: &[(&str, &str)]) -> Worker {
         let bootstrap = match listener {
             "PLAINTEXT" => self.broker.bootstrap().to_owned(),
-            secure => self.broker.listener(secure),
+            name => self.broker.listener(name),
         };
         Worker::new(&bootstrap, settings)
     }
@@ -159,7 +159,7 @@ async fn assert_reports_connection_error(mut worker: Worker, fragments: &[&str])
             let Value::String(message) = reply.body.json()["message"].clone() else { return false };
             last_response = format!("{} {message}", reply.status);
             let log = worker.log();
-            reply.status == 503 && fragments.iter().all(|word| message.contains(word) && log.contains(word))
+            reply.status == 503 && fragments.iter().all(|fragment| message.contains(fragment) && log.contains(fragment))
         })
         .await;
     assert_no_secrets(&last_response);
@@ -169,8 +169,8 @@ async fn assert_reports_connection_error(mut worker: Worker, fragments: &[&str])
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pipeline_runs_over_tls_with_scram() {
-    let secure = secure().await;
-    let (trust, jaas_config) = (secure.path("trust.jks"), jaas(SCRAM, PASSWORD));
+    let secure = secure_broker().await;
+    let (trust, jaas_config) = (secure.path("trust.jks"), jaas(SCRAM_MODULE, PASSWORD));
     let settings = [
         ("security.protocol", "SASL_SSL"),
         ("sasl.mechanism", "SCRAM-SHA-512"),
@@ -215,7 +215,7 @@ async fn tls_remains_usable_during_process_exit() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn pipeline_runs_with_client_certificates() {
-    let secure = secure().await;
+    let secure = secure_broker().await;
     let (ca, client, pasted) =
         (secure.read_as_one_line("ca.pem"), secure.path("client.pem"), secure.path("pasted-client.pem"));
     let settings = [
@@ -240,7 +240,7 @@ async fn pipeline_runs_with_client_certificates() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn pipeline_runs_with_jks_pkcs12_and_inline_keys() {
-    let secure = secure().await;
+    let secure = secure_broker().await;
     let [ca, trust, jks, pkcs12] = ["ca.pem", "trust.jks", "client.jks", "client.p12"].map(|name| secure.path(name));
     let key = secure.read_as_one_line("client.pem");
     let (key, chain) = key.split_once("-----BEGIN CERTIFICATE").unwrap();
@@ -269,8 +269,8 @@ async fn pipeline_runs_with_jks_pkcs12_and_inline_keys() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn pipeline_runs_over_sasl_plaintext() {
-    let secure = secure().await;
-    for (mechanism, module) in [("PLAIN", PLAIN), ("SCRAM-SHA-256", SCRAM)] {
+    let secure = secure_broker().await;
+    for (mechanism, module) in [("PLAIN", PLAIN_MODULE), ("SCRAM-SHA-256", SCRAM_MODULE)] {
         let jaas_config = jaas(module, PASSWORD);
         let settings = [
             ("security.protocol", "SASL_PLAINTEXT"),
@@ -284,9 +284,9 @@ async fn pipeline_runs_over_sasl_plaintext() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn topics_command_authenticates_with_sasl() {
-    let (secure, topic) = (secure().await, unique("secure"));
+    let (secure, topic) = (secure_broker().await, unique("secure"));
     let file = secure.path("command.properties");
-    let jaas_config = format!("sasl.mechanism=PLAIN\nsasl.jaas.config={}\n", jaas(PLAIN, PASSWORD));
+    let jaas_config = format!("sasl.mechanism=PLAIN\nsasl.jaas.config={}\n", jaas(PLAIN_MODULE, PASSWORD));
     fs::write(&file, format!("security.protocol=SASL_PLAINTEXT\n{jaas_config}")).unwrap();
     let servers = secure.broker.listener("SASLPLAIN");
     let topics = async |command: &[&str]| {
@@ -303,7 +303,7 @@ async fn topics_command_authenticates_with_sasl() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn security_protocol_mismatch_is_reported() {
-    let secure = secure().await;
+    let secure = secure_broker().await;
     let ca = secure.path("ca.pem");
     let tls = [("security.protocol", "SSL"), ("ssl.truststore.type", "PEM"), ("ssl.truststore.location", &*ca)];
     // Run the cases concurrently, here and below, because each takes seconds to determine the cause.
@@ -317,7 +317,7 @@ async fn security_protocol_mismatch_is_reported() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn wrong_password_is_reported_but_not_leaked() {
-    let secure = secure().await;
+    let secure = secure_broker().await;
     let ca = secure.path("ca.pem");
     let assert_rejected = async |mechanism: &str, module: &str| {
         let jaas_config = jaas(module, WRONG_PASSWORD);
@@ -334,14 +334,14 @@ async fn wrong_password_is_reported_but_not_leaked() {
         )
         .await;
     };
-    tokio::join!(assert_rejected("PLAIN", PLAIN), assert_rejected("SCRAM-SHA-256", SCRAM));
+    tokio::join!(assert_rejected("PLAIN", PLAIN_MODULE), assert_rejected("SCRAM-SHA-256", SCRAM_MODULE));
 }
 
 /// The readers share one client, which reports the authentication failure only once.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn authentication_failure_reaches_all_readers_of_shared_client() {
-    let secure = secure().await;
+    let secure = secure_broker().await;
     let settings = [
         ("security.protocol", "SASL_PLAINTEXT"),
         ("sasl.mechanism", "PLAIN"),
@@ -376,8 +376,8 @@ async fn authentication_failure_reaches_all_readers_of_shared_client() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn connector_with_wrong_credentials_fails_with_cause() {
-    let secure = secure().await;
-    let (right, wrong) = (jaas(PLAIN, PASSWORD), jaas(PLAIN, WRONG_PASSWORD));
+    let secure = secure_broker().await;
+    let (right, wrong) = (jaas(PLAIN_MODULE, PASSWORD), jaas(PLAIN_MODULE, WRONG_PASSWORD));
     let settings =
         [("security.protocol", "SASL_PLAINTEXT"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", &*right)];
     let mut worker = secure.worker("SASLPLAIN", &settings);
@@ -418,7 +418,7 @@ async fn connector_with_wrong_credentials_fails_with_cause() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: runs in .ci/full"]
 async fn certificate_errors_are_reported() {
-    let secure = secure().await;
+    let secure = secure_broker().await;
     let (ca, other) = (secure.path("ca.pem"), secure.path("other-ca.pem"));
     let trusting = |ca| [("security.protocol", "SSL"), ("ssl.truststore.type", "PEM"), ("ssl.truststore.location", ca)];
     tokio::join!(
@@ -431,28 +431,28 @@ async fn certificate_errors_are_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unusable_security_settings_fail_startup() {
     let missing = "/no/such/file.pem";
-    let pem = [("security.protocol", "SSL"), ("ssl.truststore.type", "PEM"), ("ssl.truststore.location", missing)];
+    let missing_pem = [("security.protocol", "SSL"), ("ssl.truststore.type", "PEM"), ("ssl.truststore.location", missing)];
     let trust = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/keystores/testdata/trust.jks");
-    let jks =
+    let wrong_jks_password =
         [("security.protocol", "SSL"), ("ssl.truststore.location", trust), ("ssl.truststore.password", WRONG_PASSWORD)];
     let kerberos = [("security.protocol", "SASL_PLAINTEXT"), ("sasl.mechanism", "GSSAPI")];
-    let no_pem =
+    let not_pem =
         [("security.protocol", "SSL"), ("ssl.truststore.type", "PEM"), ("ssl.truststore.location", "/etc/hosts")];
     let class = "org.apache.kafka.common.config.provider.FileConfigProvider";
-    let any_file = [("config.providers", "file"), ("config.providers.file.class", class)];
+    let provider_without_allowed_paths = [("config.providers", "file"), ("config.providers.file.class", class)];
     for (settings, fragments) in [
-        (&no_pem[..], &["ssl.truststore.location", "expected PEM"][..]),
-        (&pem[..], &["ssl.truststore.location", missing][..]),
-        (&jks[..], &["ssl.truststore.password", trust]),
+        (&not_pem[..], &["ssl.truststore.location", "expected PEM"][..]),
+        (&missing_pem[..], &["ssl.truststore.location", missing][..]),
+        (&wrong_jks_password[..], &["ssl.truststore.password", trust]),
         (&kerberos[..], &["sasl.mechanism", "GSSAPI"]),
-        (&any_file[..], &["config.providers.file.param.allowed.paths", "must be set"]),
+        (&provider_without_allowed_paths[..], &["config.providers.file.param.allowed.paths", "must be set"]),
     ] {
         let mut worker = Worker::new("127.0.0.1:1", settings);
         worker.start();
         let status = worker.wait_for_exit(WAIT_TIMEOUT).await;
         assert_eq!(status.code(), Some(1), "{}", worker.log_tail());
         let log = worker.log();
-        assert!(fragments.iter().all(|word| log.contains(word)), "{fragments:?}: {log}");
+        assert!(fragments.iter().all(|fragment| log.contains(fragment)), "{fragments:?}: {log}");
         assert_no_secrets(&log);
     }
 }

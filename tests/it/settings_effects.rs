@@ -72,13 +72,13 @@ async fn worker_converters_use_configured_version() {
 
 /// A backend that records the `client.id` of each client.
 struct ClientIdRecorder {
-    cluster: Arc<dyn Backend>,
-    clients: Arc<Mutex<BTreeSet<String>>>,
+    inner: Arc<dyn Backend>,
+    client_ids: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl ClientIdRecorder {
     fn record_client_id(&self, settings: &ClientSettings) {
-        self.clients.lock().unwrap().extend(settings.get("client.id").cloned());
+        self.client_ids.lock().unwrap().extend(settings.get("client.id").cloned());
     }
 }
 
@@ -86,7 +86,7 @@ impl ClientIdRecorder {
 impl Backend for ClientIdRecorder {
     fn writer(&self, settings: &ClientSettings, max_bytes: usize) -> Result<Arc<dyn RecordWriter>, BackendError> {
         self.record_client_id(settings);
-        self.cluster.writer(settings, max_bytes)
+        self.inner.writer(settings, max_bytes)
     }
 
     async fn transactional_writer(
@@ -96,40 +96,40 @@ impl Backend for ClientIdRecorder {
         timeout: Duration,
     ) -> Result<Arc<dyn TransactionalWriter>, BackendError> {
         self.record_client_id(settings);
-        self.cluster.transactional_writer(settings, transactional_id, timeout).await
+        self.inner.transactional_writer(settings, transactional_id, timeout).await
     }
 
     fn reader(&self, settings: &ClientSettings, isolation: Isolation) -> Result<Box<dyn RecordReader>, BackendError> {
         self.record_client_id(settings);
-        self.cluster.reader(settings, isolation)
+        self.inner.reader(settings, isolation)
     }
 
     fn committed_offsets(&self) -> Arc<dyn CommittedOffsets> {
-        self.cluster.committed_offsets()
+        self.inner.committed_offsets()
     }
 
     fn admin(&self) -> Arc<dyn TopicAdmin> {
-        self.cluster.admin()
+        self.inner.admin()
     }
 }
 
-/// Gossip runs only with a Kafka backend, so this worker has a Kafka bootstrap address but an injected in-memory
-/// backend.
+/// Gossip (the UDP messages between workers) runs only if the bootstrap address is a Kafka address. This worker has
+/// such an address, but an injected in-memory backend.
 #[tokio::test]
 async fn client_id_and_gossip_addresses_are_applied() {
     let seed = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    let (address, listener) = (seed.local_addr().unwrap(), SocketAddr::from(([127, 0, 0, 1], free_port())));
-    let setup = Setup::on(&address.to_string())
+    let (seed_address, listener) = (seed.local_addr().unwrap(), SocketAddr::from(([127, 0, 0, 1], free_port())));
+    let setup = Setup::on(&seed_address.to_string())
         .with("client.id", "of-worker")
         .with("cluster.listener", listener)
-        .with("cluster.seeds", address)
+        .with("cluster.seeds", seed_address)
         .with("cluster.secret", "a secret unique to this worker");
-    let clients = Arc::default();
-    let cluster = ClientIdRecorder { cluster: Setup::memory().backend(), clients: Arc::clone(&clients) };
-    let node = setup.launch_on(Arc::new(cluster));
+    let client_ids = Arc::default();
+    let recorder = ClientIdRecorder { inner: Setup::memory().backend(), client_ids: Arc::clone(&client_ids) };
+    let node = setup.launch_on(Arc::new(recorder));
     node.ready().await;
     let expected = format!("{}-of-worker-internal", setup.get("group.id"));
-    assert!(clients.lock().unwrap().contains(&expected), "{clients:?}");
+    assert!(client_ids.lock().unwrap().contains(&expected), "{client_ids:?}");
     let received =
         timeout(WAIT_TIMEOUT, seed.recv_from(&mut [0])).await.expect("the seed receives gossip from the worker");
     assert_eq!(received.unwrap().1, listener);

@@ -1,4 +1,4 @@
-//! Tests for how many Kafka clients are used by shared readers, which are readers that may share one consumer. These
+//! Tests for how many Kafka clients shared readers use. A shared reader may use the same consumer as others. These
 //! tests count connections, so each needs a dedicated broker.
 
 use std::sync::Arc;
@@ -24,10 +24,10 @@ const MAX_CONNECTIONS_PER_CLIENT: usize = 3;
 /// Counts the established connections to the broker from any process on this machine.
 fn connection_count(broker: &Broker) -> usize {
     let port = broker.bootstrap().rsplit_once(':').unwrap().1.parse::<u16>().unwrap();
-    let (remote, established) = (format!(":{port:04X}"), "01");
+    let (remote, established_state) = (format!(":{port:04X}"), "01");
     let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
     let fields = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    fields.filter(|fields| fields.len() > 3 && fields[2].ends_with(&remote) && fields[3] == established).count()
+    fields.filter(|fields| fields.len() > 3 && fields[2].ends_with(&remote) && fields[3] == established_state).count()
 }
 
 fn open(broker: &Broker) -> Arc<dyn Backend> {
@@ -115,9 +115,9 @@ async fn fifty_readers_share_one_client() {
     for reader in &mut readers {
         read_to(reader, 2, 4).await;
     }
-    let now = connection_count(&broker);
+    let count_before_drop = connection_count(&broker);
     drop(readers);
-    until("the client of dropped readers is freed", async || connection_count(&broker) < now).await;
+    until("the client of dropped readers is freed", async || connection_count(&broker) < count_before_drop).await;
 }
 
 /// Models several sinks on one topic: the first reader uses one client, and all others share a second one.
@@ -149,9 +149,9 @@ async fn stable_connection_count(broker: &Broker, idle_reader: &mut Box<dyn Reco
     while stable_seconds < 2 {
         assert!(Instant::now() < deadline, "the connection count did not stabilize");
         idle_reader.read(&mut batch, 1, Duration::from_secs(1)).await.unwrap();
-        let now = connection_count(broker);
-        stable_seconds = if now == count { stable_seconds + 1 } else { 0 };
-        count = now;
+        let new_count = connection_count(broker);
+        stable_seconds = if new_count == count { stable_seconds + 1 } else { 0 };
+        count = new_count;
     }
     count
 }
@@ -186,9 +186,9 @@ async fn lagging_reader_gets_dedicated_client_until_caught_up() {
             baseline = baseline.max(connection_count(&broker));
         }
     }
-    baseline = connection_count(&broker);
+    let with_dedicated_client = connection_count(&broker);
     let deadline = Instant::now() + TIMEOUT;
-    while connection_count(&broker) >= baseline {
+    while connection_count(&broker) >= with_dedicated_client {
         assert!(Instant::now() < deadline, "the reader never released its dedicated client");
         read_batch(&mut reader, &mut batch, &mut next).await;
     }

@@ -50,8 +50,8 @@ async fn delete(setup: &Setup, node: &TestNode, topic: &str) {
 
 /// Returns the numbers that a sink received from a partition.
 fn received_numbers(sink: &str, topic: &str, partition: i32) -> Vec<i64> {
-    let from = TopicPartition::new(topic, partition);
-    let partition_records = faulty::received_records(sink).into_iter().filter(|record| record.partition == from);
+    let wanted_partition = TopicPartition::new(topic, partition);
+    let partition_records = faulty::received_records(sink).into_iter().filter(|record| record.partition == wanted_partition);
     partition_records.map(|ReceivedRecord { value, .. }| value.as_i64().expect("the values are numbers")).collect()
 }
 
@@ -100,7 +100,7 @@ async fn pattern_subscription_follows_topic_changes(setup: Setup) {
     let is_committed = async || committed.committed(&group, &grown_partition).await.unwrap() == [Some(2)];
     node.until("the consumed records are committed", is_committed).await;
 
-    let opened = faulty::calls(&sink, "open");
+    let open_calls_before = faulty::calls(&sink, "open");
     delete(&setup, &node, &grown).await;
     // The partitions are spread over the two tasks, and each task refreshes its metadata independently.
     let tasks = partitions.min(2) as u64;
@@ -111,7 +111,7 @@ async fn pattern_subscription_follows_topic_changes(setup: Setup) {
     setup.create_topic(&grown, 1).await;
     write(&setup, &grown, 0, 100..105).await;
     wait_for_numbers(&node, &sink, (&grown, 0), &[0, 1, 100, 101, 102, 103, 104]).await;
-    assert!(faulty::calls(&sink, "open") > opened);
+    assert!(faulty::calls(&sink, "open") > open_calls_before);
     write(&setup, &steady, 0, 30..40).await;
     wait_for_numbers(&node, &sink, (&steady, 0), &(0..40).collect::<Vec<_>>()).await;
     for task in 0..2 {

@@ -31,6 +31,7 @@ async fn written_causes(setup: &Setup, name: &str) -> Vec<Option<String>> {
     task_records.filter_map(|(_, value)| serde_json::from_slice(&value?).ok().map(cause)).collect()
 }
 
+/// Returns the name and labels of the task's stall metric, up to the end of the last label value.
 async fn stall_metric(node: &TestNode, name: &str) -> Option<String> {
     let text = format!("{:?}", node.get("/metrics").await.body).replace('\\', "");
     let start = text.find(&format!("task_stall_ms{{connector=\"{name}\""))?;
@@ -38,9 +39,9 @@ async fn stall_metric(node: &TestNode, name: &str) -> Option<String> {
 }
 
 /// Creates a source that fills a new topic, and returns the topic name.
-async fn filled_topic(node: &TestNode, records: &str) -> String {
+async fn filled_topic(node: &TestNode, record_count: &str) -> String {
     let (name, topic) = (unique("fills"), unique("filled"));
-    node.create(&name, &[("connector.class", SOURCE), ("topic", &topic), ("source.total", records)]).await;
+    node.create(&name, &[("connector.class", SOURCE), ("topic", &topic), ("source.total", record_count)]).await;
     topic
 }
 
@@ -88,9 +89,9 @@ async fn blocked_put_is_reported_by_every_worker_until_it_returns() {
         }
         node.until("all records arrive", async || faulty::received_records(name).len() == 20).await;
         let written_causes = written_causes(&setup, name).await;
-        let reported = written_causes.iter().filter(|cause| cause.is_some()).count();
+        let stall_records = written_causes.iter().filter(|cause| cause.is_some()).count();
         // A second record is possible if the worker briefly lost its lease, because it then republishes all statuses.
-        assert!((1..=2).contains(&reported), "the stall should be written once, not every second: {written_causes:?}");
+        assert!((1..=2).contains(&stall_records), "the stall should be written once, not every second: {written_causes:?}");
         assert_eq!(written_causes.last(), Some(&None));
     }
 }
@@ -161,11 +162,12 @@ async fn idle_or_slow_task_is_not_stalled() {
         node.create(&name, config).await;
         names.push(name);
     }
+    let (paused, failed) = (&names[4], &names[5]);
     // A connector that is paused before it has generated task configs has no tasks.
-    node.wait_until_running(&names[4], 1).await;
-    node.change_state(&names[4], "pause").await;
-    node.wait_for_state(&names[4], Some(0), "PAUSED").await;
-    node.wait_for_state(&names[5], Some(0), "FAILED").await;
+    node.wait_until_running(paused, 1).await;
+    node.change_state(paused, "pause").await;
+    node.wait_for_state(paused, Some(0), "PAUSED").await;
+    node.wait_for_state(failed, Some(0), "FAILED").await;
     let_time_pass(Duration::from_millis(3 * STALL_REPORT_MS)).await;
     for name in &names {
         assert_eq!(stall_reason(&node, name).await, "", "{name}");

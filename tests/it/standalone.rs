@@ -23,8 +23,8 @@ use crate::support::{broker, kafka_lib, unique};
 pub const SOURCE: &str = "lines-source";
 pub const SINK: &str = "lines-sink";
 
-/// Creates an unstarted worker with a file source, a file sink and an empty input file.
-pub fn lines_worker(bootstrap: &str, topic: &str, settings: &[(&str, &str)]) -> Worker {
+/// Creates an unstarted standalone worker that copies the lines of the empty file `input` through `topic` to `output`.
+pub fn file_copy_worker(bootstrap: &str, topic: &str, settings: &[(&str, &str)]) -> Worker {
     let mut worker = Worker::standalone(bootstrap, &[&LONG_SHUTDOWN_TIMEOUTS[..], settings].concat());
     let input = worker.directory().join("input").display().to_string();
     let output = worker.directory().join("output").display().to_string();
@@ -37,6 +37,7 @@ pub fn lines_worker(bootstrap: &str, topic: &str, settings: &[(&str, &str)]) -> 
     worker
 }
 
+/// Appends to the input file of a `file_copy_worker`.
 pub fn append(worker: &Worker, text: &str) {
     let input = worker.directory().join("input");
     File::options().append(true).open(input).unwrap().write_all(text.as_bytes()).unwrap();
@@ -70,7 +71,7 @@ const OTHER_OFFSETS: i64 = 3000;
 #[ignore = "slow: runs in .ci/full"]
 async fn offset_file_round_trips_through_java_worker() {
     let topic = unique("java-and-back");
-    let mut worker = lines_worker(broker().await.bootstrap(), &topic, &[("offset.flush.interval.ms", "200")]);
+    let mut worker = file_copy_worker(broker().await.bootstrap(), &topic, &[("offset.flush.interval.ms", "200")]);
     let others: Vec<(SourcePartition, Option<SourceOffset>)> = (0..OTHER_OFFSETS)
         .map(|shard| {
             (Arc::new(FieldMap::new().with("shard", shard)), Some(Arc::new(FieldMap::new().with("n", -shard))))
@@ -108,7 +109,7 @@ async fn offset_file_round_trips_through_java_worker() {
 #[ignore = "slow: runs in .ci/full"]
 async fn restart_discards_rest_changes_and_reloads_connector_files() {
     let topic = unique("rest");
-    let mut worker = lines_worker("memory:standalone", &topic, &[("offset.flush.interval.ms", "100")]);
+    let mut worker = file_copy_worker("memory:standalone", &topic, &[("offset.flush.interval.ms", "100")]);
     let third_config = json!({"name": "third", "initial_state": "paused", "config": {
         "connector.class": "FileStreamSink", "file": worker.directory().join("third"), "topics": topic}});
     worker.add_connector_file("third.json", &third_config.to_string());
@@ -162,7 +163,7 @@ async fn restart_discards_rest_changes_and_reloads_connector_files() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offset_changes_and_savepoints_update_offset_file() {
     let topic = unique("moved");
-    let mut worker = lines_worker("memory:standalone", &topic, &[]);
+    let mut worker = file_copy_worker("memory:standalone", &topic, &[]);
     worker.start();
     append(&worker, "one\ntwo\n");
     worker.eventually("the lines have arrived", async || output(&worker) == "one\ntwo\n").await;
@@ -199,7 +200,7 @@ async fn environment_variables_override_properties_file() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn properties_files_accept_bom_crlf_and_utf8() {
     let topic = unique("saved");
-    let mut worker = lines_worker("memory:standalone", &topic, &[]);
+    let mut worker = file_copy_worker("memory:standalone", &topic, &[]);
     let text = fs::read_to_string(worker.properties()).unwrap();
     fs::write(worker.properties(), format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap();
     let output = worker.directory().join("k\u{fc}che").display().to_string();
@@ -215,7 +216,7 @@ async fn properties_files_accept_bom_crlf_and_utf8() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn file_sink_formats_dates_and_maps_like_java() {
     let topic = unique("formatted");
-    let mut worker = lines_worker("memory:standalone", &topic, &[]);
+    let mut worker = file_copy_worker("memory:standalone", &topic, &[]);
     // Spell out the DST rules, because the machine may have no time zone database.
     worker.environment.push(("TZ", "CET-1CEST,M3.5.0,M10.5.0/3".to_owned()));
     let file = worker.directory().join("formatted").display().to_string();
@@ -241,7 +242,7 @@ async fn file_sink_formats_dates_and_maps_like_java() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn source_with_non_ascii_name_resumes_from_legacy_offsets() {
     let topic = unique("kitchen");
-    let mut worker = lines_worker("memory:standalone", &topic, &[]);
+    let mut worker = file_copy_worker("memory:standalone", &topic, &[]);
     let input = worker.directory().join("named").display().to_string();
     fs::write(&input, "one\ntwo\n").unwrap();
     let source = format!("name=k\u{fc}che\nconnector.class=FileStreamSource\nfile={input}\ntopic={topic}\n");
@@ -259,21 +260,21 @@ async fn source_with_non_ascii_name_resumes_from_legacy_offsets() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_offset_write_is_retried_while_tasks_keep_running() {
     let topic = unique("obstacle");
-    let mut worker = lines_worker("memory:standalone", &topic, &[("offset.flush.interval.ms", "50")]);
+    let mut worker = file_copy_worker("memory:standalone", &topic, &[("offset.flush.interval.ms", "50")]);
     worker.start();
     append(&worker, "one\n");
     let file = worker.offset_file();
     worker.eventually("offsets are written", async || stored_position(&file).await == Some(4)).await;
     // Put a directory at the path of the temporary file. Unlike file permissions, this also stops root.
-    let obstacle = worker.directory().join("connect.offsets.new");
-    worker.eventually("the temporary path is free", async || fs::create_dir(&obstacle).is_ok()).await;
+    let temporary_path = worker.directory().join("connect.offsets.new");
+    worker.eventually("the temporary path is free", async || fs::create_dir(&temporary_path).is_ok()).await;
     append(&worker, "two\n");
     worker.eventually("the line has arrived", async || output(&worker) == "one\ntwo\n").await;
     let names_file = |log: &str| log.contains("failed to write offsets") && log.contains("connect.offsets");
     worker.eventually("the log names the file", async || names_file(&worker.log())).await;
     assert_eq!(worker.states(SOURCE).await, ["RUNNING", "RUNNING"]);
     assert_eq!(stored_position(&file).await, Some(4));
-    fs::remove_dir(&obstacle).unwrap();
+    fs::remove_dir(&temporary_path).unwrap();
     worker.eventually("offsets are written again", async || stored_position(&file).await == Some(8)).await;
     assert_eq!(worker.terminate().await.code(), Some(0), "{}", worker.log_tail());
 }
@@ -283,7 +284,7 @@ async fn failed_offset_write_is_retried_while_tasks_keep_running() {
 async fn worker_survives_kafka_outage() {
     let broker = Broker::start().await;
     let topic = unique("outage");
-    let mut worker = lines_worker(broker.bootstrap(), &topic, &[("offset.flush.interval.ms", "100")]);
+    let mut worker = file_copy_worker(broker.bootstrap(), &topic, &[("offset.flush.interval.ms", "100")]);
     worker.start();
     append(&worker, "one\n");
     let file = worker.offset_file();

@@ -94,8 +94,9 @@ impl Cluster {
     }
 }
 
-fn config(salt: &str) -> RawConfig {
-    RawConfig::from([("salt".to_owned(), Some(salt.to_owned()))])
+/// Returns a config with one setting, which the tests use as a counter.
+fn config(counter: &str) -> RawConfig {
+    RawConfig::from([("salt".to_owned(), Some(counter.to_owned()))])
 }
 
 fn member() -> MemberRecord {
@@ -171,7 +172,7 @@ async fn single_worker_reuses_its_writer(setup: Setup) {
     let store = Arc::new(cluster.open_config_store().await);
     let started_at = Instant::now();
     store.put(|state| create_connector_records(state, "first")).await.unwrap();
-    let first = started_at.elapsed();
+    let first_latency = started_at.elapsed();
     let started_at = Instant::now();
     for number in 0..10 {
         store.put(move |state| create_connector_records(state, &format!("c{number}"))).await.unwrap();
@@ -186,7 +187,7 @@ async fn single_worker_reuses_its_writer(setup: Setup) {
     }
     assert!(writes.join_all().await.iter().all(Result::is_ok));
     println!(
-        "first write {first:?}, later writes {mean_latency:?} each, 200 concurrent writes {:?}",
+        "first write {first_latency:?}, later writes {mean_latency:?} each, 200 concurrent writes {:?}",
         started_at.elapsed()
     );
     let rejected = store.put(|state| create_connector_records(state, "d7")).await;
@@ -215,10 +216,10 @@ async fn abandoned_transaction_does_not_block_writes(setup: Setup) {
     // The log ends with a transaction marker. A new reader must still reach the end offset.
     let fresh = cluster.open_config_store().await;
     assert_eq!(fresh.log().positions(), fresh.log().end_offsets(WAIT_TIMEOUT).await.unwrap().offsets);
-    // The write fenced the dead writer and aborted its transaction, so connector-half has no committed record.
+    // The write fenced the abandoned writer and aborted its transaction, so connector-half has no committed record.
     assert_eq!(store.repair_aborted(WAIT_TIMEOUT).await.unwrap(), 1);
-    let raw = cluster.backend.reader(&ClientSettings::new(), Isolation::ReadUncommitted).unwrap();
-    assert!(last_value(raw, &topic, "connector-half").await.is_none());
+    let uncommitted_reader = cluster.backend.reader(&ClientSettings::new(), Isolation::ReadUncommitted).unwrap();
+    assert!(last_value(uncommitted_reader, &topic, "connector-half").await.is_none());
     assert_eq!(store.repair_aborted(WAIT_TIMEOUT).await.unwrap(), 0);
 }
 
@@ -271,13 +272,13 @@ async fn statuses_and_offsets_are_visible_to_other_workers(setup: Setup) {
         runtime: None,
     };
     store.put(&unit, Some(status), WAIT_TIMEOUT).await.unwrap();
-    let read = loop {
+    let change = loop {
         let update = tokio::time::timeout(WAIT_TIMEOUT, updates.recv()).await.unwrap().unwrap();
-        if let Some(read) = update.changes.into_iter().next() {
-            break read;
+        if let Some(change) = update.changes.into_iter().next() {
+            break change;
         }
     };
-    assert_eq!((read.unit, read.ownership), (unit.clone(), OwnershipRecord::ConnectNode(ownership)));
+    assert_eq!((change.unit, change.ownership), (unit.clone(), OwnershipRecord::ConnectNode(ownership)));
     let started_at = Instant::now();
     for _ in 0..20 {
         store.put(&unit, None, WAIT_TIMEOUT).await.unwrap();

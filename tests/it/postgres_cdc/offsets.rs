@@ -41,18 +41,20 @@ async fn offset_is_verified_against_the_server() {
     let offsets = deliver_first_row(&db, &[NO_SNAPSHOT, NO_CONFIRMATION]).await;
     db.run(&["INSERT INTO orders VALUES (2, 'a')"]).await;
 
+    // `server_id` starts with the system identifier, so this offset seems to come from another server.
     set_offset_field(&offsets, "server_id", &Value::text("1:1:1"));
     let error = await_failure(db.start_source(&[NO_SNAPSHOT], &offsets).await).await;
     assert!(error.contains("system identifier"), "{error}");
 
     // The same system identifier with a different start time means that the server restarted.
-    let system = db.query_string("SELECT system_identifier::text FROM pg_control_system()").await;
-    set_offset_field(&offsets, "server_id", &Value::text(format!("{system}:1:1")));
+    let system_identifier = db.query_string("SELECT system_identifier::text FROM pg_control_system()").await;
+    set_offset_field(&offsets, "server_id", &Value::text(format!("{system_identifier}:1:1")));
     let mut source = db.start_source(&[NO_SNAPSHOT], &offsets).await;
     assert_eq!(next_events(&mut source, 1).await, events("c", 2..=2));
     source.stop().await.unwrap();
 
-    // Now row 1 looks like a transaction that was written after a restore.
+    // The offset now claims an earlier commit time than that of row 1. The row therefore seems to have been written
+    // after the server was restored from a backup.
     set_offset_field(&offsets, "max_commit_usec", &Value::Int64(1));
     let error = await_failure(db.start_source(&[NO_SNAPSHOT], &offsets).await).await;
     assert!(error.contains("restored"), "{error}");

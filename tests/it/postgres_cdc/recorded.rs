@@ -46,18 +46,18 @@ fn parsed(json: &[u8]) -> Json {
 
 /// Compares column by column, so that a failure names the column. Positions and timestamps are ignored, because the
 /// recording used a different server.
-fn assert_same(actual: &Json, recorded: &Json, event: usize) {
-    assert_eq!(actual["schema"].to_string(), recorded["schema"].to_string(), "event {event}");
-    assert_eq!(actual["payload"]["op"], recorded["payload"]["op"], "event {event}");
+fn assert_same(actual: &Json, recorded: &Json, event_index: usize) {
+    assert_eq!(actual["schema"].to_string(), recorded["schema"].to_string(), "event {event_index}");
+    assert_eq!(actual["payload"]["op"], recorded["payload"]["op"], "event {event_index}");
     for part in ["before", "after"] {
         let (actual, recorded) = (&actual["payload"][part], &recorded["payload"][part]);
-        assert_eq!(actual.is_null(), recorded.is_null(), "{part} of event {event}");
+        assert_eq!(actual.is_null(), recorded.is_null(), "{part} of event {event_index}");
         for (name, recorded) in recorded.as_object().into_iter().flatten() {
             // Debezium emits null for columns of type `name` in change events.
             let is_null_in_debezium = name == "c_name" && recorded.is_null();
             assert!(
                 is_null_in_debezium || actual[name] == *recorded,
-                "{part} of event {event}, {name}: {}",
+                "{part} of event {event_index}, {name}: {}",
                 actual[name]
             );
         }
@@ -91,11 +91,11 @@ async fn records_match_debezium() {
     db.run(&CHANGES).await;
     until("the changes have arrived", async || setup.values(TOPIC).await.len() == 8).await;
     let actual = setup.values(TOPIC).await;
-    for (event, (actual, recorded)) in actual.iter().zip(RECORDED.lines()).enumerate() {
+    for (event_index, (actual, recorded)) in actual.iter().zip(RECORDED.lines()).enumerate() {
         let recorded = parsed(recorded.as_bytes())["value"].take();
         match actual {
-            Some(actual) => assert_same(&parsed(actual), &recorded, event),
-            None => assert_eq!(recorded, Json::Null, "event {event} is a tombstone"),
+            Some(actual) => assert_same(&parsed(actual), &recorded, event_index),
+            None => assert_eq!(recorded, Json::Null, "event {event_index} is a tombstone"),
         }
     }
     node.stop().await;

@@ -214,7 +214,7 @@ async fn snapshot_handles_access_method_change() {
     db.tear_down(source).await;
 }
 
-/// Both statements move the table to new files, but neither hides rows that the snapshot should read.
+/// `TRUNCATE` and `VACUUM FULL` move a table to new files, but neither hides rows that the snapshot should read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshot_continues_after_truncate_and_vacuum_full() {
     let other_tables =
@@ -239,11 +239,11 @@ async fn snapshot_reads_locked_table_last() {
     let settings = [("max.batch.size", "1"), ("snapshot.lock.timeout.ms", "10")];
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
     assert_eq!(next_events(&mut source, 1).await, events("r", 1..=1));
-    let other = db.new_session();
-    other.run(&["BEGIN", "LOCK TABLE parts"]).await;
-    let others = [events("r", 2..=3), vec!["r Struct{id=5}".to_owned()]].concat();
-    assert_eq!(next_events(&mut source, 3).await, others);
-    other.run(&["COMMIT"]).await;
+    let lock_holder = db.new_session();
+    lock_holder.run(&["BEGIN", "LOCK TABLE parts"]).await;
+    let unlocked_rows = [events("r", 2..=3), vec!["r Struct{id=5}".to_owned()]].concat();
+    assert_eq!(next_events(&mut source, 3).await, unlocked_rows);
+    lock_holder.run(&["COMMIT"]).await;
     assert_eq!(next_events(&mut source, 2).await, ["r Struct{id=6}", "r Struct{id=4}"]);
     db.tear_down(source).await;
 }
@@ -256,9 +256,9 @@ async fn snapshot_releases_locks_of_finished_tables() {
     let db = CdcDatabase::new(&[ORDERS, THREE_ROWS, other_tables]).await;
     let mut source = db.start_source(&[("max.batch.size", "1")], &MemoryOffsets::default()).await;
     assert_eq!(next_events(&mut source, 3).await, events("r", 1..=3));
-    for (table, is_free) in [("orders", "true"), ("orders_pkey", "true"), ("users", "false")] {
+    for (table, is_unlocked) in [("orders", "true"), ("orders_pkey", "true"), ("users", "false")] {
         let locks = format!("FROM pg_locks WHERE relation = '{table}'::regclass AND pid <> pg_backend_pid()");
-        assert_eq!(db.query_string(&format!("SELECT count(*) = 0 {locks}")).await, is_free, "{table}");
+        assert_eq!(db.query_string(&format!("SELECT count(*) = 0 {locks}")).await, is_unlocked, "{table}");
     }
     db.tear_down(source).await;
 }
@@ -362,6 +362,7 @@ async fn filter_settings_select_captured_data() {
         "TRUNCATE orders",
     ])
     .await;
+    // `m` is a logical decoding message and `t` is a truncation.
     assert_eq!(next_events(&mut source, 3).await, ["c Struct{id=2}", "m ", "t "]);
     db.tear_down(source).await;
 }
@@ -372,8 +373,8 @@ async fn filter_settings_select_captured_data() {
 #[ignore = "slow: runs in .ci/full"]
 async fn publication_creation_waits_for_table_locks() {
     let db = CdcDatabase::new(&[ORDERS, THREE_ROWS]).await;
-    let other = db.new_session();
-    other.run(&["BEGIN", "LOCK TABLE orders IN SHARE UPDATE EXCLUSIVE MODE"]).await;
+    let lock_holder = db.new_session();
+    lock_holder.run(&["BEGIN", "LOCK TABLE orders IN SHARE UPDATE EXCLUSIVE MODE"]).await;
     let settings = [("publication.autocreate.mode", "filtered")];
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
     let is_waiting = "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() \
@@ -383,7 +384,7 @@ async fn publication_creation_waits_for_table_locks() {
         assert!(Instant::now() < deadline, "no session is waiting for the lock");
         assert!(source.poll().await.unwrap().is_empty());
     }
-    other.run(&["COMMIT"]).await;
+    lock_holder.run(&["COMMIT"]).await;
     assert_eq!(next_events(&mut source, 3).await, events("r", 1..=3));
     db.tear_down(source).await;
 }

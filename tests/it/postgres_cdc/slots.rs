@@ -34,9 +34,9 @@ async fn missing_or_recreated_slot_is_reported() {
     let error = await_failure(db.start_source(&[], &offsets).await).await;
     assert!(error.contains(&name) && error.contains("dropped and recreated"), "{error}");
 
-    let mut when_needed = db.start_source(&[("snapshot.mode", "when_needed")], &offsets).await;
-    assert_eq!(next_events(&mut when_needed, 3).await, events("r", 1..=3));
-    db.tear_down(when_needed).await;
+    let mut resnapshotting_source = db.start_source(&[("snapshot.mode", "when_needed")], &offsets).await;
+    assert_eq!(next_events(&mut resnapshotting_source, 3).await, events("r", 1..=3));
+    db.tear_down(resnapshotting_source).await;
 }
 
 /// All tables of a server share one WAL, so the slot must advance even if only tables that are not captured change.
@@ -47,9 +47,9 @@ async fn idle_table_does_not_retain_wal() {
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
     next_events(&mut source, 1).await;
     db.run(&["INSERT INTO busy SELECT * FROM generate_series(1, 10000)"]).await;
-    let written = db.query_string("SELECT pg_current_wal_lsn()::text").await;
+    let written_lsn = db.query_string("SELECT pg_current_wal_lsn()::text").await;
     let is_released = format!(
-        "SELECT confirmed_flush_lsn >= '{written}'::pg_lsn FROM pg_replication_slots WHERE slot_name = '{}'",
+        "SELECT confirmed_flush_lsn >= '{written_lsn}'::pg_lsn FROM pg_replication_slots WHERE slot_name = '{}'",
         db.name
     );
     let deadline = Instant::now() + WAIT_TIMEOUT;
@@ -99,10 +99,10 @@ async fn slot_is_dropped_on_stop_if_configured() {
     let db = CdcDatabase::new(&[ORDERS, ONE_ROW]).await;
     let mut source = db.start_source(&[("slot.drop.on.stop", "true")], &MemoryOffsets::default()).await;
     next_events(&mut source, 1).await;
-    let count = format!("SELECT count(*) FROM pg_replication_slots WHERE slot_name = '{}'", db.name);
-    assert_eq!(db.query_string(&count).await, "1");
+    let count_slots = format!("SELECT count(*) FROM pg_replication_slots WHERE slot_name = '{}'", db.name);
+    assert_eq!(db.query_string(&count_slots).await, "1");
     source.stop().await.unwrap();
-    until("the slot is dropped", async || db.query_string(&count).await == "0").await;
+    until("the slot is dropped", async || db.query_string(&count_slots).await == "0").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -70,18 +70,14 @@ async fn client_receives_error_after_sending_fifty_megabytes() {
     let server =
         server_with(Limits { body_read_timeout: WAIT_TIMEOUT, ..Limits::default() }, FakeService::default()).await;
     let before = thread_cpu_time();
-    let with_content_length =
-        [format!("{REQUEST_HEAD}Content-Length: {}\r\n\r\n", 50 << 20).into_bytes(), vec![b' '; 50 << 20]];
+    let head_with_length = format!("{REQUEST_HEAD}Content-Length: {}\r\n\r\n", 50 << 20);
+    let with_content_length = [head_with_length.clone().into_bytes(), vec![b' '; 50 << 20]];
     server.send_then_read(with_content_length.concat()).await.error(413);
     let chunk = [format!("{:x}\r\n", 1 << 20).as_bytes(), &vec![b' '; 1 << 20], b"\r\n"].concat();
     let head = format!("{REQUEST_HEAD}Transfer-Encoding: chunked\r\n\r\n").into_bytes();
     server.send_then_read([head, chunk.repeat(50), b"0\r\n\r\n".to_vec()].concat()).await.error(413);
     // The body is also drained when the path is unknown.
-    let unknown_path = [
-        REQUEST_HEAD.replace("/connectors", "/nope").into_bytes(),
-        with_content_length[0][REQUEST_HEAD.len()..].to_vec(),
-        vec![0; 50 << 20],
-    ];
+    let unknown_path = [head_with_length.replace("/connectors", "/nope").into_bytes(), vec![0; 50 << 20]];
     server.send_then_read(unknown_path.concat()).await.error(404);
     assert!(thread_cpu_time() - before < Duration::from_secs(10), "{:?}", thread_cpu_time() - before);
     assert_eq!(server.get("/connectors").await.status, 200);

@@ -59,13 +59,13 @@ async fn malformed_heads_are_rejected() {
     ] {
         assert_eq!(server.raw(&request).await.status, 400, "{request:?}");
     }
-    for (request, statuses) in [
+    for (request, allowed_statuses) in [
         (format!("GET / HTTP/1.1\r\n{}\r\n", "X: y\r\n".repeat(5000)), [431, 431]),
         (format!("GET / HTTP/1.1\r\nX: {}\r\n\r\n", "y".repeat(1 << 20)), [431, 431]),
         (format!("GET /{} HTTP/1.1\r\n\r\n", "y".repeat(1 << 20)), [414, 431]),
     ] {
         let status = server.raw(&request).await.status;
-        assert!(statuses.contains(&status), "{status}");
+        assert!(allowed_statuses.contains(&status), "{status}");
     }
 }
 
@@ -89,7 +89,7 @@ async fn connection_is_reused() {
 
 #[tokio::test]
 async fn new_connection_replaces_the_longest_idle_one() {
-    let post = "POST /connectors HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{";
+    let unfinished_post = "POST /connectors HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{";
     let check_replacement = async |sent: &str| {
         let never = Duration::from_secs(3600);
         let limits =
@@ -97,7 +97,7 @@ async fn new_connection_replaces_the_longest_idle_one() {
         let server = server_with(limits, FakeService::default()).await;
         let mut oldest = TcpStream::connect(server.address).await.unwrap();
         oldest.write_all(sent.as_bytes()).await.unwrap();
-        // Make a round trip, so that the server has read those bytes before the next connection opens.
+        // Make a round trip, so that the server has read `sent` before `newer` connects.
         assert_eq!(server.get("/health").await.status, 200);
         let mut newer = TcpStream::connect(server.address).await.unwrap();
         assert_eq!(server.get("/health").await.status, 200, "{sent:?}");
@@ -105,7 +105,7 @@ async fn new_connection_replaces_the_longest_idle_one() {
         newer.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
         assert_eq!(HttpResponse::parse(&read_to_end(&mut newer).await).status, 200, "{sent:?}");
     };
-    futures_util::future::join_all(["", "GET / HTTP/1.1\r\nHo", "GET / HTTP/1.1\r\n\r\n", post].map(check_replacement))
+    futures_util::future::join_all(["", "GET / HTTP/1.1\r\nHo", "GET / HTTP/1.1\r\n\r\n", unfinished_post].map(check_replacement))
         .await;
 }
 
@@ -113,14 +113,14 @@ async fn new_connection_replaces_the_longest_idle_one() {
 async fn request_in_flight_keeps_its_connection() {
     let (slow_service, mut health_checks) = FakeService::with_manual_health();
     let server = server_with(Limits { connections: 2, ..Limits::default() }, slow_service).await;
-    let others = async {
+    let while_in_flight = async {
         let reply = health_checks.recv().await.unwrap();
         let mut idle = TcpStream::connect(server.address).await.unwrap();
         assert_eq!(server.get("/metrics").await.status, 200);
         read_to_end(&mut idle).await;
         reply.send(Ok("well".into())).unwrap();
     };
-    assert_eq!(tokio::join!(server.get("/health"), others).0.status, 200);
+    assert_eq!(tokio::join!(server.get("/health"), while_in_flight).0.status, 200);
 }
 
 #[tokio::test]
@@ -221,14 +221,14 @@ async fn shutdown_waits_for_requests_in_flight() {
     let mut stream = TcpStream::connect(server.address).await.unwrap();
     stream.write_all(b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     let reply = health_checks.recv().await.unwrap();
-    let stopped = tokio::time::Instant::now();
+    let stopped_at = tokio::time::Instant::now();
     server.stop.take().unwrap().send(()).unwrap();
     let closed = async { while TcpStream::connect(server.address).await.is_ok() {} };
     tokio::time::timeout(TIMEOUT, closed).await.expect("the listener should close immediately");
     assert!(!server.task.is_finished());
     reply.send(Ok("well".into())).unwrap();
     assert_eq!(HttpResponse::parse(&read_to_end(&mut stream).await).status, 200);
-    let served = tokio::time::timeout_at(stopped + FAST_SHUTDOWN_TIMEOUT, &mut server.task).await;
+    let served = tokio::time::timeout_at(stopped_at + FAST_SHUTDOWN_TIMEOUT, &mut server.task).await;
     served.expect("the server should not wait for an idle connection").unwrap();
     drop(idle);
 }

@@ -78,10 +78,10 @@ async fn create_connector() {
     let config = r#"{"name": Some("a b"), "x": Some("1.50"), "y": Some("true"), "z": None}"#;
     assert_eq!(server.take_seen(), [format!("create \"a b\" Some(Paused) {config}")]);
 
-    for (state, passed) in [("null", "None"), ("\"Running\"", "Some(Started)"), ("\"STOPPED\"", "Some(Stopped)")] {
+    for (state, passed_state) in [("null", "None"), ("\"Running\"", "Some(Started)"), ("\"STOPPED\"", "Some(Stopped)")] {
         let body = format!(r#"{{"name": "a", "config": {{}}, "initial_state": {state}}}"#);
         assert_eq!(server.json("POST", "/connectors/", body).await.status, 201);
-        assert_eq!(server.take_seen(), [format!("create \"a\" {passed} {{\"name\": Some(\"a\")}}")]);
+        assert_eq!(server.take_seen(), [format!("create \"a\" {passed_state} {{\"name\": Some(\"a\")}}")]);
     }
     for (body, part) in [
         (r#"{"name": "a", "config": {}, "initial_state": "GONE"}"#, "initial_state \"GONE\""),
@@ -133,10 +133,10 @@ async fn connector_with_special_characters_is_reachable() {
 #[tokio::test]
 async fn replace_and_delete_connector() {
     let server = server().await;
-    let new = server.json("PUT", "/connectors/new%20one/config", r#"{"x": 1e3}"#).await;
-    assert_eq!((new.status, new.header("location")), (201, Some("http://x/connectors/new%20one")));
-    let old = server.json("PUT", "/connectors/a/config", r#"{"name": "a"}"#).await;
-    assert_eq!((old.status, old.header("location")), (200, None));
+    let created = server.json("PUT", "/connectors/new%20one/config", r#"{"x": 1e3}"#).await;
+    assert_eq!((created.status, created.header("location")), (201, Some("http://x/connectors/new%20one")));
+    let replaced = server.json("PUT", "/connectors/a/config", r#"{"name": "a"}"#).await;
+    assert_eq!((replaced.status, replaced.header("location")), (200, None));
     server.json("PUT", "/connectors/a/config", r#"{"name": "b"}"#).await.error(400);
     server.json("PUT", "/connectors/a/config", "[]").await.error(400);
     let deleted = server.send("DELETE", "/connectors/a", "", "").await;
@@ -209,6 +209,7 @@ async fn preconditions_are_passed_to_service() {
         ("DELETE", "/connectors/a", r#"delete "a""#),
     ] {
         for (headers, precondition) in [
+            // The expected string shows the `present` and `absent` fields of `Precondition`.
             ("If-Match: *\r\n", "Some(Any) false"),
             ("If-Match: \"12\"\r\n", "Some(OneOf([12])) false"),
             ("iF-mAtCh: W/\"1\", \"x\", \"2\"\r\nIf-Match: \"3\"\r\n", "Some(OneOf([2, 3])) false"),
@@ -230,11 +231,11 @@ async fn preconditions_are_passed_to_service() {
         assert!(send_with_headers(method, target, &tags).await.status < 300);
         assert_eq!(server.take_seen().len(), 1);
     }
-    let absent = "If-None-Match: *\r\n";
-    assert_eq!(send_with_headers("PUT", "/connectors/new/config", absent).await.status, 201);
+    let only_if_absent = "If-None-Match: *\r\n";
+    assert_eq!(send_with_headers("PUT", "/connectors/new/config", only_if_absent).await.status, 201);
     assert_eq!(server.take_seen(), [r#"put "new" {"name": Some("new")} if None true"#]);
     for (method, target) in [("PATCH", "/connectors/a/config"), ("DELETE", "/connectors/a")] {
-        send_with_headers(method, target, absent).await.error(400);
+        send_with_headers(method, target, only_if_absent).await.error(400);
     }
     send_with_headers("PUT", "/connectors/a/config", "If-None-Match: \"1\"\r\n").await.error(400);
     assert!(server.take_seen().is_empty());
@@ -414,8 +415,8 @@ async fn offset_change_and_savepoint_endpoints() {
     for invalid_query in ["dryRun", "dryRun=1"] {
         server.send("DELETE", &format!("/connectors/a/offsets?{invalid_query}"), "", "").await.error(400);
     }
-    let elsewhere = server.send("DELETE", "/connectors/elsewhere/offsets", "", "").await.json();
-    assert!(elsewhere["message"].as_str().unwrap().contains("did not verify"), "{elsewhere}");
+    let unverified = server.send("DELETE", "/connectors/elsewhere/offsets", "", "").await.json();
+    assert!(unverified["message"].as_str().unwrap().contains("did not verify"), "{unverified}");
     let listed = server.get("/connectors/a/savepoints").await.json();
     assert_eq!(listed, json!({"savepoints": [{"name": "s", "saved_ms": 5}]}));
     let saved = server.json("POST", "/connectors/a/savepoints", r#"{"name": "s"}"#).await;

@@ -77,17 +77,18 @@ async fn dry_run_performs_real_checks_and_writes_nothing() {
         assert_eq!((&result["action"], &result["config"]), (&json!(action), &expected));
     }
 
-    let any = ("If-Match", "*");
-    let outdated = ("If-Match", "\"999999\"");
+    let no_condition = ("Accept", "*/*");
+    let if_exists = ("If-Match", "*");
+    let if_outdated_version = ("If-Match", "\"999999\"");
     for (method, path, condition, body, status) in [
-        ("POST", "", any, create("a"), 409),
-        ("PUT", "/a/config", any, json!({"connector.class": "Missing"}), 400),
+        ("POST", "", if_exists, create("a"), 409),
+        ("PUT", "/a/config", if_exists, json!({"connector.class": "Missing"}), 400),
         ("PUT", "/a/config", ("If-None-Match", "*"), config("a", "t"), 412),
-        ("PATCH", "/a/config", any, json!({"tasks.max": "none"}), 400),
-        ("PATCH", "/a/config", outdated, json!({}), 412),
-        ("PATCH", "/b/config", ("Accept", "*/*"), json!({}), 404),
-        ("DELETE", "/a", outdated, Value::Null, 412),
-        ("DELETE", "/b", ("Accept", "*/*"), Value::Null, 404),
+        ("PATCH", "/a/config", if_exists, json!({"tasks.max": "none"}), 400),
+        ("PATCH", "/a/config", if_outdated_version, json!({}), 412),
+        ("PATCH", "/b/config", no_condition, json!({}), 404),
+        ("DELETE", "/a", if_outdated_version, Value::Null, 412),
+        ("DELETE", "/b", no_condition, Value::Null, 404),
     ] {
         for query in ["?dryRun=true", ""] {
             let response = node

@@ -23,9 +23,9 @@ async fn without_kafka_statuses_are_stale_and_other_requests_fail_quickly() {
     }
     let requests =
         [("GET", "/offsets"), ("GET", "/savepoints"), ("PUT", "/pause"), ("POST", "/restart"), ("DELETE", "")];
-    let responses = requests.map(async |(method, path)| node.call(method, &format!("/connectors/a{path}"), None).await);
+    let calls = requests.map(async |(method, path)| node.call(method, &format!("/connectors/a{path}"), None).await);
     let started_at = Instant::now();
-    for response in futures_util::future::join_all(responses).await {
+    for response in futures_util::future::join_all(calls).await {
         let error = response.body.json().to_string();
         assert!(
             response.status == 503 && error.contains("Kafka at") && error.contains("nothing was changed"),

@@ -10,7 +10,7 @@ async fn assert_too_large(node: &TestNode, method: &str, path: &str, body: Strin
     assert!(response.status == 400 && error.contains("too large"), "{method} {path}: {error}");
 }
 
-async fn with_stopped_source(setup: &Setup, padding: &str) -> TestNode {
+async fn start_with_stopped_source(setup: &Setup, padding: &str) -> TestNode {
     let node = setup.start().await;
     let config = json!({"connector.class": "FileStreamSource", "file": "/none", "topic": "t", "first": padding});
     let body = json!({"name": "a", "config": config, "initial_state": "STOPPED"}).to_string();
@@ -22,7 +22,7 @@ async fn with_stopped_source(setup: &Setup, padding: &str) -> TestNode {
 #[ignore = "slow: runs in .ci/full"]
 async fn patch_beyond_the_producer_limit_is_rejected() {
     let padding = "x".repeat(550_000);
-    let node = with_stopped_source(&Setup::memory(), &padding).await;
+    let node = start_with_stopped_source(&Setup::memory(), &padding).await;
     for path in ["/connectors/a/config?dryRun=true", "/connectors/a/config"] {
         assert_too_large(&node, "PATCH", path, json!({"second": padding}).to_string()).await;
     }
@@ -32,7 +32,7 @@ async fn patch_beyond_the_producer_limit_is_rejected() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_beyond_the_topic_limit_are_rejected() {
     let setup = Setup::kafka().await.with("config.storage.max.message.bytes", 20_000);
-    let node = with_stopped_source(&setup.with("offset.storage.max.message.bytes", 20_000), "").await;
+    let node = start_with_stopped_source(&setup.with("offset.storage.max.message.bytes", 20_000), "").await;
     let padding = "x".repeat(30_000);
     let config = json!({"connector.class": "FileStreamSource", "file": "/none", "topic": "t", "more": padding});
     assert_too_large(&node, "PUT", "/connectors/b/config", config.to_string()).await;

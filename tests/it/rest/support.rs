@@ -43,6 +43,7 @@ pub struct Server {
     pub metrics: Metrics,
     /// The requests that reached the service.
     pub seen: Arc<Mutex<Vec<String>>>,
+    /// Shuts the server down when a value is sent or the sender is dropped.
     pub stop: Option<oneshot::Sender<()>>,
     pub task: JoinHandle<()>,
 }
@@ -115,7 +116,7 @@ impl HttpResponse {
         self.headers.get(name).map(String::as_str)
     }
 
-    /// Asserts the common error format and returns the message.
+    /// Asserts that this is an error response with `status` in the common format, and returns its message.
     #[track_caller]
     pub fn error(&self, status: u16) -> String {
         assert_eq!(self.status, status, "{self:?}");
@@ -291,7 +292,8 @@ impl ManagementApi for FakeService {
         precondition: Precondition,
     ) -> HerderResult<(bool, ConnectorInfo)> {
         self.record_call(format!("put {name:?} {config:?}{}", format_precondition(&precondition)));
-        result_for(&name, (name.starts_with("new"), info(&name, config)))
+        let is_created = name.starts_with("new");
+        result_for(&name, (is_created, info(&name, config)))
     }
 
     async fn patch_config(
@@ -457,7 +459,7 @@ fn format_precondition(precondition: &Precondition) -> String {
     }
 }
 
-fn cluster(units: bool) -> ClusterView {
+fn cluster(with_units: bool) -> ClusterView {
     let worker_id = "w:1".to_owned();
     let holder = HolderView { worker_id: Some(worker_id.clone()), incarnation: 3 };
     let unit = UnitView {
@@ -489,8 +491,8 @@ fn cluster(units: bool) -> ClusterView {
             leased: Some(false),
             rest_url: "http://w:1/".into(),
         }],
-        units: units.then(|| vec![unit]),
-        next: units.then(|| "status-task-a-0".into()),
+        units: with_units.then(|| vec![unit]),
+        next: with_units.then(|| "status-task-a-0".into()),
     }
 }
 

@@ -76,10 +76,10 @@ pub async fn call(
 /// Sends a JSON request and retries while the worker returns 503, for example because the brokers are slow on a busy
 /// machine. Do not use it for restarts, which may take effect despite a 503.
 pub async fn call_with_retry(base_url: &str, method: &str, path: &str, body: Option<&Value>) -> Reply {
-    let json = [("Content-Type".to_owned(), "application/json".to_owned())];
+    let json_headers = [("Content-Type".to_owned(), "application/json".to_owned())];
     let mut reply = Reply::default();
     let is_done = async || {
-        let result = call(base_url, method, path, &json, body.map(Value::to_string)).await;
+        let result = call(base_url, method, path, &json_headers, body.map(Value::to_string)).await;
         reply = result.unwrap_or_else(|error| panic!("{error}"));
         reply.status != 503
     };
@@ -98,10 +98,10 @@ async fn exchange(
     body: Option<String>,
 ) -> Result<Reply, Error> {
     let rest = base_url.strip_prefix("http://").ok_or("the base URL must start with http://")?;
-    let (host, prefix) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let (host, base_path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let stream = TcpStream::connect(host).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let mut request = Request::builder().method(method).uri(format!("{}{path}", prefix.trim_end_matches('/')));
+    let mut request = Request::builder().method(method).uri(format!("{}{path}", base_path.trim_end_matches('/')));
     request = request.header(header::HOST, host).header(header::CONNECTION, "close");
     for (name, value) in headers {
         request = request.header(name, value);

@@ -20,14 +20,14 @@ pub fn normalise(value: &Value) -> Value {
 
 /// Returns the placeholder for a masked field, provided that its value is well-formed.
 fn mask(key: &str, value: &Value) -> Option<Value> {
-    let text = |placeholder: &str, is_valid: bool| is_valid.then(|| placeholder.into());
+    let if_valid = |placeholder: &str, is_valid: bool| is_valid.then(|| placeholder.into());
     match (key, value) {
         ("commit" | "kafka_cluster_id" | "trace" | "message" | "documentation", Value::String(s)) => {
-            text("<text>", !s.trim().is_empty())
+            if_valid("<text>", !s.trim().is_empty())
         }
-        ("version", Value::String(s)) => text("<version>", !s.trim().is_empty()),
-        ("worker_id", Value::String(s)) => text("<worker>", is_host_port(s)),
-        ("last_modified", Value::Number(n)) => text("<time>", n.as_i64().is_some_and(|ms| ms > 0)),
+        ("version", Value::String(s)) => if_valid("<version>", !s.trim().is_empty()),
+        ("worker_id", Value::String(s)) => if_valid("<worker>", is_host_port(s)),
+        ("last_modified", Value::Number(n)) => if_valid("<time>", n.as_i64().is_some_and(|ms| ms > 0)),
         _ => None,
     }
 }

@@ -59,8 +59,8 @@ fn is_core(class: &str) -> bool {
 
 /// Filters a list of class names or `type class` strings down to the classes that every worker has.
 fn core_classes(classes: &Value) -> Value {
-    let core = |item: &&Value| item.as_str().and_then(|text| text.split(' ').next_back()).is_some_and(is_core);
-    classes.as_array().into_iter().flatten().filter(core).cloned().collect()
+    let has_core_class = |item: &&Value| item.as_str().and_then(|text| text.split(' ').next_back()).is_some_and(is_core);
+    classes.as_array().into_iter().flatten().filter(has_core_class).cloned().collect()
 }
 
 fn as_slice_or_empty(value: &Value) -> &[Value] {
@@ -69,7 +69,7 @@ fn as_slice_or_empty(value: &Value) -> &[Value] {
 
 /// Reduces a plugin list to strings such as `sink org.example.Sink`.
 fn reduce_plugins(body: &Value, check: &Value, problems: &mut Vec<String>) -> Value {
-    let entry = |entry: &Value| {
+    let reduce_entry = |entry: &Value| {
         let mut keys: Vec<_> = entry.as_object().into_iter().flat_map(Map::keys).map(String::as_str).collect();
         keys.sort_unstable();
         if keys != ["class", "type", "version"] {
@@ -80,7 +80,7 @@ fn reduce_plugins(body: &Value, check: &Value, problems: &mut Vec<String>) -> Va
         }
         Value::String(format!("{} {}", entry["type"].as_str().unwrap_or("?"), entry["class"].as_str().unwrap_or("?")))
     };
-    sorted(as_slice_or_empty(body).iter().map(entry))
+    sorted(as_slice_or_empty(body).iter().map(reduce_entry))
 }
 
 /// Returns whether the scenario compares this setting. Settings for Java's plugin isolation are always skipped.
@@ -100,8 +100,8 @@ fn glob_matches(pattern: &str, name: &str) -> bool {
     match pattern.chars().next() {
         None => name.is_empty(),
         Some('*') => {
-            let ends = name.char_indices().map(|(offset, _)| offset).chain([name.len()]);
-            ends.into_iter().any(|offset| glob_matches(&pattern[1..], &name[offset..]))
+            let possible_match_ends = name.char_indices().map(|(offset, _)| offset).chain([name.len()]);
+            possible_match_ends.into_iter().any(|offset| glob_matches(&pattern[1..], &name[offset..]))
         }
         Some(pattern_char) => {
             let mut rest = name.chars();
@@ -203,6 +203,7 @@ fn validation_differences(expected: &Value, actual: &Value) -> Vec<String> {
             .collect();
         let (wanted, got, path) =
             (&expected["recommended_values"], &actual["recommended_values"], path("recommended_values"));
+        // If the recommended values are plugin classes, only those that every worker has must be present.
         let core = core_classes(wanted);
         mismatches.extend(if as_slice_or_empty(&core).is_empty() {
             differences(wanted, got, &path)
@@ -234,11 +235,11 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(mode: CompareMode, body: Value, check: Value, expected: Value, found: &[&str]) {
+    fn check(mode: CompareMode, body: Value, check: Value, expected: Value, expected_problems: &[&str]) {
         let mut problems = vec![];
         let reduced = mode.reduce(&body, &check, &mut problems);
         problems.extend(mode.differences(&expected, &reduced));
-        assert_eq!(problems, found);
+        assert_eq!(problems, expected_problems);
     }
 
     #[test]
@@ -306,12 +307,12 @@ mod tests {
         check(CompareMode::Definitions, body, json!({}), json!({"z": reduced()}), &["config z is missing"]);
         let mut changed = setting("y");
         (changed["type"], changed["documentation"], changed["order_in_group"]) = ("LONG".into(), "".into(), "1".into());
-        let found = [
+        let problems = [
             "y.documentation is not a non-empty string",
             "y.order_in_group is not an integer",
             "config y.type: expected \"INT\", got \"LONG\"",
         ];
-        check(CompareMode::Definitions, json!([changed]), json!({}), json!({"y": reduced()}), &found);
+        check(CompareMode::Definitions, json!([changed]), json!({}), json!({"y": reduced()}), &problems);
     }
 
     #[test]
@@ -329,7 +330,7 @@ mod tests {
         let mut wrong = body;
         wrong["error_count"] = 2.into();
         wrong["configs"][0]["value"]["value"] = "2".into();
-        let found = ["error_count is 2, but there are 1 error messages", "configs[a].value: expected \"1\", got \"2\""];
-        check(CompareMode::Validation, wrong, json!({}), expected, &found);
+        let problems = ["error_count is 2, but there are 1 error messages", "configs[a].value: expected \"1\", got \"2\""];
+        check(CompareMode::Validation, wrong, json!({}), expected, &problems);
     }
 }

@@ -16,7 +16,7 @@ use super::reduce::CompareMode;
 use super::variables::Variables;
 
 /// Default polling timeout of a step, in seconds.
-const POLL_SECONDS: f64 = 60.0;
+const POLL_TIMEOUT_SECONDS: f64 = 60.0;
 const POLL_PAUSE: Duration = Duration::from_millis(250);
 
 /// Number of retries while a worker is busy: Kafka Connect during a rebalance, or connect-node while its brokers are
@@ -52,11 +52,14 @@ struct Step {
     /// The status to treat as final, even if it normally means that the worker is busy. Used if `expect` is absent.
     status_hint: Option<u16>,
     action: Option<Action>,
+    /// The file that the action writes or waits for.
     #[serde(default)]
     path: String,
     #[serde(default)]
     text: String,
+    /// The timeout of `await_file`, in seconds.
     timeout: Option<f64>,
+    /// The duration of `sleep`.
     seconds: Option<f64>,
 }
 
@@ -120,6 +123,7 @@ enum Action {
 #[derive(Debug)]
 pub struct ScenarioFailure {
     scenario: String,
+    /// Pairs of step ID and message.
     problems: Vec<(String, String)>,
 }
 
@@ -156,17 +160,17 @@ fn mode(check: &Value) -> Result<CompareMode, String> {
 /// Runs a scenario against the workers of a group, sending requests round-robin. Files are created under `workdir`,
 /// which the workers must be able to access. The files and the created connectors are removed afterwards.
 pub async fn run_scenario(base_urls: &[&str], workdir: &Path, path: &Path) -> Result<(), ScenarioFailure> {
-    let unreadable =
+    let setup_failure =
         |problem| ScenarioFailure { scenario: path.display().to_string(), problems: vec![("file".into(), problem)] };
-    let scenario = Scenario::read(path).map_err(unreadable)?;
+    let scenario = Scenario::read(path).map_err(setup_failure)?;
     let prefix = format!("rc{:06x}-{}", fastrand::u32(..1 << 24), scenario.name);
     let directory = workdir.join(&prefix);
-    std::fs::create_dir_all(&directory).map_err(|error| unreadable(format!("{}: {error}", directory.display())))?;
+    std::fs::create_dir_all(&directory).map_err(|error| setup_failure(format!("{}: {error}", directory.display())))?;
     let bootstrap = std::env::var("CONNECT_NODE_BOOTSTRAP").unwrap_or_else(|_| "127.0.0.1:9092".into());
     let variables = Variables(vec![("p", prefix), ("dir", directory.display().to_string()), ("bootstrap", bootstrap)]);
     let cleanup = scenario.cleanup.iter().map(|name| variables.expand_text(name)).collect();
     let mut run =
-        ScenarioRun { workers: RoundRobin::new(base_urls), variables, created: cleanup, problems: Vec::new() };
+        ScenarioRun { workers: RoundRobin::new(base_urls), variables, connectors_to_delete: cleanup, problems: Vec::new() };
     run.steps(&scenario.steps).await;
     run.cleanup().await;
     if let Err(error) = std::fs::remove_dir_all(&directory) {
@@ -200,8 +204,7 @@ impl<'a> RoundRobin<'a> {
 struct ScenarioRun<'a> {
     workers: RoundRobin<'a>,
     variables: Variables,
-    /// The connectors to delete at the end.
-    created: Vec<String>,
+    connectors_to_delete: Vec<String>,
     problems: Vec<(String, String)>,
 }
 
@@ -233,7 +236,7 @@ impl ScenarioRun<'_> {
         if reply.status == 201
             && let Some(name) = reply.body.json()["name"].as_str()
         {
-            self.created.push(name.to_owned());
+            self.connectors_to_delete.push(name.to_owned());
         }
         let mut problems = Vec::new();
         let check = self.variables.expand(&step.check);
@@ -245,7 +248,7 @@ impl ScenarioRun<'_> {
     /// Sends the request, and repeats it until the step's `until` condition holds if it has one.
     async fn exchange(&self, step: &Step, request: &RequestStep) -> Result<Reply, String> {
         let Some(until) = &step.until else { return self.call_until_not_busy(step, request).await };
-        let seconds = until.timeout.unwrap_or(POLL_SECONDS);
+        let seconds = until.timeout.unwrap_or(POLL_TIMEOUT_SECONDS);
         let deadline = Instant::now() + Duration::from_secs_f64(seconds);
         loop {
             let reply = self.call_until_not_busy(step, request).await?;
@@ -321,14 +324,16 @@ impl ScenarioRun<'_> {
         let (path, text) =
             (PathBuf::from(self.variables.expand_text(&step.path)), self.variables.expand_text(&step.text));
         match action {
-            Action::WriteFile => write(&path, &text, false),
-            Action::AppendFile => write(&path, &text, true),
+            Action::WriteFile | Action::AppendFile => {
+                let append = matches!(action, Action::AppendFile);
+                write(&path, &text, append)
+            }
             Action::Sleep => {
                 tokio::time::sleep(Duration::from_secs_f64(step.seconds.unwrap_or(0.0))).await;
                 Ok(())
             }
             Action::AwaitFile => {
-                let deadline = Instant::now() + Duration::from_secs_f64(step.timeout.unwrap_or(POLL_SECONDS));
+                let deadline = Instant::now() + Duration::from_secs_f64(step.timeout.unwrap_or(POLL_TIMEOUT_SECONDS));
                 while std::fs::read(&path).ok().as_deref() != Some(text.as_bytes()) {
                     if Instant::now() >= deadline {
                         return Err(format!("{} never had the expected contents", path.display()));
@@ -341,9 +346,9 @@ impl ScenarioRun<'_> {
     }
 
     async fn cleanup(&mut self) {
-        self.created.sort();
-        self.created.dedup();
-        for name in &self.created {
+        self.connectors_to_delete.sort();
+        self.connectors_to_delete.dedup();
+        for name in &self.connectors_to_delete {
             let path = format!("/connectors/{}", utf8_percent_encode(name, NON_ALPHANUMERIC));
             for _ in 0..BUSY_RETRIES {
                 match call(self.workers.next(), "DELETE", &path, &[], None).await {

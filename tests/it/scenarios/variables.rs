@@ -21,15 +21,15 @@ impl Variables {
             let known = self
                 .0
                 .iter()
-                .find(|(name, _)| reference[2..].strip_prefix(name).is_some_and(|tail| tail.starts_with('}')));
+                .find(|(name, _)| reference["${".len()..].strip_prefix(name).is_some_and(|tail| tail.starts_with('}')));
             match known {
                 Some((name, value)) => {
                     out.push_str(value);
-                    rest = &reference[name.len() + 3..];
+                    rest = &reference["${".len() + name.len() + "}".len()..];
                 }
                 None => {
                     out.push_str("${");
-                    rest = &reference[2..];
+                    rest = &reference["${".len()..];
                 }
             }
         }

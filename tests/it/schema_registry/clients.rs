@@ -60,9 +60,10 @@ async fn records_round_trip_with_confluent_clients() {
     let apicurio = Apicurio::start().await;
     let (setup, directory, prefix) = (Setup::kafka().await, tempfile::tempdir().unwrap(), unique("orders"));
     let node = setup.start().await;
-    let names = |format: &str| ["ours", "others"].map(|writer| format!("{prefix}-{format}-{writer}"));
+    // connect-node writes to the first topic and the clients write to the second. Connectors are named after topics.
+    let topic_names = |format: &str| ["ours", "others"].map(|writer| format!("{prefix}-{format}-{writer}"));
     for (format, converter) in FORMATS {
-        let [ours, theirs] = names(format);
+        let [ours, theirs] = topic_names(format);
         setup.create_topic(&ours, 1).await;
         setup.create_topic(&theirs, 1).await;
         let file = directory.path().join(format).display().to_string();
@@ -71,12 +72,12 @@ async fn records_round_trip_with_confluent_clients() {
         node.create(&theirs, &[SINK, &converter, &[("topics", &*theirs), ("file", &*file)]].concat()).await;
     }
     for (format, _) in FORMATS {
-        let [ours, _] = names(format);
+        let [ours, _] = topic_names(format);
         wait_unless_failed(&node, &ours, async || setup.values(&ours).await.len() == 3).await;
     }
     apicurio.run(CLIENT_SCRIPT, &[&setup.bootstrap, &apicurio.url, &prefix]).await;
     for (format, _) in FORMATS {
-        let [_, theirs] = names(format);
+        let [_, theirs] = topic_names(format);
         let file = directory.path().join(format);
         wait_unless_failed(&node, &theirs, async || lines(&file).len() == ORDERS.len()).await;
         // Of these formats, only Avro has decimals.

@@ -90,7 +90,8 @@ fn unsigned_certificate(name: &str) -> (PKey<Private>, X509Builder) {
     let group = EcGroup::from_curve_name(Nid::X9_62_PRIME256V1).unwrap();
     let key = PKey::from_ec_key(EcKey::generate(&group).unwrap()).unwrap();
     let mut builder = X509::builder().unwrap();
-    builder.set_version(2).unwrap();
+    let x509_v3 = 2;
+    builder.set_version(x509_v3).unwrap();
     let serial = BigNum::from_u32(fastrand::u32(1..)).unwrap().to_asn1_integer().unwrap();
     builder.set_serial_number(&serial).unwrap();
     builder.set_subject_name(&x509_name(name)).unwrap();

@@ -71,14 +71,14 @@ struct Fixture {
     worker: Worker,
     is_standalone: bool,
     /// The port of the second listener, which the worker advertises.
-    port: u16,
+    advertised_port: u16,
     /// Contains the files that the settings refer to.
     directory: TempDir,
 }
 
 /// Creates a worker without starting it.
-fn worker(store: &str, is_standalone: bool) -> Worker {
-    if is_standalone { Worker::standalone(store, &[]) } else { Worker::new(store, &[]) }
+fn worker(bootstrap: &str, is_standalone: bool) -> Worker {
+    if is_standalone { Worker::standalone(bootstrap, &[]) } else { Worker::new(bootstrap, &[]) }
 }
 
 /// Appends lines to the worker's properties file. The last occurrence of a setting wins.
@@ -113,6 +113,7 @@ impl Fixture {
         let (root, port) = (directory.path().display().to_string(), free_port());
         let mut worker = worker(&format!("embedded:{root}/data"), is_standalone);
         for row in page::worker_settings() {
+            // Give an arbitrary value to each setting that has no effect in this mode, for `check_log`.
             if ![SUPPORTED, "rejected"].contains(&row.status(is_standalone)) {
                 append_settings(&worker, &format!("{}=5\n", row.concrete_name()));
             }
@@ -122,7 +123,7 @@ impl Fixture {
         append_settings(&worker, &format!("listeners={listeners}\nrest.advertised.port={port}\n"));
         worker.start();
         worker.ready().await;
-        Fixture { worker, is_standalone, port, directory }
+        Fixture { worker, is_standalone, advertised_port: port, directory }
     }
 
     /// Checks that the log warns about the settings that the manual lists as "ignored", but not about those listed as
@@ -145,7 +146,7 @@ impl Fixture {
     }
 
     async fn check_listeners(&self) {
-        for listener in [self.worker.url().to_owned(), format!("http://127.0.0.1:{}", self.port)] {
+        for listener in [self.worker.url().to_owned(), format!("http://127.0.0.1:{}", self.advertised_port)] {
             assert_eq!(call(&listener, "GET", "/", &[], None).await.unwrap().status, 200);
         }
     }
@@ -164,17 +165,17 @@ impl Fixture {
         let worker = &self.worker;
         let input = self.directory.path().join("input").display().to_string();
         worker.put_config("lines", &[&SOURCE[..], &[("file", &*input)]].concat()).await;
-        let is_written = async || {
+        let is_committed = async || {
             let offsets = worker.get("/connectors/lines/offsets").await;
             offsets.body.json()["offsets"][0]["offset"]["position"] == 4
         };
-        worker.eventually("the offset is committed well before the default interval of one minute", is_written).await;
+        worker.eventually("the offset is committed well before the default interval of one minute", is_committed).await;
         let status = worker.get("/connectors/lines/status").await;
-        assert_eq!(status.body.json()["connector"]["worker_id"], format!("localhost:{}", self.port));
+        assert_eq!(status.body.json()["connector"]["worker_id"], format!("localhost:{}", self.advertised_port));
         let reset = worker.call("PUT", "/connectors/lines/topics/reset", None).await.unwrap();
         assert_eq!(reset.status, 403, "{reset:?}");
-        let other = json!({"connector.class": "FileStreamSource", "topic": "t", "producer.override.batch.size": "1"});
-        let rejected = worker.call("PUT", "/connectors/other/config", Some(&other)).await.unwrap();
+        let disallowed_override = json!({"connector.class": "FileStreamSource", "topic": "t", "producer.override.batch.size": "1"});
+        let rejected = worker.call("PUT", "/connectors/other/config", Some(&disallowed_override)).await.unwrap();
         assert!(rejected.status == 400 && rejected.body.json().to_string().contains("batch.size"), "{rejected:?}");
     }
 
@@ -204,5 +205,6 @@ async fn check_mode(is_standalone: bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn documented_settings_take_effect_in_both_modes() {
-    tokio::join!(check_mode(false), check_mode(true));
+    let (distributed, standalone) = (false, true);
+    tokio::join!(check_mode(distributed), check_mode(standalone));
 }

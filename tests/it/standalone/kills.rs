@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use connect_node::backend::{NewTopic, TopicPartition};
 use connect_test_size::rounds;
 
-use super::{SINK, append, lines_worker, stored_position};
+use super::{SINK, append, file_copy_worker, stored_position};
 use crate::kills::oracle::{LINE_BYTES, ProgressSnapshot, TopicTail, backend, check_file, check_topic, line, number};
 use crate::support::process::{WAIT_TIMEOUT, holds_within, sleep_for};
 use crate::support::{broker, unique};
 
-/// The number of lines, in a normal run and in a full run.
+/// The number of lines, as (default run, full run).
 const LINES: (usize, usize) = (60_000, 200_000);
-/// The number of kills, in a normal run and in a full run.
+/// The number of kills, as (default run, full run).
 const KILLS: (usize, usize) = (3, 10);
 /// Maximum delay between the arrival of the awaited lines and the kill.
 const KILL_DELAY_MAX: Duration = Duration::from_millis(30);
@@ -29,7 +29,7 @@ async fn killed_worker_loses_no_records() {
     let (backend, topic) = (backend(bootstrap), unique("standalone-lines"));
     let new_topic = NewTopic { name: topic.clone(), partitions: 1, replication_factor: 1, config: Default::default() };
     backend.admin().create_topic(&new_topic).await.unwrap();
-    let mut worker = lines_worker(bootstrap, &topic, &[("offset.flush.interval.ms", "20")]);
+    let mut worker = file_copy_worker(bootstrap, &topic, &[("offset.flush.interval.ms", "20")]);
     let (offset_file, output) = (worker.offset_file(), worker.directory().join("output"));
     let written = || fs::metadata(&output).unwrap().len() as usize;
     let (mut tail, mut numbers, mut appended) = (TopicTail::new(&backend, &topic, 1), Vec::new(), 0);
@@ -54,14 +54,14 @@ async fn killed_worker_loses_no_records() {
     };
     let mut kills: Vec<ProgressSnapshot> = Vec::new();
     for round in 1..=kill_count {
-        let before = written();
+        let bytes_before = written();
         let end_line = lines * round / (kill_count + 1);
         append(&worker, &(appended..end_line).map(line).collect::<String>());
         appended = end_line;
         worker.start();
         // The target is reachable: with or without duplicates, the sink has yet to write all the lines just appended.
-        let target = before + ((lines / (kill_count + 1)) as f64 * random.f64()) as usize * LINE_BYTES;
-        worker.eventually("some lines have arrived", async || written() >= target).await;
+        let target_bytes = bytes_before + ((lines / (kill_count + 1)) as f64 * random.f64()) as usize * LINE_BYTES;
+        worker.eventually("some lines have arrived", async || written() >= target_bytes).await;
         sleep_for(KILL_DELAY_MAX.mul_f64(random.f64())).await;
         worker.kill().await;
         let progress = snapshot(&mut numbers).await;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use super::{append, lines_worker, output};
+use super::{append, file_copy_worker, output};
 use crate::support::broker;
 use crate::support::process::Worker;
 
@@ -47,12 +47,12 @@ fn script_can_be_passed_to_shell_by_file_name() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn script_runs_standalone_worker_in_foreground() {
-    let mut worker = lines_worker("memory:standalone", "lines", &[]);
+    let mut worker = file_copy_worker("memory:standalone", "lines", &[]);
     // Run the script through a symlink, as if it were installed in /usr/local/bin.
     let link = worker.directory().join("connect-standalone");
     std::os::unix::fs::symlink(script("connect-standalone.sh"), &link).unwrap();
-    let program = format!("CONNECT_NODE_BIN={}", env!("CARGO_BIN_EXE_connect-node"));
-    worker.set_program(&["env", &program, link.to_str().unwrap(), "-name", "x", "-loggc"]);
+    let binary_variable = format!("CONNECT_NODE_BIN={}", env!("CARGO_BIN_EXE_connect-node"));
+    worker.set_program(&["env", &binary_variable, link.to_str().unwrap(), "-name", "x", "-loggc"]);
     worker.start();
     append(&worker, "one\n");
     worker.eventually("a line has arrived", async || output(&worker) == "one\n").await;
@@ -73,7 +73,7 @@ impl Drop for DaemonGuard {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn script_runs_standalone_worker_in_background() {
-    let worker = lines_worker("memory:standalone", "lines", &[]);
+    let worker = file_copy_worker("memory:standalone", "lines", &[]);
     let lock = worker.directory().join("connect.offsets.lock");
     let logs = worker.directory().join("logs");
     let file = |name: &str| worker.directory().join(name);
@@ -95,8 +95,8 @@ async fn script_runs_standalone_worker_in_background() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn script_runs_distributed_worker() {
     let mut worker = Worker::new(broker().await.bootstrap(), &[]);
-    let program = format!("CONNECT_NODE_BIN={}", env!("CARGO_BIN_EXE_connect-node"));
-    worker.set_program(&["env", &program, script("connect-distributed.sh").to_str().unwrap()]);
+    let binary_variable = format!("CONNECT_NODE_BIN={}", env!("CARGO_BIN_EXE_connect-node"));
+    worker.set_program(&["env", &binary_variable, script("connect-distributed.sh").to_str().unwrap()]);
     worker.start();
     worker.ready().await;
     assert_eq!(worker.terminate().await.code(), Some(0), "{}", worker.log_tail());

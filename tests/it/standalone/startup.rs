@@ -8,11 +8,17 @@ use std::time::Duration;
 use connect_node::cli::standalone;
 use connect_node::plugins::Registry;
 
-use super::{SINK, SOURCE, append, lines_worker, output};
+use super::{SINK, SOURCE, append, file_copy_worker, output};
 use crate::support::process::{WAIT_TIMEOUT, Worker, holds_within};
 use crate::support::{faulty, unique};
 
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Returns an unstarted worker that copies a file through an in-memory topic.
+fn in_memory_copy_worker() -> Worker {
+    let (bootstrap, topic) = ("memory:standalone", "lines");
+    file_copy_worker(bootstrap, topic, &[])
+}
 
 async fn assert_startup_fails(worker: &mut Worker, fragments: &[&str]) {
     worker.start();
@@ -33,7 +39,7 @@ async fn corrupt_offset_file_is_rejected_and_left_unchanged() {
     let mut flipped = golden.to_vec();
     flipped[9] ^= 0x20;
     for broken in [&golden[..golden.len() - 1], b"{}", &flipped] {
-        let mut worker = lines_worker("memory:standalone", "lines", &[]);
+        let mut worker = in_memory_copy_worker();
         fs::write(worker.offset_file(), broken).unwrap();
         let file = worker.offset_file().display().to_string();
         assert_startup_fails(&mut worker, &[&file, "corrupt", "byte"]).await;
@@ -43,7 +49,7 @@ async fn corrupt_offset_file_is_rejected_and_left_unchanged() {
 
 #[tokio::test]
 async fn empty_offset_file_is_accepted() {
-    let mut worker = lines_worker("memory:standalone", "lines", &[]);
+    let mut worker = in_memory_copy_worker();
     fs::write(worker.offset_file(), "").unwrap();
     worker.start();
     append(&worker, "one\n");
@@ -52,11 +58,11 @@ async fn empty_offset_file_is_accepted() {
 
 #[tokio::test]
 async fn second_worker_with_same_offset_file_is_rejected() {
-    let mut first = lines_worker("memory:standalone", "lines", &[]);
+    let mut first = in_memory_copy_worker();
     first.start();
     first.ready().await;
     let file = first.offset_file().display().to_string();
-    let mut second = lines_worker("memory:standalone", "lines", &[]);
+    let mut second = in_memory_copy_worker();
     let text = fs::read_to_string(second.properties()).unwrap();
     fs::write(second.properties(), format!("{text}offset.storage.file.filename={file}\n")).unwrap();
     assert_startup_fails(&mut second, &[&file, "another process", "offset.storage.file.filename"]).await;
@@ -84,11 +90,11 @@ async fn invalid_connector_file_fails_startup() {
         ("unknown.json", r#"{"name":"x","connector.class":"no.such.Class"}"#, &["unknown.json", "no.such.Class"]),
         ("invalid.json", r#"{"name":"x","connector.class":"FileStreamSource"}"#, &["invalid.json", "topic"]),
     ] {
-        let mut worker = lines_worker("memory:standalone", "lines", &[]);
+        let mut worker = in_memory_copy_worker();
         worker.add_connector_file(name, content);
         assert_startup_fails(&mut worker, fragments).await;
     }
-    let mut worker = lines_worker("memory:standalone", "lines", &[]);
+    let mut worker = in_memory_copy_worker();
     fs::remove_file(worker.directory().join("source.properties")).unwrap();
     assert_startup_fails(&mut worker, &["source.properties", "No such file"]).await;
 }
@@ -144,7 +150,7 @@ async fn sigterm_during_startup_stops_worker_even_if_startup_is_blocked() {
 
 #[tokio::test]
 async fn sigterm_stops_worker_cleanly_while_waiting_for_kafka() {
-    let mut worker = lines_worker("127.0.0.1:1", "lines", &[]);
+    let mut worker = file_copy_worker("127.0.0.1:1", "lines", &[]);
     worker.start();
     let is_starting = async || worker.call("GET", "/health", None).await.is_ok_and(|reply| reply.status == 503);
     worker.eventually("the worker is waiting for Kafka", is_starting).await;

@@ -4,6 +4,10 @@ use serde_json::json;
 
 use super::*;
 
+/// Values of the `quirk` flag of a step.
+const QUIRK: bool = true;
+const NO_QUIRK: bool = false;
+
 fn expect(value: Value) -> Expect {
     serde_json::from_value(value).unwrap()
 }
@@ -14,29 +18,30 @@ fn reply(status: u16, body: Value) -> Reply {
 }
 
 #[track_caller]
-fn check(quirk: bool, expected: Value, actual: Reply, found: &[&str]) {
-    assert_eq!(compare(quirk, CompareMode::Exact, &expect(expected), &actual, false), found);
+fn check(quirk: bool, expected: Value, actual: Reply, mismatches: &[&str]) {
+    let is_options_request = false;
+    assert_eq!(compare(quirk, CompareMode::Exact, &expect(expected), &actual, is_options_request), mismatches);
 }
 
 #[test]
 fn quirk_steps_may_differ_only_in_error_code() {
     let expected = json!({"status": 500, "kind": "json", "body": {"error_code": 500, "message": "<text>"}});
     let actual = |status: u16| reply(status, json!({"error_code": status, "message": "<text>"}));
-    check(true, expected.clone(), actual(500), &[]);
-    check(true, expected.clone(), actual(400), &[]);
+    check(QUIRK, expected.clone(), actual(500), &[]);
+    check(QUIRK, expected.clone(), actual(400), &[]);
     check(
-        false,
+        NO_QUIRK,
         expected.clone(),
         actual(400),
         &["status: expected 500, got 400 {\"error_code\":400,\"message\":\"<text>\"}"],
     );
-    check(true, expected.clone(), reply(200, json!([])), &["status: expected 500, got 200 []"]);
-    check(true, expected, reply(400, json!({"error_code": 400})), &["body.message is missing, expected \"<text>\""]);
+    check(QUIRK, expected.clone(), reply(200, json!([])), &["status: expected 500, got 200 []"]);
+    check(QUIRK, expected, reply(400, json!({"error_code": 400})), &["body.message is missing, expected \"<text>\""]);
     let page = json!({"status": 400, "kind": "other", "content_type": "text/html"});
-    check(false, page, actual(400), &[]);
+    check(NO_QUIRK, page, actual(400), &[]);
     let empty = json!({"status": 400, "kind": "empty"});
-    check(true, empty.clone(), actual(400), &[]);
-    check(false, empty, actual(400), &["body: expected empty, got json"]);
+    check(QUIRK, empty.clone(), actual(400), &[]);
+    check(NO_QUIRK, empty, actual(400), &["body: expected empty, got json"]);
 }
 
 #[test]
@@ -45,19 +50,19 @@ fn headers_are_compared() {
                           "location": "/connectors/a"});
     let mut actual = reply(201, json!({}));
     actual.location = Some("/connectors/a".into());
-    check(false, expected.clone(), actual.clone(), &[]);
+    check(NO_QUIRK, expected.clone(), actual.clone(), &[]);
     actual.location = Some("/connectors/b".into());
     actual.content_type = Some("text/plain".into());
-    let found = [
+    let mismatches = [
         "content type: expected application/json, got Some(\"text/plain\")",
         "Location: expected Some(\"/connectors/a\"), got Some(\"/connectors/b\")",
     ];
-    check(false, expected, actual, &found);
+    check(NO_QUIRK, expected, actual, &mismatches);
     let mut actual = Reply { status: 204, ..Reply::default() };
-    check(false, json!({"status": 204, "kind": "empty"}), actual.clone(), &[]);
+    check(NO_QUIRK, json!({"status": 204, "kind": "empty"}), actual.clone(), &[]);
     actual.content_type = Some("text/html".into());
-    let found = ["content type: expected none or JSON, got Some(\"text/html\")"];
-    check(false, json!({"status": 204, "kind": "empty"}), actual, &found);
+    let mismatches = ["content type: expected none or JSON, got Some(\"text/html\")"];
+    check(NO_QUIRK, json!({"status": 204, "kind": "empty"}), actual, &mismatches);
 
     let expected =
         expect(json!({"status": 200, "kind": "other", "content_type": "text/plain", "allow": ["PUT", "GET"]}));
@@ -67,11 +72,12 @@ fn headers_are_compared() {
         body: Body::Other(String::new()),
         ..Reply::default()
     };
+    let is_options_request = true;
     actual.allow = Some("GET, PUT".into());
-    assert!(compare(false, CompareMode::Exact, &expected, &actual, true).is_empty());
+    assert!(compare(NO_QUIRK, CompareMode::Exact, &expected, &actual, is_options_request).is_empty());
     actual.allow = Some("GET".into());
     assert_eq!(
-        compare(false, CompareMode::Exact, &expected, &actual, true),
+        compare(NO_QUIRK, CompareMode::Exact, &expected, &actual, is_options_request),
         [r#"Allow: expected ["GET", "PUT"], got ["GET"]"#]
     );
 }
