@@ -85,14 +85,14 @@ async fn failed_cleanup_does_not_hide_original_error() {
     let healthy = HealthyPipeline::start(&node).await;
     let mut cases = Vec::new();
     for cleanup_fault in ["stop=block", "stop=panic", "close=block", "close=panic"] {
-        for (subject, phase) in [(Component::SourceTask, "poll"), (Component::SinkTask, "put")] {
-            if subject == Component::SourceTask && cleanup_fault.starts_with("close") {
+        for (component, phase) in [(Component::SourceTask, "poll"), (Component::SinkTask, "put")] {
+            if component == Component::SourceTask && cleanup_fault.starts_with("close") {
                 continue;
             }
             for blocking in [false, true] {
                 let name = unique(&format!("{phase}-{cleanup_fault}-{blocking}"));
                 let faults = [("phase", phase), ("kind", "error"), ("also", cleanup_fault)];
-                let config = faulty_config(subject, blocking, &healthy.topic, &name, &faults);
+                let config = faulty_config(component, blocking, &healthy.topic, &name, &faults);
                 let config: Vec<_> = config.iter().map(|(name, value)| (&**name, &**value)).collect();
                 node.create(&name, &config).await;
                 cases.push((name, phase));
@@ -127,7 +127,7 @@ async fn task_is_never_running_if_start_hangs() {
             .records(setup.get("status.storage.topic"))
             .await
             .into_iter()
-            .filter(|(found, _)| found.as_deref() == Some(key.as_bytes()))
+            .filter(|(record_key, _)| record_key.as_deref() == Some(key.as_bytes()))
             .filter_map(|(_, value)| {
                 serde_json::from_slice::<serde_json::Value>(&value?).unwrap()["state"].as_str().map(str::to_owned)
             })
@@ -148,7 +148,7 @@ async fn restart_policy_recovers_from_transient_failures() {
     let node = Setup::memory().with("task.callback.timeout.ms", CALLBACK_TIMEOUT_MS).start().await;
     let healthy = HealthyPipeline::start(&node).await;
     let mut cases = Vec::new();
-    for (subject, phase, kind) in [
+    for (component, phase, kind) in [
         (Component::SourceTask, "poll", "panic"),
         (Component::SourceTask, "start", "error"),
         (Component::SourceTask, "poll", "block"),
@@ -157,9 +157,10 @@ async fn restart_policy_recovers_from_transient_failures() {
         (Component::Connector, "connector.start", "panic"),
         (Component::Connector, "connector.task_configs", "error"),
     ] {
-        let name = unique(&format!("heals-{subject:?}-{phase}-{kind}"));
+        let name = unique(&format!("heals-{component:?}-{phase}-{kind}"));
         let faults = [("phase", phase), ("kind", kind), ("times", "3")];
-        let mut config = faulty_config(subject, false, &healthy.topic, &name, &faults);
+        let blocking = false;
+        let mut config = faulty_config(component, blocking, &healthy.topic, &name, &faults);
         config.extend(ON_FAILURE.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
         let config: Vec<_> = config.iter().map(|(name, value)| (&**name, &**value)).collect();
         node.create(&name, &config).await;
@@ -167,15 +168,15 @@ async fn restart_policy_recovers_from_transient_failures() {
     }
     for (name, phase) in &cases {
         node.until(&format!("{name} is restarted"), async || faulty::calls(name, phase) > 3).await;
-        let unit = if phase.starts_with("connector") { None } else { Some(0) };
+        let task = if phase.starts_with("connector") { None } else { Some(0) };
         // Check the attempt too: the status may still be from an earlier run that was briefly RUNNING.
         let runs_again = async || {
-            let status = node.state(name, unit).await;
+            let status = node.state(name, task).await;
             status["state"] == "RUNNING" && status["restart"]["attempt"] == 3
         };
         node.until(&format!("{name} is running after the third restart"), runs_again).await;
         node.wait_until_running(name, 1).await;
-        let restart = &node.state(name, unit).await["restart"];
+        let restart = &node.state(name, task).await["restart"];
         assert_eq!((&restart["breaker"], &restart["attempt"]), (&json!("closed"), &json!(3)), "{name}: {restart}");
         assert_eq!(restart.get("next_at_ms"), None, "{name}: {restart}");
         // For a hang, the reason is the worker's timeout message instead of the plugin's error.
@@ -203,7 +204,8 @@ async fn restart_policy_gives_up_after_max_attempts() {
     let fault = [("connector.class", SOURCE), ("fault.phase", "poll"), ("fault.kind", "panic")];
     node.create(&name, &[&fault[..], ON_FAILURE, &[("restart.max.attempts", "3")]].concat()).await;
     let mut opened_at_ms = 0;
-    for starts in [4, 8] {
+    // Each round has four runs, the first and three automatic restarts. Every run polls once.
+    for total_runs in [4, 8] {
         // The status may still be from before the manual restart.
         let is_open = async || {
             let restart = &node.state(&name, Some(0)).await["restart"];
@@ -222,9 +224,9 @@ async fn restart_policy_gives_up_after_max_attempts() {
         assert_eq!(unit["restart"], task["restart"], "{unit}");
         // Wait three times the maximum backoff.
         let_time_pass(Duration::from_millis(300)).await;
-        assert_eq!(faulty::calls(&name, "poll"), starts, "the task should not be restarted any more");
+        assert_eq!(faulty::calls(&name, "poll"), total_runs, "the task should not be restarted any more");
         assert_eq!(node.restart_task(&name, 0).await.status, 204);
-        node.until("the task is restarted", async || faulty::calls(&name, "poll") > starts).await;
+        node.until("the task is restarted", async || faulty::calls(&name, "poll") > total_runs).await;
     }
     node.stop().await;
 }

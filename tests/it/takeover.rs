@@ -7,9 +7,9 @@
 //! * A1, A2: the connectors, configurations, types and tasks are the same.
 //! * A3: the target states are the same.
 //! * A4: the source offsets are the same.
-//! * A5: starting a worker adds only `worker-*` records to the config topic.
+//! * A5: starting a worker adds only `worker-*` (membership) records to the config topic.
 //! * A6, A7: sources and sinks resume from their offsets.
-//! * A8: no offset is stored under a second key.
+//! * A8: both workers store the offset of a source partition under the same key.
 //! * A9: every record is in the partition for its key.
 //! * A10: statuses are written by the current worker, and stale ones are removed.
 //! * A11: deleted connectors stay deleted.

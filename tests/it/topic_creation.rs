@@ -27,9 +27,9 @@ async fn tasks_create_topic_once_with_group_settings(setup: Setup) {
     }
     for (topic, partitions, has_retention) in [(&wide, 4, true), (&other, 2, false), (&existing, 1, false)] {
         node.until("all records have arrived", async || setup.values(topic).await.len() == 40).await;
-        let found = setup.backend().admin().describe_topic(topic).await.unwrap().unwrap();
-        assert_eq!(found.partitions, partitions, "{topic}");
-        assert_eq!(found.setting("retention.ms") == Some("86400000"), has_retention, "{topic}: {found:?}");
+        let description = setup.backend().admin().describe_topic(topic).await.unwrap().unwrap();
+        assert_eq!(description.partitions, partitions, "{topic}");
+        assert_eq!(description.setting("retention.ms") == Some("86400000"), has_retention, "{topic}: {description:?}");
     }
     node.stop().await;
 }

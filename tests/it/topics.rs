@@ -87,11 +87,11 @@ async fn kafka_topics_are_created_altered_and_deleted() {
     topics(servers, &format!("--alter --topic {name} --add-config retention.ms=-1")).unwrap();
     let mut described = String::new();
     // The change takes a moment to propagate to the broker.
-    let is_changed = async || {
+    let shows_change = async || {
         described = topics(servers, &format!("describe {name}")).unwrap();
         described.contains("retention.ms=-1")
     };
-    let is_changed = holds_within(WAIT_TIMEOUT, is_changed).await;
+    let is_changed = holds_within(WAIT_TIMEOUT, shows_change).await;
     assert!(is_changed && described.starts_with(&format!("Topic: {name}\tPartitionCount: 2\t")), "{described}");
     let stderr = topics(servers, &format!("alter {name} --partitions 3")).unwrap_err();
     assert!(stderr.contains("kafka-topics.sh --alter --partitions"), "{stderr}");
@@ -149,5 +149,5 @@ async fn sigterm_stops_tail_running_as_pid_1() {
     let child = std::fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).unwrap();
     assert!(Command::new("kill").args(["-s", "TERM", child.trim()]).status().unwrap().success());
     let status = tokio::time::timeout(WAIT_TIMEOUT, tail.wait()).await.expect("tail should exit").unwrap();
-    assert_eq!(status.code(), Some(143));
+    assert_eq!(status.code(), Some(128 + libc::SIGTERM));
 }

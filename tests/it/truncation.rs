@@ -59,7 +59,7 @@ async fn sink_rewinds_to_truncation_point_after_log_regrows() {
     let surviving_bytes = fs::metadata(broker.log_directory(TOPIC).join(SEGMENT)).unwrap().len();
     write(&setup, values("old", 5..10)).await;
 
-    // Two sinks of one topic share a fetch.
+    // Use two sinks, because sinks of one topic share their fetch requests.
     let (node, directory) = (setup.start().await, tempfile::tempdir().unwrap());
     let sinks = ["one", "two"].map(|name| (name, directory.path().join(name)));
     for (name, file) in &sinks {
@@ -80,7 +80,7 @@ async fn sink_rewinds_to_truncation_point_after_log_regrows() {
     }
 
     truncate(&broker, surviving_bytes).await;
-    // First the log is shorter than the position, then longer.
+    // Both readers are at offset 10. The first finds a log that ends before it, and the second one that ends after it.
     for (reader, offsets) in readers.iter_mut().zip([5..7, 7..15]) {
         write(&setup, values("new", offsets)).await;
         // A seek reassigns the partition, which discards any truncation that the client has already detected.

@@ -103,7 +103,7 @@ fn all_vectors_match_recorded_results() {
     println!("{count} vectors, {} passed", report.passed);
     assert!(count > 0, "no vectors in {}", directory.display());
     if directory == default_directory {
-        report.failures.extend(counts::missing(&report.ran));
+        report.failures.extend(counts::problems(&report.ran));
     }
     assert!(report.failures.is_empty(), "{} failures:\n{}", report.failures.len(), report.failures.join("\n"));
 }
@@ -169,8 +169,8 @@ fn read_known_failures(path: &Path) -> BTreeSet<String> {
 fn vector_files(directory: &Path) -> Vec<String> {
     let mut files = Vec::new();
     let mut pending = vec![(directory.to_owned(), String::new())];
-    while let Some((dir, prefix)) = pending.pop() {
-        for entry in fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display())) {
+    while let Some((current_dir, prefix)) = pending.pop() {
+        for entry in fs::read_dir(&current_dir).unwrap_or_else(|error| panic!("{}: {error}", current_dir.display())) {
             let entry = entry.unwrap();
             let name = entry.file_name().into_string().unwrap();
             if entry.file_type().unwrap().is_dir() {

@@ -1,6 +1,6 @@
 //! Tests that worker processes on a real broker share connectors, hand them over and take over from each other.
 //!
-//! A unit is a connector instance or a task.
+//! A unit is a connector instance or a task. A worker has settled once it no longer takes units from other workers.
 
 mod addresses;
 mod upgrade;
@@ -20,7 +20,8 @@ async fn new_worker_takes_its_share_and_leaving_worker_loses_nothing() {
         group.create_source(index % 3, name).await;
     }
     let mut lines = LineWriter::start(names.iter().map(|name| group.file(name)).collect());
-    let before = group.wait_until_settled(0, 24, &[0, 1, 2]).await;
+    let units = 2 * names.len();
+    let before = group.wait_until_settled(0, units, &[0, 1, 2]).await;
     let loads = group.loads(&before);
     assert!(loads.iter().all(|load| (6..=9).contains(load)), "{loads:?}");
 
@@ -29,7 +30,7 @@ async fn new_worker_takes_its_share_and_leaving_worker_loses_nothing() {
     let mut after_join = Placement::new();
     group.workers[fourth]
         .eventually("the fourth worker has its share", async || {
-            after_join = group.wait_until_settled(fourth, 24, &[0, 1, 2, 3]).await;
+            after_join = group.wait_until_settled(fourth, units, &[0, 1, 2, 3]).await;
             group.loads(&after_join)[fourth] == 6
         })
         .await;
@@ -48,7 +49,7 @@ async fn new_worker_takes_its_share_and_leaving_worker_loses_nothing() {
 
     let stopped_worker_units = group.loads(&after_join)[0];
     assert_eq!(group.workers[0].terminate().await.code(), Some(0), "{}", group.workers[0].log_tail());
-    let after_leave = group.wait_until_settled(1, 24, &[1, 2, 3]).await;
+    let after_leave = group.wait_until_settled(1, units, &[1, 2, 3]).await;
     assert_eq!(
         count_moved(&after_join, &after_leave),
         stopped_worker_units,
@@ -88,8 +89,10 @@ async fn any_worker_can_restart_pause_and_delete_remote_units() {
         group.create_source(0, &format!("c{number}")).await;
     }
     let placement = group.wait_until_settled(1, 8, &[0, 1]).await;
-    let non_owner_of =
-        |name: &str| &group.workers[usize::from(placement[&format!("{name}/0")].0 == id(&group.workers[0]))];
+    let non_owner_of = |name: &str| {
+        let (task_owner, _) = &placement[&format!("{name}/0")];
+        if task_owner.as_str() == id(&group.workers[0]) { &group.workers[1] } else { &group.workers[0] }
+    };
     let names: Vec<String> = (0..4).map(|number| format!("c{number}")).collect();
     for name in &names {
         let worker = non_owner_of(name);

@@ -33,7 +33,7 @@ async fn slow_sink_does_not_block_source_or_other_sink(setup: Setup) {
     const RECORDS: usize = 20_000;
     let node = setup.start().await;
     let (source, topic) = (unique("fast"), unique("fast-topic"));
-    let (slow, quick) = (unique("slow"), unique("quick"));
+    let (slow, fast) = (unique("slow"), unique("quick"));
     let total = RECORDS.to_string();
     let config = [("connector.class", SOURCE), ("topic", &*topic), ("source.batch", "500"), ("source.total", &total)];
     node.create(&source, &config).await;
@@ -41,8 +41,8 @@ async fn slow_sink_does_not_block_source_or_other_sink(setup: Setup) {
     let sink = [("connector.class", SINK), ("topics", &*topic)];
     let slow_sink = [&sink[..], &fault].concat();
     // Create both concurrently, so that the slow sink has no head start.
-    tokio::join!(node.create(&slow, &slow_sink), node.create(&quick, &sink));
-    node.until("the fast sink has received all records", async || faulty::received_records(&quick).len() == RECORDS)
+    tokio::join!(node.create(&slow, &slow_sink), node.create(&fast, &sink));
+    node.until("the fast sink has received all records", async || faulty::received_records(&fast).len() == RECORDS)
         .await;
     // The slow sink needs at least two seconds for all records, because each `put` gets at most 500.
     let slow_count = faulty::received_records(&slow).len();
@@ -51,7 +51,7 @@ async fn slow_sink_does_not_block_source_or_other_sink(setup: Setup) {
     assert!(faulty::calls(&slow, "put") as usize >= RECORDS / 500, "the batch size should be limited");
     assert!(slow_count < RECORDS, "the slow sink was not slower than the fast one");
     assert_eq!(
-        (received_offsets(&slow), received_offsets(&quick)),
+        (received_offsets(&slow), received_offsets(&fast)),
         (expected_offsets(RECORDS), expected_offsets(RECORDS))
     );
     node.stop().await;
@@ -84,13 +84,13 @@ async fn long_put_loses_nothing_and_blocks_no_other_task(setup: Setup) {
     node.until("the slow sink resumes", async || faulty::received_records(&name).len() > before).await;
     assert_eq!(node.state(&name, Some(0)).await["state"], "RUNNING");
     node.delete(&healthy.source).await;
-    let written = async || faulty::received_records(&healthy.sink).len();
+    let healthy_count = async || faulty::received_records(&healthy.sink).len();
     node.until("both sinks have received all records", async || {
-        faulty::received_records(&name).len() == written().await
+        faulty::received_records(&name).len() == healthy_count().await
     })
     .await;
-    let (time, _) = node.try_stop().await;
-    assert!(time < Duration::from_secs(15), "shutdown took {time:?}");
+    let (shutdown_time, _) = node.try_stop().await;
+    assert!(shutdown_time < Duration::from_secs(15), "shutdown took {shutdown_time:?}");
     let count = faulty::received_records(&name).len();
     assert_eq!(received_offsets(&name), expected_offsets(count), "no record should be lost or duplicated");
     let expected = BTreeMap::from([(TopicPartition::new(&*healthy.topic, 0), count as i64)]);
@@ -110,14 +110,14 @@ async fn tight_restart_loop_does_not_affect_others(setup: Setup) {
     node.create(&automatic, &[&fault[..], ON_FAILURE, &[("restart.window.ms", "100")]].concat()).await;
     node.create(&manual, &fault).await;
     node.wait_for_state(&manual, Some(0), "FAILED").await;
-    let restarts = async || {
+    let restart_repeatedly = async || {
         for _ in 0..50 {
             // 503 means that the brokers are busy.
             assert!(matches!(node.restart_task(&manual, 0).await.status, 204 | 500 | 503));
         }
     };
     let min_rate = baseline_rate.min(RATE) / 2.0;
-    let is_fast_enough = async || tokio::join!(healthy.rate(), restarts()).0 > min_rate;
+    let is_fast_enough = async || tokio::join!(healthy.rate(), restart_repeatedly()).0 > min_rate;
     node.until(&format!("more than {min_rate} records per second flow despite the restarts"), is_fast_enough).await;
     node.until("the task restarts repeatedly", async || faulty::calls(&automatic, "poll") > 10).await;
     node.stop().await;
@@ -143,14 +143,15 @@ async fn tight_restart_loop_does_not_flood_log() {
         let Body::Other(metrics) = worker.get("/metrics").await.body else {
             panic!("the metrics response is not plain text")
         };
-        let counted = metrics.lines().find(|line| line.contains("automatic_restart_total{connector=\"loops\""));
-        counted.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).unwrap_or_default()
+        let metric_line = metrics.lines().find(|line| line.contains("automatic_restart_total{connector=\"loops\""));
+        metric_line.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).unwrap_or_default()
     };
     worker.eventually("the task has been restarted many times", async || restarts().await >= RESTARTS).await;
     let log = worker.log();
     let is_task_line = |line: &&str| line.contains("task{connector=\"loops\" task=0}");
     let count = |level: &str| log.lines().filter(is_task_line).filter(|line| line.contains(level)).count();
     let (info, errors) = (count(" INFO "), count(" ERROR "));
+    // The rate limit allows a burst of 100 lines, and then one per second.
     let allowed = 100 + started_at.elapsed().as_secs() as usize + 1;
     assert!(info <= allowed, "{info} INFO lines, but at most {allowed} are allowed");
     assert!(errors >= RESTARTS as usize, "every failure should be logged, but there are only {errors} ERROR lines");
@@ -175,8 +176,8 @@ async fn unwritable_topic_does_not_block_other_topics() {
     node.create(&sink, &[("connector.class", SINK), ("topics", &topic)]).await;
     let healthy = HealthyPipeline::start(&node).await;
     node.until("records are arriving", async || faulty::received_records(&sink).len() > 1000).await;
-    // Pause first. Records that are in flight when a broker dies are a separate case: purging the client waits for
-    // them, which also delays the other tasks.
+    // Pause first, so that no record is in flight when the broker dies. A purge of the producer's queue would wait
+    // for such records, which would delay the other tasks too.
     node.change_state(&stuck, "pause").await;
     node.wait_for_state(&stuck, Some(0), "PAUSED").await;
     node.wait_for_state(&stuck, Some(1), "PAUSED").await;
@@ -200,16 +201,16 @@ async fn unwritable_topic_does_not_block_other_topics() {
         state["stall"]["reason"].as_str().unwrap_or_default().to_owned()
     };
     let expected_text = "records have not been acknowledged for ";
-    let reported = async || {
+    let both_report_stall = async || {
         let first = reason(0).await;
         first.starts_with(expected_text) && first.contains(&topic) && reason(1).await.starts_with(expected_text)
     };
-    node.until("both tasks report the stall reason", reported).await;
+    node.until("both tasks report the stall reason", both_report_stall).await;
     wait_for_progress().await;
     // If the stuck tasks filled the shared producer, the healthy source could only send one record at a time.
     node.until("the healthy pipeline keeps its rate", async || healthy.rate().await > RATE / 2.0).await;
     let count_while_stalled = faulty::received_records(&sink).len();
-    node.until("both tasks are still stalled", reported).await;
+    node.until("both tasks are still stalled", both_report_stall).await;
     let is_not_stalled = async || node.state(&healthy.source, Some(0)).await.get("stall").is_none();
     node.until("the healthy source is not stalled", is_not_stalled).await;
     cluster.restart(BROKERS[0]);

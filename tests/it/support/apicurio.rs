@@ -46,12 +46,12 @@ impl Apicurio {
         let directory = tempfile::tempdir().unwrap();
         let log = directory.path().join("log");
         let output = File::create(&log).unwrap();
-        let [port, management] = [free_port(), free_port()];
+        let [port, management_port] = [free_port(), free_port()];
         let mut registry = Command::new("sh");
         registry.args(["-c", KILL_ON_EXIT_SCRIPT, "watchdog"]).arg(install_dir.join("java")).args(JVM_OPTIONS);
         registry.arg(format!("-Djava.io.tmpdir={}", directory.path().display()));
         // Bind the HTTP and management servers to loopback. By default they listen on all interfaces.
-        for (name, port) in [("http", port), ("management", management)] {
+        for (name, port) in [("http", port), ("management", management_port)] {
             registry.arg(format!("-Dquarkus.{name}.host=127.0.0.1")).arg(format!("-Dquarkus.{name}.port={port}"));
         }
         registry.arg("-jar").arg(install_dir.join("registry/quarkus-run.jar"));

@@ -30,8 +30,8 @@ const CLUSTER_ID: &str = "Y29ubmVjdC1ub2RlLWl0cw";
 /// The roles of a combined broker and controller node.
 const COMBINED_ROLES: &str = "broker,controller";
 /// The file that holds a cluster's initial feature levels.
-const CHECKPOINT_FILE: &str = "bootstrap.checkpoint";
-/// The heap size of a standalone broker. The nodes of a cluster get less.
+const BOOTSTRAP_CHECKPOINT_FILE: &str = "bootstrap.checkpoint";
+/// The heap size of a single-node broker. The nodes of a cluster get less.
 const SINGLE_NODE_HEAP: &str = "-Xmx512m";
 const CLUSTER_NODE_HEAP: &str = "-Xmx256m";
 /// JVM options that favor a quick start over throughput.
@@ -82,7 +82,7 @@ pub struct BrokerOptions {
     pub listeners: Vec<(&'static str, &'static str)>,
     /// The local address that the extra listeners bind and advertise. Defaults to 127.0.0.1.
     pub host: Option<String>,
-    /// Relay ports that the named listeners advertise instead of their own ports.
+    /// Listener names, each with the port of a relay that the listener advertises instead of its own port.
     pub advertised: Vec<(&'static str, u16)>,
     /// Extra lines for `server.properties`, which override the defaults.
     pub properties: Vec<String>,
@@ -191,11 +191,12 @@ impl Broker {
         for _ in 0..START_ATTEMPTS {
             // Reserve the ports, so that no other process gets them while the broker is down.
             let ports: Vec<u16> = (0..2 + options.listeners.len()).map(|_| free_port()).collect();
-            let spec = NodeSpec { id: 1, roles: COMBINED_ROLES, controllers: vec![(1, ports[1])], replicas: 1 };
+            let (client_port, controller_port) = (ports[0], ports[1]);
+            let spec = NodeSpec { id: 1, roles: COMBINED_ROLES, controllers: vec![(1, controller_port)], replicas: 1 };
             let names = options.listeners.iter().map(|(name, _)| *name);
             let extra_ports: Vec<_> = names.zip(ports[2..].iter().copied()).collect();
             let listener_ports = extra_ports.iter().map(|(name, port)| ((*name).to_owned(), *port)).collect();
-            let node = KafkaNode::format(lib.clone(), spec, ports[0], extra_ports, options)?;
+            let node = KafkaNode::format(lib.clone(), spec, client_port, extra_ports, options)?;
             match node.run() {
                 Ok(()) => {
                     let bootstrap = format!("127.0.0.1:{}", node.port);
@@ -318,13 +319,13 @@ impl KafkaNode {
         written.map_err(|error| format!("cannot write to {}: {error}", directory.display()))?;
         let heap = if spec.replicas > 1 { CLUSTER_NODE_HEAP } else { SINGLE_NODE_HEAP };
         let node = KafkaNode { lib, heap, directory, port, watchdog: Mutex::new(None) };
-        let cached_checkpoint = run::directory().join(CHECKPOINT_FILE);
+        let cached_checkpoint = run::directory().join(BOOTSTRAP_CHECKPOINT_FILE);
         let (data, has_users) = (node.directory.join("data"), !options.scram.is_empty());
         if let Some(checkpoint) = fs::read(&cached_checkpoint).ok().filter(|_| !has_users) {
             let properties = format!("version=1\ncluster.id={CLUSTER_ID}\nnode.id={}\n", spec.id);
             let written = fs::create_dir(&data)
                 .and_then(|()| fs::write(data.join("meta.properties"), properties))
-                .and_then(|()| fs::write(data.join(CHECKPOINT_FILE), checkpoint));
+                .and_then(|()| fs::write(data.join(BOOTSTRAP_CHECKPOINT_FILE), checkpoint));
             return written.map(|()| node).map_err(|error| format!("cannot format {}: {error}", data.display()));
         }
         let output = Command::new("java")
@@ -339,8 +340,8 @@ impl KafkaNode {
             return Err(format!("kafka.tools.StorageTool failed ({}):\n{out}{err}", output.status));
         }
         if !has_users {
-            // A link appears atomically. It fails harmlessly if another test has cached the file in the meantime.
-            _ = fs::hard_link(data.join(CHECKPOINT_FILE), cached_checkpoint);
+            // Unlike a copy, a hard link is never seen half-written. Linking fails if another test was faster.
+            _ = fs::hard_link(data.join(BOOTSTRAP_CHECKPOINT_FILE), cached_checkpoint);
         }
         Ok(node)
     }

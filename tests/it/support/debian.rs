@@ -76,12 +76,12 @@ impl ServerDir {
         Err(format!("{}: {}", program.display(), String::from_utf8_lossy(&printed)))
     }
 
-    /// Starts the server. `signal` is the signal that stops it immediately.
-    pub fn start(&self, signal: &str, program: &Path, arguments: &[&str]) -> Result<Child, String> {
+    /// Starts the server and returns its watchdog. `stop_signal` must stop the server immediately.
+    pub fn start(&self, stop_signal: &str, program: &Path, arguments: &[&str]) -> Result<Child, String> {
         let to_error = |error: io::Error| format!("{}: {error}", program.display());
         let log = File::create(self.log()).map_err(to_error)?;
         let mut server = self.command(Path::new("sh"));
-        server.args(["-c", WATCHDOG, "watchdog", signal]).arg(&self.directory).arg(program).args(arguments);
+        server.args(["-c", WATCHDOG, "watchdog", stop_signal]).arg(&self.directory).arg(program).args(arguments);
         // In its own process group, the watchdog survives a signal that ends the test and can still clean up.
         server.process_group(0);
         server.stdin(Stdio::piped()).stdout(log.try_clone().map_err(to_error)?).stderr(log);

@@ -27,8 +27,8 @@ pub fn assert_generated(file: &str, part: &str, text: &str) {
     }
 }
 
-/// Preamble for scripts that run commands from the documentation. The script exits on the first failure and kills its
-/// whole process group, even if the test kills the shell.
+/// Preamble for scripts that run commands from the documentation. The script exits on the first failure. Once the
+/// shell has exited, even by a kill, a background loop kills its whole process group.
 pub const SHELL_PREAMBLE: &str = r#"
 set -euo pipefail
 trap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT

@@ -3,7 +3,7 @@
 //!
 //! Every plugin accepts these settings:
 //!
-//! * `fault.phase`: the callback that fails, such as `poll`, `put` or `connector.start`.
+//! * `fault.phase`: the phase (plugin callback) that fails, such as `poll`, `put` or `connector.start`.
 //! * `fault.kind`: `panic`, `error`, `retriable`, `data`, `block` (wait forever), `spin` (busy-loop forever) or `slow`.
 //! * `fault.slow.ms`: the duration of a slow call, 100 by default.
 //! * `fault.after`: the number of calls that succeed before the first fault.
@@ -14,9 +14,11 @@
 //! Calls are counted per phase and connector name (or `fault.key` if there is no `name`). The counts persist across
 //! restarts, so `fault.times=1` means once in total and not once per run.
 //!
-//! Classes with `Blocking` in their name return true from `blocking()` and park their thread; the others return a
-//! pending future. A parked or spinning thread continues after [`release`]. `config` and `initialize` run before the
-//! settings are available, so their faults are selected by class; see [`early_class`].
+//! Classes with `Blocking` in their name return true from `blocking()`. On a `block` fault, they park their thread,
+//! and other connectors and tasks return a pending future. A parked or spinning thread continues after [`release`].
+//!
+//! `config` and `initialize` run before the settings are available. Faults in them are called early faults, and are
+//! selected by class; see [`early_class`].
 
 mod converters;
 mod early;
@@ -56,7 +58,7 @@ const TOO_LARGE_BYTES: usize = 2 << 20;
 
 /// Returns all test plugins, to be registered in addition to the built-in ones.
 pub fn plugins() -> Vec<Plugin> {
-    let with_settings = vec![
+    let configurable = vec![
         plugin(
             SOURCE,
             Some("test.FaultySourceTask"),
@@ -94,7 +96,7 @@ pub fn plugins() -> Vec<Plugin> {
         plugin(CONVERTER, None, PluginKind::Converter(|| Box::new(FaultyConverter::default()))),
         plugin(HEADER_CONVERTER, None, PluginKind::HeaderConverter(|| Box::new(FaultyHeaderConverter::default()))),
     ];
-    with_settings.into_iter().chain(early::plugins()).collect()
+    configurable.into_iter().chain(early::plugins()).collect()
 }
 
 fn plugin(class: &'static str, task_class: Option<&'static str>, kind: PluginKind) -> Plugin {
@@ -143,11 +145,11 @@ pub fn extend_ranges(ranges: &mut Vec<Range<i64>>, numbers: impl IntoIterator<It
     }
 }
 
-fn text(props: &Props, name: &str, default: &str) -> String {
+fn string_setting(props: &Props, name: &str, default: &str) -> String {
     props.get(name).map_or(default, |text| text.trim()).to_owned()
 }
 
-fn number<T: std::str::FromStr>(props: &Props, name: &str, default: T) -> Result<T> {
+fn number_setting<T: std::str::FromStr>(props: &Props, name: &str, default: T) -> Result<T> {
     match props.get(name) {
         None => Ok(default),
         Some(text) => {
@@ -168,8 +170,9 @@ pub struct FaultyConnector<const BLOCKING: bool, const EARLY: usize> {
 #[async_trait]
 impl<const BLOCKING: bool, const EARLY: usize> Connector for FaultyConnector<BLOCKING, EARLY> {
     fn config(&self) -> ConfigDef {
+        let is_sink = false;
         // `config` cannot return an error.
-        drop(early::fault::<EARLY>("config", false).enter_sync("config"));
+        drop(early::fault::<EARLY>("config", is_sink).enter_sync("config"));
         ConfigDef::new()
     }
 
@@ -193,7 +196,7 @@ impl<const BLOCKING: bool, const EARLY: usize> Connector for FaultyConnector<BLO
 
     async fn task_configs(&mut self, tasks_max: usize) -> Result<Vec<Props>> {
         self.fault.enter::<BLOCKING>("connector.task_configs").await?;
-        let tasks = number(&self.props, "tasks", tasks_max)?;
+        let tasks = number_setting(&self.props, "tasks", tasks_max)?;
         let with_id = |task: usize| {
             let mut props = self.props.clone();
             props.insert("task.id".to_owned(), task.to_string());
@@ -266,17 +269,16 @@ pub struct FaultySourceTask<const BLOCKING: bool, const EARLY: usize> {
     topic: String,
     task: i32,
     partition: SourcePartition,
-    next: i64,
+    next_seq: i64,
     total: i64,
-    batch: i64,
+    batch_size: i64,
     /// The rate limit in records per second, with the start time and the first sequence number.
     rate: Option<(f64, Instant, i64)>,
     committed: i64,
     /// An extra value to include in each source offset.
     extra_offset_value: Option<Value>,
-    /// Whether records have a header.
-    header: bool,
-    /// The sequence number of the oversized record.
+    adds_header: bool,
+    /// The sequence number of the oversized record, or -1 for none.
     oversized_seq: i64,
 }
 
@@ -292,31 +294,32 @@ impl<const BLOCKING: bool, const EARLY: usize> SourceTask for FaultySourceTask<B
 
     async fn initialize(&mut self, context: SourceTaskContext) -> Result<()> {
         self.context = Some(context);
-        early::fault::<EARLY>("initialize", false).enter::<BLOCKING>("initialize").await
+        let is_sink = false;
+        early::fault::<EARLY>("initialize", is_sink).enter::<BLOCKING>("initialize").await
     }
 
     async fn start(&mut self, props: Props) -> Result<()> {
         self.fault = Fault::from_props(&props)?;
         self.fault.enter::<BLOCKING>("start").await?;
-        self.task = number(&props, "task.id", 0)?;
-        self.topic = text(&props, "topic", "faulty");
+        self.task = number_setting(&props, "task.id", 0)?;
+        self.topic = string_setting(&props, "topic", "faulty");
         self.extra_offset_value = props.contains_key("source.unstorable").then(|| Value::Date(1));
-        self.header = props.contains_key("source.header");
-        self.oversized_seq = number(&props, "source.large", -1)?;
-        self.total = number(&props, "source.total", i64::MAX)?;
-        self.batch = number(&props, "source.batch", 10)?;
+        self.adds_header = props.contains_key("source.header");
+        self.oversized_seq = number_setting(&props, "source.large", -1)?;
+        self.total = number_setting(&props, "source.total", i64::MAX)?;
+        self.batch_size = number_setting(&props, "source.batch", 10)?;
         self.partition = Arc::new(FieldMap::new().with("task", self.task));
         self.upstream = Upstream::new(&props, format!("{}/{}", self.fault.key, self.task));
         let context = self.context.as_ref().ok_or_else(|| ConnectError::fatal("start was called before initialize"))?;
         let offset = context.offset_storage_reader().offset(&self.partition).await?;
         let stored_seq = offset.and_then(|offset| offset.get("seq").and_then(Value::as_i64)).unwrap_or(0);
         // Pruned records cannot be read again, so a premature commit shows up as a gap at the sink.
-        self.next = stored_seq.max(self.upstream.first()?);
-        self.committed = self.next;
+        self.next_seq = stored_seq.max(self.upstream.first()?);
+        self.committed = self.next_seq;
         if let Some(rate) = props.get("source.rate") {
             let rate: f64 =
                 rate.parse().map_err(|_| ConnectError::config(format!("invalid value '{rate}' for source.rate")))?;
-            self.rate = Some((rate, Instant::now(), self.next));
+            self.rate = Some((rate, Instant::now(), self.next_seq));
         }
         Ok(())
     }
@@ -327,9 +330,9 @@ impl<const BLOCKING: bool, const EARLY: usize> SourceTask for FaultySourceTask<B
             Some((rate, since, first)) => first + (since.elapsed().as_secs_f64() * rate) as i64,
             None => i64::MAX,
         };
-        let end = self.next.saturating_add(self.batch).min(self.total).min(rate_limit_end).max(self.next);
-        let records = (self.next..end).map(|seq| self.record(seq)).collect();
-        self.next = end;
+        let end = self.next_seq.saturating_add(self.batch_size).min(self.total).min(rate_limit_end).max(self.next_seq);
+        let records = (self.next_seq..end).map(|seq| self.record(seq)).collect();
+        self.next_seq = end;
         Ok(records)
     }
 
@@ -357,7 +360,7 @@ impl<const BLOCKING: bool, const EARLY: usize> FaultySourceTask<BLOCKING, EARLY>
             value.push((Value::text("large"), Value::text("x".repeat(TOO_LARGE_BYTES))));
         }
         let mut record = Record::new(self.topic.as_str(), SchemaAndValue::new(None, value));
-        if self.header {
+        if self.adds_header {
             record.headers.push(Header { key: "task".into(), value: SchemaAndValue::new(None, self.task) });
         }
         let offset = FieldMap::new().with("seq", seq + 1);
@@ -420,18 +423,19 @@ impl<const BLOCKING: bool, const EARLY: usize> SinkTask for FaultySinkTask<BLOCK
 
     async fn initialize(&mut self, context: SinkTaskContext) -> Result<()> {
         self.context = context;
-        early::fault::<EARLY>("initialize", true).enter::<BLOCKING>("initialize").await
+        let is_sink = true;
+        early::fault::<EARLY>("initialize", is_sink).enter::<BLOCKING>("initialize").await
     }
 
     async fn start(&mut self, props: Props) -> Result<()> {
         self.fault = Fault::from_props(&props)?;
-        let offset = |name: &str| props.contains_key(name).then(|| number(&props, name, 0)).transpose();
+        let offset = |name: &str| props.contains_key(name).then(|| number_setting(&props, name, 0)).transpose();
         self.reported_offset = offset("sink.reports")?;
         self.report_every = offset("sink.reports.every")?;
         self.failing_offset = offset("sink.fails")?;
         self.fail_every = offset("sink.fails.every")?;
         self.offsets_only = props.contains_key("sink.offsets.only");
-        let task = text(&props, "task.id", "0");
+        let task = string_setting(&props, "task.id", "0");
         self.file = props.get("sink.dir").map(|dir| PathBuf::from(dir).join(format!("{}-{task}", self.fault.key)));
         self.fault.enter::<BLOCKING>("start").await
     }
@@ -445,15 +449,15 @@ impl<const BLOCKING: bool, const EARLY: usize> SinkTask for FaultySinkTask<BLOCK
         if records.iter().any(|record| self.should_fail(record.original_offset)) {
             return Err(ConnectError::data("put fails on purpose"));
         }
-        let (bad, records): (Vec<_>, Vec<_>) =
+        let (errant, records): (Vec<_>, Vec<_>) =
             records.iter().partition(|record| self.should_report(record.original_offset));
-        for record in bad {
+        for record in errant {
             let reporter =
                 self.context.errant_record_reporter().expect("the connector should have error reporting configured");
             reporter.report(record, ConnectError::data("the sink fails on purpose"))?;
         }
         if let Some(file) = &self.file {
-            let lines: String = records.iter().map(|record| format!("{}\n", line(&record.value.value))).collect();
+            let lines: String = records.iter().map(|record| format!("{}\n", to_line(&record.value.value))).collect();
             append(file, &lines)
                 .map_err(|error| ConnectError::fatal("cannot append to the sink file").caused_by(error))?;
         }
@@ -486,13 +490,13 @@ fn append(file: &PathBuf, lines: &str) -> std::io::Result<()> {
 }
 
 /// Formats a value as one line: strings unchanged, and maps as space-separated `name=value` pairs sorted by name.
-fn line(value: &Value) -> String {
+fn to_line(value: &Value) -> String {
     match value {
         Value::String(text) => text.to_string(),
         Value::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         Value::Map(entries) => {
             let sorted: BTreeMap<String, String> =
-                entries.iter().map(|(name, value)| (line(name), line(value))).collect();
+                entries.iter().map(|(name, value)| (to_line(name), to_line(value))).collect();
             let fields: Vec<String> = sorted.iter().map(|(name, value)| format!("{name}={value}")).collect();
             fields.join(" ")
         }
@@ -533,8 +537,8 @@ mod tests {
         Ok(task)
     }
 
-    fn sequences(records: &[SourceRecord]) -> Vec<String> {
-        records.iter().map(|record| line(&record.value.value)).collect()
+    fn value_lines(records: &[SourceRecord]) -> Vec<String> {
+        records.iter().map(|record| to_line(&record.value.value)).collect()
     }
 
     #[tokio::test]
@@ -547,16 +551,16 @@ mod tests {
         ] {
             let mut task = start_source_task(settings, None).await.unwrap();
             let records = task.poll().await.unwrap();
-            assert_eq!(sequences(&records), ["seq=0 task=0", "seq=1 task=0"]);
+            assert_eq!(value_lines(&records), ["seq=0 task=0", "seq=1 task=0"]);
             task.commit_record(&records[0], None).await.unwrap();
             let mut restarted = start_source_task(settings, None).await.unwrap();
-            assert_eq!(sequences(&restarted.poll().await.unwrap()), ["seq=0 task=0", "seq=1 task=0"]);
+            assert_eq!(value_lines(&restarted.poll().await.unwrap()), ["seq=0 task=0", "seq=1 task=0"]);
             task.commit().await.unwrap();
             let mut restarted = start_source_task(settings, None).await.unwrap();
-            assert_eq!(sequences(&restarted.poll().await.unwrap()), ["seq=1 task=0", "seq=2 task=0"]);
+            assert_eq!(value_lines(&restarted.poll().await.unwrap()), ["seq=1 task=0", "seq=2 task=0"]);
             assert!(restarted.poll().await.unwrap().is_empty());
             let mut resumed = start_source_task(settings, Some(2)).await.unwrap();
-            assert_eq!(sequences(&resumed.poll().await.unwrap()), ["seq=2 task=0"]);
+            assert_eq!(value_lines(&resumed.poll().await.unwrap()), ["seq=2 task=0"]);
         }
     }
 
@@ -645,10 +649,10 @@ mod tests {
     #[test]
     fn all_classes_are_listed() {
         let classes: Vec<&str> = plugins().iter().map(|plugin| plugin.class).collect();
-        let with_settings = &classes[..8];
+        let configurable = &classes[..8];
         let known =
             [SOURCE, BLOCKING_SOURCE, SINK, BLOCKING_SINK, TRANSFORMATION, PREDICATE, CONVERTER, HEADER_CONVERTER];
-        assert_eq!(with_settings, known);
+        assert_eq!(configurable, known);
         assert!(classes.contains(&&*early_class("initialize", true, FaultKind::Spin)), "{classes:?}");
     }
 }

@@ -26,7 +26,7 @@ const LINE_INTERVAL: Duration = Duration::from_millis(20);
 pub struct WorkerGroup {
     pub workers: Vec<Worker>,
     pub bootstrap: String,
-    topic: String,
+    topic_prefix: String,
 }
 
 /// The worker ID and state of each unit, by unit name.
@@ -44,8 +44,8 @@ impl WorkerGroup {
 
     /// Starts the workers and points each relay at its worker. The settings must advertise the relay ports.
     pub async fn start_with_relays(settings: &[Vec<(&str, &str)>], relays: &[Relay]) -> WorkerGroup {
-        let prepare = |number: usize, worker: &mut Worker| {
-            if let Some(relay) = relays.get(number) {
+        let prepare = |index: usize, worker: &mut Worker| {
+            if let Some(relay) = relays.get(index) {
                 relay.set_target(worker.port());
             }
         };
@@ -59,12 +59,12 @@ impl WorkerGroup {
         mut prepare: impl FnMut(usize, &mut Worker),
     ) -> WorkerGroup {
         let workers = vec![Worker::new(bootstrap, &settings[0])];
-        let mut group = WorkerGroup { workers, bootstrap: bootstrap.to_owned(), topic: unique("workers") };
+        let mut group = WorkerGroup { workers, bootstrap: bootstrap.to_owned(), topic_prefix: unique("workers") };
         for settings in &settings[1..] {
             group.workers.push(group.workers[0].new_peer(bootstrap, settings));
         }
-        for (number, worker) in group.workers.iter_mut().enumerate() {
-            prepare(number, worker);
+        for (index, worker) in group.workers.iter_mut().enumerate() {
+            prepare(index, worker);
         }
         for worker in &mut group.workers {
             worker.start();
@@ -101,7 +101,7 @@ impl WorkerGroup {
     }
 
     pub fn topic_of(&self, name: &str) -> String {
-        format!("{}-{name}", self.topic)
+        format!("{}-{name}", self.topic_prefix)
     }
 
     pub fn file(&self, name: &str) -> PathBuf {
@@ -161,8 +161,7 @@ impl WorkerGroup {
         placement
     }
 
-    /// Returns whether worker `via` reports all the given workers as settled, meaning that they no longer take units
-    /// from others.
+    /// Returns whether worker `via` reports all the given workers as settled.
     async fn are_settled(&self, via: usize, indexes: &[usize]) -> bool {
         let settled = self.members(via, |member| member["settled"].as_bool()).await;
         indexes.iter().all(|worker| settled[*worker] == Some(true))
@@ -189,7 +188,8 @@ impl WorkerGroup {
         heard.into_iter().map(|heard| heard == Some(true)).collect()
     }
 
-    /// Returns, for each worker, whether it has a lease according to the gossip received by worker `via`.
+    /// Returns, for each worker, whether it has a lease (permission to run units) according to the gossip received by
+    /// worker `via`.
     pub async fn lease_states(&self, via: usize) -> Vec<Option<bool>> {
         self.members(via, |member| member["leased"].as_bool()).await
     }

@@ -23,6 +23,7 @@ pub const CONVERTER: &str = "probe.ProbeConverter";
 pub const HEADER_CONVERTER: &str = "probe.ProbeHeaderConverter";
 pub const TRANSFORMATION: &str = "probe.ProbeTransformation";
 pub const PREDICATE: &str = "probe.ProbePredicate";
+/// A working predicate that shares its jar with a broken connector.
 pub const NEIGHBOUR: &str = "broken.Neighbour";
 
 /// Directories for `plugin.path`.
@@ -53,9 +54,9 @@ fn build() -> Result<Jars, String> {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join(SOURCES);
     let source_files = ["probe", "broken", "META-INF/services"].map(|dir| list_files(&sources.join(dir))).concat();
     let read = |file: &PathBuf| fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-    let text: String = source_files.iter().map(read).collect();
+    let source_text: String = source_files.iter().map(read).collect();
     let stamp_file = directory.join("built");
-    if fs::read_to_string(&stamp_file).is_ok_and(|stamp| stamp == text) {
+    if fs::read_to_string(&stamp_file).is_ok_and(|stamp| stamp == source_text) {
         return Ok(jars);
     }
     let (classes, resources) = (directory.join("classes"), directory.join("texts"));
@@ -78,7 +79,7 @@ fn build() -> Result<Jars, String> {
     }
     fs::remove_file(classes.join("broken/Missing.class")).map_err(|error| to_error("delete a class file", error))?;
     build_jar(&directory, &jars.broken.join("broken"), "1.0", ".", Some(&resources.join("broken")))?;
-    fs::write(stamp_file, text).map_err(|error| to_error("write", error))?;
+    fs::write(stamp_file, source_text).map_err(|error| to_error("write", error))?;
     Ok(jars)
 }
 
@@ -95,23 +96,23 @@ fn compile(sources: &[PathBuf], classes: &Path) -> Result<(), String> {
     check_success("javac", javac.output())
 }
 
-/// Builds a jar in `target_dir` from the classes in `dir`, a version file and, optionally, the `META-INF` directory
-/// under `manifests`.
+/// Builds a jar in `target_dir` from the compiled classes in `package_dir`, a version file and, optionally, the
+/// `META-INF` directory under `manifests`.
 fn build_jar(
-    directory: &Path,
+    build_dir: &Path,
     target_dir: &Path,
     version: &str,
-    dir: &str,
+    package_dir: &str,
     manifests: Option<&Path>,
 ) -> Result<(), String> {
-    let resource_dir = directory.join("texts").join(version);
+    let resource_dir = build_dir.join("texts").join(version);
     let written = fs::create_dir_all(resource_dir.join("probe"))
         .and_then(|()| fs::write(resource_dir.join("probe/version"), version))
         .and_then(|()| fs::create_dir_all(target_dir));
     written.map_err(|error| format!("cannot create {}: {error}", target_dir.display()))?;
     let mut jar = Command::new("jar");
     jar.args(["--create", "--file"]).arg(target_dir.join("probe.jar"));
-    jar.arg("-C").arg(directory.join("classes")).arg(dir).arg("-C").arg(resource_dir).arg("probe/version");
+    jar.arg("-C").arg(build_dir.join("classes")).arg(package_dir).arg("-C").arg(resource_dir).arg("probe/version");
     if let Some(manifest_dir) = manifests {
         jar.arg("-C").arg(manifest_dir).arg("META-INF");
     }

@@ -72,7 +72,7 @@ impl SwitchableWorker {
                 [vec!["java".to_owned()], jvm.to_vec(), rest.to_vec()].concat()
             }
         };
-        // The recorded connectors use file paths relative to the worker's working directory.
+        // The connectors of the takeover tests use file paths relative to the worker's working directory.
         let directory = self.worker.directory().display().to_string();
         self.worker.program = [vec!["env".to_owned(), "-C".to_owned(), directory], program].concat();
         self.worker.start();

@@ -28,8 +28,8 @@ pub fn fetched(pom: &str, name: &str) -> Result<PathBuf, String> {
     // Several test processes may run this concurrently.
     let lock = fs::File::create(directory.join("lock")).map_err(|error| to_error("create the lock file in", &error))?;
     lock.lock().map_err(|error| to_error("lock", &error))?;
-    let fetched = directory.join("fetched-pom.xml");
-    if fs::read_to_string(&fetched).is_ok_and(|fetched| fetched == pom_text) {
+    let cached_pom = directory.join("fetched-pom.xml");
+    if fs::read_to_string(&cached_pom).is_ok_and(|cached_text| cached_text == pom_text) {
         return Ok(lib);
     }
     fs::remove_dir_all(&lib).map_err(|error| to_error("empty", &error))?;
@@ -45,6 +45,6 @@ pub fn fetched(pom: &str, name: &str) -> Result<PathBuf, String> {
         let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         return Err(format!("mvn could not fetch {name} ({}):\n{out}{err}", output.status));
     }
-    fs::write(&fetched, pom_text).map_err(|error| to_error("write to", &error))?;
+    fs::write(&cached_pom, pom_text).map_err(|error| to_error("write to", &error))?;
     Ok(lib)
 }

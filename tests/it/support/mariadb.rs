@@ -45,7 +45,7 @@ pub fn mariadb() -> &'static MariaDb {
     })
 }
 
-/// Starts a private server with additional command-line options.
+/// Starts a dedicated server with additional command-line options.
 pub fn dedicated_mariadb(options: &[String]) -> MariaDb {
     let is_installed =
         [INSTALL_PROGRAM, SERVER_PROGRAM, CLIENT_PROGRAM].iter().all(|program| Path::new(program).exists());
@@ -57,14 +57,14 @@ pub fn dedicated_mariadb(options: &[String]) -> MariaDb {
 impl MariaDb {
     fn start(options: &[&str]) -> Result<MariaDb, String> {
         let dir = ServerDir::new("mariadb", USER)?;
-        let data = format!("--datadir={}", dir.data());
+        let data_option = format!("--datadir={}", dir.data());
         // Disable host name lookups, both here and in the server, because DNS may be unavailable.
-        let install = ["--no-defaults", "--force", "--auth-root-authentication-method=normal", "--skip-test-db", &data];
+        let install = ["--no-defaults", "--force", "--auth-root-authentication-method=normal", "--skip-test-db", &data_option];
         dir.initialize(Path::new(INSTALL_PROGRAM), &[&install[..], LIGHTWEIGHT_OPTIONS].concat())?;
         let port = free_port();
         let socket = dir.directory.join("socket").display().to_string();
         let (port_option, socket_option) = (format!("--port={port}"), format!("--socket={socket}"));
-        let location = ["--no-defaults", "--bind-address=127.0.0.1", &port_option, &socket_option, &data];
+        let location = ["--no-defaults", "--bind-address=127.0.0.1", &port_option, &socket_option, &data_option];
         let behaviour = ["--skip-name-resolve", "--character-set-server=utf8mb4"];
         let arguments = [&location[..], &behaviour[..], LIGHTWEIGHT_OPTIONS, options].concat();
         let watchdog = dir.start("KILL", Path::new(SERVER_PROGRAM), &arguments)?;
@@ -77,7 +77,7 @@ impl MariaDb {
     pub fn kill_and_restart(&mut self) {
         // Change a setting that is lost on restart, so that the new server can be told from the old one.
         self.run("SET GLOBAL max_connections = 77");
-        let (dir, watchdog) = self.owned.as_ref().expect("only a private server can be killed");
+        let (dir, watchdog) = self.owned.as_ref().expect("only a dedicated server can be killed");
         writeln!(watchdog.stdin.as_ref().expect("stdin is piped")).unwrap();
         let has_restarted = || self.try_run("SELECT @@max_connections").is_ok_and(|count| count != "77");
         dir.wait(self.port, has_restarted).unwrap_or_else(|error| panic!("cannot restart MariaDB: {error}"));

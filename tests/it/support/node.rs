@@ -109,7 +109,7 @@ impl Setup {
     /// Uses the given cluster, with new internal topics.
     pub fn on(bootstrap: &str) -> Setup {
         let group = unique("workers");
-        let text = |text: &str| text.to_owned();
+        let text = |value: &str| value.to_owned();
         let settings = [
             ("bootstrap.servers", text(bootstrap)),
             ("group.id", group.clone()),
@@ -170,7 +170,7 @@ impl Setup {
         WorkerConfig::from_props(self.props.clone()).expect("the worker settings should be valid")
     }
 
-    /// Starts a worker and waits until it has joined.
+    /// Starts a worker and waits until it is ready.
     pub async fn start(&self) -> TestNode {
         let node = self.launch();
         node.ready().await;
@@ -197,7 +197,8 @@ impl Setup {
 
     /// Writes records directly to the backend and waits until they are stored.
     pub async fn write(&self, records: &[ProducerRecord]) {
-        let writer = self.backend().writer(&ClientSettings::new(), 64 << 20).unwrap();
+        let buffer_bytes = 64 << 20;
+        let writer = self.backend().writer(&ClientSettings::new(), buffer_bytes).unwrap();
         let mut rest = records;
         while !rest.is_empty() {
             let accepted = writer.send(rest).unwrap();
@@ -238,20 +239,20 @@ impl Setup {
             .assign(
                 &partitions
                     .iter()
-                    .map(|partition_id| (partition_id.clone(), StartOffset::Beginning))
+                    .map(|topic_partition| (topic_partition.clone(), StartOffset::Beginning))
                     .collect::<Vec<_>>(),
             )
             .unwrap();
         let mut positioned_records = Vec::new();
         let mut batch = ReadBatch::default();
         let deadline = Instant::now() + WAIT_TIMEOUT;
-        let is_lagging = |reader: &dyn backend::RecordReader| {
+        let has_unread_records = |reader: &dyn backend::RecordReader| {
             partitions
                 .iter()
                 .zip(&ends)
-                .any(|(partition_id, end)| reader.position(partition_id).is_none_or(|position| position < *end))
+                .any(|(topic_partition, end)| reader.position(topic_partition).is_none_or(|position| position < *end))
         };
-        while ends.iter().any(|end| *end > 0) && is_lagging(&*reader) {
+        while ends.iter().any(|end| *end > 0) && has_unread_records(&*reader) {
             assert!(Instant::now() < deadline, "timed out reading the topic to its end");
             match reader.read(&mut batch, 10_000, Duration::from_millis(100)).await {
                 Ok(()) | Err(BackendError::Retriable(_)) => {}
@@ -314,7 +315,8 @@ impl TestNode {
         precondition: (&str, &str),
         body: Option<Value>,
     ) -> Reply {
-        let mut headers = vec![(precondition.0.to_owned(), precondition.1.to_owned())];
+        let (header_name, header_value) = precondition;
+        let mut headers = vec![(header_name.to_owned(), header_value.to_owned())];
         headers.extend(body.as_ref().map(|_| ("Content-Type".to_owned(), "application/json".to_owned())));
         let body = body.map(|body| body.to_string());
         call(&self.url, method, path, &headers, body).await.unwrap_or_else(|error| panic!("{error}"))

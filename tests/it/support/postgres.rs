@@ -35,7 +35,7 @@ pub fn postgres() -> &'static Postgres {
     SHARED.get_or_init(|| Postgres { port: run::once("postgres", start), bin_dir: require_bin_dir(), watchdog: None })
 }
 
-/// Starts a private server, for a test that crashes or reconfigures it.
+/// Starts a dedicated server, for a test that crashes or reconfigures it.
 pub fn dedicated_postgres() -> Postgres {
     Postgres::start(require_bin_dir()).unwrap_or_else(|error| panic!("cannot start PostgreSQL: {error}"))
 }
@@ -53,12 +53,12 @@ fn bin_dir() -> Option<PathBuf> {
 impl Postgres {
     fn start(bin_dir: PathBuf) -> Result<Postgres, String> {
         let dir = ServerDir::new("postgres", USER)?;
-        let (data, sockets) = (dir.data(), dir.directory.display().to_string());
+        let (data, socket_dir) = (dir.data(), dir.directory.display().to_string());
         let initdb_args = ["-A", "trust", "-U", USER, "-E", "UTF8", "--locale=C.UTF-8", "-N", "-D", &data];
         dir.initialize(&bin_dir.join("initdb"), &initdb_args)?;
         let port = free_port();
         let port_text = port.to_string();
-        let location_args = ["-D", &data, "-k", &sockets, "-h", "127.0.0.1", "-p", &port_text];
+        let location_args = ["-D", &data, "-k", &socket_dir, "-h", "127.0.0.1", "-p", &port_text];
         let watchdog = dir.start("QUIT", &bin_dir.join("postgres"), &[&location_args[..], SETTINGS].concat())?;
         let postgres = Postgres { port, bin_dir, watchdog: Some(watchdog) };
         dir.wait(port, || postgres.try_run("SELECT 1").is_ok())?;

@@ -19,7 +19,7 @@ const BINARY_VARIABLE: &str = "CONNECT_NODE_BIN";
 /// Environment variable that passes the properties file to a worker created by [`Worker::from_test_binary`].
 pub const PROPERTIES_VARIABLE: &str = "CONNECT_NODE_TEST_WORKER";
 /// Environment variable with a directory to which worker logs are copied when a test fails.
-const KEPT_LOGS_VARIABLE: &str = "CONNECT_NODE_TEST_KEPT_LOGS";
+const LOG_DIR_VARIABLE: &str = "CONNECT_NODE_TEST_KEPT_LOGS";
 /// Default timeout for anything that a test waits for.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Settings that give a graceful shutdown enough time to commit, even if the process is starved of CPU for seconds. For
@@ -61,14 +61,14 @@ pub struct Worker {
     child: Option<Child>,
 }
 
-/// A worker's temporary directory, removed on drop. If the test fails and `KEPT_LOGS_VARIABLE` is set, the log is
+/// A worker's temporary directory, removed on drop. If the test fails and `LOG_DIR_VARIABLE` is set, the log is
 /// copied out first.
 struct WorkerDir(TempDir);
 
 impl Drop for WorkerDir {
     fn drop(&mut self) {
         if std::thread::panicking()
-            && let Some(destination) = std::env::var_os(KEPT_LOGS_VARIABLE)
+            && let Some(destination) = std::env::var_os(LOG_DIR_VARIABLE)
         {
             let destination = Path::new(&destination).join(self.0.path().file_name().unwrap_or_default());
             // Do not panic here: a second panic would abort the process and hide the first one.
@@ -146,16 +146,16 @@ impl Worker {
 
     fn with_program(bootstrap: &str, settings: &[(&str, &str)], program: Vec<String>) -> Worker {
         let directory = WorkerDir(tempfile::tempdir().unwrap());
-        let (id, port) = (unique("it"), free_port());
+        let (group, port) = (unique("it"), free_port());
         let last_value = |name: &str| settings.iter().rev().find(|(key, _)| *key == name).map(|(_, value)| *value);
         let host = last_value("rest.advertised.host.name").unwrap_or("127.0.0.1");
         let mut lines = vec![
             format!("bootstrap.servers={bootstrap}"),
             format!("listeners=http://{host}:{port}"),
-            format!("group.id={id}"),
-            format!("config.storage.topic={id}-configs"),
-            format!("offset.storage.topic={id}-offsets"),
-            format!("status.storage.topic={id}-status"),
+            format!("group.id={group}"),
+            format!("config.storage.topic={group}-configs"),
+            format!("offset.storage.topic={group}-offsets"),
+            format!("status.storage.topic={group}-status"),
             format!("offset.storage.partitions={OFFSET_PARTITIONS}"),
             "config.storage.replication.factor=1".to_owned(),
             "offset.storage.replication.factor=1".to_owned(),
@@ -166,8 +166,8 @@ impl Worker {
         // The last line for a key takes precedence.
         lines.extend(settings.iter().map(|(name, value)| format!("{name}={value}")));
         fs::write(directory.0.path().join("worker.properties"), lines.join("\n") + "\n").unwrap();
-        let advertised = last_value("rest.advertised.port").map_or(port.to_string(), str::to_owned);
-        let (id, url) = (format!("{host}:{advertised}"), format!("http://{host}:{port}"));
+        let advertised_port = last_value("rest.advertised.port").map_or(port.to_string(), str::to_owned);
+        let (id, url) = (format!("{host}:{advertised_port}"), format!("http://{host}:{port}"));
         Worker { directory, url, id, program, environment: Vec::new(), child: None }
     }
 

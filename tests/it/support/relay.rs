@@ -19,11 +19,11 @@ const CHUNK_BYTES: usize = 16 << 10;
 /// Forwards connections from its port to a target port. Connections last until the test's runtime shuts down.
 pub struct Relay {
     port: u16,
-    cut: watch::Sender<Blocked>,
+    blocked: watch::Sender<Blocked>,
     shared: Arc<RelayState>,
 }
 
-/// The senders whose traffic is blocked.
+/// The senders whose connections are blocked. The sender is the side that opened a connection.
 #[derive(Clone, Copy, PartialEq)]
 enum Blocked {
     NoSender,
@@ -35,7 +35,7 @@ enum Blocked {
 /// Settings and counters shared by all connections.
 #[derive(Default)]
 struct RelayState {
-    target: AtomicU16,
+    target_port: AtomicU16,
     delay_ms: AtomicU64,
     /// Idle timeout in milliseconds, or 0 to keep idle connections.
     idle_timeout_ms: AtomicU64,
@@ -46,9 +46,8 @@ struct RelayState {
 
 #[derive(Clone)]
 struct Connection {
-    /// The sender's local port.
-    port: u16,
-    cut: watch::Receiver<Blocked>,
+    sender_port: u16,
+    blocked: watch::Receiver<Blocked>,
     /// Caches a PID and whether that process owns the sender's socket. With thousands of connections the lookup is so
     /// slow that repeating it for each chunk would saturate the runtime.
     owner: Option<(u32, bool)>,
@@ -62,14 +61,14 @@ impl Relay {
     pub async fn start() -> Relay {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let relay = Relay { port, cut: watch::channel(Blocked::NoSender).0, shared: Arc::default() };
-        let (cut, shared) = (relay.cut.subscribe(), relay.shared.clone());
+        let relay = Relay { port, blocked: watch::channel(Blocked::NoSender).0, shared: Arc::default() };
+        let (blocked, shared) = (relay.blocked.subscribe(), relay.shared.clone());
         tokio::spawn(async move {
             while let Ok((sender, address)) = listener.accept().await {
                 let last_used_at = Arc::new(Mutex::new(Some(Instant::now())));
-                let (cut, shared) = (cut.clone(), shared.clone());
-                let target = shared.target.load(Ordering::Relaxed);
-                let connection = Connection { port: address.port(), cut, owner: None, shared, last_used_at };
+                let (blocked, shared) = (blocked.clone(), shared.clone());
+                let target = shared.target_port.load(Ordering::Relaxed);
+                let connection = Connection { sender_port: address.port(), blocked, owner: None, shared, last_used_at };
                 tokio::spawn(forward_connection(sender, target, connection));
             }
         });
@@ -82,17 +81,17 @@ impl Relay {
 
     /// Sets the port to forward to.
     pub fn set_target(&self, port: u16) {
-        self.shared.target.store(port, Ordering::Relaxed);
+        self.shared.target_port.store(port, Ordering::Relaxed);
     }
 
     /// Blocks all traffic to simulate a network partition.
     pub fn cut(&self) {
-        self.cut.send_replace(Blocked::AllSenders);
+        self.blocked.send_replace(Blocked::AllSenders);
     }
 
     /// Blocks traffic in both directions on the connections opened by one process.
     pub fn cut_from(&self, pid: u32) {
-        self.cut.send_replace(Blocked::Process(pid));
+        self.blocked.send_replace(Blocked::Process(pid));
     }
 
     /// Delays each chunk by `time`. A short request and its response are each delayed once.
@@ -108,7 +107,7 @@ impl Relay {
 
     /// Unblocks all traffic.
     pub fn heal(&self) {
-        self.cut.send_replace(Blocked::NoSender);
+        self.blocked.send_replace(Blocked::NoSender);
     }
 
     /// Returns the number of connections that were opened while blocked.
@@ -131,21 +130,21 @@ impl Connection {
     /// Waits until the connection is not blocked.
     async fn wait_until_unblocked(&mut self) {
         loop {
-            let cut = *self.cut.borrow_and_update();
+            let senders = *self.blocked.borrow_and_update();
             // The channel only closes when the relay is dropped, at which point there is nothing left to wait for.
-            if !self.is_cut(cut) || self.cut.changed().await.is_err() {
+            if !self.is_blocked(senders) || self.blocked.changed().await.is_err() {
                 return;
             }
         }
     }
 
-    fn is_cut(&mut self, cut: Blocked) -> bool {
-        match cut {
+    fn is_blocked(&mut self, senders: Blocked) -> bool {
+        match senders {
             Blocked::NoSender => false,
             Blocked::AllSenders => true,
             Blocked::Process(pid) => match self.owner {
-                Some((known, is_owner)) if known == pid => is_owner,
-                _ => self.owner.insert((pid, owns_socket(pid, self.port))).1,
+                Some((cached_pid, is_owner)) if cached_pid == pid => is_owner,
+                _ => self.owner.insert((pid, owns_socket(pid, self.sender_port))).1,
             },
         }
     }
@@ -159,7 +158,7 @@ impl Connection {
 
     /// Returns whether the connection has ever exceeded the idle timeout. If it has not, records the current time as
     /// its last use.
-    fn check_idle_timeout(&self) -> bool {
+    fn is_dropped_or_mark_used(&self) -> bool {
         let idle_timeout_ms = self.shared.idle_timeout_ms.load(Ordering::Relaxed);
         let is_fresh =
             |last_used: &Instant| idle_timeout_ms == 0 || last_used.elapsed() < Duration::from_millis(idle_timeout_ms);
@@ -170,8 +169,8 @@ impl Connection {
 }
 
 async fn forward_connection(sender: TcpStream, target: u16, mut connection: Connection) {
-    let cut = *connection.cut.borrow();
-    if connection.is_cut(cut) {
+    let senders = *connection.blocked.borrow();
+    if connection.is_blocked(senders) {
         connection.shared.blocked_connections.fetch_add(1, Ordering::Relaxed);
     }
     connection.wait_until_unblocked().await;
@@ -187,7 +186,7 @@ async fn forward_connection(sender: TcpStream, target: u16, mut connection: Conn
 async fn copy_one_way(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut connection: Connection) {
     let mut chunk = [0; CHUNK_BYTES];
     while let Ok(bytes @ 1..) = from.read(&mut chunk).await {
-        if connection.check_idle_timeout() {
+        if connection.is_dropped_or_mark_used() {
             connection.shared.discarded_chunks.fetch_add(1, Ordering::Relaxed);
             continue;
         }

@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 
 use super::unique;
 
-/// Blocks until process `$1` has exited.
+/// A shell command that blocks until process `$1` has exited.
 const WAIT_FOR_EXIT: &str = r#"tail --pid="$1" --sleep-interval=0.2 --follow /dev/null"#;
 
 static RUN: LazyLock<Run> = LazyLock::new(Run::join);
@@ -45,8 +45,8 @@ impl Run {
         run
     }
 
-    /// Starts a shell that holds `pipe` open until the run ends, and then runs `cleanup`. It gets its own process
-    /// group, so that it survives Ctrl-C and the signal that nextest sends to a test that has timed out.
+    /// Starts a shell that holds `pipe` open until the run ends, and then runs `cleanup` with the run's directory as
+    /// `$2`. The shell has its own process group, so that it survives Ctrl-C and nextest's signal to a timed-out test.
     fn spawn_until_end(&self, cleanup: &str, pipe: Stdio) {
         let mut shell = Command::new("sh");
         shell.args(["-c", &format!("{WAIT_FOR_EXIT}; {cleanup}"), "test-run", &self.owner.to_string()]);

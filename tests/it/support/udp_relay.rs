@@ -18,7 +18,7 @@ pub struct UdpRelays(Arc<Network>);
 struct Network {
     sockets: Vec<UdpSocket>,
     /// The port on which each worker listens and sends, or 0 if it is not set yet.
-    workers: Vec<AtomicU16>,
+    worker_ports: Vec<AtomicU16>,
     rules: Mutex<FaultRules>,
     lost: AtomicUsize,
 }
@@ -38,10 +38,10 @@ impl UdpRelays {
     /// Starts relays for `count` workers, with no targets set yet.
     pub async fn start(count: usize) -> UdpRelays {
         let mut network =
-            Network { sockets: Vec::new(), workers: Vec::new(), rules: Default::default(), lost: Default::default() };
+            Network { sockets: Vec::new(), worker_ports: Vec::new(), rules: Default::default(), lost: Default::default() };
         for _ in 0..count {
             network.sockets.push(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap());
-            network.workers.push(AtomicU16::new(0));
+            network.worker_ports.push(AtomicU16::new(0));
         }
         let network = Arc::new(network);
         for to in 0..count {
@@ -58,7 +58,7 @@ impl UdpRelays {
 
     /// Sets the port on which a worker listens.
     pub fn set_target(&self, worker: usize, port: u16) {
-        self.0.workers[worker].store(port, Ordering::Relaxed);
+        self.0.worker_ports[worker].store(port, Ordering::Relaxed);
     }
 
     /// Drops all datagrams sent by the worker.
@@ -119,13 +119,13 @@ impl Network {
     }
 
     async fn deliver(&self, datagram: &[u8], from: usize, to: usize) {
-        let receiver = (Ipv4Addr::LOCALHOST, self.workers[to].load(Ordering::Relaxed));
+        let receiver = (Ipv4Addr::LOCALHOST, self.worker_ports[to].load(Ordering::Relaxed));
         // Ignore errors: a worker that is down misses the datagram, as on a real network.
         _ = self.sockets[from].send_to(datagram, receiver).await;
     }
 
     fn worker_at(&self, address: SocketAddr) -> Option<usize> {
-        self.workers.iter().position(|port| port.load(Ordering::Relaxed) == address.port())
+        self.worker_ports.iter().position(|port| port.load(Ordering::Relaxed) == address.port())
     }
 }
 
@@ -168,8 +168,8 @@ async fn block_is_one_directional_and_delay_is_global() {
     let workers = [UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await, UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await];
     let [one, other] = workers.map(Result::unwrap);
     let relays = UdpRelays::start(2).await;
-    for (number, worker) in [&one, &other].into_iter().enumerate() {
-        relays.set_target(number, worker.local_addr().unwrap().port());
+    for (index, worker) in [&one, &other].into_iter().enumerate() {
+        relays.set_target(index, worker.local_addr().unwrap().port());
     }
     let addresses = relays.addresses();
     let mut datagram = [0; 10];
@@ -182,9 +182,9 @@ async fn block_is_one_directional_and_delay_is_global() {
         addresses[0],
         "the source address should be the sender's relay"
     );
-    for cut in [UdpRelays::block_outbound, |relays: &UdpRelays, _| relays.block_inbound(1)] {
+    for block in [UdpRelays::block_outbound, |relays: &UdpRelays, _| relays.block_inbound(1)] {
         let before = relays.lost();
-        cut(&relays, 0);
+        block(&relays, 0);
         one.send_to(b"lost", &addresses[1]).await.unwrap();
         while relays.lost() == before {
             tokio::task::yield_now().await;

@@ -7,8 +7,8 @@ use tokio::process::{Child, Command};
 
 use super::process::{WAIT_TIMEOUT, holds_within};
 
-/// Shell script that creates the link between this namespace and the namespace of process `$2`. It fails on any
-/// conflict.
+/// Shell script that creates link `$1` between this namespace and the namespace of process `$2`, with local address
+/// `$3` and remote address `$4`. It fails on any conflict.
 const SETUP_SCRIPT: &str = r#"
 set -e
 ip link add "$1" type veth peer name remote0 netns "$2"
@@ -32,18 +32,18 @@ impl VethLink {
         let mut namespace_process =
             unshare.args(["--net", "cat"]).stdin(Stdio::piped()).kill_on_drop(true).spawn().ok()?;
         let pid = namespace_process.id()?;
-        let network = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
-        let (own_namespace, mut allowed) = (network("self"), true);
+        let namespace_of = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
+        let (own_namespace, mut is_permitted) = (namespace_of("self"), true);
         let has_unshared_or_exited = async || {
-            allowed = namespace_process.try_wait().unwrap().is_none();
-            !allowed || network(&pid.to_string()) != own_namespace
+            is_permitted = namespace_process.try_wait().unwrap().is_none();
+            !is_permitted || namespace_of(&pid.to_string()) != own_namespace
         };
         assert!(holds_within(WAIT_TIMEOUT, has_unshared_or_exited).await, "the network namespace was not created");
-        if !allowed {
+        if !is_permitted {
             return None;
         }
-        let (name, net) = (format!("cn{}", fastrand::u32(..)), format!("10.{}.{}", fastrand::u8(..), fastrand::u8(..)));
-        let (local_address, remote_address) = (format!("{net}.1"), format!("{net}.2"));
+        let (name, subnet) = (format!("cn{}", fastrand::u32(..)), format!("10.{}.{}", fastrand::u8(..), fastrand::u8(..)));
+        let (local_address, remote_address) = (format!("{subnet}.1"), format!("{subnet}.2"));
         let script = ["-c", SETUP_SCRIPT, "veth-setup", &name, &pid.to_string(), &local_address, &remote_address];
         let status = Command::new("sh").args(script).status().await.unwrap();
         status.success().then_some(VethLink { namespace_process, local_address, remote_address })

@@ -30,34 +30,35 @@ async fn hand_back_removes_killed_worker() {
     cluster.worker.put_config("source", &config).await;
     await_states(&cluster.worker, "source", &["RUNNING", "RUNNING"]).await;
 
-    // Wait for the last two records that a worker writes on its own: the session key and its settled state.
+    // Wait for the last two records that a worker writes on its own: the session key, and the worker record that
+    // marks it as settled (no longer taking work from other workers).
     let is_settled = async || {
         let rows = topics.config_raw().await;
         rows.iter().any(|row| row.key() == "session-key") && rows.iter().any(|row| row.json()["settled"] == true)
     };
     assert!(holds_within(TIMEOUT, is_settled).await, "the worker did not write a session key and a settled record");
     // Ignore liveness probes and their responses, which are written when a worker is unreachable at its address.
-    let written = async || {
+    let config_records = async || {
         let rows = topics.config_raw().await.into_iter();
         rows.filter(|row| ![" lives?", " lives"].iter().any(|suffix| row.key().ends_with(suffix))).collect::<Vec<_>>()
     };
-    let before = written().await;
+    let before = config_records().await;
     let rejected = cluster.hand_back().await;
     let error = String::from_utf8_lossy(&rejected.stderr).into_owned();
     let id = cluster.worker.url().trim_start_matches("http://").to_owned();
     assert!(!rejected.status.success() && error.contains(&format!("still alive: {id}")), "{error}");
-    assert_eq!(written().await, before, "a rejected hand-back should write nothing");
+    assert_eq!(config_records().await, before, "a rejected hand-back should write nothing");
 
     cluster.worker.kill().await;
     let output = cluster.hand_back().await;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{stdout}{}", String::from_utf8_lossy(&output.stderr));
     assert!(stdout.contains(&format!("worker {id} had not left")), "{stdout}");
-    let config = written().await;
-    let added = appended(&before, &config);
+    let after = config_records().await;
+    let added = appended(&before, &after);
     assert!(added.len() == 1 && is_worker_record(&added[0]) && added[0].value.is_none(), "{added:?}");
     assert!(cluster.hand_back().await.status.success());
-    assert_eq!(written().await, config, "a second hand-back should write nothing");
+    assert_eq!(config_records().await, after, "a second hand-back should write nothing");
 
     // connect-node can still start afterwards.
     cluster.start(WorkerKind::ConnectNode).await;
@@ -80,7 +81,7 @@ async fn aborted_records_are_ignored() {
     cluster.start(WorkerKind::ConnectNode).await;
     let config = [("connector.class", "FileStreamSource"), ("file", &*file), ("topic", &topic)];
     cluster.worker.put_config("source", &config).await;
-    let position = async || topics.source_offsets("source").await.first().map(|at| at["offset"]["position"].clone());
+    let position = async || topics.source_offsets("source").await.first().map(|entry| entry["offset"]["position"].clone());
     let is_committed = holds_within(TIMEOUT, async || position().await == Some(lines.len().into())).await;
     assert!(is_committed, "{:?}\n{}", position().await, cluster.worker.log_tail());
     let view = RestView::fetch(&cluster.worker).await;
@@ -90,10 +91,10 @@ async fn aborted_records_are_ignored() {
         ProducerRecord::keyed(topic, key.to_owned(), Some(value.to_owned().into()))
     };
     let group = cluster.worker.setting("group.id");
-    let configs = topics.config_topic();
+    let config_topic_name = topics.config_topic();
     let aborted = [
-        record(configs, "connector-aborted", r#"{"properties":{"connector.class":"none","name":"aborted"}}"#),
-        record(configs, "target-state-source", r#"{"state":"PAUSED","state.v2":"STOPPED"}"#),
+        record(config_topic_name, "connector-aborted", r#"{"properties":{"connector.class":"none","name":"aborted"}}"#),
+        record(config_topic_name, "target-state-source", r#"{"state":"PAUSED","state.v2":"STOPPED"}"#),
     ];
     topics.write_aborted(&format!("connect-cluster-{group}"), &aborted).await;
     let offset_record = record(
@@ -106,7 +107,7 @@ async fn aborted_records_are_ignored() {
     cluster.start(WorkerKind::ConnectNode).await;
     assert_eq!(RestView::fetch(&cluster.worker).await, view, "A14: the config topic");
     await_states(&cluster.worker, "source", &["RUNNING", "RUNNING"]).await;
-    let is_committed = holds_within(TIMEOUT, async || position().await == Some((lines.len() + 5).into())).await;
+    let is_committed = holds_within(TIMEOUT, async || position().await == Some((lines.len() + "last\n".len()).into())).await;
     assert!(is_committed, "{:?}\n{}", position().await, cluster.worker.log_tail());
     cluster.stop(WorkerKind::ConnectNode).await;
     let sent = topics.read(&topic, Isolation::ReadCommitted).await.len();

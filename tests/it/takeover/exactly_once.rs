@@ -24,23 +24,23 @@ async fn exactly_once_cluster_migrates_and_rolls_back() {
     let group = migration.cluster.worker.setting("group.id");
     let view = start_with_java(&mut migration).await;
     let config = migration.topics.config().await;
-    let end = config.last().map_or(0, |row| row.offset);
+    let last_offset = config.last().map_or(0, |row| row.offset);
     assert!(
-        end >= config.len() as i64,
-        "expected offset gaps from Java's transactions: {} records, last offset {end}",
+        last_offset >= config.len() as i64,
+        "expected offset gaps from Java's transactions: {} records, last offset {last_offset}",
         config.len()
     );
     migration.topics.check_partitions().await;
     // Count only the source's keys, because sink offsets are also copied to the offset topic.
     let source_key_count = async |migration: &Migration| migration.topics.offset_keys().await["source"];
-    let before = source_key_count(&migration).await;
+    let key_count_before = source_key_count(&migration).await;
 
     let record = |topic: &str, key: &str, value: &str| {
         ProducerRecord::keyed(topic, key.to_owned(), Some(value.to_owned().into()))
     };
-    let target =
+    let target_state =
         record(migration.topics.config_topic(), "target-state-source", r#"{"state":"PAUSED","state.v2":"STOPPED"}"#);
-    migration.topics.write_aborted(&format!("connect-cluster-{group}"), &[target]).await;
+    migration.topics.write_aborted(&format!("connect-cluster-{group}"), &[target_state]).await;
     let key = migration.topics.offsets().await[0].key();
     let offset_record = record(&migration.cluster.worker.setting("offset.storage.topic"), &key, r#"{"position":1}"#);
     migration.topics.write_aborted(&format!("{group}-source-0"), &[offset_record]).await;
@@ -55,15 +55,15 @@ async fn exactly_once_cluster_migrates_and_rolls_back() {
             appended(&config, &now).iter().filter(|row| !is_worker_record(row) && !is_repair_tombstone(row)).collect();
         assert!(added.is_empty(), "unexpected config records (A14: A5): {added:?}");
         migration.stop(WorkerKind::ConnectNode).await;
-        assert_eq!(source_key_count(&migration).await, before, "offset key count changed (A14: A8)");
+        assert_eq!(source_key_count(&migration).await, key_count_before, "offset key count changed (A14: A8)");
     }
     let output = migration.cluster.hand_back().await;
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-    // The worker rewrites the record a few seconds after it takes over the transactional ID. If it stops before that,
-    // the hand-back command does so.
+    // Java may read aborted records, so the aborted target state must be overwritten. The worker does that a few
+    // seconds after it takes over the transactional ID. If it stops before then, the hand-back command does it.
     let now = migration.topics.config().await;
-    let restated = appended(&config, &now).iter().filter(|row| is_repair_tombstone(row)).count();
-    assert_eq!(restated, 1, "the state hidden by the aborted record should be rewritten exactly once");
+    let repair_count = appended(&config, &now).iter().filter(|row| is_repair_tombstone(row)).count();
+    assert_eq!(repair_count, 1, "the state hidden by the aborted record should be rewritten exactly once");
 
     let _phase = phase("Java takes over again with exactly-once");
     let config = migration.topics.config().await;
@@ -79,7 +79,7 @@ async fn exactly_once_cluster_migrates_and_rolls_back() {
     assert!(added.is_empty(), "unexpected config records (B3): {added:?}");
     migration.cluster.stop(WorkerKind::Java).await;
     migration.lines.check(&migration.topics).await;
-    assert_eq!(source_key_count(&migration).await, before, "offset key count changed (B4: A8)");
+    assert_eq!(source_key_count(&migration).await, key_count_before, "offset key count changed (B4: A8)");
 }
 
 /// Matches the tombstone that overwrites the aborted target state record. The connector has no committed target state,

@@ -56,9 +56,10 @@ async fn migration_guide_works_as_written() {
         "the guide's shell blocks have changed: {blocks:#?}"
     );
     let mut script = [SHELL_PREAMBLE, SETUP].concat();
-    for (number, block) in blocks.iter().enumerate().skip(1) {
+    // Skip the first block, which sets the variables that this test passes through the environment.
+    for (block_index, block) in blocks.iter().enumerate().skip(1) {
         script.push_str(block);
-        let checks = CHECKS.iter().filter(|(index, _)| *index == number).map(|(_, check)| format!("{check}\n"));
+        let checks = CHECKS.iter().filter(|(index, _)| *index == block_index).map(|(_, check)| format!("{check}\n"));
         script.extend(checks);
     }
     script.push_str("kill -TERM \"$JAVA_PID\"; wait \"$JAVA_PID\" || true\necho finished\n");

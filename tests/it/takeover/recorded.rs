@@ -68,13 +68,13 @@ async fn record_count(topics: &InternalTopics, topic: &str) -> usize {
 }
 
 /// Returns the keys appended to the config topic, excluding connect-node's worker records.
-async fn written(topics: &InternalTopics, before: &[TopicRecord]) -> BTreeSet<String> {
+async fn appended_config_keys(topics: &InternalTopics, before: &[TopicRecord]) -> BTreeSet<String> {
     let config = topics.config().await;
     appended(before, &config).iter().filter(|row| !is_worker_record(row)).map(TopicRecord::key).collect()
 }
 
 /// Returns the offset topic's records without the copies of sink offsets, whose timing is unpredictable.
-async fn source_offsets(topics: &InternalTopics) -> Vec<TopicRecord> {
+async fn source_offset_records(topics: &InternalTopics) -> Vec<TopicRecord> {
     let rows = topics.offsets().await.into_iter();
     rows.filter(|row| connector_name(&row.key).as_deref() != Some("snk1")).collect()
 }
@@ -94,7 +94,7 @@ async fn recorded_java_session_resumes() {
     let at_end = [(TopicPartition::new(DATA_TOPIC, 0), sent_before as i64)];
     topics.backend.committed_offsets().commit("connect-snk1", &at_end).await.unwrap();
     let (config, keys, statuses) = (topics.config().await, topics.offset_keys().await, topics.statuses().await);
-    let offsets = source_offsets(&topics).await;
+    let offsets = source_offset_records(&topics).await;
 
     cluster.start(WorkerKind::ConnectNode).await;
     let view = RestView::fetch(&cluster.worker).await;
@@ -119,7 +119,7 @@ async fn recorded_java_session_resumes() {
     for gone in ["init-stopped", "init-paused", "init-running"] {
         assert_eq!(cluster.worker.get(&path(gone, "status")).await.status, 404, "{gone} was not deleted (A11)");
     }
-    assert_eq!(source_offsets(&topics).await, offsets, "A4: no offset should be written without new input");
+    assert_eq!(source_offset_records(&topics).await, offsets, "A4: no offset should be written without new input");
     for name in ["src1", "multi-1"] {
         let served = cluster.worker.get(&path(name, "offsets")).await;
         // Workers without this endpoint return 404.
@@ -144,7 +144,7 @@ async fn recorded_java_session_resumes() {
     let sent: Vec<_> = sent[sent_before..].iter().map(|row| row.json()["payload"].clone()).collect();
     assert_eq!(sent, [json!("one more")], "the source did not resume from its offset (A6)");
     assert_eq!(fs::read_to_string(&sink).unwrap(), "one more\n", "the sink did not resume from its offset (A7)");
-    assert_eq!(written(&topics, &config).await, BTreeSet::new(), "unexpected config records (A5)");
+    assert_eq!(appended_config_keys(&topics, &config).await, BTreeSet::new(), "unexpected config records (A5)");
     let mut keys_now = topics.offset_keys().await;
     assert_eq!(keys_now.remove("snk1"), Some(1), "the sink's offset should have been copied");
     assert_eq!(keys_now, keys, "offset key count changed (A8)");
@@ -154,8 +154,8 @@ async fn recorded_java_session_resumes() {
     assert_eq!(topics.statuses().await.iter().find(restarting), None, "an old restart request was replayed (A12)");
 }
 
-/// A13: checks how a worker handles unusual and malformed records written by other programs. The table of differences
-/// lists the one difference that applies here.
+/// A13: checks how a worker handles unusual and malformed records written by other programs. One result differs
+/// from Java; see docs/reference/compatibility.md.
 async fn replay_foreign_records(
     file: &str,
     prepare: impl Fn(&SwitchableWorker),
@@ -170,23 +170,23 @@ async fn replay_foreign_records(
     }
     let view = RestView::fetch(&cluster.worker).await;
     let names: BTreeSet<_> = view.names().into_iter().collect();
-    let wanted: BTreeSet<_> =
+    let expected_names: BTreeSet<_> =
         expected.states.iter().map(|(name, _)| *name).chain(expected.broken.iter().copied()).collect();
-    assert_eq!(names, wanted, "A13: listed connectors");
-    let java: BTreeSet<String> = rows(file)
+    assert_eq!(names, expected_names, "A13: listed connectors");
+    let java_keys: BTreeSet<String> = rows(file)
         .iter()
         .filter(|row| row["step"] == "written-by-java" && row["topic"] == "config")
         .map(|row| row["key"].as_str().unwrap().to_owned())
         .filter(|key| key != "session-key")
         .collect();
     // Both workers write a session key if there is none, at unpredictable times.
-    let written = async || {
-        let mut keys = written(&topics, &before).await;
+    let written_keys = async || {
+        let mut keys = appended_config_keys(&topics, &before).await;
         keys.remove("session-key");
         keys
     };
-    let done = holds_within(TIMEOUT, async || written().await == java).await;
-    assert!(done, "A13: wrote {:?}, expected {java:?}", written().await);
+    let done = holds_within(TIMEOUT, async || written_keys().await == java_keys).await;
+    assert!(done, "A13: wrote {:?}, expected {java_keys:?}", written_keys().await);
     let tombstoned = async || {
         let last: BTreeMap<String, TopicRecord> =
             topics.statuses().await.into_iter().map(|row| (row.key(), row)).collect();
@@ -200,9 +200,11 @@ async fn replay_foreign_records(
 }
 
 struct ExpectedState<'a> {
+    /// For each connector, its state followed by the states of its tasks.
     states: &'a [(&'a str, &'a [&'a str])],
     /// Connectors that are listed but cannot start.
     broken: &'a [&'a str],
+    /// Keys in the status topic that must end up with a tombstone.
     tombstoned: &'a [&'a str],
 }
 
@@ -245,9 +247,9 @@ async fn records_reordered_by_compaction_are_read() {
     let expected = ExpectedState {
         states: &[
             // Java has no task for this connector until it is resumed, because its reader skips a commit record that
-            // precedes the connector record. The configuration for that commit is unknown, so both workers rewrite the
-            // tasks of reord-run, which is started.
+            // precedes the connector record.
             ("reord-paused", &["PAUSED", "PAUSED"]),
+            // The configuration for such a commit is unknown, so both workers rewrite the tasks of a running connector.
             ("reord-run", &["RUNNING", "RUNNING"]),
             ("order-paused", &["PAUSED", "PAUSED"]),
             ("shrunk", &["RUNNING", "RUNNING"]),

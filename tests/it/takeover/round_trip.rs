@@ -95,8 +95,8 @@ impl Migration {
         let cluster = SwitchableWorker::new(bootstrap, &[&defaults, settings].concat());
         let topics = InternalTopics::of(&cluster.worker);
         let topic = unique("lines");
-        let new = NewTopic { name: topic.clone(), partitions: 2, replication_factor: 1, config: Default::default() };
-        topics.backend.admin().create_topic(&new).await.unwrap();
+        let new_topic = NewTopic { name: topic.clone(), partitions: 2, replication_factor: 1, config: Default::default() };
+        topics.backend.admin().create_topic(&new_topic).await.unwrap();
         let file = |name: &str| cluster.worker.directory().join(name);
         let backend = topics.backend.clone();
         let lines = LineTransfer { backend, topic, input: file("input"), output: file("output"), written: 0 };
@@ -161,6 +161,7 @@ impl ClusterSnapshot {
     }
 }
 
+/// Connector names, each with the state of the connector followed by the states of its tasks.
 const CREATED_BY_JAVA: &[(&str, &[&str])] = &[
     ("source", &["RUNNING", "RUNNING"]),
     (SINK, &["RUNNING", "RUNNING"]),
@@ -179,11 +180,11 @@ const CREATED_BY_CONNECT_NODE: &[(&str, &[&str])] = &[
 #[ignore = "slow: runs in .ci/full"]
 async fn cluster_alternates_between_java_and_connect_node() {
     let mut migration = Migration::new(&[]).await;
-    let first = start_with_java(&mut migration).await;
-    let second = connect_node_takes_over(&mut migration, first).await;
+    let after_java = start_with_java(&mut migration).await;
+    let after_connect_node = connect_node_takes_over(&mut migration, after_java).await;
     simulate_crash_and_hand_back(&migration).await;
-    let third = java_takes_over_again(&mut migration, second).await;
-    connect_node_takes_over_again(&mut migration, third).await;
+    let after_rollback = java_takes_over_again(&mut migration, after_connect_node).await;
+    connect_node_takes_over_again(&mut migration, after_rollback).await;
     drop(migration.lines.backend);
 }
 
@@ -255,10 +256,10 @@ async fn connect_node_takes_over(migration: &mut Migration, before: ClusterSnaps
     migration.stop(WorkerKind::ConnectNode).await;
     let now = ClusterSnapshot::capture(migration, view).await;
     assert_eq!(now.offset_keys["source"], before.offset_keys["source"], "offset key count changed (A8)");
-    let workers: Vec<_> = latest_by_key(&now.config).into_values().filter(is_worker_record).collect();
+    let worker_records: Vec<_> = latest_by_key(&now.config).into_values().filter(is_worker_record).collect();
     assert!(
-        !workers.is_empty() && workers.iter().all(|row| row.value.is_none()),
-        "a clean stop should tombstone all worker records: {workers:?}"
+        !worker_records.is_empty() && worker_records.iter().all(|row| row.value.is_none()),
+        "a clean stop should tombstone all worker records: {worker_records:?}"
     );
     now
 }
@@ -297,7 +298,7 @@ async fn create_connectors_with_connect_node(migration: &Migration) {
     set_target_state(worker, "mine-paused", "pause").await;
     set_target_state(worker, "mine-stopped", "stop").await;
     delete(worker, "mine-gone").await;
-    // The configuration is unchanged, so the connector record ends up after its commit record.
+    // An unchanged configuration causes no new task or commit records, so the connector record ends up last.
     migration.put("source", &migration.source("input")).await;
     let mut changed = migration.sink("output", &migration.lines.topic, 1);
     changed.push(("errors.log.enable", "true".to_owned()));
@@ -367,6 +368,7 @@ async fn java_takes_over_again(migration: &mut Migration, before: ClusterSnapsho
     migration.lines.wait_for_delivery(&migration.cluster).await;
     migration.lines.check(&migration.topics).await;
     for name in before.view.names() {
+        // Skip the sinks, which have no source offsets.
         if name == SINK || name.contains("wide") {
             continue;
         }

@@ -80,11 +80,11 @@ impl InternalTopics {
         let partitions: Vec<_> = (0..count).map(|partition| TopicPartition::new(topic, partition)).collect();
         let mut reader = self.backend.reader(&ClientSettings::new(), isolation).unwrap();
         let ends = fetch_end_offsets(&*reader, &partitions).await;
-        let starts: Vec<_> = partitions.iter().map(|it| (it.clone(), StartOffset::At(0))).collect();
+        let starts: Vec<_> = partitions.iter().map(|partition| (partition.clone(), StartOffset::At(0))).collect();
         reader.assign(&starts).unwrap();
         let (mut rows, mut batch) = (Vec::new(), ReadBatch::default());
         let read_to_end = async {
-            while partitions.iter().zip(&ends).any(|(it, end)| reader.position(it).unwrap_or(0) < *end) {
+            while partitions.iter().zip(&ends).any(|(partition, end)| reader.position(partition).unwrap_or(0) < *end) {
                 reader.read(&mut batch, 10_000, WAIT_TIMEOUT).await.unwrap();
                 rows.extend(batch.records.iter().map(|record| TopicRecord {
                     partition: batch.partition(record).partition,
@@ -101,7 +101,8 @@ impl InternalTopics {
 
     /// Writes records directly, bypassing the worker, and waits until they are stored. Records may specify a partition.
     pub async fn write(&self, records: &[ProducerRecord]) {
-        let writer = self.backend.writer(&ClientSettings::new(), 64 << 20).unwrap();
+        let buffer_bytes = 64 << 20;
+        let writer = self.backend.writer(&ClientSettings::new(), buffer_bytes).unwrap();
         assert_eq!(writer.send(records).unwrap(), records.len());
         writer.flush(WAIT_TIMEOUT).await.unwrap();
         let mut acks = Vec::new();
@@ -145,12 +146,12 @@ impl InternalTopics {
 
     /// A4: returns a connector's source offsets in the format of `GET /connectors/{name}/offsets`.
     pub async fn source_offsets(&self, connector: &str) -> Vec<Value> {
-        let mut last = BTreeMap::new();
+        let mut latest_by_key = BTreeMap::new();
         for row in self.offsets().await {
-            last.insert(row.key.clone(), row.json());
+            latest_by_key.insert(row.key.clone(), row.json());
         }
         let mut offsets = Vec::new();
-        for (key, offset) in last {
+        for (key, offset) in latest_by_key {
             let key: Value = serde_json::from_slice(&key).unwrap_or(Value::Null);
             if key.as_array().is_some_and(|key| key.len() == 2) && key[0] == connector && !offset.is_null() {
                 offsets.push(serde_json::json!({"partition": key[1], "offset": offset}));

@@ -60,9 +60,9 @@ impl ConnectorStatus {
     pub async fn fetch(worker: &Worker, name: &str) -> Option<ConnectorStatus> {
         let response = worker.call("GET", &path(name, "status"), None).await.ok()?;
         let body = response.body.json();
-        let text = |unit: &Value, field: &str| unit[field].as_str().unwrap_or("none").to_owned();
+        let text = |status: &Value, field: &str| status[field].as_str().unwrap_or("none").to_owned();
         let tasks = body["tasks"].as_array()?;
-        let workers = std::iter::once(&body["connector"]).chain(tasks).map(|unit| text(unit, "worker_id"));
+        let workers = std::iter::once(&body["connector"]).chain(tasks).map(|status| text(status, "worker_id"));
         Some(ConnectorStatus {
             connector: text(&body["connector"], "state"),
             tasks: tasks.iter().map(|task| text(task, "state")).collect(),

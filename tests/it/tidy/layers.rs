@@ -21,6 +21,7 @@ fn upward_references(file: &SourceFile) -> Vec<String> {
     }
     let code = file.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
     let code: String = code.lines().map(str::trim).filter(|line| !line.starts_with("//")).collect();
+    // Treat a chain of `super::` that reaches the crate root like `crate::`.
     let depth = modules.iter().filter(|module| **module != "mod").count();
     let code = code.replace(&"super::".repeat(depth), "crate::");
     let used = code.split("crate::").skip(1).flat_map(first_segments);

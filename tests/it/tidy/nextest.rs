@@ -18,13 +18,13 @@ fn between<'a>(text: &'a str, start: &'a str, end: &'a str) -> impl Iterator<Ite
 /// `.ci/full` runs every ignored test that the default filter does not exclude.
 #[test]
 fn default_filter_excludes_exactly_the_helpers_and_manual_tests() {
-    let (mut problems, mut never_run) = (Vec::new(), BTreeSet::new());
+    let (mut problems, mut helpers_and_manual) = (Vec::new(), BTreeSet::new());
     let files = read_files("", "rs");
     for file in &files {
         for rest in file.text.split("#[ignore = \"").skip(1) {
             match rest.split(':').next() {
                 Some("slow") => {}
-                Some("helper" | "manual") => never_run.extend(between(rest, "fn ", "(").next()),
+                Some("helper" | "manual") => helpers_and_manual.extend(between(rest, "fn ", "(").next()),
                 _ => problems.push(format!("{}: start each ignore reason with slow:, helper: or manual:", file.path)),
             }
         }
@@ -33,7 +33,7 @@ fn default_filter_excludes_exactly_the_helpers_and_manual_tests() {
     let config = nextest_config();
     let filter = between(&config, "default-filter = '''", "'''").next().expect("there is a default filter");
     let excluded: BTreeSet<&str> = between(filter, "test(/::", "$/)").collect();
-    assert_eq!(excluded, never_run, "update default-filter in .config/nextest.toml");
+    assert_eq!(excluded, helpers_and_manual, "update default-filter in .config/nextest.toml");
 }
 
 #[test]

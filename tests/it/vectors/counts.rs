@@ -68,7 +68,7 @@ pub fn subject<'a>(file: &'a str, vector: &'a Json) -> &'a str {
 }
 
 /// Returns an error for each class that ran too few vectors or has no minimum.
-pub fn missing(ran: &BTreeMap<String, usize>) -> Vec<String> {
+pub fn problems(ran: &BTreeMap<String, usize>) -> Vec<String> {
     let count = |subject: &str| ran.get(subject).copied().unwrap_or(0);
     let too_few = MIN_COUNTS.iter().filter(|(subject, min)| count(subject) < *min);
     let too_few = too_few.map(|(subject, min)| format!("{subject}: only {} of {min} vectors ran", count(subject)));
@@ -81,11 +81,11 @@ pub fn missing(ran: &BTreeMap<String, usize>) -> Vec<String> {
 fn class_with_missing_vectors_is_reported() {
     let mut ran: BTreeMap<String, usize> =
         MIN_COUNTS.iter().map(|(subject, min)| ((*subject).to_owned(), *min)).collect();
-    assert!(missing(&ran).is_empty());
+    assert!(problems(&ran).is_empty());
     let (subject, min) = MIN_COUNTS[0];
     ran.insert(subject.to_owned(), min - 1);
     ran.insert("new".to_owned(), 1);
-    assert_eq!(missing(&ran).len(), 2);
+    assert_eq!(problems(&ran).len(), 2);
     ran.remove(subject);
-    assert!(missing(&ran)[0].starts_with(subject));
+    assert!(problems(&ran)[0].starts_with(subject));
 }

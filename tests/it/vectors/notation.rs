@@ -183,16 +183,16 @@ pub fn decode_value(schema: Option<&SchemaRef>, json: &Json) -> Result<Value, St
             Decimal { unscaled, scale: content["scale"].as_i64().ok_or("invalid scale")? as i32 }.into()
         }
         "array" => {
-            let items = schema.and_then(|schema| schema.value_schema());
+            let item_schema = schema.and_then(|schema| schema.value_schema());
             let elements = content.as_array().ok_or("expected an array")?.iter();
-            elements.map(|element| decode_value(items, element)).collect::<Result<Vec<_>, _>>()?.into()
+            elements.map(|element| decode_value(item_schema, element)).collect::<Result<Vec<_>, _>>()?.into()
         }
         "map" => {
-            let keys = schema.and_then(|schema| schema.key_schema());
-            let values = schema.and_then(|schema| schema.value_schema());
+            let key_schema = schema.and_then(|schema| schema.key_schema());
+            let value_schema = schema.and_then(|schema| schema.value_schema());
             let entries = content.as_array().ok_or("expected a map")?.iter();
             entries
-                .map(|entry| Ok((decode_value(keys, &entry[0])?, decode_value(values, &entry[1])?)))
+                .map(|entry| Ok((decode_value(key_schema, &entry[0])?, decode_value(value_schema, &entry[1])?)))
                 .collect::<Result<Vec<_>, String>>()?
                 .into()
         }
@@ -236,9 +236,9 @@ pub fn encode_value(schema: Option<&Schema>, value: &Value) -> Json {
             json!({"array": items.iter().map(|item| encode_value(schema, item)).collect::<Vec<_>>()})
         }
         Value::Map(entries) => {
-            let keys = schema.and_then(Schema::key_schema).map(|schema| &**schema);
-            let values = schema.and_then(Schema::value_schema).map(|schema| &**schema);
-            let entry = |(key, value)| json!([encode_value(keys, key), encode_value(values, value)]);
+            let key_schema = schema.and_then(Schema::key_schema).map(|schema| &**schema);
+            let value_schema = schema.and_then(Schema::value_schema).map(|schema| &**schema);
+            let entry = |(key, value)| json!([encode_value(key_schema, key), encode_value(value_schema, value)]);
             json!({"map": entries.iter().map(|(key, value)| entry((key, value))).collect::<Vec<_>>()})
         }
         Value::Struct(data) => {

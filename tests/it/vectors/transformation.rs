@@ -58,7 +58,7 @@ fn apply(vector: &Json, record: Record, input: &Json) -> Result<Json, ConnectErr
 
 /// Decodes a record. A null topic becomes an empty string.
 fn decode(json: &Json) -> Result<Record, String> {
-    let long = |field: &str| json[field].as_str().and_then(|text| text.parse().ok());
+    let i64_field = |field: &str| json[field].as_str().and_then(|text| text.parse().ok());
     let header = |json: &Json| {
         let key = json["key"].as_str().unwrap_or_default().into();
         Ok(Header { key, value: notation::decode(json)? })
@@ -66,9 +66,9 @@ fn decode(json: &Json) -> Result<Record, String> {
     let headers = json["headers"].as_array().into_iter().flatten().map(header);
     Ok(Record {
         kafka_partition: json["partition"].as_i64().map(|partition| partition as i32),
-        kafka_offset: long("offset"),
+        kafka_offset: i64_field("offset"),
         key: notation::decode(&json["key"])?,
-        timestamp: long("timestamp"),
+        timestamp: i64_field("timestamp"),
         headers: headers.collect::<Result<_, String>>()?,
         ..Record::new(json["topic"].as_str().unwrap_or_default(), notation::decode(&json["value"])?)
     })

@@ -12,7 +12,7 @@ use connect_node::service::validation::validate_blocking;
 use serde_json::{Value as Json, json};
 
 /// Returns the defaults of the standalone worker from which the vectors were recorded.
-fn worker() -> WorkerDefaults {
+fn worker_defaults() -> WorkerDefaults {
     let json = || Some("org.apache.kafka.connect.json.JsonConverter".to_owned());
     WorkerDefaults {
         key_converter: json(),
@@ -32,7 +32,7 @@ pub fn check(vector: &Json) -> Result<(), String> {
     let config = vector["config"].as_object().into_iter().flatten();
     let config = config.map(|(name, text)| (name.clone(), text.as_str().map(str::to_owned))).collect();
     let expect = &vector["expect"];
-    match (validate_blocking(&Registry::built_in(), &worker(), &config), expect["error"].is_string()) {
+    match (validate_blocking(&Registry::built_in(), &worker_defaults(), &config), expect["error"].is_string()) {
         (Err(_), true) => Ok(()),
         (Err(error), false) => Err(error.to_string()),
         (Ok(infos), true) if infos.error_count > 0 => Ok(()),
@@ -98,16 +98,16 @@ fn setting_differences(expect: &Json, info: &ConfigInfo) -> Vec<String> {
     // connect-node may have more plugins than the recorded worker.
     let mut recommended = value.recommended_values.clone();
     if let Some(recorded) = expect["recommended_values"].as_array() {
-        recommended.retain(|class| recorded.iter().any(|recorded| recorded == class.as_str()));
+        recommended.retain(|class| recorded.iter().any(|recorded_class| recorded_class == class.as_str()));
         actual["recommended_values"] = json!(recommended);
     }
     if let (Some(recorded), Some(key)) = (expect["definition"].as_object(), definition) {
-        let shown = json!({
+        let actual_definition = json!({
             "type": key.setting_type.as_str(), "required": key.is_required(), "default_value": key.default_text(),
             "importance": key.importance.as_str(), "group": key.group, "order_in_group": key.order_in_group,
             "width": key.width.as_str(), "dependents": key.dependents,
         });
-        actual["definition"] = recorded.keys().map(|field| (field.clone(), shown[field].clone())).collect();
+        actual["definition"] = recorded.keys().map(|field| (field.clone(), actual_definition[field].clone())).collect();
     }
     let fields = actual.as_object().into_iter().flatten();
     let differs = |(field, actual): (&String, &Json)| {

@@ -1,8 +1,8 @@
 //! Tests for workers that are unreachable at their advertised addresses, and for workers that advertise the same
 //! address.
 //!
-//! A unit is a connector instance or a task. A liveness proof is a record that a worker writes to Kafka to show that it
-//! is alive when peers cannot reach it.
+//! A unit is a connector instance or a task. A liveness response is a record that a worker writes to Kafka to show that
+//! it is alive when peers cannot reach it.
 
 use std::collections::BTreeSet;
 
@@ -15,9 +15,9 @@ use crate::support::relay::Relay;
 /// Enables the debug messages that show when a worker proves that it is alive.
 const DEBUG_LOG: (&str, &str) = ("CONNECT_NODE_LOG", "info,connect_node=debug");
 const CONNECTORS: usize = 4;
-/// Number of liveness proofs to wait for from each worker. If they were being ignored, the worker would have been
-/// evicted by then.
-const LIVENESS_PROOFS: usize = 3;
+/// Number of liveness responses to wait for from each worker. If they were being ignored, the worker would have
+/// been evicted by then.
+const LIVENESS_RESPONSES: usize = 3;
 
 /// Workers cannot reach each other in pods that can resolve only their own name, or in containers on separate hosts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -39,8 +39,8 @@ async fn mutually_unreachable_workers_share_units_until_one_dies() {
     assert!(incarnations.iter().all(Option::is_some), "{incarnations:?}");
 
     for worker in &group.workers {
-        let has_enough_proofs = async || worker.log().matches("writing a liveness response").count() >= LIVENESS_PROOFS;
-        worker.eventually("the worker has repeatedly proved that it is alive", has_enough_proofs).await;
+        let has_enough_responses = async || worker.log().matches("writing a liveness response").count() >= LIVENESS_RESPONSES;
+        worker.eventually("the worker has repeatedly proved that it is alive", has_enough_responses).await;
         let warned = async || worker.log().contains("not responding at its address");
         worker.eventually("the unreachable peer is logged", warned).await;
         let health = call_with_retry(worker.url(), "GET", "/health", None).await;
@@ -62,8 +62,8 @@ async fn mutually_unreachable_workers_share_units_until_one_dies() {
     group.wait_until_settled(0, units, &[0]).await;
 }
 
-/// A shared service name can route to either worker: the one that already uses the name, or the one that is checking
-/// it.
+/// Two workers advertise the same service address. When the second checks whether it is taken, the service can route
+/// the request to either worker.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn worker_uses_own_address_if_advertised_address_is_taken() {

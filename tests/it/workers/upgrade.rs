@@ -46,7 +46,7 @@ struct FutureVersionBackend {
 
 /// Adds data that this version does not recognize: leading and trailing fields, a header, a higher version and new
 /// states.
-fn future_version(topics: &[String], record: &ProducerRecord) -> ProducerRecord {
+fn to_future_record(topics: &[String], record: &ProducerRecord) -> ProducerRecord {
     let mut record = record.clone();
     if !topics.iter().any(|topic| *topic == *record.topic) {
         return record;
@@ -113,7 +113,7 @@ struct FutureVersionWriter<W: ?Sized> {
 
 impl<W: ?Sized> FutureVersionWriter<W> {
     fn to_future_records(&self, records: &[ProducerRecord]) -> Vec<ProducerRecord> {
-        records.iter().map(|record| future_version(&self.topics, record)).collect()
+        records.iter().map(|record| to_future_record(&self.topics, record)).collect()
     }
 }
 
@@ -199,14 +199,14 @@ impl WorkerGroup {
         let shared_settings: Vec<_> = shared_settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let test = concat!(module_path!(), "::run_future_worker").split_once("::").unwrap().1;
         self.workers.push(Worker::from_test_binary(&self.bootstrap, &shared_settings, test));
-        let number = self.workers.len() - 1;
-        self.start_worker(number).await;
-        number
+        let index = self.workers.len() - 1;
+        self.start_worker(index).await;
+        index
     }
 
-    async fn start_worker(&mut self, number: usize) {
-        self.workers[number].start();
-        self.workers[number].ready().await;
+    async fn start_worker(&mut self, index: usize) {
+        self.workers[index].start();
+        self.workers[index].ready().await;
     }
 
     /// Writes records of unknown types to the config and status topics.
@@ -250,13 +250,13 @@ impl WorkerGroup {
     }
 
     /// Shuts a worker down gracefully and checks that only its units move.
-    async fn stop_worker(&mut self, number: usize, before: &Placement, remaining: &[usize]) -> Placement {
-        let status = self.workers[number].terminate().await;
-        assert_eq!(status.code(), Some(0), "{}", self.workers[number].log_tail());
+    async fn stop_worker(&mut self, index: usize, before: &Placement, remaining: &[usize]) -> Placement {
+        let status = self.workers[index].terminate().await;
+        assert_eq!(status.code(), Some(0), "{}", self.workers[index].log_tail());
         let after = self.wait_until_settled(remaining[0], UNITS, remaining).await;
         assert_eq!(
             count_moved(before, &after),
-            self.loads(before)[number],
+            self.loads(before)[index],
             "only the stopped worker's units should move"
         );
         after
@@ -273,10 +273,10 @@ async fn mixed_version_workers_share_units_and_fail_over() {
         group.create_source(0, name).await;
     }
     let mut lines = LineWriter::start(names.iter().map(|name| group.file(name)).collect());
-    let future_version = group.add_future_worker().await;
+    let future_worker = group.add_future_worker().await;
     // Have the future worker write the config record of one connector.
-    group.create_source(future_version, &names[0]).await;
-    let shared = group.wait_for_share(future_version, &[0, 1, future_version]).await;
+    group.create_source(future_worker, &names[0]).await;
+    let initial = group.wait_for_share(future_worker, &[0, 1, future_worker]).await;
 
     // The future worker's records must stay unchanged after an older worker has read them and written related records.
     for verb in ["pause", "resume"] {
@@ -285,33 +285,33 @@ async fn mixed_version_workers_share_units_and_fail_over() {
         assert_eq!(reply.status, 202);
     }
     let records = group.config_records().await;
-    let member = format!("worker-{}", id(&group.workers[future_version]));
-    for key in [member.as_str(), "connector-c0"].into_iter().chain(UNKNOWN_KEYS) {
+    let worker_key = format!("worker-{}", id(&group.workers[future_worker]));
+    for key in [worker_key.as_str(), "connector-c0"].into_iter().chain(UNKNOWN_KEYS) {
         let value = records[key].as_ref().unwrap_or_else(|| panic!("{key} was removed"));
         assert_eq!((&value["v"], &value["zone"]), (&json!(FUTURE_FORMAT_VERSION), &json!("b")), "{key}");
     }
 
     // Each version takes over the units of a killed worker of the other version.
-    let before = group.wait_until_settled(0, UNITS, &[0, 1, future_version]).await;
-    assert_eq!(count_moved(&shared, &before), 0, "pausing and resuming should move no units");
-    group.workers[future_version].kill().await;
+    let before = group.wait_until_settled(0, UNITS, &[0, 1, future_worker]).await;
+    assert_eq!(count_moved(&initial, &before), 0, "pausing and resuming should move no units");
+    group.workers[future_worker].kill().await;
     let after = group.wait_until_settled(0, UNITS, &[0, 1]).await;
     assert_eq!(
         count_moved(&before, &after),
-        group.loads(&before)[future_version],
+        group.loads(&before)[future_worker],
         "only the killed worker's units should move"
     );
-    group.start_worker(future_version).await;
-    let before = group.wait_for_share(future_version, &[0, 1, future_version]).await;
+    group.start_worker(future_worker).await;
+    let before = group.wait_for_share(future_worker, &[0, 1, future_worker]).await;
     group.workers[1].kill().await;
-    let after = group.wait_until_settled(future_version, UNITS, &[0, future_version]).await;
+    let after = group.wait_until_settled(future_worker, UNITS, &[0, future_worker]).await;
     assert_eq!(count_moved(&before, &after), group.loads(&before)[1], "only the killed worker's units should move");
 
     // Finish the upgrade, then roll back: the older worker starts from records written only by the future one.
-    group.stop_worker(0, &after, &[future_version]).await;
+    group.stop_worker(0, &after, &[future_worker]).await;
     group.start_worker(0).await;
-    let before = group.wait_for_share(0, &[0, future_version]).await;
-    group.stop_worker(future_version, &before, &[0]).await;
+    let before = group.wait_for_share(0, &[0, future_worker]).await;
+    group.stop_worker(future_worker, &before, &[0]).await;
 
     let count = lines.stop().await;
     for name in &names {

@@ -25,14 +25,14 @@ pub fn rounds((quick, full): (usize, usize)) -> usize {
     Size::current().rounds(quick, full)
 }
 
-/// Returns all `cases` in a full run. A quick run gets `quick` evenly spaced ones, starting with the first.
-pub fn subset<T>(cases: impl IntoIterator<Item = T>, quick: usize) -> Vec<T> {
-    Size::current().subset(cases.into_iter().collect(), quick)
+/// Returns all `cases` in a full run. A quick run gets `quick_count` evenly spaced ones, starting with the first.
+pub fn subset<T>(cases: impl IntoIterator<Item = T>, quick_count: usize) -> Vec<T> {
+    Size::current().subset(cases.into_iter().collect(), quick_count)
 }
 
-/// Returns the first `quick` seeds of `all`, or up to ten times as many in a full run.
-pub fn seeds(all: Range<u64>, quick: u64) -> Range<u64> {
-    Size::current().seeds(all, quick)
+/// Returns the first `quick_count` seeds of `all`, or up to ten times as many in a full run.
+pub fn seeds(all: Range<u64>, quick_count: u64) -> Range<u64> {
+    Size::current().seeds(all, quick_count)
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]

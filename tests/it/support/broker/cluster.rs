@@ -16,11 +16,11 @@ pub const BROKERS: [u32; 2] = [2, 3];
 pub const NODES: [u32; 3] = [1, 2, 3];
 
 /// The ID and roles of each node.
-type Roles = [(u32, &'static str); 3];
-const SEPARATE_CONTROLLER: Roles = [(1, "controller"), (BROKERS[0], "broker"), (BROKERS[1], "broker")];
-const COMBINED_NODES: Roles = [(NODES[0], COMBINED_ROLES), (NODES[1], COMBINED_ROLES), (NODES[2], COMBINED_ROLES)];
+type NodeRoles = [(u32, &'static str); 3];
+const SEPARATE_CONTROLLER: NodeRoles = [(1, "controller"), (BROKERS[0], "broker"), (BROKERS[1], "broker")];
+const COMBINED_NODES: NodeRoles = [(NODES[0], COMBINED_ROLES), (NODES[1], COMBINED_ROLES), (NODES[2], COMBINED_ROLES)];
 /// Broker settings that require two in-sync replicas to acknowledge a write.
-const TWO_IN_SYNC: [&str; 2] = ["min.insync.replicas=2", "transaction.state.log.min.isr=2"];
+const MIN_ISR_TWO: [&str; 2] = ["min.insync.replicas=2", "transaction.state.log.min.isr=2"];
 /// Timeout for metadata requests.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -50,17 +50,17 @@ impl Cluster {
 
     /// Starts three combined nodes, which tolerate the loss of any one node.
     pub async fn start_three_nodes() -> Cluster {
-        let properties = TWO_IN_SYNC.map(str::to_owned).into();
+        let properties = MIN_ISR_TWO.map(str::to_owned).into();
         Cluster::start_with(COMBINED_NODES, BrokerOptions { properties, ..BrokerOptions::default() }).await
     }
 
-    async fn start_with(roles: Roles, options: BrokerOptions) -> Cluster {
+    async fn start_with(roles: NodeRoles, options: BrokerOptions) -> Cluster {
         let start = move || Cluster::try_start(roles, &options);
         let started = tokio::task::spawn_blocking(start).await.expect("starting a cluster should not panic");
         started.unwrap_or_else(|error| panic!("cannot start a Kafka cluster: {error}"))
     }
 
-    fn try_start(roles: Roles, options: &BrokerOptions) -> Result<Cluster, String> {
+    fn try_start(roles: NodeRoles, options: &BrokerOptions) -> Result<Cluster, String> {
         let lib = kafka_lib::jars()?;
         let replicas = roles.iter().filter(|(_, roles)| roles.contains("broker")).count();
         let mut last_error = String::new();
@@ -89,7 +89,7 @@ impl Cluster {
         Err(last_error)
     }
 
-    fn from_nodes(nodes: Vec<(u32, KafkaNode)>, roles: &Roles, replicas: usize) -> Result<Cluster, String> {
+    fn from_nodes(nodes: Vec<(u32, KafkaNode)>, roles: &NodeRoles, replicas: usize) -> Result<Cluster, String> {
         let brokers = nodes.iter().zip(roles).filter(|(_, (_, roles))| roles.contains("broker"));
         let brokers: Vec<_> = brokers.map(|((_, node), _)| format!("127.0.0.1:{}", node.port)).collect();
         let bootstrap = brokers.join(",");
@@ -104,7 +104,7 @@ impl Cluster {
     }
 
     fn node(&self, id: u32) -> &KafkaNode {
-        let node = self.nodes.iter().find(|(known, _)| *known == id);
+        let node = self.nodes.iter().find(|(node_id, _)| *node_id == id);
         node.map(|(_, node)| node).expect("the ID should belong to a node of this cluster")
     }
 
@@ -142,7 +142,7 @@ impl Cluster {
     /// Waits until every partition has a leader and all of its replicas are in sync. Returns the partitions.
     pub async fn wait_until_in_sync(&self) -> Vec<PartitionInfo> {
         let mut partitions = Vec::new();
-        let is_fully_replicated = |it: &PartitionInfo| it.leader.is_some() && it.in_sync.len() == self.replicas;
+        let is_fully_replicated = |info: &PartitionInfo| info.leader.is_some() && info.in_sync.len() == self.replicas;
         let in_sync = async || {
             partitions = self.partitions().await;
             !partitions.is_empty() && partitions.iter().all(is_fully_replicated)

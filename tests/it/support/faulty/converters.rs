@@ -8,7 +8,7 @@ use connect_api::{
 };
 
 use super::fault::Fault;
-use super::line;
+use super::to_line;
 
 /// Passes records through unchanged. Phases: `configure`, `apply`.
 #[derive(Default)]
@@ -78,7 +78,7 @@ impl Converter for FaultyConverter {
         value: &Value,
     ) -> Result<Option<Bytes>> {
         self.fault.enter_sync("from_connect_data")?;
-        Ok((!value.is_null()).then(|| line(value).into()))
+        Ok((!value.is_null()).then(|| to_line(value).into()))
     }
 
     fn to_connect_data(
@@ -111,7 +111,7 @@ impl HeaderConverter for FaultyHeaderConverter {
 
     fn from_connect_header(&mut self, _topic: &str, _key: &str, value: &SchemaAndValue) -> Result<Option<Bytes>> {
         self.fault.enter_sync("from_connect_header")?;
-        Ok((!value.value.is_null()).then(|| line(&value.value).into()))
+        Ok((!value.value.is_null()).then(|| to_line(&value.value).into()))
     }
 
     fn to_connect_header(&mut self, _topic: &str, _key: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {

@@ -27,13 +27,13 @@ pub fn fault<const EARLY: usize>(phase: &str, is_sink: bool) -> Fault {
 }
 
 macro_rules! early {
-    ($($index:literal $kind:literal)*) => {
+    ($($early_value:literal $kind:literal)*) => {
         vec![$(
             plugin(
                 concat!("test.early.config.", $kind, ".SourceConnector"),
                 Some(concat!("test.early.config.", $kind, ".SourceTask")),
                 PluginKind::Source(
-                    || Box::new(FaultyConnector::<false, $index>::default()),
+                    || Box::new(FaultyConnector::<false, $early_value>::default()),
                     || Box::new(FaultySourceTask::<false, NO_EARLY_FAULT>::default()),
                 ),
             ),
@@ -42,7 +42,7 @@ macro_rules! early {
                 Some(concat!("test.early.initialize.", $kind, ".SourceTask")),
                 PluginKind::Source(
                     || Box::new(FaultyConnector::<false, NO_EARLY_FAULT>::default()),
-                    || Box::new(FaultySourceTask::<false, $index>::default()),
+                    || Box::new(FaultySourceTask::<false, $early_value>::default()),
                 ),
             ),
             plugin(
@@ -50,7 +50,7 @@ macro_rules! early {
                 Some(concat!("test.early.initialize.", $kind, ".SinkTask")),
                 PluginKind::Sink(
                     || Box::new(FaultyConnector::<false, NO_EARLY_FAULT>::default()),
-                    || Box::new(FaultySinkTask::<false, $index>::default()),
+                    || Box::new(FaultySinkTask::<false, $early_value>::default()),
                 ),
             ),
         )*]

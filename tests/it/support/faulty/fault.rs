@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use connect_api::{ConnectError, Props, Result};
 
-use super::{lock, number, text};
+use super::{lock, number_setting, string_setting};
 
 /// Call and fault counts, by connector and phase.
 static COUNTS: LazyLock<Mutex<HashMap<String, Counts>>> = LazyLock::new(Mutex::default);
@@ -123,7 +123,7 @@ pub struct Fault {
 impl Fault {
     pub fn from_props(props: &Props) -> Result<Fault> {
         let key = props.get("name").or(props.get("fault.key")).cloned().unwrap_or_else(|| "faulty".to_owned());
-        let kind = FaultKind::parse(&text(props, "fault.kind", "error"))?;
+        let kind = FaultKind::parse(&string_setting(props, "fault.kind", "error"))?;
         let second_fault = props.get("fault.also").and_then(|text| text.split_once('='));
         let second_fault = second_fault
             .map(|(phase, kind)| Ok::<_, ConnectError>((phase.to_owned(), FaultKind::parse(kind)?)))
@@ -136,9 +136,9 @@ impl Fault {
             key,
             fault: phase.map(|phase| (phase.clone(), kind)),
             second_fault,
-            calls_before_fault: number(props, "fault.after", 0)?,
-            max_faults: number(props, "fault.times", u64::MAX)?,
-            slow_call_duration: Duration::from_millis(number(props, "fault.slow.ms", 100)?),
+            calls_before_fault: number_setting(props, "fault.after", 0)?,
+            max_faults: number_setting(props, "fault.times", u64::MAX)?,
+            slow_call_duration: Duration::from_millis(number_setting(props, "fault.slow.ms", 100)?),
         })
     }
 
@@ -147,11 +147,11 @@ impl Fault {
         let mut counts = lock(&COUNTS);
         let counts = counts.entry(format!("{}/{phase}", self.key)).or_default();
         counts.calls += 1;
-        if let Some((_, kind)) = self.second_fault.as_ref().filter(|(faulty, _)| faulty == phase) {
+        if let Some((_, kind)) = self.second_fault.as_ref().filter(|(fault_phase, _)| fault_phase == phase) {
             counts.faults += 1;
             return Some((*kind, counts.faults));
         }
-        let kind = self.fault.as_ref().filter(|(faulty, _)| faulty == phase)?.1;
+        let kind = self.fault.as_ref().filter(|(fault_phase, _)| fault_phase == phase)?.1;
         if counts.calls <= self.calls_before_fault || counts.faults >= self.max_faults {
             return None;
         }
