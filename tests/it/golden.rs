@@ -88,8 +88,8 @@ fn fold_config_rows<'a>(rows: impl IntoIterator<Item = &'a Row>) -> (ClusterStat
     rows.into_iter().filter(|row| row.topic == "config").fold(
         Default::default(),
         |(state, mut issues): (_, Vec<_>), row| {
-            let (state, more) = fold(state, &row.record);
-            issues.extend(more);
+            let (state, new_issues) = fold(state, &row.record);
+            issues.extend(new_issues);
             (state, issues)
         },
     )
@@ -176,12 +176,12 @@ fn java_records_fold_without_issues() {
     for path in files() {
         let rows = read_rows(&path);
         let (_, issues) = fold_config_rows(&rows);
-        let injected: BTreeSet<_> = rows
+        let handwritten_offsets: BTreeSet<_> = rows
             .iter()
             .filter(|row| row.is_handwritten() && row.topic == "config")
             .map(|row| row.record.offset)
             .collect();
-        let unexpected: Vec<_> = issues.iter().filter(|issue| !injected.contains(&issue.offset)).collect();
+        let unexpected: Vec<_> = issues.iter().filter(|issue| !handwritten_offsets.contains(&issue.offset)).collect();
         assert!(unexpected.is_empty(), "{path:?}: {unexpected:?}");
     }
 }
@@ -205,8 +205,8 @@ fn json_of_fields(fields: &FieldMap) -> Value {
     serde_json::from_slice(&encode_offset(fields).unwrap()).unwrap()
 }
 
-/// Builds the response for a REST path from the folded state, or returns `None` if the path needs more than the topics.
-fn response(path: &str, rows: &[Row]) -> Option<Value> {
+/// Builds the response for a REST path from the folded state. Returns `None` if the topics alone do not determine it.
+fn rest_response(path: &str, rows: &[Row]) -> Option<Value> {
     let (state, _) = fold_config_rows(rows);
     let ids = |name: &str| {
         let id = |task| serde_json::json!({"connector": name, "task": task});
@@ -266,7 +266,7 @@ fn folded_state_matches_java_responses() {
         let expected: serde_json::Map<String, Value> = serde_json::from_str(&text).unwrap();
         let rows = read_rows(&path);
         for (request, expected) in expected {
-            if let Some(response) = response(&request, &rows) {
+            if let Some(response) = rest_response(&request, &rows) {
                 assert_eq!(response, without_types(expected), "{path:?} {request}");
                 compared += 1;
             }
@@ -342,8 +342,8 @@ fn reordered_records_are_read_at_least_as_well_as_java_reads_them() {
     assert!(state.task_configs_changed("reord-run", &tasks));
 }
 
-/// After a worker shuts down cleanly, Java ignores its tasks' UNASSIGNED statuses and shows them as RUNNING until they
-/// are reassigned.
+/// After a worker shuts down cleanly, Java ignores the UNASSIGNED statuses of that worker's tasks. It shows the tasks
+/// as RUNNING until they are reassigned.
 #[test]
 fn outdated_java_unassigned_status_is_ignored() {
     let rows = rows_of_file("two-workers.jsonl");

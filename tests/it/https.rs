@@ -133,7 +133,8 @@ async fn workers_probe_each_other_over_advertised_protocol() {
 #[ignore = "slow: runs in .ci/full"]
 async fn renewed_certificate_is_loaded_without_restart() {
     let tls = TlsFixture::new();
-    tls.write("worker.pem", tls.authority.issue_until("worker", -1).pem());
+    let expired = tls.authority.issue_until("worker", -1).pem();
+    tls.write("worker.pem", expired);
     let mut worker = tls.worker();
     let url = tls.add_https_listener(&worker, "listeners.https.ssl.keystore.location=DIR/worker.pem\n");
     worker.start();
@@ -159,6 +160,7 @@ async fn renewed_certificate_is_loaded_without_restart() {
 async fn unusable_key_fails_startup_and_names_the_setting() {
     let tls = TlsFixture::new();
     let (one, other) = (tls.authority.issue("one").pem(), tls.authority.issue("other").pem());
+    // Combine the key of one identity with the certificate of another.
     let (key, certificate) = (one.split("-----BEGIN CERTIFICATE").next(), other.split("PRIVATE KEY-----").nth(2));
     tls.write("pair.pem", [key.unwrap(), certificate.unwrap()].concat());
     tls.write("half.jks", b"\xfe\xed\xfe\xed\0\0\0\x02");

@@ -50,8 +50,8 @@ fn start() -> Node {
 
 /// Sends a request and returns the response status and body.
 async fn request(node: &Node, method: &str, path: &str, body: Option<Value>) -> (u16, Value) {
-    let json = [("Content-Type".to_owned(), "application/json".to_owned())];
-    let reply = call(node.url().trim_end_matches('/'), method, path, &json, body.map(|body| body.to_string())).await;
+    let headers = [("Content-Type".to_owned(), "application/json".to_owned())];
+    let reply = call(node.url().trim_end_matches('/'), method, path, &headers, body.map(|body| body.to_string())).await;
     let reply = reply.unwrap();
     (reply.status, reply.body.json().clone())
 }
@@ -102,16 +102,16 @@ async fn requested_version_runs_and_instantiation_errors_are_reported() {
     node.wait().unwrap();
 }
 
-/// The number of connectors with each name prefix (`kind`). Each connector has one task.
+/// The number of connectors with each name prefix. Each connector has one task.
 const CONNECTORS: usize = 3;
 
-/// Returns the worker ID of every connector and task with the name prefix `kind`, or null for those that are not
+/// Returns the worker ID of every connector and task whose name has this prefix, or null for those that are not
 /// running.
-async fn worker_ids(node: &TestNode, kind: &str) -> Vec<Value> {
+async fn worker_ids(node: &TestNode, prefix: &str) -> Vec<Value> {
     let mut worker_ids = Vec::new();
     for number in 0..CONNECTORS {
         for task in [None, Some(0)] {
-            let status = node.state(&format!("{kind}-{number}"), task).await;
+            let status = node.state(&format!("{prefix}-{number}"), task).await;
             worker_ids.push(if status["state"] == "RUNNING" { status["worker_id"].clone() } else { Value::Null });
         }
     }
@@ -129,15 +129,15 @@ async fn connector_runs_only_on_workers_with_its_plugins() {
     let with_plugins = launch_with_plugins();
     with_plugins.until("the worker has joined", async || with_plugins.get("/health").await.status == 200).await;
     let transform_settings = [("transforms", "mark"), ("transforms.mark.type", "Mark")];
-    for (kind, class, chain) in [
+    for (prefix, class, chain) in [
         ("Own", "Own", &[][..]),
         ("Plain", "FileStreamSource", &[]),
         ("Marked", "FileStreamSource", &transform_settings),
     ] {
         let config = [&[("connector.class", class), ("topic", "t"), ("file", "/nothing")], chain].concat();
         for number in 0..CONNECTORS {
-            with_plugins.create(&format!("{kind}-{number}"), &config).await;
-            with_plugins.wait_until_running(&format!("{kind}-{number}"), 1).await;
+            with_plugins.create(&format!("{prefix}-{number}"), &config).await;
+            with_plugins.wait_until_running(&format!("{prefix}-{number}"), 1).await;
         }
     }
     let first_worker_id = worker_ids(&with_plugins, "Own").await.remove(0);
@@ -146,9 +146,9 @@ async fn connector_runs_only_on_workers_with_its_plugins() {
     let is_elsewhere = |worker_id: &&Value| !worker_id.is_null() && **worker_id != first_worker_id;
     let has_share = async || worker_ids(&other, "Plain").await.iter().filter(is_elsewhere).count() == CONNECTORS;
     other.until("the new worker runs half of the units that it supports", has_share).await;
-    for kind in ["Own", "Marked"] {
+    for prefix in ["Own", "Marked"] {
         assert_eq!(
-            worker_ids(&other, kind).await,
+            worker_ids(&other, prefix).await,
             vec![first_worker_id.clone(); 2 * CONNECTORS],
             "the new worker must not run units whose plugins it lacks"
         );

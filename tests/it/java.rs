@@ -103,8 +103,8 @@ impl Probe {
     /// Creates or updates the connector.
     async fn put(&self, class: &str, config: &[(&str, &str)]) {
         let journal = self.journal.0.display().to_string();
-        let topic = if class == SINK { "topics" } else { "topic" };
-        let base = [("connector.class", class), (topic, &self.topic), ("journal", &journal)];
+        let topic_setting = if class == SINK { "topics" } else { "topic" };
+        let base = [("connector.class", class), (topic_setting, &self.topic), ("journal", &journal)];
         self.worker.put_config(&self.name, &[&base, config].concat()).await;
     }
 

@@ -116,9 +116,9 @@ async fn put_config(url: &str, connector: &'static str, salt: &str) -> Result<Ac
     let config = json!({
         "connector.class": "FileStreamSource", "topic": "nothing", "file": "/nothing/to/read/for/a/test", "salt": salt
     });
-    let json = [("Content-Type".to_owned(), "application/json".to_owned())];
+    let headers = [("Content-Type".to_owned(), "application/json".to_owned())];
     let path = format!("/connectors/{connector}/config");
-    let reply = call(url, "PUT", &path, &json, Some(config.to_string())).await?;
+    let reply = call(url, "PUT", &path, &headers, Some(config.to_string())).await?;
     match (reply.status, &reply.etag) {
         (200 | 201, Some(tag)) => {
             let offset = tag.trim_matches('"').parse().expect("the ETag should be an offset");
@@ -252,8 +252,8 @@ fn check_lines(copied: &[Vec<usize>; 2], count: usize) -> usize {
     let mut duplicates = 0;
     for numbers in copied {
         let mut seen = BTreeSet::new();
-        let first: Vec<usize> = numbers.iter().copied().filter(|number| seen.insert(*number)).collect();
-        assert_eq!(first, (0..count).collect::<Vec<_>>());
+        let first_occurrences: Vec<usize> = numbers.iter().copied().filter(|number| seen.insert(*number)).collect();
+        assert_eq!(first_occurrences, (0..count).collect::<Vec<_>>());
         duplicates += numbers.len() - count;
     }
     duplicates
@@ -313,8 +313,8 @@ async fn workers_recover_from_partition_leader_changes() {
     let info = fixture.wait_for_agreement().await;
     fixture.check_edits(&updates, &info).await;
     for worker in &mut fixture.workers {
-        let joined = worker.log().lines().filter(|line| line.contains("joined incarnation=")).count();
-        assert_eq!(joined, 1, "the worker should have stayed a member\n{}", worker.log_tail());
+        let join_count = worker.log().lines().filter(|line| line.contains("joined incarnation=")).count();
+        assert_eq!(join_count, 1, "the worker should have stayed a member\n{}", worker.log_tail());
         assert_eq!(worker.terminate().await.code(), Some(0), "{}", worker.log_tail());
     }
 }

@@ -26,8 +26,8 @@ async fn worker_with_link_down_loses_nothing_and_rejoins() {
     let servers = format!("{}:{}", link.local_address(), broker.listener_port(LISTENER));
     let settings = |host| vec![FAST_COMMITS, ("bootstrap.servers", &*servers), ("rest.advertised.host.name", host)];
     let settings = [settings(link.local_address()), settings(link.remote_address()), settings(link.local_address())];
-    let group = WorkerGroup::start_on(broker.bootstrap(), &settings, |number, worker| {
-        if number == VICTIM {
+    let group = WorkerGroup::start_on(broker.bootstrap(), &settings, |worker_index, worker| {
+        if worker_index == VICTIM {
             worker.use_network_namespace_of(link.namespace_pid());
         }
     });

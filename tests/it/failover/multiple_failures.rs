@@ -11,8 +11,8 @@ use super::{FAST_COMMITS, start_three_workers};
 /// How many times the new worker is killed.
 const ROUNDS: usize = 2;
 
-/// Returns two workers that are adjacent in the ring of sorted worker IDs, which decides who monitors whom. If both are
-/// killed, one survivor has to detect both failures, and it asks one dead worker to confirm that the other is
+/// Returns two workers that are adjacent in the ring of sorted worker IDs. That ring decides who monitors whom, so this
+/// is the hard case: one survivor has to detect both failures, and it asks one dead worker to confirm that the other is
 /// unreachable.
 fn neighbours(group: &WorkerGroup) -> [usize; 2] {
     let mut ring = group.all();

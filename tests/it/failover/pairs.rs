@@ -15,7 +15,7 @@ use crate::support::process::Worker;
 
 /// Number of source connectors. Each has one sink that reads its topic.
 pub const PAIRS: usize = 3;
-/// Total number of connectors and tasks.
+/// Total number of connectors and tasks: each pair has two connectors with one task each.
 pub const UNITS: usize = 4 * PAIRS;
 
 /// A group of workers running the source and sink pairs.
@@ -107,19 +107,14 @@ impl PipelineGroup {
     pub async fn snapshot(&self, pair: usize) -> ProgressSnapshot {
         let (backend, topic) = (backend(&self.group.bootstrap), self.group.topic_of(&source(pair)));
         let mut offset = SourceOffsetReader::new(&backend, &self.group.workers[0], &source(pair), "position");
-        let committed = offset.read().await as usize / LINE_BYTES;
-        let (mut length, mut tail) = (0, TopicTail::new(&backend, &topic, 1));
-        tail.read(|_| length += 1).await;
+        let source_committed = offset.read().await as usize / LINE_BYTES;
+        let (mut topic_len, mut tail) = (0, TopicTail::new(&backend, &topic, 1));
+        tail.read(|_| topic_len += 1).await;
         let offsets = backend.committed_offsets();
         let group_offsets =
             offsets.committed(&format!("connect-{}", sink(pair)), &[TopicPartition::new(&*topic, 0)]).await;
         let sink_committed = group_offsets.unwrap()[0].unwrap_or(0) as usize;
-        ProgressSnapshot {
-            source_committed: committed,
-            topic_len: length,
-            file_len: self.output_len(pair),
-            sink_committed,
-        }
+        ProgressSnapshot { source_committed, topic_len, file_len: self.output_len(pair), sink_committed }
     }
 
     /// Stops writing lines and waits until every line is in its topic and output file. Returns the line count and each
@@ -165,8 +160,8 @@ pub fn numbers(file: &[u8]) -> Vec<usize> {
     file.split(|byte| *byte == b'\n').filter(|line| is_complete(line)).map(number).collect()
 }
 
-/// Checks that only one task instance wrote after a failover. The new owner resumes at a line before `failover_line`,
-/// so every later line must appear once and in order. Returns the number of duplicates.
+/// Checks that only one task instance wrote after a failover. `failover_line` is a line that the old holder cannot have
+/// seen, so it and every later line must appear once and in order. Returns the number of duplicates among all lines.
 pub fn check_single_writer(what: &str, numbers: &[usize], failover_line: usize) -> usize {
     let later: Vec<usize> = numbers.iter().copied().filter(|number| *number >= failover_line).collect();
     let invalid = later.iter().zip(failover_line..).find(|(found, expected)| *found != expected);
@@ -197,7 +192,8 @@ fn check_copy(what: &str, topic: &[usize], written: &[usize], snapshot: &Progres
     // source was killed, and the output does not show which occurrence the sink read.
     let (mut next_offsets, mut highest) = (BTreeSet::from([0]), 0);
     for (index, number) in written.iter().enumerate() {
-        next_offsets.extend(if index < lines_at_snapshot { 0 } else { committed }..highest);
+        let earliest_rewind = if index < lines_at_snapshot { 0 } else { committed };
+        next_offsets.extend(earliest_rewind..highest);
         next_offsets = next_offsets
             .into_iter()
             .filter(|offset| topic.get(*offset) == Some(number))
@@ -231,11 +227,12 @@ pub fn busiest_worker(group: &WorkerGroup, placement: &Placement) -> usize {
 
 #[test]
 fn check_order_detects_reordered_lines() {
+    let committed = 1;
     for valid in [&[0, 1, 2][..], &[0, 1, 2, 1, 2, 3], &[0, 1, 2, 3, 2, 3, 1, 2, 3, 4]] {
-        check_order("duplicates from the last commit", valid, 1);
+        check_order("duplicates from the last commit", valid, committed);
     }
     for invalid in [&[0, 1, 2, 0, 1, 2, 3][..], &[0, 1, 3], &[0, 1, 2, 3, 1, 4], &[1, 2]] {
-        let check = || check_order("odd", invalid, 1);
+        let check = || check_order("odd", invalid, committed);
         assert!(std::panic::catch_unwind(check).is_err(), "{invalid:?}");
     }
 }

@@ -29,7 +29,7 @@ async fn worker_returning_within_delay_gets_its_units_back() {
     let victim = busiest_within_fair_share(&pairs.group, &before);
     let (others, victim_units) = (pairs.group.others(&[victim]), pairs.group.loads(&before)[victim]);
     let starts: Vec<usize> = pairs.group.all().iter().map(|worker| pairs.group.start_count_on(*worker)).collect();
-    let incarnation = pairs.group.incarnations(others[0]).await[victim];
+    let old_incarnation = pairs.group.incarnations(others[0]).await[victim];
     pairs.group.workers[victim].kill().await;
     let failover_line = pairs.lines.lines_started();
 
@@ -44,7 +44,7 @@ async fn worker_returning_within_delay_gets_its_units_back() {
     };
     group.workers[others[0]].eventually("the victim's units are waiting for it to return", all_units_wait).await;
     pairs.group.workers[victim].start();
-    pairs.group.wait_for_rejoin(victim, incarnation, others[0]).await;
+    pairs.group.wait_for_rejoin(victim, old_incarnation, others[0]).await;
     let group = &pairs.group;
     let has_restarted_units = async || group.start_count_on(victim) >= starts[victim] + victim_units;
     group.workers[victim].eventually("the victim runs its previous units", has_restarted_units).await;

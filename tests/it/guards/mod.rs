@@ -31,10 +31,10 @@ struct Guard {
     file: &'static str,
     /// The check's source code, which must occur exactly once in the file.
     guard: &'static str,
-    /// The code that replaces `guard` in the mutation.
+    /// What `guard` becomes once the check is removed.
     removed: &'static str,
-    /// The unit test that fails without it. Outside the root crate, the path starts with the directory name of the
-    /// crate, as in `postgres_cdc::stream::…`.
+    /// The unit test that fails without the check. Outside the root crate, the path starts with the directory name of
+    /// the crate, as in `postgres_cdc::stream::…`.
     test: &'static str,
 }
 
@@ -43,7 +43,7 @@ fn guards() -> impl Iterator<Item = &'static Guard> {
 }
 
 /// The timeout for one test.
-const LIMIT_SECONDS: &str = "60";
+const TEST_TIMEOUT_SECONDS: &str = "60";
 
 /// How many times a mutated test is run before it counts as passing. A test of a race may pass by chance.
 const RUNS_MAX: usize = 4;
@@ -101,7 +101,7 @@ fn read_sources(directory: &Path, text: &mut String) {
 #[test]
 #[ignore = "slow: rebuilds the workspace with the guards switchable"]
 fn every_mutation_fails_its_test() {
-    let wanted = std::env::var("CONNECT_NODE_GUARD").unwrap_or_default();
+    let name_filter = std::env::var("CONNECT_NODE_GUARD").unwrap_or_default();
     let copy = copy_source_tree();
     let mut files: BTreeMap<&str, Vec<&Guard>> = BTreeMap::new();
     for guard in guards() {
@@ -114,10 +114,10 @@ fn every_mutation_fails_its_test() {
     }
     let tests = build_tests(&copy);
     let mut undetected = Vec::new();
-    for guard in guards().filter(|guard| guard.name.contains(&wanted)) {
-        let verdict = verdict(guard, |without| tests.run(guard.test, without));
-        println!("{} | {} | {}", guard.name, guard.test, verdict.as_deref().unwrap_or("detected"));
-        undetected.extend(verdict.map(|reason| format!("{}: {reason}", guard.name)));
+    for guard in guards().filter(|guard| guard.name.contains(&name_filter)) {
+        let problem = detection_problem(guard, |without| tests.run(guard.test, without));
+        println!("{} | {} | {}", guard.name, guard.test, problem.as_deref().unwrap_or("detected"));
+        undetected.extend(problem.map(|reason| format!("{}: {reason}", guard.name)));
     }
     assert!(undetected.is_empty(), "{}", undetected.join("\n"));
 }
@@ -179,7 +179,7 @@ impl Tests {
     fn run(&self, test: &str, without: &str) -> Output {
         let (directory, test) = package_of(test);
         let mut command = Command::new("timeout");
-        command.args(["--kill-after=5", LIMIT_SECONDS]).arg(&self.programs[&directory]).args(["--exact", test]);
+        command.args(["--kill-after=5", TEST_TIMEOUT_SECONDS]).arg(&self.programs[&directory]).args(["--exact", test]);
         command.arg("--include-ignored");
         command.current_dir(self.copy.join(directory)).env(switches::VARIABLE, without);
         command.output().expect("cannot run timeout from coreutils")
@@ -187,20 +187,22 @@ impl Tests {
 }
 
 /// Returns `None` if the test fails under the mutation and passes without it. Otherwise describes the problem.
-fn verdict(guard: &Guard, run: impl Fn(&str) -> Output) -> Option<String> {
+fn detection_problem(guard: &Guard, run: impl Fn(&str) -> Output) -> Option<String> {
     let (_, test) = package_of(guard.test);
     let passes = |output: &Output| String::from_utf8_lossy(&output.stdout).contains("1 passed");
     let mut runs = (1..RUNS_MAX).map(|_| run(guard.name));
     let mutated = runs.find(|output| !passes(output)).unwrap_or_else(|| run(guard.name));
     let stdout = String::from_utf8_lossy(&mutated.stdout);
-    // Some mutations kill the whole process in the middle of the test. `timeout` propagates the signal.
+    // Some mutations kill the whole process in the middle of the test. `timeout` propagates the signal, or exits
+    // with 128 plus its number. Codes 137 and 138 do not count; the first is `timeout`'s own SIGKILL.
     let is_killed =
         stdout.contains("running 1 test") && matches!(mutated.status.code(), None | Some(129..=136 | 139..));
     if is_killed || stdout.contains(&format!("test {test} ... FAILED")) {
         return (!passes(&run(""))).then(|| "the test also fails without the mutation".to_owned());
     }
-    Some(if mutated.status.code() == Some(124) {
-        format!("the test timed out after {LIMIT_SECONDS} s with the mutation")
+    let timed_out = mutated.status.code() == Some(124);
+    Some(if timed_out {
+        format!("the test timed out after {TEST_TIMEOUT_SECONDS} s with the mutation")
     } else if passes(&mutated) {
         "the test still passes with the mutation".to_owned()
     } else if stdout.contains("0 passed") {

@@ -22,12 +22,13 @@ pub(super) fn with_switches(source: &str, guards: &[&Guard]) -> Result<String, S
     bodies.sort_by_key(|(body, _)| std::cmp::Reverse(body.begin));
     let mut switched = source.to_owned();
     for (body, guards) in bodies {
-        switched.replace_range(body.begin..body.end, &choice(&source[body.begin..body.end], &guards));
+        switched.replace_range(body.begin..body.end, &switchable_body(&source[body.begin..body.end], &guards));
     }
     Ok(switched)
 }
 
-fn choice(body: &str, guards: &[&Guard]) -> String {
+/// Returns a `match` with one mutated copy of `body` per guard, and the original as the default arm.
+fn switchable_body(body: &str, guards: &[&Guard]) -> String {
     let arms = guards.iter().map(|guard| {
         let without = body.replacen(guard.guard, guard.removed, 1);
         format!("{:?} => {{\n{without}}}\n", guard.name)
@@ -56,12 +57,14 @@ impl Body {
         heads.find_map(|head| Self::after(head, source).filter(|body| (body.begin..body.end).contains(&last)))
     }
 
+    /// Returns the body of the function whose `fn` keyword is at byte offset `head`.
     fn after(head: usize, source: &str) -> Option<Self> {
-        let line = source[..head].rfind('\n').map_or(0, |end| end + 1);
-        let indent = &source[line..][..source[line..].len() - source[line..].trim_start_matches(' ').len()];
+        let line_start = source[..head].rfind('\n').map_or(0, |end| end + 1);
+        let from_line = &source[line_start..];
+        let indent = &from_line[..from_line.len() - from_line.trim_start_matches(' ').len()];
         let mut begin = None;
-        let mut at = line;
-        for text in source[line..].split_inclusive('\n') {
+        let mut at = line_start;
+        for text in from_line.split_inclusive('\n') {
             let is_outer = text.strip_prefix(indent).is_some_and(|rest| !rest.starts_with([' ', '\n']));
             match begin {
                 None if is_outer && text.ends_with("{\n") => begin = Some(at + text.len()),

@@ -65,11 +65,11 @@ fn instructions_by_function(profile: &str) -> HashMap<String, u64> {
 /// Strips the type parameters from a function name. Depending on the compiler, names have the form `Type::function` or
 /// `<Type>::function::<Parameters>`.
 fn normalized_name(function: &str) -> String {
-    let normalized_name = function.trim_start_matches('<').replacen(">::", "::", 1);
-    match normalized_name.split_once("::<") {
+    let unbracketed = function.trim_start_matches('<').replacen(">::", "::", 1);
+    match unbracketed.split_once("::<") {
         // A name that continues after the parameters refers to a closure inside the function, so it is left unchanged.
         Some((name, parameters)) if parameters.ends_with('>') => name.to_owned(),
-        _ => normalized_name,
+        _ => unbracketed,
     }
 }
 

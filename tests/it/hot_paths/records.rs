@@ -42,7 +42,8 @@ pub const WORKLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Returns converters for string keys and schemaless JSON values.
 fn converters() -> Converters {
     let mut value = JsonConverter::default();
-    value.configure(&props([("schemas.enable", "false")]), false).unwrap();
+    let is_key = false;
+    value.configure(&props([("schemas.enable", "false")]), is_key).unwrap();
     Converters {
         key: Box::<StringConverter>::default(),
         value: Box::new(value),
@@ -162,7 +163,8 @@ pub async fn run_source(offsets: FileOffsetStore) {
         metrics,
     };
     let result = runner.run().await;
-    runner.finish(result, false).await.unwrap();
+    let panicked = false;
+    runner.finish(result, panicked).await.unwrap();
     let reader = SourceTaskContext::new(offsets);
     let partition = Arc::new(FieldMap::new().with("table", TOPIC));
     let committed_offset = reader.offset_storage_reader().offset(&partition).await.unwrap();

@@ -48,9 +48,9 @@ fn member(id: &str, incarnation: i64, nonce: Nonce) -> Member {
     }
 }
 
-/// Returns the connector or task with this index.
-fn unit(number: u64) -> Unit {
-    let (connector, task) = (number / (1 + TASKS_PER_CONNECTOR), number % (1 + TASKS_PER_CONNECTOR));
+/// Returns the unit with this index. Each connector is followed by its tasks.
+fn unit(index: u64) -> Unit {
+    let (connector, task) = (index / (1 + TASKS_PER_CONNECTOR), index % (1 + TASKS_PER_CONNECTOR));
     let (name, parent_connector, task_set) = match task {
         0 => (format!("connector-{connector}"), None, NO_SET),
         _ => (format!("task-{connector}-{task}"), Some(connector.to_string().into()), 1),
@@ -191,6 +191,7 @@ pub fn run_control_plane() {
     worker.read_claims_of_others(&others);
     worker.wait();
     let share = worker.started_units;
+    // Worker `c` leaves.
     worker.members.pop();
     let event = worker.next_config_event(Vec::new());
     worker.feed(event);

@@ -65,8 +65,8 @@ async fn copies_table_through_avro_with_registry() {
     worker.put_config("from", &[&source[..], &avro].concat()).await;
     let (topic, cluster) = (format!("{prefix}t"), Setup::on(&worker.setting("bootstrap.servers")));
     worker.eventually("both rows arrive", async || cluster.values(&topic).await.len() == 2).await;
-    // A record consists of a zero byte, the schema ID and the fields. Avro's zigzag encoding doubles the numbers, and a
-    // union starts with the index of its selected type.
+    // A record consists of a zero byte, the eight-byte schema ID and the fields. Avro's zigzag encoding doubles the
+    // numbers, and a union starts with the index of its selected type.
     let record = |fields: &[u8]| Some(Bytes::from([&[0, 0, 0, 0, 0, 0, 0, 0, SCHEMA_ID], fields].concat()));
     assert_eq!(cluster.values(&topic).await, [record(&[2, 2, 4, 0xc3, 0xbc]), record(&[4, 0])]);
     let fields = schema.lock().unwrap()["fields"].clone();

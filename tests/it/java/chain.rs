@@ -66,6 +66,7 @@ pub async fn chain_runs_in_connector_jvm() {
         probe.wait_for_journal("HeaderConverter.close").await;
         let mut configured = probe.journal.entries("Converter.configure");
         configured.sort_unstable();
+        // Each entry shows `isKey`, and whether the context class loader is the plugin's.
         assert_eq!(configured, ["false true", "true true"], "expected one value converter and one key converter");
         assert_eq!(probe.journal.entries("HeaderConverter.configure"), ["header"]);
     }

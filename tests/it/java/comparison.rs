@@ -55,7 +55,7 @@ impl Round {
         let mut records: Vec<Record> = (0..RECORDS_PER_ROUND)
             .map(|_| record(&mut random, key_data_schema.as_ref(), value_schema.as_ref()))
             .collect();
-        let fields = [&records[0].key, &records[0].value].map(Fields::from_data);
+        let [key_fields, value_fields] = [&records[0].key, &records[0].value].map(Fields::from_data);
         let is_sink = random.chance(50);
         if is_sink {
             let mut converters = NativeSide::new(&settings).unwrap();
@@ -72,7 +72,7 @@ impl Round {
                 corrupt(&mut random, record);
             }
         }
-        settings.extend(settings::transformations(&mut random, &fields[0], &fields[1]));
+        settings.extend(settings::transformations(&mut random, &key_fields, &value_fields));
         Round { settings, is_sink, records }
     }
 }
@@ -184,7 +184,7 @@ impl fmt::Display for Difference {
 async fn random_records_match_java_classes() {
     let runtime = tokio::task::spawn_blocking(super::data::java_runtime).await.unwrap();
     let mut java = JavaSide::new(runtime, &settings::converters(&mut Random::new(0)).0).await;
-    let (mut count, mut passed, mut known, mut reports) = (0, 0, BTreeMap::new(), Vec::new());
+    let (mut count, mut passed, mut known_counts, mut reports) = (0, 0, BTreeMap::new(), Vec::new());
     for seed in seeds(SEEDS, SEEDS_PER_COMMIT) {
         let Round { settings, is_sink, records } = Round::new(seed);
         let java_outcomes = java.run(&settings, is_sink, &records).await;
@@ -195,13 +195,13 @@ async fn random_records_match_java_classes() {
             let case = Case { settings: settings.clone(), is_sink, record };
             let Some(difference) = Difference::between(case, native, java_outcome) else { continue };
             if let Some(documented) = known::explanation(&difference) {
-                *known.entry(documented).or_insert(0) += 1;
+                *known_counts.entry(documented).or_insert(0) += 1;
             } else if reports.len() < REPORTED_MAX {
                 reports.push(format!("seed {seed}:\n{}", shrink::smallest(difference, &mut java).await));
             }
         }
     }
-    println!("{count} records, {passed} passed; known differences: {known:#?}");
+    println!("{count} records, {passed} passed; known differences: {known_counts:#?}");
     assert!(reports.is_empty(), "{}", reports.join("\n"));
     assert!(passed * 5 > count, "only {passed} of {count} records passed, too few for a meaningful comparison");
 }

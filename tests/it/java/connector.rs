@@ -9,6 +9,8 @@ use super::{Config, Probe};
 use crate::scenarios::client::Body;
 use crate::support::java_plugins::{SINK, SOURCE, TRANSFORMATION};
 
+/// The test connector's `asks` setting selects the request that it makes to its context. With `reconfigure`, it
+/// generates one task at first and two after the request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 pub async fn connector_can_request_task_reconfiguration() {
     let probe = Probe::new("asking").await;
@@ -17,7 +19,7 @@ pub async fn connector_can_request_task_reconfiguration() {
     let journal = &probe.journal;
     assert_eq!(journal.entries("SourceConnector.initialize")[0], "true", "expected a SourceConnectorContext");
     assert_eq!(journal.entries("offset in SourceConnector.start")[0], "null", "no offset should be committed yet");
-    assert_eq!(journal.entries("SourceConnector.taskConfigs")[..2], ["3", "3"]);
+    assert_eq!(journal.entries("SourceConnector.taskConfigs")[..2], ["3", "3"], "two calls, each with tasks.max");
     let status = probe.status().await;
     assert_eq!(status["connector"]["version"], "2.0", "{status}");
     assert_eq!(status["tasks"][1]["version"], "2.0", "{status}");
@@ -150,9 +152,11 @@ pub async fn plugin_logs_and_metrics_reach_worker() {
     };
     let has_lines = async || is_logged(&["WARN", "task=0", "begins"]) && is_logged(&["INFO", "printed by"]);
     probe.worker.eventually("the log has the plugin's log and stdout lines", has_lines).await;
-    assert!(!is_logged(&["begins in depth"]), "DEBUG is off");
+    let debug_message = "begins in depth";
+    assert!(!is_logged(&[debug_message]), "DEBUG is off");
     assert!(is_logged(&["INFO", "probe.ProbeSourceTask", "begins with log4j"]), "{}", probe.worker.log_tail());
-    assert!(!is_logged(&["connect-node|"]), "the log4j level and logger should be parsed");
+    let raw_log4j_prefix = "connect-node|";
+    assert!(!is_logged(&[raw_log4j_prefix]), "the log4j level and logger should be parsed");
     assert!(
         !is_logged(&["stdout", "IOException"]),
         "a stack trace should be part of its log entry: {}",
@@ -168,7 +172,7 @@ pub async fn plugin_logs_and_metrics_reach_worker() {
     // The level change races with the restart, so the first restart may happen too early.
     let restart_and_check = async || {
         probe.request("POST", "/tasks/0/restart").await;
-        is_logged(&["DEBUG", "begins in depth"])
+        is_logged(&["DEBUG", debug_message])
     };
     probe.worker.eventually("the log has DEBUG lines for one class", restart_and_check).await;
     set_log_level("INFO").await;
@@ -176,13 +180,16 @@ pub async fn plugin_logs_and_metrics_reach_worker() {
     let has_metrics = async || {
         let Body::Other(text) = probe.worker.get("/metrics").await.body else { return false };
         let text = text.to_lowercase().replace('-', "_");
-        let has_series = |words: [&str; 2], value: &str| {
+        let has_series = |words: &[&str], value: &str| {
             text.lines().any(|line| words.iter().all(|word| line.contains(word)) && line.ends_with(value))
         };
         let name = probe.name.to_lowercase().replace('-', "_");
-        let has_chain_metric = has_series(["transformation=\"mark\"", &name], " 3");
-        let has_bean_metrics = has_series(["next", &name], " 7") && has_series(["key=\"all\"", &name], " 7");
-        has_bean_metrics && has_series(["probe_depth", ""], " 4711") && has_chain_metric
+        // The transformation reports the length of its suffix.
+        let has_chain_metric = has_series(&["transformation=\"mark\"", &name], " 3");
+        // The MBean reports the next record number, both as a number and as a map with the key `all`.
+        let has_bean_metrics = has_series(&["next", &name], " 7") && has_series(&["key=\"all\"", &name], " 7");
+        // The connector's gauge is a constant.
+        has_bean_metrics && has_series(&["probe_depth"], " 4711") && has_chain_metric
     };
     probe.worker.eventually("GET /metrics has the plugin's metrics", has_metrics).await;
     probe.request("DELETE", "").await;

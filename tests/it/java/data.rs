@@ -27,6 +27,8 @@ const SIMPLE_HEADER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConver
 /// The maximum nesting depth of the vectors that are tested. Deeper lists overflow a test thread's stack in unoptimized
 /// builds.
 const DEPTH_MAX: u64 = 500;
+/// The `continue_on_error` argument with which a chain stops at the first rejected record.
+const STOP_AT_ERROR: bool = false;
 const VECTOR_FILES: [&str; 2] = ["JsonConverter.jsonl", "generated.jsonl"];
 
 /// Opens a Java runtime with Kafka's own plugins.
@@ -100,7 +102,7 @@ async fn all_types_transfer_to_and_from_java() {
         let mut chain = chain(&java_runtime, task, notation::props(&vectors[0]["config"])).await;
         let (source_vectors, records): (Vec<_>, Vec<_>) = source_cases(&vectors).into_iter().unzip();
         let mut converted = Vec::new();
-        chain.convert(&records, false, &mut converted).await.unwrap();
+        chain.convert(&records, STOP_AT_ERROR, &mut converted).await.unwrap();
         assert_eq!(converted.len(), records.len());
         for (vector, record) in source_vectors.into_iter().zip(converted) {
             let value = record.map_or(SchemaAndValue::NULL, |record| record.value);
@@ -111,7 +113,7 @@ async fn all_types_transfer_to_and_from_java() {
         }
         let (sink_vectors, records): (Vec<_>, Vec<_>) = sink_cases(&vectors).into_iter().unzip();
         let mut deserialized = Vec::new();
-        chain.convert_sink_records(&records, false, &mut deserialized).await.unwrap();
+        chain.convert_sink_records(&records, STOP_AT_ERROR, &mut deserialized).await.unwrap();
         assert_eq!(deserialized.len(), records.len());
         for (vector, record) in sink_vectors.into_iter().zip(deserialized) {
             let result = converter::check_data(&vector["expect"], &record.record.value);
@@ -140,11 +142,11 @@ async fn rejected_record_is_identified_and_later_records_pass() {
     };
     let mut passed = Vec::new();
     let failure =
-        chain.convert_sink_records(&records(&["1", "2", "no JSON", "3"]), false, &mut passed).await.unwrap_err();
+        chain.convert_sink_records(&records(&["1", "2", "no JSON", "3"]), STOP_AT_ERROR, &mut passed).await.unwrap_err();
     let ChainFailure::Rejected(rejection) = failure else { panic!("{failure:?}") };
     assert_eq!((rejection.index, rejection.part), (2, ChainPart::Value));
     assert!(rejection.error.message().contains("org.apache.kafka.connect.errors.DataException"), "{rejection:?}");
-    chain.convert_sink_records(&records(&["3", "4"]), false, &mut passed).await.unwrap();
+    chain.convert_sink_records(&records(&["3", "4"]), STOP_AT_ERROR, &mut passed).await.unwrap();
     let values: Vec<_> = passed.into_iter().map(|record| record.record.value.value).collect();
     assert_eq!(values, [1, 2, 3, 4].map(Value::Int64));
     chain.stop().await.unwrap();

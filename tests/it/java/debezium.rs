@@ -151,33 +151,33 @@ async fn debezium_loses_no_changes_across_disruptions() {
 
     for disruption in disruptions {
         let assignments = group.wait_until_settled(0, 2, &group.all()).await;
-        let owner = group.workers.iter().position(|worker| worker.id() == assignments["orders/0"].0).unwrap();
-        let before = table.wait_until_copied(&group.workers[owner]).await;
-        let has_metrics = async || match group.workers[owner].get("/metrics").await.body {
+        let holder = group.workers.iter().position(|worker| worker.id() == assignments["orders/0"].0).unwrap();
+        let before = table.wait_until_copied(&group.workers[holder]).await;
+        let has_metrics = async || match group.workers[holder].get("/metrics").await.body {
             Body::Other(text) => text.contains("debezium_postgres_connector_metrics_MilliSecondsBehindSource"),
             _ => false,
         };
-        group.workers[owner].eventually("GET /metrics has Debezium's JMX metrics", has_metrics).await;
+        group.workers[holder].eventually("GET /metrics has Debezium's JMX metrics", has_metrics).await;
         match disruption {
             "stop" => {
-                stop(&group.workers[owner]).await;
+                stop(&group.workers[holder]).await;
                 table.insert();
-                group.workers[owner].call_ok("PUT", "/connectors/orders/resume").await;
-                let after = table.wait_until_copied(&group.workers[owner]).await;
+                group.workers[holder].call_ok("PUT", "/connectors/orders/resume").await;
+                let after = table.wait_until_copied(&group.workers[holder]).await;
                 assert_eq!(after as u64, before as u64 + ROWS_PER_INSERT, "a clean stop should produce no duplicates");
             }
             "JVM crash" => {
-                for process in children(group.workers[owner].pid()) {
+                for process in children(group.workers[holder].pid()) {
                     let kill = ["-9", &process.to_string()].map(str::to_owned);
                     assert!(tokio::process::Command::new("kill").args(kill).status().await.unwrap().success());
                 }
                 table.insert();
-                table.wait_until_copied(&group.workers[owner]).await;
+                table.wait_until_copied(&group.workers[holder]).await;
             }
             _ => {
-                group.workers[owner].kill().await;
+                group.workers[holder].kill().await;
                 table.insert();
-                table.wait_until_copied(&group.workers[1 - owner]).await;
+                table.wait_until_copied(&group.workers[1 - holder]).await;
             }
         }
     }

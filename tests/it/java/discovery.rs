@@ -35,13 +35,13 @@ pub async fn plugin_versions_are_listed_and_selectable() {
 
     // Use the alias and request a version: first an older one, then the latest.
     let alias_config = [("connector.class", "ProbeSource"), ("count", "5")];
-    for (number, (wanted, version)) in [("1.0", "1.0"), ("[1.0,2.0)", "1.0"), ("latest", "2.0")].into_iter().enumerate()
+    for (index, (wanted, version)) in [("1.0", "1.0"), ("[1.0,2.0)", "1.0"), ("latest", "2.0")].into_iter().enumerate()
     {
         probe.put(SOURCE, &[&alias_config[..], &[("connector.plugin.version", wanted)]].concat()).await;
-        let started = async || probe.journal.entries("SourceConnector.start").len() == number + 1;
+        let started = async || probe.journal.entries("SourceConnector.start").len() == index + 1;
         probe.worker.eventually(&format!("version {wanted} starts"), started).await;
         let starts = probe.journal.entries("SourceConnector.start");
-        assert!(starts[number].ends_with(&format!(" {version}")), "{wanted}: {starts:?}");
+        assert!(starts[index].ends_with(&format!(" {version}")), "{wanted}: {starts:?}");
     }
     let unknown_version = json!({"connector.class": SOURCE, "topic": "any", "connector.plugin.version": "9.0"});
     let reply = probe.worker.call("PUT", "/connectors/none/config", Some(&unknown_version)).await.unwrap();

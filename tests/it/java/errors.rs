@@ -113,13 +113,14 @@ async fn source_skips_rejected_records() {
 async fn check_source_skips_rejected_records(has_queue: bool) {
     let probe = Probe::new("tolerant-source").await;
     let (queue, journal) = (format!("{}-letters", probe.name), probe.journal.0.display().to_string());
-    let tolerance_settings = tolerance_settings(&queue);
+    let with_queue = tolerance_settings(&queue);
+    let without_queue = &with_queue[..2];
     // Both faults share one journal, so their occurrences are counted together.
     let transform_fault =
         [("fault.call", "Transformation.apply"), ("fault.kind", "data"), ("fault.after", "2"), ("fault.times", "2")];
     let converter_fault = [(".fault.call", "Converter.fromConnectData"), (".fault.kind", "retriable")];
     let config = Config::default()
-        .with("", if has_queue { &tolerance_settings } else { &tolerance_settings[..2] })
+        .with("", if has_queue { &with_queue[..] } else { without_queue })
         .with("", &[("count", "10"), ("waits", "confirmed"), ("transforms", "t")])
         .with("transforms.t.", &[("type", TRANSFORMATION), ("suffix", ""), ("journal", &journal)])
         .with("transforms.t.", &transform_fault)

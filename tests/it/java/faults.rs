@@ -270,10 +270,10 @@ async fn jvm_exit_affects_only_its_own_units() {
     let settings = [("java.process", "plugin"), ("java.options", options.as_str())];
     let worker = Arc::new(start_worker(&[&jars.probe], &settings).await);
     let neighbor = start_neighbor(&worker).await;
-    let (native, file) = (unique("far"), worker.directory().join("far"));
+    let (native_connector, file) = (unique("far"), worker.directory().join("far"));
     File::create(&file).unwrap();
     let path = file.display().to_string();
-    worker.put_config(&native, &[("connector.class", "FileStreamSource"), ("file", &path), ("topic", &native)]).await;
+    worker.put_config(&native_connector, &[("connector.class", "FileStreamSource"), ("file", &path), ("topic", &native_connector)]).await;
     for (number, JvmFault { kind, is_attributable, reason, .. }) in JVM_FAULTS.into_iter().enumerate() {
         let old_pid = jvm_pid(&neighbor);
         let victim = Probe::on(&worker, &kind.to_lowercase());
@@ -297,11 +297,11 @@ async fn jvm_exit_affects_only_its_own_units() {
         }
         victim.request("DELETE", "").await;
         append(&file, number);
-        let arrived = async || numbers(&worker, &native).await.len() == number + 1;
+        let arrived = async || numbers(&worker, &native_connector).await.len() == number + 1;
         worker.eventually("a connector outside the JVM keeps running", arrived).await;
     }
     let native_starts =
-        worker.log().lines().filter(|line| line.contains(&native) && line.ends_with(": running")).count();
+        worker.log().lines().filter(|line| line.contains(&native_connector) && line.ends_with(": running")).count();
     assert_eq!(native_starts, 2, "the connector and its task should each start once");
 }
 
@@ -327,7 +327,7 @@ async fn plugin_subprocess_exits_when_worker_is_killed() {
     worker.put_config("starting", &config).await;
     worker.eventually("the plugin has started a subprocess", async || journal.has("program")).await;
     let subprocess_pid = &journal.entries("program")[0];
-    // A zombie process has an empty command line.
+    // A process that has exited but has not been reaped has an empty command line.
     let is_running = || fs::read(format!("/proc/{subprocess_pid}/cmdline")).is_ok_and(|command| !command.is_empty());
     assert!(is_running());
     worker.kill().await;
@@ -440,10 +440,10 @@ async fn task_moves_only_after_its_jvm_has_exited() {
     let config = [("connector.class", SOURCE), ("topic", &topic), ("count", "5"), ("journal", &file)];
     group.workers[0].put_config("moving", &[&config[..], &hangs].concat()).await;
     let assignments = group.wait_until_settled(0, 2, &group.all()).await;
-    let owner = group.workers.iter().position(|worker| worker.id() == assignments["moving/0"].0).unwrap();
+    let holder = group.workers.iter().position(|worker| worker.id() == assignments["moving/0"].0).unwrap();
 
-    group.workers[owner].terminate().await;
+    group.workers[holder].terminate().await;
     let moved = async || journal.entries("SourceTask.start").len() >= 2;
-    group.workers[1 - owner].eventually("the other worker has the task", moved).await;
+    group.workers[1 - holder].eventually("the other worker has the task", moved).await;
     assert!(journal.has("fault in") && !journal.has("starts beside"), "{:?}", journal.lines());
 }

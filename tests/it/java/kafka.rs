@@ -71,6 +71,8 @@ async fn kafka_3_task_receives_record_acknowledgements() {
     // Fails with installation instructions if there is no JDK.
     jars().await;
     let output = run_java(&[concat!(env!("CARGO_MANIFEST_DIR"), "/tests/java/OlderTask.java")]).await;
+    // The program prints whether the host calls `commitRecord`: first for a task without that method, then for a task
+    // with Kafka 3's version of it.
     assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), "false true", "{output:?}");
 }
 

@@ -118,9 +118,10 @@ async fn sink_context_controls_consumption_with_backlog() {
     }
     assert_eq!((delivered.len(), probe.journal.entries("order").len()), (4000, 3));
 
-    let start = probe.journal.entries("SinkTask.start").remove(0);
+    let start_entry = probe.journal.entries("SinkTask.start").remove(0);
+    let jvm_pid = start_entry.split(' ').next().unwrap();
     let is_buffer_used = || {
-        let maps = std::fs::read_to_string(format!("/proc/{}/smaps", start.split(' ').next().unwrap())).unwrap();
+        let maps = std::fs::read_to_string(format!("/proc/{jvm_pid}/smaps")).unwrap();
         let (_, buffer) = maps.split_once("memfd:connect-node").expect("the JVM should have mapped the shared buffer");
         buffer.lines().find_map(|line| line.strip_prefix("Rss:")).unwrap().trim() != "0 kB"
     };
@@ -164,6 +165,7 @@ async fn records_of_all_sizes_arrive_intact() {
 #[ignore = "slow: runs in .ci/full"]
 async fn fast_sink_requests_apply_after_each_batch() {
     const COUNT: usize = 60_000;
+    const FAILING_OFFSET: usize = COUNT - 4000;
     let jars = jars().await;
     let worker = start_worker(&[&jars.probe], &[("offset.flush.interval.ms", "600000")]).await;
     let probe = Probe::on(&Arc::new(worker), "quick");
@@ -172,7 +174,7 @@ async fn fast_sink_requests_apply_after_each_batch() {
     for (offset, command) in [(31_100, "retry"), (41_300, "pause"), (46_400, "rewind")] {
         values[offset] = command;
     }
-    values[COUNT - 4000] = "fail";
+    values[FAILING_OFFSET] = "fail";
     probe.write(&values).await;
     probe.put(SINK, &[("brief", "")]).await;
     probe.wait_for_states(&["RUNNING", "FAILED"]).await;
@@ -194,15 +196,15 @@ async fn fast_sink_requests_apply_after_each_batch() {
         }
     }
     assert!(
-        probe.journal.entries("order").len() == 3 && (batch_start..batch_end).contains(&(COUNT - 4000)),
+        probe.journal.entries("order").len() == 3 && (batch_start..batch_end).contains(&FAILING_OFFSET),
         "{lines:?}"
     );
     let committed = probe.cluster().backend().committed_offsets().all(&format!("connect-{}", probe.name)).await;
     assert_eq!(committed.unwrap()[0].1, batch_start as i64, "everything before the failed batch should be committed");
 }
 
-/// The worker may lose ownership of the task during a slow `put`. The host must therefore respond after each slow `put`
-/// and wait for the next request, instead of continuing with the next batch.
+/// The worker may lose its claim on the task during a slow `put`. The host must therefore respond after each slow
+/// `put` and wait for the next request, instead of continuing with the next batch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn slow_sink_responds_after_each_batch() {

@@ -114,12 +114,13 @@ impl Random {
     /// Returns a signed integer that fits in `bits` bits, often a boundary value.
     pub fn integer(&mut self, bits: u32) -> i64 {
         let min = i64::MIN >> (64 - bits);
+        let max = !min;
         match self.below(8) {
             0 => 0,
             1 => 1,
             2 => -1,
             3 => min,
-            4 => !min,
+            4 => max,
             5 => min + 1,
             6 => self.0.i64(..) >> (64 - bits),
             _ => self.0.i64(-100..=100),
@@ -142,7 +143,9 @@ impl Random {
 
     /// Returns a schema for the given nesting depth. A top-level schema is usually a struct.
     pub fn schema(&mut self, depth: usize) -> SchemaRef {
+        const FIRST_LOGICAL: usize = 9;
         const ARRAY: usize = 13;
+        const MAP: usize = 14;
         const STRUCT: usize = 15;
         let kind = match depth {
             0 if self.chance(80) => STRUCT,
@@ -159,12 +162,12 @@ impl Random {
             6 => SchemaBuilder::new(SchemaType::Boolean),
             7 => SchemaBuilder::new(SchemaType::String),
             8 => SchemaBuilder::new(SchemaType::Bytes),
-            9 => logical::decimal(self.one_of(&[0, 2, 5])),
+            FIRST_LOGICAL => logical::decimal(self.one_of(&[0, 2, 5])),
             10 => logical::date(),
             11 => logical::time(),
             12 => logical::timestamp(),
             ARRAY => SchemaBuilder::array(self.schema(depth + 1)),
-            14 => {
+            MAP => {
                 let keys = if self.chance(70) { schema::STRING.clone() } else { self.schema(DEPTH_MAX) };
                 SchemaBuilder::map(keys, self.schema(depth + 1))
             }
@@ -174,7 +177,7 @@ impl Random {
             builder = builder.optional();
         }
         // Do not rename logical types, because the name determines their type.
-        if !(9..ARRAY).contains(&kind) && self.chance(10) {
+        if !(FIRST_LOGICAL..ARRAY).contains(&kind) && self.chance(10) {
             builder = builder.name(self.one_of(&["n", "m", ""])).version(self.one_of(&[1, 2, -1]));
             builder = builder.doc("d").parameter("p", "v");
         }
@@ -279,6 +282,7 @@ impl Random {
 
     /// Returns a schemaless value for the given nesting depth. A top-level value is usually a map.
     pub fn schemaless(&mut self, depth: usize) -> Value {
+        // Kinds below 4 are maps and lists, which are not allowed at the maximum depth.
         let kind = match depth {
             0 if self.chance(80) => 0,
             DEPTH_MAX.. => 4 + self.below(14),

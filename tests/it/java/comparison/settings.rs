@@ -246,7 +246,8 @@ impl<'a> TransformGenerator<'a> {
         self.random.one_of(all).to_owned()
     }
 
-    /// Returns the name of a field of this kind, or occasionally a name that may not exist.
+    /// Returns the name of a field of this kind, or occasionally a name that may not exist. `Scalar` also accepts
+    /// temporal fields, and `Other` accepts any field.
     fn name(&mut self, required_kind: FieldKind) -> String {
         let is_compatible = |kind: FieldKind| match required_kind {
             FieldKind::Temporal => kind == FieldKind::Temporal,

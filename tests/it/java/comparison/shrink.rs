@@ -30,8 +30,8 @@ pub async fn smallest(initial: Difference, java: &mut JavaSide) -> Difference {
 async fn unexplained_difference(case: Case, java: &mut JavaSide) -> Option<Difference> {
     let record = std::slice::from_ref(&case.record);
     let native_outcome = native(&case.settings, case.is_sink, record).remove(0);
-    let java = java.run(&case.settings, case.is_sink, record).await.remove(0);
-    Difference::between(case, native_outcome, java).filter(|difference| known::explanation(difference).is_none())
+    let java_outcome = java.run(&case.settings, case.is_sink, record).await.remove(0);
+    Difference::between(case, native_outcome, java_outcome).filter(|difference| known::explanation(difference).is_none())
 }
 
 /// Returns variants of the case with one element removed.

@@ -189,8 +189,8 @@ impl JavaSide {
         };
         self.chains_started += 1;
         let task = TaskName { connector: "comparison".to_owned(), task: self.chains_started };
-        let process = Props::from([("java.options".to_owned(), JVM_OPTIONS.to_owned())]);
-        let mut chain = self.java.chain("Comparison", task, &chain, process, &KillHandle::default())?;
+        let jvm_settings = Props::from([("java.options".to_owned(), JVM_OPTIONS.to_owned())]);
+        let mut chain = self.java.chain("Comparison", task, &chain, jvm_settings, &KillHandle::default())?;
         chain.start().await?;
         Ok(chain)
     }
@@ -240,7 +240,8 @@ async fn convert_source_batch(chain: &mut JavaChain, records: &[Record]) -> Part
         record: record.clone(),
     };
     let mut converted = Vec::new();
-    let result = chain.convert(&records.iter().map(source).collect::<Vec<_>>(), false, &mut converted).await;
+    let continue_on_error = false;
+    let result = chain.convert(&records.iter().map(source).collect::<Vec<_>>(), continue_on_error, &mut converted).await;
     (converted.into_iter().map(|record| record.map_or(Outcome::Dropped, Outcome::Passed)).collect(), result)
 }
 
@@ -252,7 +253,8 @@ async fn convert_sink_batch(chain: &mut JavaChain, records: &[Record]) -> Partia
         record: record.clone(),
     };
     let mut converted = Vec::new();
-    let result = chain.convert_sink_records(&records.iter().map(sink).collect::<Vec<_>>(), false, &mut converted).await;
+    let continue_on_error = false;
+    let result = chain.convert_sink_records(&records.iter().map(sink).collect::<Vec<_>>(), continue_on_error, &mut converted).await;
     // Dropped records are missing from `converted`.
     let mut converted = converted.into_iter().peekable();
     let outcome = |record: &Record| {
