@@ -12,9 +12,9 @@ pub(crate) struct RecordedColumn {
     pub value: Value,
 }
 
-/// Returns the columns of the first record in a file of JsonConverter output.
-pub(crate) fn first_record(file: &str) -> Vec<RecordedColumn> {
-    let record: Json = serde_json::from_str(file.lines().next().unwrap()).unwrap();
+/// Returns the columns of the first record in JsonConverter output that has one record per line.
+pub(crate) fn first_record(json_lines: &str) -> Vec<RecordedColumn> {
+    let record: Json = serde_json::from_str(json_lines.lines().next().unwrap()).unwrap();
     let (fields, payload) = (&record["value"]["schema"]["fields"], &record["value"]["payload"]);
     let column = |field: &Json| {
         let name = field["field"].as_str().unwrap().to_owned();

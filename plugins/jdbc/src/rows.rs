@@ -83,7 +83,8 @@ pub struct Rows {
     is_done: bool,
 }
 
-/// A batch, or `None` after the last batch. If the channel closes without `None`, the reader was interrupted.
+/// A batch, or `None` after the last batch. If the channel closes without `None`, the task that reads the rows was
+/// interrupted.
 type BatchMessage = Result<Option<Vec<Row>>>;
 
 impl Rows {
@@ -176,13 +177,13 @@ impl RowSender {
     /// connection must already be released or closed.
     pub async fn finish(self, result: std::result::Result<(), StopReason>) {
         let RowSender { sender, batch, .. } = self;
-        let result = match result {
+        let last_message = match result {
             Ok(()) => Some(Ok(None)),
             Err(StopReason::Failed(error)) => Some(Err(error)),
             Err(StopReason::Cancelled) => None,
         };
         let rows = (!batch.is_empty()).then_some(Ok(Some(batch)));
-        for message in rows.into_iter().chain(result) {
+        for message in rows.into_iter().chain(last_message) {
             if sender.send(message).await.is_err() {
                 return;
             }

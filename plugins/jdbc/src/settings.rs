@@ -23,7 +23,8 @@ pub struct Settings {
     pub zone: Zone,
     /// `numeric.mapping`.
     pub numeric_mapping: NumericMapping,
-    /// Whether decimal schemas include the column's precision, as in Confluent's connector.
+    /// Whether decimals are mapped as by Confluent's connector rather than Aiven's. Their schemas then include the
+    /// column's precision, and a column without a declared scale gets scale 127.
     pub include_precision: bool,
     /// `timestamp.granularity`. `None` selects the Connect Timestamp type.
     pub granularity: Option<Granularity>,

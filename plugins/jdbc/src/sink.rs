@@ -13,9 +13,10 @@
 //! The sink differs from Java's connector in these cases, in which Java's connector loses data or fails because of one
 //! record:
 //!
-//! * With `errors.tolerance=all` and a dead letter queue, only the rejected row goes to the queue, and all other rows
-//!   are written. Otherwise the task fails and reports the record's partition and offset. In insert mode the whole
-//!   batch is then rolled back, as in Java, so a restart creates no duplicates.
+//! * If the database rejects a row, and `errors.tolerance=all` and a dead letter queue are set, only that record goes
+//!   to the queue. All other rows are written. Without these settings, the task fails and reports the record's
+//!   partition and offset. In insert mode, such a failure rolls back the whole batch, as in Java, so a restart creates
+//!   no duplicates.
 //! * With `pk.mode=kafka`, the key uses the record's original topic, even if a transformation renames it. Java uses the
 //!   new name, under which two records may have the same offset.
 //! * Topics that are missing from `topics.to.tables.mapping` use `table.name.format`. Java's task fails.
@@ -213,9 +214,9 @@ impl RunningTask {
     async fn write_remaining(&mut self, pending: &mut PendingPut, records: &[SinkRecord]) -> Result<()> {
         let PendingPut { rows, splitter } = pending;
         let batch = Batch { rows, records };
-        while let Some(rows) = splitter.next() {
-            let row = rows.start;
-            match self.writer.write(batch, rows.clone()).await {
+        while let Some(chunk) = splitter.next() {
+            let row = chunk.start;
+            match self.writer.write(batch, chunk.clone()).await {
                 Ok(()) => splitter.mark_written(),
                 // Retry, because another task may be about to write the referenced row.
                 Err(error) if error.reason() == ErrorReason::ForeignKey && self.retries.has_remaining() => {
@@ -226,7 +227,7 @@ impl RunningTask {
                     return Err(error.into());
                 }
                 Err(error) if !error.is_row_error() => return Err(error.into()),
-                Err(error) if rows.len() == 1 => {
+                Err(error) if chunk.len() == 1 => {
                     let error = self.writer.add_column_context(batch, row, error).await;
                     self.skip_record(batch.record(row), error)?;
                     splitter.skip();
@@ -238,8 +239,8 @@ impl RunningTask {
         Ok(())
     }
 
-    /// Returns true if part of the batch may be committed, even though the task could then fail on the rest and receive
-    /// the whole batch again.
+    /// Returns true if the batch may be committed in parts. If the task fails on a later part, it receives the whole
+    /// batch again, so either bad rows must be tolerated or writing a row twice must be harmless.
     fn allows_partial_write(&self) -> bool {
         let tolerates = self.context.errant_record_reporter().is_some_and(|reporter| reporter.tolerates());
         tolerates || self.writer.is_idempotent()
@@ -254,6 +255,7 @@ impl RunningTask {
             return Err(ConnectError::data(format!("{description} cannot be written together: {error}")));
         };
         let (record, error) = (batch.record(row), self.writer.add_column_context(batch, row, error).await);
+        // Report the record, for example to the dead letter queue. The task fails in any case.
         self.skip_record(record, error.clone())?;
         Err(rejection_error(record, &error))
     }

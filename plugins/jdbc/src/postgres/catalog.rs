@@ -19,8 +19,9 @@ const TABLES: &str = "\
     WHERE c.relkind::text = ANY($1) AND n.nspname <> 'information_schema' AND n.nspname NOT LIKE 'pg\\_%' \
     AND ($2 IS NULL OR n.nspname LIKE $2) ORDER BY 1, 2";
 
-/// Lists the columns of a table. `$1` is the quoted table name, which is resolved through the search path. Domains can
-/// be nested and can specify a length, so the query follows them down to the base type, which has no length.
+/// Lists the columns of a table. `$1` is the quoted table name, which is resolved through the search path. A column's
+/// type may be a domain, which can be based on another domain and can specify a length. The query follows such a chain
+/// down to the base type, and reports that type without a length.
 const COLUMNS: &str = "\
     WITH RECURSIVE below(id, base, next) AS (\
     SELECT t.oid, t.oid, t.typbasetype FROM pg_catalog.pg_attribute a \
@@ -66,7 +67,8 @@ impl Connection {
         let columns = rows.iter().map(column).collect::<Result<Vec<_>>>()?;
         let mut keys = vec![];
         for (row, column) in rows.iter().zip(&columns) {
-            keys.extend(get::<Option<i32>>(row, 8)?.map(|index| (index, column.name.clone())));
+            let position_in_primary_key = get::<Option<i32>>(row, 8)?;
+            keys.extend(position_in_primary_key.map(|position| (position, column.name.clone())));
         }
         keys.sort_unstable();
         Ok(Some(Table { name, columns, primary_key: keys.into_iter().map(|(_, name)| name).collect() }))
@@ -76,21 +78,24 @@ impl Connection {
     /// or from a single table on the nullable side of an outer join.
     pub(super) async fn nullable_columns(&self, sql: &str, statement: &Statement) -> Result<Vec<bool>> {
         let columns = statement.columns();
-        let tables: HashSet<u32> = columns.iter().filter_map(|column| column.table_oid()).collect();
-        let mut not_null = HashSet::new();
-        if let (1, Some(table)) = (tables.len(), tables.iter().next()) {
-            let params: &[(&(dyn ToSql + Sync), Type)] = &[(table, Type::OID)];
+        let table_oids: HashSet<u32> = columns.iter().filter_map(|column| column.table_oid()).collect();
+        let mut not_null_column_ids = HashSet::new();
+        if table_oids.len() == 1
+            && let Some(table_oid) = table_oids.iter().next()
+        {
+            let params: &[(&(dyn ToSql + Sync), Type)] = &[(table_oid, Type::OID)];
             let rows = self.client.query_typed(NOT_NULL_COLUMNS, params).await.map_err(|error| to_sql_error(&error))?;
-            let table: Option<&str> = rows.first().map(|row| get(row, 1)).transpose()?;
-            if table.is_some_and(|table| !OuterJoinedTables::from_query(sql, &[]).contains(table)) {
-                not_null = rows.iter().map(|row| get::<i16>(row, 0)).collect::<Result<_>>()?;
+            let table_name: Option<&str> = rows.first().map(|row| get(row, 1)).transpose()?;
+            if table_name.is_some_and(|name| !OuterJoinedTables::from_query(sql, &[]).contains(name)) {
+                not_null_column_ids = rows.iter().map(|row| get::<i16>(row, 0)).collect::<Result<_>>()?;
             }
         }
-        let is_nullable = |id: Option<i16>| id.is_none_or(|id| !not_null.contains(&id));
+        let is_nullable = |id: Option<i16>| id.is_none_or(|id| !not_null_column_ids.contains(&id));
         Ok(columns.iter().map(|column| is_nullable(column.column_id())).collect())
     }
 }
 
+/// Converts a row of the [`COLUMNS`] query.
 fn column(row: &Row) -> Result<Column> {
     Ok(Column {
         name: get(row, 2)?,

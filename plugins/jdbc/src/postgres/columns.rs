@@ -23,10 +23,10 @@ pub(super) struct ColumnSpec {
 }
 
 impl ColumnSpec {
-    /// Returns the spec for a PostgreSQL type and its modifier.
-    pub fn new(column: &Type, modifier: i32, mapping: NumericMapping) -> ColumnSpec {
+    /// Returns the spec for a PostgreSQL type and its modifier, which holds parameters such as a length or a scale.
+    pub fn new(column_type: &Type, modifier: i32, mapping: NumericMapping) -> ColumnSpec {
         let as_is = |connect_type, wire| ColumnSpec { connect_type, wire, cast: None };
-        match *column {
+        match *column_type {
             Type::BOOL => as_is(ConnectType::Boolean, WireType::Bool),
             Type::INT2 => as_is(ConnectType::Int16, WireType::Int2),
             Type::INT4 => as_is(ConnectType::Int32, WireType::Int4),
@@ -52,7 +52,7 @@ impl ColumnSpec {
             Type::BIT if modifier == 1 => {
                 ColumnSpec { connect_type: ConnectType::Boolean, wire: WireType::Bit, cast: Some("text") }
             }
-            _ if matches!(column.kind(), Kind::Enum(_)) => as_is(ConnectType::String, WireType::Text),
+            _ if matches!(column_type.kind(), Kind::Enum(_)) => as_is(ConnectType::String, WireType::Text),
             _ => ColumnSpec { connect_type: ConnectType::String, wire: WireType::Text, cast: Some("text") },
         }
     }
@@ -63,7 +63,7 @@ fn numeric(modifier: i32, mapping: NumericMapping) -> ConnectType {
         return mapping.unbounded_type();
     }
     let modifier = modifier - MODIFIER_OFFSET;
-    // The low 11 bits hold the signed scale.
+    // The upper 16 bits hold the precision, and the low 11 bits hold the signed scale.
     let scale = ((modifier & 0x7ff) ^ 0x400) - 0x400;
     mapping.connect_type((modifier >> 16) & 0xffff, scale)
 }
@@ -99,27 +99,28 @@ pub(super) fn with_casts(sql: &str, specs: &[ColumnSpec]) -> Option<String> {
 mod tests {
     use super::*;
 
-    const NONE: NumericMapping = NumericMapping::None;
+    const DEFAULT_MAPPING: NumericMapping = NumericMapping::None;
+    const NO_MODIFIER: i32 = -1;
 
     #[test]
     fn type_modifier_encodes_precision_and_scale() {
         let modifier = |precision: i32, scale: i32| ((precision << 16) | (scale & 0x7ff)) + 4;
         for (precision, scale) in [(10, 2), (5, 0), (1000, 1000), (3, -2)] {
-            assert_eq!(numeric(modifier(precision, scale), NONE), ConnectType::Decimal { precision, scale });
+            assert_eq!(numeric(modifier(precision, scale), DEFAULT_MAPPING), ConnectType::Decimal { precision, scale });
         }
-        assert_eq!(numeric(-1, NONE), ConnectType::WholeDecimal);
+        assert_eq!(numeric(NO_MODIFIER, DEFAULT_MAPPING), ConnectType::WholeDecimal);
         assert_eq!(numeric(modifier(5, 0), NumericMapping::BestFit), ConnectType::Int32);
     }
 
     #[test]
     fn unsupported_types_are_cast_by_the_server() {
-        let specs = [Type::INT4, Type::INT4_ARRAY, Type::MONEY].map(|column| ColumnSpec::new(&column, -1, NONE));
+        let specs = [Type::INT4, Type::INT4_ARRAY, Type::MONEY].map(|column| ColumnSpec::new(&column, NO_MODIFIER, DEFAULT_MAPPING));
         assert_eq!(
             with_casts("SELECT * FROM t ORDER BY id; ", &specs).unwrap(),
             "SELECT r.c1, CASE WHEN r.c2 IS DISTINCT FROM NULL THEN format('%s', r.c2) END, r.c3::numeric \
              FROM (\nSELECT * FROM t ORDER BY id\n) AS r(c1, c2, c3)"
         );
         assert_eq!(with_casts("SELECT 1", &specs[..1]), None);
-        assert_eq!(ColumnSpec::new(&Type::BIT, 8, NONE).connect_type, ConnectType::String);
+        assert_eq!(ColumnSpec::new(&Type::BIT, 8, DEFAULT_MAPPING).connect_type, ConnectType::String);
     }
 }

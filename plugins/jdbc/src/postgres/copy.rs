@@ -3,15 +3,15 @@
 //! `COPY` behaves differently from `INSERT` if the table has rules or row security, is a view, or generates a column
 //! itself. It does not check the domain of an omitted column. Its binary format is also untyped: if a column's type has
 //! changed since the table definition was loaded, the bytes of an integer could be read as a float. All of these
-//! conditions are therefore checked before each copy, under the lock that the copy would take anyway. Rows that the
-//! server rejects are retried with `INSERT`, whose error messages are more familiar.
+//! conditions are therefore checked before each copy, under the lock that the copy would take anyway. If the server
+//! rejects a copy, the rows are retried with `INSERT`, whose error messages are more familiar.
 //!
 //! The session is closed after a failed copy, for the following reason. If the server rejects a copy before reading any
 //! row, it sends `ReadyForQuery` twice. tokio-postgres 0.7 then matches each later statement with the response to the
 //! previous one, so a failed insert would appear to succeed.
 //!
-//! `COPY` needs a named prepared statement, which is prepared, run and closed in one transaction. Between transactions,
-//! a connection pooler may hand the session to another client that uses the same statement name.
+//! `COPY` needs a named prepared statement. It is prepared, run and closed in one transaction, because between
+//! transactions a connection pooler may hand the session to another client that uses the same statement name.
 
 use std::collections::HashSet;
 use std::pin::pin;
@@ -78,24 +78,24 @@ pub(super) struct Copier {
 }
 
 impl Copier {
-    /// Copies the rows of an insert in a separate transaction.
+    /// Copies the rows of an insert in a transaction of its own.
     pub async fn copy(&mut self, client: &Arc<Client>, write: &Write<'_>, settings: &Settings) -> Result<CopyOutcome> {
         if !self.should_copy(client, write).await? {
             return Ok(CopyOutcome::Skipped);
         }
         let columns = write.columns()?;
         // Check the first row before contacting the server. A value that needs a cast usually occurs in every row.
-        if encode_rows(&Write { values: &write.values[..columns.len()], ..*write }, &columns, &settings.zone).is_none()
-        {
+        let first_row = Write { values: &write.values[..columns.len()], ..*write };
+        if encode_rows(&first_row, &columns, &settings.zone).is_none() {
             return Ok(CopyOutcome::Skipped);
         }
-        let (rows_tx, rows) = oneshot::channel();
-        // A separate task communicates with the server while this task converts the next records. It is aborted when
-        // this call ends.
+        let (rows_tx, rows_rx) = oneshot::channel();
+        // A separate tokio task communicates with the server, so that the current one is free for other work. It is
+        // aborted when this call ends.
         let mut tasks = JoinSet::new();
-        tasks.spawn(send(client.clone(), CopyStatements::new(write, &columns, settings), rows).boxed());
-        // The new task is queued on this thread in a slot that other threads cannot steal from. Spawning an empty task
-        // pushes it out of that slot, so that another thread can run it.
+        tasks.spawn(send(client.clone(), CopyStatements::new(write, &columns, settings), rows_rx).boxed());
+        // Tokio puts the new task in this thread's LIFO slot, which other threads cannot steal from. Spawning an empty
+        // task pushes it out of that slot, so that another thread can run it.
         drop(tokio::spawn(async {}));
         // Encode the rows while the server checks the table.
         _ = rows_tx.send(encode_rows(write, &columns, &settings.zone));
@@ -111,6 +111,7 @@ impl Copier {
 
     async fn should_copy(&mut self, client: &Client, write: &Write<'_>) -> Result<bool> {
         let rows = write.rows().len();
+        // Do not measure the round trip if a copy would be slower even without network latency.
         if !is_copy_faster(rows, Duration::ZERO) || self.unsupported_tables.contains(&write.table.name) {
             return Ok(false);
         }
@@ -140,8 +141,9 @@ async fn round_trip(client: &Client) -> std::result::Result<Duration, Error> {
 /// The statements that are sent before the rows.
 struct CopyStatements {
     begin: String,
-    /// The parameters of [`COPY_MATCHES_INSERT`].
+    /// `$1` of [`COPY_MATCHES_INSERT`].
     table: String,
+    /// `$2` of [`COPY_MATCHES_INSERT`].
     columns: Vec<String>,
     copy: String,
 }
@@ -216,11 +218,11 @@ fn encode_rows(write: &Write<'_>, columns: &[&Column], zone: &Zone) -> Option<By
     const TRAILER: i16 = -1;
     let elements: Vec<_> =
         columns.iter().map(|column| ElementType::native(&column.base_type)).collect::<Option<_>>()?;
-    let count = i16::try_from(elements.len()).ok()?;
+    let column_count = i16::try_from(elements.len()).ok()?;
     let mut rows = FieldBuffer::for_values(write.values.len());
     rows.0.extend_from_slice(HEADER);
     for row in write.rows() {
-        rows.0.extend_from_slice(&count.to_be_bytes());
+        rows.0.extend_from_slice(&column_count.to_be_bytes());
         for (element, value) in elements.iter().zip(row) {
             rows.put_value(*element, value, zone)?;
         }

@@ -69,6 +69,7 @@ pub(super) fn decode_value(wire: WireType, connect_type: ConnectType, bytes: &[u
         WireType::Time => return time(i64::from_be_bytes(to_array(bytes)?)),
         WireType::TimeTz => {
             let (time_of_day, offset_bytes) = bytes.split_at_checked(8).ok_or(TRUNCATED)?;
+            // The zone offset is in seconds west of UTC, so adding it gives UTC.
             let offset_micros = i64::from(i32::from_be_bytes(to_array(offset_bytes)?)) * MICROS_PER_SECOND;
             let utc = i64::from_be_bytes(to_array(time_of_day)?).saturating_add(offset_micros);
             return time(utc.rem_euclid(MICROS_PER_DAY));
@@ -114,13 +115,17 @@ struct Numeric<'a> {
 }
 
 const DIGIT_BYTES: usize = 2;
+/// The number of decimal digits in one base-10,000 digit.
 const DECIMALS_PER_DIGIT: i32 = 4;
+/// Values of the sign field. Any other value means NaN.
 pub(super) const NEGATIVE: u16 = 0x4000;
 pub(super) const POSITIVE: u16 = 0;
+const POSITIVE_INFINITY: u16 = 0xd000;
+const NEGATIVE_INFINITY: u16 = 0xf000;
 
 fn numeric(bytes: &[u8], connect_type: ConnectType) -> ConversionResult {
     let (header, digits) = bytes.split_at_checked(8).ok_or(TRUNCATED)?;
-    let header_field = |index: usize| u16::from_be_bytes([header[index], header[index + 1]]);
+    let header_field = |offset: usize| u16::from_be_bytes([header[offset], header[offset + 1]]);
     let (count, weight, sign, scale) = (header_field(0), header_field(2) as i16, header_field(4), header_field(6));
     if digits.len() != usize::from(count) * DIGIT_BYTES {
         return Err(TRUNCATED.into());
@@ -154,14 +159,15 @@ fn numeric(bytes: &[u8], connect_type: ConnectType) -> ConversionResult {
 /// Returns a non-finite value and the server's string for it.
 fn non_finite_value(sign: u16) -> (f64, &'static str) {
     match sign {
-        0xd000 => (f64::INFINITY, "Infinity"),
-        0xf000 => (f64::NEG_INFINITY, "-Infinity"),
+        POSITIVE_INFINITY => (f64::INFINITY, "Infinity"),
+        NEGATIVE_INFINITY => (f64::NEG_INFINITY, "-Infinity"),
         _ => (f64::NAN, "NaN"),
     }
 }
 
 impl Numeric<'_> {
-    /// Returns the number multiplied by `10^scale`. Any further digits are zeros, because the column has this scale.
+    /// Returns the number multiplied by `10^scale`. Digits beyond `scale` decimal places are dropped, so the caller
+    /// must know that they are zeros.
     fn unscaled(&self, scale: i32) -> BigInt {
         let count = (self.digits.len() / DIGIT_BYTES) as i32;
         let exponent = (self.weight - count + 1) * DECIMALS_PER_DIGIT + scale;
@@ -183,8 +189,8 @@ impl Numeric<'_> {
 
     /// Returns true if any digit after the decimal point is nonzero.
     fn has_fraction(&self) -> bool {
-        let whole = usize::try_from(self.weight + 1).unwrap_or(0) * DIGIT_BYTES;
-        self.digits.get(whole..).is_some_and(|rest| rest.iter().any(|byte| *byte != 0))
+        let integer_part_bytes = usize::try_from(self.weight + 1).unwrap_or(0) * DIGIT_BYTES;
+        self.digits.get(integer_part_bytes..).is_some_and(|rest| rest.iter().any(|byte| *byte != 0))
     }
 
     /// Returns true if rounding to `scale` decimal places would change the number.

@@ -50,15 +50,18 @@ impl ElementType {
     }
 
     pub fn name(self) -> &'static str {
-        self.types().0
+        let (name, _, _) = self.types();
+        name
     }
 
     pub fn oid(self) -> Oid {
-        self.types().1.oid()
+        let (_, element_type, _) = self.types();
+        element_type.oid()
     }
 
     pub fn array_type(self) -> Type {
-        self.types().2
+        let (_, _, array_type) = self.types();
+        array_type
     }
 
     /// Returns the binary types that can be sent for a column: its own type, and possibly a wider one that the server

@@ -15,7 +15,7 @@ use crate::text::{
 use crate::zone::{MICROS_PER_DAY, Zone};
 
 /// The server's date range: from 24 November 4714 BC to the end of the year 5874897. Timestamps have the same lower
-/// bound, and their upper bound exceeds the range of microseconds since the epoch.
+/// bound. Their upper bound needs no check, because it is beyond `i64::MAX` microseconds since the Unix epoch.
 const DATE_RANGE: Range<i32> = -2_440_588..2_145_042_906;
 const MIN_TIMESTAMP_MICROS: i64 = DATE_RANGE.start as i64 * MICROS_PER_DAY;
 
@@ -91,6 +91,7 @@ pub(super) fn numeric<'a>(value: &Value, bytes: &'a mut [u8; NUMERIC_BYTES]) -> 
     // The base-10,000 exponent of the first digit.
     let weight = i32::from(count) - 1 - i32::from(scale.div_ceil(DECIMALS_PER_DIGIT));
     let sign = if is_negative { NEGATIVE } else { POSITIVE };
+    // The header, last field first.
     [scale, sign, weight as u16, count].into_iter().for_each(prepend);
     Some(&bytes[start..])
 }

@@ -8,6 +8,10 @@ use tokio_postgres::error::DbError;
 use crate::error::{ErrorReason, SqlError, classify_sqlstate, is_socket_error};
 use crate::write::Write;
 
+/// SQLSTATE codes.
+const UNIQUE_VIOLATION: &str = "23505";
+const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
+
 /// The server functions that report transaction id wraparound or the maximum table size. These errors have the same
 /// SQLSTATE as an oversized row, but no single row causes them.
 const SERVER_LIMIT_ROUTINES: [&str; 5] =
@@ -24,8 +28,9 @@ pub fn to_sql_error(error: &Error) -> SqlError {
 /// Like [`to_sql_error`], for an error that occurred while executing `write`. A duplicate key in a column that the
 /// database generates is not the record's fault: the column's sequence is lagging, typically after an import.
 pub(super) fn to_write_error(write: &Write<'_>, error: &Error) -> SqlError {
-    let duplicate = error.as_db_error().filter(|error| error.code().code() == "23505");
+    let duplicate = error.as_db_error().filter(|error| error.code().code() == UNIQUE_VIOLATION);
     let detail = duplicate.and_then(DbError::detail).unwrap_or_default();
+    // The detail has the form `Key (id)=(7) already exists.`
     let key = detail.split_once('(').and_then(|(_, rest)| rest.split_once(")=(")).map(|(key, _)| key.trim_matches('"'));
     let error = to_sql_error(error).with_context(format_args!("table {}", write.table.name));
     match write.generated_columns().find(|column| key == Some(&column.name)) {
@@ -47,14 +52,14 @@ fn from_server_error(error: &DbError) -> SqlError {
         }
     }
     // If two sessions create the same table concurrently, one of them gets a unique violation in the catalog.
-    let is_in_catalog = state == "23505" && error.constraint().is_some_and(|name| name.starts_with("pg_"));
+    let is_in_catalog = state == UNIQUE_VIOLATION && error.constraint().is_some_and(|name| name.starts_with("pg_"));
     // The table was altered after the statement was prepared.
     let is_outdated = error.routine() == Some("RevalidateCachedQuery");
     let reason = if is_in_catalog {
         ErrorReason::AlreadyExists
     } else if is_outdated {
         ErrorReason::Contention
-    } else if state == "54000" && error.routine().is_some_and(|routine| SERVER_LIMIT_ROUTINES.contains(&routine)) {
+    } else if state == PROGRAM_LIMIT_EXCEEDED && error.routine().is_some_and(|routine| SERVER_LIMIT_ROUTINES.contains(&routine)) {
         ErrorReason::Exhausted
     } else {
         classify_sqlstate(state)

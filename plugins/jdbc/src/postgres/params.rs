@@ -134,7 +134,8 @@ impl ToSql for ColumnArray {
     fn to_sql(&self, _: &Type, out: &mut BytesMut) -> std::result::Result<IsNull, Box<dyn Error + Sync + Send>> {
         const DIMENSIONS: i32 = 1;
         const LOWER_BOUND: i32 = 1;
-        out.reserve(20 + self.elements.0.len());
+        const HEADER_BYTES: usize = 5 * 4;
+        out.reserve(HEADER_BYTES + self.elements.0.len());
         out.put_i32(DIMENSIONS);
         out.put_i32(self.has_nulls.into());
         out.put_u32(self.element.oid());

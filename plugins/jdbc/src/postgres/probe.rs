@@ -9,7 +9,8 @@ use tokio_postgres::types::Type;
 use crate::watchdog::Activity;
 
 /// Checks whether one of this application's transactions is older than `$1` seconds and still making progress. With a
-/// connection pooler, our backend's process id is unknown, so any such transaction counts.
+/// connection pooler, the process id of our backend is unknown, so any such transaction counts. A session whose
+/// activity is not tracked (`disabled`) also counts.
 const IS_BUSY_QUERY: &str = "\
     SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_stat_activity \
     WHERE pid <> pg_catalog.pg_backend_pid() AND usename = session_user AND datname = current_database() \

@@ -145,8 +145,8 @@ async fn stream_rows(
     let (client, watchdog) = (&connection.client, connection.watchdog());
     let convert_error = |error| to_sql_error(&error);
     let rows = send(client.query_typed_raw(&query.sql, query.params));
-    // For a read-only query, `COMMIT` is sent right away, so that a slow consumer holds no locks. A query that changes
-    // rows commits only after all of its result rows have been converted.
+    // For a read-only query, `send` issues the `COMMIT` right away, so that a slow consumer holds no locks. A query
+    // that changes rows commits only after all of its result rows have been converted.
     let commit = run(client, "COMMIT");
     let commit = if query.modifies_data { Either::Left(commit) } else { Either::Right(send(commit)) };
     let mut rows = pin!(watchdog.watch(rows.map_err(convert_error)).await.map_err(StopReason::Failed)?);

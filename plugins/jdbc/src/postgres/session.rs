@@ -31,7 +31,7 @@ pub(super) fn local_settings(settings: &Settings) -> String {
         let literal = settings.dialect().text_literal(search_path);
         sql.push_str(&format!("; SELECT set_config('search_path', {literal}, true)"));
     }
-    // A timeout from the URL or the server takes precedence.
+    // Set the timeout only if neither the URL nor the server's configuration has set one.
     if let Some(ms) = settings.lock_timeout.map(|wait| wait.as_millis()) {
         let condition = "current_setting('lock_timeout') = '0'";
         sql.push_str(&format!("; SELECT set_config('lock_timeout', '{ms}', true) WHERE {condition}"));
@@ -42,6 +42,7 @@ pub(super) fn local_settings(settings: &Settings) -> String {
 /// Starts a transaction with our settings.
 pub(super) async fn begin(client: &Client, settings: &Settings) -> Result<()> {
     let result = run(client, &format!("BEGIN; {}", local_settings(settings))).await;
+    // No row has been sent yet, so no record is to blame for an error.
     result.map_err(|error| error.into_non_row_error())
 }
 
@@ -83,7 +84,8 @@ impl<'a> Pipeline<'a> {
         match request.as_mut().now_or_never() {
             None => self.0.push_back(request),
             Some(Ok(())) => {}
-            // The server may never have seen this request, so a `COMMIT` must not follow it.
+            // The server may never have seen this request, in which case it has not aborted the transaction. Return the
+            // error now, before the caller sends a `COMMIT` that would commit the other requests.
             Some(Err(error)) => return self.flush().await.and(Err(error)),
         }
         if self.0.len() < IN_FLIGHT_MAX { Ok(()) } else { self.flush().await }

@@ -16,6 +16,7 @@ use crate::url::{TlsConfig, TlsMode};
 
 /// The default root certificate file of Java's driver and PostgreSQL's own clients, relative to the home directory.
 const DEFAULT_ROOTS_FILE: &str = ".postgresql/root.crt";
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Returns the TLS connector. The client ignores it if TLS is disabled.
 pub(super) fn connector(tls: &TlsConfig) -> Result<MakeTlsConnector> {
@@ -118,8 +119,8 @@ fn parse_private_key(bytes: &[u8], password: Option<&str>) -> std::result::Resul
 fn read(path: &Path) -> Result<Vec<u8>> {
     let mut content =
         fs::read(path).map_err(|error| SqlError::settings(format!("cannot read {}: {error}", path.display())))?;
-    if content.starts_with(b"\xef\xbb\xbf") {
-        content.drain(..3);
+    if content.starts_with(BYTE_ORDER_MARK) {
+        content.drain(..BYTE_ORDER_MARK.len());
     }
     Ok(content)
 }

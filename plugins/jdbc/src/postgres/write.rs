@@ -64,6 +64,7 @@ impl Connection {
             }
         }
         self.run_transaction(&statements, end).await?;
+        // The insert has succeeded. If a copy was tried and did not work, the table is the cause and not the rows.
         if let [write] = writes
             && copy_outcome != CopyOutcome::Skipped
         {
@@ -72,8 +73,9 @@ impl Connection {
         Ok(())
     }
 
-    /// Prepares a write, and reloads the table definition first if the statement may round values. A column may have
-    /// been widened since the definition was loaded, and the server would silently round to the old type.
+    /// Builds the statement for a write. If it may round values, reloads the table definition and builds it again if
+    /// that has changed. A column may have been widened since the definition was loaded, and the server would silently
+    /// round to the old type.
     async fn prepare_write(&mut self, write: &Write<'_>, batching: Batching) -> Result<PreparedWrite> {
         let prepared = prepare(write, batching, &self.settings)?;
         let table = if prepared.may_round { self.table(&write.table.name).await? } else { None };
@@ -155,8 +157,8 @@ fn prepare(write: &Write<'_>, batching: Batching, settings: &Settings) -> Result
         arrays.push(array);
     }
     let sql = settings.dialect().write_arrays(write.action, write.target(), &array_params);
-    let mut types = columns.iter().map(|column| &*column.base_type).zip(&arrays);
-    let may_round = types.any(|(base_type, array)| {
+    let mut column_arrays = columns.iter().map(|column| &*column.base_type).zip(&arrays);
+    let may_round = column_arrays.any(|(base_type, array)| {
         ROUNDING_TYPES.contains(&base_type) && ElementType::native(base_type) != Some(array.element)
     });
     let types = arrays.iter().map(|array| array.element.array_type()).collect();
@@ -171,8 +173,9 @@ fn prepare(write: &Write<'_>, batching: Batching, settings: &Settings) -> Result
     Ok(PreparedWrite { sql, types, executions, may_round })
 }
 
-/// Returns the chain of casts for a column's values. The server rounds any number to an integer, as it does for Java's
-/// driver, but rejects a string with a decimal point.
+/// Returns the chain of casts for a column's values. The server rejects a direct cast of `12.5` from text to an
+/// integer. Such numbers are therefore cast to a numeric type first, and the server then rounds them, as it does for
+/// Java's driver.
 fn cast<'a>(element: ElementType, base_type: &str, mut values: impl Iterator<Item = &'a Value>) -> String {
     if element != ElementType::Text || !matches!(base_type, "smallint" | "integer" | "bigint") {
         return base_type.to_owned();

@@ -43,8 +43,7 @@ impl BatchRows {
         self.rows.len()
     }
 
-    /// Returns the target of a row and the end of its run.
-    fn target(&self, row: usize) -> &(Arc<SinkTarget>, usize) {
+    fn target_and_run_end(&self, row: usize) -> &(Arc<SinkTarget>, usize) {
         &self.targets[self.targets.partition_point(|(_, end)| *end <= row)]
     }
 }
@@ -64,7 +63,8 @@ impl<'a> Batch<'a> {
     }
 
     pub fn target(self, row: usize) -> &'a SinkTarget {
-        &self.rows.target(row).0
+        let (target, _) = self.rows.target_and_run_end(row);
+        target
     }
 
     /// Returns the values of a run of rows with the same target, in row-major order.
@@ -82,7 +82,8 @@ impl<'a> Batch<'a> {
     pub fn runs(self, rows: Range<usize>, max_rows: usize) -> Vec<Range<usize>> {
         let (mut runs, mut start) = (Vec::new(), rows.start);
         while start < rows.end {
-            let end = self.rows.target(start).1.min(rows.end).min(start.saturating_add(max_rows.max(1)));
+            let (_, run_end) = self.rows.target_and_run_end(start);
+            let end = (*run_end).min(rows.end).min(start.saturating_add(max_rows.max(1)));
             runs.push(start..end);
             start = end;
         }

@@ -170,15 +170,15 @@ impl RowLayout {
                 fields.push(string_value_field(mapping, &fields)?)
             }
             Some(value) => {
-                let keys = fields.len();
+                let key_count = fields.len();
                 let is_included = |name: &str| {
                     mapping.included_fields.is_empty()
                         || mapping.included_fields.iter().any(|included| included == name)
                 };
                 for (position, field) in value.fields().iter().enumerate() {
-                    let is_key = fields[..keys].iter().any(|key| *key.name == *field.name);
+                    let is_key = fields[..key_count].iter().any(|key| *key.name == *field.name);
                     if !is_key && is_included(&field.name) {
-                        fields.push(column_field(field, false, ValueSource::ValueField(position)));
+                        fields.push(column_field(field, is_key, ValueSource::ValueField(position)));
                     }
                 }
             }
@@ -187,9 +187,9 @@ impl RowLayout {
         if fields.is_empty() {
             return Err(SqlError::data("the record has no fields to write"));
         }
-        let mut columns: Vec<usize> = (0..fields.len()).collect();
-        columns.sort_by_key(|position| column_sort_key(&fields[*position], schemas.value));
-        Ok(RowLayout { fields, creation_order: columns, replace_null_with_default: mapping.replace_null_with_default })
+        let mut creation_order: Vec<usize> = (0..fields.len()).collect();
+        creation_order.sort_by_key(|position| column_sort_key(&fields[*position], schemas.value));
+        Ok(RowLayout { fields, creation_order, replace_null_with_default: mapping.replace_null_with_default })
     }
 
     /// Returns the columns of a new table.
@@ -201,9 +201,9 @@ impl RowLayout {
     /// transformation may map several topics to one name.
     pub fn kafka_coordinates(&self, record: &SinkRecord) -> Option<KafkaCoordinates> {
         // Either all key columns are Kafka coordinates, or none is.
-        let is_key = matches!(self.fields.first(), Some(ColumnField { source: ValueSource::KafkaCoordinate(_), .. }));
-        let (position, offset) = (&record.original, record.original_offset);
-        is_key.then(|| [Value::text(&*position.topic), Value::Int32(position.partition), Value::Int64(offset)])
+        let has_kafka_key = matches!(self.fields.first(), Some(ColumnField { source: ValueSource::KafkaCoordinate(_), .. }));
+        let (original, offset) = (&record.original, record.original_offset);
+        has_kafka_key.then(|| [Value::text(&*original.topic), Value::Int32(original.partition), Value::Int64(offset)])
     }
 
     /// Returns the values of a record in the order of `fields`.
@@ -236,8 +236,8 @@ fn struct_values(value: &Value) -> &[Value] {
     if let Value::Struct(value) = value { value.values() } else { &[] }
 }
 
-/// Returns the sort key that orders the columns of a new table as Java's connectors do: Kafka coordinates first, then
-/// the fields of the value in schema order, then all other columns.
+/// Returns the sort key that orders the columns of a new table as Java's connectors do: the columns in [`KAFKA_KEYS`]
+/// first, then the fields of the value in schema order, then all other columns by name.
 fn column_sort_key<'a>(field: &'a ColumnField, value: Option<&SchemaRef>) -> (usize, usize, &'a str) {
     let kafka_coordinates = KAFKA_KEYS.iter().position(|name| *name == field.name);
     let in_value = value.and_then(|value| value.field(&field.name)).map(|(position, _)| position);
@@ -310,19 +310,21 @@ fn kafka_fields(names: &[String]) -> Vec<ColumnField> {
     schemas.map(field).collect()
 }
 
-/// Returns the struct fields listed in `names`, or all fields if `names` is empty.
+/// Returns the key columns for the struct fields in `names`, or for all fields if `names` is empty. `part` is `key` or
+/// `value`, for error messages.
 fn named_fields(
     schema: &SchemaRef,
     names: &[String],
     part: &str,
     source_for: fn(usize) -> ValueSource,
 ) -> Result<Vec<ColumnField>> {
+    let is_key = true;
     if names.is_empty() {
         let fields = schema.fields().iter().enumerate();
-        return Ok(fields.map(|(index, field)| column_field(field, true, source_for(index))).collect());
+        return Ok(fields.map(|(index, field)| column_field(field, is_key, source_for(index))).collect());
     }
     let field = |name: &String| match schema.field(name) {
-        Some((index, field)) => Ok(column_field(field, true, source_for(index))),
+        Some((index, field)) => Ok(column_field(field, is_key, source_for(index))),
         None => Err(SqlError::data(format!("the record {part} has no field {name}, which is listed in pk.fields"))),
     };
     names.iter().map(field).collect()

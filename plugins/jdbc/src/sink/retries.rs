@@ -20,8 +20,8 @@ pub(super) struct RetryBudget {
 impl RetryBudget {
     pub fn new(settings: &SinkSettings) -> RetryBudget {
         let (max_retries, database) = (settings.max_retries, &settings.database);
-        let waits = database.attempts.saturating_sub(1).saturating_mul(max_retries.saturating_add(1));
-        let outage_grace_period = database.backoff.saturating_mul(waits);
+        let java_wait_count = database.attempts.saturating_sub(1).saturating_mul(max_retries.saturating_add(1));
+        let outage_grace_period = database.backoff.saturating_mul(java_wait_count);
         RetryBudget {
             max_retries,
             remaining: max_retries,
@@ -48,7 +48,7 @@ impl RetryBudget {
         }
     }
 
-    /// Requests redelivery after the backoff, or returns a fatal error if no retries remain.
+    /// Requests redelivery after the backoff and returns `error`, or returns a fatal error if no retries remain.
     pub fn retry_or_fail(&mut self, error: ConnectError, context: &SinkTaskContext) -> ConnectError {
         if !self.has_remaining() {
             let max_retries = self.max_retries;
@@ -68,9 +68,9 @@ mod tests {
 
     #[test]
     fn tolerated_outage_duration_matches_java() {
-        let seconds_until_failed = |(attempts, retries)| {
+        let seconds_until_failed = |(attempts, max_retries)| {
             let url = ("connection.url", "jdbc:sqlite:a.db");
-            let settings = props([url, ("connection.attempts", attempts), ("max.retries", retries)]);
+            let settings = props([url, ("connection.attempts", attempts), ("max.retries", max_retries)]);
             let (mut retries, started_at) =
                 (RetryBudget::new(&SinkSettings::parse(&settings).unwrap()), Instant::now());
             (0..).step_by(3).find(|seconds| {

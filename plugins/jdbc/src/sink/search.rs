@@ -7,7 +7,7 @@ use std::ops::Range;
 /// chunks then grow again. One bad row in 500 costs nine failed writes, and the row order is preserved.
 #[derive(Debug)]
 pub(super) struct BatchSplitter {
-    rows: usize,
+    row_count: usize,
     next_row: usize,
     /// The maximum number of rows in the next chunk.
     max_chunk_len: usize,
@@ -18,13 +18,13 @@ pub(super) struct BatchSplitter {
 
 impl BatchSplitter {
     /// Starts with a single chunk of all rows.
-    pub fn new(rows: usize) -> Self {
-        BatchSplitter { rows, next_row: 0, max_chunk_len: rows, rejected_chunk_end: 0 }
+    pub fn new(row_count: usize) -> Self {
+        BatchSplitter { row_count, next_row: 0, max_chunk_len: row_count, rejected_chunk_end: 0 }
     }
 
     /// Returns the rows to write next, or `None` if all rows are done.
     pub fn next(&self) -> Option<Range<usize>> {
-        let end = self.rows.min(self.next_row.saturating_add(self.max_chunk_len.max(1)));
+        let end = self.row_count.min(self.next_row.saturating_add(self.max_chunk_len.max(1)));
         (self.next_row < end).then_some(self.next_row..end)
     }
 

@@ -140,7 +140,7 @@ fn topic_and_table(pair: &str) -> Option<(String, String)> {
 
 /// Finds conflicts between individually valid settings. Returns the setting to change and the reason for each conflict.
 fn cross_validate(config: &ParsedConfig, props: &Props) -> Vec<(&'static str, String)> {
-    let (key_mode, keys) = (KeyMode::from_name(config.string(PK_MODE)), config.list(PK_FIELDS).len());
+    let (key_mode, key_count) = (KeyMode::from_name(config.string(PK_MODE)), config.list(PK_FIELDS).len());
     let needs_key = action(config) != WriteAction::Insert;
     let conflict_rules = [
         (
@@ -154,7 +154,7 @@ fn cross_validate(config: &ParsedConfig, props: &Props) -> Vec<(&'static str, St
             "requires pk.mode=record_key, because a record without a value can only identify a row by its key",
         ),
         (
-            key_mode == KeyMode::Kafka && !matches!(keys, 0 | 3),
+            key_mode == KeyMode::Kafka && !matches!(key_count, 0 | 3),
             PK_FIELDS,
             "with pk.mode=kafka, must be empty or list three columns: topic, partition and offset",
         ),

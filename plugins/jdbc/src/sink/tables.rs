@@ -131,8 +131,8 @@ fn check_name_collisions(product: Product, table: Option<&Table>, fields: &[Colu
     Ok(())
 }
 
-/// Returns the column for a field. Databases change the case of unquoted names, so a case-insensitive match is accepted
-/// if it is unique and is not an exact match for another field.
+/// Returns the column for a field. Databases change the case of unquoted names, so a column that differs only in case
+/// is accepted too. It must be the only such column, and no other field may have exactly its name.
 fn find_column<'a>(table: &'a Table, field: &ColumnField, fields: &[ColumnField]) -> Option<&'a Column> {
     table.column(&field.name).or_else(|| {
         let belongs_to_other_field = |column: &Column| fields.iter().any(|other| other.name == column.name);
@@ -226,8 +226,8 @@ mod tests {
     use super::super::layout::{KeyMode, RecordMapping, RecordSchemas, RowLayout};
     use super::*;
 
-    const ALL: DdlPolicy = DdlPolicy { auto_create: true, auto_evolve: true };
-    const NONE: DdlPolicy = DdlPolicy { auto_create: false, auto_evolve: false };
+    const ALLOW_DDL: DdlPolicy = DdlPolicy { auto_create: true, auto_evolve: true };
+    const FORBID_DDL: DdlPolicy = DdlPolicy { auto_create: false, auto_evolve: false };
 
     /// Returns the target for records with the key `id` and a value with these fields.
     fn target(fields: &[(&str, &SchemaRef)]) -> SinkTarget {
@@ -271,35 +271,35 @@ mod tests {
     #[test]
     fn tables_and_columns_are_created_if_allowed() {
         let order = target(&[("name", &schema::OPTIONAL_STRING), ("size", &schema::OPTIONAL_INT32)]);
-        assert_eq!(step(None, &order, ALL), "create name size id");
-        assert!(step(None, &order, NONE).starts_with("Missing: "));
-        assert_eq!(step(Some(&["id", "name", "size", "more"]), &order, NONE), "write id | name size");
-        assert_eq!(step(Some(&["id"]), &order, ALL), "add name size");
-        assert!(step(Some(&["id", "name"]), &order, NONE).starts_with("Data: missing column size: "));
+        assert_eq!(step(None, &order, ALLOW_DDL), "create name size id");
+        assert!(step(None, &order, FORBID_DDL).starts_with("Missing: "));
+        assert_eq!(step(Some(&["id", "name", "size", "more"]), &order, FORBID_DDL), "write id | name size");
+        assert_eq!(step(Some(&["id"]), &order, ALLOW_DDL), "add name size");
+        assert!(step(Some(&["id", "name"]), &order, FORBID_DDL).starts_with("Data: missing column size: "));
     }
 
     #[test]
     fn required_column_without_default_is_not_added() {
         let with_default = SchemaBuilder::new(SchemaType::Int32).default_value(0).build();
         let addable = target(&[("size", &with_default)]);
-        assert_eq!(step(Some(&["id"]), &addable, ALL), "add size");
+        assert_eq!(step(Some(&["id"]), &addable, ALLOW_DDL), "add size");
         let required = target(&[("name", &schema::OPTIONAL_STRING), ("size", &schema::INT32)]);
-        assert!(step(Some(&["id"]), &required, ALL).starts_with("Data: missing column size: "));
-        assert!(step(Some(&["name", "size"]), &required, ALL).starts_with("Data: missing column id: "));
+        assert!(step(Some(&["id"]), &required, ALLOW_DDL).starts_with("Data: missing column size: "));
+        assert!(step(Some(&["name", "size"]), &required, ALLOW_DDL).starts_with("Data: missing column id: "));
     }
 
     #[test]
     fn delete_never_creates_tables_or_columns() {
         let delete = target(&[]);
-        assert_eq!(step(None, &delete, ALL), "skip");
-        assert!(step(None, &delete, NONE).starts_with("Missing: "));
-        assert_eq!(step(Some(&["id", "name"]), &delete, ALL), "write id | ");
-        assert!(step(Some(&["name"]), &delete, ALL).starts_with("Data: missing column id: "));
+        assert_eq!(step(None, &delete, ALLOW_DDL), "skip");
+        assert!(step(None, &delete, FORBID_DDL).starts_with("Missing: "));
+        assert_eq!(step(Some(&["id", "name"]), &delete, ALLOW_DDL), "write id | ");
+        assert!(step(Some(&["name"]), &delete, ALLOW_DDL).starts_with("Data: missing column id: "));
     }
 
     #[test]
     fn cache_is_refreshed_at_most_once_per_put() {
-        let mut tables = TableCache::new(ALL);
+        let mut tables = TableCache::new(ALLOW_DDL);
         for _ in 0..2 {
             tables.start_put();
             tables.cached.insert(TableName::new(None, "t"), Arc::new(table(&["id"])));
@@ -331,16 +331,16 @@ mod tests {
     #[test]
     fn colliding_column_names_are_rejected() {
         let long = "a".repeat(MAX_IDENTIFIER_BYTES + 1);
-        let one = target(&[(long.as_str(), &schema::OPTIONAL_STRING)]);
+        let long_name = target(&[(long.as_str(), &schema::OPTIONAL_STRING)]);
         let both = target(&[("a", &schema::OPTIONAL_STRING), ("A", &schema::OPTIONAL_STRING)]);
         let (short, truncated) = (table(&["id", "a"]), table(&["id", &long[1..]]));
         for (product, table, target, reason) in [
-            (Product::Postgres, Some(&truncated), &one, Some("63 bytes")),
-            (Product::Postgres, Some(&short), &one, None),
+            (Product::Postgres, Some(&truncated), &long_name, Some("63 bytes")),
+            (Product::Postgres, Some(&short), &long_name, None),
             (Product::Postgres, Some(&short), &both, None),
             (Product::MySql, Some(&short), &both, Some("in case")),
             (Product::Sqlite, None, &both, Some("in case")),
-            (Product::Sqlite, None, &one, None),
+            (Product::Sqlite, None, &long_name, None),
         ] {
             let error =
                 check_name_collisions(product, table, &target.layout.fields).err().map(|error| error.to_string());
@@ -352,9 +352,9 @@ mod tests {
     #[test]
     fn unambiguous_column_names_match_ignoring_case() {
         let order = target(&[("userId", &schema::OPTIONAL_STRING)]);
-        assert_eq!(step(Some(&["ID", "userid"]), &order, NONE), "write ID | userid");
-        assert_eq!(step(Some(&["id", "userid", "USERID"]), &order, ALL), "add userId");
+        assert_eq!(step(Some(&["ID", "userid"]), &order, FORBID_DDL), "write ID | userid");
+        assert_eq!(step(Some(&["id", "userid", "USERID"]), &order, ALLOW_DDL), "add userId");
         let both = target(&[("a", &schema::OPTIONAL_STRING), ("A", &schema::OPTIONAL_STRING)]);
-        assert_eq!(step(Some(&["id", "a"]), &both, ALL), "add A");
+        assert_eq!(step(Some(&["id", "a"]), &both, ALLOW_DDL), "add A");
     }
 }

@@ -61,6 +61,7 @@ impl TestDatabase {
         found.map(Result::unwrap).collect()
     }
 
+    /// Returns each row of `orders` as its id and name.
     fn names(&self) -> Vec<String> {
         self.read("SELECT id || ' ' || name FROM orders ORDER BY rowid")
     }
@@ -93,8 +94,8 @@ async fn each_insert_mode_writes_expected_rows() {
     {
         let db = TestDatabase::new();
         // Without a primary key, every insert adds a row.
-        let keys = if mode == "upsert" { "record_value" } else { "none" };
-        let mut task = db.task([("insert.mode", mode), ("pk.mode", keys), ("pk.fields", "id")]).await;
+        let pk_mode = if mode == "upsert" { "record_value" } else { "none" };
+        let mut task = db.task([("insert.mode", mode), ("pk.mode", pk_mode), ("pk.fields", "id")]).await;
         task.put(&records).await.unwrap();
         assert_eq!(db.names(), expected, "{mode}");
     }

@@ -76,12 +76,12 @@ impl BatchWriter {
 
     /// Writes these rows atomically.
     pub async fn write(&mut self, batch: Batch<'_>, rows: Range<usize>) -> Result<()> {
-        let mut immediate_retries = IMMEDIATE_RETRIES;
+        let mut retries_left = IMMEDIATE_RETRIES;
         loop {
             let Err(error) = self.try_write(batch, rows.clone()).await else { return Ok(()) };
             let should_retry = match error.reason() {
-                ErrorReason::Contention if immediate_retries > 0 => {
-                    immediate_retries -= 1;
+                ErrorReason::Contention if retries_left > 0 => {
+                    retries_left -= 1;
                     true
                 }
                 ErrorReason::Contention
@@ -128,7 +128,8 @@ impl BatchWriter {
         let names = |is_key: bool| -> Vec<String> {
             target.layout.fields.iter().filter(|field| field.is_key == is_key).map(|field| field.name.clone()).collect()
         };
-        let columns = dml::StatementTarget { table: &target.table, keys: &names(true), non_keys: &names(false) };
+        let (keys, non_keys) = (names(true), names(false));
+        let columns = dml::StatementTarget { table: &target.table, keys: &keys, non_keys: &non_keys };
         self.database.check_privileges(action, columns).await
     }
 }
@@ -157,7 +158,8 @@ impl BatchWriter {
         Ok(Some((search.first_bad_index(), last_error)))
     }
 
-    /// Adds the name of the rejected column to an error if the database did not include it.
+    /// Adds the name of the rejected column to an error if the database did not include it. The column is found by
+    /// bisection, with dry runs in which the row's later values are null.
     pub async fn add_column_context(&mut self, batch: Batch<'_>, row: usize, error: SqlError) -> SqlError {
         let message = error.to_string();
         if !message.contains(DATA_EXCEPTION) {

@@ -1,9 +1,9 @@
 //! Determines which clock a table's timestamps follow.
 //!
-//! A column without a time zone holds local times. These times are in `db.timezone` or, if the user has not set that,
-//! in the time zone of the server that fills in the column. With the wrong clock, rows would be read hours late, or
-//! before all rows with the same timestamp exist. The right clock can be inferred from the rows, because no row has a
-//! timestamp in the future.
+//! A column without a time zone holds local times. They should be in `db.timezone`. If the user has not set that, they
+//! may instead be in the time zone of the server that fills in the column. This gives two possible clocks. With the
+//! wrong clock, rows would be read hours late, or before all rows with the same timestamp exist. The right clock can be
+//! inferred from the rows, because no row has a timestamp in the future.
 //!
 //! When daylight saving time ends, the server's clock repeats an hour. Rows from that hour are not read until the clock
 //! passes through the hour for the second time. Both passes produce the same timestamps, so later rows would otherwise
@@ -18,7 +18,7 @@ use crate::Zone;
 const SKEW_TOLERANCE_MICROS: i64 = 5 * 60 * 1_000_000;
 const HOUR_MICROS: i64 = 3600 * 1_000_000;
 
-/// The state of a reader's detection of the server's wall clock.
+/// What a reader has found out about the server's wall clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum ServerClockState {
     #[default]
@@ -37,8 +37,8 @@ pub(super) struct ClockReadings {
     server: i64,
 }
 
-/// How far the server's clock was set back in the past hour, and how far it will be set back in the next hour. No zone
-/// except Antarctica/Troll shifts by more than an hour.
+/// How many microseconds the server's clock was set back in the past hour, and will be set back in the next hour. One
+/// hour is enough, because no zone except Antarctica/Troll shifts by more than an hour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct DstFallback {
     past_hour: i64,
@@ -69,9 +69,10 @@ impl ClockReadings {
         self.configured.abs_diff(self.server) <= SKEW_TOLERANCE_MICROS.unsigned_abs()
     }
 
-    /// Returns the current time on the clock that the rows follow. That clock must have reached `latest`, the newest
-    /// row timestamp. If both clocks have reached it, the earlier clock is used. No future row will have a timestamp
-    /// before the returned time.
+    /// Returns the current time on the clock that the rows follow. No future row will have an earlier timestamp.
+    ///
+    /// The rows can only follow a clock that has reached `latest`, the newest row timestamp. If both clocks have
+    /// reached it, the earlier clock is used.
     pub fn now_on_row_clock(self, latest: Option<i64>, fallback: DstFallback) -> i64 {
         // For each clock: the latest time that it has reached so far, and the earliest time that it can still produce.
         let configured = (self.configured, self.configured);
@@ -135,11 +136,11 @@ mod tests {
             ("America/New_York", 1_730_613_600_000_000),
             ("Australia/Lord_Howe", 1_712_415_600_000_000),
         ] {
-            let configured = Zone::parse(zone).unwrap();
+            let server_zone = Zone::parse(zone).unwrap();
             let (mut rows, mut position, mut latest) = (vec![], i64::MIN, i64::MIN);
             for now in (change - 3 * HOUR..change + 4 * HOUR).step_by(MINUTE as usize) {
                 let [before, wall_clock, later] =
-                    [now - HOUR, now, now + HOUR].map(|instant| configured.to_local(instant));
+                    [now - HOUR, now, now + HOUR].map(|instant| server_zone.to_local(instant));
                 rows.push(wall_clock);
                 latest = latest.max(wall_clock);
                 let (clocks, fallback) = (

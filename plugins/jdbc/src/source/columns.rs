@@ -44,7 +44,7 @@ impl Mode {
         matches!(self, Mode::Timestamp | Mode::TimestampIncrementing)
     }
 
-    /// Returns the number of parameters that the Java connectors bind in this mode.
+    /// Returns the number of `?` placeholders that the Java connectors fill from the offset in this mode.
     pub fn offset_params(self) -> usize {
         match self {
             Mode::Bulk => 0,
@@ -105,14 +105,14 @@ impl ColumnRules {
         if mode.uses_timestamp() && timestamps.is_empty() && (has_query || timestamp_mappings.is_empty()) {
             problems.add(TIMESTAMP_COLUMN_NAME, "must be set to the column that holds the last modification time");
         }
-        let nullable = !config.bool(VALIDATE_NON_NULL);
+        let allow_nullable = !config.bool(VALIDATE_NON_NULL);
         Some(ColumnRules {
             mode,
             incrementing_column: incrementing,
             incrementing_mappings,
             timestamp_columns: timestamps,
             timestamp_mappings,
-            allow_nullable: nullable,
+            allow_nullable,
         })
     }
 
@@ -174,16 +174,17 @@ impl ColumnRules {
         Ok(existing_columns)
     }
 
-    /// Fails if the tracking columns are nullable, because rows with nulls would never be read. An auto-detected
-    /// incrementing column is not checked: the database fills it in, and Java's connectors do not check it either.
+    /// Fails if the incrementing column or all timestamp columns are nullable, because rows with nulls would never be
+    /// read. An auto-detected incrementing column is not checked: the database fills it in, and Java's connectors do
+    /// not check it either.
     pub fn check_nulls(&self, table: &Table, columns: &TrackingColumns) -> Result<(), String> {
         let is_nullable = |name: &String| table.column(name).is_some_and(|column| column.is_nullable);
-        let timestamps = (!columns.timestamps.is_empty() && columns.timestamps.iter().all(is_nullable))
+        let nullable_timestamps = (!columns.timestamps.is_empty() && columns.timestamps.iter().all(is_nullable))
             .then_some(&columns.timestamps[..]);
         let configured =
             columns.incrementing.as_ref().filter(|_| !self.configured_incrementing_column(table).is_empty());
-        let incrementing = configured.filter(|name| is_nullable(name)).map(std::slice::from_ref);
-        match incrementing.or(timestamps) {
+        let nullable_incrementing = configured.filter(|name| is_nullable(name)).map(std::slice::from_ref);
+        match nullable_incrementing.or(nullable_timestamps) {
             Some(names) if !self.allow_nullable => Err(format!(
                 "column {} is nullable, and rows in which it is null are never read. Make it NOT NULL, or set \
                  {VALIDATE_NON_NULL}=false",

@@ -143,8 +143,8 @@ fn duplicate_names(tables: &[TableName]) -> BTreeSet<&str> {
     tables.iter().map(|table| table.name.as_str()).filter(|name| !seen.insert(*name)).collect()
 }
 
-/// Polls the table list, and requests task reconfiguration if tables were added or dropped, or if the table names in
-/// the task configurations have not yet been compared with the names in the stored offsets.
+/// Polls the table list, and requests task reconfiguration if tables were added or dropped. It also does so if the
+/// stored offsets were unreadable when [`MonitoredTables`] last chose the table names for the tasks.
 async fn monitor(
     context: ConnectorContext,
     database: Database,

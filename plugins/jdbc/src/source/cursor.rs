@@ -23,7 +23,7 @@ pub(super) struct PositionTracker {
     rounds_to_millis: bool,
     /// Whether to verify that rows are sorted by time. This is needed if the user's query has to sort them itself.
     checks_time_order: bool,
-    /// The position of the last row that was returned.
+    /// The position that was assigned to the last returned row.
     position: ReadPosition,
     /// The most recent row, held back until the timestamp of the next row is known.
     held_row: Option<(Row, ReadPosition)>,
@@ -141,9 +141,9 @@ mod tests {
         Row { values: vec![Value::Int64(id)], timestamp_micros: timestamp }
     }
 
-    fn tracker(number: Option<&str>, mapping: NumericMapping) -> PositionTracker {
+    fn tracker(incrementing_column: Option<&str>, mapping: NumericMapping) -> PositionTracker {
         let columns = TrackingColumns {
-            incrementing: number.map(str::to_owned),
+            incrementing: incrementing_column.map(str::to_owned),
             timestamps: vec!["at".into()],
             ..TrackingColumns::default()
         };
@@ -154,8 +154,8 @@ mod tests {
     }
 
     /// Returns the positions assigned to rows that arrive in these batches.
-    fn positions(number: Option<&str>, batches: &[&[(i64, i64)]]) -> Vec<(Option<i64>, Option<i64>)> {
-        let mut tracker = tracker(number, NumericMapping::None);
+    fn positions(incrementing_column: Option<&str>, batches: &[&[(i64, i64)]]) -> Vec<(Option<i64>, Option<i64>)> {
+        let mut tracker = tracker(incrementing_column, NumericMapping::None);
         let mut positioned = vec![];
         for batch in batches {
             positioned.extend(tracker.push_rows(batch.iter().map(|(at, id)| row(Some(*at), *id)).collect()).unwrap());
@@ -184,12 +184,12 @@ mod tests {
 
     #[test]
     fn unsorted_rows_of_a_query_with_its_own_condition_are_rejected() {
-        let take = |times: [i64; 3]| {
+        let push = |times: [i64; 3]| {
             let mut tracker = tracker(None, NumericMapping::None).with_time_order_check(true);
             tracker.push_rows(times.map(|at| row(Some(at), 1)).into()).map(drop).map_err(|error| error.to_string())
         };
-        assert_eq!(take([5, 5, 7]), Ok(()));
-        assert!(take([9, 5, 7]).unwrap_err().contains("add ORDER BY"));
+        assert_eq!(push([5, 5, 7]), Ok(()));
+        assert!(push([9, 5, 7]).unwrap_err().contains("add ORDER BY"));
     }
 
     #[test]
@@ -200,12 +200,12 @@ mod tests {
 
     #[test]
     fn invalid_incrementing_value_is_an_error() {
-        let number = |value, mapping| tracker(Some("id"), mapping).incrementing_value(&value, "id");
+        let convert = |value, mapping| tracker(Some("id"), mapping).incrementing_value(&value, "id");
         for value in [Value::Null, Value::text("7")] {
-            let error = number(value, NumericMapping::None).unwrap_err();
+            let error = convert(value, NumericMapping::None).unwrap_err();
             assert!(error.to_string().starts_with("incrementing column id"), "{error}");
         }
-        assert_eq!(number(Value::text("7"), NumericMapping::Text), Ok(7));
+        assert_eq!(convert(Value::text("7"), NumericMapping::Text), Ok(7));
     }
 
     /// Unsigned values of 2^63 or more wrap to negative numbers, so a query for greater values would return all rows

@@ -59,8 +59,9 @@ pub(super) const BATCH_MAX_ROWS: &str = "batch.max.rows";
 
 /// The value of `timestamp.granularity` that selects the Connect Timestamp type.
 const CONNECT_LOGICAL: &str = "connect_logical";
-/// The default time to wait for a transaction that has not written to the table. Read-only transactions, such as a
-/// dump, may run for hours. Each such transaction delays new rows only once, by at most this long.
+/// The default limit on the wait for a transaction that has not written to the table. It is needed because read-only
+/// transactions, such as a dump, may run for hours. Each such transaction delays new rows only once, by at most this
+/// long.
 const DEFAULT_TRANSACTION_WAIT_MAX_MS: i64 = 60_000;
 
 /// Returns the definitions of all source settings.

@@ -103,6 +103,8 @@ fn postgres_function(call: &str) -> Option<String> {
     Some(native)
 }
 
+/// Translates `timestampadd(unit, count, timestamp)` and `timestampdiff(unit, from, to)`. `first` and `second` are the
+/// arguments after the unit.
 fn timestamp_function(name: &Token<'_>, unit: &str, first: &str, second: &str) -> Option<String> {
     if name.is_any(&["timestampadd"]) {
         let step = match unit {
@@ -112,10 +114,10 @@ fn timestamp_function(name: &Token<'_>, unit: &str, first: &str, second: &str) -
         };
         return Some(format!("(({second}) + ({first}) * interval '{step}')"));
     }
-    let (_, seconds) = [("second", 1), ("minute", 60), ("hour", 3600), ("day", 86_400)]
+    let (_, seconds_per_unit) = [("second", 1), ("minute", 60), ("hour", 3600), ("day", 86_400)]
         .into_iter()
         .find(|(known, _)| *known == unit && name.is_any(&["timestampdiff"]))?;
-    Some(format!("trunc(extract(epoch FROM ({second})::timestamptz - ({first})::timestamptz) / {seconds})::int8"))
+    Some(format!("trunc(extract(epoch FROM ({second})::timestamptz - ({first})::timestamptz) / {seconds_per_unit})::int8"))
 }
 
 /// Returns the arguments of `name(a, b)`, whose tokens are `code`.

@@ -1,9 +1,9 @@
 //! Prevents rows from transactions that commit late from being skipped.
 //!
-//! A transaction may take an incrementing value or a timestamp, and commit its row after rows with greater values are
-//! already visible. A reader that has moved past those rows would never see the late row. Each query therefore has an
-//! upper bound, and waits for the transactions that were running when the bound was chosen. Rows from later
-//! transactions sort after the bound.
+//! A transaction may get an incrementing value or a timestamp for a row, but commit that row only after rows with
+//! greater values have become visible. A reader that has moved past those rows would never see the late row. Each query
+//! therefore has an upper bound, and waits for the transactions that were running when the bound was chosen. Rows from
+//! later transactions sort after the bound.
 //!
 //! PostgreSQL lets any user list all transactions and their locks. A transaction that holds a write lock on the table
 //! may have written a row, so the reader waits for it indefinitely. A transaction without such a lock may still write a
@@ -19,7 +19,8 @@ use super::definition::TRANSACTION_WAIT_MAX_MS;
 use super::query::SourceInput;
 use crate::{Dialect, Param, Row};
 
-/// The delay between checks of the running transactions is a fraction of the elapsed time, within these bounds.
+/// The delay between checks of the running transactions is the time waited so far divided by
+/// [`CHECK_INTERVAL_DIVISOR`], within these bounds.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL_DIVISOR: u32 = 4;
@@ -89,8 +90,8 @@ pub(super) struct TransactionWait {
 }
 
 impl TransactionWait {
-    /// Starts the wait. In incrementing mode, transactions that have not written anything or used a sequence are
-    /// ignored.
+    /// Starts the wait. Two kinds of transaction are ignored, unless they have written to the table: those in
+    /// `timed_out`, and, in incrementing mode, those that have neither written anything nor used a sequence.
     pub fn new(
         running: &[Transaction],
         is_incrementing_only: bool,
@@ -155,13 +156,24 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 
-    fn transaction(id: &str, has_written: bool, has_written_table: bool) -> Transaction {
-        Transaction { id: id.into(), pid: Some(1), has_written, has_written_table }
+    /// Values of `is_incrementing_only`.
+    const INCREMENTING_MODE: bool = true;
+    const TIMESTAMP_MODE: bool = false;
+
+    fn read_only(id: &str) -> Transaction {
+        Transaction { id: id.into(), pid: Some(1), has_written: false, has_written_table: false }
     }
 
-    /// Returns a read-only transaction, one that wrote to other tables, and one that wrote to this table.
+    fn wrote_elsewhere(id: &str) -> Transaction {
+        Transaction { has_written: true, ..read_only(id) }
+    }
+
+    fn wrote_to_table(id: &str) -> Transaction {
+        Transaction { has_written_table: true, ..wrote_elsewhere(id) }
+    }
+
     fn running() -> Vec<Transaction> {
-        vec![transaction("2/1", false, false), transaction("3/1", true, false), transaction("4/1", true, true)]
+        vec![read_only("2/1"), wrote_elsewhere("3/1"), wrote_to_table("4/1")]
     }
 
     fn awaited_ids(wait: &TransactionWait) -> Vec<&str> {
@@ -188,16 +200,16 @@ mod tests {
     #[test]
     fn query_waits_only_for_transactions_running_at_its_start() {
         let (clock, mut timed_out) = (Clock(Instant::now()), TimedOutTransactions::default());
-        let mut wait = TransactionWait::new(&running(), false, &timed_out, clock.at(0));
+        let mut wait = TransactionWait::new(&running(), TIMESTAMP_MODE, &timed_out, clock.at(0));
         assert_eq!(awaited_ids(&wait), ["2/1", "3/1", "4/1"]);
-        let later = [transaction("2/1", false, false), transaction("2/2", true, true)];
+        let later = [read_only("2/1"), wrote_to_table("2/2")];
         assert!(!check(&mut wait, &later, &mut timed_out, clock.at(1)));
         assert!(
             check(&mut wait, &later[1..], &mut timed_out, clock.at(2)),
             "a transaction that started later must not be awaited"
         );
         assert!(check(
-            &mut TransactionWait::new(&[], false, &timed_out, clock.at(2)),
+            &mut TransactionWait::new(&[], TIMESTAMP_MODE, &timed_out, clock.at(2)),
             &[],
             &mut timed_out,
             clock.at(2)
@@ -206,14 +218,14 @@ mod tests {
 
     #[test]
     fn incrementing_mode_ignores_read_only_transactions() {
-        let wait = TransactionWait::new(&running(), true, &TimedOutTransactions::default(), Instant::now());
+        let wait = TransactionWait::new(&running(), INCREMENTING_MODE, &TimedOutTransactions::default(), Instant::now());
         assert_eq!(awaited_ids(&wait), ["3/1", "4/1"]);
     }
 
     #[test]
     fn wait_times_out_only_for_transactions_without_table_writes() {
         let (clock, mut timed_out) = (Clock(Instant::now()), TimedOutTransactions::default());
-        let mut wait = TransactionWait::new(&running(), false, &timed_out, clock.at(0));
+        let mut wait = TransactionWait::new(&running(), TIMESTAMP_MODE, &timed_out, clock.at(0));
         assert!(!check(&mut wait, &running(), &mut timed_out, clock.at(59)));
         assert!(!check(&mut wait, &running(), &mut timed_out, clock.at(60)));
         assert_eq!(awaited_ids(&wait), ["4/1"]);
@@ -221,10 +233,10 @@ mod tests {
             !check(&mut wait, &running(), &mut timed_out, clock.at(100_000)),
             "the transaction still has an uncommitted row"
         );
-        let next = TransactionWait::new(&running(), false, &timed_out, clock.at(100_000));
+        let next = TransactionWait::new(&running(), TIMESTAMP_MODE, &timed_out, clock.at(100_000));
         assert_eq!(awaited_ids(&next), ["4/1"], "timed-out transactions must not be awaited again");
-        let written = [transaction("2/1", true, true)];
-        assert_eq!(awaited_ids(&TransactionWait::new(&written, false, &timed_out, clock.at(100_000))), ["2/1"]);
+        let written = [wrote_to_table("2/1")];
+        assert_eq!(awaited_ids(&TransactionWait::new(&written, TIMESTAMP_MODE, &timed_out, clock.at(100_000))), ["2/1"]);
         assert!(check(&mut wait, &[], &mut timed_out, clock.at(100_001)));
         assert!(timed_out.0.is_empty(), "finished transactions must be removed");
     }
@@ -232,7 +244,7 @@ mod tests {
     #[test]
     fn check_interval_grows_with_wait_time() {
         let clock = Clock(Instant::now());
-        let wait = TransactionWait::new(&running(), false, &TimedOutTransactions::default(), clock.at(0));
+        let wait = TransactionWait::new(&running(), TIMESTAMP_MODE, &TimedOutTransactions::default(), clock.at(0));
         let intervals = [0, 2, 100].map(|second| wait.check_interval(clock.at(second)).as_millis());
         assert_eq!(intervals, [10, 500, 1000]);
     }

@@ -2,8 +2,9 @@
 //!
 //! The names matter if the connector moves to a Java worker, which starts the existing task configurations before it
 //! generates its own. Java's task looks up its offset only by the table name in its configuration, and would re-read
-//! the table from the start if the name differed. A name therefore has the database prefix if the stored offset has it.
-//! This connector's tasks find their offsets under either name.
+//! the table from the start if the name differed. A name therefore starts with the database, as in
+//! `shop.public.orders`, if the name in the stored offset does. This connector's tasks find their offsets under either
+//! name.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -99,8 +99,8 @@ pub(super) async fn load_offsets(
 /// Returns all source partitions under which the offset may be stored. [`select_offset`] chooses the partition for new
 /// offsets.
 ///
-/// Java's connector has used three forms of table name: originally without the schema, later with the schema, and, with
-/// PostgreSQL driver 42.7.5 or later, also with the database. Confluent's connector has returned to the second form.
+/// Java's connector has used three forms of table name: originally `orders`, later `public.orders`, and
+/// `shop.public.orders` with PostgreSQL driver 42.7.5 or later. Confluent's connector has returned to `public.orders`.
 /// That form comes first here, so that new tables use it.
 fn partitions(input: &SourceInput, database: Option<&str>) -> Vec<SourcePartition> {
     let SourceInput::Table(table) = input else { return vec![bulk_partition(input)] };
@@ -113,10 +113,13 @@ fn partitions(input: &SourceInput, database: Option<&str>) -> Vec<SourcePartitio
         .collect()
 }
 
-/// Returns the position to resume from, and the index of the partition for new offsets. New offsets go to the partition
-/// that already has the offset, because Java's connector expects them there. The last partition, whose table name has
-/// no schema, is shared by same-named tables in different schemas, so it is only a fallback and gets no new offsets.
-/// Bulk mode leaves an offset without a position in that partition.
+/// Takes the stored offsets of the [`partitions`], and returns the index of the partition for new offsets, together
+/// with the position to resume from. The latest position wins. New offsets go to its partition, because Java's
+/// connector expects them there.
+///
+/// A table's last partition has no schema in its name, so tables of the same name in different schemas share it. Its
+/// position is only a fallback, and new offsets then go to the first partition. Bulk mode leaves an offset without a
+/// position in the last partition; such an offset is ignored.
 fn select_offset(offsets: &[Option<SourceOffset>]) -> Option<(usize, ReadPosition)> {
     let position = |(index, offset): (usize, &Option<SourceOffset>)| {
         let position = ReadPosition::from_offset(offset.as_ref()?);

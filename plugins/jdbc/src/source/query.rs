@@ -1,7 +1,7 @@
 //! Builds the statements that select new rows.
 //!
-//! A query has its "own condition" if the user wrote `?` placeholders for the offset into it. The connector then binds
-//! those placeholders instead of appending a `WHERE` clause.
+//! Normally the connector appends a `WHERE` clause. If the user's query has its own condition, with `?` placeholders
+//! for the offset, the connector binds those placeholders instead.
 
 use std::fmt;
 
@@ -41,7 +41,7 @@ impl fmt::Display for SourceInput {
     }
 }
 
-/// Collects the parameters of a statement in placeholder order.
+/// Collects the parameters of a statement in placeholder order. Each method adds one and returns its placeholder.
 struct ParamList {
     dialect: Dialect,
     values: Vec<Param>,
@@ -191,8 +191,8 @@ impl SourceInput {
     }
 }
 
-/// Returns the condition for rows after a timestamp position. An index on the timestamp can serve a simple comparison
-/// but not an `OR`, so the first comparison is a separate term.
+/// Returns the condition for rows after a timestamp position. With an incrementing column, it has the form `time >= T
+/// AND (time > T OR id > N)`, because an index on the timestamp can serve a simple comparison but not an `OR`.
 fn timestamp_condition(
     timestamp: &str,
     incrementing: Option<&str>,
@@ -233,9 +233,9 @@ fn bind_own_condition(
     let (start, end) =
         (after.timestamp.unwrap_or(EARLIEST_TIMESTAMP_MICROS), until.timestamp.unwrap_or(EARLIEST_TIMESTAMP_MICROS));
     let last_incrementing = after.incrementing.unwrap_or(INITIAL_INCREMENTING);
-    match (columns.timestamps.is_empty(), &columns.incrementing) {
-        (true, None) => {}
-        (true, Some(column)) => {
+    match (columns.timestamps.first(), &columns.incrementing) {
+        (None, None) => {}
+        (None, Some(column)) => {
             params.number(last_incrementing);
             // Exclude rows beyond `until`, because open transactions may still commit rows with smaller values.
             if let Some(until) = until.incrementing {
@@ -243,11 +243,11 @@ fn bind_own_condition(
                 return format!("SELECT * FROM (\n{query}\n) AS q WHERE {column} <= {until} ORDER BY {column}");
             }
         }
-        (false, None) => {
+        (Some(_), None) => {
             params.timestamp(start, columns);
             params.upper_bound(end, columns);
         }
-        (false, Some(_)) => {
+        (Some(_), Some(_)) => {
             params.upper_bound(end, columns);
             params.timestamp(start, columns);
             params.number(last_incrementing);
@@ -273,15 +273,15 @@ fn comparable_timestamp(dialect: Dialect, column: String) -> String {
 mod tests {
     use super::*;
 
-    const NONE: ReadPosition = ReadPosition { timestamp: None, incrementing: None };
+    const NO_POSITION: ReadPosition = ReadPosition { timestamp: None, incrementing: None };
 
-    fn columns(number: Option<&str>, times: &[&str]) -> TrackingColumns {
+    fn columns(incrementing: Option<&str>, times: &[&str]) -> TrackingColumns {
         let times = times.iter().map(|&name| name.to_owned()).collect();
-        TrackingColumns { incrementing: number.map(str::to_owned), timestamps: times, is_zone_aware: false }
+        TrackingColumns { incrementing: incrementing.map(str::to_owned), timestamps: times, is_zone_aware: false }
     }
 
-    fn position(timestamp: Option<i64>, number: Option<i64>) -> ReadPosition {
-        ReadPosition { timestamp, incrementing: number }
+    fn position(timestamp: Option<i64>, incrementing: Option<i64>) -> ReadPosition {
+        ReadPosition { timestamp, incrementing }
     }
 
     fn statement(
@@ -299,7 +299,7 @@ mod tests {
         Param::Timestamp { micros, column: "changed".into() }
     }
 
-    fn end(micros: i64) -> Param {
+    fn upper_bound(micros: i64) -> Param {
         Param::UpperBound { micros, column: "changed".into() }
     }
 
@@ -309,7 +309,7 @@ mod tests {
         let (sql, params) = statement(Product::Postgres, &id, position(None, Some(3)), position(None, Some(9)));
         assert_eq!(sql, r#""shop"."orders" WHERE "id" > $1 AND "id" <= $2 ORDER BY "id" ASC"#);
         assert_eq!(params, [number(3), number(9)]);
-        let (sql, params) = statement(Product::MySql, &id, NONE, NONE);
+        let (sql, params) = statement(Product::MySql, &id, NO_POSITION, NO_POSITION);
         assert_eq!((sql.as_str(), params.len()), ("`shop`.`orders` WHERE `id` IS NOT NULL ORDER BY `id` ASC", 0));
     }
 
@@ -318,11 +318,11 @@ mod tests {
         let changed = columns(None, &["changed"]);
         let (sql, params) = statement(Product::MySql, &changed, position(Some(5), None), position(Some(9), None));
         assert_eq!(sql, "`shop`.`orders` WHERE `changed` < ? AND `changed` > ? ORDER BY `changed` ASC");
-        assert_eq!(params, [end(9), timestamp(5)]);
-        let (_, params) = statement(Product::MySql, &changed, NONE, position(Some(9), None));
-        assert_eq!(params, [end(9), timestamp(EARLIEST_TIMESTAMP_MICROS)]);
+        assert_eq!(params, [upper_bound(9), timestamp(5)]);
+        let (_, params) = statement(Product::MySql, &changed, NO_POSITION, position(Some(9), None));
+        assert_eq!(params, [upper_bound(9), timestamp(EARLIEST_TIMESTAMP_MICROS)]);
         let (sql, _) =
-            statement(Product::Postgres, &columns(None, &["changed", "made"]), NONE, position(Some(9), None));
+            statement(Product::Postgres, &columns(None, &["changed", "made"]), NO_POSITION, position(Some(9), None));
         assert!(sql.ends_with(r#"ORDER BY COALESCE("changed", "made") ASC"#), "{sql}");
     }
 
@@ -332,7 +332,7 @@ mod tests {
         let (sql, params) = statement(Product::Postgres, &both, position(Some(5), Some(3)), position(Some(9), None));
         let condition = r#""changed" < $1 AND "changed" >= $2 AND ("changed" > $3 OR "id" > $4)"#;
         assert_eq!(sql, format!(r#""shop"."orders" WHERE {condition} ORDER BY "changed" ASC, "id" ASC"#));
-        assert_eq!(params, [end(9), timestamp(5), timestamp(5), Param::Value(Value::Int64(3))]);
+        assert_eq!(params, [upper_bound(9), timestamp(5), timestamp(5), Param::Value(Value::Int64(3))]);
         let (sql, _) = statement(Product::Postgres, &both, position(Some(5), None), position(Some(9), None));
         assert!(sql.contains(r#"WHERE "changed" < $1 AND "changed" > $2 ORDER"#), "{sql}");
     }
@@ -348,7 +348,7 @@ mod tests {
 
     #[test]
     fn bulk_statement_has_no_conditions() {
-        let (sql, _) = statement(Product::Postgres, &TrackingColumns::default(), position(Some(5), Some(3)), NONE);
+        let (sql, _) = statement(Product::Postgres, &TrackingColumns::default(), position(Some(5), Some(3)), NO_POSITION);
         assert_eq!(sql, r#""shop"."orders""#);
     }
 
@@ -363,7 +363,7 @@ mod tests {
     fn conditions_are_appended_to_custom_query() {
         let query = SourceInput::Query("SELECT * FROM a JOIN b USING (c) -- all".into());
         let id = columns(Some("id"), &[]);
-        let (sql, _) = query.select_new_rows(Dialect::new(Product::Postgres), &id, position(None, Some(3)), NONE);
+        let (sql, _) = query.select_new_rows(Dialect::new(Product::Postgres), &id, position(None, Some(3)), NO_POSITION);
         assert_eq!(sql, "SELECT * FROM a JOIN b USING (c) -- all\n WHERE \"id\" > $1 ORDER BY \"id\" ASC");
     }
 
@@ -386,12 +386,12 @@ mod tests {
     fn own_condition_parameter_order_matches_java() {
         let (dialect, number) = (Dialect::new(Product::MySql), |number: i64| Param::Value(Value::Int64(number)));
         for (columns, after, expected) in [
-            (columns(Some("id"), &[]), NONE, vec![number(-1)]),
-            (columns(None, &["changed"]), position(Some(5), None), vec![timestamp(5), end(9)]),
+            (columns(Some("id"), &[]), NO_POSITION, vec![number(-1)]),
+            (columns(None, &["changed"]), position(Some(5), None), vec![timestamp(5), upper_bound(9)]),
             (
                 columns(Some("id"), &["changed"]),
                 position(Some(5), Some(3)),
-                vec![end(9), timestamp(5), number(3), timestamp(5)],
+                vec![upper_bound(9), timestamp(5), number(3), timestamp(5)],
             ),
         ] {
             let query = format!("CALL p({}) --", vec!["?"; expected.len()].join(","));

@@ -21,8 +21,6 @@ use crate::{
 /// How far the upper bound of a query stays behind the current time. In PostgreSQL, a transaction gets its timestamp
 /// shortly before it becomes visible as running. The gap is longer under CPU load.
 const CLOCK_MARGIN_MICROS: i64 = 100_000;
-/// The upper bound is rounded down to a whole second, because many columns have a precision of one second. Rows are
-/// only read once their second has passed, because more rows may get the same timestamp.
 const MICROS_PER_SECOND: i64 = 1_000_000;
 /// A reader yields to the task's other readers if no rows arrive for this long.
 const YIELD_TIMEOUT: Duration = Duration::from_millis(100);
@@ -62,14 +60,14 @@ pub(super) struct TableReader {
     /// The start time of the last completed query.
     caught_up_at: Option<Instant>,
     /// The maximum incrementing value at the last check.
-    max_value: Option<i64>,
+    max_incrementing: Option<i64>,
     /// When the reader is next due to run. A time in the past shows how long it has been waiting.
     pub due: Instant,
 }
 
 enum ReaderState {
     Idle,
-    /// Waiting for transactions that may write rows before this upper bound.
+    /// Waiting for transactions that may write rows below the upper bound, which is the first field.
     AwaitingTransactions(ReadPosition, TransactionWait),
     Reading(Rows, PositionTracker),
 }
@@ -102,7 +100,7 @@ impl TableReader {
             state: ReaderState::Idle,
             started_at: Instant::now(),
             caught_up_at: None,
-            max_value: None,
+            max_incrementing: None,
             due: Instant::now(),
         }
     }
@@ -117,7 +115,7 @@ impl TableReader {
 
     /// Returns how far the reader lags the database.
     pub fn lag(&self) -> TableLag {
-        let bounds = self.max_value.zip(self.position.incrementing);
+        let bounds = self.max_incrementing.zip(self.position.incrementing);
         let remaining = |(max_value, last): (i64, i64)| max_value.saturating_sub(last).max(0);
         TableLag { caught_up_at: self.caught_up_at, incrementing_lag: bounds.map(remaining) }
     }
@@ -130,8 +128,8 @@ impl TableReader {
     /// Returns the next records, which are empty if there are no new rows or the reader is waiting. After an error, the
     /// reader resumes after the last record.
     ///
-    /// A table that is not explicitly listed in the settings may be irrelevant to the user, or unreadable with these
-    /// credentials. Such a table does not stop other tables from being read.
+    /// A table that is not listed by name in the settings may be irrelevant to the user, or unreadable with these
+    /// credentials. If the server rejects the query for such a table, the table is skipped and the task does not fail.
     pub async fn advance(&mut self, context: &mut ReaderContext) -> Result<Vec<SourceRecord>> {
         let result = self.step(context).await;
         let is_explicit = matches!(self.input, SourceInput::Query(_)) || context.settings.selection.is_explicit();
@@ -218,22 +216,26 @@ impl TableReader {
         self.started_at = Instant::now();
         let columns = self.columns.clone().unwrap_or_default();
         let Some(until) = self.upper_bound(&columns, context).await? else {
-            // In timestamp modes, rows may be waiting for a repeated daylight saving hour to end.
+            // In timestamp modes, `None` means that reading is paused during a repeated daylight saving hour, so there
+            // may be unread rows.
             if columns.timestamps.is_empty() {
                 self.mark_caught_up();
             }
             self.schedule_after(context.settings.poll_interval);
             return Ok(vec![]);
         };
-        if columns == TrackingColumns::default() || context.database.dialect().product != Product::Postgres {
+        let is_bulk = columns == TrackingColumns::default();
+        if is_bulk || context.database.dialect().product != Product::Postgres {
             return self.select(until, context).await;
         }
         let running = context.running_transactions(&self.input).await?;
-        let wait = TransactionWait::new(&running, columns.timestamps.is_empty(), &context.timed_out, Instant::now());
+        let is_incrementing_only = columns.timestamps.is_empty();
+        let wait = TransactionWait::new(&running, is_incrementing_only, &context.timed_out, Instant::now());
         if wait.is_empty() { self.select(until, context).await } else { Ok(self.continue_waiting(until, wait)) }
     }
 
-    /// Returns the upper bound of the next query, or `None` if there is nothing to read.
+    /// Returns the upper bound of the next query, or `None` if there is nothing to read. A default position means that
+    /// the query has no bound.
     async fn upper_bound(
         &mut self,
         columns: &TrackingColumns,
@@ -250,8 +252,8 @@ impl TableReader {
             let second = last_complete_second(cutoff, columns, &context.settings.database.zone);
             return Ok(second.map(|second| ReadPosition { timestamp: Some(second), incrementing: None }));
         }
-        // Finding the maximum value runs a query or view a second time, which may be slow. That is only done on
-        // PostgreSQL, where the maximum is needed to wait for late commits.
+        // For a query or view, finding the maximum value runs it a second time, which may be slow. For them it is done
+        // only on PostgreSQL, where the maximum is needed to wait for late commits.
         let is_table = matches!(self.input, SourceInput::Table(_)) && !self.is_view;
         let can_query_max = is_table || is_postgres && !self.input.modifies_data();
         let Some(column) = columns.incrementing.as_ref().filter(|_| can_query_max) else {
@@ -262,7 +264,7 @@ impl TableReader {
         let (sql, params) = self.input.select_max_incrementing(context.database.dialect(), column, after);
         let rows = context.fetch_all(&Select { sql, params, ..Select::default() }).await?;
         let max_value = rows.first().and_then(|row| row.values.first()).and_then(to_incrementing_value);
-        self.max_value = max_value.max(last);
+        self.max_incrementing = max_value.max(last);
         if max_value.is_some() && max_value < last && !std::mem::replace(&mut self.warned_skipped, true) {
             tracing::warn!(input = %self.input, max_value, last, "the stored offset is greater than the maximum \
                  incrementing value. If the column was reset, rows up to the offset will be skipped; use a connector \
@@ -471,8 +473,8 @@ impl ReaderContext {
             return Ok(false);
         }
         let views = self.database.tables(&TableFilter { kinds: vec![TableKind::View], ..filter.clone() }).await?;
-        let has_schema = |view: &TableName| table.schema.is_none() || view.schema == table.schema;
-        Ok(views.iter().any(|view| view.name == table.name && has_schema(view)))
+        let schema_matches = |view: &TableName| table.schema.is_none() || view.schema == table.schema;
+        Ok(views.iter().any(|view| view.name == table.name && schema_matches(view)))
     }
 
     /// Returns the daylight saving shifts of the server's clock, which currently reads `wall_clock`.
@@ -502,9 +504,11 @@ impl ReaderContext {
     }
 }
 
-/// Returns the end of the last complete second, or `None` during the first occurrence of a repeated daylight saving
-/// hour. Columns without a time zone hold local times, so rows from the second occurrence would sort before rows that
-/// were already read.
+/// Rounds `now` down to a whole second. Many columns have a precision of one second, so more rows may still get the
+/// timestamp of the current second.
+///
+/// Returns `None` during the first pass through a repeated daylight saving hour. Columns without a time zone hold local
+/// times, so rows from the next pass would sort before rows that were already read.
 fn last_complete_second(now: i64, columns: &TrackingColumns, zone: &Zone) -> Option<i64> {
     let second = now.div_euclid(MICROS_PER_SECOND) * MICROS_PER_SECOND;
     if columns.is_zone_aware {
@@ -523,7 +527,7 @@ mod tests {
         const CHANGE: i64 = 1_729_990_800 * MICROS_PER_SECOND;
         const HOUR: i64 = 3600 * MICROS_PER_SECOND;
         let berlin = Zone::parse("Europe/Berlin").unwrap();
-        let (wall_clock, timestamp_columns) =
+        let (local_time_columns, zone_aware_columns) =
             (TrackingColumns::default(), TrackingColumns { is_zone_aware: true, ..TrackingColumns::default() });
         for (now, second) in [
             (CHANGE - HOUR - 1, Some(CHANGE - HOUR - MICROS_PER_SECOND)),
@@ -531,10 +535,10 @@ mod tests {
             (CHANGE - 1, None),
             (CHANGE + 7, Some(CHANGE)),
         ] {
-            assert_eq!(last_complete_second(now, &wall_clock, &berlin), second, "{now}");
-            assert!(last_complete_second(now, &wall_clock, &Zone::UTC).is_some());
+            assert_eq!(last_complete_second(now, &local_time_columns, &berlin), second, "{now}");
+            assert!(last_complete_second(now, &local_time_columns, &Zone::UTC).is_some());
             assert!(
-                last_complete_second(now, &timestamp_columns, &berlin).is_some(),
+                last_complete_second(now, &zone_aware_columns, &berlin).is_some(),
                 "zone-aware timestamps never repeat"
             );
         }

@@ -49,6 +49,7 @@ impl TablePattern {
     pub fn new(text: &str, catalog: Option<&str>) -> Result<TablePattern, String> {
         let translated =
             rust_pattern(text).map_err(|reason| format!("{text:?} is not a valid regular expression: {reason}"))?;
+        // Compile the pattern alone first, because the added group could balance its stray parentheses.
         let anchored = Regex::new(&translated).and_then(|_| Regex::new(&format!(r"\A(?:{translated})\z")));
         let regex = anchored.map_err(|error| format!("{text:?} is not a valid regular expression: {error}"))?;
         Ok(TablePattern { regex, catalog: catalog.map(str::to_owned) })
@@ -74,8 +75,8 @@ impl TableSelection {
         if kinds.is_empty() {
             problems.add(TABLE_TYPES, "no supported table type is listed; use TABLE, PARTITIONED TABLE or VIEW");
         }
-        let pattern = if database.dialect().product == Product::MySql { CATALOG_PATTERN } else { SCHEMA_PATTERN };
-        let mut schema = config.opt_string(pattern).filter(|pattern| !pattern.is_empty()).map(str::to_owned);
+        let pattern_setting = if database.dialect().product == Product::MySql { CATALOG_PATTERN } else { SCHEMA_PATTERN };
+        let mut schema = config.opt_string(pattern_setting).filter(|pattern| !pattern.is_empty()).map(str::to_owned);
         let mut names = NameFilter::from_config(config, database.catalog(), problems)?;
         if schema.is_none()
             && let (NameFilter::Allowlist(names), JdbcUrl::MySql(server)) = (&mut names, &database.url)
@@ -182,8 +183,8 @@ fn qualify_if_cross_database(names: &mut [String], default_database: &str, diale
 /// Returns true if a configured name refers to `table`. The name may be qualified or quoted.
 fn matches_name(table: &TableName, name: &str, dialect: Dialect) -> bool {
     let parsed = dialect.parse_table_name(name);
-    let has_schema = parsed.schema.is_none() || parsed.schema == table.schema;
-    name == table.name || (parsed.name == table.name && has_schema)
+    let schema_matches = parsed.schema.is_none() || parsed.schema == table.schema;
+    name == table.name || (parsed.name == table.name && schema_matches)
 }
 
 /// Formats a table for a task's `tables` setting as Java's connector does: `"public"."orders"` or

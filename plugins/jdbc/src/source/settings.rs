@@ -40,7 +40,7 @@ pub(super) struct SourceSettings {
     pub columns: ColumnRules,
     /// The starting position if there is no stored offset.
     pub initial: ReadPosition,
-    /// Whether to start from the current time.
+    /// Whether to start from the current time if there is no stored offset.
     pub start_from_now: bool,
     /// How old a row's timestamp must be before the row is read, in microseconds. Users set a negative value for
     /// columns whose clock is ahead of `db.timezone`.
@@ -140,8 +140,8 @@ impl SourceSettings {
     }
 }
 
-/// Converts a validated, non-negative number of milliseconds. The cap prevents very large values from overflowing the
-/// system clock.
+/// Converts a validated, non-negative number of milliseconds. The cap prevents an overflow when the duration is added
+/// to the current time.
 fn duration(ms: i64) -> Duration {
     Duration::from_millis(ms.unsigned_abs()).min(MAX_DURATION)
 }

@@ -11,6 +11,11 @@ use crate::connect_type::NumericMapping;
 use crate::granularity::Granularity::MicrosLong;
 use crate::recorded::{RecordedColumn, first_record};
 
+const NO_MODIFIER: i32 = -1;
+const NAN_SIGN: u16 = 0xc000;
+/// 2024-02-29, in days since PostgreSQL's epoch.
+const LEAP_DAY: i32 = 8825;
+
 /// Encodes a `numeric` from its base-10,000 digits and its display scale.
 fn numeric_bytes(weight: i16, sign: u16, scale: u16, digits: &[u16]) -> Vec<u8> {
     let header = [digits.len() as u16, weight as u16, sign, scale];
@@ -29,41 +34,41 @@ fn wire_values() -> Vec<(&'static str, Type, i32, Vec<u8>)> {
     let mood = Type::new("mood".into(), 70_000, Kind::Enum(vec!["ok".into()]), "public".into());
     let uuid = [0xa0, 0xee, 0xbc, 0x99, 0x9c, 0x0b, 0x4e, 0xf8, 0xbb, 0x6d, 0x6b, 0xb9, 0xbd, 0x38, 0x0a, 0x11];
     vec![
-        ("id", Type::INT8, -1, 1i64.to_be_bytes().to_vec()),
-        ("c_int2", Type::INT2, -1, (-5i16).to_be_bytes().to_vec()),
-        ("c_int4", Type::INT4, -1, 70_000i32.to_be_bytes().to_vec()),
-        ("c_int8", Type::INT8, -1, 9_007_199_254_740_993i64.to_be_bytes().to_vec()),
-        ("c_serial", Type::INT4, -1, 1i32.to_be_bytes().to_vec()),
-        ("c_real", Type::FLOAT4, -1, 1.5f32.to_be_bytes().to_vec()),
-        ("c_double", Type::FLOAT8, -1, 0.1f64.to_be_bytes().to_vec()),
-        ("c_num", Type::NUMERIC, -1, numeric_bytes(0, POSITIVE, 3, &[123, 4560])),
+        ("id", Type::INT8, NO_MODIFIER, 1i64.to_be_bytes().to_vec()),
+        ("c_int2", Type::INT2, NO_MODIFIER, (-5i16).to_be_bytes().to_vec()),
+        ("c_int4", Type::INT4, NO_MODIFIER, 70_000i32.to_be_bytes().to_vec()),
+        ("c_int8", Type::INT8, NO_MODIFIER, 9_007_199_254_740_993i64.to_be_bytes().to_vec()),
+        ("c_serial", Type::INT4, NO_MODIFIER, 1i32.to_be_bytes().to_vec()),
+        ("c_real", Type::FLOAT4, NO_MODIFIER, 1.5f32.to_be_bytes().to_vec()),
+        ("c_double", Type::FLOAT8, NO_MODIFIER, 0.1f64.to_be_bytes().to_vec()),
+        ("c_num", Type::NUMERIC, NO_MODIFIER, numeric_bytes(0, POSITIVE, 3, &[123, 4560])),
         ("c_num102", Type::NUMERIC, numeric_modifier(10, 2), numeric_bytes(0, POSITIVE, 2, &[12, 3400])),
         ("c_num50", Type::NUMERIC, numeric_modifier(5, 0), numeric_bytes(0, POSITIVE, 0, &[500])),
-        ("c_money", Type::MONEY, -1, numeric_bytes(0, POSITIVE, 2, &[12, 5000])),
-        ("c_bool", Type::BOOL, -1, vec![1]),
+        ("c_money", Type::MONEY, NO_MODIFIER, numeric_bytes(0, POSITIVE, 2, &[12, 5000])),
+        ("c_bool", Type::BOOL, NO_MODIFIER, vec![1]),
         ("c_bit1", Type::BIT, 1, text("1")),
         ("c_bit8", Type::BIT, 8, text("00000101")),
         ("c_char", Type::BPCHAR, 9, text("ab   ")),
         ("c_varchar", Type::VARCHAR, 24, text("varchar")),
-        ("c_text", Type::TEXT, -1, text("text é")),
-        ("c_name", Type::NAME, -1, text("name")),
-        ("c_bytea", Type::BYTEA, -1, vec![0, 0xff]),
-        ("c_uuid", Type::UUID, -1, uuid.to_vec()),
-        ("c_date", Type::DATE, -1, 8825i32.to_be_bytes().to_vec()),
-        ("c_time", Type::TIME, -1, micros_of_day.to_vec()),
+        ("c_text", Type::TEXT, NO_MODIFIER, text("text é")),
+        ("c_name", Type::NAME, NO_MODIFIER, text("name")),
+        ("c_bytea", Type::BYTEA, NO_MODIFIER, vec![0, 0xff]),
+        ("c_uuid", Type::UUID, NO_MODIFIER, uuid.to_vec()),
+        ("c_date", Type::DATE, NO_MODIFIER, LEAP_DAY.to_be_bytes().to_vec()),
+        ("c_time", Type::TIME, NO_MODIFIER, micros_of_day.to_vec()),
         ("c_time3", Type::TIME, 3, micros_of_day.to_vec()),
-        ("c_timetz", Type::TIMETZ, -1, [&micros_of_day[..], &(-7200i32).to_be_bytes()].concat()),
-        ("c_ts", Type::TIMESTAMP, -1, timestamp(1_709_210_096_789)),
+        ("c_timetz", Type::TIMETZ, NO_MODIFIER, [&micros_of_day[..], &(-7200i32).to_be_bytes()].concat()),
+        ("c_ts", Type::TIMESTAMP, NO_MODIFIER, timestamp(1_709_210_096_789)),
         ("c_ts0", Type::TIMESTAMP, 0, timestamp(1_709_210_096_000)),
         ("c_ts3", Type::TIMESTAMP, 3, timestamp(1_709_210_096_789)),
-        ("c_tstz", Type::TIMESTAMPTZ, -1, timestamp(1_709_202_896_789)),
-        ("c_json", Type::JSON, -1, text("{\"a\": 1}")),
-        ("c_jsonb", Type::JSONB, -1, text("{\"b\": [1, 2]}")),
-        ("c_xml", Type::XML, -1, text("<a>1</a>")),
-        ("c_enum", mood, -1, text("ok")),
-        ("c_oid", Type::OID, -1, 42u32.to_be_bytes().to_vec()),
-        ("c_def", Type::INT4, -1, 8i32.to_be_bytes().to_vec()),
-        ("c_notnull", Type::TEXT, -1, text("y")),
+        ("c_tstz", Type::TIMESTAMPTZ, NO_MODIFIER, timestamp(1_709_202_896_789)),
+        ("c_json", Type::JSON, NO_MODIFIER, text("{\"a\": 1}")),
+        ("c_jsonb", Type::JSONB, NO_MODIFIER, text("{\"b\": [1, 2]}")),
+        ("c_xml", Type::XML, NO_MODIFIER, text("<a>1</a>")),
+        ("c_enum", mood, NO_MODIFIER, text("ok")),
+        ("c_oid", Type::OID, NO_MODIFIER, 42u32.to_be_bytes().to_vec()),
+        ("c_def", Type::INT4, NO_MODIFIER, 8i32.to_be_bytes().to_vec()),
+        ("c_notnull", Type::TEXT, NO_MODIFIER, text("y")),
     ]
 }
 
@@ -87,7 +92,7 @@ fn assert_matches_recording(file: &str, mapping: NumericMapping) {
         let spec = ColumnSpec::new(column_type, *modifier, mapping);
         let found = decode_value(spec.wire, spec.connect_type, bytes, &Zone::UTC);
         match differences_from_java(name, mapping) {
-            Some(differences_from_java) => assert_eq!((spec.connect_type, found), differences_from_java, "{name}"),
+            Some(expected) => assert_eq!((spec.connect_type, found), expected, "{name}"),
             None => {
                 assert_eq!(spec.connect_type.schema(schema.is_optional(), false), *schema, "{name}");
                 assert_eq!(found.as_ref(), Ok(expected), "{name}");
@@ -137,13 +142,13 @@ fn decoded_values_round_trip() {
 #[test]
 fn db_timezone_applies_to_timestamps_without_zone() {
     let berlin = Zone::parse("Europe/Berlin").unwrap();
-    let noon = (8825 * MICROS_PER_DAY + MICROS_PER_DAY / 2).to_be_bytes();
+    let noon = (i64::from(LEAP_DAY) * MICROS_PER_DAY + MICROS_PER_DAY / 2).to_be_bytes();
     let hour = |wire| match decode_value(wire, ConnectType::Timestamp, &noon, &berlin).unwrap() {
         Value::Timestamp(ms) => ms.rem_euclid(MS_PER_DAY) / 3_600_000,
         other => panic!("{other:?} is not a timestamp"),
     };
     assert_eq!((hour(WireType::Timestamp), hour(WireType::TimestampTz)), (11, 12));
-    assert_eq!(decode_timestamp(WireType::Date, &8825i32.to_be_bytes(), &Zone::UTC), Ok(19_782 * MICROS_PER_DAY));
+    assert_eq!(decode_timestamp(WireType::Date, &LEAP_DAY.to_be_bytes(), &Zone::UTC), Ok(19_782 * MICROS_PER_DAY));
     assert_eq!(decode_timestamp(WireType::Date, &INFINITY_DATE.to_be_bytes(), &Zone::UTC), Ok(i64::MAX));
 }
 
@@ -155,13 +160,13 @@ fn numbers_keep_all_digits() {
     assert_eq!(text(&numeric_bytes(0, POSITIVE, 0, &[])), Value::text("0"));
     assert_eq!(text(&numeric_bytes(-1, POSITIVE, 6, &[1])), Value::text("0.000100"));
     assert_eq!(text(&numeric_bytes(2, POSITIVE, 0, &[1])), Value::text("100000000"));
-    assert_eq!(text(&numeric_bytes(0, 0xc000, 0, &[])), Value::text("NaN"));
+    assert_eq!(text(&numeric_bytes(0, NAN_SIGN, 0, &[])), Value::text("NaN"));
     let decimal = |bytes: &[u8], scale| {
         decode_value(WireType::Numeric, ConnectType::Decimal { precision: 100, scale }, bytes, &Zone::UTC)
     };
     let nines: BigInt = format!("-{}", "9".repeat(64)).parse().unwrap();
     assert_eq!(decimal(&long, 4), Ok(Value::from(Decimal::new(nines, 4))));
-    assert!(decimal(&numeric_bytes(0, 0xd000, 0, &[]), 2).is_err());
+    assert!(decimal(&numeric_bytes(0, POSITIVE_INFINITY, 0, &[]), 2).is_err());
 }
 
 #[test]
@@ -177,7 +182,7 @@ fn unbounded_numeric_decodes_as_integer_or_string() {
     let recorded = first_record(include_str!("../../../testdata/jpg-types.jsonl"));
     let java = recorded.iter().find(|column| column.name == "c_num").unwrap();
     assert_eq!(ConnectType::WholeDecimal.schema(true, false), java.schema);
-    let spec = ColumnSpec::new(&Type::NUMERIC, -1, NumericMapping::Text);
+    let spec = ColumnSpec::new(&Type::NUMERIC, NO_MODIFIER, NumericMapping::Text);
     let text = decode_value(spec.wire, spec.connect_type, &numeric_bytes(0, POSITIVE, 1, &[12, 5000]), &Zone::UTC);
     assert_eq!(text, Ok(Value::text("12.5")));
 }
@@ -192,8 +197,8 @@ fn infinite_dates_and_timestamps_map_to_extremes() {
 
 #[test]
 fn micros_granularity_preserves_microseconds() {
-    let micros = |bytes: i64| {
-        decode_value(WireType::Timestamp, ConnectType::PreciseTimestamp(MicrosLong), &bytes.to_be_bytes(), &Zone::UTC)
+    let micros = |wire_micros: i64| {
+        decode_value(WireType::Timestamp, ConnectType::PreciseTimestamp(MicrosLong), &wire_micros.to_be_bytes(), &Zone::UTC)
     };
     assert_eq!(micros(5 - EPOCH_MICROS), Ok(Value::Int64(5)));
     assert!(micros(i64::MAX).is_err());
