@@ -80,15 +80,15 @@ pub enum LoggingError {
 /// Initializes logging for the process. `filter` is the value of [`FILTER_VARIABLE`]; if it is absent or empty,
 /// [`DEFAULT_LEVEL`] applies. Output is coloured only if stderr is a terminal.
 pub fn init(filter: Option<&str>) -> Result<(), LoggingError> {
-    let levels = Levels::new(&targets(filter)?);
+    let levels = Levels::new(&parse_filter(filter)?);
     let targets = levels.filter();
     let verbose_client = Arc::new(AtomicBool::new(is_client_verbose(&targets)));
     let (filter, handle) = reload::Layer::<Targets, Registry>::new(targets);
-    let lines = fmt::layer()
+    let line_layer = fmt::layer()
         .with_writer(|| RedactingWriter(io::stderr()))
         .with_ansi(io::stderr().is_terminal())
-        .event_format(format(verbose_client.clone()));
-    tracing_subscriber::registry().with(lines.with_filter(filter)).try_init().map_err(|_| LoggingError::AlreadySet)?;
+        .event_format(event_formatter(verbose_client.clone()));
+    tracing_subscriber::registry().with(line_layer.with_filter(filter)).try_init().map_err(|_| LoggingError::AlreadySet)?;
     loggers().install(levels, FilterHandles { filter: handle, verbose_client });
     Ok(())
 }
@@ -97,7 +97,7 @@ pub fn init(filter: Option<&str>) -> Result<(), LoggingError> {
 pub(crate) fn loggers() -> &'static Loggers {
     static LOGGERS: LazyLock<Loggers> = LazyLock::new(|| Loggers {
         levels: Mutex::new(Levels::new(&with_defaults(&Targets::new()))),
-        output: OnceLock::new(),
+        handles: OnceLock::new(),
     });
     &LOGGERS
 }
@@ -107,7 +107,7 @@ pub(crate) struct Loggers {
     levels: Mutex<Levels>,
     /// The handles of the installed subscriber. Unset if the embedding program installs its own subscriber, in which
     /// case the levels have no effect.
-    output: OnceLock<FilterHandles>,
+    handles: OnceLock<FilterHandles>,
 }
 
 /// Handles for applying level changes to the installed subscriber.
@@ -118,10 +118,10 @@ struct FilterHandles {
 }
 
 impl Loggers {
-    fn install(&self, levels: Levels, output: FilterHandles) {
+    fn install(&self, levels: Levels, handles: FilterHandles) {
         *self.lock() = levels;
         // Logging is initialized only once per process, so this cannot fail.
-        _ = self.output.set(output);
+        _ = self.handles.set(handles);
     }
 
     fn lock(&self) -> MutexGuard<'_, Levels> {
@@ -143,7 +143,7 @@ impl Loggers {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let mut levels = self.lock();
         let changed = levels.set(name, level, now.as_millis() as u64)?;
-        if let Some(FilterHandles { filter, verbose_client }) = self.output.get() {
+        if let Some(FilterHandles { filter, verbose_client }) = self.handles.get() {
             let targets = levels.filter();
             verbose_client.store(is_client_verbose(&targets), Ordering::Relaxed);
             if let Err(error) = filter.reload(targets) {
@@ -156,23 +156,23 @@ impl Loggers {
     /// Returns the levels to apply in JVMs, by logger name; the empty name is the root logger. Returns `None` if the
     /// embedding program installs its own subscriber.
     pub fn jvm_levels(&self) -> Option<BTreeMap<String, String>> {
-        self.output.get().map(|_| self.lock().jvm_levels())
+        self.handles.get().map(|_| self.lock().jvm_levels())
     }
 }
 
 /// Returns the event formatter, with rate limiting and outage deduplication.
-fn format(verbose_client: Arc<AtomicBool>) -> OutageFilter<RateLimited<fmt::format::Format>> {
+fn event_formatter(verbose_client: Arc<AtomicBool>) -> OutageFilter<RateLimited<fmt::format::Format>> {
     OutageFilter::new(RateLimited::new(fmt::format()), verbose_client)
 }
 
-/// Returns whether to show the Kafka client's connection errors without deduplication. A global DEBUG level is enough
-/// for this, although it does not raise the client's own level.
+/// Returns whether to show the Kafka client's connection errors without deduplication. That is the case if either the
+/// client's level or the default level is DEBUG or more verbose.
 fn is_client_verbose(targets: &Targets) -> bool {
     targets.default_level() >= Some(LevelFilter::DEBUG) || targets.would_enable(KAFKA_CLIENT_TARGET, &Level::DEBUG)
 }
 
 /// Parses a log filter and adds the default levels.
-fn targets(filter: Option<&str>) -> Result<Targets, LoggingError> {
+fn parse_filter(filter: Option<&str>) -> Result<Targets, LoggingError> {
     let filter = filter.map(str::trim).filter(|filter| !filter.is_empty());
     // Reject a bare word that is not a level. The parser would treat a mistyped level as a target and enable it fully.
     let is_bare_word = |directive: &&str| !directive.contains('=') && LevelFilter::from_str(directive).is_err();
@@ -199,7 +199,8 @@ fn with_defaults(requested: &Targets) -> Targets {
     let expanded = expanded
         .into_iter()
         .flat_map(|(name, level)| resolve_targets(name).into_iter().map(move |target| (target, level)));
-    // A target that is named directly, even by a former name, overrides the aliases that include it.
+    // A target that the filter names itself, under its current or a former name, overrides a level that it gets through
+    // an alias.
     let renamed = requested.iter().filter_map(|(name, level)| Some((current_name(name)?, level)));
     // Java plugins are filtered by their own logger names, not by the aliases of worker modules.
     let plugin_level = effective_level(&requested.clone().with_default(default), JAVA_PLUGIN_TARGET);
@@ -224,7 +225,7 @@ mod tests {
     #[test]
     fn filters_keep_the_kafka_client_quiet_unless_named() {
         let is_enabled_with =
-            |filter: Option<&str>, target, level| targets(filter).unwrap().would_enable(target, &level);
+            |filter: Option<&str>, target, level| parse_filter(filter).unwrap().would_enable(target, &level);
         assert!(
             is_enabled_with(None, "connect_node", Level::INFO) && !is_enabled_with(None, "connect_node", Level::DEBUG)
         );
@@ -263,7 +264,7 @@ mod tests {
         ));
         let java_name_filter = Some("warn,org.apache.kafka.connect.runtime.rest=debug");
         assert!(is_enabled_with(java_name_filter, "connect_node::rest::routes", Level::DEBUG));
-        let plugin_level = |filter| Levels::new(&targets(Some(filter)).unwrap()).jvm_levels().remove("").unwrap();
+        let plugin_level = |filter| Levels::new(&parse_filter(Some(filter)).unwrap()).jvm_levels().remove("").unwrap();
         assert_eq!(plugin_level("warn,org.apache.kafka.connect=debug,connect_node=debug"), "WARN");
         assert_eq!((plugin_level("info,connect_java=debug"), plugin_level("debug")), ("DEBUG".into(), "DEBUG".into()));
     }
@@ -282,16 +283,16 @@ mod tests {
             ("connect_java=debug", JAVA_PLUGIN_TARGET, true),
             ("connect_java_host=debug", JAVA_PLUGIN_TARGET, false),
         ] {
-            let is_enabled = targets(Some(filter)).unwrap().would_enable(target, &Level::DEBUG);
+            let is_enabled = parse_filter(Some(filter)).unwrap().would_enable(target, &Level::DEBUG);
             assert_eq!(is_enabled, expected, "{target} with {filter}");
         }
     }
 
     #[test]
     fn invalid_filter_is_explained() {
-        let error = targets(Some("connect_node=loud")).unwrap_err().to_string();
+        let error = parse_filter(Some("connect_node=loud")).unwrap_err().to_string();
         assert!(error.contains("CONNECT_NODE_LOG=\"connect_node=loud\"") && error.contains("for example"), "{error}");
-        let error = targets(Some("warn,verbose")).unwrap_err().to_string();
+        let error = parse_filter(Some("warn,verbose")).unwrap_err().to_string();
         assert!(error.contains("\"verbose\" is not a log level"), "{error}");
     }
 
@@ -309,7 +310,7 @@ mod tests {
 
     /// Returns the log output that `code` produces.
     pub(super) fn capture_log(filter: &str, code: impl FnOnce()) -> String {
-        let targets = targets(Some(filter)).unwrap();
+        let targets = parse_filter(Some(filter)).unwrap();
         let verbose_client = is_client_verbose(&targets);
         capture_log_with_filter(targets, Arc::new(verbose_client.into()), code)
     }
@@ -324,7 +325,7 @@ mod tests {
         let layer = fmt::layer()
             .with_writer(move || RedactingWriter(writer.clone()))
             .with_ansi(false)
-            .event_format(format(verbose_client));
+            .event_format(event_formatter(verbose_client));
         let subscriber = tracing_subscriber::registry().with(layer.with_filter(filter));
         tracing::subscriber::with_default(subscriber, code);
         let text = lines.0.lock().clone();
@@ -333,10 +334,10 @@ mod tests {
 
     #[test]
     fn level_change_takes_effect_immediately() {
-        let levels = Levels::new(&targets(None).unwrap());
+        let levels = Levels::new(&parse_filter(None).unwrap());
         let (filter, handle) = reload::Layer::<Targets, Registry>::new(levels.filter());
-        let (loggers, verbose_client) = (Loggers { levels: levels.into(), output: OnceLock::new() }, Arc::default());
-        _ = loggers.output.set(FilterHandles { filter: handle, verbose_client: Arc::clone(&verbose_client) });
+        let (loggers, verbose_client) = (Loggers { levels: levels.into(), handles: OnceLock::new() }, Arc::default());
+        _ = loggers.handles.set(FilterHandles { filter: handle, verbose_client: Arc::clone(&verbose_client) });
         let text = capture_log_with_filter(filter, verbose_client, || {
             let log = |text: &str| tracing::debug!(target: "connect_storage::fold", "{text}");
             log("too early");

@@ -75,11 +75,11 @@ pub struct Node {
 
 /// Where a worker stores its connectors, statuses and offsets.
 enum StorageMode {
-    /// In the cluster's internal topics.
+    /// In the group's internal topics.
     Cluster,
     /// In memory, with source offsets in this file.
     Standalone(Arc<FileOffsetStore>),
-    /// In memory, with offsets in a cluster's offset topic. Used for a dead letter queue replay.
+    /// For a dead letter queue replay: in memory, with offsets in the group's offset topic.
     Replay(Arc<Replay>),
 }
 
@@ -136,8 +136,8 @@ impl Node {
         Node::start_with(config.worker, None, StorageMode::Standalone(Arc::new(offset_file)), registry)
     }
 
-    /// Starts a replay worker, which shares only the offset topic with its cluster. Every sink created in it consumes
-    /// the records of a dead letter queue.
+    /// Starts a replay worker, which shares only the offset topic with the group. Every sink created in it consumes the
+    /// records of a dead letter queue.
     #[doc(hidden)]
     pub fn start_replay(config: WorkerConfig, replay: Arc<Replay>, registry: Registry) -> Result<Node> {
         Node::start_with(config, None, StorageMode::Replay(replay), registry)
@@ -157,11 +157,11 @@ impl Node {
         let certificates = ListenerCertificates::read(&mut config.rest)?;
         let listeners = listeners::listen_all(&config)?;
         let address = listeners.first().context("`listeners` must not be empty")?.socket.local_addr()?;
-        let in_cluster = matches!(mode, StorageMode::Cluster);
-        let has_peers = in_cluster && !connect_backend::is_single_process(&config.bootstrap_servers);
+        let is_distributed = matches!(mode, StorageMode::Cluster);
+        let has_peers = is_distributed && !connect_backend::is_single_process(&config.bootstrap_servers);
         let identity = listeners::advertised_identity(&config, &listeners, has_peers)?;
         let metrics = Metrics::new();
-        let [backend, internal] = open_clusters(&config, cluster, in_cluster)?;
+        let [backend, internal_backend] = open_backends(&config, cluster, is_distributed)?;
         let (offset_file, replay) = mode.into_parts();
         let plugin_runtime = executor::plugin_tokio_runtime()?;
         let rest = rest_runtime()?;
@@ -180,7 +180,7 @@ impl Node {
             lag_monitor: LagMonitor::new(backend.clone(), &metrics),
             config,
             backend,
-            internal_backend: internal,
+            internal_backend,
             offset_file,
             dedicated_offset_topics: DedicatedTopicCache::default(),
             replay,
@@ -196,7 +196,7 @@ impl Node {
         serve_all(&rest, listeners, certificates, &state, &deps.config)?;
         rest.spawn(service.clone().follow_cluster_levels().instrument(worker_span(&identity)).boxed());
         let (actors, alive) = start_actors(deps, shared, stopped.clone())?;
-        if in_cluster {
+        if is_distributed {
             check_advertised(&rest, client, &identity);
         }
         Ok(Node {
@@ -253,8 +253,8 @@ impl Node {
 
     /// Waits until the worker has stopped. Returns an error if it stopped for any reason other than a shutdown request.
     pub fn wait(self) -> Result<()> {
-        // Drop this reference to the Kafka clients first, so that the clients close while the REST runtime shuts down
-        // below, which has a timeout.
+        // Drop this reference to the Kafka clients first. The last one is then dropped during the shutdown of the REST
+        // runtime, whose timeout limits how long the clients may take to close.
         drop(self.service);
         let joined = self.actors.join();
         // Wait for in-flight requests, because they hold references to the topics. An embedded store (`embedded:DIR`)
@@ -283,18 +283,18 @@ fn log_config_notices(config: &WorkerConfig) {
 }
 
 /// Returns the backend for data topics and the backend for internal topics, which may be the same.
-fn open_clusters(
+fn open_backends(
     config: &WorkerConfig,
     cluster: Option<Arc<dyn Backend>>,
-    in_cluster: bool,
+    is_distributed: bool,
 ) -> Result<[Arc<dyn Backend>; 2]> {
     let settings = clients::connection_settings(config)?;
     let open = || connect_backend::open(&config.bootstrap_servers, &settings);
     let backend = cluster
         .map_or_else(open, Ok)
         .map_err(|error| anyhow!("bootstrap.servers={}: {error}", config.bootstrap_servers))?;
-    let internal = if in_cluster { backend.clone() } else { connect_backend::open(&unique_memory_url(), &settings)? };
-    Ok([backend, internal])
+    let internal_backend = if is_distributed { backend.clone() } else { connect_backend::open(&unique_memory_url(), &settings)? };
+    Ok([backend, internal_backend])
 }
 
 /// Serves the REST API on all listeners, with the configured authentication.
@@ -303,24 +303,25 @@ fn serve_all(
     listeners: Vec<BoundListener>,
     certificates: ListenerCertificates,
     state: &RestState,
-    worker: &WorkerConfig,
+    worker_config: &WorkerConfig,
 ) -> Result<()> {
-    let config = &worker.rest;
-    let users = match config.authentication {
+    let rest_config = &worker_config.rest;
+    let users = match rest_config.authentication {
         Authentication::Open => None,
         Authentication::BasicAuth => Some(Arc::new(Users::load(&environment::variables())?)),
+        // With no users, all credentials are invalid.
         Authentication::DenyAll => Some(Arc::default()),
     };
     for BoundListener { socket, scheme, endpoints } in listeners {
         let access =
-            AccessPolicy { endpoints, users: users.clone(), ..AccessPolicy::new(config, &own_host_names(worker)) };
+            AccessPolicy { endpoints, users: users.clone(), ..AccessPolicy::new(rest_config, &own_host_names(worker_config)) };
         let tls = match scheme {
             Scheme::Http => None,
             Scheme::Https => Some(certificates.server(endpoints)?),
         };
         // As in Java, the configured response headers apply only to the main API, not to admin-only listeners.
         let extra_headers =
-            if endpoints == Endpoints::AdminOnly { ExtraHeaders::default() } else { ExtraHeaders::new(config) };
+            if endpoints == Endpoints::AdminOnly { ExtraHeaders::default() } else { ExtraHeaders::new(rest_config) };
         serve(rest, socket, RestState { access, extra_headers, tls, ..state.clone() })?;
     }
     certificates.reload_on_change(rest);
@@ -335,7 +336,7 @@ fn own_host_names(config: &WorkerConfig) -> Vec<String> {
 }
 
 /// Serves a socket until its runtime stops. The listener is not closed earlier, because other workers may probe this
-/// worker until it has left the cluster.
+/// worker until it has left the group.
 fn serve(rest: &Runtime, listener: std::net::TcpListener, state: RestState) -> Result<()> {
     let address = listener.local_addr()?;
     tracing::info!(%address, https = state.tls.is_some(), "REST API is listening");

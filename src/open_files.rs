@@ -46,7 +46,7 @@ mod tests {
         let prefix = format!("cannot open /a: Too many open files: this process may have {limit} files");
         assert!(message.starts_with(&prefix) && message.ends_with("\nCaused by: b"), "{message}");
         assert!(message.contains("ulimit -n") && message.contains("LimitNOFILE="), "{message}");
-        assert_eq!(with_open_files_hint(&message), message, "once");
+        assert_eq!(with_open_files_hint(&message), message, "the hint is added only once");
         let system_wide = std::io::Error::from_raw_os_error(23).to_string();
         assert_eq!(with_open_files_hint(&system_wide), system_wide);
     }

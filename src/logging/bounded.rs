@@ -1,9 +1,9 @@
 //! Limits the rate of log lines for each *unit* (a connector or a task), because a plugin may fail on every restart, or
 //! log in a loop.
 //!
-//! Only INFO and WARN lines are limited, each with its own budget. ERROR lines are never dropped. Neither are DEBUG and
-//! TRACE lines (which are off by default), nor lines that belong to no connector or task. The lines of a Java plugin
-//! have separate budgets, so that they cannot displace the worker's lines about that plugin.
+//! Only a unit's INFO and WARN lines are limited, with one budget for each of the two levels. All other lines are
+//! always written. The lines of a Java plugin have separate budgets, so that they cannot displace the worker's lines
+//! about that plugin.
 //!
 //! Dropped lines are counted and reported once a minute.
 
@@ -65,15 +65,19 @@ impl<F> RateLimited<F> {
             return true;
         }
         let mut dropped = self.dropped.lock();
-        // Write the line after all if dropping it could not be reported, because too many units are tracked or the
-        // reporting thread did not start.
+        // Never drop a line without reporting it. So write it after all if too many units are tracked, or if the
+        // reporting thread does not start.
         if (dropped.len() >= MAX_TRACKED_UNITS && !dropped.contains_key(&unit))
             || (dropped.is_empty() && !self.report_later())
         {
             return true;
         }
         let counts = dropped.entry(unit).or_default();
-        *if level == Level::WARN { &mut counts.warn } else { &mut counts.info } += 1;
+        if level == Level::WARN {
+            counts.warn += 1;
+        } else {
+            counts.info += 1;
+        }
         false
     }
 
@@ -157,8 +161,8 @@ impl LineBudgets {
         if self.0.len() >= MAX_TRACKED_UNITS && !self.0.contains_key(unit) {
             self.0.clear();
         }
-        let new = || TokenBucket { tokens: MAX_BURST, refilled_at: now };
-        let bucket = self.0.entry(unit.to_owned()).or_insert_with(new);
+        let full_bucket = || TokenBucket { tokens: MAX_BURST, refilled_at: now };
+        let bucket = self.0.entry(unit.to_owned()).or_insert_with(full_bucket);
         let refill =
             (now.saturating_duration_since(bucket.refilled_at).as_secs_f64() / REFILL_INTERVAL.as_secs_f64()) as u32;
         bucket.refilled_at += REFILL_INTERVAL * refill;
@@ -191,10 +195,10 @@ mod tests {
 
     #[test]
     fn dropped_lines_are_reported_once_for_each_unit() {
-        let bounded = RateLimited::new(());
-        let flood = |unit: &str, level| (0..1000).filter(|_| !bounded.admit(unit.to_owned(), level, true)).count();
+        let limiter = RateLimited::new(());
+        let flood = |unit: &str, level| (0..1000).filter(|_| !limiter.admit(unit.to_owned(), level, true)).count();
         let (a_info, b_info, b_warn) = (flood("a", Level::INFO), flood("b", Level::INFO), flood("b", Level::WARN));
-        let log = capture_log("info", || (0..2).for_each(|_| report(&bounded.dropped)));
+        let log = capture_log("info", || (0..2).for_each(|_| report(&limiter.dropped)));
         let [a, b] = log.lines().collect::<Vec<_>>()[..] else { panic!("expected two lines: {log}") };
         let counts = |info, warn, unit| format!("dropped {info} INFO and {warn} WARN lines of {unit} ");
         assert!(a.contains(" INFO connect_node") && a.contains(&counts(a_info, 0, "a")), "{a}");

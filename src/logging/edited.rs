@@ -10,11 +10,11 @@ use connect_config::providers::hide;
 
 use crate::open_files::with_open_files_hint;
 
-/// Wraps the writer `W` and applies the rewrites that the module documentation describes.
+/// Wraps the writer `W`, redacts secrets and adds hints.
 pub(super) struct RedactingWriter<W>(pub(super) W);
 
 impl<W: Write> Write for RedactingWriter<W> {
-    /// Each log event arrives in a single call.
+    /// Each log event arrives in a single call, so a secret is never split between two calls.
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(lines);
         self.0.write_all(with_open_files_hint(&hide(&text)).as_bytes())?;

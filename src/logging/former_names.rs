@@ -62,7 +62,7 @@ pub(super) const RENAMED: &[(&str, &str)] = &[
     ("connect_storage::topic_log::turn", "connect_storage::topic_log::write_lock"),
 ];
 
-/// Modules that still exist, and the modules that took over some of their log lines.
+/// Modules that still exist, each paired with a module that took over some of its log lines.
 pub(super) const SPLIT: &[(&str, &str)] = &[
     ("connect_node::actors::supervision", "connect_node::runtime::panics"),
     ("connect_storage::config_store", "connect_storage::delegated_writes::requester"),
@@ -91,8 +91,8 @@ pub(super) fn current_name(name: &str) -> Option<String> {
 pub(super) fn current_targets(name: &str) -> Vec<String> {
     let mut targets: Vec<String> = current_name(name).into_iter().chain([name.to_owned()]).collect();
     for (_, new) in RENAMED.iter().chain(SPLIT).filter(|(old, _)| old.starts_with(name)) {
-        // Skip a module that an existing target already covers, because its entry would take precedence over a level
-        // that was set for one of its parents.
+        // Skip a module that a target in the list already covers. As the longer path, its own entry would override any
+        // level that is set for one of its parents.
         if !targets.iter().any(|target| new.starts_with(target.as_str())) {
             targets.push((*new).to_owned());
         }

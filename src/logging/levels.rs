@@ -15,8 +15,9 @@ const ROOT: &str = "root";
 /// Maximum number of loggers. The limit is needed because every name that is assigned a level is kept.
 pub const LOGGERS_MAX: usize = 1000;
 
-/// The target of the lines that Java plugins log. They are filtered in the JVM by their own logger names. Aliases of
-/// worker modules do not affect them, because plugin libraries are very verbose at DEBUG and may log credentials.
+/// The target of the lines that Java plugins log. The JVM filters them by their own logger names. Setting the level of
+/// a worker module through its Java alias (see `names`) does not affect them, because plugin libraries are very verbose
+/// at DEBUG and may log credentials.
 pub(super) const JAVA_PLUGIN_TARGET: &str = connect_java_host::PLUGIN_LOG_TARGET;
 
 /// A log level, with the names that Java uses.
@@ -121,14 +122,14 @@ impl Levels {
     pub(super) fn new(startup_filter: &Targets) -> Self {
         let default = startup_filter.default_level().unwrap_or(LevelFilter::OFF);
         let targets: BTreeMap<_, _> = startup_filter.iter().map(|(target, level)| (target.to_owned(), level)).collect();
-        let named =
+        let filter_names =
             targets.keys().filter(|target| ![HTTP_WIRE_TARGET, JAVA_PLUGIN_TARGET].contains(&target.as_str())).cloned();
         let logger = |name: String| {
             let level = LoggerLevel::from_filter(effective_level(startup_filter, &resolve_targets(&name)[0]));
             let is_set = targets.contains_key(&name);
             (name, Logger { level, last_modified: None, is_set })
         };
-        let mut loggers: BTreeMap<_, _> = builtin_names().chain(named).map(logger).collect();
+        let mut loggers: BTreeMap<_, _> = builtin_names().chain(filter_names).map(logger).collect();
         let root = Logger { level: LoggerLevel::from_filter(default), last_modified: None, is_set: false };
         loggers.insert(ROOT.to_owned(), root);
         Levels { loggers, default, targets }
@@ -144,7 +145,7 @@ impl Levels {
     }
 
     /// Sets the level of a logger and its descendants, and returns the names of the loggers whose level changed. As in
-    /// Java, a previously unknown logger is considered to have had its parent's level.
+    /// Java, a logger that was unknown counts as changed only if `level` differs from the level that it inherited.
     pub(super) fn set(&mut self, name: &str, level: LoggerLevel, now_ms: u64) -> Result<Vec<String>, TooManyLoggers> {
         if is_root(name) {
             return Ok(self.set_all(level, now_ms));
@@ -157,13 +158,14 @@ impl Levels {
                 LoggerLevel::from_filter(effective_level(&self.configured_targets(), &resolve_targets(name)[0]));
             self.loggers.insert(name.to_owned(), Logger { level: inherited, last_modified: None, is_set: false });
         }
-        let jvm_level = effective_level(&self.configured_targets(), JAVA_PLUGIN_TARGET);
+        let plugin_level = effective_level(&self.configured_targets(), JAVA_PLUGIN_TARGET);
         for target in resolve_targets(name) {
             self.targets.retain(|descendant, _| !descendant.starts_with(&target));
             self.targets.insert(target, level.filter());
         }
+        // Java plugins keep their level, unless `name` is their own target or a prefix of it.
         if !JAVA_PLUGIN_TARGET.starts_with(name) {
-            self.targets.insert(JAVA_PLUGIN_TARGET.to_owned(), jvm_level);
+            self.targets.insert(JAVA_PLUGIN_TARGET.to_owned(), plugin_level);
         }
         let is_descendant = descendant_matcher(name);
         let changed = self.change(now_ms, |other| is_descendant(other).then_some(level));
@@ -208,10 +210,10 @@ impl Levels {
 
     /// Returns the `tracing` filter. It lets Java plugin lines through, because the JVM has already filtered them.
     pub(super) fn filter(&self) -> Targets {
-        let desired = self.configured_targets();
+        let targets = self.configured_targets();
         let explicit_levels = self.loggers.values().filter(|logger| logger.is_set).map(|logger| logger.level.filter());
-        let jvm_level = explicit_levels.fold(effective_level(&desired, JAVA_PLUGIN_TARGET), Ord::max);
-        desired.with_target(JAVA_PLUGIN_TARGET, jvm_level).with_target(HTTP_WIRE_TARGET, LevelFilter::OFF)
+        let plugin_level = explicit_levels.fold(effective_level(&targets, JAVA_PLUGIN_TARGET), Ord::max);
+        targets.with_target(JAVA_PLUGIN_TARGET, plugin_level).with_target(HTTP_WIRE_TARGET, LevelFilter::OFF)
     }
 
     /// Returns the levels to apply in JVMs; the empty name is the root logger.

@@ -106,8 +106,9 @@ pub(super) fn resolve_targets(name: &str) -> Vec<String> {
     }
 }
 
-/// Returns `target` and the crate targets that it is an alias for. If `target` is the alias of a single crate, the
-/// crate target comes first, because nothing is logged under the alias itself.
+/// Returns `target` and the crate targets that it is an alias for. For example, `connect_node::storage` is an alias for
+/// `connect_storage`. The crate target comes first, because nothing is logged under such an alias. The exception is
+/// `connect_node`, which is both a real target and an alias for all crates.
 fn with_crate_targets(target: &str) -> Vec<String> {
     let (crate_targets, own) = (aliased_crate_targets(target), vec![target.to_owned()]);
     if target == PROGRAM { [own, crate_targets].concat() } else { [crate_targets, own].concat() }
@@ -118,8 +119,8 @@ fn with_crate_targets(target: &str) -> Vec<String> {
 pub(super) fn descendant_matcher(ancestor: &str) -> impl Fn(&str) -> bool {
     let targets = resolve_targets(ancestor);
     move |name| {
-        let own = &resolve_targets(name)[0];
-        name.starts_with(ancestor) || targets.iter().any(|target| own.starts_with(target))
+        let first_target = &resolve_targets(name)[0];
+        name.starts_with(ancestor) || targets.iter().any(|target| first_target.starts_with(target))
     }
 }
 

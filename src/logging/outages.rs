@@ -1,6 +1,6 @@
 //! Deduplicates the Kafka client's connection errors during a broker outage. Each of a worker's clients repeatedly
-//! reports every broker and address, which adds up to about 150 lines in 30 seconds. Only the first line for each
-//! broker and reason is kept, and one more line reports the end of the outage.
+//! reports a failure for every broker and address, which adds up to about 150 lines in 30 seconds. Only the first line
+//! for each broker and reason is kept, and one more line reports the end of the outage.
 //!
 //! The client's other lines, such as authentication or certificate errors, are always shown, because waiting does not
 //! fix them.
@@ -112,9 +112,9 @@ impl<F> OutageFilter<F> {
         let now = Instant::now();
         let mut current = lock(&self.current);
         if current.is_none() {
-            let watched = self.current.clone();
+            let shared_outage = self.current.clone();
             // This thread reports the end of the outage. If it cannot be started, do not suppress anything.
-            if thread::Builder::new().name("outage".into()).spawn(move || report_outage_end(&watched)).is_err() {
+            if thread::Builder::new().name("outage".into()).spawn(move || report_outage_end(&shared_outage)).is_err() {
                 return true;
             }
         }
@@ -210,6 +210,7 @@ mod tests {
         for broker in ["kafka-1:9092", "kafka-2:9092"] {
             assert!(should_log(&connect_error(1, "ipv4#127.0.0.1:9092").replace("kafka:9092", broker)), "{broker}");
         }
+        // Four lines have been shown so far, and 151 suppressed.
         let others = (0..100_u8).filter(|n| should_log(&format!("FAIL: Receive failed: {}", "x".repeat((*n).into()))));
         assert_eq!(others.count(), MAX_LINES_PER_OUTAGE - 4);
         assert_eq!(outage.suppressed, 151 + 100 - (MAX_LINES_PER_OUTAGE as u64 - 4));

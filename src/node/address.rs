@@ -78,8 +78,8 @@ fn local_addresses_for_brokers(servers: &str) -> Vec<IpAddr> {
 /// Returns the local address that routes to `broker`. Connecting a UDP socket sends no packets; the kernel only selects
 /// a route and a source address.
 fn local_address_for(broker: SocketAddr) -> std::io::Result<IpAddr> {
-    let any: IpAddr = if broker.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0))?;
+    let wildcard: IpAddr = if broker.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((wildcard, 0))?;
     socket.connect(broker)?;
     Ok(socket.local_addr()?.ip())
 }
@@ -96,8 +96,8 @@ fn interface_addresses() -> Vec<IpAddr> {
     parse_local_addresses(&read("/proc/net/fib_trie"), &read("/proc/net/route"))
 }
 
-/// Parses the local addresses, sorted by how long a prefix they share with the default gateway. This order ranks a
-/// container bridge lower, which is a poor choice because it has the same address on every machine.
+/// Parses the local addresses, sorted by how long a prefix they share with the default gateway. This puts a container
+/// bridge later in the list. Its address would be a poor choice, because it is the same on every machine.
 fn parse_local_addresses(trie: &str, routes: &str) -> Vec<IpAddr> {
     // A local address appears on the line before its `/32 host LOCAL` route.
     let lines: Vec<&str> = trie.lines().map(str::trim).collect();
@@ -110,9 +110,10 @@ fn parse_local_addresses(trie: &str, routes: &str) -> Vec<IpAddr> {
 
 /// Returns the address of the default gateway as an integer.
 fn gateway(routes: &str) -> Option<u32> {
+    // The columns are the interface, the destination and the gateway. The default route has destination 0.
     let mut routes = routes.lines().map(|line| line.split('\t').collect::<Vec<_>>());
-    let default = routes.find(|columns| columns.get(1) == Some(&"00000000"))?;
-    u32::from_str_radix(default.get(2)?, 16).ok().map(u32::from_be)
+    let default_route = routes.find(|columns| columns.get(1) == Some(&"00000000"))?;
+    u32::from_str_radix(default_route.get(2)?, 16).ok().map(u32::from_be)
 }
 
 #[cfg(test)]

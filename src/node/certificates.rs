@@ -15,9 +15,8 @@ pub struct ListenerCertificates {
 }
 
 impl ListenerCertificates {
-    /// Loads the certificates. If the certificates for `admin.listeners` are unusable, `/admin` is disabled instead of
-    /// failing startup: version 0.1.0 ignored these settings, and a configuration that worked with that version must
-    /// still start.
+    /// Loads the certificates. If those for `admin.listeners` are unusable, the worker still starts, with `/admin`
+    /// disabled. Version 0.1.0 ignored these settings, and a configuration that worked then must still start.
     pub fn read(config: &mut RestConfig) -> Result<Self> {
         let read = |tls: &Option<TlsConfig>| tls.clone().map(Certificates::read).transpose();
         let main_api = read(&config.tls).map_err(anyhow::Error::msg)?;

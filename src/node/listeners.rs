@@ -41,9 +41,9 @@ fn with_endpoints(config: &WorkerConfig) -> Vec<(&RestListener, Endpoints)> {
     };
     let endpoints =
         |listener: &RestListener| if listener.is_in(admin) { Endpoints::All } else { Endpoints::WithoutAdmin };
-    let common = config.listeners.iter().map(|listener| (listener, endpoints(listener)));
+    let main = config.listeners.iter().map(|listener| (listener, endpoints(listener)));
     let admin_only = admin.iter().filter(|listener| !listener.is_in(&config.listeners));
-    common.chain(admin_only.map(|listener| (listener, Endpoints::AdminOnly))).collect()
+    main.chain(admin_only.map(|listener| (listener, Endpoints::AdminOnly))).collect()
 }
 
 /// Binds a listener. Without a host, it listens on all IPv4 and IPv6 addresses.
@@ -104,40 +104,40 @@ pub fn advertised_identity(
     listeners: &[BoundListener],
     has_peers: bool,
 ) -> Result<LocalIdentity> {
-    let rest = listeners
+    let rest_address = listeners
         .get(advertised_listener_index(config))
         .context("`listeners` must not be empty")?
         .socket
         .local_addr()?;
-    let local_ip = own_address(config, rest);
-    let mut identity = identity(config, rest, local_ip, &address::host_name());
+    let local_ip = local_ip_for_peers(config, rest_address);
+    let mut identity = identity(config, rest_address, local_ip, &address::host_name());
     if has_peers {
-        identity.gossip = Some(gossip_addresses(config, rest, local_ip, &identity)?);
+        identity.gossip = Some(gossip_addresses(config, rest_address, local_ip, &identity)?);
     }
     Ok(identity)
 }
 
 /// Returns the best guess for the local address at which other workers reach the REST listener.
-fn own_address(config: &WorkerConfig, rest: SocketAddr) -> IpAddr {
-    if rest.ip().is_unspecified() {
-        address::advertised_address(rest.ip(), &config.bootstrap_servers)
+fn local_ip_for_peers(config: &WorkerConfig, rest_address: SocketAddr) -> IpAddr {
+    if rest_address.ip().is_unspecified() {
+        address::advertised_address(rest_address.ip(), &config.bootstrap_servers)
     } else {
-        rest.ip()
+        rest_address.ip()
     }
 }
 
 /// Builds the worker's id, URL and fallback ids (Java: `RestServer.advertisedUrl`).
-fn identity(config: &WorkerConfig, rest: SocketAddr, local_ip: IpAddr, host_name: &str) -> LocalIdentity {
+fn identity(config: &WorkerConfig, rest_address: SocketAddr, local_ip: IpAddr, host_name: &str) -> LocalIdentity {
     let listener = config.listeners.get(advertised_listener_index(config));
     let own_scheme = listener.map(|listener| listener.scheme).unwrap_or_default();
     let listener_host = listener.and_then(|listener| listener.address.host.clone());
     let listener_host = listener_host.filter(|host| host != "0.0.0.0" && host != "::");
-    let own_address = SocketAddr::new(local_ip, rest.port());
+    let own_address = SocketAddr::new(local_ip, rest_address.port());
     let host = config.rest_advertised_host_name.clone().or(listener_host).unwrap_or_else(|| local_ip.to_string());
-    let worker_id = with_port(&host, config.rest_advertised_port.unwrap_or(rest.port()));
+    let worker_id = with_port(&host, config.rest_advertised_port.unwrap_or(rest_address.port()));
     // Fallback ids are needed because several workers may advertise the same name, and machines in different private
     // networks may have the same address.
-    let mut fallback_ids = vec![own_address.to_string(), with_port(host_name, rest.port())];
+    let mut fallback_ids = vec![own_address.to_string(), with_port(host_name, rest_address.port())];
     fallback_ids.retain(|other| *other != worker_id);
     LocalIdentity {
         rest_url: format!("{}://{worker_id}/", config.rest_advertised_listener.unwrap_or(own_scheme)),
@@ -158,12 +158,12 @@ fn with_port(host: &str, port: u16) -> String {
 /// Returns the gossip listen and advertised addresses. Unless configured otherwise, both match the REST listener's.
 fn gossip_addresses(
     config: &WorkerConfig,
-    rest: SocketAddr,
+    rest_address: SocketAddr,
     local_ip: IpAddr,
     identity: &LocalIdentity,
 ) -> Result<GossipEndpoint> {
-    let (listen, port) = match &config.gossip.listener {
-        None => (rest, config.rest_advertised_port.unwrap_or(rest.port())),
+    let (listen, advertised_port) = match &config.gossip.listener {
+        None => (rest_address, config.rest_advertised_port.unwrap_or(rest_address.port())),
         Some(listener) => {
             let listen = udp_address(listener)?;
             (listen, listen.port())
@@ -172,22 +172,24 @@ fn gossip_addresses(
     let local_ip = if listen.ip().is_unspecified() { local_ip } else { listen.ip() };
     let advertised = config.gossip.advertised_listener.clone().unwrap_or_else(|| {
         let host = identity.worker_id.rsplit_once(':').map_or("", |(host, _)| host);
-        let resolved = address::resolve(host.trim_matches(['[', ']']), port);
-        SocketAddr::new(choose_gossip_ip(&resolved, local_ip, listen.ip()), port).to_string()
+        let resolved = address::resolve(host.trim_matches(['[', ']']), advertised_port);
+        SocketAddr::new(choose_gossip_ip(&resolved, local_ip, listen.ip()), advertised_port).to_string()
     });
     Ok(GossipEndpoint { listen, advertised })
 }
 
 /// Chooses the IP address to advertise for gossip, because peers may be unable to resolve the advertised name.
-/// `resolved` holds the addresses that the name resolves to here. Returns `local_ip` if it is among them, or if the
-/// name is unresolvable or resolves only to loopback. In all other cases the name points to an address that forwards to
-/// this worker, and that address is returned.
+/// `resolved` holds the addresses that the name resolves to here.
+///
+/// * If they include `local_ip`, or other machines cannot reach any of them, returns `local_ip`.
+/// * Otherwise the name points to an address that forwards to this worker, so returns that address.
 fn choose_gossip_ip(resolved: &[IpAddr], local_ip: IpAddr, listen_ip: IpAddr) -> IpAddr {
     let advertisable = resolved.iter().find(|address| address::is_advertisable(**address, listen_ip));
     advertisable.filter(|_| !resolved.contains(&local_ip)).copied().unwrap_or(local_ip)
 }
 
-/// Returns the address of a gossip listener. An ephemeral port is chosen here, because it must be advertised to peers.
+/// Returns the address of a gossip listener. Port 0 is replaced with a free port now, because the port must be
+/// advertised to peers.
 fn udp_address(listener: &Listener) -> Result<SocketAddr> {
     let (host, port) = (listener.host.as_deref().unwrap_or("*"), listener.port);
     let socket = UdpSocket::bind(&*addresses("cluster.listener", listener)?);

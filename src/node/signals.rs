@@ -28,9 +28,12 @@ const STARTUP_GRACE: Duration = Duration::from_secs(2);
 impl Node {
     /// Runs until the worker stops, and shuts it down gracefully on SIGTERM, SIGINT or SIGHUP.
     ///
-    /// Returns an error, for which the process should exit with code 1, if the worker stopped on its own, if it could
-    /// not leave the group cleanly, if a second signal arrives a second or more after the first, or if shutdown exceeds
-    /// the graceful timeout by more than 10 s.
+    /// Returns an error in these cases, and the process should then exit with code 1:
+    ///
+    /// * The worker stopped on its own.
+    /// * It could not leave the group cleanly.
+    /// * Another signal arrived at least 1 s after the first.
+    /// * Shutdown exceeded the graceful timeout by more than 10 s.
     pub fn run_until_signal(self) -> Result<()> {
         Signals::install()?.run(self)
     }
@@ -73,7 +76,7 @@ impl Signals {
         Ok(Signals { runtime, streams: SignalStreams { terminate, interrupt, hangup, pending: None } })
     }
 
-    /// Runs `start`, which may begin listening and join the cluster before it returns. A signal that arrives in the
+    /// Runs `start`, which may begin listening and join the group before it returns. A signal that arrives in the
     /// meantime is kept for [`Signals::run`]. If startup continues for [`STARTUP_GRACE`] after the signal, the process
     /// exits.
     pub(crate) fn guard_startup<T>(&mut self, start: impl FnOnce() -> T) -> T {
@@ -112,7 +115,7 @@ impl Signals {
     }
 }
 
-/// Returns whether to shut down on SIGHUP, which is sent when the terminal closes, given the contents of
+/// Returns whether to shut down on SIGHUP, which is sent when the terminal closes. `status` is the content of
 /// `/proc/PID/status`. Like a JVM, a worker started with `nohup` keeps running: `nohup` sets the signal to be ignored,
 /// and installing a handler would undo that.
 fn should_handle_sighup(status: &str) -> bool {
@@ -122,7 +125,7 @@ fn should_handle_sighup(status: &str) -> bool {
 }
 
 /// Waits for `ended`. The first signal requests a shutdown. `shutdown_timeout` starts with any shutdown request,
-/// whether or not it came from a signal. Returns an error if the wait is abandoned.
+/// whether or not it came from a signal. Returns an error on a further signal or when the timeout expires.
 async fn wait_for_shutdown(
     mut next_signal: impl AsyncFnMut() -> &'static str,
     ended: impl Future<Output = ()>,

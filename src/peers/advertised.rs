@@ -1,7 +1,7 @@
 //! Checks at startup that this worker's advertised address routes back to it.
 //!
 //! A worker with a wrong address still joins and runs normally. However, other workers cannot probe it (check over REST
-//! that it is alive), so they check its liveness through the config topic and detect its failure late.
+//! that it is alive), so they must ask it through the config topic instead, and detect its failure late.
 
 use std::time::Duration;
 
@@ -85,25 +85,25 @@ mod tests {
         }
     }
 
-    const SHORT: Duration = Duration::from_secs(3);
+    const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 
     async fn reason(process: &str, script: Script) -> Option<String> {
         let worker = TestWorker::start(test_worker::identity(7, process), script).await;
-        unreachable_reason(&TlsClient::default(), &identity_at(&worker.url), SHORT).await
+        unreachable_reason(&TlsClient::default(), &identity_at(&worker.url), SHORT_TIMEOUT).await
     }
 
     #[tokio::test]
     #[ignore = "slow: runs in .ci/full"]
     async fn check_passes_only_if_own_process_responds() {
         let (client, refused) = (TlsClient::default(), identity_at("http://127.0.0.1:1/"));
-        let (own, late, other, silent, refused) = tokio::join!(
+        let (own, second_attempt, other, silent, refused) = tokio::join!(
             reason("own", ALWAYS_RESPOND),
             reason("own", |number| (number, AfterResponses::CloseOnRequest)),
             reason("other", ALWAYS_RESPOND),
             reason("own", |_| (0, AfterResponses::StaySilent)),
-            unreachable_reason(&client, &refused, SHORT),
+            unreachable_reason(&client, &refused, SHORT_TIMEOUT),
         );
-        assert_eq!((own, late), (None, None));
+        assert_eq!((own, second_attempt), (None, None));
         assert_eq!(other.as_deref(), Some("a different process responded, worker x:1"));
         assert_eq!(silent.as_deref(), Some("no response within 3 s"));
         assert!(refused.as_deref().is_some_and(|reason| reason.starts_with("connection failed: ")), "{refused:?}");

@@ -1,6 +1,6 @@
 //! Keeps persistent connections to the workers that this worker monitors, and probes them. A *probe* is a REST request
 //! that checks whether a worker is alive. The worker proves its identity with its *nonce*, the random number that it
-//! joined the cluster with.
+//! joined the group with.
 //!
 //! The kernel closes the sockets of a process however it dies. A worker with an open connection sees this within
 //! milliseconds, and can probe immediately instead of waiting for the next scheduled probe. A closed connection is only
@@ -39,7 +39,7 @@ pub const SUSPICION_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy)]
 struct Limits {
     connections_max: usize,
-    probe: Duration,
+    probe_timeout: Duration,
     hedge_delay: Duration,
     suspicion_interval: Duration,
 }
@@ -48,7 +48,7 @@ impl Default for Limits {
     fn default() -> Self {
         Limits {
             connections_max: CONNECTIONS_MAX,
-            probe: probe::TIMEOUT,
+            probe_timeout: probe::TIMEOUT,
             hedge_delay: HEDGE_DELAY,
             suspicion_interval: SUSPICION_INTERVAL,
         }
@@ -60,7 +60,7 @@ impl Default for Limits {
 pub enum ProbeOutcome {
     /// The process that joined with the expected nonce responded.
     Expected(WorkerIdentity),
-    /// Another worker, or the same worker after it rejoined or restarted, responded.
+    /// A worker with a different nonce responded: another worker, or the same one after it rejoined or restarted.
     OtherWorker(WorkerIdentity),
     /// There was no response, or it did not come from a worker.
     NoWorker,
@@ -73,7 +73,7 @@ struct Shared {
     limits: Limits,
     client: TlsClient,
     peers: Mutex<BTreeMap<Nonce, Peer>>,
-    suspect: Box<dyn Fn(Nonce) + Send + Sync>,
+    on_suspicion: Box<dyn Fn(Nonce) + Send + Sync>,
 }
 
 /// A probed worker, identified by the nonce that it joined with.
@@ -85,18 +85,18 @@ struct Peer {
 }
 
 impl PeerConnections {
-    /// Creates an empty pool. `suspect` is called with a worker's nonce when its idle connection closes, which means
+    /// Creates an empty pool. `on_suspicion` is called with a worker's nonce when its idle connection closes, which means
     /// that the process has probably died. It may be called on any thread, at most once a second per worker.
-    pub fn new(client: TlsClient, suspect: impl Fn(Nonce) + Send + Sync + 'static) -> PeerConnections {
-        PeerConnections::with_limits(Limits::default(), client, suspect)
+    pub fn new(client: TlsClient, on_suspicion: impl Fn(Nonce) + Send + Sync + 'static) -> PeerConnections {
+        PeerConnections::with_limits(Limits::default(), client, on_suspicion)
     }
 
     fn with_limits(
         limits: Limits,
         client: TlsClient,
-        suspect: impl Fn(Nonce) + Send + Sync + 'static,
+        on_suspicion: impl Fn(Nonce) + Send + Sync + 'static,
     ) -> PeerConnections {
-        PeerConnections(Arc::new(Shared { limits, client, peers: Mutex::default(), suspect: Box::new(suspect) }))
+        PeerConnections(Arc::new(Shared { limits, client, peers: Mutex::default(), on_suspicion: Box::new(on_suspicion) }))
     }
 
     /// Probes the URL with a timeout of 1.2 s, and checks whether the responder is the process that joined with this
@@ -105,7 +105,7 @@ impl PeerConnections {
         let (shared, limits, client) = (Arc::downgrade(&self.0), self.0.limits, self.0.client.clone());
         let probe = Probe { shared, limits, client, url, nonce };
         async move {
-            match tokio::time::timeout(limits.probe, probe.run()).await {
+            match tokio::time::timeout(limits.probe_timeout, probe.run()).await {
                 Ok(Ok(Some(identity))) if identity.joined_as(nonce) => ProbeOutcome::Expected(identity),
                 Ok(Ok(Some(identity))) => ProbeOutcome::OtherWorker(identity),
                 Ok(Ok(None)) => ProbeOutcome::NoWorker,
@@ -220,18 +220,18 @@ impl Shared {
             suspected
         };
         if suspected {
-            (self.suspect)(nonce);
+            (self.on_suspicion)(nonce);
         }
     }
 
     /// Handles the close of a connection. If a probe is using the connection, the probe handles the close instead.
     fn on_closed(&self, nonce: Nonce, connection_id: u64) {
         let suspected = self.lock().get_mut(&nonce).is_some_and(|peer| {
-            let idle = peer.idle.take_if(|(idle, _)| *idle == connection_id);
+            let idle = peer.idle.take_if(|(idle_id, _)| *idle_id == connection_id);
             idle.is_some() && peer.should_report_suspicion(Instant::now(), self.limits.suspicion_interval)
         });
         if suspected {
-            (self.suspect)(nonce);
+            (self.on_suspicion)(nonce);
         }
     }
 }

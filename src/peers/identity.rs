@@ -22,7 +22,7 @@ pub struct LocalIdentity {
     pub rest_url: String,
     /// The gossip addresses, or `None` if no other worker can join this group.
     pub gossip: Option<GossipEndpoint>,
-    /// A random process id, which lets the worker recognize itself at its address before it has joined.
+    /// A random id for this process, which lets the worker recognize itself at its address before it has joined.
     pub process: String,
     /// The host name and local listener address. Unlike the advertised address, these cannot be shared with another
     /// worker.
@@ -38,16 +38,16 @@ pub struct LocalIdentity {
 impl LocalIdentity {
     /// Returns this identity with the next fallback id, or `None` if there is none.
     pub fn with_next_id(&self) -> Option<LocalIdentity> {
-        let (own, (worker_id, others)) = (self.own_address?, self.fallback_ids.split_first()?);
+        let (own_address, (worker_id, others)) = (self.own_address?, self.fallback_ids.split_first()?);
         let gossip = self.gossip.as_ref().map(|GossipEndpoint { listen, .. }| {
             // Advertise the local address, because the configured one may route to the process that already uses the
             // original id.
-            let ip = if listen.ip().is_unspecified() { own.ip() } else { listen.ip() };
+            let ip = if listen.ip().is_unspecified() { own_address.ip() } else { listen.ip() };
             GossipEndpoint { listen: *listen, advertised: SocketAddr::new(ip, listen.port()).to_string() }
         });
         Some(LocalIdentity {
             worker_id: worker_id.clone(),
-            rest_url: format!("{}://{own}/", self.own_scheme),
+            rest_url: format!("{}://{own_address}/", self.own_scheme),
             gossip,
             fallback_ids: others.to_vec(),
             ..self.clone()

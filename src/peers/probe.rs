@@ -1,8 +1,8 @@
 //! Implements a minimal HTTP client for the REST API of another worker, used mainly to fetch its identity. The address
-//! comes from that worker's membership record in the config topic, or from an operator.
+//! comes from that worker's member record in the config topic, or from an operator.
 //!
 //! A *probe* checks that a worker is alive by fetching its identity. An *indirect probe* asks a third worker to do so.
-//! A worker is identified by its *nonce*, the random number that it joined the cluster with.
+//! A worker is identified by its *nonce*, the random number that it joined the group with.
 
 use std::time::Duration;
 
@@ -50,10 +50,9 @@ pub struct WorkerIdentity {
     /// responses from older versions.
     #[serde(default)]
     pub process: String,
-    /// How long ago the responding worker last saw one worker take over from another, or a connector's tasks being
-    /// replaced. A starting worker uses this to shorten its wait before it runs connectors and tasks. Absent if the
-    /// responding worker has not read the topics yet, has more than [`STATUS_PARTITIONS_MAX`] status partitions, or
-    /// runs an older version.
+    /// The time since the responding worker last saw a takeover of a connector or task, or a new task set. A starting
+    /// worker uses this to shorten its wait before it runs connectors and tasks. Absent if the responding worker has
+    /// not read the topics yet, has more than [`STATUS_PARTITIONS_MAX`] status partitions, or runs an older version.
     #[serde(
         rename = "aged",
         default,
@@ -141,16 +140,16 @@ pub async fn probe_indirectly(client: &TlsClient, via_url: &str, worker: &Worker
 }
 
 /// Sends a request without a body to the worker at this URL, which may include credentials:
-/// `http://NAME:PASSWORD@HOST:PORT`. A response larger than `response_max` bytes is an error. The caller must apply a
+/// `http://NAME:PASSWORD@HOST:PORT`. A response larger than `max_response_bytes` bytes is an error. The caller must apply a
 /// timeout.
 pub async fn request(
     client: &TlsClient,
     method: Method,
     url: &str,
     path: &str,
-    response_max: usize,
+    max_response_bytes: usize,
 ) -> anyhow::Result<(StatusCode, Bytes)> {
-    Connection::open(client, url, || {}).await?.request(method, path, response_max).await
+    Connection::open(client, url, || {}).await?.request(method, path, max_response_bytes).await
 }
 
 impl WorkerIdentity {
@@ -205,13 +204,13 @@ impl Connection {
         Ok(Connection { requests, authority, credentials, driver: tokio::spawn(driver.boxed()) })
     }
 
-    /// Sends a request without a body. Fails if there is no response or it is larger than `response_max` bytes. The
+    /// Sends a request without a body. Fails if there is no response or it is larger than `max_response_bytes` bytes. The
     /// caller must apply a timeout.
     pub(crate) async fn request(
         &mut self,
         method: Method,
         path: &str,
-        response_max: usize,
+        max_response_bytes: usize,
     ) -> anyhow::Result<(StatusCode, Bytes)> {
         self.requests.ready().await?;
         let mut request = Request::builder().method(method).uri(path).header("host", &self.authority);
@@ -221,7 +220,7 @@ impl Connection {
         let response = self.requests.send_request(request.body(Empty::new())?).await?;
         let status = response.status();
         let body =
-            Limited::new(response.into_body(), response_max).collect().await.map_err(|error| anyhow::anyhow!(error))?;
+            Limited::new(response.into_body(), max_response_bytes).collect().await.map_err(|error| anyhow::anyhow!(error))?;
         Ok((status, body.to_bytes()))
     }
 

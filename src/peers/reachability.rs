@@ -1,5 +1,5 @@
-//! Decides whether a cluster member that fails a probe (a liveness check over REST) is dead or just unreachable. This
-//! module does no I/O.
+//! Decides whether a member that fails a probe (a liveness check over REST) is dead or just unreachable. This module
+//! does no I/O.
 //!
 //! A member that used to respond and no longer does is probably dead. A member that never responded may still be alive:
 //! its pod name may only resolve inside the pod, its name may route to several workers, or there may be no network path
@@ -91,7 +91,8 @@ impl Reachability {
         if history.has_responded && !history.unreachable {
             return Liveness::Dead;
         }
-        // Gossip alone is not enough, because it still reports a member for a moment after it dies.
+        // Trust gossip only for a member that is already known to be unreachable, because gossip still reports a member
+        // for a moment after it dies.
         let is_confirmed_by_gossip = is_alive_in_gossip && history.unreachable;
         if is_confirmed_by_gossip || history.response_at.is_some_and(|at| now.since(at) < RESPONSE_VALID_MS) {
             history.unreachable = true;
@@ -139,13 +140,14 @@ impl Reachability {
         }
     }
 
-    /// Returns whether a member is alive but unreachable at its address.
+    /// Returns whether a member is alive but unreachable at its address. False until a warning about it has been due,
+    /// so that a brief failure does not count.
     pub fn is_unreachable(&self, incarnation: Incarnation) -> bool {
         self.0.get(&incarnation).is_some_and(|history| history.unreachable && history.warned)
     }
 
-    /// Clears all history after this worker was evicted. The eviction shows that some live worker cannot reach this
-    /// worker, so this worker may be unable to reach it either.
+    /// Clears all history after this worker was evicted. The eviction shows that a live member could not reach this
+    /// worker. The link may be broken in both directions, so a failed probe no longer means that a member is dead.
     pub fn clear(&mut self) {
         self.0.clear();
     }
@@ -164,48 +166,52 @@ mod tests {
     const ALIVE_WITH_WARNING: Liveness = Liveness::Alive { should_warn: true };
     const ALIVE: Liveness = Liveness::Alive { should_warn: false };
 
+    const IN_GOSSIP: bool = true;
+    const NOT_IN_GOSSIP: bool = false;
+
     fn fail_probe(reachability: &mut Reachability, is_alive_in_gossip: bool, now: u64) -> Liveness {
-        reachability.on_probe_failed(INCARNATION, false, is_alive_in_gossip, Millis(now))
+        let other_worker_responded = false;
+        reachability.on_probe_failed(INCARNATION, other_worker_responded, is_alive_in_gossip, Millis(now))
     }
 
     #[test]
     fn previously_reachable_member_is_dead_after_failed_probe() {
         let mut reachability = Reachability::default();
         reachability.on_probe_succeeded(INCARNATION);
-        assert_eq!(fail_probe(&mut reachability, true, 0), Liveness::Dead, "gossip detects the failure later");
-        assert_eq!(fail_probe(&mut reachability, false, 0), Liveness::Dead);
+        assert_eq!(fail_probe(&mut reachability, IN_GOSSIP, 0), Liveness::Dead, "gossip detects the failure later");
+        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, 0), Liveness::Dead);
         assert!(!reachability.is_unreachable(INCARNATION));
     }
 
     #[test]
     fn one_liveness_response_suffices_while_gossip_continues() {
         let mut reachability = Reachability::default();
-        assert_eq!(fail_probe(&mut reachability, true, 0), Liveness::NeedsRequest, "the member may have just died");
+        assert_eq!(fail_probe(&mut reachability, IN_GOSSIP, 0), Liveness::NeedsRequest, "the member may have just died");
         assert!(reachability.on_liveness_response(INCARNATION, Millis(10)));
-        assert_eq!(fail_probe(&mut reachability, true, 10), ALIVE);
-        assert_eq!(fail_probe(&mut reachability, true, 100_000), ALIVE);
-        assert_eq!(fail_probe(&mut reachability, false, 101_000), Liveness::NeedsRequest);
+        assert_eq!(fail_probe(&mut reachability, IN_GOSSIP, 10), ALIVE);
+        assert_eq!(fail_probe(&mut reachability, IN_GOSSIP, 100_000), ALIVE);
+        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, 101_000), Liveness::NeedsRequest);
     }
 
     #[test]
     fn liveness_response_expires_and_missed_response_means_dead() {
         let mut reachability = Reachability::default();
-        assert_eq!(fail_probe(&mut reachability, false, 0), Liveness::NeedsRequest);
-        assert_eq!(fail_probe(&mut reachability, false, 10), Liveness::RequestPending);
+        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, 0), Liveness::NeedsRequest);
+        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, 10), Liveness::RequestPending);
         assert!(reachability.on_liveness_response(INCARNATION, Millis(20)));
         assert!(!reachability.on_liveness_timeout(INCARNATION, true), "the response arrived in time");
-        assert_eq!(fail_probe(&mut reachability, false, 20), ALIVE);
-        assert_eq!(fail_probe(&mut reachability, false, 19 + RESPONSE_VALID_MS), ALIVE);
+        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, 20), ALIVE);
+        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, 19 + RESPONSE_VALID_MS), ALIVE);
         let second_request_at = 20 + RESPONSE_VALID_MS;
-        assert_eq!(fail_probe(&mut reachability, false, second_request_at), Liveness::NeedsRequest);
+        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, second_request_at), Liveness::NeedsRequest);
         assert!(reachability.on_liveness_timeout(INCARNATION, true));
-        assert_eq!(fail_probe(&mut reachability, false, second_request_at + LIVENESS_TIMEOUT_MS), Liveness::Dead);
+        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, second_request_at + LIVENESS_TIMEOUT_MS), Liveness::Dead);
         assert_eq!(
-            fail_probe(&mut reachability, false, second_request_at + MISSED_RESPONSE_VALID_MS - 1),
+            fail_probe(&mut reachability, NOT_IN_GOSSIP, second_request_at + MISSED_RESPONSE_VALID_MS - 1),
             Liveness::Dead
         );
         assert_eq!(
-            fail_probe(&mut reachability, false, second_request_at + MISSED_RESPONSE_VALID_MS),
+            fail_probe(&mut reachability, NOT_IN_GOSSIP, second_request_at + MISSED_RESPONSE_VALID_MS),
             Liveness::NeedsRequest,
             "the member may have recovered"
         );
@@ -214,12 +220,12 @@ mod tests {
     #[test]
     fn failed_liveness_request_is_retried() {
         let mut reachability = Reachability::default();
-        assert_eq!(fail_probe(&mut reachability, false, 0), Liveness::NeedsRequest);
+        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, 0), Liveness::NeedsRequest);
         reachability.on_request_failed(INCARNATION);
         assert!(!reachability.on_liveness_timeout(INCARNATION, true));
-        assert_eq!(fail_probe(&mut reachability, false, 10), Liveness::NeedsRequest);
+        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, 10), Liveness::NeedsRequest);
         assert!(!reachability.on_liveness_timeout(INCARNATION, false), "the brokers were unavailable");
-        assert_eq!(fail_probe(&mut reachability, false, 20), Liveness::NeedsRequest);
+        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, 20), Liveness::NeedsRequest);
     }
 
     /// A name shared by several workers only sometimes routes to this member.
@@ -229,7 +235,7 @@ mod tests {
         reachability.on_probe_succeeded(INCARNATION);
         assert_eq!(reachability.on_probe_failed(INCARNATION, true, false, Millis(0)), Liveness::NeedsRequest);
         reachability.on_probe_succeeded(INCARNATION);
-        assert_eq!(fail_probe(&mut reachability, false, 10), Liveness::Dead, "the member had become reachable again");
+        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, 10), Liveness::Dead, "the member had become reachable again");
     }
 
     #[test]
@@ -247,15 +253,15 @@ mod tests {
         let mut reachability = Reachability::default();
         reachability.on_probe_succeeded(INCARNATION);
         reachability.clear();
-        assert_eq!(fail_probe(&mut reachability, false, 0), Liveness::NeedsRequest);
+        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, 0), Liveness::NeedsRequest);
     }
 
     /// Probes a member that has sent a liveness response and is alive in gossip. Returns the times at which a warning
     /// is due.
     fn warning_times(reachability: &mut Reachability, times: impl IntoIterator<Item = u64>) -> Vec<u64> {
-        assert_eq!(fail_probe(reachability, true, 0), Liveness::NeedsRequest);
+        assert_eq!(fail_probe(reachability, IN_GOSSIP, 0), Liveness::NeedsRequest);
         reachability.on_liveness_response(INCARNATION, Millis(0));
-        times.into_iter().filter(|now| fail_probe(reachability, true, *now) == ALIVE_WITH_WARNING).collect()
+        times.into_iter().filter(|now| fail_probe(reachability, IN_GOSSIP, *now) == ALIVE_WITH_WARNING).collect()
     }
 
     #[test]

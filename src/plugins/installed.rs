@@ -45,7 +45,7 @@ impl PluginFactory {
         }
     }
 
-    pub(super) fn kind(&self) -> PluginCategory {
+    pub(super) fn category(&self) -> PluginCategory {
         match self {
             PluginFactory::Source(..) | PluginFactory::Sink(..) => PluginCategory::Connector,
             PluginFactory::Converter(_) => PluginCategory::Converter,
@@ -56,9 +56,9 @@ impl PluginFactory {
     }
 }
 
-/// A plugin that is available on this worker. Its name and settings need not be known at compile time, and its
-/// constructors may fail. A constructor's error is shown to the user, so it should explain the cause, such as a missing
-/// library or a file of the wrong version.
+/// A plugin that is available on this worker. Unlike with a [`Plugin`], its name and settings need not be known at
+/// compile time, and its constructors may fail. A constructor's error is shown to the user, so it should explain the
+/// cause, such as a missing library or a file of the wrong version.
 ///
 /// Constructors must return immediately, because the worker runs the constructors of all connectors and tasks on a
 /// single thread. Slow work, such as connecting or starting a process, belongs in `start`, or in `configure` for
@@ -93,8 +93,8 @@ impl InstalledPlugin {
         task_class: impl Into<Arc<str>>,
         task: impl Fn() -> Result<Box<dyn SourceTask>> + Send + Sync + 'static,
     ) -> Self {
-        let make = PluginFactory::Source(Arc::new(connector), Arc::new(task));
-        InstalledPlugin { task_class: Some(task_class.into()), ..InstalledPlugin::new(class, make) }
+        let factory = PluginFactory::Source(Arc::new(connector), Arc::new(task));
+        InstalledPlugin { task_class: Some(task_class.into()), ..InstalledPlugin::new(class, factory) }
     }
 
     /// Creates a sink connector plugin.
@@ -104,8 +104,8 @@ impl InstalledPlugin {
         task_class: impl Into<Arc<str>>,
         task: impl Fn() -> Result<Box<dyn SinkTask>> + Send + Sync + 'static,
     ) -> Self {
-        let make = PluginFactory::Sink(Arc::new(connector), Arc::new(task));
-        InstalledPlugin { task_class: Some(task_class.into()), ..InstalledPlugin::new(class, make) }
+        let factory = PluginFactory::Sink(Arc::new(connector), Arc::new(task));
+        InstalledPlugin { task_class: Some(task_class.into()), ..InstalledPlugin::new(class, factory) }
     }
 
     /// Creates a converter plugin for keys, values and headers.
@@ -140,12 +140,12 @@ impl InstalledPlugin {
         InstalledPlugin::new(class, PluginFactory::Predicate(Arc::new(make)))
     }
 
-    fn new(class: impl Into<Arc<str>>, make: PluginFactory) -> Self {
+    fn new(class: impl Into<Arc<str>>, factory: PluginFactory) -> Self {
         InstalledPlugin {
             class: class.into(),
             task_class: None,
             version: NO_VERSION.into(),
-            factory: make,
+            factory,
             settings: None,
             derived_from_converter: false,
             in_jar: false,
@@ -206,7 +206,7 @@ impl InstalledPlugin {
 
 impl From<Plugin> for InstalledPlugin {
     fn from(plugin: Plugin) -> Self {
-        let make = match plugin.kind {
+        let factory = match plugin.kind {
             PluginKind::Source(connector, task) => {
                 PluginFactory::Source(Arc::new(move || Ok(connector())), Arc::new(move || Ok(task())))
             }
@@ -219,6 +219,6 @@ impl From<Plugin> for InstalledPlugin {
             PluginKind::Predicate(make) => PluginFactory::Predicate(Arc::new(move || Ok(make()))),
         };
         let task_class = plugin.task_class.map(Arc::from);
-        InstalledPlugin { task_class, ..InstalledPlugin::new(plugin.class, make).version(plugin.version) }
+        InstalledPlugin { task_class, ..InstalledPlugin::new(plugin.class, factory).version(plugin.version) }
     }
 }

@@ -12,7 +12,7 @@ use super::{InstalledPlugin, Registry};
 
 /// A Java plugin that can run.
 pub(crate) struct JavaPlugin {
-    /// The runtime that runs the plugin or the chain (converters and transformations) that contains it.
+    /// The runtime that starts the JVMs in which the plugin runs.
     pub runtime: Arc<JavaRuntime>,
     /// The plugin's catalog entry.
     pub discovered: DiscoveredPlugin,
@@ -29,9 +29,9 @@ impl Registry {
             Err(error) => {
                 let reason = format!("Java plugins cannot run: {error}");
                 tracing::warn!("{reason}");
-                let known = JavaRuntime::cached_plugins(config);
+                let cached = JavaRuntime::cached_plugins(config);
                 return Ok(
-                    self.with_jars(known.iter().filter_map(|discovered| to_installed_plugin(discovered, Err(&reason))))
+                    self.with_jars(cached.iter().filter_map(|discovered| to_installed_plugin(discovered, Err(&reason))))
                 );
             }
         };
@@ -77,6 +77,7 @@ fn to_installed_plugin(
         (None, Err(reason)) => reason.into(),
         (None, Ok(_)) => format!("{class} can only be instantiated in a JVM").into(),
     };
+    // The empty task class is a placeholder, which is replaced below.
     let mut plugin = match discovered.kind {
         JavaPluginKind::Source => {
             InstalledPlugin::source(class, failing_constructor(&reason), "", failing_constructor(&reason))

@@ -95,7 +95,8 @@ impl Registry {
         Registry::new([&converters[..], &connectors[..], connect_transforms::PLUGINS].concat())
     }
 
-    /// Adds plugins, ordered newest first. They take precedence over registered plugins with the same class name.
+    /// Adds plugins, which take precedence over registered plugins with the same class name. If several versions of a
+    /// class are added together, the newest is the default.
     #[must_use]
     pub fn with(mut self, plugins: impl IntoIterator<Item = Plugin>) -> Self {
         let mut plugins: Vec<Plugin> = plugins.into_iter().collect();
@@ -140,24 +141,24 @@ impl Registry {
         self.advertised.connectors.get_or_init(names).clone()
     }
 
-    /// Returns all names that resolve to a converter, transformation or predicate, each prefixed with its kind. Other
-    /// workers also use them to assign connectors.
+    /// Returns all names that resolve to a converter, transformation or predicate, each prefixed with its category.
+    /// Other workers also use them to assign connectors.
     pub(crate) fn chain_names(&self) -> Arc<BTreeSet<String>> {
-        let kinds = [
+        let categories = [
             PluginCategory::Converter,
             PluginCategory::HeaderConverter,
             PluginCategory::Transformation,
             PluginCategory::Predicate,
         ];
-        let names = |kind: PluginCategory| self.names(kind).map(move |name| kind.qualify(name));
-        self.advertised.chain.get_or_init(|| Arc::new(kinds.into_iter().flat_map(names).collect())).clone()
+        let names = |category: PluginCategory| self.names(category).map(move |name| category.qualify(name));
+        self.advertised.chain.get_or_init(|| Arc::new(categories.into_iter().flat_map(names).collect())).clone()
     }
 
-    /// Returns all names that resolve to a usable plugin of this kind. May contain duplicates.
-    fn names(&self, kind: PluginCategory) -> impl Iterator<Item = &str> {
-        let classes = self.installed().filter(move |plugin| plugin.factory.kind() == kind).map(|plugin| &*plugin.class);
-        let names = classes.flat_map(move |class| std::iter::once(class).chain(kind.aliases(class)));
-        names.filter(move |name| self.find_installed(kind, name).is_ok_and(InstalledPlugin::can_run))
+    /// Returns all names that resolve to a usable plugin of this category. May contain duplicates.
+    fn names(&self, category: PluginCategory) -> impl Iterator<Item = &str> {
+        let classes = self.installed().filter(move |plugin| plugin.factory.category() == category).map(|plugin| &*plugin.class);
+        let names = classes.flat_map(move |class| std::iter::once(class).chain(category.aliases(class)));
+        names.filter(move |name| self.find_installed(category, name).is_ok_and(InstalledPlugin::can_run))
     }
 
     /// Returns the compiled-in plugins in registration order.
@@ -202,26 +203,32 @@ impl Registry {
         search_task(class, self.compiled.iter().filter_map(|plugin| Some((plugin.task_class?, plugin))))
     }
 
-    fn find_compiled(&self, kind: PluginCategory, name: &str) -> Result<&Plugin, LookupError> {
-        let plugins = self.compiled.iter().filter(|plugin| PluginCategory::from(&plugin.kind) == kind);
+    fn find_compiled(&self, category: PluginCategory, name: &str) -> Result<&Plugin, LookupError> {
+        let plugins = self.compiled.iter().filter(|plugin| PluginCategory::from(&plugin.kind) == category);
         let plugins = plugins.map(|plugin| (plugin.class, plugin));
-        let found = search(kind, name, plugins.clone().filter(|(class, _)| !ALIAS_CLASS_NAMES.contains(class)));
-        or_else_search(found, kind, name, plugins)
+        let found = search(category, name, plugins.clone().filter(|(class, _)| !ALIAS_CLASS_NAMES.contains(class)));
+        or_else_search(found, category, name, plugins)
     }
 
-    /// Finds any installed plugin by class name or alias. Header converters derived from converters are searched after
-    /// real ones, and Java plugins last. These later groups therefore cannot shadow a name or make it ambiguous, and
-    /// adding a JAR does not affect running connectors.
-    pub(crate) fn find_installed(&self, kind: PluginCategory, name: &str) -> Result<&InstalledPlugin, LookupError> {
-        let plugins = self.installed().filter(|plugin| plugin.factory.kind() == kind);
+    /// Finds any installed plugin by class name or alias. Each of these groups is searched only if the previous one
+    /// does not know the name:
+    ///
+    /// 1. Native plugins under their primary class names, without header converters derived from converters.
+    /// 2. All native plugins.
+    /// 3. All plugins, including Java plugins.
+    ///
+    /// A later group therefore cannot shadow a name or make it ambiguous, and adding a JAR does not affect running
+    /// connectors.
+    pub(crate) fn find_installed(&self, category: PluginCategory, name: &str) -> Result<&InstalledPlugin, LookupError> {
+        let plugins = self.installed().filter(|plugin| plugin.factory.category() == category);
         let plugins = plugins.map(|plugin| (&*plugin.class, plugin));
         let native = plugins.clone().filter(|(_, plugin)| !plugin.in_jar);
         let is_primary = |(class, plugin): &(&str, &InstalledPlugin)| {
             !plugin.derived_from_converter && !ALIAS_CLASS_NAMES.contains(class)
         };
-        let found = search(kind, name, native.clone().filter(is_primary));
-        let found = or_else_search(found, kind, name, native);
-        or_else_search(found, kind, name, plugins)
+        let found = search(category, name, native.clone().filter(is_primary));
+        let found = or_else_search(found, category, name, native);
+        or_else_search(found, category, name, plugins)
     }
 
     /// Finds the installed plugin for a task class. Connectors may share a task class, so the one named by `connector`
@@ -261,9 +268,9 @@ impl Registry {
         // If several plugins have the newest version, keep the first.
         let newest =
             matching.reduce(|best, next| if compare(&next.version, &best.version).is_gt() { next } else { best });
-        let is_upgrade =
+        let pins_earlier_release =
             || !plugin.in_jar && &*plugin.version == VERSION && EARLIER_RELEASES.iter().any(|old| range.contains(old));
-        newest.or_else(|| is_upgrade().then_some(plugin)).ok_or_else(|| VersionError::Missing {
+        newest.or_else(|| pins_earlier_release().then_some(plugin)).ok_or_else(|| VersionError::Missing {
             class: plugin.class.to_string(),
             installed: self.versions(plugin).join(", "),
             wanted: wanted.to_owned(),
@@ -284,8 +291,8 @@ impl Registry {
     /// Java deliberately.
     fn all_versions_of<'a>(&'a self, plugin: &InstalledPlugin) -> impl Iterator<Item = &'a InstalledPlugin> {
         let kind = std::mem::discriminant(&plugin.factory);
-        let is_same = move |it: &&InstalledPlugin| {
-            it.class == plugin.class && std::mem::discriminant(&it.factory) == kind && (it.in_jar || !plugin.in_jar)
+        let is_same = move |other: &&InstalledPlugin| {
+            other.class == plugin.class && std::mem::discriminant(&other.factory) == kind && (other.in_jar || !plugin.in_jar)
         };
         self.installed().filter(is_same)
     }
@@ -294,12 +301,12 @@ impl Registry {
 /// Returns `found`, or searches `plugins` if the name was unknown.
 fn or_else_search<'a, P>(
     found: Result<P, LookupError>,
-    kind: PluginCategory,
+    category: PluginCategory,
     name: &str,
     plugins: impl Iterator<Item = (&'a str, P)> + Clone,
 ) -> Result<P, LookupError> {
     match found {
-        Err(LookupError::Unknown { .. }) => search(kind, name, plugins),
+        Err(LookupError::Unknown { .. }) => search(category, name, plugins),
         found => found,
     }
 }
@@ -308,7 +315,7 @@ fn or_else_search<'a, P>(
 fn with_derived_header_converters(mut plugins: Vec<InstalledPlugin>) -> Vec<InstalledPlugin> {
     plugins.retain(|plugin| !plugin.derived_from_converter);
     let has_header_converter = |class: &str| {
-        plugins.iter().any(|plugin| *plugin.class == *class && plugin.factory.kind() == PluginCategory::HeaderConverter)
+        plugins.iter().any(|plugin| *plugin.class == *class && plugin.factory.category() == PluginCategory::HeaderConverter)
     };
     let converters = plugins.iter().filter(|plugin| !has_header_converter(&plugin.class));
     let for_headers: Vec<_> = converters.filter_map(InstalledPlugin::as_header_converter).collect();

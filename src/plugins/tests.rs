@@ -243,12 +243,12 @@ fn converter_handles_headers_unless_header_converter_exists() {
     let number = SchemaAndValue::new(None, Value::Int32(7));
     assert_eq!(json.from_connect_header("topic", "key", &number).unwrap().as_deref(), Some(&b"7"[..]));
 
-    let number = registry.find_converter("Integer").unwrap().version("99");
-    let own = Plugin { class: number.class, ..*registry.find_header_converter("Simple").unwrap() };
-    for plugins in [[number, own], [own, number]] {
+    let integer_converter = registry.find_converter("Integer").unwrap().version("99");
+    let header_converter = Plugin { class: integer_converter.class, ..*registry.find_header_converter("Simple").unwrap() };
+    for plugins in [[integer_converter, header_converter], [header_converter, integer_converter]] {
         let registry = Registry::new(plugins.to_vec());
         assert_eq!(registry.installed().count(), 2);
-        // The derived header converter would write four bytes.
+        // A header converter derived from the integer converter would write four bytes.
         let bytes = make(&registry, "Integer").from_connect_header("", "", &SchemaAndValue::new(None, Value::Int32(7)));
         assert_eq!(bytes.unwrap().as_deref(), Some(&b"7"[..]));
     }

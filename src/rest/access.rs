@@ -1,4 +1,4 @@
-//! Implements access control, which decides which endpoints a listener serves, and who may call them.
+//! Decides which endpoints a listener serves, and who may call them.
 
 use std::sync::Arc;
 
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn admin_endpoints_can_be_served_separately() {
         let included_in =
-            |path| [Endpoints::All, Endpoints::WithoutAdmin, Endpoints::AdminOnly].map(|all| all.includes(path));
+            |path| [Endpoints::All, Endpoints::WithoutAdmin, Endpoints::AdminOnly].map(|endpoints| endpoints.includes(path));
         assert_eq!(included_in("/admin/loggers"), [true, false, true]);
         assert_eq!(included_in("/connectors/{connector}"), [true, true, false]);
     }

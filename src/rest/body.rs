@@ -111,7 +111,7 @@ pub(super) async fn read(
     }
     let deadline = Instant::now() + limits.body_read_timeout;
     let mut body = pin!(body);
-    // Reserve the full size up front, so that partly read bodies cannot deadlock on the budget.
+    // A large body reserves its full size in one step, so that partly read bodies cannot deadlock on the budget.
     let size = Some(declared_length(headers)).filter(|length| *length > 0).unwrap_or(limits.body_bytes);
     let (mut buffer, mut permit) = (Vec::new(), None);
     while let Some(mut chunk) = next_chunk(&mut body, deadline, limits).await? {

@@ -36,7 +36,7 @@ pub(super) async fn view(call: ApiCall) -> ApiResult {
     ok(&call.service().cluster(page).await?)
 }
 
-/// Evicts a worker that cannot leave the cluster on its own.
+/// Evicts a worker that cannot leave the group on its own.
 pub(super) async fn evict(call: ApiCall) -> ApiResult {
     ok(&call.service().evict(call.name().into()).await?)
 }

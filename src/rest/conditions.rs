@@ -42,8 +42,8 @@ pub(super) fn for_patch_or_delete(headers: &HeaderMap) -> Result<Precondition, A
     Ok(Precondition { present: parse_tags(headers, header::IF_MATCH)?, absent: false })
 }
 
-/// Parses the tags of all headers with this name. Weak tags and tags that this server could not have issued are valid
-/// but match nothing. The size limit on the request head bounds the number of tags.
+/// Parses the tags of all headers with this name. A weak tag, or one that this server could not have issued, is valid
+/// but matches nothing. The size limit on the request head bounds the number of tags.
 fn parse_tags(headers: &HeaderMap, name: HeaderName) -> Result<Option<Versions>, ApiError> {
     let lines: Vec<&[u8]> = headers.get_all(&name).iter().map(|line| line.as_bytes().trim_ascii()).collect();
     match lines[..] {
@@ -52,15 +52,15 @@ fn parse_tags(headers: &HeaderMap, name: HeaderName) -> Result<Option<Versions>,
         _ => {}
     }
     let mut versions = Vec::new();
-    let mut count = 0_usize;
+    let mut tag_count = 0_usize;
     for line in &lines {
         let mut rest = *line;
-        while let Some(tag) = next_tag(&mut rest).map_err(|problem| invalid_header(&name, line, problem))? {
-            count += 1;
-            versions.extend(tag);
+        while let Some(version) = next_tag(&mut rest).map_err(|problem| invalid_header(&name, line, problem))? {
+            tag_count += 1;
+            versions.extend(version);
         }
     }
-    if count == 0 {
+    if tag_count == 0 {
         return Err(invalid_header(&name, b"", "contains no tag"));
     }
     Ok(Some(Versions::OneOf(versions)))

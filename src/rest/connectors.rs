@@ -17,7 +17,7 @@ use connect_rest_model::{ActiveTopics, ConnectorInfo, DryRunResponse};
 use connect_storage::config_records::TargetState;
 
 /// The setting that repeats the connector's name.
-const NAME_CONFIG: &str = "name";
+const NAME_SETTING: &str = "name";
 
 /// Lists connector names. With `?expand=info` or `?expand=status`, returns a map from each name to the requested
 /// details. As in Java, any `expand` parameter selects the map, and unknown values are ignored.
@@ -75,12 +75,12 @@ fn target_state(text: &str) -> Result<TargetState, ApiError> {
 /// (Java: `ConnectorsResource.checkAndPutConnectorConfigName`).
 fn check_and_set_name(config: &mut ConnectorConfig, name: &str) -> Result<(), ApiError> {
     check_name(config, name)?;
-    config.0.insert(NAME_CONFIG.to_owned(), Some(name.to_owned()));
+    config.0.insert(NAME_SETTING.to_owned(), Some(name.to_owned()));
     Ok(())
 }
 
 fn check_name(config: &ConnectorConfig, name: &str) -> Result<(), ApiError> {
-    match config.0.get(NAME_CONFIG) {
+    match config.0.get(NAME_SETTING) {
         Some(Some(other)) if other != name => Err(ApiError::bad_request(format!(
             "the setting 'name' is {other:?}, but the request is for connector {name:?}; use the same name or omit \
              the setting"
@@ -91,9 +91,9 @@ fn check_name(config: &ConnectorConfig, name: &str) -> Result<(), ApiError> {
 
 fn created_response(call: &ApiCall, info: &ConnectorInfo) -> Response {
     let mut response = json(StatusCode::CREATED, info);
-    let address = target::base_url(&call.headers, call.state.tls.is_some());
-    let address = address.unwrap_or_else(|| call.state.advertised_url.clone());
-    let location = format!("{address}/connectors/{}", target::encode_segment(&info.name));
+    let base_url = target::base_url(&call.headers, call.state.tls.is_some());
+    let base_url = base_url.unwrap_or_else(|| call.state.advertised_url.clone());
+    let location = format!("{base_url}/connectors/{}", target::encode_segment(&info.name));
     match HeaderValue::try_from(location) {
         Ok(location) => {
             response.headers_mut().insert(header::LOCATION, location);
@@ -150,7 +150,7 @@ pub(super) async fn put_config(call: ApiCall) -> ApiResult {
 }
 
 /// Changes individual settings; a null value removes the setting (KIP-477). The name cannot be changed, because the
-/// connector would then use another connector's group and offsets.
+/// connector would then use another connector's consumer group and offsets.
 pub(super) async fn patch_config(call: ApiCall) -> ApiResult {
     let (ConnectorConfig(changes), precondition) = parse_patch(&call)?;
     let warnings = warnings::for_settings(&changes);
@@ -166,25 +166,25 @@ pub(super) async fn delete(call: ApiCall) -> ApiResult {
 }
 
 /// Handles a dry run of `create`.
-pub(super) async fn check_create(call: ApiCall) -> ApiResult {
+pub(super) async fn dry_run_create(call: ApiCall) -> ApiResult {
     let (name, ConnectorConfig(config), _) = parse_create(&call)?;
     dry_run(&call, &name, ConnectorChange::Create(config)).await
 }
 
 /// Handles a dry run of `put_config`.
-pub(super) async fn check_put(call: ApiCall) -> ApiResult {
+pub(super) async fn dry_run_put(call: ApiCall) -> ApiResult {
     let (ConnectorConfig(config), precondition) = parse_put(&call)?;
     dry_run(&call, call.name(), ConnectorChange::Put(config, precondition)).await
 }
 
 /// Handles a dry run of `patch_config`.
-pub(super) async fn check_patch(call: ApiCall) -> ApiResult {
+pub(super) async fn dry_run_patch(call: ApiCall) -> ApiResult {
     let (ConnectorConfig(changes), precondition) = parse_patch(&call)?;
     dry_run(&call, call.name(), ConnectorChange::Patch(changes, precondition)).await
 }
 
 /// Handles a dry run of `delete`.
-pub(super) async fn check_delete(call: ApiCall) -> ApiResult {
+pub(super) async fn dry_run_delete(call: ApiCall) -> ApiResult {
     dry_run(&call, call.name(), ConnectorChange::Delete(conditions::for_patch_or_delete(&call.headers)?)).await
 }
 

@@ -13,7 +13,7 @@ pub(super) const HEADER: HeaderName = HeaderName::from_static("dry-run");
 
 /// The parameter's name as normalized by [`lowercase_letters`], so that it matches `dryRun`, `dryrun`, `dry_run` and
 /// `dry-run`.
-const NAME: &str = "dryrun";
+const PARAMETER_NAME: &str = "dryrun";
 
 /// Returns whether the request is a dry run. A real write requires a single explicit `false`, or no mention of a dry
 /// run at all.
@@ -25,10 +25,11 @@ pub(super) fn is_requested(path: &str, query: &Query) -> Result<bool, ApiError> 
     if matrix.any(|(_, parameters)| mentions_dry_run(&percent_decode_str(parameters).decode_utf8_lossy())) {
         return Err(ambiguous());
     }
+    // One entry per mention of a dry run, which is `None` unless the mention is a well-formed `dryRun` parameter.
     let values: Vec<Option<bool>> = query
         .pairs()
         .filter(|(key, value)| mentions_dry_run(key) || mentions_dry_run(value))
-        .map(|(key, value)| value.to_ascii_lowercase().parse().ok().filter(|_| lowercase_letters(key) == NAME))
+        .map(|(key, value)| value.to_ascii_lowercase().parse().ok().filter(|_| lowercase_letters(key) == PARAMETER_NAME))
         .collect();
     match values[..] {
         [] | [Some(false)] => Ok(false),
@@ -43,7 +44,7 @@ pub(super) fn unsupported() -> ApiError {
 }
 
 fn mentions_dry_run(text: &str) -> bool {
-    lowercase_letters(text).contains(NAME)
+    lowercase_letters(text).contains(PARAMETER_NAME)
 }
 
 fn lowercase_letters(text: &str) -> String {

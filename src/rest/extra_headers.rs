@@ -20,7 +20,7 @@ pub struct ExtraHeaders {
     origins: Vec<OriginPattern>,
     /// The methods that CORS allows.
     methods: Option<HeaderValue>,
-    headers: Vec<HeaderRule>,
+    rules: Vec<HeaderRule>,
 }
 
 #[derive(Debug, Clone)]
@@ -41,7 +41,7 @@ impl ExtraHeaders {
     /// Builds the headers from the configuration, which was validated when it was loaded.
     pub fn new(config: &RestConfig) -> Self {
         let methods = Some(&config.allowed_methods).filter(|methods| !methods.is_empty());
-        let headers = config.response_headers.iter().filter_map(|header| {
+        let rules = config.response_headers.iter().filter_map(|header| {
             let content = match &header.content {
                 HeaderContent::Text(text) => RuleValue::Text(text.parse().ok()?),
                 HeaderContent::Date(ms) => RuleValue::Date(*ms),
@@ -51,7 +51,7 @@ impl ExtraHeaders {
         ExtraHeaders {
             origins: config.allowed_origins.clone(),
             methods: methods.and_then(|methods| methods.join(",").parse().ok()),
-            headers: headers.collect(),
+            rules: rules.collect(),
         }
     }
 
@@ -59,7 +59,7 @@ impl ExtraHeaders {
     pub(super) fn for_request(&self, method: &Method, request: &HeaderMap) -> HeaderMap {
         let mut headers = self.cors_headers(method, request);
         // As in Java, custom rules are applied last, so they can allow more than the CORS settings can express.
-        for HeaderRule { name, content, replaces_existing } in &self.headers {
+        for HeaderRule { name, content, replaces_existing } in &self.rules {
             let value = match content {
                 RuleValue::Text(value) => value.clone(),
                 RuleValue::Date(ms) => date(SystemTime::now(), *ms),
@@ -102,9 +102,9 @@ impl ExtraHeaders {
 
 /// Formats `now` plus `ms` as an HTTP date, clamped to the years 1970 to 9999.
 fn date(now: SystemTime, ms: i64) -> HeaderValue {
-    const SECONDS_MAX: i64 = 253_402_300_799;
+    const END_OF_YEAR_9999: i64 = 253_402_300_799;
     let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
-    let seconds = now.saturating_add(ms).div_euclid(1000).clamp(0, SECONDS_MAX);
+    let seconds = now.saturating_add(ms).div_euclid(1000).clamp(0, END_OF_YEAR_9999);
     let text = httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds.unsigned_abs()));
     // An HTTP date is always ASCII.
     text.parse().unwrap_or(HeaderValue::from_static("0"))

@@ -37,8 +37,8 @@ pub(super) async fn establish(stream: TcpStream, tls: Option<&TlsServer>, limits
 }
 
 async fn accept_tls(mut stream: TcpStream, tls: &TlsServer, limits: Limits) -> anyhow::Result<Box<dyn Stream>> {
-    let mut first = [0];
-    if stream.peek(&mut first).await? > 0 && first != [TLS_HANDSHAKE] {
+    let mut first_byte = [0];
+    if stream.peek(&mut first_byte).await? > 0 && first_byte != [TLS_HANDSHAKE] {
         // Read the request before responding, because closing a socket with unread data resets the connection, which
         // can lose the response.
         stream.read_buf(&mut Vec::<u8>::with_capacity(REQUEST_BYTES)).await?;

@@ -5,9 +5,9 @@ use warp::http::{HeaderMap, StatusCode, header};
 use super::error::ApiError;
 use super::responses::JSON;
 
-/// Rejects a content type other than JSON (415) or a malformed one (400), and returns whether the header was present.
-/// Parameters and case are ignored. As in Java, this check also applies to most endpoints that take no body; `routes`
-/// lists the exceptions.
+/// Rejects a content type other than JSON (415) or a malformed one (400), and any compressed body (415). Returns
+/// whether `Content-Type` was present. Parameters and case are ignored. As in Java, this check also applies to most
+/// endpoints that take no body; `routes` lists the exceptions.
 pub(super) fn check_content_type(headers: &HeaderMap) -> Result<bool, ApiError> {
     if let Some(encoding) = headers.get(header::CONTENT_ENCODING)
         && !encoding.as_bytes().eq_ignore_ascii_case(b"identity")

@@ -1,7 +1,8 @@
 //! Protects the API from third-party web pages that are open in an operator's browser.
 //!
-//! Such a page can send some writes without a CORS preflight (cross-site request forgery). It can also make its own
-//! host name resolve to the worker, and then read responses too (DNS rebinding).
+//! A browser usually asks for permission with an OPTIONS request, the CORS *preflight*. But such a page can send some
+//! writes without one (cross-site request forgery). It can also make its own host name resolve to the worker, and then
+//! read responses too (DNS rebinding).
 
 use std::net::IpAddr;
 
@@ -36,10 +37,11 @@ pub(super) fn check_write(method: &Method, headers: &HeaderMap, allowed: &[Origi
     Err(ApiError::new(StatusCode::FORBIDDEN, message))
 }
 
-/// Returns whether a browser sends this write cross-origin without a preflight. Any other write has either passed a
-/// preflight or was sent by a UI through a proxy that rewrites `Host`.
+/// Returns whether a browser sends this write cross-origin without a preflight. Any other write with a foreign origin
+/// has either passed a preflight, or only looks foreign because a proxy has rewritten `Host`.
 fn skips_preflight(method: &Method, headers: &HeaderMap) -> bool {
-    method == Method::POST && media::check_content_type(headers) != Ok(true)
+    let is_json = || media::check_content_type(headers) == Ok(true);
+    method == Method::POST && !is_json()
 }
 
 /// Returns whether `origin` is known to differ from the address that the browser sent the request to.

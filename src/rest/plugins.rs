@@ -18,14 +18,14 @@ pub(super) async fn list(call: ApiCall) -> ApiResult {
 }
 
 /// Lists plugins in Java's order: by type, then by class. A plugin that is installed twice with the same version, for
-/// example built in and in a jar, is listed once. As in Java, plugins in jars that cannot run are omitted;
-/// `connect-node plugins` shows them with the reason.
+/// example built in and in a jar, is listed once. As in Java, a Java plugin that cannot run is omitted; `connect-node
+/// plugins` shows it with the reason.
 fn listing<'a>(plugins: impl Iterator<Item = &'a InstalledPlugin>, connectors_only: bool) -> Vec<PluginInfo> {
     let plugins = plugins.filter(|plugin| plugin.can_run());
     let mut ranked: Vec<_> = plugins.map(|plugin| (rank(&plugin.factory), plugin)).collect();
     let mut seen = HashSet::new();
-    ranked.retain(|((position, connector), plugin)| {
-        (*connector || !connectors_only) && seen.insert((*position, &plugin.class, &plugin.version))
+    ranked.retain(|((position, is_connector), plugin)| {
+        (*is_connector || !connectors_only) && seen.insert((*position, &plugin.class, &plugin.version))
     });
     ranked.sort_by_key(|((position, _), plugin)| (*position, &plugin.class));
     let info = |plugin: &'a InstalledPlugin| PluginInfo {
@@ -37,8 +37,8 @@ fn listing<'a>(plugins: impl Iterator<Item = &'a InstalledPlugin>, connectors_on
 }
 
 /// Returns the sort position of a plugin type, and whether it is a connector.
-fn rank(kind: &PluginFactory) -> (u8, bool) {
-    match kind {
+fn rank(factory: &PluginFactory) -> (u8, bool) {
+    match factory {
         PluginFactory::Sink(..) => (0, true),
         PluginFactory::Source(..) => (1, true),
         PluginFactory::Transformation(..) => (2, false),
@@ -105,8 +105,8 @@ mod tests {
             plugin("si2", PluginKind::Sink(|| unreachable!(), || unreachable!())),
             plugin("si1", PluginKind::Sink(|| unreachable!(), || unreachable!())),
         ];
-        let listed = [false, true].map(|only| listing(plugins.iter(), only));
-        let names = |only| listed[usize::from(only)].iter().map(|p| (&*p.plugin_type, &*p.class)).collect::<Vec<_>>();
+        let listed = [false, true].map(|connectors_only| listing(plugins.iter(), connectors_only));
+        let names = |connectors_only| listed[usize::from(connectors_only)].iter().map(|p| (&*p.plugin_type, &*p.class)).collect::<Vec<_>>();
         let connectors = [("sink", "si1"), ("sink", "si2"), ("source", "so")];
         let others = [("transformation", "t"), ("predicate", "p"), ("converter", "c"), ("header_converter", "h")];
         assert_eq!(names(true), connectors);

@@ -45,8 +45,8 @@ pub(super) async fn health(call: ApiCall) -> ApiResult {
 /// Returns the metrics in the Prometheus text format, followed by the JMX metrics of Java plugins. The `Accept` header
 /// is ignored, because scrapers list several formats and accept any of them.
 pub(super) async fn metrics(call: ApiCall) -> ApiResult {
-    let (metrics, waiting) = (&call.state.metrics, call.service().queue_length() as u64);
-    metrics.worker().herder_queue_length.store(waiting, Relaxed);
+    let (metrics, queue_length) = (&call.state.metrics, call.service().queue_length() as u64);
+    metrics.worker().herder_queue_length.store(queue_length, Relaxed);
     metrics.refresh().await;
     let mut text = metrics.render().map_err(|error| {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("the metrics cannot be rendered: {error}"))

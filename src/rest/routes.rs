@@ -34,9 +34,11 @@ macro_rules! routes {
     };
 }
 
-/// Builds the [`Handler`] for one method. Every method but GET must be followed by `[dry_run endpoint]`, which handles
-/// `?dryRun=true` in place of the real endpoint, or by `[no_dry_run]`, which responds 400. A write without either does
-/// not compile.
+/// Builds the [`Handler`] for one method. Every method but GET must state how it handles `?dryRun=true`, or it does not
+/// compile:
+///
+/// * `[dry_run endpoint]` calls that endpoint instead of the real one.
+/// * `[no_dry_run]` responds with 400.
 macro_rules! handler {
     (GET $endpoint:path) => {
         Handler::Read(|call| Box::pin($endpoint(call)))
@@ -57,12 +59,12 @@ routes! {
     "/health"                                      => GET root::health;
     "/metrics"                                     => GET root::metrics;
     "/connectors"                                  => GET connectors::list,
-                                                      POST connectors::create [dry_run connectors::check_create];
+                                                      POST connectors::create [dry_run connectors::dry_run_create];
     "/connectors/{connector}"                      => GET connectors::info,
-                                                      DELETE connectors::delete [dry_run connectors::check_delete];
+                                                      DELETE connectors::delete [dry_run connectors::dry_run_delete];
     "/connectors/{connector}/config"               => GET connectors::config,
-                                                      PUT connectors::put_config [dry_run connectors::check_put],
-                                                      PATCH connectors::patch_config [dry_run connectors::check_patch];
+                                                      PUT connectors::put_config [dry_run connectors::dry_run_put],
+                                                      PATCH connectors::patch_config [dry_run connectors::dry_run_patch];
     "/connectors/{connector}/offsets"              => GET offsets::list,
                                                       PATCH offsets::alter [dry_run offsets::preview_alter],
                                                       DELETE offsets::reset [dry_run offsets::preview_reset];
@@ -270,6 +272,7 @@ async fn respond(
         let dry_run = response.headers().contains_key(dry_run::HEADER).then_some(true);
         tracing::info!(%method, path, status, ms, dry_run, "request completed");
     }
+    // Add the endpoint's own headers last, so that they take precedence.
     let endpoint_headers = std::mem::replace(response.headers_mut(), extra_headers);
     response.headers_mut().extend(endpoint_headers);
     response
@@ -290,7 +293,7 @@ async fn handle(
         Ok(Dispatch::Call { endpoint, params, has_content_type, is_dry_run }) => {
             (endpoint, params, has_content_type, is_dry_run)
         }
-        Ok(Dispatch::Options(allow)) => return Ok(options(allow)),
+        Ok(Dispatch::Options(allow)) => return Ok(options_response(allow)),
         Err(rejection) => return Err(body::discard(body, &headers, &state.limits, rejection).await),
     };
     let body = body::read(body, &headers, &state.limits, &budget).await?;
@@ -308,7 +311,7 @@ async fn handle(
     Ok(response)
 }
 
-fn options(allow: String) -> Response {
+fn options_response(allow: String) -> Response {
     let mut response = allow.clone().into_response();
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     if let Ok(allow) = HeaderValue::try_from(allow) {

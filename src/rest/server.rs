@@ -68,7 +68,7 @@ pub async fn serve(listener: TcpListener, state: RestState, shutdown: impl Futur
         match accepted {
             Ok(stream) => {
                 accept_is_failing = false;
-                // While this waits, further clients queue in the socket's backlog.
+                // While this waits for a connection slot, further clients queue in the socket's backlog.
                 let slot = tokio::select! {
                     biased;
                     () = &mut shutdown => break,
@@ -80,7 +80,7 @@ pub async fn serve(listener: TcpListener, state: RestState, shutdown: impl Futur
                     let service = service_fn(move |request| respond(request, &own_slot));
                     let serve = async move {
                         if let Some(stream) = handshake::establish(stream, tls.as_ref(), limits).await {
-                            connection(stream, service, limits, stopped).await;
+                            serve_connection(stream, service, limits, stopped).await;
                         }
                     };
                     tokio::select! {
@@ -122,7 +122,7 @@ async fn accept(listener: &TcpListener) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-async fn connection<S>(stream: Box<dyn Stream>, service: S, limits: Limits, mut stopped: watch::Receiver<bool>)
+async fn serve_connection<S>(stream: Box<dyn Stream>, service: S, limits: Limits, mut stopped: watch::Receiver<bool>)
 where
     S: hyper::service::HttpService<Incoming, ResBody: Send + 'static>,
     S::Error: Into<Box<dyn std::error::Error + Send + Sync>>,

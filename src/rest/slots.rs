@@ -50,7 +50,7 @@ pub(super) struct Slot {
     _permit: OwnedSemaphorePermit,
 }
 
-/// Protects a connection from being replaced until dropped.
+/// While this guard exists, its connection cannot be replaced.
 pub(super) struct BusyGuard<'a>(&'a Slot);
 
 impl Slots {

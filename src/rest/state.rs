@@ -28,8 +28,8 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for receiving a request head, which is also the idle timeout of a connection (30 s in Jetty too).
 pub const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-// Other workers must close their idle connections before this server does, because they suspect a failure when this
-// server closes one.
+// Other workers must close their idle connections before this server does, because they take a closed connection as a
+// sign that this worker has died.
 const _: () = assert!(IDLE_TIMEOUT.as_secs() < HEADER_READ_TIMEOUT.as_secs());
 
 /// How long a client may leave a response unread before its connection is dropped.

@@ -56,8 +56,8 @@ pub(super) fn encode_segment(name: &str) -> String {
 /// Splits a path into decoded segments. One trailing slash is ignored, matrix parameters (`;a=b`) are stripped, and `.`
 /// and `..` are ordinary names.
 ///
-/// As in Java's HTTP layer, empty segments and encoded control characters are rejected; no name contains them. Java
-/// also rejects an encoded slash, percent sign or backslash, which makes connectors with such names unreachable there.
+/// As in Java's HTTP layer, empty segments and encoded control characters are rejected; no name contains them. Unlike
+/// in Java, an encoded slash, percent sign or backslash is accepted, so connectors with such names are reachable.
 pub(super) fn segments(path: &str) -> Result<Vec<String>, ApiError> {
     let inner = path.strip_prefix('/').unwrap_or(path);
     let inner = inner.strip_suffix('/').unwrap_or(inner);

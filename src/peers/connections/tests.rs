@@ -12,7 +12,7 @@ const NONCE: Nonce = Nonce(99);
 /// Limits under which nothing times out and each worker is suspected at most once.
 const LIMITS: Limits = Limits {
     connections_max: CONNECTIONS_MAX,
-    probe: WAIT_TIMEOUT,
+    probe_timeout: WAIT_TIMEOUT,
     hedge_delay: WAIT_TIMEOUT,
     suspicion_interval: Duration::from_secs(3600),
 };
@@ -75,7 +75,7 @@ async fn dead_process_is_suspected_immediately_and_fails_next_probe() {
 async fn probe_reconnects_if_connection_breaks() {
     let (peers, suspected) = peers(LIMITS);
     let worker =
-        worker(|number| if number == 0 { (1, AfterResponses::CloseOnRequest) } else { ALWAYS_RESPOND(number) }).await;
+        worker(|connection| if connection == 0 { (1, AfterResponses::CloseOnRequest) } else { ALWAYS_RESPOND(connection) }).await;
     assert!(peers.probe(worker.url.clone(), NONCE).await.is_expected_worker());
     assert!(peers.probe(worker.url.clone(), NONCE).await.is_expected_worker(), "the probe uses a new connection");
     assert!(peers.probe(worker.url.clone(), NONCE).await.is_expected_worker(), "the new connection is reused");
@@ -87,19 +87,19 @@ async fn probe_reconnects_if_connection_breaks() {
 async fn probe_reconnects_if_connection_is_silent() {
     let (peers, suspected) = peers(Limits { hedge_delay: Duration::from_millis(1), ..LIMITS });
     let mut worker =
-        worker(|number| if number == 0 { (1, AfterResponses::StaySilent) } else { ALWAYS_RESPOND(number) }).await;
+        worker(|connection| if connection == 0 { (1, AfterResponses::StaySilent) } else { ALWAYS_RESPOND(connection) }).await;
     assert!(peers.probe(worker.url.clone(), NONCE).await.is_expected_worker());
     assert!(peers.probe(worker.url.clone(), NONCE).await.is_expected_worker(), "the probe uses a new connection");
-    assert_eq!(worker.closed().await, 0, "the silent connection is closed");
+    assert_eq!(worker.next_closed_index().await, 0, "the silent connection is closed");
     assert_eq!(drain_suspicions(peers, suspected).await, []);
 }
 
 #[tokio::test]
 async fn probe_of_silent_worker_times_out() {
-    let (peers, suspected) = peers(Limits { probe: Duration::from_millis(50), ..LIMITS });
+    let (peers, suspected) = peers(Limits { probe_timeout: Duration::from_millis(50), ..LIMITS });
     let mut worker = worker(|_| (0, AfterResponses::StaySilent)).await;
     assert_eq!(peers.probe(worker.url.clone(), NONCE).await, ProbeOutcome::NoWorker);
-    assert_eq!(worker.closed().await, 0);
+    assert_eq!(worker.next_closed_index().await, 0);
     assert_eq!(drain_suspicions(peers, suspected).await, []);
 }
 
@@ -109,7 +109,7 @@ async fn other_incarnation_at_same_address_is_detected() {
     let mut worker = worker(ALWAYS_RESPOND).await;
     let found = peers.probe(worker.url.clone(), Nonce(98)).await;
     assert!(matches!(&found, ProbeOutcome::OtherWorker(other) if other.worker_id == "x:1"), "{found:?}");
-    assert_eq!(worker.closed().await, 0, "the connection is not kept");
+    assert_eq!(worker.next_closed_index().await, 0, "the connection is not kept");
     assert_eq!(drain_suspicions(peers, suspected).await, []);
 }
 
@@ -134,7 +134,7 @@ async fn least_recently_used_connection_is_closed_at_limit() {
         assert!(peers.probe(worker.url.clone(), Nonce(nonce)).await.is_expected_worker());
         workers.push(worker);
     }
-    assert_eq!(workers[0].closed().await, 0);
+    assert_eq!(workers[0].next_closed_index().await, 0);
     for (nonce, worker) in (1..).zip(&workers[1..]) {
         assert!(peers.probe(worker.url.clone(), Nonce(nonce)).await.is_expected_worker());
         assert_eq!(worker.accepted(), 1, "the other connections are kept");
@@ -149,7 +149,7 @@ async fn connections_close_when_pool_is_dropped() {
     assert!(peers.probe(worker.url.clone(), NONCE).await.is_expected_worker());
     let outliving_probe = peers.probe(worker.url.clone(), NONCE);
     assert_eq!(drain_suspicions(peers, suspected).await, []);
-    assert_eq!(worker.closed().await, 0);
+    assert_eq!(worker.next_closed_index().await, 0);
     assert!(outliving_probe.await.is_expected_worker(), "a probe can outlive the pool, and then keeps no connection");
-    assert_eq!(worker.closed().await, 1);
+    assert_eq!(worker.next_closed_index().await, 1);
 }

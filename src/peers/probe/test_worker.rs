@@ -53,18 +53,18 @@ impl TestWorker {
         let url = format!("http://{}/", listener.local_addr().unwrap());
         let (accepted, responses_sent) = (Arc::<AtomicUsize>::default(), Arc::<AtomicUsize>::default());
         let (closed_tx, closed) = mpsc::unbounded_channel();
-        let counts = (accepted.clone(), responses_sent.clone());
+        let (accept_count, response_count) = (accepted.clone(), responses_sent.clone());
         let response = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len());
         let accept_task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let number = counts.0.fetch_add(1, Ordering::SeqCst);
-                let (response, responses_sent, closed_tx) = (response.clone(), counts.1.clone(), closed_tx.clone());
+                let index = accept_count.fetch_add(1, Ordering::SeqCst);
+                let (response, responses_sent, closed_tx) = (response.clone(), response_count.clone(), closed_tx.clone());
                 connections.spawn(async move {
-                    if serve_connection(stream, &response, script(number), &responses_sent).await {
+                    if serve_connection(stream, &response, script(index), &responses_sent).await {
                         // The receiver is gone once the test has finished.
-                        closed_tx.send(number).ok();
+                        closed_tx.send(index).ok();
                     }
                 });
             }
@@ -83,7 +83,7 @@ impl TestWorker {
     }
 
     /// Waits until the client closes a connection, and returns its index.
-    pub async fn closed(&mut self) -> usize {
+    pub async fn next_closed_index(&mut self) -> usize {
         let closed = tokio::time::timeout(WAIT_TIMEOUT, self.closed.recv()).await;
         closed.expect("a connection is closed in time").expect("the worker is running")
     }

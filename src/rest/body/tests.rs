@@ -113,17 +113,17 @@ fn errors_show_expected_format() {
         r#"{"connector.class":"a"}"#,
         r#"shape, {"name": .., "config": {..}}: unknown field `connector.class`"#,
     );
-    let whole = connector_config(br#"{"name":"a","config":{"connector.class":"b"}}"#).unwrap_err();
-    assert!(whole.message.contains("the settings alone: the setting \"config\" is an object"), "{}", whole.message);
+    let post_body_in_put = connector_config(br#"{"name":"a","config":{"connector.class":"b"}}"#).unwrap_err();
+    assert!(post_body_in_put.message.contains("the settings alone: the setting \"config\" is an object"), "{}", post_body_in_put.message);
 }
 
 #[test]
 fn utf8_and_utf16_bodies_are_accepted() {
     const TEXT: &str = "{\"name\":\"a\",\"config\":{\"x\":\"\u{fc}\"}}";
     let with_bom = format!("\u{feff}{TEXT}");
-    let little: Vec<u8> = with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let big: Vec<u8> = TEXT.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    for body in [TEXT.as_bytes(), with_bom.as_bytes(), &little, &big] {
+    let utf16_le: Vec<u8> = with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf16_be: Vec<u8> = TEXT.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    for body in [TEXT.as_bytes(), with_bom.as_bytes(), &utf16_le, &utf16_be] {
         assert_eq!(create_request(body).unwrap().config.0["x"].as_deref(), Some("\u{fc}"));
     }
     assert_rejected(b"{\n\"name\":\"\xff\"}", "not valid UTF-8 at line 2 column 9");
