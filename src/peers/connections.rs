@@ -85,8 +85,8 @@ struct Peer {
 }
 
 impl PeerConnections {
-    /// Creates an empty pool. `on_suspicion` is called with a worker's nonce when its idle connection closes, which means
-    /// that the process has probably died. It may be called on any thread, at most once a second per worker.
+    /// Creates an empty pool. `on_suspicion` is called with a worker's nonce when its idle connection closes, which
+    /// means that the process has probably died. It may be called on any thread, at most once a second per worker.
     pub fn new(client: TlsClient, on_suspicion: impl Fn(Nonce) + Send + Sync + 'static) -> PeerConnections {
         PeerConnections::with_limits(Limits::default(), client, on_suspicion)
     }

@@ -140,7 +140,7 @@ pub async fn probe_indirectly(client: &TlsClient, via_url: &str, worker: &Worker
 }
 
 /// Sends a request without a body to the worker at this URL, which may include credentials:
-/// `http://NAME:PASSWORD@HOST:PORT`. A response larger than `max_response_bytes` bytes is an error. The caller must apply a
+/// `http://NAME:PASSWORD@HOST:PORT`. A response larger than `max_response_bytes` is an error. The caller must apply a
 /// timeout.
 pub async fn request(
     client: &TlsClient,
@@ -204,7 +204,7 @@ impl Connection {
         Ok(Connection { requests, authority, credentials, driver: tokio::spawn(driver.boxed()) })
     }
 
-    /// Sends a request without a body. Fails if there is no response or it is larger than `max_response_bytes` bytes. The
+    /// Sends a request without a body. Fails if there is no response or it is larger than `max_response_bytes`. The
     /// caller must apply a timeout.
     pub(crate) async fn request(
         &mut self,
