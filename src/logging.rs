@@ -88,7 +88,10 @@ pub fn init(filter: Option<&str>) -> Result<(), LoggingError> {
         .with_writer(|| RedactingWriter(io::stderr()))
         .with_ansi(io::stderr().is_terminal())
         .event_format(event_formatter(verbose_client.clone()));
-    tracing_subscriber::registry().with(line_layer.with_filter(filter)).try_init().map_err(|_| LoggingError::AlreadySet)?;
+    tracing_subscriber::registry()
+        .with(line_layer.with_filter(filter))
+        .try_init()
+        .map_err(|_| LoggingError::AlreadySet)?;
     loggers().install(levels, FilterHandles { filter: handle, verbose_client });
     Ok(())
 }

@@ -293,7 +293,8 @@ fn open_backends(
     let backend = cluster
         .map_or_else(open, Ok)
         .map_err(|error| anyhow!("bootstrap.servers={}: {error}", config.bootstrap_servers))?;
-    let internal_backend = if is_distributed { backend.clone() } else { connect_backend::open(&unique_memory_url(), &settings)? };
+    let internal_backend =
+        if is_distributed { backend.clone() } else { connect_backend::open(&unique_memory_url(), &settings)? };
     Ok([backend, internal_backend])
 }
 
@@ -313,8 +314,11 @@ fn serve_all(
         Authentication::DenyAll => Some(Arc::default()),
     };
     for BoundListener { socket, scheme, endpoints } in listeners {
-        let access =
-            AccessPolicy { endpoints, users: users.clone(), ..AccessPolicy::new(rest_config, &own_host_names(worker_config)) };
+        let access = AccessPolicy {
+            endpoints,
+            users: users.clone(),
+            ..AccessPolicy::new(rest_config, &own_host_names(worker_config))
+        };
         let tls = match scheme {
             Scheme::Http => None,
             Scheme::Https => Some(certificates.server(endpoints)?),

@@ -171,7 +171,8 @@ async fn main() -> Result<()> {
         timestamp,
         ..ProducerRecord::keyed(topic.to_owned(), Bytes::from_static(b"key"), Some(value.clone()))
     };
-    let stamped: Vec<_> = (0..BATCH).map(|index| record(stamped_topic, Some(1_700_000_000_000 + index as i64))).collect();
+    let stamped: Vec<_> =
+        (0..BATCH).map(|index| record(stamped_topic, Some(1_700_000_000_000 + index as i64))).collect();
     write(&*backend, stamped_topic, records, &stamped, "writer, explicit timestamps").await?;
     let plain: Vec<_> = (0..BATCH).map(|_| record(plain_topic, None)).collect();
     write(&*backend, plain_topic, records, &plain, "writer, client-assigned timestamps").await?;

@@ -162,7 +162,10 @@ impl Bench {
     }
 
     fn visible_peer_count(&self, view: &PeerView, observer: usize) -> usize {
-        self.workers.keys().filter(|number| **number != observer && view.peers.contains_key(&worker_id(**number))).count()
+        self.workers
+            .keys()
+            .filter(|number| **number != observer && view.peers.contains_key(&worker_id(**number)))
+            .count()
     }
 
     fn has_converged(&self) -> bool {
@@ -296,7 +299,8 @@ fn attack(
     forged[COUNTER_START..COUNTER_START + 8].copy_from_slice(&(1u64 << 40).to_le_bytes());
     let mut forged_max_size = noise.clone();
     forged_max_size[..LENGTH_START].copy_from_slice(&forged[..LENGTH_START]);
-    forged_max_size[LENGTH_START..HEADER_BYTES].copy_from_slice(&((DATAGRAM_MAX_BYTES - HEADER_BYTES) as u64).to_le_bytes());
+    forged_max_size[LENGTH_START..HEADER_BYTES]
+        .copy_from_slice(&((DATAGRAM_MAX_BYTES - HEADER_BYTES) as u64).to_le_bytes());
     let start = Instant::now();
     let mut count = 0;
     while running.load(Ordering::Relaxed) {

@@ -33,7 +33,9 @@ impl Struct {
     pub fn from_values(schema: SchemaRef, values: Vec<Value>) -> Result<Self> {
         let (field_count, value_count) = (schema.fields().len(), values.len());
         if field_count != value_count {
-            return Err(ConnectError::data(format!("the struct has {field_count} fields, but {value_count} values were given")));
+            return Err(ConnectError::data(format!(
+                "the struct has {field_count} fields, but {value_count} values were given"
+            )));
         }
         let mut new = Struct { schema, values, is_valid: false };
         new.validate()?;

@@ -172,8 +172,8 @@ impl Herder {
         Failpoint::Herder.hit();
         let (mut actions, previous_incarnation) = (Vec::new(), self.plane.incarnation());
         self.plane.step(event, lease::now(), &mut actions);
-        let evicted_incarnation =
-            previous_incarnation.filter(|_| self.plane.incarnation().is_none() && self.shared.shutdown.requested_at().is_none());
+        let evicted_incarnation = previous_incarnation
+            .filter(|_| self.plane.incarnation().is_none() && self.shared.shutdown.requested_at().is_none());
         if let Some(incarnation) = evicted_incarnation {
             self.gossip_state.reachability.clear();
             tracing::warn!(%incarnation, "this worker was evicted; stopping all units and rejoining once another \

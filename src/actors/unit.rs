@@ -218,7 +218,8 @@ impl UnitActor {
                 connector_runner::prepare(config, &self.deps.registry, &self.deps.config, offsets, control)?
             }
             UnitSpec::Task { id, props, connector_props, task_count, topics, sharing, task_set } => {
-                let inputs = task_runner::TaskInputs { id, props, connector_props, task_count, topics, sharing, task_set };
+                let inputs =
+                    task_runner::TaskInputs { id, props, connector_props, task_count, topics, sharing, task_set };
                 let offsets = Arc::new(ConnectorOffsets::new(store, &*inputs.id.connector));
                 task_runner::prepare(inputs, &self.deps, offsets, &resources.lease, control)?
             }

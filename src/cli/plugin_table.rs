@@ -168,8 +168,7 @@ mod tests {
     }
 
     fn sample_report() -> Report {
-        let plugins =
-            vec![row("sink", "a.B", None), row("configprovider", "a.Provider", Some("there are\n none yet"))];
+        let plugins = vec![row("sink", "a.B", None), row("configprovider", "a.Provider", Some("there are\n none yet"))];
         Report { plugins, java: vec!["Kafka's jars are in /libs".to_owned()] }
     }
 

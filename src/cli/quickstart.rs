@@ -266,7 +266,10 @@ fn print_intro(program: &str, arguments: &Arguments, node: &Node, files: &DemoFi
     let location = match &arguments.bootstrap_server {
         Some(servers) => format!("Kafka at {servers}"),
         None => {
-            format!("{} (pass --bootstrap-server HOST:PORT to use Kafka)", arguments.directory.join(DATA_DIRECTORY).display())
+            format!(
+                "{} (pass --bootstrap-server HOST:PORT to use Kafka)",
+                arguments.directory.join(DATA_DIRECTORY).display()
+            )
         }
     };
     let (input, output) = (quoted(&files.input), quoted(&files.output));

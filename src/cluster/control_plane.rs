@@ -210,7 +210,8 @@ impl ControlPlane {
                     // If the reader was lagging, compaction may have removed records before it read them.
                     let is_complete = self.has_lease(LeaseScope::Config, now);
                     self.advertised_leases.update(&members, position - 1, is_complete, now);
-                    let longest_fence_ms = members.iter().filter_map(|member| member.fence_ms).max().unwrap_or_default();
+                    let longest_fence_ms =
+                        members.iter().filter_map(|member| member.fence_ms).max().unwrap_or_default();
                     self.fence_wait_ms = self.fence_wait_ms.max(wait_ms(longest_fence_ms.min(FENCE_MAX_MS)));
                 }
                 self.membership.set_members(members, now);
@@ -344,8 +345,8 @@ impl ControlPlane {
         let active_unit = if self.membership.shutting_down() { self.units.any_active_unit().cloned() } else { None };
         self.assign(now);
         let caught_up_at = self.lease.config_caught_up_at();
-        let startup_wait_elapsed =
-            !self.rules.startup_wait() || self.sets.startup_wait_elapsed(self.lease.all_caught_up_at(), self.fence_wait_ms);
+        let startup_wait_elapsed = !self.rules.startup_wait()
+            || self.sets.startup_wait_elapsed(self.lease.all_caught_up_at(), self.fence_wait_ms);
         let previous_incarnation = self.membership.incarnation();
         // A non-member holds no units, and needs a lease in order to join.
         if previous_incarnation.is_none() {

@@ -391,9 +391,13 @@ mod tests {
         assert_eq!(read(claiming, &[record(8, 2, HELD)]).1, claiming, "the same claim number from another incarnation");
         assert_eq!(read(claiming, &[record(7, 2, HELD)]).1, claimed);
         assert_eq!(read(claiming, &[record(7, 2, HELD), record(7, 2, HELD)]).1, claimed);
-        for other in
-            [record(8, 1, HELD), record(7, 2, RELEASED), record(7, 1, HELD), OwnershipRecord::Java, OwnershipRecord::Empty]
-        {
+        for other in [
+            record(8, 1, HELD),
+            record(7, 2, RELEASED),
+            record(7, 1, HELD),
+            OwnershipRecord::Java,
+            OwnershipRecord::Empty,
+        ] {
             assert_eq!(read(claiming, &[record(7, 2, HELD), other]).1, LocalState::Idle, "{other:?}");
         }
     }

@@ -439,7 +439,11 @@ fn new_member_receives_its_share_gracefully() {
     let release = format!("release {moving} #{claim} at {}", worker.config - 1);
     assert_eq!(worker.report_stopped(moving, claim), [&*release]);
     worker.ack(&release);
-    assert_eq!(worker.read(moving, released(INCARNATION, claim)), NO_ACTIONS, "the unit is assigned to the other worker");
+    assert_eq!(
+        worker.read(moving, released(INCARNATION, claim)),
+        NO_ACTIONS,
+        "the unit is assigned to the other worker"
+    );
     assert_eq!(worker.read(moving, held(30, 1)), NO_ACTIONS);
     worker.members[1].settled = true;
     assert_eq!(worker.fold(), NO_ACTIONS, "no other unit moves");
@@ -704,7 +708,10 @@ fn fatal_write_error_exits_worker() {
     let mut worker = Scenario::joined();
     worker.wanted = vec![unit("connector-c", NO_SET)];
     worker.fold();
-    assert_eq!(worker.fail("claim connector-c #1", AppendFailure::Fatal), ["exit: cannot write to an internal topic: no leader"]);
+    assert_eq!(
+        worker.fail("claim connector-c #1", AppendFailure::Fatal),
+        ["exit: cannot write to an internal topic: no leader"]
+    );
 }
 
 #[test]

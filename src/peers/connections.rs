@@ -96,7 +96,12 @@ impl PeerConnections {
         client: TlsClient,
         on_suspicion: impl Fn(Nonce) + Send + Sync + 'static,
     ) -> PeerConnections {
-        PeerConnections(Arc::new(Shared { limits, client, peers: Mutex::default(), on_suspicion: Box::new(on_suspicion) }))
+        PeerConnections(Arc::new(Shared {
+            limits,
+            client,
+            peers: Mutex::default(),
+            on_suspicion: Box::new(on_suspicion),
+        }))
     }
 
     /// Probes the URL with a timeout of 1.2 s, and checks whether the responder is the process that joined with this

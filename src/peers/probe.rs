@@ -219,8 +219,10 @@ impl Connection {
         }
         let response = self.requests.send_request(request.body(Empty::new())?).await?;
         let status = response.status();
-        let body =
-            Limited::new(response.into_body(), max_response_bytes).collect().await.map_err(|error| anyhow::anyhow!(error))?;
+        let body = Limited::new(response.into_body(), max_response_bytes)
+            .collect()
+            .await
+            .map_err(|error| anyhow::anyhow!(error))?;
         Ok((status, body.to_bytes()))
     }
 

@@ -186,7 +186,11 @@ mod tests {
     #[test]
     fn one_liveness_response_suffices_while_gossip_continues() {
         let mut reachability = Reachability::default();
-        assert_eq!(fail_probe(&mut reachability, IN_GOSSIP, 0), Liveness::NeedsRequest, "the member may have just died");
+        assert_eq!(
+            fail_probe(&mut reachability, IN_GOSSIP, 0),
+            Liveness::NeedsRequest,
+            "the member may have just died"
+        );
         assert!(reachability.on_liveness_response(INCARNATION, Millis(10)));
         assert_eq!(fail_probe(&mut reachability, IN_GOSSIP, 10), ALIVE);
         assert_eq!(fail_probe(&mut reachability, IN_GOSSIP, 100_000), ALIVE);
@@ -205,7 +209,10 @@ mod tests {
         let second_request_at = 20 + RESPONSE_VALID_MS;
         assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, second_request_at), Liveness::NeedsRequest);
         assert!(reachability.on_liveness_timeout(INCARNATION, true));
-        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, second_request_at + LIVENESS_TIMEOUT_MS), Liveness::Dead);
+        assert_eq!(
+            fail_probe(&mut reachability, NOT_IN_GOSSIP, second_request_at + LIVENESS_TIMEOUT_MS),
+            Liveness::Dead
+        );
         assert_eq!(
             fail_probe(&mut reachability, NOT_IN_GOSSIP, second_request_at + MISSED_RESPONSE_VALID_MS - 1),
             Liveness::Dead
@@ -235,7 +242,11 @@ mod tests {
         reachability.on_probe_succeeded(INCARNATION);
         assert_eq!(reachability.on_probe_failed(INCARNATION, true, false, Millis(0)), Liveness::NeedsRequest);
         reachability.on_probe_succeeded(INCARNATION);
-        assert_eq!(fail_probe(&mut reachability, NOT_IN_GOSSIP, 10), Liveness::Dead, "the member had become reachable again");
+        assert_eq!(
+            fail_probe(&mut reachability, NOT_IN_GOSSIP, 10),
+            Liveness::Dead,
+            "the member had become reachable again"
+        );
     }
 
     #[test]

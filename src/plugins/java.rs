@@ -30,9 +30,8 @@ impl Registry {
                 let reason = format!("Java plugins cannot run: {error}");
                 tracing::warn!("{reason}");
                 let cached = JavaRuntime::cached_plugins(config);
-                return Ok(
-                    self.with_jars(cached.iter().filter_map(|discovered| to_installed_plugin(discovered, Err(&reason))))
-                );
+                return Ok(self
+                    .with_jars(cached.iter().filter_map(|discovered| to_installed_plugin(discovered, Err(&reason)))));
             }
         };
         check_manifests(config.discovery, java.classes_without_manifest())?;

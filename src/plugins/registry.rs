@@ -156,7 +156,8 @@ impl Registry {
 
     /// Returns all names that resolve to a usable plugin of this category. May contain duplicates.
     fn names(&self, category: PluginCategory) -> impl Iterator<Item = &str> {
-        let classes = self.installed().filter(move |plugin| plugin.factory.category() == category).map(|plugin| &*plugin.class);
+        let classes =
+            self.installed().filter(move |plugin| plugin.factory.category() == category).map(|plugin| &*plugin.class);
         let names = classes.flat_map(move |class| std::iter::once(class).chain(category.aliases(class)));
         names.filter(move |name| self.find_installed(category, name).is_ok_and(InstalledPlugin::can_run))
     }
@@ -292,7 +293,9 @@ impl Registry {
     fn all_versions_of<'a>(&'a self, plugin: &InstalledPlugin) -> impl Iterator<Item = &'a InstalledPlugin> {
         let kind = std::mem::discriminant(&plugin.factory);
         let is_same = move |other: &&InstalledPlugin| {
-            other.class == plugin.class && std::mem::discriminant(&other.factory) == kind && (other.in_jar || !plugin.in_jar)
+            other.class == plugin.class
+                && std::mem::discriminant(&other.factory) == kind
+                && (other.in_jar || !plugin.in_jar)
         };
         self.installed().filter(is_same)
     }
@@ -315,7 +318,9 @@ fn or_else_search<'a, P>(
 fn with_derived_header_converters(mut plugins: Vec<InstalledPlugin>) -> Vec<InstalledPlugin> {
     plugins.retain(|plugin| !plugin.derived_from_converter);
     let has_header_converter = |class: &str| {
-        plugins.iter().any(|plugin| *plugin.class == *class && plugin.factory.category() == PluginCategory::HeaderConverter)
+        plugins
+            .iter()
+            .any(|plugin| *plugin.class == *class && plugin.factory.category() == PluginCategory::HeaderConverter)
     };
     let converters = plugins.iter().filter(|plugin| !has_header_converter(&plugin.class));
     let for_headers: Vec<_> = converters.filter_map(InstalledPlugin::as_header_converter).collect();

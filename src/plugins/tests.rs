@@ -244,7 +244,8 @@ fn converter_handles_headers_unless_header_converter_exists() {
     assert_eq!(json.from_connect_header("topic", "key", &number).unwrap().as_deref(), Some(&b"7"[..]));
 
     let integer_converter = registry.find_converter("Integer").unwrap().version("99");
-    let header_converter = Plugin { class: integer_converter.class, ..*registry.find_header_converter("Simple").unwrap() };
+    let header_converter =
+        Plugin { class: integer_converter.class, ..*registry.find_header_converter("Simple").unwrap() };
     for plugins in [[integer_converter, header_converter], [header_converter, integer_converter]] {
         let registry = Registry::new(plugins.to_vec());
         assert_eq!(registry.installed().count(), 2);

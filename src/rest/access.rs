@@ -89,8 +89,9 @@ mod tests {
 
     #[test]
     fn admin_endpoints_can_be_served_separately() {
-        let included_in =
-            |path| [Endpoints::All, Endpoints::WithoutAdmin, Endpoints::AdminOnly].map(|endpoints| endpoints.includes(path));
+        let included_in = |path| {
+            [Endpoints::All, Endpoints::WithoutAdmin, Endpoints::AdminOnly].map(|endpoints| endpoints.includes(path))
+        };
         assert_eq!(included_in("/admin/loggers"), [true, false, true]);
         assert_eq!(included_in("/connectors/{connector}"), [true, true, false]);
     }

@@ -29,7 +29,9 @@ pub(super) fn is_requested(path: &str, query: &Query) -> Result<bool, ApiError> 
     let values: Vec<Option<bool>> = query
         .pairs()
         .filter(|(key, value)| mentions_dry_run(key) || mentions_dry_run(value))
-        .map(|(key, value)| value.to_ascii_lowercase().parse().ok().filter(|_| lowercase_letters(key) == PARAMETER_NAME))
+        .map(|(key, value)| {
+            value.to_ascii_lowercase().parse().ok().filter(|_| lowercase_letters(key) == PARAMETER_NAME)
+        })
         .collect();
     match values[..] {
         [] | [Some(false)] => Ok(false),

@@ -106,7 +106,9 @@ mod tests {
             plugin("si1", PluginKind::Sink(|| unreachable!(), || unreachable!())),
         ];
         let listed = [false, true].map(|connectors_only| listing(plugins.iter(), connectors_only));
-        let names = |connectors_only| listed[usize::from(connectors_only)].iter().map(|p| (&*p.plugin_type, &*p.class)).collect::<Vec<_>>();
+        let names = |connectors_only| {
+            listed[usize::from(connectors_only)].iter().map(|p| (&*p.plugin_type, &*p.class)).collect::<Vec<_>>()
+        };
         let connectors = [("sink", "si1"), ("sink", "si2"), ("source", "so")];
         let others = [("transformation", "t"), ("predicate", "p"), ("converter", "c"), ("header_converter", "h")];
         assert_eq!(names(true), connectors);

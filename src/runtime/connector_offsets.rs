@@ -96,7 +96,11 @@ pub async fn open(backend: Arc<dyn Backend>, worker: &WorkerConfig, topic: &str)
     open_existing(&TargetCluster { backend, client: worker.client.clone() }, worker, topic).await
 }
 
-async fn open_existing(cluster: &TargetCluster, worker: &WorkerConfig, topic: &str) -> Result<TopicOffsetStore, LogError> {
+async fn open_existing(
+    cluster: &TargetCluster,
+    worker: &WorkerConfig,
+    topic: &str,
+) -> Result<TopicOffsetStore, LogError> {
     let client = |kind| {
         let settings = clients::internal_client_settings_for_cluster(&cluster.client, worker, kind);
         settings.map_err(|error| LogError::Unusable { topic: topic.into(), reason: error.to_string() })

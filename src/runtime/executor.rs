@@ -644,7 +644,8 @@ mod tests {
             let phase = Arc::<PhaseCell>::default();
             phase.enter(Phase::Put);
             let panics = Box::pin(async { panic!("on purpose") });
-            super::start(&executor, blocking, "pump", phase, panics, move |end| result_sender.send(end).unwrap()).unwrap();
+            super::start(&executor, blocking, "pump", phase, panics, move |end| result_sender.send(end).unwrap())
+                .unwrap();
             let end: RunnerResult = ended.recv_timeout(Duration::from_secs(20)).expect("the runner reports its end");
             let failure = end.unwrap_err();
             assert_eq!(failure.phase, Phase::Put);
@@ -743,7 +744,8 @@ mod tests {
         let (result_sender, ended) = mpsc::channel();
         super::start(&executor, false, "pump", Arc::default(), neighbour, |_| {}).unwrap();
         let runner = runner(executor.clone()).map(Ok);
-        super::start(&executor, false, "pump", Arc::default(), runner, move |end| result_sender.send(end).unwrap()).unwrap();
+        super::start(&executor, false, "pump", Arc::default(), runner, move |end| result_sender.send(end).unwrap())
+            .unwrap();
         let end = (0..200).find_map(|_| {
             executor.rescue_stuck_runners();
             ended.recv_timeout(Duration::from_millis(100)).ok()
@@ -773,7 +775,8 @@ mod tests {
             notified.await;
             Ok(())
         });
-        super::start(&executor, false, "pump", Arc::default(), waiter, move |end| result_sender.send(end).unwrap()).unwrap();
+        super::start(&executor, false, "pump", Arc::default(), waiter, move |end| result_sender.send(end).unwrap())
+            .unwrap();
         waiting.recv_timeout(Duration::from_secs(20)).unwrap();
         start(&executor, wakes);
         let end = ended.recv_timeout(Duration::from_secs(20));

@@ -160,7 +160,8 @@ mod tests {
             let connector = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
             let id = ConnectorTaskId { connector: "orders".to_owned(), task: 0 };
             let jvm_choice = select_chain(&registry, &connector, default_converters(&worker));
-            let chain = jvm_choice.map(|jvm_choice| for_task(&id, "a.Source", &connector, &jvm_choice, &registry, &worker));
+            let chain =
+                jvm_choice.map(|jvm_choice| for_task(&id, "a.Source", &connector, &jvm_choice, &registry, &worker));
             chain.transpose().map(|chain| chain.is_some())
         };
         let own = [("transforms", "t"), ("transforms.t.type", "Own")];

@@ -127,7 +127,9 @@ pub fn prepare(
         .map_err(|error| Failure::new(Phase::Configure, &error))?,
         (None, None) => (Chain::Local(()), None),
     };
-    if deps.replay.is_some() && !matches!((&chain_location, &plugin.factory), (Chain::Local(()), PluginFactory::Sink(..))) {
+    if deps.replay.is_some()
+        && !matches!((&chain_location, &plugin.factory), (Chain::Local(()), PluginFactory::Sink(..)))
+    {
         return Err(Failure::from_message(Phase::Configure, REPLAY_UNSUPPORTED));
     }
     let prepared = match &plugin.factory {
@@ -304,7 +306,8 @@ fn prepare_sink(
     let registration = deps.metrics.register_task(&id.connector, id.task, TaskKind::Sink);
     let metrics = registration.metrics();
     let config_failure = |error: ConnectError| Failure::new(Phase::Configure, &error);
-    let (consumer, subscription) = consumer_and_topics(deps, &id.connector, &connector_props).map_err(config_failure)?;
+    let (consumer, subscription) =
+        consumer_and_topics(deps, &id.connector, &connector_props).map_err(config_failure)?;
     let selection = Arc::new(PartitionSelector::new(subscription, id.task, task_count));
     let (group, reset) = (consumer.group.clone(), consumer.reset);
     deps.lag_monitor.add(MonitoredSink {
@@ -549,7 +552,10 @@ mod tests {
         let worker = props([("bootstrap.servers", "a:1"), ("key.converter", json), ("value.converter", json)]);
         let worker = WorkerConfig::from_props(worker).unwrap();
         for setting in ["key.converter", "value.converter", "header.converter", "transforms.a.type"] {
-            let failure = transformations_and_converters(&registry, &worker, &props([("transforms", "a"), (setting, "Gone")])).err().unwrap();
+            let failure =
+                transformations_and_converters(&registry, &worker, &props([("transforms", "a"), (setting, "Gone")]))
+                    .err()
+                    .unwrap();
             let first = format!("{setting} is 'Gone', which cannot be used");
             assert_eq!(failure.message, format!("{first}\nCaused by: the library is gone\nCaused by: disk full"));
         }

@@ -35,7 +35,8 @@ impl TransformPreview {
         let worker = json_worker()?;
         match select_chain(registry, &connector, default_converters(&worker)) {
             Some(jvm_choice) => {
-                let (chain, kill_handle) = java_chain::for_task(&id, class, &connector, &jvm_choice, registry, &worker)?;
+                let (chain, kill_handle) =
+                    java_chain::for_task(&id, class, &connector, &jvm_choice, registry, &worker)?;
                 Ok(TransformPreview::Java(chain, kill_handle))
             }
             None => task_runner::transformations(registry, &connector).map(TransformPreview::Native),

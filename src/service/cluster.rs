@@ -79,7 +79,11 @@ impl RequestContext {
         }
         let own_incarnation = query_herder(&self.stores.herder, GetIncarnation).await?.ok_or_else(not_a_member)?;
         let victim_incarnation = find_member(&self.stores.config, &worker).await?;
-        let written = self.stores.config.evict((own_id, own_incarnation), (&worker, victim_incarnation), MANUAL_EVICTION_REASON).await;
+        let written = self
+            .stores
+            .config
+            .evict((own_id, own_incarnation), (&worker, victim_incarnation), MANUAL_EVICTION_REASON)
+            .await;
         written.map_err(|error| eviction_error(error, &worker))?;
         Ok(EvictedWorker { worker_id: worker, incarnation: victim_incarnation.0 })
     }

@@ -275,7 +275,8 @@ impl RequestContext {
             let stop_record = |name: &String| ConfigRecord::TargetState(name.clone(), Some(TargetState::Stopped));
             Ok(stop_records.keys().map(stop_record).collect())
         };
-        let new_stop_offsets = match self.stores.config.put_with(transactional_records.unwrap_or_default(), check).await {
+        let new_stop_offsets = match self.stores.config.put_with(transactional_records.unwrap_or_default(), check).await
+        {
             Err(CheckedWriteError::Rejected(TargetStateChanged)) => return Ok(false),
             written => written.map_err(write_error)?,
         };

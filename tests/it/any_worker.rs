@@ -35,11 +35,12 @@ async fn writes_are_visible_on_other_worker(setup: Setup) {
         // The workers swap roles in each round.
         let (one, other) = (&nodes[round % 2], &nodes[1 - round % 2]);
         let path = |rest: &str| format!("/connectors/{name}{rest}");
-        let mut write = async |node_index: usize, method: &str, path: &str, body: Option<Value>, expected_status: u16| {
-            let reply = call_with_retry(&[one, other][node_index].url, method, path, body.as_ref()).await;
-            statuses.push((round, method.to_owned(), path.to_owned(), reply.status));
-            expected.push((round, method.to_owned(), path.to_owned(), expected_status));
-        };
+        let mut write =
+            async |node_index: usize, method: &str, path: &str, body: Option<Value>, expected_status: u16| {
+                let reply = call_with_retry(&[one, other][node_index].url, method, path, body.as_ref()).await;
+                statuses.push((round, method.to_owned(), path.to_owned(), reply.status));
+                expected.push((round, method.to_owned(), path.to_owned(), expected_status));
+            };
         let verb = ["/stop", "/pause"][round / 2 % 2];
         write(0, "POST", "/connectors", Some(body(&name)), 201).await;
         write(1, "PUT", &path(verb), None, if verb == "/stop" { 204 } else { 202 }).await;

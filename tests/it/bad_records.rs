@@ -92,7 +92,8 @@ impl Case {
     /// Returns how many steps run concurrently. Sinks share their input, but each source fills its own topic, and only
     /// one topic with a million records fits in memory.
     fn concurrency(&self) -> usize {
-        let fills_memory = self.uses_large_input && is_full() && self.steps().any(|(component, ..)| !component.is_sink());
+        let fills_memory =
+            self.uses_large_input && is_full() && self.steps().any(|(component, ..)| !component.is_sink());
         if fills_memory { 1 } else { MAX_CONCURRENT_CONNECTORS }
     }
 }

@@ -134,7 +134,8 @@ async fn missing_acl_fails_only_affected_tasks() {
     let closed = topic(broker, "closed", 1, &[]).await;
     let healthy = topic(broker, "healthy", 1, &[]).await;
     let (user, [hidden_group_sink, closed_group_sink]) = ("carol", ["hidden", "closed"].map(unique));
-    let (hidden_group_id, closed_group_id) = (format!("connect-{hidden_group_sink}"), format!("connect-{closed_group_sink}"));
+    let (hidden_group_id, closed_group_id) =
+        (format!("connect-{hidden_group_sink}"), format!("connect-{closed_group_sink}"));
     let everything = ["--operation", "All", "--topic", "*", "--group", "*", "--transactional-id", "*", "--cluster"];
     let all = ["--operation", "All", "--topic", &hidden, "--group", &hidden_group_id];
     let read = ["--operation", "Read", "--topic", &closed, "--group", &closed_group_id];

@@ -128,8 +128,9 @@ async fn partition_two_workers() -> usize {
     relays[1].cut_from(pairs.group.workers[0].pid());
     let has_failed_probes = async || relays[1].blocked_connections() >= BLOCKED_CONNECTIONS;
     pairs.group.workers[0].eventually("the worker has repeatedly failed to reach its peer", has_failed_probes).await;
-    let count_evicted =
-        async || pairs.group.incarnations(observer).await.iter().zip(&incarnations).filter(|(now, then)| now != then).count();
+    let count_evicted = async || {
+        pairs.group.incarnations(observer).await.iter().zip(&incarnations).filter(|(now, then)| now != then).count()
+    };
     let count = count_evicted().await;
     relays[1].heal();
     for worker in &pairs.group.workers {

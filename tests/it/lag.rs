@@ -33,8 +33,9 @@ async fn lag_of_slow_paused_and_failed_sinks_matches_kafka_consumer_groups() {
     let groups = setup.backend().committed_offsets();
     for name in [&slow, &paused, &failed] {
         node.create(name, &sink).await;
-        let committed =
-            async || groups.all(&format!("connect-{name}")).await.is_ok_and(|all| all.iter().any(|(_, offset)| *offset == 5));
+        let committed = async || {
+            groups.all(&format!("connect-{name}")).await.is_ok_and(|all| all.iter().any(|(_, offset)| *offset == 5))
+        };
         node.until("the first records are committed", committed).await;
         node.change_state(name, "pause").await;
         node.wait_for_state(name, Some(0), "PAUSED").await;

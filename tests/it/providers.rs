@@ -89,7 +89,8 @@ async fn put_connectors(worker: &Worker, secrets: &Secrets) {
     let (input, out, dir_reference) = (secrets.path("input"), secrets.path("refusing.out"), secrets.dir_reference());
     worker.put_config("source", &[("connector.class", "FileStreamSource"), ("file", &input), ("topic", "lines")]).await;
     let sink = [("connector.class", "FileStreamSink"), ("topics", "lines")];
-    let (file, unopenable_file) = (secrets.path(ENV_REFERENCE), format!("/no/such/folder/{}", secrets.file_reference()));
+    let (file, unopenable_file) =
+        (secrets.path(ENV_REFERENCE), format!("/no/such/folder/{}", secrets.file_reference()));
     worker.put_config("copy", &[&sink[..], &[("file", &*file)]].concat()).await;
     worker.put_config("failing", &[&sink[..], &[("file", &*unopenable_file)]].concat()).await;
     let rejecting = [
@@ -159,7 +160,8 @@ async fn secrets_do_not_leak_into_responses_logs_or_topics() {
 
     assert_eq!(worker.terminate().await.code(), Some(0), "{}", worker.log_tail());
     secrets.assert_hidden("the log", &worker.log(), &secrets.dir_reference());
-    let (backend, internal_topic) = (backend(&bootstrap), |which: &str| worker.setting(&format!("{which}.storage.topic")));
+    let (backend, internal_topic) =
+        (backend(&bootstrap), |which: &str| worker.setting(&format!("{which}.storage.topic")));
     for (topic, expected_text) in [
         (internal_topic("config"), ENV_REFERENCE),
         (internal_topic("offset"), "input"),
@@ -192,9 +194,9 @@ async fn assert_errors_show_references(worker: &Worker, secrets: &Secrets) {
     ] {
         let rejected = worker.call("PUT", "/connectors/refused/config", Some(&config(settings))).await.unwrap();
         assert_eq!(rejected.status, 400, "{rejected:?}");
-        fragments
-            .iter()
-            .for_each(|fragment| secrets.assert_hidden("an error response", &rejected.body.json().to_string(), fragment));
+        fragments.iter().for_each(|fragment| {
+            secrets.assert_hidden("an error response", &rejected.body.json().to_string(), fragment)
+        });
     }
 }
 
@@ -294,7 +296,8 @@ async fn altering_offsets_uses_current_resolved_values() {
         .with("config.providers.file.class", FILE_PROVIDER)
         .with("config.providers.file.param.allowed.paths", &location);
     let node = setup.start().await;
-    let [file_reference, lines_reference, support_reference] = ["file", "lines", "support"].map(|key| format!("${{file:{location}:{key}}}"));
+    let [file_reference, lines_reference, support_reference] =
+        ["file", "lines", "support"].map(|key| format!("${{file:{location}:{key}}}"));
     let config = [
         ("connector.class", "FileStreamSource"),
         ("topic", &*source),
@@ -309,7 +312,9 @@ async fn altering_offsets_uses_current_resolved_values() {
     let path = format!("/connectors/{source}/offsets");
     let change = async || call_with_retry(&node.url, "PATCH", &path, Some(&offsets)).await;
     assert_eq!(change().await.status, 200);
-    for ((file_value, lines_value), fragment) in [(("", "5"), "`file` is not set"), ((&*input, &*secret), &*lines_reference)] {
+    for ((file_value, lines_value), fragment) in
+        [(("", "5"), "`file` is not set"), ((&*input, &*secret), &*lines_reference)]
+    {
         write_properties(file_value, lines_value);
         let rejected = change().await;
         let text = rejected.body.json().to_string();

@@ -431,7 +431,8 @@ async fn certificate_errors_are_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unusable_security_settings_fail_startup() {
     let missing = "/no/such/file.pem";
-    let missing_pem = [("security.protocol", "SSL"), ("ssl.truststore.type", "PEM"), ("ssl.truststore.location", missing)];
+    let missing_pem =
+        [("security.protocol", "SSL"), ("ssl.truststore.type", "PEM"), ("ssl.truststore.location", missing)];
     let trust = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/keystores/testdata/trust.jks");
     let wrong_jks_password =
         [("security.protocol", "SSL"), ("ssl.truststore.location", trust), ("ssl.truststore.password", WRONG_PASSWORD)];

@@ -51,7 +51,8 @@ async fn delete(setup: &Setup, node: &TestNode, topic: &str) {
 /// Returns the numbers that a sink received from a partition.
 fn received_numbers(sink: &str, topic: &str, partition: i32) -> Vec<i64> {
     let wanted_partition = TopicPartition::new(topic, partition);
-    let partition_records = faulty::received_records(sink).into_iter().filter(|record| record.partition == wanted_partition);
+    let partition_records =
+        faulty::received_records(sink).into_iter().filter(|record| record.partition == wanted_partition);
     partition_records.map(|ReceivedRecord { value, .. }| value.as_i64().expect("the values are numbers")).collect()
 }
 

@@ -91,7 +91,10 @@ async fn blocked_put_is_reported_by_every_worker_until_it_returns() {
         let written_causes = written_causes(&setup, name).await;
         let stall_records = written_causes.iter().filter(|cause| cause.is_some()).count();
         // A second record is possible if the worker briefly lost its lease, because it then republishes all statuses.
-        assert!((1..=2).contains(&stall_records), "the stall should be written once, not every second: {written_causes:?}");
+        assert!(
+            (1..=2).contains(&stall_records),
+            "the stall should be written once, not every second: {written_causes:?}"
+        );
         assert_eq!(written_causes.last(), Some(&None));
     }
 }

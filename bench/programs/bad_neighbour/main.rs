@@ -168,7 +168,8 @@ fn main() -> Result<()> {
     let (sources, rate, seconds) = (next_number_or(4)?, next_number_or(20_000)?, next_number_or(20)?);
     let kinds = arguments.next().unwrap_or_else(|| "panics,blocks,spins".to_owned());
     let converter = "org.apache.kafka.connect.storage.StringConverter";
-    let replication_settings = ["config", "offset", "status"].map(|topic| format!("{topic}.storage.replication.factor"));
+    let replication_settings =
+        ["config", "offset", "status"].map(|topic| format!("{topic}.storage.replication.factor"));
     let settings =
         [("bootstrap.servers", &*bootstrap), ("listeners", "http://127.0.0.1:0"), ("key.converter", converter)];
     let settings = settings.into_iter().chain([("value.converter", converter)]);

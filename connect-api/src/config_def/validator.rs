@@ -134,7 +134,9 @@ impl Validator {
         let allowed_values: Vec<String> = texts.iter().map(|&text| text.to_owned()).collect();
         let expected = format!("a list of distinct values from {}", allowed_values.join(", "));
         let may_be_empty = true;
-        Self::list_validator(&expected, may_be_empty, move |element| allowed_values.iter().any(|allowed| allowed == element))
+        Self::list_validator(&expected, may_be_empty, move |element| {
+            allowed_values.iter().any(|allowed| allowed == element)
+        })
     }
 
     fn list_validator(

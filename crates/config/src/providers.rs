@@ -158,24 +158,25 @@ impl Providers {
         }
         let results = self.fetch(unresolved);
         let (mut secrets, mut errors) = (Secrets::default(), ResolveErrors::new());
-        let mut value_of =
-            |setting: &str, setting_text: &str, reference: Reference<'_>| match lookup_value(&results, setting, reference)? {
-                Ok(value) => {
-                    if should_redact(value.trim(), setting, reference) {
-                        secrets.insert(value.trim(), reference.text);
-                        let is_new = register_secret(value, setting, reference);
-                        if is_new {
-                            log_warnings(setting, value.trim(), reference);
-                        }
+        let mut value_of = |setting: &str, setting_text: &str, reference: Reference<'_>| match lookup_value(
+            &results, setting, reference,
+        )? {
+            Ok(value) => {
+                if should_redact(value.trim(), setting, reference) {
+                    secrets.insert(value.trim(), reference.text);
+                    let is_new = register_secret(value, setting, reference);
+                    if is_new {
+                        log_warnings(setting, value.trim(), reference);
                     }
-                    Some(trim_embedded_newline(value, reference, setting_text).to_owned())
                 }
-                Err(reason) => {
-                    let message = format!("{}: {reason}", names::printable(setting, None));
-                    errors.entry(setting.to_owned()).or_default().push(message);
-                    None
-                }
-            };
+                Some(trim_embedded_newline(value, reference, setting_text).to_owned())
+            }
+            Err(reason) => {
+                let message = format!("{}: {reason}", names::printable(setting, None));
+                errors.entry(setting.to_owned()).or_default().push(message);
+                None
+            }
+        };
         let resolve_setting = |(name, value): (&String, &String)| {
             let value = if is_provider_setting(name) {
                 value.clone()

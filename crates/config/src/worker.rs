@@ -240,8 +240,9 @@ impl WorkerConfig {
             .chain(java::discovery_warning(&config))
             .chain(rest::collect_warnings(&config, &props, &listeners));
         let warnings = ignored_setting_warnings(&props).chain(value_warnings).chain(client_warnings).collect();
-        let storage =
-            |store_name: &str, fixed_partitions: Option<i32>| storage_topic(&config, &props, store_name, fixed_partitions);
+        let storage = |store_name: &str, fixed_partitions: Option<i32>| {
+            storage_topic(&config, &props, store_name, fixed_partitions)
+        };
         let converter = |name: &str| ConverterConfig {
             class: config.class(name).to_owned(),
             props: with_prefix(&props, &format!("{name}.")),
@@ -358,7 +359,9 @@ fn build_client_props(props: &Props) -> (AllClientProps, Vec<String>, Vec<String
         problems.extend(errors.iter().filter(is_not_duplicate).map(|problem| format!("{prefix}{problem}")));
         let is_set_for_this_client =
             |warning: &&SettingProblem| prefix.is_empty() || props.contains_key(&format!("{prefix}{}", warning.name));
-        warnings.extend(translated.warnings.iter().filter(is_set_for_this_client).map(|warning| format!("{prefix}{warning}")));
+        warnings.extend(
+            translated.warnings.iter().filter(is_set_for_this_client).map(|warning| format!("{prefix}{warning}")),
+        );
     }
     (clients, problems, warnings)
 }
@@ -417,7 +420,12 @@ fn unknown_provider_warnings<'a>(
     })
 }
 
-fn storage_topic(config: &ParsedConfig, props: &Props, store_name: &str, fixed_partitions: Option<i32>) -> StorageTopic {
+fn storage_topic(
+    config: &ParsedConfig,
+    props: &Props,
+    store_name: &str,
+    fixed_partitions: Option<i32>,
+) -> StorageTopic {
     let prefix = format!("{store_name}.storage.");
     let mut settings = with_prefix(props, &prefix);
     // These names are either not topic settings, or are enforced by the worker. `file.filename` belongs to standalone
@@ -426,7 +434,8 @@ fn storage_topic(config: &ParsedConfig, props: &Props, store_name: &str, fixed_p
     settings.retain(|name, _| !reserved_names.contains(&name.as_str()));
     StorageTopic {
         name: config.string(&format!("{prefix}topic")).to_owned(),
-        partitions: fixed_partitions.or_else(|| Some(config.int(&format!("{prefix}partitions"))).filter(|&count| count > 0)),
+        partitions: fixed_partitions
+            .or_else(|| Some(config.int(&format!("{prefix}partitions"))).filter(|&count| count > 0)),
         replication_factor: Some(config.short(&format!("{prefix}replication.factor"))).filter(|&count| count > 0),
         settings,
     }

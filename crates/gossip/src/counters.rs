@@ -74,7 +74,18 @@ impl GossipCounters {
 
     /// Returns the number of datagrams that were dropped as invalid.
     pub fn dropped(&self) -> u64 {
-        let rejected = ["oversized", "truncated", "foreign_version", "malformed", "foreign_cluster", "wrong_key", "forged", "replayed", "own", "undecodable"];
+        let rejected = [
+            "oversized",
+            "truncated",
+            "foreign_version",
+            "malformed",
+            "foreign_cluster",
+            "wrong_key",
+            "forged",
+            "replayed",
+            "own",
+            "undecodable",
+        ];
         self.all().iter().filter(|(name, _)| rejected.contains(name)).map(|(_, count)| count).sum()
     }
 

@@ -96,7 +96,8 @@ impl Driver {
             for (name, value) in &entries {
                 state.set(name, value);
             }
-            let peers_to_notify = node.live_nodes().filter(|_| just_started_leaving).filter(|id| *id != node.self_chitchat_id());
+            let peers_to_notify =
+                node.live_nodes().filter(|_| just_started_leaving).filter(|id| *id != node.self_chitchat_id());
             peers_to_notify.map(|id| id.gossip_advertise_addr).collect::<Vec<SocketAddr>>()
         };
         for address in self.handle.with_chitchat(apply_entries).await {

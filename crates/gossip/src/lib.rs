@@ -181,7 +181,8 @@ impl Gossip {
         let mut tasks = JoinSet::new();
         tasks.spawn(receive_task.boxed());
         let handle =
-            spawn_chitchat(chitchat_config(&settings, listen, address), initial_entries, &*wrap_transport(transport)).await?;
+            spawn_chitchat(chitchat_config(&settings, listen, address), initial_entries, &*wrap_transport(transport))
+                .await?;
         let handle = Arc::new(handle);
         let (published, published_rx) = watch::channel(entries);
         let (view_tx, view) = watch::channel(PeerView::default());

@@ -98,7 +98,10 @@ pub(super) fn read<'a>(lookup: impl Fn(&str) -> Option<&'a str>) -> (Option<Node
     let metadata = NodeMetadata {
         nonce: nonce.unwrap_or_default(),
         incarnation: reader
-            .read_value("incarnation", |text| if text.is_empty() { Some(None) } else { Some(Some(parse_number(text)?)) })
+            .read_value(
+                "incarnation",
+                |text| if text.is_empty() { Some(None) } else { Some(Some(parse_number(text)?)) },
+            )
             .flatten(),
         leased: reader.flag("leased"),
         load: reader.number("load").unwrap_or_default(),

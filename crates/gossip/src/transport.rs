@@ -50,7 +50,8 @@ impl SealedTransport {
         listen: SocketAddr,
         shared: Arc<TransportState>,
     ) -> anyhow::Result<(Self, SocketAddr, impl Future<Output = ()> + Send + use<>)> {
-        let udp = bind_udp(listen).await.with_context(|| format!("cannot bind the gossip listener to {listen} (UDP)"))?;
+        let udp =
+            bind_udp(listen).await.with_context(|| format!("cannot bind the gossip listener to {listen} (UDP)"))?;
         let udp = Arc::new(udp);
         let address = udp.local_addr()?;
         let (to_chitchat, received) = mpsc::channel(QUEUE_MESSAGES);

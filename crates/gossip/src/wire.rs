@@ -180,7 +180,11 @@ mod tests {
         assert_eq!(read(&with_bytes_at(0, &[255])), Err(WireError::Version(255)));
         assert_eq!(read(&with_bytes_at(part_offset, &[3])), Err(WireError::Malformed), "an invalid part number");
         for length in [0, 15, PLAIN_MAX_BYTES as u64 + 17, 1 << 40, u64::MAX] {
-            assert_eq!(read(&with_bytes_at(length_offset, &length.to_le_bytes())), Err(WireError::Malformed), "{length}");
+            assert_eq!(
+                read(&with_bytes_at(length_offset, &length.to_le_bytes())),
+                Err(WireError::Malformed),
+                "{length}"
+            );
         }
     }
 

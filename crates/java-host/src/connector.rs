@@ -102,7 +102,8 @@ impl Connector for JavaConnector {
         request.count(tasks_max);
         unit.connection.send_request(request.finish()).await;
         let min_config_bytes = 4;
-        let mut configs = unit.connection.expect_response(FromHost::Configs).await?.list(min_config_bytes, Payload::props)?;
+        let mut configs =
+            unit.connection.expect_response(FromHost::Configs).await?.list(min_config_bytes, Payload::props)?;
         if let Some(class) = &self.task_class {
             for config in &mut configs {
                 config.insert(TASK_CLASS.to_owned(), class.to_string());

@@ -143,8 +143,11 @@ impl DataEncoder {
 
     fn schema_definition(&mut self, out: &mut FrameBuilder, schema: &Schema, depth: usize) -> Result<()> {
         let default = schema.default_value().filter(|default| !default.is_null());
-        let flags =
-            [(schema.is_optional(), IS_OPTIONAL), (schema.version().is_some(), HAS_VERSION), (default.is_some(), HAS_DEFAULT)];
+        let flags = [
+            (schema.is_optional(), IS_OPTIONAL),
+            (schema.version().is_some(), HAS_VERSION),
+            (default.is_some(), HAS_DEFAULT),
+        ];
         let flags = flags.into_iter().filter(|(is_set, _)| *is_set).fold(0, |all, (_, flag)| all | flag);
         out.u8(type_ordinal(schema.schema_type())).u8(flags);
         if let Some(version) = schema.version() {

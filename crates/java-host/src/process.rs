@@ -102,7 +102,9 @@ impl ProcessExit {
         }
         let Some(status) = self.status else { return "exited with an unknown status".to_owned() };
         match (status.code(), status.signal()) {
-            (Some(JVM_OOM_EXIT_CODE | HOST_OOM_EXIT_CODE), _) => format!("ran out of memory{}", out_of_memory_hint(&self.last_lines)),
+            (Some(JVM_OOM_EXIT_CODE | HOST_OOM_EXIT_CODE), _) => {
+                format!("ran out of memory{}", out_of_memory_hint(&self.last_lines))
+            }
             // The JVM exits with 128 plus the signal number when it handles a signal.
             (Some(code @ 129..=159), _) => format!("was terminated by signal {}", code - 128),
             (Some(code), _) => format!("exited with code {code}"),

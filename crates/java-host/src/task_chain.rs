@@ -243,7 +243,8 @@ impl BatchTransfer {
         self.decoder.begin(&mut response)?;
         read_all_entries(response, records.len(), |record, index| {
             if let Some(payload) = record {
-                let record = self.decoder.record(payload).map_err(|(part, error)| record_failure(index, part, error))?;
+                let record =
+                    self.decoder.record(payload).map_err(|(part, error)| record_failure(index, part, error))?;
                 converted.push(to_sink_record(record, &records[index]));
             }
             Ok(())

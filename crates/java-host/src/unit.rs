@@ -172,7 +172,8 @@ impl JavaRuntime {
                 "cannot create a socket for Java in {dir}: {error}; set TMPDIR to another directory"
             ))
         })?;
-        let jvm = Jvm::start(listener, self.launcher.command(options, HOST_CLASS), name, self.levels.subscribe()).await?;
+        let jvm =
+            Jvm::start(listener, self.launcher.command(options, HOST_CLASS), name, self.levels.subscribe()).await?;
         let mut plugins = FrameBuilder::new(ToHost::Plugins);
         plugins.props(&self.catalog.class_locations()).props(&self.catalog.aliases());
         jvm.control.send(plugins.finish()).await;

@@ -142,7 +142,10 @@ impl Slot {
     #[inline]
     fn matches_long_name(&self, bytes: &[u8]) -> bool {
         let is_quote = |index| bytes.get(index) == Some(&b'"');
-        self.encoded_len == 0 && is_quote(self.name.len() + 1) && is_quote(0) && bytes[1..].starts_with(self.name.as_bytes())
+        self.encoded_len == 0
+            && is_quote(self.name.len() + 1)
+            && is_quote(0)
+            && bytes[1..].starts_with(self.name.as_bytes())
     }
 }
 

@@ -12,8 +12,8 @@ use connect_api::Value;
 use num_bigint::{BigInt, BigUint, Sign};
 
 use super::{
-    FieldWithOffset, Json, MAX_DEPTH, MAX_NAME_BYTES, MAX_NUMBER_CHARACTERS, MAX_STRING_BYTES, NO_EXTRA_STOPS, NameCache,
-    Object, SHORT_FRACTION_DIGITS, fraction_to_f64, name_bit, number, plain_prefix_len, short_fraction,
+    FieldWithOffset, Json, MAX_DEPTH, MAX_NAME_BYTES, MAX_NUMBER_CHARACTERS, MAX_STRING_BYTES, NO_EXTRA_STOPS,
+    NameCache, Object, SHORT_FRACTION_DIGITS, fraction_to_f64, name_bit, number, plain_prefix_len, short_fraction,
 };
 
 /// The estimated size of a field in bytes, used to preallocate the fields of a record.

@@ -11,7 +11,7 @@ pub use connect_api::java_text::write_java_long as write_i64;
 use connect_api::{FieldMap, Value};
 
 use super::{
-    STOP_ABOVE_U_FFFF, Json, MAX_DEPTH, NameCache, first_word, number, plain_prefix_len, plain_prefix_len_in_word,
+    Json, MAX_DEPTH, NameCache, STOP_ABOVE_U_FFFF, first_word, number, plain_prefix_len, plain_prefix_len_in_word,
 };
 
 /// The reason that a value cannot be serialized as JSON.

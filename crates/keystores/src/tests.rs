@@ -45,7 +45,8 @@ fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
 fn passwordless_store_accepts_any_password() {
     const ANY_OID: &[u8] = b"\x06\x01\x2a";
     let certificate = X509::from_pem(trusted(TRUST_JKS, "").unwrap().as_bytes()).unwrap().to_der().unwrap();
-    let data = |bytes: Vec<u8>| element(SEQUENCE, &[ANY_OID, &element(CONTEXT_0, &[&element(OCTET_STRING, &[&bytes])])]);
+    let data =
+        |bytes: Vec<u8>| element(SEQUENCE, &[ANY_OID, &element(CONTEXT_0, &[&element(OCTET_STRING, &[&bytes])])]);
     let entry = element(SEQUENCE, &[ANY_OID, &element(CONTEXT_0, &[&data(certificate)])]);
     let parts = element(SEQUENCE, &[&data(element(SEQUENCE, &[&entry]))]);
     let store = element(SEQUENCE, &[b"\x02\x01\x03", &data(parts)]);

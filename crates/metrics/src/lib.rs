@@ -481,7 +481,8 @@ impl Collector for WorkerCollector {
         let tasks = self.shared.tasks().clone();
         let mut families = families(&self.shared.worker, &tasks, Instant::now());
         let gossip = self.shared.gossip().into_iter();
-        let gossip = gossip.map(|(outcome, count)| integer_sample(MetricType::COUNTER, vec![label("outcome", outcome)], count));
+        let gossip =
+            gossip.map(|(outcome, count)| integer_sample(MetricType::COUNTER, vec![label("outcome", outcome)], count));
         families.push(family(GOSSIP_DATAGRAMS.0, GOSSIP_DATAGRAMS.1, MetricType::COUNTER, gossip.collect()));
         families.extend(self.shared.connectors.families());
         families.extend(self.shared.restarts.families());
@@ -570,7 +571,11 @@ fn task_counts(tasks: &BTreeMap<TaskKey, Arc<TaskMetrics>>) -> Vec<MetricFamily>
     }
     let by_state = counts.iter().flat_map(|(connector, states)| {
         states.iter().map(move |(state, count)| {
-            integer_sample(MetricType::GAUGE, vec![label("connector", connector), label("state", state.label())], *count)
+            integer_sample(
+                MetricType::GAUGE,
+                vec![label("connector", connector), label("state", state.label())],
+                *count,
+            )
         })
     });
     let by_state = family(CONNECTOR_TASKS.0, CONNECTOR_TASKS.1, MetricType::GAUGE, by_state.collect());

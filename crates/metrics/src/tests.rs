@@ -124,7 +124,9 @@ fn task_failure_counts_once_and_persists_across_runs() {
         for state in [TaskState::Running, TaskState::Failed, TaskState::Failed] {
             task.set_state(state);
         }
-        assert!(has_total("record_errors", run) && has_total("record_failures", run) && has_total("records_skipped", 0));
+        assert!(
+            has_total("record_errors", run) && has_total("record_failures", run) && has_total("records_skipped", 0)
+        );
         let last = "kafka_connect_task_error_last_error_timestamp_ms";
         assert!(render(&metrics).iter().any(|line| line.starts_with(last) && !line.ends_with(" 0")));
     }

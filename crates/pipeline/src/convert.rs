@@ -230,9 +230,11 @@ impl SinkConverter {
             let origin = &read.partitions[record.partition_index as usize];
             match records.get_mut(index) {
                 Some(spare) => overwrite_metadata(spare, record, origin, &mut topic),
-                None => {
-                    records.push(to_sink_record(metadata_only_record(record, origin, topic.name_of(origin)), record, origin))
-                }
+                None => records.push(to_sink_record(
+                    metadata_only_record(record, origin, topic.name_of(origin)),
+                    record,
+                    origin,
+                )),
             }
             if let Err(record_error) = self.decode_into(record, origin, &mut records[index].record) {
                 records.truncate(index);

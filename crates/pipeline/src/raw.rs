@@ -9,7 +9,9 @@ use super::outgoing::OutgoingRecord;
 use connect_backend::{ConsumerRecord, ProducerRecord};
 
 /// Turns an already serialized source record into a record for Kafka.
-pub(super) fn to_outgoing_record(SourceRecord { source_partition, source_offset, record }: SourceRecord) -> OutgoingRecord {
+pub(super) fn to_outgoing_record(
+    SourceRecord { source_partition, source_offset, record }: SourceRecord,
+) -> OutgoingRecord {
     let record = ProducerRecord {
         topic: record.topic,
         partition: record.kafka_partition,

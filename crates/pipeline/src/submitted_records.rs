@@ -298,14 +298,16 @@ mod tests {
             for file in 0..4 {
                 let file_records = self.records.iter().filter(|record| record.file == file);
                 let last = file_records.take_while(|record| record.is_acknowledged).last();
-                found.extend(last.filter(|record| !record.is_durable).map(|record| (file.to_string(), record.position)));
+                found
+                    .extend(last.filter(|record| !record.is_durable).map(|record| (file.to_string(), record.position)));
             }
             found
         }
 
         fn mark_durable(&mut self, written: &[(String, i64)]) {
             for record in &mut self.records {
-                record.is_durable |= written.iter().any(|(file, at)| *file == record.file.to_string() && record.position <= *at);
+                record.is_durable |=
+                    written.iter().any(|(file, at)| *file == record.file.to_string() && record.position <= *at);
             }
         }
     }

@@ -32,7 +32,11 @@ struct TopicCreator {
 impl TopicCreation {
     /// Creates missing topics with the settings that `settings_for` returns.
     pub fn new(admin: Arc<dyn TopicAdmin>, settings_for: impl Fn(&str) -> NewTopic + Send + Sync + 'static) -> Self {
-        TopicCreation(Some(Box::new(TopicCreator { admin, settings_for: Box::new(settings_for), known: HashSet::new() })))
+        TopicCreation(Some(Box::new(TopicCreator {
+            admin,
+            settings_for: Box::new(settings_for),
+            known: HashSet::new(),
+        })))
     }
 
     /// Creates no topics, leaving it to the brokers' auto-creation, if enabled.

@@ -291,7 +291,12 @@ impl World {
         process.unit_status_writes.insert(write_id, local);
         self.next_status_write_id += 1;
         let record = Record::Status(StatusRecord { unit, ownership: OwnershipRecord::ConnectNode(fields) });
-        self.append(pid, record, ProcessMessage::Written(unit, write_id), ProcessMessage::WriteAbandoned(unit, write_id));
+        self.append(
+            pid,
+            record,
+            ProcessMessage::Written(unit, write_id),
+            ProcessMessage::WriteAbandoned(unit, write_id),
+        );
         // Report the write to the control plane, so that the lease expires if the write stays unacknowledged. This is
         // stricter than a real worker, in that it treats a status write like a config topic write.
         self.send(now, Message::To(pid, ProcessMessage::OldestAppend));

@@ -106,7 +106,8 @@ impl World {
         let state = self.true_state.connector(connector);
         let is_for_current_config =
             state.config.is_some_and(|(offset, _)| offset == task_set.for_config_offset) && !state.stopped;
-        let is_evicted_writer = self.evicted_incarnations.contains(&incarnation) && !self.true_state.is_member(worker, incarnation);
+        let is_evicted_writer =
+            self.evicted_incarnations.contains(&incarnation) && !self.true_state.is_member(worker, incarnation);
         if !is_for_current_config || is_evicted_writer {
             self.fail(|_| {
                 format!(

@@ -243,8 +243,8 @@ impl World {
         if self.true_state.all_wanted().len() + 1 + MAX_TASKS as usize > self.setup.units {
             return;
         }
-        let unused_names =
-            (0..self.names.connector_count()).filter(|connector| self.true_state.connector(*connector).config.is_none());
+        let unused_names = (0..self.names.connector_count())
+            .filter(|connector| self.true_state.connector(*connector).config.is_none());
         let unused_names: Vec<usize> = unused_names.collect();
         let reused =
             unused_names.get(self.rng.usize(0..unused_names.len().max(1))).copied().filter(|_| self.rng.bool());

@@ -94,6 +94,7 @@ impl World {
     /// Neither is a leader that gossip has shown to be stale, because the process must then have lost its lease.
     pub(super) fn is_overlap_excused(&self, process: &Process, unit: UnitNumber) -> bool {
         let (status, lease) = (status_slot_of(unit), self.setup.longest_lease());
-        self.is_misled(process, &[status]) && !process.stale_leaders.any_exposed(&[CONFIG_SLOT, status], self.now, lease)
+        self.is_misled(process, &[status])
+            && !process.stale_leaders.any_exposed(&[CONFIG_SLOT, status], self.now, lease)
     }
 }

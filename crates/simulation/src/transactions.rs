@@ -53,7 +53,8 @@ impl World {
 
     /// Handles a commit that has reached the coordinator.
     pub(super) fn commit(&mut self, mut transaction: Transaction) {
-        let no_leader_until = self.leaderless_until[CONFIG_SLOT].max(self.unwritable_until(transaction.pid, CONFIG_SLOT));
+        let no_leader_until =
+            self.leaderless_until[CONFIG_SLOT].max(self.unwritable_until(transaction.pid, CONFIG_SLOT));
         if no_leader_until > self.now {
             return self.send(no_leader_until, Message::Commit(transaction));
         }

@@ -76,7 +76,8 @@ impl World {
             let report = self.switches.report(plane, process.local_time(self.now));
             let (worker, generation) = (process.worker, process.generation);
             // Writing to a `String` cannot fail.
-            let _ = write!(text, "\n  w{worker}/{generation}, incarnation {:?}:", report.own_incarnation.map(|own| own.0));
+            let _ =
+                write!(text, "\n  w{worker}/{generation}, incarnation {:?}:", report.own_incarnation.map(|own| own.0));
             for UnitReport { name, waiting, .. } in &report.units {
                 if let Some(waiting) = waiting {
                     let _ = write!(text, "\n    {name}: {waiting}");

@@ -103,7 +103,10 @@ mod tests {
         assert_eq!(fencing_record(&first, "a", first_commit), Some(ConfigRecord::TaskCount("a".into(), 1)));
         records.push(("tasks-fencing-a", r#"{"task-count":1}"#));
         let done = state(&records);
-        assert_eq!((fencing_state(&done, "a", first_commit), fencing_record(&done, "a", first_commit)), (FencingState::Done, None));
+        assert_eq!(
+            (fencing_state(&done, "a", first_commit), fencing_record(&done, "a", first_commit)),
+            (FencingState::Done, None)
+        );
         records.extend([("task-a-0", CONFIG), ("commit-a", r#"{"tasks":1}"#)]);
         let replaced = state(&records);
         assert_eq!(

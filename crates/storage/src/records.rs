@@ -126,7 +126,8 @@ pub(super) fn properties_value(config: &RawConfig) -> Object {
 
 /// Splits `NAME-N` at the last dash, as Java does, because the name itself may contain dashes.
 pub(super) fn split_task(key_suffix: &str) -> Result<(String, u32), Reason> {
-    let parsed = key_suffix.rsplit_once('-').and_then(|(name, number)| Some((name.to_owned(), number.parse::<i32>().ok()?)));
+    let parsed =
+        key_suffix.rsplit_once('-').and_then(|(name, number)| Some((name.to_owned(), number.parse::<i32>().ok()?)));
     match parsed {
         Some((name, number @ 0..)) => Ok((name, number.unsigned_abs())),
         _ => Err("the key must end with a dash and the task number".to_owned()),

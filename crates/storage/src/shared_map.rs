@@ -77,7 +77,8 @@ impl<K, V> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let next_index = self.chunks.partition_point(|chunk| chunk.first().is_some_and(|(first, _)| first.borrow() <= key));
+        let next_index =
+            self.chunks.partition_point(|chunk| chunk.first().is_some_and(|(first, _)| first.borrow() <= key));
         let index = next_index.saturating_sub(1);
         let position = self.chunks.get(index).map(|chunk| chunk.binary_search_by(|(other, _)| other.borrow().cmp(key)));
         (index, position.unwrap_or(Err(0)))

@@ -7,8 +7,8 @@
 use bytes::Bytes;
 
 use super::records::{
-    FORMAT_VERSION, NO_RECORD_OFFSET, Reason, RecordError, count_field, int_field, optional_int, optional_string, parse_value,
-    split_task, string_field, to_bytes,
+    FORMAT_VERSION, NO_RECORD_OFFSET, Reason, RecordError, count_field, int_field, optional_int, optional_string,
+    parse_value, split_task, string_field, to_bytes,
 };
 use connect_backend::ProducerRecord;
 use connect_cluster::{Incarnation, NO_SET, OwnershipFields, WorkerId};

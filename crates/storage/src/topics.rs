@@ -165,9 +165,12 @@ pub async fn create_or_check(admin: &dyn TopicAdmin, topic: &InternalTopic) -> R
         return Ok(found);
     }
     create(admin, &new_topic(topic)).await.map_err(|error| match error {
-        BackendError::Rejected(_) | BackendError::TooFewBrokers(_) => {
-            TopicError::CreationRejected { name: name.clone(), setting, prefix: topic.purpose.creation_settings_prefix(), error }
-        }
+        BackendError::Rejected(_) | BackendError::TooFewBrokers(_) => TopicError::CreationRejected {
+            name: name.clone(),
+            setting,
+            prefix: topic.purpose.creation_settings_prefix(),
+            error,
+        },
         _ => failed(error),
     })?;
     tracing::info!(topic = %topic.name, setting, "created");

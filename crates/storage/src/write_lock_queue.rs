@@ -159,8 +159,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn next_worker_waits_for_hold_time() {
         let enqueued_at = Instant::now();
-        let after_tombstone =
-            |tombstone_seen_at, released_early| takeover_at(0, enqueued_at, Some(available_at(tombstone_seen_at, released_early)));
+        let after_tombstone = |tombstone_seen_at, released_early| {
+            takeover_at(0, enqueued_at, Some(available_at(tombstone_seen_at, released_early)))
+        };
         assert_eq!(takeover_at(0, enqueued_at, None), enqueued_at + HANDOVER_GRACE);
         assert_eq!(after_tombstone(enqueued_at - HOLD_TIME, false), enqueued_at + HANDOVER_GRACE);
         assert_eq!(after_tombstone(enqueued_at + HOLD_TIME, false), enqueued_at + 2 * HOLD_TIME + HANDOVER_GRACE);

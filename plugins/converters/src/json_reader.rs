@@ -276,8 +276,7 @@ mod tests {
         let schema = SchemaBuilder::array(item.build()).build();
         let json = Json::read(&Bytes::from_static(br#"[{},{"a":1},{"a":1,"b":2}]"#)).unwrap().unwrap();
         let options = Options::default();
-        let read =
-            |limit| read(&schema, json.clone(), &ReadContext { options, missing_fields_left: Cell::new(limit) });
+        let read = |limit| read(&schema, json.clone(), &ReadContext { options, missing_fields_left: Cell::new(limit) });
         assert!(read(3).is_ok());
         assert!(read(2).unwrap_err().message().contains("omit more than"));
     }

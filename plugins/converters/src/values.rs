@@ -57,7 +57,10 @@ pub fn parse_string(text: &str) -> SchemaAndValue {
         element(text, 0).map(|(collection, _)| collection).unwrap_or_else(|NoMatch| {
             // For a malformed collection after whitespace, Java returns only the whitespace.
             let leading_whitespace = &text[..text.len() - skip_padding(text).len()];
-            with_schema(&schema::STRING, Value::text(if leading_whitespace.is_empty() { text } else { leading_whitespace }))
+            with_schema(
+                &schema::STRING,
+                Value::text(if leading_whitespace.is_empty() { text } else { leading_whitespace }),
+            )
         })
     });
     parsed.map_or(SchemaAndValue::NULL, |(schema, value)| SchemaAndValue { schema: Some(schema), value })
@@ -423,9 +426,7 @@ fn append(out: &mut String, value: &Value, depth: usize) -> connect_api::Result<
         Value::String(text) => out.push_str(text),
         Value::Bytes(bytes) if is_nested => append_quoted(out, &STANDARD.encode(bytes)),
         Value::Bytes(bytes) => out.push_str(&STANDARD.encode(bytes)),
-        Value::Array(items) => {
-            append_all(out, ['[', ']'], items.iter(), |out, item| append(out, item, depth + 1))?
-        }
+        Value::Array(items) => append_all(out, ['[', ']'], items.iter(), |out, item| append(out, item, depth + 1))?,
         Value::Map(entries) => append_all(out, ['{', '}'], entries.iter(), |out, (key, value)| {
             append(out, key, depth + 1)?;
             out.push(':');

@@ -212,7 +212,8 @@ pub fn dedup_keys(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
 
 fn has_distinct_keys(entries: &[(Value, Value)]) -> bool {
     if entries.len() <= SMALL_MAP_ENTRIES {
-        let is_new = |(index, (key, _)): (usize, &(Value, Value))| entries[..index].iter().all(|(known, _)| known != key);
+        let is_new =
+            |(index, (key, _)): (usize, &(Value, Value))| entries[..index].iter().all(|(known, _)| known != key);
         return entries.iter().enumerate().all(is_new);
     }
     let mut seen = HashSet::with_capacity(entries.len());

@@ -102,7 +102,9 @@ impl Herder {
                 let (units, mut unit_context) = self.split();
                 units.start_claimed(&unit, claim, &mut unit_context);
             }
-            Action::StopUnit { unit, claim, hard } => self.stop_unit(wanted::parse_unit_name(&unit), claim, hard, context),
+            Action::StopUnit { unit, claim, hard } => {
+                self.stop_unit(wanted::parse_unit_name(&unit), claim, hard, context)
+            }
             Action::SuspendUnit { unit, claim } => self.suspend_unit(&wanted::parse_unit_name(&unit), claim, true),
             Action::ResumeUnit { unit, claim } => self.suspend_unit(&wanted::parse_unit_name(&unit), claim, false),
             Action::Left => self.stop_process(StopReason::Requested, context),
@@ -307,13 +309,7 @@ impl Herder {
         Event::AppendFailed { token, failure: append_failure(&error), error: error.to_string() }
     }
 
-    fn evict_member(
-        &mut self,
-        token: Token,
-        worker: WorkerId,
-        incarnation: Incarnation,
-        context: &mut Context<Self>,
-    ) {
+    fn evict_member(&mut self, token: Token, worker: WorkerId, incarnation: Incarnation, context: &mut Context<Self>) {
         let Some(stores) = self.stores.clone() else { return };
         let (own_id, own_incarnation) = (self.shared.identity.worker_id.clone(), self.plane.incarnation());
         let write = async move {

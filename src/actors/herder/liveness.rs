@@ -115,18 +115,16 @@ impl Herder {
             tokio::time::sleep(timeout).await;
             Ok::<_, LogError>(())
         };
-        context.spawn(request.into_actor(self).map(move |requested, herder, context| {
-            match requested {
-                Ok(()) => {
-                    let brokers_available = herder.end_offsets_error.is_none();
-                    if herder.gossip_state.reachability.on_liveness_timeout(incarnation, brokers_available) {
-                        herder.report_unresponsive(worker, incarnation, context);
-                    }
+        context.spawn(request.into_actor(self).map(move |requested, herder, context| match requested {
+            Ok(()) => {
+                let brokers_available = herder.end_offsets_error.is_none();
+                if herder.gossip_state.reachability.on_liveness_timeout(incarnation, brokers_available) {
+                    herder.report_unresponsive(worker, incarnation, context);
                 }
-                Err(error) => {
-                    tracing::debug!(%error, "failed to send a liveness request to a worker");
-                    herder.gossip_state.reachability.on_request_failed(incarnation);
-                }
+            }
+            Err(error) => {
+                tracing::debug!(%error, "failed to send a liveness request to a worker");
+                herder.gossip_state.reachability.on_request_failed(incarnation);
             }
         }));
     }
@@ -174,8 +172,10 @@ impl Herder {
             .state
             .members()
             .filter(|(_, member)| self.gossip_state.reachability.is_unreachable(member.incarnation()));
-        let descriptions: Vec<String> = members.map(|(id, member)| format!("{id} at {}", member.record.rest_url)).collect();
-        let (listed_count, omitted_count) = (descriptions.len().min(LISTED_MAX), descriptions.len().saturating_sub(LISTED_MAX));
+        let descriptions: Vec<String> =
+            members.map(|(id, member)| format!("{id} at {}", member.record.rest_url)).collect();
+        let (listed_count, omitted_count) =
+            (descriptions.len().min(LISTED_MAX), descriptions.len().saturating_sub(LISTED_MAX));
         let more = if omitted_count > 0 { format!(" and {omitted_count} more") } else { String::new() };
         (listed_count > 0).then(|| {
             let listed = descriptions[..listed_count].join(", ");

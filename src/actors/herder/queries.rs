@@ -219,7 +219,8 @@ impl Herder {
     }
 
     fn unit_view(&self, unit: &UnitReport, own_incarnation: Option<Incarnation>) -> UnitView {
-        let reported = self.topic_state.statuses.unit(&wanted::parse_unit_name(&unit.name)).map(|status| &status.reported);
+        let reported =
+            self.topic_state.statuses.unit(&wanted::parse_unit_name(&unit.name)).map(|status| &status.reported);
         let state = reported.map(|reported| reported.state);
         let id_string = |id: &WorkerId| (*id.0).to_owned();
         UnitView {

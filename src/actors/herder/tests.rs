@@ -402,7 +402,9 @@ fn unacknowledged_state_write_triggers_no_op_write_to_its_partition() {
         eventually("the state and a no-op record are written to the partition", async || {
             memory::faults(&fixture.cluster).reject_appends(1, BackendError::Retriable("on purpose".into()));
             let (partition_end, total) = run_in_actor(&fixture.herder().await, publish).await.unwrap();
-            fixture.wait_until("two records are written", move |herder| status_end_offsets(herder).0 >= partition_end + 2).await;
+            fixture
+                .wait_until("two records are written", move |herder| status_end_offsets(herder).0 >= partition_end + 2)
+                .await;
             run_in_actor(&fixture.herder().await, |herder, _| status_end_offsets(herder)).await
                 == Some((partition_end + 2, total + 2))
         })
@@ -453,8 +455,9 @@ fn status_actor_stops_writing_after_herder_crash() {
 impl Fixture {
     /// Returns the current run of a unit.
     async fn current_run(&self, unit: &'static str) -> RunId {
-        let run =
-            move |herder: &mut Herder, _: &mut Context<Herder>| herder.units.running[&wanted::parse_unit_name(unit)].run.clone();
+        let run = move |herder: &mut Herder, _: &mut Context<Herder>| {
+            herder.units.running[&wanted::parse_unit_name(unit)].run.clone()
+        };
         run_in_actor(&self.herder().await, run).await.expect("the herder is running")
     }
 
@@ -494,7 +497,8 @@ fn end_of_earlier_run_does_not_release_ownership() {
         fixture.wait_running(TASK).await;
         let run = fixture.current_run(TASK).await;
         let herder = fixture.herder().await;
-        let other_runs = [RunId { herder: run.herder - 1, ..run.clone() }, RunId { claim: run.claim + 1, ..run.clone() }];
+        let other_runs =
+            [RunId { herder: run.herder - 1, ..run.clone() }, RunId { claim: run.claim + 1, ..run.clone() }];
         for run in other_runs {
             herder.send(UnitReport { run, event: UnitEvent::Ended }).await.unwrap();
         }
@@ -581,7 +585,11 @@ fn seal_waits_for_in_flight_write() {
         writer.send(WriteStatus { unit: unit(), record, purpose: WritePurpose::State }).await.unwrap();
         writer.send(SealUnit { unit: unit(), claim: 77 }).await.unwrap();
         let is_seal_finished = move |herder: &mut Herder| !herder.writes.is_sealed(&unit(), 77);
-        assert_eq!(run_in_actor(&herder, move |herder, _| is_seal_finished(herder)).await, Some(false), "a write is in flight");
+        assert_eq!(
+            run_in_actor(&herder, move |herder, _| is_seal_finished(herder)).await,
+            Some(false),
+            "a write is in flight"
+        );
         faults.hold_acks(false);
         fixture.wait_until("the seal is finished after the write", is_seal_finished).await;
     });
@@ -595,8 +603,10 @@ fn suspended_gauge_clears_when_last_suspended_unit_stops() {
         fixture.wait_running(TASK).await;
         let suspended = || fixture.metrics.worker().suspended.load(Ordering::Relaxed);
         let claim = fixture.current_run(TASK).await.claim;
-        run_in_actor(&fixture.herder().await, move |herder, _| herder.suspend_unit(&wanted::parse_unit_name(TASK), claim, true))
-            .await;
+        run_in_actor(&fixture.herder().await, move |herder, _| {
+            herder.suspend_unit(&wanted::parse_unit_name(TASK), claim, true)
+        })
+        .await;
         assert!(suspended());
         run_in_actor(&fixture.herder().await, move |herder, context| {
             herder.on_sealed(&wanted::parse_unit_name(TASK), claim, context)

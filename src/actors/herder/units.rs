@@ -129,7 +129,11 @@ impl RunningUnits {
         let partition_lease = self.leases.entry(unit.status_partition).or_default();
         partition_lease.set(context.plane.lease_deadline(unit.status_partition));
         let lease = partition_lease.unit_lease();
-        self.start(RunId { unit: parse_unit_name(&unit.name), herder: self.herder_number, claim, start: 0 }, lease, context);
+        self.start(
+            RunId { unit: parse_unit_name(&unit.name), herder: self.herder_number, claim, start: 0 },
+            lease,
+            context,
+        );
     }
 
     fn start(&mut self, run: RunId, lease: Lease, context: &mut UnitContext<'_>) {
@@ -582,7 +586,8 @@ impl RunningUnits {
         if let Some(connector) = context.topic_state.state.connector(unit.connector()) {
             running.restart_state.set_config_offset(connector.offset);
         }
-        let (is_restarting, had_restart_status) = (running.restart_after_stop, running.restart_state.status().is_some());
+        let (is_restarting, had_restart_status) =
+            (running.restart_after_stop, running.restart_state.status().is_some());
         let failed = running.restart_state.has_failed();
         self.reset_failures(unit);
         if is_restarting {

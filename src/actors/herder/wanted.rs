@@ -24,7 +24,7 @@ pub(super) fn parse_unit_name(name: &str) -> UnitId {
     // Decode the key as a tombstone, because only the unit is needed.
     match StatusTopicRecord::decode(0, Some(&key), None) {
         Ok(StatusTopicRecord::Status(unit, None)) => unit,
-        other => unreachable!("the control plane only uses names created by `name`, but got {name}: {other:?}"),
+        other => unreachable!("the control plane only uses names created by `unit_name`, but got {name}: {other:?}"),
     }
 }
 

@@ -145,7 +145,8 @@ impl fmt::Display for DeadLetterView {
             if known.is_empty() { Ok(()) } else { writeln!(f, "    {name}: {}", known.join(separator)) }
         };
         let position = |at: &TopicPosition| format!("{}-{} at offset {}", at.topic, at.partition, at.offset);
-        let source_position = |at: &SourcePosition| format!("read from {} up to {}, for {}", at.partition, at.offset, at.topic);
+        let source_position =
+            |at: &SourcePosition| format!("read from {} up to {}, for {}", at.partition, at.offset, at.topic);
         write_detail("was", &[&self.original.as_ref().map(position), &self.source.as_ref().map(source_position)], "")?;
         write_detail("connector", &[&self.connector, &self.task], ", task ")?;
         write_detail("failed", &[&self.stage, &self.class], ", ")?;

@@ -137,7 +137,8 @@ async fn crash_leftovers_are_cleaned_up_once() {
     let stop = config_writes::put_target_state(&store.snapshot(), "a", TargetState::Stopped);
     dying_writer.send(&stop.iter().map(|record| record.encode("configs")).collect::<Vec<_>>()).await.unwrap();
     // This record is hidden by the open transaction.
-    let hidden_member = ConfigRecord::Member("h:2".into(), store.snapshot().member("h:1").map(|entry| entry.record.clone()));
+    let hidden_member =
+        ConfigRecord::Member("h:2".into(), store.snapshot().member("h:1").map(|entry| entry.record.clone()));
     let plain_writer = cluster.backend.writer(&settings.transactional_writer, 1 << 20).unwrap();
     assert_eq!(plain_writer.send(&[hidden_member.encode("configs")]).unwrap(), 1);
     plain_writer.flush(TIMEOUT).await.unwrap();

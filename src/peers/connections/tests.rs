@@ -74,8 +74,10 @@ async fn dead_process_is_suspected_immediately_and_fails_next_probe() {
 #[tokio::test]
 async fn probe_reconnects_if_connection_breaks() {
     let (peers, suspected) = peers(LIMITS);
-    let worker =
-        worker(|connection| if connection == 0 { (1, AfterResponses::CloseOnRequest) } else { ALWAYS_RESPOND(connection) }).await;
+    let worker = worker(
+        |connection| if connection == 0 { (1, AfterResponses::CloseOnRequest) } else { ALWAYS_RESPOND(connection) },
+    )
+    .await;
     assert!(peers.probe(worker.url.clone(), NONCE).await.is_expected_worker());
     assert!(peers.probe(worker.url.clone(), NONCE).await.is_expected_worker(), "the probe uses a new connection");
     assert!(peers.probe(worker.url.clone(), NONCE).await.is_expected_worker(), "the new connection is reused");
@@ -87,7 +89,8 @@ async fn probe_reconnects_if_connection_breaks() {
 async fn probe_reconnects_if_connection_is_silent() {
     let (peers, suspected) = peers(Limits { hedge_delay: Duration::from_millis(1), ..LIMITS });
     let mut worker =
-        worker(|connection| if connection == 0 { (1, AfterResponses::StaySilent) } else { ALWAYS_RESPOND(connection) }).await;
+        worker(|connection| if connection == 0 { (1, AfterResponses::StaySilent) } else { ALWAYS_RESPOND(connection) })
+            .await;
     assert!(peers.probe(worker.url.clone(), NONCE).await.is_expected_worker());
     assert!(peers.probe(worker.url.clone(), NONCE).await.is_expected_worker(), "the probe uses a new connection");
     assert_eq!(worker.next_closed_index().await, 0, "the silent connection is closed");

@@ -60,7 +60,8 @@ impl TestWorker {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
                 let index = accept_count.fetch_add(1, Ordering::SeqCst);
-                let (response, responses_sent, closed_tx) = (response.clone(), response_count.clone(), closed_tx.clone());
+                let (response, responses_sent, closed_tx) =
+                    (response.clone(), response_count.clone(), closed_tx.clone());
                 connections.spawn(async move {
                     if serve_connection(stream, &response, script(index), &responses_sent).await {
                         // The receiver is gone once the test has finished.

@@ -114,7 +114,11 @@ fn errors_show_expected_format() {
         r#"shape, {"name": .., "config": {..}}: unknown field `connector.class`"#,
     );
     let post_body_in_put = connector_config(br#"{"name":"a","config":{"connector.class":"b"}}"#).unwrap_err();
-    assert!(post_body_in_put.message.contains("the settings alone: the setting \"config\" is an object"), "{}", post_body_in_put.message);
+    assert!(
+        post_body_in_put.message.contains("the settings alone: the setting \"config\" is an object"),
+        "{}",
+        post_body_in_put.message
+    );
 }
 
 #[test]

@@ -153,7 +153,11 @@ impl TransactionalProducers {
     }
 
     /// Acquires a task's id, after which the previous holder can no longer commit.
-    async fn acquire(&self, task: u32, timeout: Duration) -> Result<Arc<dyn TransactionalWriter>, InitTransactionsError> {
+    async fn acquire(
+        &self,
+        task: u32,
+        timeout: Duration,
+    ) -> Result<Arc<dyn TransactionalWriter>, InitTransactionsError> {
         let id = transactional_id(&self.group_id, &self.connector, task);
         let acquired = self.backend.transactional_writer(&self.settings, &id, timeout).await;
         acquired.map_err(|error| acquire_error(&id, &error))

@@ -97,7 +97,9 @@ impl Fixture {
         let patch =
             Patch { last_validation, validation_count, ..Patch::new("a".into(), changes, Precondition::default()) };
         let is_caller_waiting = || true;
-        timeout(TIMEOUT, patch.apply(&self.service.context()?, is_caller_waiting)).await.expect("the patch should finish in time")
+        timeout(TIMEOUT, patch.apply(&self.service.context()?, is_caller_waiting))
+            .await
+            .expect("the patch should finish in time")
     }
 }
 
@@ -303,7 +305,8 @@ fn patch_is_revalidated_after_concurrent_change() {
             matches!(result, Err(HerderError::BadRequest(_))),
             "the earlier success was for a different configuration: {result:?}"
         );
-        let earlier_failure = || Some((settings(&[("tasks.max", "0")]), Err(HerderError::BadRequest("tasks.max".into()))));
+        let earlier_failure =
+            || Some((settings(&[("tasks.max", "0")]), Err(HerderError::BadRequest("tasks.max".into()))));
         let patched = fixture.resume_patch(&[("tasks.max", "2")], earlier_failure(), 1).await.unwrap();
         assert_eq!(patched.config["tasks.max"], "2", "the earlier failure was for a different configuration");
         // Simulate a worker that had not read the connector yet.

@@ -46,8 +46,11 @@ const LINES: usize = 100;
 async fn take_over(broker: &Broker, java: &Worker) -> WorkerGroup {
     let names = ["group.id", "config.storage.topic", "offset.storage.topic", "status.storage.topic"];
     let java_settings = names.map(|name| (name, java.setting(name)));
-    let first: Vec<(&str, &str)> =
-        java_settings.iter().map(|(name, value)| (*name, &**value)).chain([FAST_COMMITS, LONG_SHUTDOWN_TIMEOUT]).collect();
+    let first: Vec<(&str, &str)> = java_settings
+        .iter()
+        .map(|(name, value)| (*name, &**value))
+        .chain([FAST_COMMITS, LONG_SHUTDOWN_TIMEOUT])
+        .collect();
     let others = vec![FAST_COMMITS, LONG_SHUTDOWN_TIMEOUT];
     WorkerGroup::start_on(broker.bootstrap(), &[first, others.clone(), others], |_, _| {}).await
 }

@@ -10,7 +10,7 @@ use connect_test_size::rounds;
 use tokio::process::Command;
 
 use super::subject::{Component, faulty_config};
-use super::{CALLBACK_TIMEOUT_MS, WORKER_SHUTDOWN_LIMIT, STOP_TIMEOUT_MS, zombies};
+use super::{CALLBACK_TIMEOUT_MS, STOP_TIMEOUT_MS, WORKER_SHUTDOWN_LIMIT, zombies};
 use crate::support::faulty;
 use crate::support::healthy::HealthyPipeline;
 use crate::support::node::{Setup, TestNode, until};

@@ -141,8 +141,10 @@ async fn rejected_record_is_identified_and_later_records_pass() {
         sink_records(&TopicPartition::new("orders", 0), 0, bytes)
     };
     let mut passed = Vec::new();
-    let failure =
-        chain.convert_sink_records(&records(&["1", "2", "no JSON", "3"]), STOP_AT_ERROR, &mut passed).await.unwrap_err();
+    let failure = chain
+        .convert_sink_records(&records(&["1", "2", "no JSON", "3"]), STOP_AT_ERROR, &mut passed)
+        .await
+        .unwrap_err();
     let ChainFailure::Rejected(rejection) = failure else { panic!("{failure:?}") };
     assert_eq!((rejection.index, rejection.part), (2, ChainPart::Value));
     assert!(rejection.error.message().contains("org.apache.kafka.connect.errors.DataException"), "{rejection:?}");

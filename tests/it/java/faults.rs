@@ -273,7 +273,12 @@ async fn jvm_exit_affects_only_its_own_units() {
     let (native_connector, file) = (unique("far"), worker.directory().join("far"));
     File::create(&file).unwrap();
     let path = file.display().to_string();
-    worker.put_config(&native_connector, &[("connector.class", "FileStreamSource"), ("file", &path), ("topic", &native_connector)]).await;
+    worker
+        .put_config(
+            &native_connector,
+            &[("connector.class", "FileStreamSource"), ("file", &path), ("topic", &native_connector)],
+        )
+        .await;
     for (number, JvmFault { kind, is_attributable, reason, .. }) in JVM_FAULTS.into_iter().enumerate() {
         let old_pid = jvm_pid(&neighbor);
         let victim = Probe::on(&worker, &kind.to_lowercase());

@@ -72,7 +72,8 @@ async fn source_can_commit_large_transaction() {
     let jars = jars().await;
     let worker = Arc::new(start_worker(&[&jars.probe], &[("exactly.once.source.support", "enabled")]).await);
     let probe = Probe::on(&worker, "large");
-    let one_large_transaction = [("transaction.boundary", "connector"), ("count", "30"), ("ends", "30"), ("padding", "900000")];
+    let one_large_transaction =
+        [("transaction.boundary", "connector"), ("count", "30"), ("ends", "30"), ("padding", "900000")];
     probe.put(SOURCE, &one_large_transaction).await;
     probe.wait_for_journal("SourceTask.commitRecord 29").await;
     probe.request("DELETE", "").await;

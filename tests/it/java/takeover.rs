@@ -100,7 +100,8 @@ impl Migration {
         Setup::on(&self.cluster.worker.setting("bootstrap.servers")).write(&records).await;
         self.lines += RECORDS_PER_PHASE;
         let worker = &self.cluster.worker;
-        let (heartbeats_before, test_source_count_before) = (self.heartbeat_count().await, self.test_source_count().await);
+        let (heartbeats_before, test_source_count_before) =
+            (self.heartbeat_count().await, self.test_source_count().await);
         let has_all_lines = async || numbers(worker, &self.file_topic).await.len() >= self.lines;
         worker.eventually("all lines arrive", has_all_lines).await;
         worker
@@ -142,8 +143,15 @@ async fn java_cluster_migrates_and_rolls_back_with_its_plugins() {
     let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let cluster = SwitchableWorker::new(broker().await.bootstrap(), &settings);
     let (file_topic, routed_topic) = (unique("lines"), unique("counted"));
-    let mut migration =
-        Migration { cluster, file_topic, routed_topic, alias: unique("alias"), source_topic: unique("copied"), table, lines: 0 };
+    let mut migration = Migration {
+        cluster,
+        file_topic,
+        routed_topic,
+        alias: unique("alias"),
+        source_topic: unique("copied"),
+        table,
+        lines: 0,
+    };
     for (step, kind) in [WorkerKind::Java, WorkerKind::ConnectNode, WorkerKind::Java].into_iter().enumerate() {
         migration.cluster.start(kind).await;
         if step == 0 {

@@ -140,8 +140,10 @@ async fn server_time_zone_does_not_delay_rows() {
         "CREATE TABLE orders (id BIGINT PRIMARY KEY AUTO_INCREMENT, changed DATETIME(6) NOT NULL)";
     const INSERT_IN_TOKYO_TIME: &str = "INSERT INTO orders (changed) VALUES (NOW(6) + INTERVAL 9 HOUR)";
     let started_at = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_millis() as i64;
-    let (datetime_db, timestamp_db) =
-        (MariaDbFixture::new(&[DATETIME_TABLE, INSERT_IN_TOKYO_TIME]).await, MariaDbFixture::new(&[ORDERS, INSERT_ORDER]).await);
+    let (datetime_db, timestamp_db) = (
+        MariaDbFixture::new(&[DATETIME_TABLE, INSERT_IN_TOKYO_TIME]).await,
+        MariaDbFixture::new(&[ORDERS, INSERT_ORDER]).await,
+    );
     // Other tests are unaffected, because their sessions set their own time zone.
     datetime_db.server.run("SET GLOBAL time_zone = '+09:00'");
     assert_eq!(next_ids(&mut datetime_db.source(TIMESTAMP).await, 1).await, [1]);
@@ -208,7 +210,8 @@ async fn prepending_column_does_not_shift_values() {
 async fn slow_and_locked_tables_do_not_block_others() {
     const SLOW_VIEW: &str = "CREATE VIEW a_view AS SELECT id FROM orders WHERE SLEEP(3600) = 0";
     const USERS: &str = "CREATE TABLE users (id INT) WITH SYSTEM VERSIONING";
-    let statements = [ORDERS, INSERT_ORDER, SLOW_VIEW, "CREATE TABLE locked (id INT)", USERS, "INSERT INTO users VALUES (1)"];
+    let statements =
+        [ORDERS, INSERT_ORDER, SLOW_VIEW, "CREATE TABLE locked (id INT)", USERS, "INSERT INTO users VALUES (1)"];
     let db = MariaDbFixture::new(&statements).await;
     let lock_holder = db.session();
     lock_holder.run(&["LOCK TABLES locked WRITE"]).await;

@@ -147,8 +147,12 @@ async fn writes_rows_in_each_insert_mode() {
             ("update", "record_value", "2 b"),
         ] {
             let (table, table_format) = (format!("{topic}-{mode}"), format!("${{topic}}-{mode}"));
-            let settings =
-                [("insert.mode", mode), ("pk.mode", pk_mode), ("pk.fields", "id"), ("table.name.format", &*table_format)];
+            let settings = [
+                ("insert.mode", mode),
+                ("pk.mode", pk_mode),
+                ("pk.fields", "id"),
+                ("table.name.format", &*table_format),
+            ];
             db.create_sink(&node, &table, &topic, &settings).await;
             node.until(&format!("{mode}: {expected}"), async || db.orders(&table) == expected).await;
         }

@@ -424,7 +424,8 @@ async fn every_committed_row_arrives_despite_server_crashes() {
             // The server may still be recovering.
             let committed_ids = db.session().try_numbers("SELECT id FROM orders").await;
             is_complete = committed_ids.is_ok_and(|committed_ids| committed_ids.is_subset(&received));
-        } else if crashes < CRASHES && received.len() > (crashes + 1) * ROWS / (CRASHES + 2) && crash_server(&db).await {
+        } else if crashes < CRASHES && received.len() > (crashes + 1) * ROWS / (CRASHES + 2) && crash_server(&db).await
+        {
             crashes += 1;
         }
     }

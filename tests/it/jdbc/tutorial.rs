@@ -36,14 +36,22 @@ async fn tutorial_works_as_written() {
     let blocks = shell_blocks("docs/start/postgres-to-sqlite.md");
     let expectations: Vec<String> = blocks.iter().filter_map(|block| expected_rows(block)).collect();
     // The test has its own PostgreSQL server, so it skips the block that starts one.
-    let [start_worker, start_postgres, rest @ ..] = &blocks[..] else { panic!("the tutorial has too few shell blocks: {blocks:#?}") };
-    assert!(start_worker.ends_with("connect-node quickstart\n") && start_postgres.starts_with("pg_virtualenv "), "{blocks:#?}");
+    let [start_worker, start_postgres, rest @ ..] = &blocks[..] else {
+        panic!("the tutorial has too few shell blocks: {blocks:#?}")
+    };
+    assert!(
+        start_worker.ends_with("connect-node quickstart\n") && start_postgres.starts_with("pg_virtualenv "),
+        "{blocks:#?}"
+    );
     assert_eq!(expectations.len(), 2, "{blocks:#?}");
 
     let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
     let log = directory.path().join("worker.log");
-    let mut script =
-        format!("{SHELL_PREAMBLE}{} --port {port} > '{}' 2>&1 &{AFTER_WORKER_START}", start_worker.trim_end(), log.display());
+    let mut script = format!(
+        "{SHELL_PREAMBLE}{} --port {port} > '{}' 2>&1 &{AFTER_WORKER_START}",
+        start_worker.trim_end(),
+        log.display()
+    );
     for block in rest {
         script.extend(expected_rows(block).map(|rows| format!("EXPECTED_ROWS='{rows}'\n")));
         script.push_str(&block.replace("localhost:8083", &format!("localhost:{port}")));

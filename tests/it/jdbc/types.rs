@@ -140,7 +140,8 @@ fn string_and_time_cases() -> Vec<Case> {
 async fn values_are_written_to_each_column_type() {
     let db = SchemaFixture::new().await;
     let cases = [number_cases(), string_and_time_cases()].concat();
-    let create_table = |(index, (column_type, _)): (usize, &Case)| format!("CREATE TABLE t{index} (id int, value {column_type});");
+    let create_table =
+        |(index, (column_type, _)): (usize, &Case)| format!("CREATE TABLE t{index} (id int, value {column_type});");
     db.run(&cases.iter().enumerate().map(create_table).collect::<String>());
     let mut expected = vec![];
     for (index, (column_type, rows)) in cases.iter().enumerate() {

@@ -103,6 +103,7 @@ async fn kill_at(failpoint: Failpoint, target: Option<u64>) {
 async fn retry_completes_offset_change_after_kill_at_any_step() {
     let mut random = random("offsets");
     let steps = subset(STEPS, DEFAULT_FAILPOINT_COUNT);
-    let cases: Vec<_> = steps.into_iter().map(|failpoint| kill_at(failpoint, random.bool().then_some(TARGET_OFFSET))).collect();
+    let cases: Vec<_> =
+        steps.into_iter().map(|failpoint| kill_at(failpoint, random.bool().then_some(TARGET_OFFSET))).collect();
     stream::iter(cases).buffer_unordered(CONCURRENCY).collect::<()>().await;
 }

@@ -157,7 +157,8 @@ impl Fixture {
             output.is_ok()
         };
         self.worker.eventually("the server responds", responds).await;
-        let pair = |line: &str| line.split_once('|').map(|(id, version)| (id.parse().unwrap(), version.parse().unwrap()));
+        let pair =
+            |line: &str| line.split_once('|').map(|(id, version)| (id.parse().unwrap(), version.parse().unwrap()));
         output.unwrap().lines().map(|line| pair(line).unwrap()).collect()
     }
 

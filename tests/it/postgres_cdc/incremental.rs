@@ -166,7 +166,8 @@ async fn signals_control_row_filter_and_order() {
     let mut found = next_events_for(&mut source, "notes", 4).await;
     // The order of rows with the same rank is unspecified.
     found[..2].sort();
-    let sorted_by_rank = ["r Struct{rank=1,note=a}", "r Struct{rank=1,note=b}", "r Struct{rank=2,note=c}", "r Struct{note=d}"];
+    let sorted_by_rank =
+        ["r Struct{rank=1,note=a}", "r Struct{rank=1,note=b}", "r Struct{rank=2,note=c}", "r Struct{note=d}"];
     assert_eq!(found, sorted_by_rank);
 
     db.run(&[&signal_sql("3", "execute-snapshot", r#"{"data-collections": ["public.keys"]}"#)]).await;

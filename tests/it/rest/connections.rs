@@ -89,7 +89,8 @@ async fn connection_is_reused() {
 
 #[tokio::test]
 async fn new_connection_replaces_the_longest_idle_one() {
-    let unfinished_post = "POST /connectors HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{";
+    let unfinished_post =
+        "POST /connectors HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{";
     let check_replacement = async |sent: &str| {
         let never = Duration::from_secs(3600);
         let limits =
@@ -105,8 +106,10 @@ async fn new_connection_replaces_the_longest_idle_one() {
         newer.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
         assert_eq!(HttpResponse::parse(&read_to_end(&mut newer).await).status, 200, "{sent:?}");
     };
-    futures_util::future::join_all(["", "GET / HTTP/1.1\r\nHo", "GET / HTTP/1.1\r\n\r\n", unfinished_post].map(check_replacement))
-        .await;
+    futures_util::future::join_all(
+        ["", "GET / HTTP/1.1\r\nHo", "GET / HTTP/1.1\r\n\r\n", unfinished_post].map(check_replacement),
+    )
+    .await;
 }
 
 #[tokio::test]

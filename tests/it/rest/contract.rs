@@ -78,7 +78,8 @@ async fn create_connector() {
     let config = r#"{"name": Some("a b"), "x": Some("1.50"), "y": Some("true"), "z": None}"#;
     assert_eq!(server.take_seen(), [format!("create \"a b\" Some(Paused) {config}")]);
 
-    for (state, passed_state) in [("null", "None"), ("\"Running\"", "Some(Started)"), ("\"STOPPED\"", "Some(Stopped)")] {
+    for (state, passed_state) in [("null", "None"), ("\"Running\"", "Some(Started)"), ("\"STOPPED\"", "Some(Stopped)")]
+    {
         let body = format!(r#"{{"name": "a", "config": {{}}, "initial_state": {state}}}"#);
         assert_eq!(server.json("POST", "/connectors/", body).await.status, 201);
         assert_eq!(server.take_seen(), [format!("create \"a\" {passed_state} {{\"name\": Some(\"a\")}}")]);

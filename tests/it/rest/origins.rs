@@ -24,12 +24,16 @@ async fn cross_site_writes_need_an_allowed_origin() {
     let server = server_with_state(|state| state.access = AccessPolicy::new(&config.rest, &[])).await;
     let cross_site_headers = "Origin: http://other.example\r\nSec-Fetch-Site: cross-site\r\n";
     for (method, path) in write_routes() {
-        assert!(server.send(method, &path, cross_site_headers, "").await.error(403).contains("access.control.allow.origin"));
+        assert!(
+            server.send(method, &path, cross_site_headers, "").await.error(403).contains("access.control.allow.origin")
+        );
     }
     let restart = async |headers: &str| server.send("POST", "/connectors/a/restart", headers, "").await.status;
     assert_eq!(restart("Origin: http://other.example\r\n").await, 403);
     assert!(server.take_seen().is_empty());
-    for headers in ["", "Origin: http://ui.example\r\n", &cross_site_headers.replace("other", "ui"), "Origin: http://x\r\n"] {
+    for headers in
+        ["", "Origin: http://ui.example\r\n", &cross_site_headers.replace("other", "ui"), "Origin: http://x\r\n"]
+    {
         assert_eq!(restart(headers).await, 204, "{headers}");
     }
     assert_eq!(server.send("GET", "/connectors", cross_site_headers, "").await.status, 200);

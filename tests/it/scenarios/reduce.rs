@@ -59,7 +59,8 @@ fn is_core(class: &str) -> bool {
 
 /// Filters a list of class names or `type class` strings down to the classes that every worker has.
 fn core_classes(classes: &Value) -> Value {
-    let has_core_class = |item: &&Value| item.as_str().and_then(|text| text.split(' ').next_back()).is_some_and(is_core);
+    let has_core_class =
+        |item: &&Value| item.as_str().and_then(|text| text.split(' ').next_back()).is_some_and(is_core);
     classes.as_array().into_iter().flatten().filter(has_core_class).cloned().collect()
 }
 
@@ -330,7 +331,8 @@ mod tests {
         let mut wrong = body;
         wrong["error_count"] = 2.into();
         wrong["configs"][0]["value"]["value"] = "2".into();
-        let problems = ["error_count is 2, but there are 1 error messages", "configs[a].value: expected \"1\", got \"2\""];
+        let problems =
+            ["error_count is 2, but there are 1 error messages", "configs[a].value: expected \"1\", got \"2\""];
         check(CompareMode::Validation, wrong, json!({}), expected, &problems);
     }
 }

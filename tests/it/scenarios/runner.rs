@@ -169,8 +169,12 @@ pub async fn run_scenario(base_urls: &[&str], workdir: &Path, path: &Path) -> Re
     let bootstrap = std::env::var("CONNECT_NODE_BOOTSTRAP").unwrap_or_else(|_| "127.0.0.1:9092".into());
     let variables = Variables(vec![("p", prefix), ("dir", directory.display().to_string()), ("bootstrap", bootstrap)]);
     let cleanup = scenario.cleanup.iter().map(|name| variables.expand_text(name)).collect();
-    let mut run =
-        ScenarioRun { workers: RoundRobin::new(base_urls), variables, connectors_to_delete: cleanup, problems: Vec::new() };
+    let mut run = ScenarioRun {
+        workers: RoundRobin::new(base_urls),
+        variables,
+        connectors_to_delete: cleanup,
+        problems: Vec::new(),
+    };
     run.steps(&scenario.steps).await;
     run.cleanup().await;
     if let Err(error) = std::fs::remove_dir_all(&directory) {

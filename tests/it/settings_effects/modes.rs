@@ -174,7 +174,8 @@ impl Fixture {
         assert_eq!(status.body.json()["connector"]["worker_id"], format!("localhost:{}", self.advertised_port));
         let reset = worker.call("PUT", "/connectors/lines/topics/reset", None).await.unwrap();
         assert_eq!(reset.status, 403, "{reset:?}");
-        let disallowed_override = json!({"connector.class": "FileStreamSource", "topic": "t", "producer.override.batch.size": "1"});
+        let disallowed_override =
+            json!({"connector.class": "FileStreamSource", "topic": "t", "producer.override.batch.size": "1"});
         let rejected = worker.call("PUT", "/connectors/other/config", Some(&disallowed_override)).await.unwrap();
         assert!(rejected.status == 400 && rejected.body.json().to_string().contains("batch.size"), "{rejected:?}");
     }

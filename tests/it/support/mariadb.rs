@@ -59,7 +59,8 @@ impl MariaDb {
         let dir = ServerDir::new("mariadb", USER)?;
         let data_option = format!("--datadir={}", dir.data());
         // Disable host name lookups, both here and in the server, because DNS may be unavailable.
-        let install = ["--no-defaults", "--force", "--auth-root-authentication-method=normal", "--skip-test-db", &data_option];
+        let install =
+            ["--no-defaults", "--force", "--auth-root-authentication-method=normal", "--skip-test-db", &data_option];
         dir.initialize(Path::new(INSTALL_PROGRAM), &[&install[..], LIGHTWEIGHT_OPTIONS].concat())?;
         let port = free_port();
         let socket = dir.directory.join("socket").display().to_string();

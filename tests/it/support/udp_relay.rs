@@ -37,8 +37,12 @@ struct FaultRules {
 impl UdpRelays {
     /// Starts relays for `count` workers, with no targets set yet.
     pub async fn start(count: usize) -> UdpRelays {
-        let mut network =
-            Network { sockets: Vec::new(), worker_ports: Vec::new(), rules: Default::default(), lost: Default::default() };
+        let mut network = Network {
+            sockets: Vec::new(),
+            worker_ports: Vec::new(),
+            rules: Default::default(),
+            lost: Default::default(),
+        };
         for _ in 0..count {
             network.sockets.push(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap());
             network.worker_ports.push(AtomicU16::new(0));

@@ -42,7 +42,8 @@ impl VethLink {
         if !is_permitted {
             return None;
         }
-        let (name, subnet) = (format!("cn{}", fastrand::u32(..)), format!("10.{}.{}", fastrand::u8(..), fastrand::u8(..)));
+        let (name, subnet) =
+            (format!("cn{}", fastrand::u32(..)), format!("10.{}.{}", fastrand::u8(..), fastrand::u8(..)));
         let (local_address, remote_address) = (format!("{subnet}.1"), format!("{subnet}.2"));
         let script = ["-c", SETUP_SCRIPT, "veth-setup", &name, &pid.to_string(), &local_address, &remote_address];
         let status = Command::new("sh").args(script).status().await.unwrap();

@@ -81,7 +81,8 @@ async fn aborted_records_are_ignored() {
     cluster.start(WorkerKind::ConnectNode).await;
     let config = [("connector.class", "FileStreamSource"), ("file", &*file), ("topic", &topic)];
     cluster.worker.put_config("source", &config).await;
-    let position = async || topics.source_offsets("source").await.first().map(|entry| entry["offset"]["position"].clone());
+    let position =
+        async || topics.source_offsets("source").await.first().map(|entry| entry["offset"]["position"].clone());
     let is_committed = holds_within(TIMEOUT, async || position().await == Some(lines.len().into())).await;
     assert!(is_committed, "{:?}\n{}", position().await, cluster.worker.log_tail());
     let view = RestView::fetch(&cluster.worker).await;
@@ -107,7 +108,8 @@ async fn aborted_records_are_ignored() {
     cluster.start(WorkerKind::ConnectNode).await;
     assert_eq!(RestView::fetch(&cluster.worker).await, view, "A14: the config topic");
     await_states(&cluster.worker, "source", &["RUNNING", "RUNNING"]).await;
-    let is_committed = holds_within(TIMEOUT, async || position().await == Some((lines.len() + "last\n".len()).into())).await;
+    let is_committed =
+        holds_within(TIMEOUT, async || position().await == Some((lines.len() + "last\n".len()).into())).await;
     assert!(is_committed, "{:?}\n{}", position().await, cluster.worker.log_tail());
     cluster.stop(WorkerKind::ConnectNode).await;
     let sent = topics.read(&topic, Isolation::ReadCommitted).await.len();

@@ -95,7 +95,8 @@ impl Migration {
         let cluster = SwitchableWorker::new(bootstrap, &[&defaults, settings].concat());
         let topics = InternalTopics::of(&cluster.worker);
         let topic = unique("lines");
-        let new_topic = NewTopic { name: topic.clone(), partitions: 2, replication_factor: 1, config: Default::default() };
+        let new_topic =
+            NewTopic { name: topic.clone(), partitions: 2, replication_factor: 1, config: Default::default() };
         topics.backend.admin().create_topic(&new_topic).await.unwrap();
         let file = |name: &str| cluster.worker.directory().join(name);
         let backend = topics.backend.clone();

@@ -39,7 +39,8 @@ async fn mutually_unreachable_workers_share_units_until_one_dies() {
     assert!(incarnations.iter().all(Option::is_some), "{incarnations:?}");
 
     for worker in &group.workers {
-        let has_enough_responses = async || worker.log().matches("writing a liveness response").count() >= LIVENESS_RESPONSES;
+        let has_enough_responses =
+            async || worker.log().matches("writing a liveness response").count() >= LIVENESS_RESPONSES;
         worker.eventually("the worker has repeatedly proved that it is alive", has_enough_responses).await;
         let warned = async || worker.log().contains("not responding at its address");
         worker.eventually("the unreachable peer is logged", warned).await;

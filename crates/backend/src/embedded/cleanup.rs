@@ -110,7 +110,13 @@ impl LogCleaner {
         while !self.is_stopping() {
             let Some(partition) = partition_snapshot(engine, partition_ref) else { return Ok(()) };
             let row_infos = engine.read(|store| {
-                store.row_infos(partition_ref.topic_id, partition_ref.partition, partition.start, partition.end, max_rows)
+                store.row_infos(
+                    partition_ref.topic_id,
+                    partition_ref.partition,
+                    partition.start,
+                    partition.end,
+                    max_rows,
+                )
             })?;
             let expired = &row_infos[..policy.count_expired_rows(&partition, &row_infos, now)];
             let Some(last_expired) = expired.last() else { return Ok(()) };
@@ -118,7 +124,12 @@ impl LogCleaner {
             let rows = expired.iter().map(|info| info.base).collect();
             self.submit(
                 engine,
-                Effect::Truncated { partition_ref: partition_ref.clone(), start: last_expired.next_offset, rows, bytes },
+                Effect::Truncated {
+                    partition_ref: partition_ref.clone(),
+                    start: last_expired.next_offset,
+                    rows,
+                    bytes,
+                },
             )?;
             max_rows = STEP_ROWS;
         }
@@ -200,8 +211,9 @@ impl LogCleaner {
             if self.is_stopping() {
                 return Ok(());
             }
-            let rows =
-                engine.read(|store| store.rows(partition_ref.topic_id, partition_ref.partition, from, pass_end, STEP_BYTES))?;
+            let rows = engine.read(|store| {
+                store.rows(partition_ref.topic_id, partition_ref.partition, from, pass_end, STEP_BYTES)
+            })?;
             let Some(newest) = rows.last() else { break };
             from = newest.next_offset();
             let compacted = compact_rows(&rows, partition, offset_map, policy, now);

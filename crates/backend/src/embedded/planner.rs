@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::meta::{Effect, Meta, NO_TRANSACTION, PartitionRef, Topic, TransactionId};
 use super::policy::{CleanupPolicy, NO_DELETE_HORIZON, has_explicit_retention, set_explicit_retention};
 use super::wire::{Row, RowBuilder};
-use crate::rules::{AUTO_CREATED_PARTITIONS, is_compacted, missing_key_error, validate_topic, raised_partition_count};
+use crate::rules::{AUTO_CREATED_PARTITIONS, is_compacted, missing_key_error, raised_partition_count, validate_topic};
 use crate::{BackendError, Result};
 
 /// The reply channel of a command.
@@ -270,9 +270,10 @@ impl Planner {
         transaction: TransactionId,
     ) -> Result<i64> {
         let base = self.meta.resolve(&partition_ref).map_or(0, |partition| partition.end);
-        let row = Row::without_checksum_check(base, records.finish(transaction, NO_DELETE_HORIZON)).map_err(|error| {
-            BackendError::Rejected(format!("cannot build a row for {}: {error}", partition_ref.name()))
-        })?;
+        let row =
+            Row::without_checksum_check(base, records.finish(transaction, NO_DELETE_HORIZON)).map_err(|error| {
+                BackendError::Rejected(format!("cannot build a row for {}: {error}", partition_ref.name()))
+            })?;
         self.emit(Effect::Appended { partition_ref, row });
         Ok(base)
     }
@@ -361,8 +362,10 @@ impl Planner {
             let (name, topic_id) = (Arc::clone(name), topic.id);
             let numbered = topic.partitions.iter().enumerate();
             let open = numbered.flat_map(|(index, partition)| partition.open.keys().map(move |id| (index as i32, *id)));
-            open.map(|(partition, transaction)| (PartitionRef { topic: Arc::clone(&name), topic_id, partition }, transaction))
-                .collect::<Vec<_>>()
+            open.map(|(partition, transaction)| {
+                (PartitionRef { topic: Arc::clone(&name), topic_id, partition }, transaction)
+            })
+            .collect::<Vec<_>>()
         };
         let open: Vec<_> = self.meta.topics.iter().flat_map(open_transactions_of).collect();
         for (partition_ref, transaction) in open {

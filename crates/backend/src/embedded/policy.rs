@@ -52,8 +52,9 @@ impl CleanupPolicy {
             retention_bytes: at_least("retention.bytes", -1)?,
             min_compaction_lag_ms: at_least("min.compaction.lag.ms", 0)?,
             delete_retention_ms: at_least("delete.retention.ms", 0)?,
-            min_cleanable_dirty_ratio: ratio
-                .ok_or_else(|| invalid_setting(topic, "min.cleanable.dirty.ratio", ratio_text, "a number from 0 to 1"))?,
+            min_cleanable_dirty_ratio: ratio.ok_or_else(|| {
+                invalid_setting(topic, "min.cleanable.dirty.ratio", ratio_text, "a number from 0 to 1")
+            })?,
         })
     }
 
@@ -201,7 +202,8 @@ struct PendingRow {
 impl PendingRow {
     fn can_append(&self, offset: i64, horizon: i64) -> bool {
         let delta_fits = u32::try_from(offset - self.base).is_ok();
-        let horizons_agree = horizon == NO_DELETE_HORIZON || self.horizon == NO_DELETE_HORIZON || horizon == self.horizon;
+        let horizons_agree =
+            horizon == NO_DELETE_HORIZON || self.horizon == NO_DELETE_HORIZON || horizon == self.horizon;
         self.records.is_empty() || delta_fits && horizons_agree && !self.records.is_full()
     }
 

@@ -17,7 +17,9 @@ use super::open_store::OpenStore;
 use super::read_buffer::{BufferReservation, ReadBufferUsage};
 use super::view::View;
 use super::wire::{RecordDecoder, Row, RowRecord};
-use crate::rules::{already_assigned_error, not_assigned_error, out_of_range_error, topic_recreated_error, unknown_partition_error};
+use crate::rules::{
+    already_assigned_error, not_assigned_error, out_of_range_error, topic_recreated_error, unknown_partition_error,
+};
 use crate::{BackendError, ConsumerRecord, Isolation, ReadBatch, RecordReader, Result, StartOffset};
 
 /// Bytes of rows to read from the store per fetch. A single row may exceed this. When the read buffer is full, only one
@@ -97,7 +99,8 @@ impl EmbeddedReader {
 
     fn reindex(&mut self) {
         self.deferred_read = None;
-        self.index_by_partition = self.assigned.iter().enumerate().map(|(index, entry)| (entry.partition.clone(), index)).collect();
+        self.index_by_partition =
+            self.assigned.iter().enumerate().map(|(index, entry)| (entry.partition.clone(), index)).collect();
     }
 
     fn update_partitions(
@@ -429,7 +432,9 @@ impl RecordReader for EmbeddedReader {
     }
 
     fn add(&mut self, partitions: &[(TopicPartition, StartOffset)]) -> Result<()> {
-        if let Some((partition, _)) = partitions.iter().find(|(partition, _)| self.index_by_partition.contains_key(partition)) {
+        if let Some((partition, _)) =
+            partitions.iter().find(|(partition, _)| self.index_by_partition.contains_key(partition))
+        {
             return Err(already_assigned_error(partition));
         }
         let mut view = self.engine.view();

@@ -183,7 +183,8 @@ impl Store {
         self.read(|database| {
             let table = database.begin_read()?.open_table(ROWS)?;
             // The preceding row may contain `from`.
-            let preceding = table.range((topic_id, partition, i64::MIN)..(topic_id, partition, from))?.next_back().transpose()?;
+            let preceding =
+                table.range((topic_id, partition, i64::MIN)..(topic_id, partition, from))?.next_back().transpose()?;
             let following = table.range((topic_id, partition, from)..(topic_id, partition, to))?;
             let (mut rows, mut bytes) = (Vec::new(), 0);
             for entry in preceding.into_iter().map(Ok).chain(following) {
@@ -206,7 +207,14 @@ impl Store {
     }
 
     /// Returns the metadata of up to `max` rows whose base offset is in `from..to`.
-    pub(super) fn row_infos(&self, topic_id: u64, partition: i32, from: i64, to: i64, max: usize) -> Result<Vec<RowInfo>> {
+    pub(super) fn row_infos(
+        &self,
+        topic_id: u64,
+        partition: i32,
+        from: i64,
+        to: i64,
+        max: usize,
+    ) -> Result<Vec<RowInfo>> {
         self.read(|database| {
             let table = database.begin_read()?.open_table(ROWS)?;
             let range = table.range((topic_id, partition, from)..(topic_id, partition, to))?;

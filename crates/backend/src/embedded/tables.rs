@@ -331,7 +331,10 @@ fn write_partitions(db_transaction: &WriteTransaction, effects: &[Effect], meta:
 fn transaction_value(partition: &Partition, transaction_id: u64) -> Option<TransactionValue> {
     let open = partition.open.get(&transaction_id).map(|first| TransactionValue { first: *first, aborted_at: None });
     let aborted = || {
-        partition.aborted.get(&transaction_id).map(|(first, marker)| TransactionValue { first: *first, aborted_at: Some(*marker) })
+        partition
+            .aborted
+            .get(&transaction_id)
+            .map(|(first, marker)| TransactionValue { first: *first, aborted_at: Some(*marker) })
     };
     open.or_else(aborted)
 }

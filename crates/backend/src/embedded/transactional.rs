@@ -84,14 +84,23 @@ impl EmbeddedTransactionalWriter {
     async fn append(&self, records: &[ProducerRecord]) -> Result<Vec<(i32, i64)>> {
         let GroupedRecords { rows, positions } = self.group_into_rows(records)?;
         let partitions: Vec<i32> = rows.iter().map(|row| row.partition).collect();
-        let append =
-            |reply| Command::AppendInTransaction { transactional_id: self.transactional_id(), epoch: self.epoch, rows, reply };
+        let append = |reply| Command::AppendInTransaction {
+            transactional_id: self.transactional_id(),
+            epoch: self.epoch,
+            rows,
+            reply,
+        };
         let base_offsets = self.store.request(SEND_TIMEOUT, "appending records", append).await?;
         Ok(positions.into_iter().map(|(row, position)| (partitions[row], base_offsets[row] + position)).collect())
     }
 
     async fn end(&self, commit: bool, timeout: Duration) -> Result<()> {
-        let end = |reply| Command::EndTransaction { transactional_id: self.transactional_id(), epoch: self.epoch, commit, reply };
+        let end = |reply| Command::EndTransaction {
+            transactional_id: self.transactional_id(),
+            epoch: self.epoch,
+            commit,
+            reply,
+        };
         self.transaction.track_end(self.store.request(timeout, "ending a transaction", end).await)
     }
 }

@@ -56,7 +56,8 @@ impl View {
                 }
                 Effect::TopicCreated { name, .. } | Effect::TopicAltered { name, .. } => self.wake_topic(name),
                 Effect::TopicDeleted { name, id } => {
-                    let partitions: Vec<_> = self.recent.keys().filter(|(topic_id, _)| topic_id == id).copied().collect();
+                    let partitions: Vec<_> =
+                        self.recent.keys().filter(|(topic_id, _)| topic_id == id).copied().collect();
                     partitions.into_iter().for_each(|key| self.evict(key, i64::MAX));
                     self.wake_topic(name);
                 }

@@ -154,7 +154,8 @@ impl RowBuilder {
         self.last_delta = delta;
         self.count += 1;
         let timestamp_delta = timestamp.wrapping_sub(self.base_timestamp);
-        let record = WireRecord { offset_delta: delta, timestamp_delta, key, value, header_count: headers.len() as u32 };
+        let record =
+            WireRecord { offset_delta: delta, timestamp_delta, key, value, header_count: headers.len() as u32 };
         append_encoded(&mut self.bytes, record);
         for (name, value) in headers {
             append_encoded(&mut self.bytes, WireRecordHeader { name: name.as_bytes(), value: value.as_deref() });
@@ -234,8 +235,8 @@ pub(super) fn decode_header(bytes: &[u8]) -> Result<RowHeader, WireError> {
         Some(&version) => return Err(WireError::Version(version)),
     }
     let header = bytes.get(1..RECORDS_START).ok_or(WireError::Short(bytes.len()))?;
-    let (header, _): (RowHeader, usize) =
-        bincode::decode_from_slice(header, ROW_HEADER_ENCODING).map_err(|error| WireError::Malformed(error.to_string()))?;
+    let (header, _): (RowHeader, usize) = bincode::decode_from_slice(header, ROW_HEADER_ENCODING)
+        .map_err(|error| WireError::Malformed(error.to_string()))?;
     Ok(header)
 }
 

@@ -89,7 +89,13 @@ impl PoolAttachments {
     /// Attaches to one of the pool's consumers, with no partitions.
     pub(super) fn new(pool: Arc<ConsumerPool>, wake: &Arc<Notify>) -> Result<PoolAttachments> {
         let attachment = Attachment::new(pool.any_consumer()?, wake)?;
-        Ok(PoolAttachments { attachments: vec![attachment], first_to_poll: 0, wake: Arc::clone(wake), pool, dedicated: false })
+        Ok(PoolAttachments {
+            attachments: vec![attachment],
+            first_to_poll: 0,
+            wake: Arc::clone(wake),
+            pool,
+            dedicated: false,
+        })
     }
 
     /// Replaces the assignment with these partitions.

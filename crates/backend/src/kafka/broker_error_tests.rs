@@ -335,7 +335,11 @@ enum TransactionStep {
 
 /// Runs a transaction with one record, and injects the error before `fail_at_step`. Transaction-level errors do not
 /// name a topic. In production, the caller (`TopicLog`) adds the topic names to the message.
-async fn transaction(backend: Arc<dyn Backend>, fail_at_step: TransactionStep, inject_error: Box<dyn FnOnce()>) -> Result<()> {
+async fn transaction(
+    backend: Arc<dyn Backend>,
+    fail_at_step: TransactionStep,
+    inject_error: Box<dyn FnOnce()>,
+) -> Result<()> {
     let mut inject_error = Some(inject_error);
     let mut inject_if_at = |step: TransactionStep| {
         if step == fail_at_step

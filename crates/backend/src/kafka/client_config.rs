@@ -442,7 +442,10 @@ mod tests {
         let consumer = consumer(&none, Isolation::ReadCommitted);
         let admin = |settings| admin(settings, Isolation::ReadCommitted);
         for (merged, initial_backoff) in [(consumer, "100"), (admin(&none), "500"), (producer(&none), "50")] {
-            assert_eq!((&*merged["reconnect.backoff.ms"], &*merged["reconnect.backoff.max.ms"]), (initial_backoff, "1000"));
+            assert_eq!(
+                (&*merged["reconnect.backoff.ms"], &*merged["reconnect.backoff.max.ms"]),
+                (initial_backoff, "1000")
+            );
         }
         assert_eq!(admin(&none)["enable.sparse.connections"], "false");
         assert_eq!(admin(&settings(&[("reconnect.backoff.ms", "50")]))["reconnect.backoff.ms"], "50");

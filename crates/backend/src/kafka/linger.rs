@@ -47,7 +47,11 @@ mod tests {
     fn flush_is_due_only_after_idle_period() {
         let (bypass, started_at) = (LingerBypass::default(), Instant::now());
         for (sent_at_ms, is_flush_due) in [(0, true), (9, false), (18, false), (28, true), (28, false), (5000, true)] {
-            assert_eq!(bypass.record_send(started_at + Duration::from_millis(sent_at_ms)), is_flush_due, "{sent_at_ms}");
+            assert_eq!(
+                bypass.record_send(started_at + Duration::from_millis(sent_at_ms)),
+                is_flush_due,
+                "{sent_at_ms}"
+            );
             assert_eq!([bypass.take_flush_due(), bypass.take_flush_due()], [is_flush_due, false], "{sent_at_ms}");
         }
     }

@@ -181,7 +181,11 @@ impl KafkaBackend {
         KafkaBackend::from_parts(settings, Arc::new(Producers::new()), AdminClient::new)
     }
 
-    fn from_parts(settings: ClientSettings, producers: Arc<Producers>, make_admin_client: MakeAdminClient) -> KafkaBackend {
+    fn from_parts(
+        settings: ClientSettings,
+        producers: Arc<Producers>,
+        make_admin_client: MakeAdminClient,
+    ) -> KafkaBackend {
         let admin = make_admin_client(&settings, Isolation::ReadCommitted);
         let uncommitted_admin = make_admin_client(&settings, Isolation::ReadUncommitted);
         let group_clients = std::array::from_fn(|index| match index {

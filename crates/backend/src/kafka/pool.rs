@@ -76,7 +76,12 @@ fn consumer_indexes(partitions: &[TopicPartition], assigned: &[&HashSet<TopicPar
 impl ConsumerPool {
     pub(super) fn new(settings: ClientSettings) -> ConsumerPool {
         let dedicated_permits = Arc::new(Semaphore::new(MAX_DEDICATED));
-        ConsumerPool { settings, clients: Mutex::default(), dedicated_permits, shared_fetches: SharedFetches::default() }
+        ConsumerPool {
+            settings,
+            clients: Mutex::default(),
+            dedicated_permits,
+            shared_fetches: SharedFetches::default(),
+        }
     }
 
     fn open(&self, dedicated_permit: Option<OwnedSemaphorePermit>) -> Result<Arc<SharedConsumer>> {

@@ -55,12 +55,7 @@ impl AssignedPartition {
             StartOffset::At(offset) => Some(offset),
             StartOffset::Beginning | StartOffset::End => None,
         };
-        AssignedPartition {
-            position,
-            paused: false,
-            failed: false,
-            epoch: LeaderEpoch::Unknown,
-        }
+        AssignedPartition { position, paused: false, failed: false, epoch: LeaderEpoch::Unknown }
     }
 }
 

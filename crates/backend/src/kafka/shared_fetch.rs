@@ -89,7 +89,8 @@ impl SharedFetch {
     /// Creates a shared fetch for an upstream reader that is positioned at `start` and notifies `wake` when data
     /// arrives.
     fn new(upstream: Box<dyn UpstreamReader>, wake: Arc<Notify>, start: Positions) -> Arc<SharedFetch> {
-        let state = Mutex::new(State { upstream, buffer: FetchBuffer::default(), had_full_batch: false, has_failed: false });
+        let state =
+            Mutex::new(State { upstream, buffer: FetchBuffer::default(), had_full_batch: false, has_failed: false });
         Arc::new(SharedFetch { start, started_at: Instant::now(), state, wake, new_data: Notify::new() })
     }
 

@@ -487,7 +487,8 @@ impl KafkaWriter {
             Ok(reserved) => reserved,
             Err(error) => return (0, StopReason::Rejected(error)),
         };
-        let tag = |index: usize| (self.slot << SEQUENCE_BITS) | ((first_sequence + index as u64) & SEQUENCE_MASK) as usize;
+        let tag =
+            |index: usize| (self.slot << SEQUENCE_BITS) | ((first_sequence + index as u64) & SEQUENCE_MASK) as usize;
         let (taken, stop) = match topic.produce(&records[..count], &mut sending.scratch, tag) {
             ProduceOutcome::Queued => (count, reserve_stop),
             ProduceOutcome::Full(taken) => (taken, StopReason::ProducerFull),

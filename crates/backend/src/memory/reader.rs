@@ -12,7 +12,9 @@ use tokio::time::Instant;
 use super::cluster::{Cluster, State};
 use super::faults::Request;
 use super::log::PartitionLog;
-use crate::rules::{already_assigned_error, not_assigned_error, out_of_range_error, topic_recreated_error, unknown_partition_error};
+use crate::rules::{
+    already_assigned_error, not_assigned_error, out_of_range_error, topic_recreated_error, unknown_partition_error,
+};
 use crate::{BackendError, BlockAllocator, ConsumerRecord, Isolation, ReadBatch, RecordReader, Result, StartOffset};
 
 /// The state of one partition of a reader.

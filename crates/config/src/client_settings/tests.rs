@@ -218,7 +218,11 @@ fn login_module_must_match_mechanism() {
         ("PLAIN", format!("{plain} required {credentials};"), None),
         ("SCRAM-SHA-256", format!("{scram} required {credentials};"), None),
         ("PLAIN", format!("{scram} required {credentials};"), Some("the login module for PLAIN")),
-        ("SCRAM-SHA-512", format!("com.example.Module required {credentials};"), Some("the login module for SCRAM-SHA-512")),
+        (
+            "SCRAM-SHA-512",
+            format!("com.example.Module required {credentials};"),
+            Some("the login module for SCRAM-SHA-512"),
+        ),
         ("SCRAM-SHA-256", format!("{scram} required {credentials} tokenauth=\"true\";"), Some("delegation tokens")),
         ("PLAIN", format!("{plain} required password=\"hunter2\";"), Some("username and password")),
         ("PLAIN", format!("{plain} required {credentials}"), Some("semicolon")),

@@ -38,7 +38,12 @@ pub fn check_converters(results: &mut ValidationResults, props: &Props, plugins:
 }
 
 /// Validates a converter's settings and adds them to `results` under `prefix`, keeping their original groups.
-fn check_converter_settings(results: &mut ValidationResults, prefix: &str, definition: &ConfigDef, converter_props: &Props) {
+fn check_converter_settings(
+    results: &mut ValidationResults,
+    prefix: &str,
+    definition: &ConfigDef,
+    converter_props: &Props,
+) {
     let prefixed = |mut value: ConfigValue| {
         let key = definition.key(&value.name).cloned().map(|mut key| {
             key.name.insert_str(0, prefix);
@@ -178,11 +183,15 @@ fn check_aliased_plugin(
             .group(group, 1, Width::Long, "Plug-in version"),
         );
     let first_plugin_setting_order = 2;
-    let embed_plugin_settings =
-        |plugin: NestedPlugin| match definition.clone().embed(prefix, group, first_plugin_setting_order, &plugin.definition) {
-            Ok(definition) => (definition, Ok(plugin.class)),
-            Err(error) => (definition.clone(), Err(error.to_string())),
-        };
+    let embed_plugin_settings = |plugin: NestedPlugin| match definition.clone().embed(
+        prefix,
+        group,
+        first_plugin_setting_order,
+        &plugin.definition,
+    ) {
+        Ok(definition) => (definition, Ok(plugin.class)),
+        Err(error) => (definition.clone(), Err(error.to_string())),
+    };
     let (definition, class) = match lookup {
         Some(Ok(plugin)) => embed_plugin_settings(plugin),
         Some(Err(reason)) => (definition, Err(reason)),

@@ -88,12 +88,17 @@ mod tests {
 
     #[test]
     fn put_error_fails_task_by_default() {
-        for settings in
-            [&[][..], &[ERRORS_TOLERANCE_ALL, QUEUE], &[ERRORS_TOLERANCE_ALL, QUEUE, (TOLERANCE, "none"), (CONSECUTIVE_MAX_SETTING, "7")]]
-        {
+        for settings in [
+            &[][..],
+            &[ERRORS_TOLERANCE_ALL, QUEUE],
+            &[ERRORS_TOLERANCE_ALL, QUEUE, (TOLERANCE, "none"), (CONSECUTIVE_MAX_SETTING, "7")],
+        ] {
             assert_eq!(max_consecutive_put_skips(&props(settings)).unwrap(), None, "{settings:?}");
         }
-        assert_eq!(max_consecutive_put_skips(&props(&[ERRORS_TOLERANCE_ALL, QUEUE, PUT_TOLERANCE_ALL])).unwrap(), Some(100));
+        assert_eq!(
+            max_consecutive_put_skips(&props(&[ERRORS_TOLERANCE_ALL, QUEUE, PUT_TOLERANCE_ALL])).unwrap(),
+            Some(100)
+        );
         let seven = [ERRORS_TOLERANCE_ALL, QUEUE, (TOLERANCE, " all "), (CONSECUTIVE_MAX_SETTING, "7")];
         assert_eq!(max_consecutive_put_skips(&props(&seven)).unwrap(), Some(7));
     }
@@ -104,8 +109,14 @@ mod tests {
             (&[ERRORS_TOLERANCE_ALL, QUEUE, (TOLERANCE, "some")][..], TOLERANCE),
             (&[ERRORS_TOLERANCE_ALL, PUT_TOLERANCE_ALL], TOLERANCE),
             (&[QUEUE, PUT_TOLERANCE_ALL], TOLERANCE),
-            (&[ERRORS_TOLERANCE_ALL, QUEUE, PUT_TOLERANCE_ALL, (CONSECUTIVE_MAX_SETTING, "0")], CONSECUTIVE_MAX_SETTING),
-            (&[ERRORS_TOLERANCE_ALL, QUEUE, PUT_TOLERANCE_ALL, (CONSECUTIVE_MAX_SETTING, "many")], CONSECUTIVE_MAX_SETTING),
+            (
+                &[ERRORS_TOLERANCE_ALL, QUEUE, PUT_TOLERANCE_ALL, (CONSECUTIVE_MAX_SETTING, "0")],
+                CONSECUTIVE_MAX_SETTING,
+            ),
+            (
+                &[ERRORS_TOLERANCE_ALL, QUEUE, PUT_TOLERANCE_ALL, (CONSECUTIVE_MAX_SETTING, "many")],
+                CONSECUTIVE_MAX_SETTING,
+            ),
         ] {
             let props = props(settings);
             assert!(max_consecutive_put_skips(&props).is_err(), "{settings:?}");

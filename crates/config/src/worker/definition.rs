@@ -41,11 +41,17 @@ pub fn definition() -> ConfigDef {
 
 /// Defines the settings of one internal topic. If `default_partitions` is `None`, the topic always has one partition
 /// and gets no `partitions` setting.
-fn define_storage_topic(definition: ConfigDef, store_name: &str, default_topic: &str, default_partitions: Option<i32>) -> ConfigDef {
+fn define_storage_topic(
+    definition: ConfigDef,
+    store_name: &str,
+    default_topic: &str,
+    default_partitions: Option<i32>,
+) -> ConfigDef {
     let key = |name: &str, setting_type, importance, documentation| {
         ConfigKey::new(&format!("{store_name}.storage.{name}"), setting_type, importance, documentation)
     };
-    let topic = key("topic", Type::String, Importance::High, "The name of the internal topic.").default_value(default_topic);
+    let topic =
+        key("topic", Type::String, Importance::High, "The name of the internal topic.").default_value(default_topic);
     let replicas =
         key("replication.factor", Type::Short, Importance::Low, "The replication factor used to create the topic.");
     let definition = definition

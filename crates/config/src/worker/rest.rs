@@ -138,7 +138,9 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
 
 pub(super) fn parse(config: &ParsedConfig, props: &Props, listeners: &[RestListener]) -> Result<RestConfig> {
     let extensions = without_empty(config.list("rest.extension.classes"));
-    if let Some(class) = extensions.iter().find(|class| !is_basic_auth_extension(class) && !is_harmless_extension(class)) {
+    if let Some(class) =
+        extensions.iter().find(|class| !is_basic_auth_extension(class) && !is_harmless_extension(class))
+    {
         return Err(ConnectError::config(format!(
             "rest.extension.classes: {class} is not supported. The REST server cannot load Java classes, and ignoring \
              this one could leave the API unprotected. Use an authenticating proxy or {BASIC_AUTH_EXTENSION} \
@@ -211,7 +213,8 @@ pub(super) fn collect_warnings(
         None => (vec![], None),
     };
     let tls_warnings =
-        [tls::warnings(listeners, props, HTTPS_PREFIX), tls::warnings(&admin_listeners, props, ADMIN_HTTPS_PREFIX)].concat();
+        [tls::warnings(listeners, props, HTTPS_PREFIX), tls::warnings(&admin_listeners, props, ADMIN_HTTPS_PREFIX)]
+            .concat();
     let no_effect_warning =
         |name, reason: Option<String>| reason.map(|reason| format!("{name} has no effect: {reason}"));
     let unusable = [
@@ -219,7 +222,8 @@ pub(super) fn collect_warnings(
         no_effect_warning(ORIGINS, parse_origins(config.string(ORIGINS)).err()),
         no_effect_warning(HEADERS, headers::parse(config.string(HEADERS)).err()),
     ];
-    let classes = without_empty(config.list("rest.extension.classes")).into_iter().filter(|class| is_harmless_extension(class));
+    let classes =
+        without_empty(config.list("rest.extension.classes")).into_iter().filter(|class| is_harmless_extension(class));
     unusable.into_iter().flatten().chain(tls_warnings).chain(classes.map(|class| {
         format!(
             "rest.extension.classes: {class} has no effect: it adds endpoints to a Java worker's REST server. Use \
@@ -281,7 +285,8 @@ mod tests {
         let both = "listeners=http://:8083,https://:8443\nlisteners.https.ssl.keystore.location=/a\n\
                     admin.listeners=https://:8444\nadmin.listeners.https.ssl.keystore.location=/b\n";
         let rest = read(both).unwrap().rest;
-        let uses_main_key_store = |tls: Option<TlsConfig>| tls.map(|tls| tls.key_store == StoreSource::File("/a".to_owned()));
+        let uses_main_key_store =
+            |tls: Option<TlsConfig>| tls.map(|tls| tls.key_store == StoreSource::File("/a".to_owned()));
         assert_eq!((uses_main_key_store(rest.tls), uses_main_key_store(rest.admin_tls)), (Some(true), Some(false)));
         let shared =
             "listeners=https://:8443\nadmin.listeners=https://:8443\nlisteners.https.ssl.keystore.location=/a\n";

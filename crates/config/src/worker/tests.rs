@@ -164,12 +164,10 @@ fn ignored_setting_warns_once() {
     )));
     let config = config.unwrap();
     // `sasl.foo` is reported as an unknown key instead of a warning.
-    for (name, warning_count) in [("metric.reporters ", 1), ("sasl.foo", 0), ("producer.acks: ", 1), ("producer.foo: ", 1)] {
-        assert_eq!(
-            config.warnings.iter().filter(|text| text.starts_with(name)).count(),
-            warning_count,
-            "{name}"
-        );
+    for (name, warning_count) in
+        [("metric.reporters ", 1), ("sasl.foo", 0), ("producer.acks: ", 1), ("producer.foo: ", 1)]
+    {
+        assert_eq!(config.warnings.iter().filter(|text| text.starts_with(name)).count(), warning_count, "{name}");
     }
     assert_eq!(config.unknown_keys, ["sasl.foo"]);
     let defaulted: Vec<_> = config.defaulted.iter().map(|(name, _)| *name).collect();

@@ -128,7 +128,8 @@ fn eviction_keeps_offsets_that_host_relies_on() {
     let mut host_cache = std::collections::HashSet::new();
     for new_count in [1, 9_999, 30_000, 1, 5_000, 6_000, 25_000, 1, 12_000, 12_000, 12_000, 3] {
         // New partitions, plus some that the host has cached.
-        let tables: Vec<i64> = host_cache.iter().copied().step_by(7).chain(next_table..next_table + new_count).collect();
+        let tables: Vec<i64> =
+            host_cache.iter().copied().step_by(7).chain(next_table..next_table + new_count).collect();
         next_table += new_count;
         let partitions: Vec<_> = tables.iter().map(|table| (fields("table", *table), Some(sequence))).collect();
         let mut records = Vec::new();

@@ -76,7 +76,13 @@ impl CacheKey {
         jars: Vec<FileStamp>,
         environment: Option<ScanEnvironment>,
     ) -> CacheKey {
-        CacheKey { format: FORMAT_VERSION, discovery: discovery.as_str().to_owned(), place: location, jars, run: environment }
+        CacheKey {
+            format: FORMAT_VERSION,
+            discovery: discovery.as_str().to_owned(),
+            place: location,
+            jars,
+            run: environment,
+        }
     }
 
     /// Returns whether a result cached under this key is still valid for `current`. The keys must be equal, with two

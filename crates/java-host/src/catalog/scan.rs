@@ -113,7 +113,8 @@ async fn run(command: Command, limit: Duration) -> Result<Vec<(String, String)>,
     let mut child = command.spawn().map_err(|error| format!("cannot start {name}: {error}"))?;
     let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
     let mut stderr_tail = VecDeque::new();
-    let finished = async { tokio::try_join!(read_output(stdout), read_last_lines(stderr, &mut stderr_tail), child.wait()) };
+    let finished =
+        async { tokio::try_join!(read_output(stdout), read_last_lines(stderr, &mut stderr_tail), child.wait()) };
     match timeout(limit, finished).await {
         Ok(Ok((output, (), status))) if status.success() => Ok(output
             .lines()

@@ -108,7 +108,8 @@ fn build_context_headers(
     let (exception, message, trace) = match java_exception {
         Some(JavaException { class, message, trace, .. }) => (class.as_str(), message.as_str(), trace.clone()),
         None => {
-            let exception = if *stage == KAFKA_PRODUCE { RECORD_TOO_LARGE_CLASS } else { java_exception_class(error.kind()) };
+            let exception =
+                if *stage == KAFKA_PRODUCE { RECORD_TOO_LARGE_CLASS } else { java_exception_class(error.kind()) };
             (exception, error.message(), format!("{exception}: {}", join_causes(*error, "\nCaused by: ")))
         }
     };

@@ -96,7 +96,12 @@ impl Prefetcher {
             bytes += batch.contents.packed_bytes();
             batch.can_be_offered() && bytes <= OFFERED_BYTES_MAX
         };
-        self.batches.iter().take(OFFERED_BATCHES_MAX).take_while(fits).map(|batch| batch.contents.packed.clone()).collect()
+        self.batches
+            .iter()
+            .take(OFFERED_BATCHES_MAX)
+            .take_while(fits)
+            .map(|batch| batch.contents.packed.clone())
+            .collect()
     }
 
     /// Returns whether prefetching another batch is worthwhile.

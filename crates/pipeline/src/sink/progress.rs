@@ -628,7 +628,10 @@ mod tests {
         progress.mark_put(offsets(&[("a", 0, 9)]));
         progress.mark_commit_uncertain(vec![(topic_partition("a", 0), 9)]);
         progress.rewind(&topic_partition("a", 0), 2);
-        assert_eq!(progress.diff_group_offsets([(topic_partition("a", 0), unmarked_offset(9))]), GroupChanges::default());
+        assert_eq!(
+            progress.diff_group_offsets([(topic_partition("a", 0), unmarked_offset(9))]),
+            GroupChanges::default()
+        );
         assert_eq!(progress.to_commit(), offsets(&[("a", 0, 0)]), "the rewind is committed");
     }
 

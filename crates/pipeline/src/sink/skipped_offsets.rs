@@ -77,7 +77,9 @@ mod tests {
             value: None,
             headers: Vec::new(),
         };
-        let records = [0, 1].into_iter().flat_map(|partition_index| (0..count).map(move |offset| record(partition_index, offset)));
+        let records = [0, 1]
+            .into_iter()
+            .flat_map(|partition_index| (0..count).map(move |offset| record(partition_index, offset)));
         let mut read = ReadBatch {
             partitions: vec![topic_partition(0), topic_partition(1)],
             records: records.collect(),
@@ -88,7 +90,11 @@ mod tests {
             &Offsets::from([(topic_partition(0), committed[0]), (topic_partition(1), committed[1])]),
         );
         [0, 1].map(|partition_index| {
-            read.records.iter().filter(|record| record.partition_index == partition_index).map(|record| record.offset).collect()
+            read.records
+                .iter()
+                .filter(|record| record.partition_index == partition_index)
+                .map(|record| record.offset)
+                .collect()
         })
     }
 

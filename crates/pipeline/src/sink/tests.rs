@@ -298,7 +298,9 @@ async fn failed_final_flush_commits_nothing_and_does_not_fail_the_task() {
     fixture.wait_until("b is closed", |script| script.saw("close b-0")).await;
     fixture.stop().await;
     assert!(
-        fixture.script().pre_commit_results.is_empty() && fixture.script().saw("close a-0") && fixture.script().saw("stop")
+        fixture.script().pre_commit_results.is_empty()
+            && fixture.script().saw("close a-0")
+            && fixture.script().saw("stop")
     );
     assert_eq!((fixture.committed("a", 0).await, fixture.committed("b", 0).await), (None, None));
 }
@@ -366,7 +368,10 @@ async fn lagging_task_yields_its_thread_and_sends_commits_promptly() {
         while fixture.faults.held_commits() == 0 {
             yield_stealable().await;
         }
-        assert!(fixture.script().put_records.len() <= count + 1, "more records were put before the commit request was sent");
+        assert!(
+            fixture.script().put_records.len() <= count + 1,
+            "more records were put before the commit request was sent"
+        );
         fixture.faults.hold_commits(false);
         fixture.stop().await;
     };
@@ -786,7 +791,9 @@ async fn task_that_allows_no_commits_is_not_stalled() {
     fixture.start();
     fixture.wait_until("the record arrives", |script| script.put_records.len() == 1).await;
     fixture.commit_signal.raise();
-    fixture.wait_until("the record is redelivered after the failed flush", |script| script.put_records.len() == 2).await;
+    fixture
+        .wait_until("the record is redelivered after the failed flush", |script| script.put_records.len() == 2)
+        .await;
     assert_eq!(stall_causes(&fixture), [StallCause::Offsets]);
     fixture.script().allowed = Some(Offsets::new());
     fixture.commit_signal.raise();

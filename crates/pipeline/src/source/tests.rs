@@ -366,7 +366,9 @@ async fn queued_records_are_not_sent_after_lease_expiry_during_poll() {
     fixture.advance(SECOND).await;
     assert_eq!(fixture.stored_count().await, 0, "another worker may run the task by now");
     fixture.set_lease(true);
-    fixture.wait_until("the records are sent after the lease is renewed", async || fixture.stored_count().await == 3).await;
+    fixture
+        .wait_until("the records are sent after the lease is renewed", async || fixture.stored_count().await == 3)
+        .await;
     fixture.wait_until("the acknowledgements are processed", async || fixture.delivery.is_idle()).await;
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
     let offsets = fixture.offsets.clone();
@@ -383,7 +385,11 @@ async fn offset_without_record_waits_for_earlier_records() {
     fixture
         .wait_until("the runner takes the reached offset", async || fixture.script.reached.lock().unwrap().is_none())
         .await;
-    assert_eq!((fixture.flush().await.unwrap(), fixture.written_offset_count()), (0, 0), "the records are not acknowledged yet");
+    assert_eq!(
+        (fixture.flush().await.unwrap(), fixture.written_offset_count()),
+        (0, 0),
+        "the records are not acknowledged yet"
+    );
     fixture.faults.hold_appends(false);
     fixture.wait_until("the acknowledgements are processed", async || fixture.delivery.is_idle()).await;
     assert_eq!(fixture.flush().await.unwrap(), 1);
@@ -402,7 +408,9 @@ async fn remote_chain_respects_lease_and_stop() {
     fixture.advance(SECOND).await;
     assert_eq!(fixture.stored_count().await, 0, "another worker may run the task by now");
     fixture.set_lease(true);
-    fixture.wait_until("the batch is sent after the lease is renewed", async || fixture.stored_count().await == 3).await;
+    fixture
+        .wait_until("the batch is sent after the lease is renewed", async || fixture.stored_count().await == 3)
+        .await;
 
     fixture.push_batch(1);
     fixture.advance(SECOND).await;
@@ -528,7 +536,9 @@ async fn hard_stop_does_not_wait() {
 async fn shutdown_writes_no_offsets_after_lease_expiry() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || {
+            fixture.stored_count().await == 3 && fixture.delivery.is_idle()
+        })
         .await;
     fixture.faults.hold_appends(true);
     fixture.push_batch(1);
@@ -555,7 +565,9 @@ async fn commit_record_is_called_once_the_offset_is_durable() {
     fixture.wait_until("the fourth record is stored", async || fixture.stored_count().await == 4).await;
     fixture.push_batch(1);
     fixture
-        .wait_until("the fifth record is stored", async || fixture.stored_count().await == 5 && fixture.delivery.is_idle())
+        .wait_until("the fifth record is stored", async || {
+            fixture.stored_count().await == 5 && fixture.delivery.is_idle()
+        })
         .await;
     assert_eq!((fixture.written_offset_count(), committed_records()), (0, 0), "nothing is durable");
     fixture.faults.hold_appends(true);
@@ -579,14 +591,18 @@ async fn commit_record_is_called_once_the_offset_is_durable() {
 async fn older_offset_never_overwrites_newer_one() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || {
+            fixture.stored_count().await == 3 && fixture.delivery.is_idle()
+        })
         .await;
     let held = Arc::<Notify>::default();
     *fixture.offsets.next_write_gate.lock().unwrap() = Some(held.clone());
     let newer = async {
         fixture.push_batch(5);
         fixture
-            .wait_until("more records are stored", async || fixture.stored_count().await == 8 && fixture.delivery.is_idle())
+            .wait_until("more records are stored", async || {
+                fixture.stored_count().await == 8 && fixture.delivery.is_idle()
+            })
             .await;
         fixture.flush().await
     };
@@ -652,7 +668,9 @@ async fn rejected_record_fails_the_task_and_blocks_offsets() {
 async fn batch_polled_during_stop_is_sent_and_committed() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || {
+            fixture.stored_count().await == 3 && fixture.delivery.is_idle()
+        })
         .await;
     fixture.push_batch(2);
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
@@ -681,7 +699,9 @@ async fn unstarted_task_gets_no_commit_callback() {
 async fn batch_held_during_pause_is_sent_on_stop() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || {
+            fixture.stored_count().await == 3 && fixture.delivery.is_idle()
+        })
         .await;
     fixture.directive.send_replace(Directive::Pause);
     fixture.push_batch(2);
@@ -697,7 +717,9 @@ async fn batch_held_during_pause_is_sent_on_stop() {
 async fn drained_records_are_sent_and_committed_before_stop() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || {
+            fixture.stored_count().await == 3 && fixture.delivery.is_idle()
+        })
         .await;
     fixture.script.drain_batches.lock().unwrap().extend([batch(2), batch(1)]);
     let started_at = Instant::now();
@@ -712,7 +734,9 @@ async fn drained_records_are_sent_and_committed_before_stop() {
 async fn hanging_drain_leaves_half_of_the_time_for_stop() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || {
+            fixture.stored_count().await == 3 && fixture.delivery.is_idle()
+        })
         .await;
     fixture.script.drain_hangs.store(true, Ordering::SeqCst);
     fixture.script.drain_batches.lock().unwrap().push_back(batch(1));
@@ -729,7 +753,9 @@ async fn hanging_drain_leaves_half_of_the_time_for_stop() {
 async fn hard_stop_does_not_drain() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || {
+            fixture.stored_count().await == 3 && fixture.delivery.is_idle()
+        })
         .await;
     fixture.script.drain_batches.lock().unwrap().push_back(batch(1));
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now(), commit: false });
@@ -759,7 +785,9 @@ async fn records_sent_before_a_panic_are_committed() {
 async fn abandoned_task_writes_neither_records_nor_offsets() {
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || {
+            fixture.stored_count().await == 3 && fixture.delivery.is_idle()
+        })
         .await;
     fixture.faults.hold_appends(true);
     fixture.push_batch(2);

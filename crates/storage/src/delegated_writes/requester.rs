@@ -101,19 +101,23 @@ async fn delegate<E: Send + 'static>(
     check: impl FnMut(&ClusterState) -> Result<Vec<ConfigRecord>, E> + Send + 'static,
 ) -> WriteResult<E> {
     let request = Arc::new(log.delegated_writes().track(request, log.now()));
-    let request_offset = match log.append_unchecked(request.request_record(log.topic()), COMPARE_AND_APPEND_TIMEOUT).await {
-        Ok(offset) => offset,
-        // The request is larger than the records that it carries, so a direct write may still fit.
-        Err(LogError::Backend {
-            error: BackendError::Rejected(_) | BackendError::RecordTooLarge(_) | BackendError::BatchTooLarge(_),
-            ..
-        }) => return log.write_directly(check).await,
-        Err(error) => {
-            cancel(log, &request).await;
-            return Err(CheckedWriteError::Unknown(error));
-        }
-    };
-    if !log.wait_for_state(|state| state.next_offset() > request_offset && request.is_resolved(state), HOLDER_TIMEOUT).await {
+    let request_offset =
+        match log.append_unchecked(request.request_record(log.topic()), COMPARE_AND_APPEND_TIMEOUT).await {
+            Ok(offset) => offset,
+            // The request is larger than the records that it carries, so a direct write may still fit.
+            Err(LogError::Backend {
+                error: BackendError::Rejected(_) | BackendError::RecordTooLarge(_) | BackendError::BatchTooLarge(_),
+                ..
+            }) => return log.write_directly(check).await,
+            Err(error) => {
+                cancel(log, &request).await;
+                return Err(CheckedWriteError::Unknown(error));
+            }
+        };
+    if !log
+        .wait_for_state(|state| state.next_offset() > request_offset && request.is_resolved(state), HOLDER_TIMEOUT)
+        .await
+    {
         tracing::debug!(topic = log.topic(), "no worker executed the delegated write in time; writing directly");
     }
     if request.written_offsets().is_none() {

@@ -188,7 +188,9 @@ async fn corrupt_file_is_rejected_and_not_modified() {
     let error = FileOffsetStore::open(&path).err().expect("the file should be rejected as corrupt");
     assert!(matches!(error, OffsetFileError::Corrupt { .. }) && !error.is_retriable(), "{error}");
     assert_eq!(fs::read(&path).unwrap(), &NULLS_AND_SHARED[..NULLS_AND_SHARED.len() / 2]);
-    for (bad_path, expected) in [(directory.path().to_owned(), "regular"), ("/no/such/directory/x".into(), "create it first")] {
+    for (bad_path, expected) in
+        [(directory.path().to_owned(), "regular"), ("/no/such/directory/x".into(), "create it first")]
+    {
         let error = FileOffsetStore::open(&bad_path).err().expect("the path should be rejected");
         assert!(error.to_string().contains(expected), "{error}");
     }

@@ -230,8 +230,12 @@ async fn in_doubt_commit_is_neither_lost_nor_repeated() {
         .flat_map(|outcome| [(outcome, false), (outcome, true)]);
     for (outcome, fenced) in outcomes {
         let cluster = TestCluster::new().await;
-        let in_doubt =
-            Arc::new(InDoubtCommits { outcome, late_writer: Default::default(), remaining: AtomicUsize::new(1), fenced });
+        let in_doubt = Arc::new(InDoubtCommits {
+            outcome,
+            late_writer: Default::default(),
+            remaining: AtomicUsize::new(1),
+            fenced,
+        });
         let backend = FaultyBackend { in_doubt: Some(in_doubt.clone()), ..FaultyBackend::new(cluster.backend.clone()) };
         let store = open_configs(Arc::new(backend)).await;
         let check_count = Arc::new(AtomicUsize::new(0));

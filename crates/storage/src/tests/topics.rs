@@ -58,8 +58,10 @@ impl TopicAdmin for StartingCluster {
 async fn creation_waits_for_enough_brokers_until_timeout() {
     let admin = memory::open("storage-topics-brokers").admin();
     for (name, startup_seconds, is_created) in [("soon", 10, true), ("never", 3600, false)] {
-        let brokers =
-            StartingCluster { admin: admin.clone(), all_brokers_up_at: Instant::now() + Duration::from_secs(startup_seconds) };
+        let brokers = StartingCluster {
+            admin: admin.clone(),
+            all_brokers_up_at: Instant::now() + Duration::from_secs(startup_seconds),
+        };
         let created = create_or_check(&brokers, &internal_topic(TopicPurpose::Status, name, 1)).await;
         assert_eq!(created.is_ok(), is_created, "{created:?}");
         let error_names_setting =
@@ -114,7 +116,9 @@ async fn rejected_creation_names_the_setting() {
         (TopicPurpose::ConnectorOffset, "offset.storage.replication.factor"),
     ] {
         let invalid_partition_count = 0;
-        let error = create_or_check(&*backend.admin(), &internal_topic(purpose, "t", invalid_partition_count)).await.unwrap_err();
+        let error = create_or_check(&*backend.admin(), &internal_topic(purpose, "t", invalid_partition_count))
+            .await
+            .unwrap_err();
         assert!(!error.is_retriable() && error.to_string().contains(setting), "{error}");
     }
 }

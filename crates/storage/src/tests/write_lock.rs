@@ -240,7 +240,8 @@ async fn cancelled_delegation_is_not_written_later() {
         denies_transactions: Arc::new(AtomicBool::new(true)),
         ..FaultyBackend::new(cluster.backend.clone())
     };
-    let [store, other] = [open_member(Arc::new(unauthorized), "w").await, open_member(cluster.backend.clone(), "o").await];
+    let [store, other] =
+        [open_member(Arc::new(unauthorized), "w").await, open_member(cluster.backend.clone(), "o").await];
     let _silent = unresponsive_holder(&cluster, Some(500)).await;
     store.log().read_to_end(TIMEOUT).await.unwrap();
     let written = store.put_for_connector("a", |state| create(state, "a")).await;
@@ -396,7 +397,8 @@ async fn acquiring_id_takes_over_once_without_transaction() {
 async fn unauthorized_worker_reports_reason_and_does_not_block_queue() {
     let cluster = TestCluster::new().await;
     let denies = Arc::new(AtomicBool::new(true));
-    let unauthorized = FaultyBackend { denies_transactions: denies.clone(), ..FaultyBackend::new(cluster.backend.clone()) };
+    let unauthorized =
+        FaultyBackend { denies_transactions: denies.clone(), ..FaultyBackend::new(cluster.backend.clone()) };
     let (unauthorized, other) =
         (open_member(Arc::new(unauthorized), "refused").await, open_member(cluster.backend.clone(), "other").await);
     let started_at = Instant::now();

@@ -141,7 +141,8 @@ impl Transactions {
         reader_settings: &ClientSettings,
         id: impl Into<String>,
     ) -> Result<Transactions, BackendError> {
-        let high_watermark_reader = tokio::sync::Mutex::new(backend.reader(reader_settings, Isolation::ReadUncommitted)?);
+        let high_watermark_reader =
+            tokio::sync::Mutex::new(backend.reader(reader_settings, Isolation::ReadUncommitted)?);
         let empty_slot = tokio::sync::Mutex::default();
         let (aborts, write_denied_reason) = (watch::Sender::default(), Mutex::default());
         Ok(Transactions {
@@ -556,7 +557,8 @@ impl TopicLog {
         deadline: Instant,
     ) -> Result<Vec<(i32, i64)>, CheckedWriteError<Infallible>> {
         for (partition, offset) in &offsets {
-            let waited = self.wait_until_folded(*partition, *offset, remaining(deadline).max(MIN_FINAL_STEP_TIMEOUT)).await;
+            let waited =
+                self.wait_until_folded(*partition, *offset, remaining(deadline).max(MIN_FINAL_STEP_TIMEOUT)).await;
             waited.map_err(CheckedWriteError::NotReadBack)?;
         }
         Ok(offsets)

@@ -175,9 +175,10 @@ impl FieldType {
                 IntegerType::Long,
                 Series::Steps { start: config.long(START), step: config.long(STEP) },
             ),
-            FieldType::Date => {
-                Content::Integer(IntegerType::Date, series(config, times::parse_date, DEFAULT_START_DAYS, DEFAULT_STEP_DAYS)?)
-            }
+            FieldType::Date => Content::Integer(
+                IntegerType::Date,
+                series(config, times::parse_date, DEFAULT_START_DAYS, DEFAULT_STEP_DAYS)?,
+            ),
             FieldType::Timestamp => Content::Integer(
                 IntegerType::Timestamp,
                 series(config, times::parse_timestamp, DEFAULT_START_MS, DEFAULT_STEP_MS)?,
@@ -232,7 +233,9 @@ fn choices_validator() -> Validator {
 }
 
 fn integer_definition(setting_type: Type, default_max: i32) -> ConfigDef {
-    ConfigDef::new().define(key(MIN, setting_type).default_value(0)).define(key(MAX, setting_type).default_value(default_max))
+    ConfigDef::new()
+        .define(key(MIN, setting_type).default_value(0))
+        .define(key(MAX, setting_type).default_value(default_max))
 }
 
 fn float_definition(limit: f64) -> ConfigDef {
@@ -269,9 +272,10 @@ fn series(
         FieldSettingError::new(missing, format!("missing, but required when `{present}` is set"))
     };
     match (instant(MIN), instant(MAX)) {
-        (None, None) => {
-            Ok(Series::Steps { start: instant(START).unwrap_or(default_start), step: config.opt_long(STEP).unwrap_or(default_step) })
-        }
+        (None, None) => Ok(Series::Steps {
+            start: instant(START).unwrap_or(default_start),
+            step: config.opt_long(STEP).unwrap_or(default_step),
+        }),
         (Some(_), None) => Err(missing_error(MIN, MAX)),
         (None, Some(_)) => Err(missing_error(MAX, MIN)),
         (Some(min), Some(max)) => {

@@ -285,7 +285,10 @@ impl FileFollower {
         let Some(timeout) = self.options.incomplete_line_timeout else { return false };
         let is_incomplete = match &self.current {
             Some(current) => current.reader.has_incomplete_line(),
-            None => !self.checkpoint.sent_unterminated && self.stat.is_some_and(|stat| stat.length > self.checkpoint.position),
+            None => {
+                !self.checkpoint.sent_unterminated
+                    && self.stat.is_some_and(|stat| stat.length > self.checkpoint.position)
+            }
         };
         is_incomplete && now.saturating_duration_since(self.unchanged_since) >= timeout
     }
@@ -307,7 +310,8 @@ impl FileFollower {
             Ok(ReadOutcome::End) if current.reader.has_cr_terminated_line() => current.reader.flush_line(),
             // If the file has changed since the stat, the rest of the line is probably still being written.
             Ok(ReadOutcome::End)
-                if is_incomplete_line_overdue && current_metadata.is_none_or(|earlier| current.has_same_stat(earlier)) =>
+                if is_incomplete_line_overdue
+                    && current_metadata.is_none_or(|earlier| current.has_same_stat(earlier)) =>
             {
                 current.reader.flush_line()
             }
@@ -438,12 +442,8 @@ impl FileFollower {
         // If the file at the path has the right content, it is preferred to a copy or backup.
         let rotated_only = content_match == Some(ContentMatch::Same);
         if !is_same_file
-            && let Some(found) = siblings::find(
-                &self.path,
-                &checkpoint,
-                rotated_only,
-                &*self.options.is_followed_elsewhere,
-            )
+            && let Some(found) =
+                siblings::find(&self.path, &checkpoint, rotated_only, &*self.options.is_followed_elsewhere)
         {
             info!(file = %self.path.display(), position = checkpoint.position, found = %found.path.display(),
                 "the file was renamed or copied; continuing under the new name");

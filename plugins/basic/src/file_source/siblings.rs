@@ -52,8 +52,7 @@ fn siblings(
     let sibling = |entry: fs::DirEntry| {
         let name =
             entry.file_name().into_string().ok().filter(|name| *name != base_name && !is_followed_elsewhere(name))?;
-        let is_renamed =
-            || fingerprint.is_some_and(|fingerprint| matches_inode(fingerprint, entry.ino()));
+        let is_renamed = || fingerprint.is_some_and(|fingerprint| matches_inode(fingerprint, entry.ino()));
         if !is_version(&name, &base_name) && !is_renamed() {
             return None;
         }
@@ -82,8 +81,7 @@ pub fn find(
         is_match.then(|| (file, sibling.path.clone()))
     };
     let mut renamed = siblings.iter().filter(|sibling| {
-        matches_inode(fingerprint, sibling.metadata.ino())
-            && !(rotated_only && is_backup(&sibling.name, &base_name))
+        matches_inode(fingerprint, sibling.metadata.ino()) && !(rotated_only && is_backup(&sibling.name, &base_name))
     });
     if let Some((file, path)) = renamed.find_map(open) {
         return Some(LocatedFile { file, path, is_copy: false });
@@ -94,8 +92,7 @@ pub fn find(
     }
     // A copy-and-truncate rotation leaves the original inode at the path. If the inode has changed, a name such as
     // `app-1.log` is more likely another program's log than a copy.
-    let inode_unchanged =
-        fs::metadata(path).is_ok_and(|metadata| matches_inode(fingerprint, metadata.ino()));
+    let inode_unchanged = fs::metadata(path).is_ok_and(|metadata| matches_inode(fingerprint, metadata.ino()));
     let may_be_copy = |sibling: &&Sibling| {
         is_rotated(&sibling.name, &base_name) && (inode_unchanged || sibling.name.starts_with(base_name.as_str()))
     };

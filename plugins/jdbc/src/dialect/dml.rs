@@ -139,7 +139,8 @@ impl Dialect {
         let rows = format!("(SELECT {}) AS r({})", arrays.join(","), names.join(","));
         let values: Vec<String> = numbered().map(|(n, param)| format!("r.c{n}::{}", param.column_type)).collect();
         let equals = |names: &[String], values: &[String], qualifier: &str, separator: &str| {
-            let pairs = names.iter().zip(values).map(|(name, value)| format!("{qualifier}{}={value}", self.quote(name)));
+            let pairs =
+                names.iter().zip(values).map(|(name, value)| format!("{qualifier}{}={value}", self.quote(name)));
             pairs.collect::<Vec<_>>().join(separator)
         };
         let (key_values, non_key_values) = values.split_at(target.keys.len().min(values.len()));
@@ -157,7 +158,10 @@ impl Dialect {
                 )
             }
             WriteAction::Delete => {
-                format!("DELETE FROM {table} AS t USING {rows} WHERE {}", equals(target.keys, key_values, "t.", " AND "))
+                format!(
+                    "DELETE FROM {table} AS t USING {rows} WHERE {}",
+                    equals(target.keys, key_values, "t.", " AND ")
+                )
             }
         }
     }

@@ -82,11 +82,13 @@ fn string_defaults_are_escaped() {
         is_key: false,
     };
     for product in PRODUCTS {
-        let generated = Dialect::new(product).create_table(&table(), &[column("x'y")], &Zone::UTC, NO_KEY_COLLATION).unwrap();
+        let generated =
+            Dialect::new(product).create_table(&table(), &[column("x'y")], &Zone::UTC, NO_KEY_COLLATION).unwrap();
         assert_eq!(generated, recorded(product, STRING_WITH_DEFAULT).replace("'x'y'", "'x''y'"));
     }
     for (product, literal) in PRODUCTS.into_iter().zip([r"E'\\'''", "_utf8mb4 X'5c27'", r"'\'''"]) {
-        let generated = Dialect::new(product).create_table(&table(), &[column("\\'")], &Zone::UTC, NO_KEY_COLLATION).unwrap();
+        let generated =
+            Dialect::new(product).create_table(&table(), &[column("\\'")], &Zone::UTC, NO_KEY_COLLATION).unwrap();
         assert!(generated.ends_with(&format!("DEFAULT {literal})")), "{generated}");
     }
 }
@@ -102,7 +104,10 @@ fn create_and_alter_statements_match_java() {
     let added = [column("n1", &schema::OPTIONAL_INT32, false), column("n2", &schema::OPTIONAL_STRING, false)];
     for product in PRODUCTS {
         let dialect = Dialect::new(product);
-        assert_eq!(dialect.create_table(&table(), &keys, &Zone::UTC, NO_KEY_COLLATION).unwrap(), recorded(product, "create"));
+        assert_eq!(
+            dialect.create_table(&table(), &keys, &Zone::UTC, NO_KEY_COLLATION).unwrap(),
+            recorded(product, "create")
+        );
         let statements = dialect.add_columns(&table(), &added, &Zone::UTC).unwrap();
         assert_eq!(format!("[{}]", statements.join(", ")), recorded(product, "alter"));
     }

@@ -51,7 +51,14 @@ impl Connection {
         let placeholder_schema = row_schema(None, [])?;
         let (row_sender, mut rows) = Rows::channel(placeholder_schema, select.batch_rows);
         let (schema_sender, schema_receiver) = oneshot::channel();
-        tokio::spawn(read(self, statement, ResultColumns::Deferred(select.clone(), schema_sender), params, row_sender, idle));
+        tokio::spawn(read(
+            self,
+            statement,
+            ResultColumns::Deferred(select.clone(), schema_sender),
+            params,
+            row_sender,
+            idle,
+        ));
         match schema_receiver.await {
             Ok(schema) => Ok(rows.with_schema(schema)),
             // The statement has failed, and its error arrives instead of the first rows.

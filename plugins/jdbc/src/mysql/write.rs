@@ -125,7 +125,8 @@ fn max_rows_per_statement(write: &Write<'_>, dialect: Dialect, max_packet: usize
         WriteAction::Delete => MAX_ROWS_PER_DELETE.min(rows_max / 2),
         WriteAction::Insert | WriteAction::Upsert => rows_max,
     };
-    let [two_row_sql_len, three_row_sql_len] = [2, 3].map(|rows| dialect.write_rows(write.action, write.target(), rows).len());
+    let [two_row_sql_len, three_row_sql_len] =
+        [2, 3].map(|rows| dialect.write_rows(write.action, write.target(), rows).len());
     // A delete lists each row's position for `ORDER BY`. Positions have up to two more digits than in these samples.
     let sql_per_row = three_row_sql_len - two_row_sql_len + 2;
     rows_max.min(max_packet.saturating_sub(two_row_sql_len) / sql_per_row).max(1)

@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn unsupported_types_are_cast_by_the_server() {
-        let specs = [Type::INT4, Type::INT4_ARRAY, Type::MONEY].map(|column| ColumnSpec::new(&column, NO_MODIFIER, DEFAULT_MAPPING));
+        let specs = [Type::INT4, Type::INT4_ARRAY, Type::MONEY]
+            .map(|column| ColumnSpec::new(&column, NO_MODIFIER, DEFAULT_MAPPING));
         assert_eq!(
             with_casts("SELECT * FROM t ORDER BY id; ", &specs).unwrap(),
             "SELECT r.c1, CASE WHEN r.c2 IS DISTINCT FROM NULL THEN format('%s', r.c2) END, r.c3::numeric \

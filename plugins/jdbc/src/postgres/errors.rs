@@ -59,7 +59,9 @@ fn from_server_error(error: &DbError) -> SqlError {
         ErrorReason::AlreadyExists
     } else if is_outdated {
         ErrorReason::Contention
-    } else if state == PROGRAM_LIMIT_EXCEEDED && error.routine().is_some_and(|routine| SERVER_LIMIT_ROUTINES.contains(&routine)) {
+    } else if state == PROGRAM_LIMIT_EXCEEDED
+        && error.routine().is_some_and(|routine| SERVER_LIMIT_ROUTINES.contains(&routine))
+    {
         ErrorReason::Exhausted
     } else {
         classify_sqlstate(state)

@@ -201,7 +201,8 @@ impl RowLayout {
     /// transformation may map several topics to one name.
     pub fn kafka_coordinates(&self, record: &SinkRecord) -> Option<KafkaCoordinates> {
         // Either all key columns are Kafka coordinates, or none is.
-        let has_kafka_key = matches!(self.fields.first(), Some(ColumnField { source: ValueSource::KafkaCoordinate(_), .. }));
+        let has_kafka_key =
+            matches!(self.fields.first(), Some(ColumnField { source: ValueSource::KafkaCoordinate(_), .. }));
         let (original, offset) = (&record.original, record.original_offset);
         has_kafka_key.then(|| [Value::text(&*original.topic), Value::Int32(original.partition), Value::Int64(offset)])
     }

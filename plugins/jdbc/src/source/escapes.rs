@@ -117,7 +117,9 @@ fn timestamp_function(name: &Token<'_>, unit: &str, first: &str, second: &str) -
     let (_, seconds_per_unit) = [("second", 1), ("minute", 60), ("hour", 3600), ("day", 86_400)]
         .into_iter()
         .find(|(known, _)| *known == unit && name.is_any(&["timestampdiff"]))?;
-    Some(format!("trunc(extract(epoch FROM ({second})::timestamptz - ({first})::timestamptz) / {seconds_per_unit})::int8"))
+    Some(format!(
+        "trunc(extract(epoch FROM ({second})::timestamptz - ({first})::timestamptz) / {seconds_per_unit})::int8"
+    ))
 }
 
 /// Returns the arguments of `name(a, b)`, whose tokens are `code`.

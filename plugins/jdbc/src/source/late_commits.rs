@@ -218,7 +218,8 @@ mod tests {
 
     #[test]
     fn incrementing_mode_ignores_read_only_transactions() {
-        let wait = TransactionWait::new(&running(), INCREMENTING_MODE, &TimedOutTransactions::default(), Instant::now());
+        let wait =
+            TransactionWait::new(&running(), INCREMENTING_MODE, &TimedOutTransactions::default(), Instant::now());
         assert_eq!(awaited_ids(&wait), ["3/1", "4/1"]);
     }
 
@@ -236,7 +237,10 @@ mod tests {
         let next = TransactionWait::new(&running(), TIMESTAMP_MODE, &timed_out, clock.at(100_000));
         assert_eq!(awaited_ids(&next), ["4/1"], "timed-out transactions must not be awaited again");
         let written = [wrote_to_table("2/1")];
-        assert_eq!(awaited_ids(&TransactionWait::new(&written, TIMESTAMP_MODE, &timed_out, clock.at(100_000))), ["2/1"]);
+        assert_eq!(
+            awaited_ids(&TransactionWait::new(&written, TIMESTAMP_MODE, &timed_out, clock.at(100_000))),
+            ["2/1"]
+        );
         assert!(check(&mut wait, &[], &mut timed_out, clock.at(100_001)));
         assert!(timed_out.0.is_empty(), "finished transactions must be removed");
     }

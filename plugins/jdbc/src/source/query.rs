@@ -348,7 +348,8 @@ mod tests {
 
     #[test]
     fn bulk_statement_has_no_conditions() {
-        let (sql, _) = statement(Product::Postgres, &TrackingColumns::default(), position(Some(5), Some(3)), NO_POSITION);
+        let (sql, _) =
+            statement(Product::Postgres, &TrackingColumns::default(), position(Some(5), Some(3)), NO_POSITION);
         assert_eq!(sql, r#""shop"."orders""#);
     }
 
@@ -363,7 +364,8 @@ mod tests {
     fn conditions_are_appended_to_custom_query() {
         let query = SourceInput::Query("SELECT * FROM a JOIN b USING (c) -- all".into());
         let id = columns(Some("id"), &[]);
-        let (sql, _) = query.select_new_rows(Dialect::new(Product::Postgres), &id, position(None, Some(3)), NO_POSITION);
+        let (sql, _) =
+            query.select_new_rows(Dialect::new(Product::Postgres), &id, position(None, Some(3)), NO_POSITION);
         assert_eq!(sql, "SELECT * FROM a JOIN b USING (c) -- all\n WHERE \"id\" > $1 ORDER BY \"id\" ASC");
     }
 

@@ -75,7 +75,8 @@ impl TableSelection {
         if kinds.is_empty() {
             problems.add(TABLE_TYPES, "no supported table type is listed; use TABLE, PARTITIONED TABLE or VIEW");
         }
-        let pattern_setting = if database.dialect().product == Product::MySql { CATALOG_PATTERN } else { SCHEMA_PATTERN };
+        let pattern_setting =
+            if database.dialect().product == Product::MySql { CATALOG_PATTERN } else { SCHEMA_PATTERN };
         let mut schema = config.opt_string(pattern_setting).filter(|pattern| !pattern.is_empty()).map(str::to_owned);
         let mut names = NameFilter::from_config(config, database.catalog(), problems)?;
         if schema.is_none()

@@ -244,7 +244,8 @@ async fn query_column_names_are_case_insensitive() {
 #[tokio::test]
 async fn query_with_where_clause_error_suggests_subquery() {
     let db = TestDatabase::new(&[ORDERS, "INSERT INTO orders (id) VALUES (1), (2)"]).await;
-    let settings_for = |query: &'static str| [("mode", "incrementing"), ("incrementing.column.name", "id"), ("query", query)];
+    let settings_for =
+        |query: &'static str| [("mode", "incrementing"), ("incrementing.column.name", "id"), ("query", query)];
     let mut source = db.source(&settings_for("SELECT id FROM orders WHERE id > 1")).await;
     let error = source.poll_until(|records| !records.is_empty()).await.unwrap_err();
     assert!(error.message().contains("SELECT * FROM (...) AS q"), "{error}");

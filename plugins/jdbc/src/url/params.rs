@@ -101,8 +101,7 @@ impl UrlParams {
 /// Percent-decodes part of a URL.
 pub(super) fn percent_decoded(text: &str) -> Result<String> {
     let decoded = percent_decode_str(text).decode_utf8();
-    let decoded =
-        decoded.map_err(|_| SqlError::settings("the percent-encoded bytes are not valid UTF-8"))?;
+    let decoded = decoded.map_err(|_| SqlError::settings("the percent-encoded bytes are not valid UTF-8"))?;
     // C libraries would truncate the string at the NUL.
     if decoded.contains('\0') {
         return Err(SqlError::settings("%00 is not allowed in the URL"));

@@ -72,7 +72,8 @@ type TypeKinds = HashMap<u32, (String, TypeKind)>;
 pub(super) async fn slot(session: &SqlSession, name: &str) -> Result<Option<ReplicationSlot>> {
     let rows = session.query(SLOT, &[(&name, Type::TEXT)]).await?;
     let Some(row) = rows.first() else { return Ok(None) };
-    let lsn_at = |column| -> Result<Option<Lsn>> { Ok(get::<Option<String>>(row, column)?.and_then(|text| text.parse().ok())) };
+    let lsn_at =
+        |column| -> Result<Option<Lsn>> { Ok(get::<Option<String>>(row, column)?.and_then(|text| text.parse().ok())) };
     let invalidation: Option<String> = get(row, 8)?;
     Ok(Some(ReplicationSlot {
         plugin: get(row, 0)?,

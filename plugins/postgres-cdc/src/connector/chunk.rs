@@ -316,7 +316,8 @@ impl StepExecutor {
             Some(max_key) => Some(max_key.clone()),
             None => {
                 let non_key_columns = 0;
-                let (rows, _) = copy_rows(session, &query.max_key(), non_key_columns, &key, ChunkBuffer::new(false)).await?;
+                let (rows, _) =
+                    copy_rows(session, &query.max_key(), non_key_columns, &key, ChunkBuffer::new(false)).await?;
                 rows.first().map(|row| key_of(row, &key))
             }
         };
@@ -417,7 +418,7 @@ async fn load_table_info(
     };
     let visibility =
         visibility.ok_or_else(|| ConnectError::fatal("txid_current_snapshot() did not return a valid snapshot"))?;
-    if current_oid !=  Some(table.oid) {
+    if current_oid != Some(table.oid) {
         return Err(ConnectError::fatal(TABLE_RECREATED));
     }
     let catalog_columns = columns(session, table.oid).await?;

@@ -176,7 +176,10 @@ mod tests {
             "only the signal table is selected explicitly"
         );
         assert!(tables.includes("public", "orders"), "other tables are still captured");
-        let named = TableFilter { signal_table: tables.signal_table, ..TableFilter::from_include_list("public.orders").unwrap() };
+        let named = TableFilter {
+            signal_table: tables.signal_table,
+            ..TableFilter::from_include_list("public.orders").unwrap()
+        };
         assert!(named.includes("own", "signals") && !named.includes("own", "other"));
     }
 

@@ -293,7 +293,14 @@ impl ChangeProcessor {
         Ok(())
     }
 
-    fn logical_message(&mut self, lsn: Lsn, is_transactional: bool, prefix: &str, content: Bytes, now: i64) -> Result<()> {
+    fn logical_message(
+        &mut self,
+        lsn: Lsn,
+        is_transactional: bool,
+        prefix: &str,
+        content: Bytes,
+        now: i64,
+    ) -> Result<()> {
         if self.is_duplicate(lsn, 1) {
             return Ok(());
         }

@@ -216,8 +216,9 @@ impl Publication {
             return Ok(());
         }
         let for_any_operations = true;
-        let keyless_tables =
-            table_names(&session.query(WITHOUT_IDENTITY, &[(name, Type::TEXT), (&for_any_operations, Type::BOOL)]).await?)?;
+        let keyless_tables = table_names(
+            &session.query(WITHOUT_IDENTITY, &[(name, Type::TEXT), (&for_any_operations, Type::BOOL)]).await?,
+        )?;
         if missing.needs_replica_identity() && !keyless_tables.is_empty() {
             return Err(ConnectError::config(format!(
                 "{PUBLICATION_NAME}: {name} does not publish {missing}, and the server would reject these statements \
@@ -256,7 +257,9 @@ impl Publication {
     pub async fn warn_about_missing_replica_identity(&self, session: &SqlSession) -> Result<()> {
         let name: &str = &self.name;
         let for_any_operations = false;
-        let tables = table_names(&session.query(WITHOUT_IDENTITY, &[(&name, Type::TEXT), (&for_any_operations, Type::BOOL)]).await?)?;
+        let tables = table_names(
+            &session.query(WITHOUT_IDENTITY, &[(&name, Type::TEXT), (&for_any_operations, Type::BOOL)]).await?,
+        )?;
         if !tables.is_empty() {
             tracing::warn!(
                 tables = table_list(&tables),

@@ -159,7 +159,8 @@ impl ConnectorSettings {
             },
             stream_options: stream_options(config)?,
             flushes_lsn: flushes_lsn.unwrap_or_else(|| config.bool(FLUSH_LSN_SOURCE)),
-            heartbeat: (!heartbeat_interval.is_zero()).then(|| Heartbeat { interval: heartbeat_interval, statement: text(HEARTBEAT_ACTION_QUERY) }),
+            heartbeat: (!heartbeat_interval.is_zero())
+                .then(|| Heartbeat { interval: heartbeat_interval, statement: text(HEARTBEAT_ACTION_QUERY) }),
             max_batch_size: count(config.int(MAX_BATCH_SIZE)),
             retry_delay: milliseconds(config.long(SLOT_RETRY_DELAY_MS)),
         })

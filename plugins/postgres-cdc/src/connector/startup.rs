@@ -213,7 +213,10 @@ impl SourceOpener {
         }
         let replay = replay.map(|replay| (replay, current_lineage));
         Ok(ActiveSource::Streaming(Box::new(StreamReader::new(
-            changes, wal_sender, session, processor,
+            changes,
+            wal_sender,
+            session,
+            processor,
             chunk_reader,
             replay,
         ))))

@@ -78,7 +78,8 @@ impl TableRecordBuilder {
         let mut records = TableRecordBuilder::build(shared.clone(), relation, types, allows_null_elements)?;
         if records.readers().any(RowReader::has_enum_arrays) {
             let allows_null_elements = true;
-            records.with_null_elements = Some(Box::new(TableRecordBuilder::build(shared, relation, types, allows_null_elements)?));
+            records.with_null_elements =
+                Some(Box::new(TableRecordBuilder::build(shared, relation, types, allows_null_elements)?));
         }
         Ok(records)
     }

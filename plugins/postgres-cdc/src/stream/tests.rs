@@ -333,7 +333,8 @@ async fn silent_server_is_pinged_regardless_of_status_interval() {
 
 #[tokio::test(start_paused = true)]
 async fn backpressure_is_not_silence() {
-    let (changes, mut peer) = stream(&StreamOptions { max_queued_messages: 1, ..default_options() }, &[message(1, ORIGIN)]).await;
+    let (changes, mut peer) =
+        stream(&StreamOptions { max_queued_messages: 1, ..default_options() }, &[message(1, ORIGIN)]).await;
     for _ in 0..60 {
         assert_eq!(peer.receive(b'd').await.last(), Some(&0));
     }

@@ -73,7 +73,8 @@ pub fn value(schema: &SchemaRef, json: &Json) -> Option<Value> {
             elements.iter().map(|json| nested_value(items, json)).collect::<Option<Vec<Value>>>()?.into()
         }
         (SchemaType::Map(_, Some(values)), Json::Object(fields)) => {
-            let entry = |(name, json): (&ByteString, &Json)| Some((Value::String(name.clone()), nested_value(values, json)?));
+            let entry =
+                |(name, json): (&ByteString, &Json)| Some((Value::String(name.clone()), nested_value(values, json)?));
             fields.iter().map(entry).collect::<Option<Vec<(Value, Value)>>>()?.into()
         }
         (SchemaType::Struct(fields), Json::Object(object)) => {

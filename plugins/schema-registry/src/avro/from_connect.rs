@@ -255,7 +255,8 @@ impl SchemaWriter<'_> {
         let parameters = schema.parameters();
         let name = parameters.get(parameter).cloned().unwrap_or_default();
         let may_number_name = false;
-        let (mut json, type_namespace) = match self.start_named_type("enum", name, schema, symbols.join(","), may_number_name, namespace)? {
+        let (mut json, type_namespace) =
+            match self.start_named_type("enum", name, schema, symbols.join(","), may_number_name, namespace)? {
                 TypeStart::New(json, type_namespace) => (json, type_namespace),
                 already_written => return Ok(already_written),
             };
@@ -293,7 +294,8 @@ impl SchemaWriter<'_> {
             }
         };
         let may_number_name = false;
-        let (mut json, type_namespace) = match self.start_named_type("record", name, schema, detail, may_number_name, namespace)? {
+        let (mut json, type_namespace) =
+            match self.start_named_type("record", name, schema, detail, may_number_name, namespace)? {
                 TypeStart::New(json, type_namespace) => (json, type_namespace),
                 already_written => return Ok(already_written),
             };

@@ -432,7 +432,9 @@ fn primitive(from: &AvroType, to: &AvroType) -> Option<Step> {
     Some(match (&from.kind, &to.kind) {
         (Kind::Null, Kind::Null) => Step::Null,
         (Kind::Boolean, Kind::Boolean) => Step::Boolean,
-        (Kind::Int, Kind::Int | Kind::Long) => Step::Integer { is_long: false, rescale: Rescale::between(source, target)? },
+        (Kind::Int, Kind::Int | Kind::Long) => {
+            Step::Integer { is_long: false, rescale: Rescale::between(source, target)? }
+        }
         (Kind::Long, Kind::Long) => Step::Integer { is_long: true, rescale: Rescale::between(source, target)? },
         (Kind::Int | Kind::Long, Kind::Float) => Step::IntegerToFloat,
         (Kind::Int | Kind::Long, Kind::Double) => Step::IntegerToDouble,

@@ -141,7 +141,8 @@ impl Format for JsonSchemaFormat {
             if !latest.is_equivalent(&stored) {
                 // JSON fields are identified by name, so any version can read the fields that it declares.
                 let latest_type = to_connect::mapped_type(&load_documents(registry, &latest)?, &self.options);
-                let mut latest_type = latest_type.map_err(|error| unusable_schema(&latest, &subject_or_topic, &error))?;
+                let mut latest_type =
+                    latest_type.map_err(|error| unusable_schema(&latest, &subject_or_topic, &error))?;
                 if let Ok(writer_type) = &mapped {
                     latest_type.set_writer_type(writer_type);
                 }

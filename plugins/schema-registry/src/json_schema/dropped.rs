@@ -112,7 +112,8 @@ mod tests {
         assert!(limiter.should_warn("a-value", "x", start));
         assert!(!limiter.should_warn("a-value", "x", start + WARNING_INTERVAL / 2));
         assert!(limiter.should_warn("b-value", "x", start));
-        let warning_count = (0..1000).filter(|number| limiter.should_warn("a-value", &number.to_string(), start)).count();
+        let warning_count =
+            (0..1000).filter(|number| limiter.should_warn("a-value", &number.to_string(), start)).count();
         assert_eq!(warning_count, MAX_WARNINGS - 2);
         assert!(limiter.should_warn("a-value", "x", start + WARNING_INTERVAL));
     }

@@ -188,7 +188,8 @@ impl MappedType {
                 SchemaType::Map(entry_types[0].schema.clone(), entry_types[1].schema.clone())
             }
             MappedKind::Struct(fields) => {
-                fields.mandatory_count = fields.entries.iter().filter(|(_, mapped)| mapped.if_missing.is_none()).count();
+                fields.mandatory_count =
+                    fields.entries.iter().filter(|(_, mapped)| mapped.if_missing.is_none()).count();
                 SchemaType::Struct(
                     fields.entries.iter().filter_map(|(name, mapped)| field(name.clone(), mapped)).collect(),
                 )

@@ -279,7 +279,8 @@ impl<'a> Normalizer<'_, 'a> {
             Some(items) if items.json.as_array().is_some() => ("items", source.get("additionalItems")),
             items => ("prefixItems", items),
         };
-        let tuple = source.items_of(tuple_keyword).map(|item| self.rewrite_child(out, item)).collect::<Result<Vec<_>>>()?;
+        let tuple =
+            source.items_of(tuple_keyword).map(|item| self.rewrite_child(out, item)).collect::<Result<Vec<_>>>()?;
         if !tuple.is_empty() {
             out.set("prefixItems", tuple);
         }

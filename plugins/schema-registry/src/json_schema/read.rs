@@ -74,7 +74,8 @@ impl MappedType {
                 fields.iter().map(entry).collect::<Result<Vec<(Value, Value)>>>()?.into()
             }
             (MappedKind::Entries(entry_types), Json::Array(elements)) => {
-                let entries = elements.iter().map(|json| read_entry(entry_types, json, state)).collect::<Result<Vec<_>>>()?;
+                let entries =
+                    elements.iter().map(|json| read_entry(entry_types, json, state)).collect::<Result<Vec<_>>>()?;
                 dedup_keys(entries).into()
             }
             (MappedKind::Struct(fields), Json::Object(object)) => read_struct(schema, fields, object, state)?,

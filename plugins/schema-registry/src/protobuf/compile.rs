@@ -29,7 +29,8 @@ pub fn compile_encoder(
     strict: bool,
 ) -> Result<Encoder> {
     let recursion_groups = cycles::groups(&types.messages);
-    let mut compiler = EncoderCompiler { types, options, strict, recursion_groups, field_count: 0, skipped: Vec::new() };
+    let mut compiler =
+        EncoderCompiler { types, options, strict, recursion_groups, field_count: 0, skipped: Vec::new() };
     let encoder = compiler.message(schema, message)?;
     if !compiler.skipped.is_empty() {
         let (count, shown) = (compiler.skipped.len(), compiler.skipped.len().min(SKIPPED_FIELDS_SHOWN));

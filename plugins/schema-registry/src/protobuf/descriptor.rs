@@ -59,7 +59,10 @@ pub fn file(bytes: Bytes) -> Result<File> {
         is_proto3,
         package: file.text(FILE_PACKAGE),
         imports: file.length_delimited(FILE_DEPENDENCY).map(text).collect(),
-        messages: file.length_delimited(FILE_MESSAGE_TYPE).map(|inner| message(inner, is_proto3, 0)).collect::<Result<_>>()?,
+        messages: file
+            .length_delimited(FILE_MESSAGE_TYPE)
+            .map(|inner| message(inner, is_proto3, 0))
+            .collect::<Result<_>>()?,
         enums: file.length_delimited(FILE_ENUM_TYPE).map(enumeration).collect::<Result<_>>()?,
     })
 }
@@ -67,12 +70,15 @@ pub fn file(bytes: Bytes) -> Result<File> {
 fn message(bytes: Bytes, is_proto3: bool, depth: usize) -> Result<Message> {
     parse::check_depth(depth)?;
     let message = RawFields::new(bytes)?;
-    let fields = message.length_delimited(MESSAGE_FIELD).map(|inner| field(inner, is_proto3)).collect::<Result<Vec<Field>>>()?;
+    let fields =
+        message.length_delimited(MESSAGE_FIELD).map(|inner| field(inner, is_proto3)).collect::<Result<Vec<Field>>>()?;
     // The real oneofs are followed by a synthetic one for each proto3 `optional` field.
     let real_oneof_count = fields.iter().filter_map(|field| field.oneof).max().map_or(0, |last| last.saturating_add(1));
     let options = message.length_delimited(MESSAGE_OPTIONS).map(RawFields::new).collect::<Result<Vec<RawFields>>>()?;
     Ok(Message {
-        is_generated_entry: options.iter().any(|options| options.integer(OPTIONS_MAP_ENTRY).is_some_and(|flag| flag != 0)),
+        is_generated_entry: options
+            .iter()
+            .any(|options| options.integer(OPTIONS_MAP_ENTRY).is_some_and(|flag| flag != 0)),
         name: message.text(NAME),
         messages: message
             .length_delimited(MESSAGE_NESTED_TYPE)
@@ -92,7 +98,8 @@ fn field(bytes: Bytes, is_proto3: bool) -> Result<Field> {
     let field = RawFields::new(bytes)?;
     let name = field.text(NAME);
     let is_proto3_optional = field.integer(FIELD_PROTO3_OPTIONAL).is_some_and(|flag| flag != 0);
-    let oneof = field.integer(FIELD_ONEOF_INDEX).and_then(|index| usize::try_from(index).ok()).filter(|_| !is_proto3_optional);
+    let oneof =
+        field.integer(FIELD_ONEOF_INDEX).and_then(|index| usize::try_from(index).ok()).filter(|_| !is_proto3_optional);
     let label = match field.integer(FIELD_LABEL) {
         Some(2) => Label::Required,
         Some(3) => Label::Repeated,
@@ -137,7 +144,10 @@ fn enumeration(bytes: Bytes) -> Result<Enum> {
         let symbol = RawFields::new(bytes)?;
         Ok((symbol.text(NAME), symbol.integer(ENUM_VALUE_NUMBER).unwrap_or(0) as i32))
     };
-    Ok(Enum { name: enumeration.text(NAME), symbols: enumeration.length_delimited(ENUM_VALUE).map(symbol).collect::<Result<_>>()? })
+    Ok(Enum {
+        name: enumeration.text(NAME),
+        symbols: enumeration.length_delimited(ENUM_VALUE).map(symbol).collect::<Result<_>>()?,
+    })
 }
 
 fn text(bytes: Bytes) -> String {

@@ -26,7 +26,9 @@ fn parse(text: &str) -> Result<Json> {
     let marker = fastrand::i64(..);
     let invalid = |reason: &str| ConnectError::data(format!("the string must be the JSON form of a message: {reason}"));
     match Json::read(&Bytes::from(format!("[{text},{marker}]"))).map_err(|error| invalid(error.problem))? {
-        Some(Json::Array(mut items)) if items.len() == 2 && items[1] == Json::Integer(marker) => Ok(items.swap_remove(0)),
+        Some(Json::Array(mut items)) if items.len() == 2 && items[1] == Json::Integer(marker) => {
+            Ok(items.swap_remove(0))
+        }
         _ => Err(invalid("there is more than one value")),
     }
 }

@@ -216,7 +216,10 @@ fn wrapped_value_in_oneof_stays_wrapped() {
     let (schema, value) = read(text, &options, &[0x0a, 3, 0x0a, 1, b'x']).unwrap();
     assert_eq!(value.to_string(), "Struct{one_0=Struct{a=x}}");
     let generated = from_connect::schema_text(&schema, &options).unwrap();
-    assert!(generated.contains("google.protobuf.StringValue a = 1;") && generated.contains("  string b = 2;"), "{generated}");
+    assert!(
+        generated.contains("google.protobuf.StringValue a = 1;") && generated.contains("  string b = 2;"),
+        "{generated}"
+    );
 }
 
 #[test]
@@ -369,12 +372,8 @@ fn message_nesting_matches_java() {
     let place = SchemaBuilder::new_struct().name("com.y.place").field("city", schema::STRING.clone()).build();
     let person = SchemaBuilder::new_struct().name("com.y.Person").field("home", place.clone()).build();
     let tags = SchemaBuilder::array(schema::OPTIONAL_STRING.clone()).build();
-    let order = SchemaBuilder::new_struct()
-        .name("Order")
-        .field("place", place)
-        .field("by", person)
-        .field("tags", tags)
-        .build();
+    let order =
+        SchemaBuilder::new_struct().name("Order").field("place", place).field("by", person).field("tags", tags).build();
     let expected = r#"syntax = "proto3";
 
 import "google/protobuf/wrappers.proto";

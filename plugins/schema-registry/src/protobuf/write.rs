@@ -90,7 +90,8 @@ impl Encoder {
             (Encoder::Enum(types, index), Value::String(text)) => {
                 // The decoder turns an undeclared enum number into a generated symbol that ends with the number.
                 // Recover the number from such a symbol.
-                let number_from_suffix = || -> Option<i32> { text.strip_prefix(UNKNOWN_SYMBOL_PREFIX)?.rsplit_once('_')?.1.parse().ok() };
+                let number_from_suffix =
+                    || -> Option<i32> { text.strip_prefix(UNKNOWN_SYMBOL_PREFIX)?.rsplit_once('_')?.1.parse().ok() };
                 let number = types.enums[*index].number(text).or_else(number_from_suffix);
                 let number = number.ok_or_else(|| ConnectError::data("the string is not a symbol of its enum"))?;
                 WireValue::Varint(i64::from(number) as u64)

@@ -104,8 +104,11 @@ impl Client {
 
     fn fetch_version(&mut self, subject: &str, version: &str, includes_deleted: bool) -> Result<StoredSchema> {
         let description = format!("for version {version} of subject {subject}");
-        let path =
-            format!("/subjects/{}/versions/{version}{}", escape_segment(subject), query(&[("deleted", includes_deleted)]));
+        let path = format!(
+            "/subjects/{}/versions/{version}{}",
+            escape_segment(subject),
+            query(&[("deleted", includes_deleted)])
+        );
         let response = self.request(&path, None, &description, RequestTarget::Dependency)?;
         let mut found = parse_schema(&response, None).ok_or_else(|| unexpected_response(&description))?;
         if found.context.is_empty() {

@@ -265,7 +265,9 @@ impl ExtractNewRecordState {
             DeleteHandling::Drop => return Ok(None),
             DeleteHandling::Tombstone => (SchemaAndValue::new(schema.clone(), Value::Null), 0),
             DeleteHandling::DeleteToTombstone => (SchemaAndValue::NULL, 0),
-            DeleteHandling::Rewrite | DeleteHandling::RewriteWithTombstone => self.build_row(event, before, is_deleted)?,
+            DeleteHandling::Rewrite | DeleteHandling::RewriteWithTombstone => {
+                self.build_row(event, before, is_deleted)?
+            }
         };
         Ok(Some(ExtractedRow { data, routing_row: before.clone(), protected_field_count }))
     }

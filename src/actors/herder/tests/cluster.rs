@@ -117,7 +117,8 @@ fn worker_advertises_lease_duration() {
     with_worker(async |fixture| {
         fixture.wait_joined().await;
         let own_lease_ms = |herder: &mut Herder| Some(herder.topic_state.state.member("w:1")?.record.lease_ms);
-        let reported = run_in_actor(&fixture.herder().await, move |herder, _| own_lease_ms(herder)).await.flatten().flatten();
+        let reported =
+            run_in_actor(&fixture.herder().await, move |herder, _| own_lease_ms(herder)).await.flatten().flatten();
         // The full fence timeout at first, and half of it once the worker has settled.
         assert!(matches!(reported, Some(500 | 1000)), "{reported:?}");
     });

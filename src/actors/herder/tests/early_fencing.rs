@@ -29,7 +29,8 @@ fn open_transaction_of_dead_worker_is_aborted_before_task_restarts() {
         fixture.crash_herder().await;
         let is_fenced = async || matches!(old_producer.send_offsets("nobody", &[]).await, Err(BackendError::Fenced(_)));
         eventually("the open transaction is fenced", is_fenced).await;
-        let has_started = |herder: &mut Herder, _: &mut _| herder.units.running.contains_key(&wanted::parse_unit_name(TASK));
+        let has_started =
+            |herder: &mut Herder, _: &mut _| herder.units.running.contains_key(&wanted::parse_unit_name(TASK));
         assert_eq!(
             run_in_actor(&fixture.herder().await, has_started).await,
             Some(false),

@@ -214,7 +214,10 @@ fn starts_and_connectors_are_counted() {
         let attempts_and_failures = |starts: &connect_metrics::StartCounters| {
             [&starts.attempts, &starts.failures].map(|count| count.load(Ordering::Relaxed))
         };
-        assert_eq!((attempts_and_failures(&worker.connector_starts), attempts_and_failures(&worker.task_starts)), ([3, 0], [3, 1]));
+        assert_eq!(
+            (attempts_and_failures(&worker.connector_starts), attempts_and_failures(&worker.task_starts)),
+            ([3, 0], [3, 1])
+        );
         assert_eq!(worker.connectors.load(Ordering::Relaxed), 2);
         fixture.crash_herder().await;
         let restarted = async || attempts_and_failures(&worker.connector_starts)[0] == 5;

@@ -87,7 +87,9 @@ impl Fixture {
         predicate: impl Fn(&Observed) -> bool + Copy + Send + 'static,
     ) -> Observed {
         self.wait_until(what, move |herder| predicate(&observe(herder, &wanted::parse_unit_name(unit)))).await;
-        run_in_actor(&self.herder().await, move |herder, _| observe(herder, &wanted::parse_unit_name(unit))).await.unwrap()
+        run_in_actor(&self.herder().await, move |herder, _| observe(herder, &wanted::parse_unit_name(unit)))
+            .await
+            .unwrap()
     }
 
     /// Waits until the unit is FAILED in the status topic and has a scheduled restart.
@@ -367,7 +369,8 @@ fn stop_and_delete_cancel_scheduled_restart() {
         fixture.wait_restart_scheduled(TASK).await;
         fixture.set_target_state(TargetState::Stopped).await;
         let gone = |herder: &mut Herder| {
-            herder.topic_state.statuses.unit(&wanted::parse_unit_name(TASK)).is_none() && herder.units.restart_schedule.is_empty()
+            herder.topic_state.statuses.unit(&wanted::parse_unit_name(TASK)).is_none()
+                && herder.units.restart_schedule.is_empty()
         };
         fixture.wait_until("the task is gone", gone).await;
         fixture.set_target_state(TargetState::Started).await;
@@ -497,7 +500,10 @@ fn hard_stopped_unit_is_not_restarted() {
         let stopped = run_in_actor(&herder, move |herder, context| {
             herder.stop_unit(wanted::parse_unit_name(TASK), claim, true, context);
             herder.restart_due_units(lease::now().plus(BACKOFF_MS));
-            (herder.units.restart_schedule.is_empty(), herder.units.running[&wanted::parse_unit_name(TASK)].restart_after_stop)
+            (
+                herder.units.restart_schedule.is_empty(),
+                herder.units.running[&wanted::parse_unit_name(TASK)].restart_after_stop,
+            )
         });
         assert_eq!(stopped.await, Some((true, false)));
     });
@@ -511,8 +517,10 @@ fn unit_without_lease_restarts_suspended() {
         fixture.wait_restart_scheduled(TASK).await;
         let before = fixture.current_run(TASK).await;
         let claim = before.claim;
-        run_in_actor(&fixture.herder().await, move |herder, _| herder.suspend_unit(&wanted::parse_unit_name(TASK), claim, true))
-            .await;
+        run_in_actor(&fixture.herder().await, move |herder, _| {
+            herder.suspend_unit(&wanted::parse_unit_name(TASK), claim, true)
+        })
+        .await;
         fixture.expire_backoffs().await;
         fixture
             .wait_until("the task is restarted", move |herder| {
@@ -523,11 +531,14 @@ fn unit_without_lease_restarts_suspended() {
                     .is_some_and(|running| running.run.start == before.start + 1)
             })
             .await;
-        let suspended =
-            |herder: &mut Herder, _: &mut Context<Herder>| herder.units.suspended.contains(&wanted::parse_unit_name(TASK));
+        let suspended = |herder: &mut Herder, _: &mut Context<Herder>| {
+            herder.units.suspended.contains(&wanted::parse_unit_name(TASK))
+        };
         assert_eq!(run_in_actor(&fixture.herder().await, suspended).await, Some(true));
-        run_in_actor(&fixture.herder().await, move |herder, _| herder.suspend_unit(&wanted::parse_unit_name(TASK), claim, false))
-            .await;
+        run_in_actor(&fixture.herder().await, move |herder, _| {
+            herder.suspend_unit(&wanted::parse_unit_name(TASK), claim, false)
+        })
+        .await;
         fixture.wait_running(TASK).await;
     });
 }

@@ -13,7 +13,9 @@ fn status_from_old_run_does_not_complete_restart() {
         fixture.create("a").await;
         fixture.wait_running(TASK).await;
         let herder = fixture.herder().await;
-        let start_number = async || run_in_actor(&herder, |herder, _| herder.units.running[&wanted::parse_unit_name(TASK)].run.start).await;
+        let start_number = async || {
+            run_in_actor(&herder, |herder, _| herder.units.running[&wanted::parse_unit_name(TASK)].run.start).await
+        };
         let before = start_number().await;
         // The old run keeps reporting stalls and RUNNING, even after it has been instructed to stop.
         let keep_reporting = async {

@@ -51,7 +51,10 @@ impl Fixture {
             (set.commit_offset > before && runs && is_in_this_set).then_some(set.commit_offset)
         };
         self.wait_until("the tasks are recreated and running", move |herder| running_set(herder).is_some()).await;
-        run_in_actor(&self.herder().await, move |herder, _| running_set(herder)).await.flatten().expect("the wait succeeded")
+        run_in_actor(&self.herder().await, move |herder, _| running_set(herder))
+            .await
+            .flatten()
+            .expect("the wait succeeded")
     }
 }
 
@@ -80,7 +83,9 @@ fn tasks_return_after_stop_and_resume_while_suspended() {
         fixture.wait_running(CONNECTOR).await;
         let claim = fixture.current_run(CONNECTOR).await.claim;
         let suspend = |suspend| {
-            move |herder: &mut Herder, _: &mut _| herder.suspend_unit(&wanted::parse_unit_name(CONNECTOR), claim, suspend)
+            move |herder: &mut Herder, _: &mut _| {
+                herder.suspend_unit(&wanted::parse_unit_name(CONNECTOR), claim, suspend)
+            }
         };
         run_in_actor(&fixture.herder().await, suspend(true)).await;
         fixture.stop_and_resume(&store).await;

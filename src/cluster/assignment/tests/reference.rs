@@ -102,10 +102,9 @@ impl ReferenceAssigner<'_> {
             let seed = member.id.digest();
             let mut order: Vec<usize> = (0..self.units.len()).collect();
             let has_other_home = |unit: usize| {
-                let owner = self
-                    .eligible
-                    .iter()
-                    .find(|candidate| self.owners[unit].is_some_and(|owner| owner.incarnation == candidate.incarnation));
+                let owner = self.eligible.iter().find(|candidate| {
+                    self.owners[unit].is_some_and(|owner| owner.incarnation == candidate.incarnation)
+                });
                 self.units[unit].home_worker.is_some()
                     && self.units[unit].home_worker != owner.map(|owner| owner.id.digest())
             };

@@ -31,7 +31,8 @@ async fn unexplained_difference(case: Case, java: &mut JavaSide) -> Option<Diffe
     let record = std::slice::from_ref(&case.record);
     let native_outcome = native(&case.settings, case.is_sink, record).remove(0);
     let java_outcome = java.run(&case.settings, case.is_sink, record).await.remove(0);
-    Difference::between(case, native_outcome, java_outcome).filter(|difference| known::explanation(difference).is_none())
+    Difference::between(case, native_outcome, java_outcome)
+        .filter(|difference| known::explanation(difference).is_none())
 }
 
 /// Returns variants of the case with one element removed.

@@ -241,7 +241,8 @@ async fn convert_source_batch(chain: &mut JavaChain, records: &[Record]) -> Part
     };
     let mut converted = Vec::new();
     let continue_on_error = false;
-    let result = chain.convert(&records.iter().map(source).collect::<Vec<_>>(), continue_on_error, &mut converted).await;
+    let result =
+        chain.convert(&records.iter().map(source).collect::<Vec<_>>(), continue_on_error, &mut converted).await;
     (converted.into_iter().map(|record| record.map_or(Outcome::Dropped, Outcome::Passed)).collect(), result)
 }
 
@@ -254,7 +255,9 @@ async fn convert_sink_batch(chain: &mut JavaChain, records: &[Record]) -> Partia
     };
     let mut converted = Vec::new();
     let continue_on_error = false;
-    let result = chain.convert_sink_records(&records.iter().map(sink).collect::<Vec<_>>(), continue_on_error, &mut converted).await;
+    let result = chain
+        .convert_sink_records(&records.iter().map(sink).collect::<Vec<_>>(), continue_on_error, &mut converted)
+        .await;
     // Dropped records are missing from `converted`.
     let mut converted = converted.into_iter().peekable();
     let outcome = |record: &Record| {

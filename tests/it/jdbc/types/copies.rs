@@ -47,7 +47,8 @@ fn large_batch(values: &[Value]) -> Vec<Value> {
 async fn large_insert_stores_same_values_as_small_insert_for_each_type() {
     let db = SchemaFixture::with_copy().await;
     let cases = [number_cases(), string_and_time_cases()].concat();
-    let create_table = |index: usize| format!("CREATE TABLE t{index} (id int, value {}, {COMMAND_COLUMN});", cases[index].0);
+    let create_table =
+        |index: usize| format!("CREATE TABLE t{index} (id int, value {}, {COMMAND_COLUMN});", cases[index].0);
     db.run(&(0..cases.len()).map(create_table).collect::<String>());
     let (mut query, mut expected) = (String::new(), vec![]);
     for (index, (column_type, rows)) in cases.iter().enumerate() {
@@ -57,13 +58,15 @@ async fn large_insert_stores_same_values_as_small_insert_for_each_type() {
         let strings: Vec<&str> = rows.iter().map(|(_, text)| *text).chain(["null"]).collect();
         expected.push(format!("{column_type}: {LARGE_BATCH_ROWS} {}", strings.join("|")));
         let value_count = values.len();
-        let counts_by_value = format!("SELECT id % {value_count} AS kind, value::text, count(*) FROM t{index} GROUP BY 1, 2");
+        let counts_by_value =
+            format!("SELECT id % {value_count} AS kind, value::text, count(*) FROM t{index} GROUP BY 1, 2");
         let summary = "sum(count) || ' ' || string_agg(coalesce(value, 'null'), '|' ORDER BY kind)";
         query += &format!("SELECT '{column_type}: ' || {summary} FROM ({counts_by_value}) AS kinds;");
     }
     assert_eq!(db.run(&query).lines().collect::<Vec<_>>(), expected);
 
-    let select_type_if_copied = |index: usize| format!("SELECT DISTINCT '{}' FROM t{index} WHERE command = 'COPY';", cases[index].0);
+    let select_type_if_copied =
+        |index: usize| format!("SELECT DISTINCT '{}' FROM t{index} WHERE command = 'COPY';", cases[index].0);
     let copied_types = db.run(&(0..cases.len()).map(select_type_if_copied).collect::<String>());
     let column_types: BTreeSet<&str> = cases.iter().map(|(column_type, _)| *column_type).collect();
     let never_copied: Vec<&str> =

@@ -43,7 +43,8 @@ async fn check_full_disk(set_disk_full: impl Fn(&SimulatedDisk, bool), can_commi
 #[tokio::test]
 async fn low_disk_space_rejects_records_but_allows_offsets() {
     let can_commit_offsets = true;
-    check_full_disk(|disk, full| disk.set_free_bytes(if full { LOW_FREE_BYTES } else { u64::MAX }), can_commit_offsets).await;
+    check_full_disk(|disk, full| disk.set_free_bytes(if full { LOW_FREE_BYTES } else { u64::MAX }), can_commit_offsets)
+        .await;
 }
 
 #[tokio::test]

@@ -20,7 +20,8 @@ async fn send_all(writer: &Arc<dyn RecordWriter>, disk: &SimulatedDisk, random: 
     // Keep looping after everything is sent, until the remaining acknowledgements have arrived.
     while !unsent.is_empty() || draining || sent.iter().any(|(_, is_stored)| !is_stored) {
         if !draining {
-            let batch: Vec<_> = unsent.iter().rev().take(RECORDS_PER_SEND).map(|number| records[*number].clone()).collect();
+            let batch: Vec<_> =
+                unsent.iter().rev().take(RECORDS_PER_SEND).map(|number| records[*number].clone()).collect();
             let accepted = writer.send(&batch).unwrap();
             sent.extend(unsent.drain(unsent.len() - accepted..).rev().map(|number| (number, false)));
         }

@@ -63,7 +63,10 @@ fn acknowledged_records_survive_power_loss_at_any_step() {
         let (reply, _response) = tokio::sync::oneshot::channel();
         let (name, config) = ("topic".to_owned(), std::collections::BTreeMap::new());
         let disk_space = Ok(());
-        drop(planner.plan(super::super::planner::Command::CreateTopic { name, partitions: 2, config, reply }, disk_space));
+        drop(
+            planner
+                .plan(super::super::planner::Command::CreateTopic { name, partitions: 2, config, reply }, disk_space),
+        );
         // Pairs of a disk step count and the number of records acknowledged per partition by then.
         let mut acknowledged = vec![(0, [0, 0])];
         let mut sent: Content = vec![Vec::new(); 2];

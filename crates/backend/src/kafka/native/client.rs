@@ -255,8 +255,12 @@ impl Client {
         })?;
         // The client now owns the configuration.
         std::mem::forget(config);
-        let client =
-            Client(Arc::new(OwnedClient { client, diagnostics, created_at: Instant::now(), stuck: AtomicBool::new(false) }));
+        let client = Client(Arc::new(OwnedClient {
+            client,
+            diagnostics,
+            created_at: Instant::now(),
+            stuck: AtomicBool::new(false),
+        }));
         if kind == ClientKind::Consumer {
             // SAFETY: the client is valid. From now on, all events arrive on the consumer queue.
             check(
@@ -431,7 +435,13 @@ impl Queue {
     pub(super) fn enable_wake(&mut self, notify: &Arc<Notify>) {
         // SAFETY: the queue is valid, and the `Notify` is kept until the callback is disabled. A previous `Notify` is
         // kept until its callback has been replaced.
-        unsafe { rd::rd_kafka_queue_cb_event_enable(self.ptr(), Some(on_queue_non_empty), Arc::as_ptr(notify).cast_mut().cast()) };
+        unsafe {
+            rd::rd_kafka_queue_cb_event_enable(
+                self.ptr(),
+                Some(on_queue_non_empty),
+                Arc::as_ptr(notify).cast_mut().cast(),
+            )
+        };
         self.wake = Some(Arc::clone(notify));
     }
 

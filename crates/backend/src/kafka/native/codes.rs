@@ -298,8 +298,11 @@ mod tests {
             RD_KAFKA_RESP_ERR_BROKER_NOT_AVAILABLE,
             "the client refreshes its metadata before the retry, so another broker may respond",
         ),
-        (RD_KAFKA_RESP_ERR_RECORD_LIST_TOO_LARGE, "Java does not split the batch, but its batches are smaller to \
-                                                   begin with"),
+        (
+            RD_KAFKA_RESP_ERR_RECORD_LIST_TOO_LARGE,
+            "Java does not split the batch, but its batches are smaller to \
+                                                   begin with",
+        ),
         (
             RD_KAFKA_RESP_ERR_INVALID_PRODUCER_EPOCH,
             "a new client resends the records; workers share one transactional ID and fence each other routinely",
@@ -308,8 +311,11 @@ mod tests {
             RD_KAFKA_RESP_ERR_INVALID_TXN_STATE,
             "a new writer takes over the transactional ID, which ends the transaction",
         ),
-        (RD_KAFKA_RESP_ERR_INVALID_TRANSACTION_TIMEOUT, "a lower timeout is safe, because the worker's transactions \
-                                                         take less than a second"),
+        (
+            RD_KAFKA_RESP_ERR_INVALID_TRANSACTION_TIMEOUT,
+            "a lower timeout is safe, because the worker's transactions \
+                                                         take less than a second",
+        ),
         (
             RD_KAFKA_RESP_ERR_TRANSACTION_COORDINATOR_FENCED,
             "workers share one transactional ID and fence each other routinely",

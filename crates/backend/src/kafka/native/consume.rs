@@ -193,7 +193,11 @@ impl Consumer {
         // SAFETY: the client and list are valid, the list has one element, and the error is consumed once.
         let error = unsafe {
             rd::rd_kafka_topic_partition_set_leader_epoch((*list.ptr()).elems, leader_epoch);
-            take_error(rd::rd_kafka_seek_partitions(self.client.ptr(), list.ptr(), NO_WAIT_MS), Operation::Consume, "seeking")
+            take_error(
+                rd::rd_kafka_seek_partitions(self.client.ptr(), list.ptr(), NO_WAIT_MS),
+                Operation::Consume,
+                "seeking",
+            )
         };
         error.map_or(Ok(()), Err)
     }
@@ -231,7 +235,8 @@ impl MessageQueue {
     pub(in crate::kafka) fn take(&mut self, max: usize, on_messages: impl FnOnce(&[Message<'_>])) -> usize {
         self.buffer.resize(max, ptr::null_mut());
         // SAFETY: the queue is valid, and the buffer has `max` elements.
-        let count = unsafe { rd::rd_kafka_consume_batch_queue(self.queue.ptr(), NO_WAIT_MS, self.buffer.as_mut_ptr(), max) };
+        let count =
+            unsafe { rd::rd_kafka_consume_batch_queue(self.queue.ptr(), NO_WAIT_MS, self.buffer.as_mut_ptr(), max) };
         self.buffer.truncate(usize::try_from(count).unwrap_or(0));
         let batch = PolledMessages(&mut self.buffer);
         let message = |message: &*mut rd::rd_kafka_message_t| Message { message: *message, _batch: PhantomData };

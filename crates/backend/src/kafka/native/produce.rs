@@ -205,8 +205,13 @@ impl Topic {
         let (mut metadata, all_topics) = (ptr::null(), i32::from(false));
         // SAFETY: the client and topic are valid. On success we own the metadata and free it once.
         unsafe {
-            let code =
-                ffi::rd_kafka_metadata(self.client.ptr(), all_topics, self.topic.as_ptr(), &mut metadata, milliseconds(wait));
+            let code = ffi::rd_kafka_metadata(
+                self.client.ptr(),
+                all_topics,
+                self.topic.as_ptr(),
+                &mut metadata,
+                milliseconds(wait),
+            );
             check(code, Operation::Request, "fetching topic metadata")?;
             rd::rd_kafka_metadata_destroy(metadata);
         }

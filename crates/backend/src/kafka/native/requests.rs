@@ -549,7 +549,8 @@ impl Client {
         // SAFETY: the client is valid. On success we own the metadata and free it after use.
         unsafe {
             let all_topics = 1;
-            let code = ffi::rd_kafka_metadata(self.ptr(), all_topics, ptr::null_mut(), &mut metadata, milliseconds(timeout));
+            let code =
+                ffi::rd_kafka_metadata(self.ptr(), all_topics, ptr::null_mut(), &mut metadata, milliseconds(timeout));
             check(code, Operation::Request, "listing topics")?;
             let topics = (0..(*metadata).topic_cnt as usize).map(|index| &*(*metadata).topics.add(index));
             let valid_topics =
@@ -566,7 +567,13 @@ impl Client {
         // SAFETY: the client is valid. On success we own the metadata and free it once.
         unsafe {
             let only_known_topics = 0;
-            let code = ffi::rd_kafka_metadata(self.ptr(), only_known_topics, ptr::null_mut(), &mut metadata, milliseconds(timeout));
+            let code = ffi::rd_kafka_metadata(
+                self.ptr(),
+                only_known_topics,
+                ptr::null_mut(),
+                &mut metadata,
+                milliseconds(timeout),
+            );
             check(code, Operation::Request, "connecting")?;
             rd::rd_kafka_metadata_destroy(metadata);
         }

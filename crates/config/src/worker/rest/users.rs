@@ -42,10 +42,12 @@ impl Users {
         if class != MODULE {
             return Err(to_error(format!("{SECTION}: the login module is {class}, but only {MODULE} is supported")));
         }
-        let file = module_options.get("file").ok_or_else(|| to_error(format!("{SECTION}: the `file` option is missing")))?;
+        let file =
+            module_options.get("file").ok_or_else(|| to_error(format!("{SECTION}: the `file` option is missing")))?;
         let to_error =
             |reason: String| ConnectError::config(format!("the password file {file} cannot be used: {reason}"));
-        let password_file = text::read(Path::new(file)).and_then(|content| settings_file::parse(&content)).map_err(to_error)?;
+        let password_file =
+            text::read(Path::new(file)).and_then(|content| settings_file::parse(&content)).map_err(to_error)?;
         // Reject an empty password file. Java accepts such a file and then admits any credentials.
         if password_file.props.is_empty() {
             return Err(to_error("the file is empty; add a NAME=PASSWORD line for each user".to_owned()));
@@ -100,7 +102,9 @@ mod tests {
         assert!(load(&options).unwrap_err().message().contains("is empty"));
         write_jaas_file("com.example.Ldap");
         assert!(load(&options).unwrap_err().message().contains("com.example.Ldap"));
-        assert!(load(&format!("{JAAS_FILE_OPTION_PREFIX}{}", path("none"))).unwrap_err().message().contains(&path("none")));
+        assert!(
+            load(&format!("{JAAS_FILE_OPTION_PREFIX}{}", path("none"))).unwrap_err().message().contains(&path("none"))
+        );
         assert!(load("-Xmx1g").unwrap_err().message().contains("KAFKA_OPTS="));
     }
 }

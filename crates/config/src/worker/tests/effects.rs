@@ -103,7 +103,8 @@ fn effective_config(settings: &Props, is_standalone: bool) -> (Option<EffectiveC
     let warnings = [std::mem::take(&mut config.warnings), std::mem::take(&mut config.unknown_keys)].concat();
     // Exclude the unparsed settings from the comparison, because they differ even if a setting has no effect.
     config.defaulted.clear();
-    for raw_props in [&mut config.props, &mut config.client, &mut config.producer, &mut config.consumer, &mut config.admin]
+    for raw_props in
+        [&mut config.props, &mut config.client, &mut config.producer, &mut config.consumer, &mut config.admin]
     {
         raw_props.clear();
     }

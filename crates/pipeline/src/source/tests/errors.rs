@@ -57,7 +57,9 @@ async fn bad_record_is_skipped_or_fails_the_task() {
     let start = |tolerates| source_with_failing_converter(settings(tolerates, Some(Duration::ZERO)), 1, PERMANENT);
     let fixture = start(TOLERANT);
     fixture
-        .wait_until("the other records are stored", async || fixture.stored_count().await == 2 && fixture.delivery.is_idle())
+        .wait_until("the other records are stored", async || {
+            fixture.stored_count().await == 2 && fixture.delivery.is_idle()
+        })
         .await;
     fixture.flush().await.unwrap();
     assert_eq!(fixture.written_offset_count(), 1, "the offset of the last record is written");
@@ -84,7 +86,9 @@ async fn oversized_record_is_skipped_or_fails_the_task() {
     let too_large = || BackendError::RecordTooLarge("by far".into());
     let fixture = start(TOLERANT, too_large());
     fixture
-        .wait_until("the other records are stored", async || fixture.stored_count().await == 2 && fixture.delivery.is_idle())
+        .wait_until("the other records are stored", async || {
+            fixture.stored_count().await == 2 && fixture.delivery.is_idle()
+        })
         .await;
     assert_eq!(*fixture.script.skipped.lock().unwrap(), BTreeSet::from([0]));
     fixture.flush().await.unwrap();
@@ -178,7 +182,9 @@ async fn commit_is_not_called_while_a_batch_is_held_or_has_failed() {
 
     let fixture = SourceFixture::start(3, |_| ());
     fixture
-        .wait_until("the first records are stored", async || fixture.stored_count().await == 3 && fixture.delivery.is_idle())
+        .wait_until("the first records are stored", async || {
+            fixture.stored_count().await == 3 && fixture.delivery.is_idle()
+        })
         .await;
     fixture.directive.send_replace(Directive::Pause);
     fixture.push_batch(2);
@@ -190,7 +196,9 @@ async fn commit_is_not_called_while_a_batch_is_held_or_has_failed() {
         (3, 0)
     );
     fixture.directive.send_replace(Directive::Run);
-    fixture.wait_until("the batch is stored", async || fixture.stored_count().await == 5 && fixture.delivery.is_idle()).await;
+    fixture
+        .wait_until("the batch is stored", async || fixture.stored_count().await == 5 && fixture.delivery.is_idle())
+        .await;
     fixture.flush().await.unwrap();
     fixture.push_batch(1);
     fixture.wait_until("commit is called", async || fixture.script.commits.load(Ordering::SeqCst) > 0).await;
@@ -278,7 +286,9 @@ async fn lease_expiry_during_conversion_delays_sending() {
     fixture.advance(SECOND).await;
     assert_eq!(fixture.stored_count().await, 0);
     fixture.set_lease(true);
-    fixture.wait_until("the records are sent after the lease is renewed", async || fixture.stored_count().await == 3).await;
+    fixture
+        .wait_until("the records are sent after the lease is renewed", async || fixture.stored_count().await == 3)
+        .await;
     fixture.directive.send_replace(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
     fixture.join().await.unwrap();
 }
@@ -288,6 +298,10 @@ async fn tolerant_source_waits_out_an_outage_and_skips_nothing() {
     let fixture = source_with_failing_converter(settings(TOLERANT, Some(Duration::ZERO)), 5, RETRIABLE);
     fixture.advance(SECOND).await;
     fixture.flush().await.unwrap();
-    assert_eq!((fixture.stored_count().await, fixture.written_offset_count()), (0, 0), "no offset advances during the outage");
+    assert_eq!(
+        (fixture.stored_count().await, fixture.written_offset_count()),
+        (0, 0),
+        "no offset advances during the outage"
+    );
     fixture.wait_until("all records are stored", async || fixture.stored_count().await == 3).await;
 }

@@ -180,7 +180,8 @@ fn unrelated_logs_are_not_treated_as_rotated_files() {
 
 #[test]
 fn copytruncate_copy_is_read_to_its_end() {
-    for (with_restart, later) in [(false, "a\n"), (true, "a\n"), (false, "a\nb\nc\nd\ne\n"), (true, "a\nb\nc\nd\ne\n")] {
+    for (with_restart, later) in [(false, "a\n"), (true, "a\n"), (false, "a\nb\nc\nd\ne\n"), (true, "a\nb\nc\nd\ne\n")]
+    {
         let mut log = LogFixture::new("1\n2\n");
         assert_eq!(log.read(), "1 2");
         log.append("3\n");

@@ -198,7 +198,12 @@ fn infinite_dates_and_timestamps_map_to_extremes() {
 #[test]
 fn micros_granularity_preserves_microseconds() {
     let micros = |wire_micros: i64| {
-        decode_value(WireType::Timestamp, ConnectType::PreciseTimestamp(MicrosLong), &wire_micros.to_be_bytes(), &Zone::UTC)
+        decode_value(
+            WireType::Timestamp,
+            ConnectType::PreciseTimestamp(MicrosLong),
+            &wire_micros.to_be_bytes(),
+            &Zone::UTC,
+        )
     };
     assert_eq!(micros(5 - EPOCH_MICROS), Ok(Value::Int64(5)));
     assert!(micros(i64::MAX).is_err());

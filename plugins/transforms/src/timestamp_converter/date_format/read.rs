@@ -44,8 +44,13 @@ impl DateFormat {
 
     /// Parses a string and returns the final parser state and the resulting instant.
     fn parse_fields<'a>(&self, text: &'a str) -> Option<(DateParser<'a>, i64)> {
-        let mut parser =
-            DateParser { text, position: 0, fields: ParsedFields::default(), is_year_ambiguous: false, has_enough_digits: true };
+        let mut parser = DateParser {
+            text,
+            position: 0,
+            fields: ParsedFields::default(),
+            is_year_ambiguous: false,
+            has_enough_digits: true,
+        };
         for (index, item) in self.items.iter().enumerate() {
             match item {
                 PatternItem::Literal(literal) => {

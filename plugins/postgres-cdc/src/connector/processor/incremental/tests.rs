@@ -164,7 +164,11 @@ fn chunk_rows_are_emitted_at_closing_watermark() {
     assert_eq!(source.get("snapshot").and_then(Value::as_str), Some("incremental"));
 
     let mut restarted = start_processor(offset_of(&records[1]));
-    assert_eq!(next_request(&mut restarted).after, Some(vec![KeyValue::Long(3)]), "a restart resumes after the last row");
+    assert_eq!(
+        next_request(&mut restarted).after,
+        Some(vec![KeyValue::Long(3)]),
+        "a restart resumes after the last row"
+    );
     let last = next_request(&mut processor);
     assert_eq!((&last.after, &last.max_key), (&Some(vec![KeyValue::Long(3)]), &Some(vec![KeyValue::Long(100)])));
     let outcome = chunk(&processor, "c-2", &last, &[], 50);
