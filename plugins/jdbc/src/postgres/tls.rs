@@ -95,6 +95,9 @@ fn set_client_identity(builder: &mut SslConnectorBuilder, tls: &TlsConfig) -> Re
         if let Some(certificate) = &store.cert {
             builder.set_certificate(certificate).map_err(openssl_error(&file_name))?;
         }
+        for issuer in store.ca.into_iter().flatten() {
+            builder.add_extra_chain_cert(issuer).map_err(openssl_error(&file_name))?;
+        }
         let key =
             store.pkey.ok_or_else(|| SqlError::settings(format!("{file_name} does not contain a private key")))?;
         return builder.set_private_key(&key).map_err(openssl_error(&file_name));
@@ -107,8 +110,8 @@ fn set_client_identity(builder: &mut SslConnectorBuilder, tls: &TlsConfig) -> Re
 fn parse_private_key(bytes: &[u8], password: Option<&str>) -> std::result::Result<PKey<Private>, ErrorStack> {
     let is_pem = String::from_utf8_lossy(bytes).contains("-----BEGIN");
     match (is_pem, password) {
-        (true, Some(password)) => PKey::private_key_from_pem_passphrase(bytes, password.as_bytes()),
-        (true, None) => PKey::private_key_from_pem(bytes),
+        // Always pass a password. Without one, OpenSSL prompts on the terminal if the key is encrypted.
+        (true, _) => PKey::private_key_from_pem_passphrase(bytes, password.unwrap_or_default().as_bytes()),
         (false, Some(password)) => PKey::private_key_from_pkcs8_passphrase(bytes, password.as_bytes()),
         (false, None) => PKey::private_key_from_pkcs8(bytes),
     }
@@ -133,8 +136,39 @@ fn openssl_error(file_name: &str) -> impl Fn(ErrorStack) -> SqlError + use<> {
 
 #[cfg(test)]
 mod tests {
+    use openssl::asn1::Asn1Time;
+    use openssl::hash::MessageDigest;
+    use openssl::rsa::Rsa;
+    use openssl::stack::Stack;
+
     use super::*;
     use crate::error::ErrorReason;
+
+    fn self_signed_certificate() -> (PKey<Private>, X509) {
+        let key = PKey::from_rsa(Rsa::generate(2048).unwrap()).unwrap();
+        let mut builder = X509::builder().unwrap();
+        builder.set_pubkey(&key).unwrap();
+        builder.set_not_before(&Asn1Time::days_from_now(0).unwrap()).unwrap();
+        builder.set_not_after(&Asn1Time::days_from_now(1).unwrap()).unwrap();
+        builder.sign(&key, MessageDigest::sha256()).unwrap();
+        (key, builder.build())
+    }
+
+    #[test]
+    fn issuers_in_pkcs12_file_are_sent_with_client_certificate() {
+        let ((key, leaf), (_, issuer)) = (self_signed_certificate(), self_signed_certificate());
+        let mut issuers = Stack::new().unwrap();
+        issuers.push(issuer.clone()).unwrap();
+        let store = Pkcs12::builder().pkey(&key).cert(&leaf).ca(issuers).build2("").unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("client.p12");
+        fs::write(&path, store.to_der().unwrap()).unwrap();
+
+        let connector = ssl_connector(&TlsConfig { key: Some(path), ..TlsConfig::default() }).unwrap();
+
+        let sent: Vec<X509> = connector.context().extra_chain_certs().iter().map(ToOwned::to_owned).collect();
+        assert_eq!(sent, [issuer]);
+    }
 
     #[test]
     fn errors_name_the_invalid_file() {
