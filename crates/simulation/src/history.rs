@@ -125,8 +125,8 @@ impl fmt::Display for SimulationStats {
         writeln!(f, "{waits} wait reasons verified in {reason_checks} reports")?;
         write!(
             f,
-            "all units were running {units_healed_ms} ms after the last fault, and all workers were settled after \
-             {healed_ms} ms"
+            "once the effects of the faults had ended, all units were running within {units_healed_ms} ms, and all \
+             workers were settled within {healed_ms} ms"
         )
     }
 }
