@@ -35,7 +35,7 @@ use crate::runtime::deps::Deps;
 use crate::runtime::executor::{self, PluginExecutor};
 use crate::runtime::panics;
 use crate::service::ConnectService;
-use crate::service::loggers::sync_jvm_levels;
+use crate::service::loggers::sync_jvm_log_levels;
 use connect_backend::Backend;
 use connect_config::worker::Scheme;
 use connect_config::worker::rest::{Authentication, Users};
@@ -145,14 +145,14 @@ impl Node {
 
     fn start_with(
         mut config: WorkerConfig,
-        cluster: Option<Arc<dyn Backend>>,
+        opened_backend: Option<Arc<dyn Backend>>,
         mode: StorageMode,
         registry: Registry,
     ) -> Result<Node> {
         panics::install_panic_hook();
         log_config_notices(&config);
         let registry = registry.with_java(&config.java)?;
-        sync_jvm_levels(&registry);
+        sync_jvm_log_levels(&registry);
         check_converters(&config, &registry)?;
         let certificates = ListenerCertificates::read(&mut config.rest)?;
         let listeners = listeners::listen_all(&config)?;
@@ -161,7 +161,7 @@ impl Node {
         let has_peers = is_distributed && !connect_backend::is_single_process(&config.bootstrap_servers);
         let identity = listeners::advertised_identity(&config, &listeners, has_peers)?;
         let metrics = Metrics::new();
-        let [backend, internal_backend] = open_backends(&config, cluster, is_distributed)?;
+        let [backend, internal_backend] = open_backends(&config, opened_backend, is_distributed)?;
         let (offset_file, replay) = mode.into_parts();
         let plugin_runtime = executor::plugin_tokio_runtime()?;
         let rest = rest_runtime()?;
@@ -173,7 +173,7 @@ impl Node {
             shutdown: shutdown.clone(),
             stopped: stopped.clone(),
         };
-        let client = certificates.client();
+        let tls_client = certificates.client();
         let graceful_timeout = config.task_shutdown_graceful_timeout;
         let executor = PluginExecutor::new(plugin_runtime.handle().clone(), metrics.clone());
         let deps = Arc::new(Deps {
@@ -187,17 +187,17 @@ impl Node {
             registry,
             metrics,
             executor,
-            tls_client: client.clone(),
+            tls_client: tls_client.clone(),
             client_settings: Default::default(),
         });
         let service = ConnectService::new(deps.clone(), herder_state_rx, rest.handle().clone(), worker_span(&identity));
         let (registry, metrics) = (deps.registry.clone(), deps.metrics.clone());
         let state = RestState::new(Arc::new(service.clone()), registry, &*identity.rest_url, metrics);
         serve_all(&rest, listeners, certificates, &state, &deps.config)?;
-        rest.spawn(service.clone().follow_cluster_levels().instrument(worker_span(&identity)).boxed());
+        rest.spawn(service.clone().follow_cluster_log_levels().instrument(worker_span(&identity)).boxed());
         let (actors, alive) = start_actors(deps, shared, stopped.clone())?;
         if is_distributed {
-            check_advertised(&rest, client, &identity);
+            check_advertised(&rest, tls_client, &identity);
         }
         Ok(Node {
             service,
@@ -215,7 +215,7 @@ impl Node {
 
     /// Returns a handle for requesting a graceful shutdown from any thread, or checking whether one was requested.
     #[doc(hidden)]
-    pub fn shutdown(&self) -> Shutdown {
+    pub fn shutdown_handle(&self) -> Shutdown {
         self.shutdown.clone()
     }
 
@@ -253,8 +253,8 @@ impl Node {
 
     /// Waits until the worker has stopped. Returns an error if it stopped for any reason other than a shutdown request.
     pub fn wait(self) -> Result<()> {
-        // Drop this reference to the Kafka clients first. The last one is then dropped during the shutdown of the REST
-        // runtime, whose timeout limits how long the clients may take to close.
+        // Drop this reference to the Kafka clients first. The last reference is then dropped during the shutdown of the
+        // REST runtime, whose timeout limits how long the clients may take to close.
         drop(self.service);
         let joined = self.actors.join();
         // Wait for in-flight requests, because they hold references to the topics. An embedded store (`embedded:DIR`)

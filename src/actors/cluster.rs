@@ -179,7 +179,7 @@ impl Handler<UpdateSeeds> for ClusterActor {
 impl Handler<UpdateKeys> for ClusterActor {
     type Result = ();
     fn handle(&mut self, UpdateKeys(keys): UpdateKeys, _: &mut Context<Self>) {
-        let keys = keys.replacing(&self.settings.keys);
+        let keys = keys.also_accepting(&self.settings.keys);
         if let Some(gossip) = &self.gossip {
             gossip.set_keys(keys.clone());
         }

@@ -65,7 +65,7 @@ struct Show {
     /// Show all records in this dead letter topic, from any connector.
     #[arg(long)]
     topic: Option<String>,
-    /// Start at this offset of the queue.
+    /// Start at this offset in each partition of the queue.
     #[arg(long, alias = "offset", value_name = "OFFSET", default_value_t = 0)]
     from: i64,
     /// Maximum number of records to print.

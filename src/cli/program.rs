@@ -47,7 +47,7 @@ const LISTENERS_SETTING: &str = "the `listeners` setting";
 /// The PID of a container's init process. Linux does not terminate that process on a signal that it has no handler for.
 const INIT_PID: u32 = 1;
 
-/// A Kafka Connect worker with no rebalances. Only Java plugins need a JVM.
+/// A Kafka Connect worker with no rebalances. It needs no JVM unless you run Java plugins.
 #[derive(Parser)]
 struct Arguments {
     #[command(subcommand)]
@@ -81,16 +81,19 @@ enum Command {
     Plugins(plugin_table::Arguments),
     /// Apply a connector's transformations to JSON lines from standard input. No Kafka needed.
     Transform(transform::Arguments),
-    /// List, read, write and manage topics in Kafka or in an embedded store.
+    /// List, read, write and manage topics in Kafka or in an embedded store (a local directory that stands in for
+    /// Kafka).
     Topics(topics::Arguments),
     /// Inspect dead letter queues and replay their records to sink connectors.
     Dlq(dlq::Arguments),
     /// Evict a stuck or unreachable worker from its group. It rejoins if it is still alive.
     Evict(evict::Arguments),
-    /// Hand the internal topics back to Java workers after all connect-node workers have stopped.
+    /// Hand the internal topics back to Java workers after all connect-node workers have stopped. This does not stop a
+    /// worker.
     Leave {
-        /// Remove the records that dead workers left in the config topic, overwrite aborted records with their
-        /// committed values, and restore expired sink offsets. Fails if any worker is still alive.
+        /// Required, to confirm the hand-back. Remove the records that dead workers left in the config topic. If a
+        /// key's latest record was aborted, write its last committed value again. Restore expired sink offsets from
+        /// connect-node's backup. Fails if any worker is still alive.
         #[arg(long, required = true)]
         hand_back: bool,
         /// The configuration file that the workers used.

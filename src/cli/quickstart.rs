@@ -48,10 +48,12 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Options of the quickstart.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Use this Kafka cluster instead of storing topics in the quickstart directory.
+    /// Use this Kafka cluster instead of storing topics in the quickstart directory. Also accepted as
+    /// --bootstrap-servers.
     #[arg(long, alias = "bootstrap-servers", value_name = "HOST:PORT")]
     bootstrap_server: Option<String>,
-    /// Directory for the sample files and, without Kafka, the topics. A later run resumes from it, even after a crash.
+    /// Directory for the sample files. It also holds the topics unless --bootstrap-server is given. A later run resumes
+    /// from it, even after a crash.
     #[arg(long, visible_alias = "dir", value_name = "DIR", default_value = DEFAULT_DIRECTORY)]
     directory: PathBuf,
     /// Port of the REST API on the loopback interface.

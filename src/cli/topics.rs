@@ -44,8 +44,10 @@ pub struct Arguments {
     /// Topic name, as in kafka-topics.sh. It may appear before or after the subcommand.
     #[arg(long = "topic", global = true, hide = true, value_name = "TOPIC")]
     topic_option: Option<String>,
-    /// Kafka brokers as HOST:PORT, or embedded:DIR for an embedded store that no worker is using. Can also be set in
-    /// the --command-config file or with CONNECT_BOOTSTRAP_SERVERS [default: embedded:connect-node-quickstart/data].
+    /// Kafka brokers as HOST:PORT, or embedded:DIR for an embedded store (a local directory that stands in for Kafka)
+    /// that no worker is using. Also accepted as --bootstrap-server. Without this option, the value comes from the
+    /// --command-config file or CONNECT_BOOTSTRAP_SERVERS. If neither sets it, it is
+    /// embedded:connect-node-quickstart/data.
     #[arg(long, global = true, alias = "bootstrap-server", value_name = "SERVERS")]
     bootstrap_servers: Option<String>,
     /// File with Kafka client settings for TLS and authentication. Accepts the same properties file as kafka-topics.sh,
@@ -59,11 +61,12 @@ enum Command {
     /// List topics with their partition counts.
     #[command(alias = "list", long_flag_alias = "list")]
     Ls,
-    /// Print the values of committed records, one per line.
+    /// Print record values, one per line. Records of open or aborted transactions are left out.
     Tail {
         /// Topic name.
         topic: String,
-        /// Start at the oldest record instead of printing only new ones.
+        /// Start at the oldest record instead of printing only new ones. An embedded store gets no new records while it
+        /// is read, so without this option nothing is printed.
         #[arg(long)]
         from_beginning: bool,
         /// Print the key and the value, separated by a tab.

@@ -3,26 +3,29 @@
 //!
 //! A *lease* is a worker's time-limited permission to run units, renewed by reading the internal topics to their end. A
 //! *stale leader* is a broker that has lost the leadership of a partition but still serves reads. An *incarnation* is
-//! one period of a worker's membership, from joining until it leaves or is evicted.
+//! one period of a worker's membership, from joining until it leaves or is evicted. The *fence timeout*
+//! (`worker.fence.timeout.ms`) is the maximum lease duration.
 //!
 //! * A *shorter* duration applies as soon as it is written. Other workers may read the record long before this worker
 //!   does, especially if this worker reads the config topic from a stale leader.
-//! * Only one change is in flight at a time. Until a written duration has been read back, every member record repeats
-//!   it, because two records in flight could be stored in the opposite order.
+//! * Only one change is in flight at a time. Until a written duration has been read back, this worker repeats it in
+//!   each member record that it writes, because two records in flight could be stored in the opposite order.
 //! * A *longer* duration applies only [`PROPAGATION_DELAY_MS`] after it is read back, because others may still rely on
-//!   the previous one. For example, a delayed record may revive this incarnation after its eviction and advertise a
-//!   longer duration. A worker that reads from a stale leader may have seen the eviction, but not that record.
+//!   the previous one. For example, a member record with a longer duration may be stored just after this worker's
+//!   eviction, which makes the worker a member again. A worker that reads from a stale leader may have seen only the
+//!   eviction, and so waits only for the previous duration before it takes over.
 
 use super::member::Millis;
 use super::rules::Rules;
 
-/// The assumed maximum time for other workers to learn of a record that this worker has read, and for this worker to
-/// learn of a late record with a shorter duration.
+/// The assumed upper bound on each of two delays: until other workers learn of a record that this worker has read, and
+/// until this worker learns of a record with a shorter duration that was stored later than expected.
 ///
 /// A worker that reads from a stale leader either learns through gossip that others have read further, or loses its
-/// lease because its writes are not acknowledged. Losing the lease takes five seconds. This worker and the other worker
-/// may go through that one after the other, so the delay is twice that time. There is no bound for a worker that
-/// receives no gossip while its writes reach the new leader. The simulator limits that situation to ten fence timeouts.
+/// lease because its writes are not acknowledged. Losing the lease takes five seconds. Two workers may read from stale
+/// leaders, and the second may start its five seconds only when the first has finished, so the delay is twice that
+/// time. There is no bound for a worker that receives no gossip while its writes reach the new leader. The simulator
+/// limits that situation to ten fence timeouts.
 const PROPAGATION_DELAY_MS: u64 = 10_000;
 
 #[derive(Default)]
@@ -69,7 +72,8 @@ impl OwnLease {
         self.confirmed.is_none_or(|confirmed| confirmed == wanted_ms && self.pending.is_none())
     }
 
-    /// Returns the duration to use, in milliseconds. `None` means the fence timeout.
+    /// Returns the duration to use, in milliseconds. `None` means the fence timeout. `rules` lets tests disable a rule;
+    /// [`Rules::ALL`] enables all of them.
     pub(super) fn effective_ms(&self, rules: Rules) -> Option<u64> {
         let pending = self.pending.filter(|_| rules.shorter_lease_on_write());
         let advertised = self.confirmed.map(|confirmed| pending.map_or(confirmed, |pending| confirmed.min(pending)))?;
@@ -122,7 +126,7 @@ mod tests {
         assert_eq!(
             (lease.is_advertised(1000), lease.effective_ms(Rules::ALL)),
             (true, Some(500)),
-            "a change to another member does not restart the delay"
+            "reading the same duration again does not restart the delay"
         );
         lease.tick(Millis(30_000));
         assert_eq!(lease.effective_ms(Rules::ALL), Some(1000));
@@ -133,7 +137,7 @@ mod tests {
         assert_eq!(
             lease.effective_ms(Rules::ALL),
             Some(1000),
-            "no worker relies on an earlier duration of a new incarnation"
+            "the previous incarnation's duration does not apply to a new one"
         );
     }
 

@@ -65,7 +65,8 @@ fn dedicated_topic(deps: &Deps, connector: &Props) -> Option<String> {
         configured.or_else(|| (is_other_cluster && config.has_exactly_once_sources()).then_some(worker_topic))?;
     let plugin = connector_plugin::find(&deps.registry, connector);
     let is_sink = plugin.is_ok_and(|plugin| matches!(plugin.factory, PluginFactory::Sink(..)));
-    let is_worker_topic = deps.offset_file.is_none() && !is_other_cluster && topic == worker_topic;
+    let is_standalone = deps.offset_file.is_some();
+    let is_worker_topic = !is_standalone && !is_other_cluster && topic == worker_topic;
     (!is_sink && !is_worker_topic).then(|| topic.to_owned())
 }
 

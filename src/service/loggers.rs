@@ -17,13 +17,13 @@ impl ConnectService {
     /// Sets a logger's level on this worker and in its JVMs.
     pub(super) fn set_level(&self, name: &str, level_name: &str) -> HerderResult<Vec<String>> {
         let changed = loggers().set(name, parse_level(level_name)?);
-        sync_jvm_levels(&self.deps.registry);
+        sync_jvm_log_levels(&self.deps.registry);
         changed.map_err(|error| HerderError::BadRequest(error.to_string()))
     }
 
     /// Applies cluster-wide log level changes until the worker stops. As in Java, changes made before the worker
     /// started are ignored.
-    pub async fn follow_cluster_levels(self) {
+    pub async fn follow_cluster_log_levels(self) {
         let mut herder_state = self.herder_state.clone();
         // The next config topic offset to apply. It is kept when the herder (the actor that reads that topic) restarts.
         let mut next_offset = None;
@@ -72,7 +72,7 @@ impl RequestContext {
 
 /// Sends the current log levels to the JVMs. If an embedding program manages logging itself, the JVMs keep their
 /// levels.
-pub fn sync_jvm_levels(registry: &Registry) {
+pub fn sync_jvm_log_levels(registry: &Registry) {
     if let Some(java) = registry.java()
         && let Some(levels) = loggers().jvm_levels()
     {
@@ -137,7 +137,7 @@ mod tests {
             fixture.wait_joined().await;
             let unknown = set_on_all_workers(fixture, LOGGER, "LOUD").await;
             assert!(matches!(&unknown, Err(HerderError::NotFound(message)) if message.contains("LOUD")), "{unknown:?}");
-            let follower = tokio::spawn(fixture.service.clone().follow_cluster_levels());
+            let follower = tokio::spawn(fixture.service.clone().follow_cluster_log_levels());
             set_on_all_workers(fixture, LOGGER, "debug").await.unwrap();
             let is_set = || loggers().get(LOGGER).is_some_and(|logger| logger.level == LoggerLevel::Debug);
             let reached = async {

@@ -25,9 +25,9 @@ const HOT_PATHS: [(&str, &str, u64); 8] = [
     ("acknowledge a record", "connect_pipeline::delivery::Delivery::process_acks", RECORDS),
     ("convert a sink record", "it::hot_paths::records::read_record", RECORDS),
     ("convert a string sink record", "connect_pipeline::convert::SinkConverter::convert", RECORDS),
-    ("fold an offset", "connect_storage::offset_store::OffsetState::apply", RECORDS),
-    ("fold a configuration", "connect_storage::fold::fold", RECORDS),
-    ("compare a unit", "connect_cluster::control_plane::ControlPlane::step", UNITS),
+    ("apply an offset record", "connect_storage::offset_store::OffsetState::apply", RECORDS),
+    ("apply a config record", "connect_storage::fold::fold", RECORDS),
+    ("run the control plane for a unit", "connect_cluster::control_plane::ControlPlane::step", UNITS),
 ];
 
 /// Allowed increase over the baseline.
@@ -45,8 +45,8 @@ const WORKLOAD_VARIABLE: &str = "CONNECT_NODE_TEST_WORK";
 #[ignore = "slow: runs in .ci/full"]
 async fn hot_path_instruction_counts_stay_near_baseline() {
     let profile = Profile::from_test("hot_paths::profiled_workload", WORKLOAD_VARIABLE).await;
-    let counts = HOT_PATHS.map(|(path, function, item_count)| (path, profile.instructions(function) / item_count));
-    let text: String = counts.iter().map(|(path, count)| format!("{count} {path}\n")).collect();
+    let counts = HOT_PATHS.map(|(label, function, item_count)| (label, profile.instructions(function) / item_count));
+    let text: String = counts.iter().map(|(label, count)| format!("{count} {label}\n")).collect();
     println!("{text}");
     let baseline = Path::new(env!("CARGO_MANIFEST_DIR")).join(BASELINE_FILE);
     if std::env::var_os(REGENERATE_VARIABLE).is_some() {

@@ -15,7 +15,8 @@ const MAX_CHARS: usize = 100;
 const MIN_TOKEN_CHARS: usize = 16;
 
 /// A transition is a switch between digits and other characters, or from lowercase to uppercase. A string looks like a
-/// random token if it averages one transition per this many characters or fewer. Ordinary words have fewer transitions.
+/// random token if its length divided by its number of transitions is at most this value. In ordinary words,
+/// transitions are further apart.
 const MAX_CHARS_PER_TRANSITION: usize = 5;
 
 /// Returns `name` if it looks like a setting name rather than a secret. Otherwise returns its length and, if known, its

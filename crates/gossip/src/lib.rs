@@ -239,7 +239,7 @@ impl Gossip {
         });
     }
 
-    /// Replaces the keys; see [`GossipKeys::replacing`].
+    /// Replaces the keys; see [`GossipKeys::also_accepting`].
     pub fn set_keys(&self, keys: GossipKeys) {
         self.shared.sealer.set_keys(keys);
     }

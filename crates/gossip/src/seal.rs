@@ -49,8 +49,9 @@ impl fmt::Debug for GossipKeys {
 }
 
 impl GossipKeys {
-    /// Derives a key with HKDF-SHA256. Workers with the same secret and group ID get the same key. The secret must have
-    /// high entropy, because HKDF is not a password hash.
+    /// Derives a key with HKDF-SHA256. Workers with the same secret and `group_id` get the same key. A worker's
+    /// `group_id` combines `group.id`, the config topic name and the Kafka cluster ID. The secret must have high
+    /// entropy, because HKDF is not a password hash.
     pub fn from_secret(secret: &str, group_id: &str) -> Self {
         let hkdf = Hkdf::<Sha256>::new(Some(b"connect-node gossip key v1"), secret.as_bytes());
         let mut bytes = chacha20poly1305::Key::default();
@@ -70,11 +71,11 @@ impl GossipKeys {
     /// without a BOM, so that current workers can communicate regardless of how their files were saved.
     pub fn from_stored_secret(secret: &str, group_id: &str) -> Self {
         let bom_toggled = secret.strip_prefix('\u{feff}').map_or_else(|| format!("\u{feff}{secret}"), str::to_owned);
-        GossipKeys::from_secret(secret, group_id).replacing(&GossipKeys::from_secret(&bom_toggled, group_id))
+        GossipKeys::from_secret(secret, group_id).also_accepting(&GossipKeys::from_secret(&bom_toggled, group_id))
     }
 
     /// Adds the newest key of `older`, for decryption only. Encryption still uses the newest key of `self`.
-    pub fn replacing(mut self, older: &GossipKeys) -> Self {
+    pub fn also_accepting(mut self, older: &GossipKeys) -> Self {
         let own_ids: Vec<KeyId> = self.keys.iter().map(|key| key.id).collect();
         self.keys.extend(older.keys.iter().filter(|key| !own_ids.contains(&key.id)).cloned());
         self.keys.truncate(KEYS_MAX);
@@ -331,20 +332,20 @@ mod tests {
         let sealer_with = |keys: &GossipKeys| Arc::new(Sealer::new("g", keys.clone()).unwrap());
         let receiver = sealer_with(&first);
         let mut opener = Opener::new(receiver.clone());
-        receiver.set_keys(second.clone().replacing(&first));
+        receiver.set_keys(second.clone().also_accepting(&first));
         assert!(opener.open(&single_frame(&sealer_with(&first), b"1")).is_ok());
         assert!(opener.open(&single_frame(&sealer_with(&second), b"2")).is_ok());
         assert!(
             Opener::new(sealer_with(&second)).open(&single_frame(&receiver, b"3")).is_ok(),
             "the newest key is used for encryption"
         );
-        receiver.set_keys(third.clone().replacing(&second.replacing(&first)));
+        receiver.set_keys(third.clone().also_accepting(&second.also_accepting(&first)));
         assert_eq!(
             opener.open(&single_frame(&sealer_with(&first), b"4")),
             Err(RejectReason::WrongKey),
             "older keys are rejected"
         );
-        assert!(third.clone().replacing(&third).keys.len() == 1);
+        assert!(third.clone().also_accepting(&third).keys.len() == 1);
         assert_eq!(format!("{third:?}"), "Keys { count: 1, .. }");
     }
 

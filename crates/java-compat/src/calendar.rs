@@ -11,8 +11,8 @@ const CYCLE_DAYS: i64 = 146_097;
 /// This is the inverse of [`gregorian_date`](connect_api::java_text::calendar::gregorian_date).
 #[inline]
 pub fn epoch_day(year: i64, month: i64, day: i64) -> i64 {
-    // `days_from_civil` uses the Julian calendar before 1582, so shift the date into the 400-year cycle that starts in
-    // 2000.
+    // Unlike the well-known algorithm of that name, our `days_from_civil` follows Java's `GregorianCalendar`, which is
+    // Julian before 1582. So shift the date into the 400-year cycle that starts in 2000.
     let cycles = (year - 2000).div_euclid(CYCLE_YEARS);
     days_from_civil(year - cycles * CYCLE_YEARS, month, day) + cycles * CYCLE_DAYS
 }

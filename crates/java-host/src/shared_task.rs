@@ -21,9 +21,9 @@ pub struct SharedTask(Arc<Mutex<TaskState>>);
 pub struct TaskState {
     /// The task's connection and JVM, or `None` if the task is not running.
     pub unit: Option<StartedUnit>,
-    /// State of a source task's calls.
+    /// Tracks a source task's `poll` call in progress. Unused for a sink task.
     pub polls: SourcePolls,
-    /// State of a sink task's calls.
+    /// Tracks a sink task's requests and the records that its JVM retains. Unused for a source task.
     pub calls: SinkCalls,
     /// Notifies the JVM when errant records have been written to the dead letter queue.
     pub errant_notifier: Option<AbortOnDrop>,
@@ -44,8 +44,8 @@ impl SharedTask {
     }
 
     /// Implements [`JavaChain::convert`](super::JavaChain::convert) for the last `remaining` records of the latest
-    /// `poll`.
-    pub(super) async fn convert(
+    /// `poll`. With `resume`, the first record was rejected earlier and resumes at the failed stage.
+    pub(super) async fn convert_source_records(
         &self,
         remaining: usize,
         resume: bool,
@@ -56,8 +56,9 @@ impl SharedTask {
         polls.convert(&mut unit.connection, remaining, resume, converted).await
     }
 
-    /// Calls a sink task's `put` with records that are already in wire format. The JVM calls `put` once per batch. It
-    /// always processes the first batch, but may stop before any later one.
+    /// Calls a sink task's `put` with records that are already in wire format. Each batch is a list of runs, which are
+    /// consecutive records of one partition. The JVM calls `put` once per batch. The first batch is always attempted.
+    /// Later ones may not be, for example if a call fails or a batch is not in the shared buffer.
     ///
     /// Returns the index of the last batch that was attempted, and its result. All earlier batches succeeded.
     pub async fn put(&self, batches: &[Vec<RecordRun<'_>>]) -> (usize, Result<()>) {
@@ -66,15 +67,16 @@ impl SharedTask {
         calls.put_runs(&mut unit.connection, batches).await
     }
 
-    /// Implements [`JavaChain::convert_sink_records`](super::JavaChain::convert_sink_records).
-    pub(super) async fn prepare(
+    /// Implements [`JavaChain::convert_sink_records`](super::JavaChain::convert_sink_records). `resume` is as in
+    /// [`Self::convert_source_records`].
+    pub(super) async fn convert_sink_records(
         &self,
         records: &[SinkRecord],
         resume: bool,
-        prepared: &mut Vec<SinkRecord>,
+        converted: &mut Vec<SinkRecord>,
     ) -> ChainResult<()> {
         let TaskState { unit, calls, .. } = &mut *self.lock().await;
         let unit = unit.as_mut().ok_or_else(not_started)?;
-        calls.prepare(&mut unit.connection, records, resume, prepared).await
+        calls.prepare(&mut unit.connection, records, resume, converted).await
     }
 }

@@ -86,7 +86,7 @@ impl JavaChain {
     ) -> ChainResult<()> {
         match &mut self.0 {
             ChainKind::Native(chain) => chain.convert(records, resume, converted).await,
-            ChainKind::JavaTask(task) => task.convert(records.len(), resume, converted).await,
+            ChainKind::JavaTask(task) => task.convert_source_records(records.len(), resume, converted).await,
         }
     }
 
@@ -101,7 +101,7 @@ impl JavaChain {
     ) -> ChainResult<()> {
         match &mut self.0 {
             ChainKind::Native(chain) => chain.convert_sink_records(records, resume, converted).await,
-            ChainKind::JavaTask(task) => task.prepare(records, resume, converted).await,
+            ChainKind::JavaTask(task) => task.convert_sink_records(records, resume, converted).await,
         }
     }
 

@@ -118,12 +118,12 @@ impl Transaction {
         self.records += records;
     }
 
-    /// Stops accepting records so that the transaction can end. Returns `false` if it cannot end here:
+    /// Stops accepting records so that the transaction can end. An idle transaction can always be closed. Returns
+    /// `false` if the transaction is already ending, or if it is open and one of these holds:
     ///
     /// * The writer has not accepted all of its records (`unsent_count` is not 0). An interval-based transaction is
     ///   then marked to end, so that it accepts the rest of its batch but no further batch.
     /// * The task defines the boundaries and has not requested an end.
-    /// * The transaction is already ending.
     pub(super) fn try_close(&mut self, unsent_count: usize) -> bool {
         let is_complete = unsent_count == 0 && self.can_end();
         self.state = match self.state {

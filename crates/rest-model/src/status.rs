@@ -22,6 +22,7 @@ pub struct ConnectorStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskStatus {
     pub id: u32,
+    /// The whole status, whose fields appear next to `id` in JSON. The state itself is `state.state`.
     #[serde(flatten)]
     pub state: UnitStatus,
 }

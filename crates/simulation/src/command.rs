@@ -16,7 +16,8 @@ pub struct SimulateArgs {
     /// history (sequence of simulated events).
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// The number of workers. Some runs add one more worker as their final change, after the faults have stopped.
+    /// The number of workers. Depending on the seed, one extra worker may join near the end of a run, after the faults
+    /// have stopped.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=10))]
     workers: u8,
     /// The maximum number of connectors and tasks.

@@ -121,7 +121,8 @@ impl StoredSchema {
     }
 
     /// Returns whether both schemas read records identically. They must be in the same context, and have the same id or
-    /// the same content. The content is compared because one schema may be identified by a GUID.
+    /// the same content. The content is compared because the same schema has unequal ids if one is a GUID and the other
+    /// is numeric.
     pub fn is_equivalent(&self, other: &StoredSchema) -> bool {
         let has_same_content = self.text == other.text && self.references == other.references;
         self.context == other.context && (self.id == other.id || has_same_content)
@@ -163,12 +164,13 @@ impl StoredSchema {
 pub struct SelectedSchema {
     /// The schema id to write in each record.
     pub id: u32,
-    /// Set if the settings select a registered schema instead of the record's own. The flag is `true` if the registered
-    /// schema must accept every value of the record's schema.
+    /// `None` if the record's own schema is used. Otherwise the schema that the settings select instead, and a `strict`
+    /// flag: whether that schema must accept every value of the record's schema.
     pub registered: Option<(StoredSchema, bool)>,
 }
 
 /// The schema registry client and settings of one converter. A lookup is the series of requests that one record needs.
+/// It is unrelated to [`WriteMode::LookUp`], which asks the registry for the id of an existing schema.
 pub struct Registry {
     client: Client,
     settings: RegistrySettings,
@@ -208,13 +210,14 @@ impl Registry {
             thread::sleep(FAILED_LOOKUP_INTERVAL.saturating_sub(failed_lookup_start.elapsed()));
         }
         let started = Instant::now();
+        // Lookups are normally too rare to keep a connection open, but a failed lookup is repeated.
         let keep_alive = self.failed_lookup_start.is_some();
         self.client.begin(keep_alive);
         self.topic = Some(topic.to_owned());
         let result = requests(self);
         self.topic = None;
         let is_data_error = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Data);
-        let is_permanent_error = is_data_error && !self.client.saw_volatile_response();
+        let is_permanent_error = is_data_error && !self.client.saw_changeable_response();
         self.failed_lookup_start = (result.is_err() && !is_permanent_error).then_some(started);
         Lookup { result, is_permanent_error }
     }
@@ -238,7 +241,7 @@ impl Registry {
             WriteMode::LookUp => (self.client.look_up(subject, schema, normalize), None),
             WriteMode::Latest { strict } => (self.client.latest(subject), Some(strict)),
             WriteMode::Id { id, strict } => {
-                (self.client.schema(SchemaId::Id(id), Some(subject), RequestTarget::Dependency), Some(strict))
+                (self.client.schema(SchemaId::Id(id), Some(subject), RequestTarget::ConfiguredOrReferenced), Some(strict))
             }
         };
         let stored = stored?.check_supported(self.kind, "WRITE", ErrorKind::Config)?;
@@ -254,11 +257,11 @@ impl Registry {
     /// fetched twice: first without a subject to learn the name, and again with the subject.
     pub fn schema_for_reading(&mut self, id: SchemaId) -> Result<StoredSchema> {
         let subject = self.subject_for_reading(id, None);
-        let mut stored = self.client.schema(id, subject.as_deref(), RequestTarget::RecordId)?;
+        let mut stored = self.client.schema(id, subject.as_deref(), RequestTarget::SchemaIdInRecord)?;
         if subject.is_none()
             && let Some(subject) = self.subject_for_reading(id, Some(&stored))
         {
-            stored = self.client.schema(id, Some(&subject), RequestTarget::RecordId)?;
+            stored = self.client.schema(id, Some(&subject), RequestTarget::SchemaIdInRecord)?;
         }
         stored.check_supported(self.kind, "READ", ErrorKind::Data)
     }
@@ -276,7 +279,7 @@ impl Registry {
         if self.settings.strategy == SubjectStrategy::Topic || matches!(stored.id, SchemaId::Guid(_)) {
             return Ok(None);
         }
-        let other = self.client.schema(stored.id, Some(subject), RequestTarget::RecordId)?;
+        let other = self.client.schema(stored.id, Some(subject), RequestTarget::SchemaIdInRecord)?;
         Ok(Some(other.check_supported(self.kind, "READ", ErrorKind::Data)?).filter(|other| other != stored))
     }
 

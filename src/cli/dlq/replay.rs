@@ -49,10 +49,10 @@ pub struct Arguments {
     /// The connector to replay the records to.
     #[arg(long, value_name = "NAME")]
     connector: String,
-    /// The topic that the records originally came from, used for records whose headers do not name it.
+    /// The original topic of records whose headers do not name one. Unlike in `dlq show`, this is not the queue.
     ///
-    /// Needed if the connector ran without errors.deadletterqueue.context.headers.enable. Such records are replayed
-    /// with the partition and offset that they have in the queue.
+    /// Records lack these headers if the connector ran without errors.deadletterqueue.context.headers.enable. They are
+    /// replayed with the partition and offset that they have in the queue.
     #[arg(long)]
     topic: Option<String>,
 }

@@ -9,7 +9,7 @@ use connect_backend::{NewTopic, TopicAdmin, TopicDescription};
 /// The options of `create`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Create {
-    /// Topic name.
+    /// Topic name. Required, either here or as --topic TOPIC.
     pub topic: Option<String>,
     /// Number of partitions. Defaults to the broker setting, or to 1 in an embedded store.
     #[arg(long)]
@@ -28,7 +28,7 @@ pub(super) struct Create {
 /// The options of `alter`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Alter {
-    /// Topic name.
+    /// Topic name. Required, either here or as --topic TOPIC.
     pub topic: Option<String>,
     /// New number of partitions (embedded store only). It can only be increased, and keys may then map to different
     /// partitions.
@@ -56,7 +56,7 @@ impl Alter {
 /// The options of `delete`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Delete {
-    /// Topic name.
+    /// Topic name. Required, either here or as --topic TOPIC.
     pub topic: Option<String>,
     /// Succeed without changes if the topic does not exist.
     #[arg(long)]

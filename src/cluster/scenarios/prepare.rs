@@ -4,14 +4,23 @@
 //! A *unit* is a connector or a task. A worker *claims* a unit by writing the unit's *ownership record* (its last
 //! status record), and is then its *holder*. A *lease* is a worker's time-limited permission to run units, renewed by
 //! reading the internal topics to their end.
+//!
+//! `held(incarnation, claim)` is a claim record. Its holder is dead unless the test adds a member with that
+//! incarnation. `Scenario::fold` delivers the next config topic record, which reflects the scenario's `members` and
+//! `wanted` units.
 
 use super::*;
 
 const UNIT: &str = "connector-c";
+/// An incarnation that is not a member.
+const DEAD_HOLDER: i64 = 3;
+/// How long a claim waits for the previous holder's lease to expire.
+const TAKEOVER_WAIT_MS: u64 = 1100;
+const NO_UNITS: [&str; 0] = [];
 
 /// Returns a worker that has claimed a unit from a dead holder and has not read the claim back yet.
 fn claiming_worker() -> Scenario {
-    let mut worker = claiming_after(UNIT, held(3, 1));
+    let mut worker = claiming_after(UNIT, held(DEAD_HOLDER, 1));
     assert_eq!(worker.ack("claim connector-c #1"), NO_ACTIONS);
     worker
 }
@@ -32,7 +41,7 @@ fn start_is_prepared_once_during_takeover_wait() {
         "an acknowledged claim may not be the last record"
     );
     assert_eq!(worker.read(UNIT, held(INCARNATION, 1)), NO_ACTIONS);
-    assert_eq!((worker.remaining_wait(), &*worker.prepared), (Some(1100), &["connector-c #1".to_owned()][..]));
+    assert_eq!((worker.remaining_wait(), &*worker.prepared), (Some(TAKEOVER_WAIT_MS), &["connector-c #1".to_owned()][..]));
     assert_eq!(worker.plane.remaining_takeover_wait(UNIT, 2, Millis(worker.now)), None, "a different claim number");
     assert_eq!(worker.wait(1000), NO_ACTIONS);
     assert_eq!(worker.remaining_wait(), Some(100));
@@ -42,7 +51,7 @@ fn start_is_prepared_once_during_takeover_wait() {
 
 #[test]
 fn unit_that_starts_immediately_is_not_prepared() {
-    assert_eq!(Scenario::running(UNIT, NO_SET).prepared, NO_ACTIONS, "the unit had no previous holder");
+    assert_eq!(Scenario::running(UNIT, NO_SET).prepared, NO_UNITS, "the unit had no previous holder");
     let mut worker = Scenario::joined();
     worker.members.push(member("other", 30, Nonce(99)));
     worker.fold();
@@ -52,7 +61,7 @@ fn unit_that_starts_immediately_is_not_prepared() {
     assert_eq!(worker.fold(), NO_ACTIONS, "the unit is still running on the other worker");
     assert_eq!(worker.read(UNIT, released(30, 1)), ["claim connector-c #1"]);
     assert_eq!(worker.read(UNIT, held(INCARNATION, 1)), ["start connector-c #1"]);
-    assert_eq!(worker.prepared, NO_ACTIONS, "the unit was released gracefully");
+    assert_eq!(worker.prepared, NO_UNITS, "the unit was released gracefully");
 }
 
 #[test]
@@ -62,7 +71,7 @@ fn replaced_claim_is_not_prepared() {
         Event::StatusRead { unit: UNIT.into(), parent_connector: None, partition: 0, ownership: held(INCARNATION, 1) };
     assert_eq!(worker.step(own), NO_ACTIONS);
     worker.read(UNIT, held(30, 1));
-    assert_eq!(worker.prepared, NO_ACTIONS, "both claims were read in one batch");
+    assert_eq!(worker.prepared, NO_UNITS, "both claims were read in one batch");
     let mut worker = claiming_worker();
     worker.read(UNIT, held(INCARNATION, 1));
     worker.read(UNIT, held(30, 1));
@@ -76,7 +85,7 @@ fn nothing_is_prepared_without_lease() {
     worker.read(UNIT, held(INCARNATION, 1));
     assert_eq!((worker.remaining_wait(), worker.prepared.len()), (None, 0), "there may be newer records");
     worker.catch_up();
-    assert_eq!((worker.remaining_wait(), worker.prepared.len()), (Some(1100), 1));
+    assert_eq!((worker.remaining_wait(), worker.prepared.len()), (Some(TAKEOVER_WAIT_MS), 1));
 }
 
 #[test]
@@ -99,16 +108,18 @@ fn leaving_worker_prepares_nothing() {
     );
 }
 
+/// A dead worker holds a task that is no longer configured. This worker claims the task only to delete its ownership
+/// record, which is the "forget" action.
 #[test]
 fn unwanted_unit_is_not_prepared() {
     let mut worker = Scenario::new();
-    worker.read("task-c-5", held(3, 1));
+    worker.read("task-c-5", held(DEAD_HOLDER, 1));
     worker.report_java_group(false);
     worker.catch_up();
     worker.ack("join");
     worker.fold_own_record(INCARNATION);
     worker.ack("claim task-c-5 #1");
     worker.read("task-c-5", held(INCARNATION, 1));
-    assert_eq!(worker.wait(1100), ["forget task-c-5"]);
-    assert_eq!(worker.prepared, NO_ACTIONS);
+    assert_eq!(worker.wait(TAKEOVER_WAIT_MS), ["forget task-c-5"]);
+    assert_eq!(worker.prepared, NO_UNITS);
 }

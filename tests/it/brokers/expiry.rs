@@ -1,7 +1,7 @@
 //! Tests that connectors survive the expiry of idle broker state. The broker is configured to expire this state within
 //! a minute instead of a week: offsets of empty groups, transactional IDs and producer IDs. A *simulated week* is the
-//! wait for that expiry. In a full run, the connectors are taken over from a Java worker, whose consumer groups lose
-//! all their offsets at the same time.
+//! wait for that expiry. With `CONNECT_NODE_TESTS=full`, some connectors are taken over from a Java worker. All offsets
+//! of such a consumer group expire together.
 
 use std::time::{Duration, Instant};
 
@@ -122,7 +122,10 @@ async fn expired_broker_state_and_restarts_cause_no_loss_or_duplicates() {
     load.stop().await;
     for pipeline in &pipelines {
         pipeline.wait_for_lines(&group.workers[0], pipeline.written()).await;
-        assert_eq!(pipeline.check(&[]).await, (0, 0), "{} and {} duplicated lines", pipeline.source(), pipeline.sink());
+        let no_snapshots = [];
+        let (topic_duplicates, file_duplicates) = pipeline.check(&no_snapshots).await;
+        assert_eq!(topic_duplicates, 0, "the source {} duplicated lines", pipeline.source());
+        assert_eq!(file_duplicates, 0, "the sink {} duplicated lines", pipeline.sink());
     }
     check_never_failed(&group).await;
 }

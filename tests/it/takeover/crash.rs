@@ -31,7 +31,7 @@ async fn hand_back_removes_killed_worker() {
     await_states(&cluster.worker, "source", &["RUNNING", "RUNNING"]).await;
 
     // Wait for the last two records that a worker writes on its own: the session key, and the worker record that
-    // marks it as settled (no longer taking work from other workers).
+    // marks it as settled (it has received its share of the work).
     let is_settled = async || {
         let rows = topics.config_raw().await;
         rows.iter().any(|row| row.key() == "session-key") && rows.iter().any(|row| row.json()["settled"] == true)
@@ -106,14 +106,14 @@ async fn aborted_records_are_ignored() {
     topics.write_aborted(&format!("{group}-task"), &[offset_record]).await;
     fs::write(&input, format!("{lines}last\n")).unwrap();
     cluster.start(WorkerKind::ConnectNode).await;
-    assert_eq!(RestView::fetch(&cluster.worker).await, view, "A14: the config topic");
+    assert_eq!(RestView::fetch(&cluster.worker).await, view, "aborted config records must be ignored (A14)");
     await_states(&cluster.worker, "source", &["RUNNING", "RUNNING"]).await;
     let is_committed =
         holds_within(TIMEOUT, async || position().await == Some((lines.len() + "last\n".len()).into())).await;
     assert!(is_committed, "{:?}\n{}", position().await, cluster.worker.log_tail());
     cluster.stop(WorkerKind::ConnectNode).await;
     let sent = topics.read(&topic, Isolation::ReadCommitted).await.len();
-    assert_eq!(sent, LINES + 1, "A14: the offset topic");
+    assert_eq!(sent, LINES + 1, "the aborted offset must be ignored (A14)");
     // A second worker also reads past the transaction markers.
     let mut second = peer_worker(&cluster.worker);
     second.start();

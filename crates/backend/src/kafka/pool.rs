@@ -152,7 +152,7 @@ impl ConsumerPool {
     }
 
     /// Counts the consumers that each of these partitions is assigned to, and returns the lowest count.
-    pub(super) fn min_consumer_count<'a>(&self, partitions: impl Iterator<Item = &'a TopicPartition>) -> usize {
+    pub(super) fn fewest_consumers_on<'a>(&self, partitions: impl Iterator<Item = &'a TopicPartition>) -> usize {
         let clients = self.clients.lock();
         let consumer_count = |partition| clients.iter().filter(|entry| entry.assigned.contains(partition)).count();
         partitions.map(consumer_count).min().unwrap_or(0)

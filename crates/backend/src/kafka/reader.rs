@@ -97,7 +97,7 @@ impl KafkaReader {
     }
 
     /// Creates a reader that uses pooled consumers. The pool and the offset fetcher must have the same isolation level.
-    pub(super) fn shared(pool: Arc<ConsumerPool>, offset_fetcher: OffsetFetcher) -> Result<KafkaReader> {
+    pub(super) fn pooled(pool: Arc<ConsumerPool>, offset_fetcher: OffsetFetcher) -> Result<KafkaReader> {
         let wake = Arc::<Notify>::default();
         let message_source = MessageSource::shared(pool, &wake)?;
         Ok(KafkaReader::from_source(message_source, wake, offset_fetcher))

@@ -24,9 +24,9 @@ pub(super) struct SharedReader {
     offset_fetcher: OffsetFetcher,
     /// Whether the last read timed out with no records.
     is_idle: bool,
-    /// The allocator for the packed records of `own_reader`. Records from a shared fetch are not packed, because they
-    /// are built once for all subscribers.
-    blocks: Option<Arc<dyn BlockAllocator>>,
+    /// Allocates the memory into which `own_reader` encodes records for [`ReadBatch::packed`]. Records from a shared
+    /// fetch are not encoded that way, because they are built once for all subscribers.
+    block_allocator: Option<Arc<dyn BlockAllocator>>,
 }
 
 impl UpstreamReader for KafkaReader {
@@ -63,12 +63,12 @@ fn to_positions(starts: &[(TopicPartition, StartOffset)]) -> Option<Positions> {
 impl SharedReader {
     /// Creates a reader. The pool and the offset fetcher must have the same isolation level.
     pub(super) fn new(pool: Arc<ConsumerPool>, offset_fetcher: OffsetFetcher) -> Result<SharedReader> {
-        let own_reader = KafkaReader::shared(Arc::clone(&pool), offset_fetcher.clone())?;
-        Ok(SharedReader { own_reader, subscription: None, pool, offset_fetcher, is_idle: false, blocks: None })
+        let own_reader = KafkaReader::pooled(Arc::clone(&pool), offset_fetcher.clone())?;
+        Ok(SharedReader { own_reader, subscription: None, pool, offset_fetcher, is_idle: false, block_allocator: None })
     }
 
     fn create_upstream(&self, positions: &Positions) -> Result<(Box<dyn UpstreamReader>, Arc<Notify>)> {
-        let mut upstream = KafkaReader::shared(Arc::clone(&self.pool), self.offset_fetcher.clone())?;
+        let mut upstream = KafkaReader::pooled(Arc::clone(&self.pool), self.offset_fetcher.clone())?;
         upstream.assign(&to_start_offsets(positions))?;
         upstream.inherit_epochs(|partition| self.own_reader.leader_epoch(partition));
         let wake = upstream.wake();
@@ -78,13 +78,13 @@ impl SharedReader {
     /// Starts reading. Joins a shared fetch if the partitions are already being read in the pool. The reader must not
     /// have any partitions yet.
     fn start_reading(&mut self, starts: &[(TopicPartition, StartOffset)]) -> Result<()> {
-        let is_already_read = |positions: &Positions| self.pool.min_consumer_count(positions.keys()) > 0;
+        let is_already_read = |positions: &Positions| self.pool.fewest_consumers_on(positions.keys()) > 0;
         match to_positions(starts).filter(is_already_read) {
             Some(positions) => {
                 self.subscription = Some(
                     self.pool
                         .shared_fetches
-                        .subscribe_from_start(&positions, &|positions| self.create_upstream(positions))?,
+                        .subscribe_new_reader(&positions, &|positions| self.create_upstream(positions))?,
                 );
                 Ok(())
             }
@@ -102,24 +102,25 @@ impl SharedReader {
         Ok(&mut self.own_reader)
     }
 
-    /// Joins other readers that are waiting at the same position.
+    /// Joins other readers that are waiting at the same position. A reader that is already subscribed moves to the
+    /// newest shared fetch of its partitions, if that fetch is at the same position.
     fn try_share_fetch(&mut self) -> Result<()> {
         if let Some(subscription) = &self.subscription {
-            let newer = self.pool.shared_fetches.move_to_newest(subscription);
+            let newer = self.pool.shared_fetches.move_to_newest_fetch(subscription);
             self.subscription = newer.or(self.subscription.take());
             return Ok(());
         }
         // This reader's own consumer counts too, so a count above 1 means that another reader has the partition.
         let positions =
-            self.own_reader.positions().filter(|positions| self.pool.min_consumer_count(positions.keys()) > 1);
+            self.own_reader.positions().filter(|positions| self.pool.fewest_consumers_on(positions.keys()) > 1);
         if let Some(positions) = positions {
             // Use a fresh reader, because the old one would keep its consumers open.
-            let mut own_reader = KafkaReader::shared(Arc::clone(&self.pool), self.offset_fetcher.clone())?;
-            if let Some(blocks) = self.blocks.clone() {
+            let mut own_reader = KafkaReader::pooled(Arc::clone(&self.pool), self.offset_fetcher.clone())?;
+            if let Some(blocks) = self.block_allocator.clone() {
                 own_reader.enable_packing(blocks);
             }
             self.subscription = Some(
-                self.pool.shared_fetches.subscribe_at_end(&positions, &|positions| self.create_upstream(positions))?,
+                self.pool.shared_fetches.subscribe_caught_up_reader(&positions, &|positions| self.create_upstream(positions))?,
             );
             self.own_reader = own_reader;
         }
@@ -184,7 +185,7 @@ impl RecordReader for SharedReader {
     }
 
     fn enable_packing(&mut self, blocks: Arc<dyn BlockAllocator>) {
-        self.blocks = Some(blocks.clone());
+        self.block_allocator = Some(blocks.clone());
         self.own_reader.enable_packing(blocks);
     }
 

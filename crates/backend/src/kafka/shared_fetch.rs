@@ -223,7 +223,7 @@ pub(super) type MakeUpstream<'a> = &'a dyn Fn(&Positions) -> Result<(Box<dyn Ups
 
 impl SharedFetches {
     /// Subscribes a reader that is just starting.
-    pub(super) fn subscribe_from_start(
+    pub(super) fn subscribe_new_reader(
         &self,
         positions: &Positions,
         make_upstream: MakeUpstream<'_>,
@@ -232,7 +232,7 @@ impl SharedFetches {
     }
 
     /// Subscribes a reader that has caught up and is waiting for new records.
-    pub(super) fn subscribe_at_end(
+    pub(super) fn subscribe_caught_up_reader(
         &self,
         positions: &Positions,
         make_upstream: MakeUpstream<'_>,
@@ -242,7 +242,7 @@ impl SharedFetches {
 
     /// Moves an idle subscriber to the newest shared fetch. Returns `None` if it is already subscribed to that one or
     /// is at a different position.
-    pub(super) fn move_to_newest(&self, subscriber: &Subscriber) -> Option<Subscriber> {
+    pub(super) fn move_to_newest_fetch(&self, subscriber: &Subscriber) -> Option<Subscriber> {
         let fetches = self.0.lock();
         let newest = fetches.get(&partitions_of(&subscriber.positions)).and_then(Weak::upgrade)?;
         (!Arc::ptr_eq(&newest, &subscriber.shared_fetch)).then(|| newest.join_at_end(&subscriber.positions)).flatten()
@@ -415,19 +415,19 @@ mod tests {
     async fn readers_at_same_position_share_fetch() {
         let (shared_fetches, log) = (SharedFetches::default(), Arc::<FakeUpstream>::default());
         let make = |_: &Positions| Ok((Box::new(Arc::clone(&log)) as Box<dyn UpstreamReader>, Arc::clone(&log.wake)));
-        let mut one = shared_fetches.subscribe_from_start(&positions_at(0), &make).unwrap();
-        let two = shared_fetches.subscribe_from_start(&positions_at(0), &make).unwrap();
+        let mut one = shared_fetches.subscribe_new_reader(&positions_at(0), &make).unwrap();
+        let two = shared_fetches.subscribe_new_reader(&positions_at(0), &make).unwrap();
         assert!(Arc::ptr_eq(&one.shared_fetch, &two.shared_fetch));
         log.write(0..3);
         assert_eq!(read(&mut one, 10).await, 3);
-        let caught_up = shared_fetches.subscribe_at_end(&positions_at(3), &make).unwrap();
+        let caught_up = shared_fetches.subscribe_caught_up_reader(&positions_at(3), &make).unwrap();
         assert!(Arc::ptr_eq(&one.shared_fetch, &caught_up.shared_fetch));
-        let other_position = shared_fetches.subscribe_from_start(&positions_at(7), &make).unwrap();
+        let other_position = shared_fetches.subscribe_new_reader(&positions_at(7), &make).unwrap();
         assert!(!Arc::ptr_eq(&one.shared_fetch, &other_position.shared_fetch));
         // From now on, subscribers move to the newest shared fetch.
-        assert!(Arc::ptr_eq(&shared_fetches.move_to_newest(&one).unwrap().shared_fetch, &other_position.shared_fetch));
-        assert!(shared_fetches.move_to_newest(&two).is_none(), "this subscriber has not caught up");
-        assert!(shared_fetches.move_to_newest(&other_position).is_none());
+        assert!(Arc::ptr_eq(&shared_fetches.move_to_newest_fetch(&one).unwrap().shared_fetch, &other_position.shared_fetch));
+        assert!(shared_fetches.move_to_newest_fetch(&two).is_none(), "this subscriber has not caught up");
+        assert!(shared_fetches.move_to_newest_fetch(&other_position).is_none());
     }
 
     #[tokio::test(start_paused = true)]

@@ -14,7 +14,7 @@ pub enum ConnectorKind {
     Sink,
 }
 
-/// A kind of plugin that a connector config can reference.
+/// A kind of plugin whose class and settings are nested in a connector config, such as under `transforms.NAME`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum NestedKind {
     /// A key or value converter.

@@ -39,9 +39,9 @@ async fn lagging_worker_reads_to_end_before_check() {
     let lagging =
         FaultyBackend { read_delay: Duration::from_millis(200), ..FaultyBackend::new(cluster.backend.clone()) };
     let (first, second) = (cluster.configs().await, open_configs(Arc::new(lagging)).await);
-    // This is the second store's first write, so it is still lagging.
     first.put(|state| create(state, "a")).await.unwrap();
     assert!(second.snapshot().connector("a").is_none(), "precondition: the reader must be lagging");
+    // The second store has not read "a" yet, so it must catch up before it checks the write.
     let error = second.put(|state| create(state, "a")).await.unwrap_err();
     assert!(matches!(&error, CheckedWriteError::Rejected(reason) if reason == "a exists"), "{error}");
 }
@@ -58,7 +58,7 @@ async fn fenced_writer_does_not_reject_based_on_stale_state() {
     assert!(first.snapshot().connector("a").is_some(), "precondition: the reader must be lagging");
     first.put(|state| create(state, "a")).await.unwrap();
     second.put(|_| Ok::<_, String>(config_writes::delete_connector("a"))).await.unwrap();
-    // An empty write must not be based on stale state either.
+    // A decision to write nothing must not be based on stale state either.
     let create_if_absent = |state: &ClusterState| {
         let exists = state.connector("a").is_some();
         Ok::<_, String>(if exists { Vec::new() } else { config_writes::put_connector(state, "a", config("0"), None) })
@@ -66,7 +66,8 @@ async fn fenced_writer_does_not_reject_based_on_stale_state() {
     assert!(!first.put(create_if_absent).await.unwrap().is_empty());
 }
 
-/// A worker avoids fetching the end offset where it can, because that request is slow right after a transaction.
+/// A worker avoids fetching the end offset (`Request::Bounds`) where it can, because that request is slow right after a
+/// transaction.
 #[tokio::test(start_paused = true)]
 async fn caught_up_writer_does_not_fetch_end_offsets() {
     let cluster = TestCluster::new().await;
@@ -116,6 +117,7 @@ async fn concurrent_workers_lose_no_writes() {
                 let calls = check_count.clone();
                 let increment = move |state: &ClusterState| {
                     calls.fetch_add(1, Ordering::Relaxed);
+                    // `config` stores its argument, here the counter, in the setting "salt".
                     let old =
                         state.connector("a").and_then(|entry| entry.config.get("salt")?.clone()).unwrap_or_default();
                     let next = old.parse::<usize>().unwrap() + 1;
@@ -432,8 +434,9 @@ impl super::super::topic_log::Fold for UncommittedReader {
     }
 }
 
-/// A worker that takes over the transactional id rewrites the records hidden by the previous holder's aborted
-/// transactions. Writes do not wait for this.
+/// A worker that takes over the transactional id repairs the previous holder's aborted transactions. If a key's latest
+/// record was aborted, it writes the key's last committed record again, for `read_uncommitted` readers. Writes do not
+/// wait for this.
 #[tokio::test(start_paused = true)]
 async fn takeover_triggers_background_repair() {
     let cluster = TestCluster::new().await;
@@ -464,7 +467,8 @@ async fn takeover_triggers_background_repair() {
     assert_eq!(second.position(), repaired_position);
 }
 
-/// The eviction of a live worker was aborted. Repeating its member record would look like a new incarnation.
+/// The eviction of a live worker was aborted. The repair must skip that worker's member record, because writing it
+/// again would look like a new incarnation.
 #[tokio::test(start_paused = true)]
 async fn aborted_eviction_keeps_incarnation() {
     let cluster = TestCluster::new().await;

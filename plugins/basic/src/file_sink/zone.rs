@@ -25,7 +25,7 @@ struct LocalTime {
 
 /// Returns the UTC offset in seconds and the time zone abbreviation at a time given in seconds since the Unix epoch.
 pub(super) fn local_time(seconds: i64) -> (i64, String) {
-    let reference = |is_dst: bool| REFERENCE_TIMES.iter().find(|time| time.is_dst == is_dst);
+    let present_day_time = |is_dst: bool| REFERENCE_TIMES.iter().find(|time| time.is_dst == is_dst);
     let standard_time = REFERENCE_TIMES.iter().find(|time| !time.is_dst);
     let time = match standard_time {
         Some(standard) if seconds < START_OF_1900 => standard.clone(),
@@ -33,7 +33,7 @@ pub(super) fn local_time(seconds: i64) -> (i64, String) {
     };
     // Java uses today's abbreviations for all dates. For example, London was on British Standard Time at the start of
     // 1970, but Java prints GMT.
-    let name = reference(time.is_dst).and_then(|reference| reference.name.clone()).or(time.name);
+    let name = present_day_time(time.is_dst).and_then(|today| today.name.clone()).or(time.name);
     (time.utc_offset_seconds, name.unwrap_or_else(|| offset_name(time.utc_offset_seconds)))
 }
 

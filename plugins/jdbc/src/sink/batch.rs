@@ -13,7 +13,7 @@ use super::targets::SinkTarget;
 pub(super) struct BatchRows {
     rows: Vec<RowRef>,
     /// Each run of consecutive rows with the same target, as the target and the run's end index.
-    targets: Vec<(Arc<SinkTarget>, usize)>,
+    target_runs: Vec<(Arc<SinkTarget>, usize)>,
 }
 
 struct RowRef {
@@ -24,7 +24,7 @@ struct RowRef {
 
 impl BatchRows {
     pub fn with_capacity(records: usize) -> Self {
-        BatchRows { rows: Vec::with_capacity(records), targets: Vec::new() }
+        BatchRows { rows: Vec::with_capacity(records), target_runs: Vec::new() }
     }
 
     pub fn push(&mut self, index: usize, record: &SinkRecord, target: &Arc<SinkTarget>) {
@@ -33,9 +33,9 @@ impl BatchRows {
             kafka_coordinates: target.layout.kafka_coordinates(record).map(Box::new),
         });
         let end = self.rows.len();
-        match self.targets.last_mut() {
+        match self.target_runs.last_mut() {
             Some((last, last_end)) if Arc::ptr_eq(last, target) => *last_end = end,
-            _ => self.targets.push((target.clone(), end)),
+            _ => self.target_runs.push((target.clone(), end)),
         }
     }
 
@@ -44,7 +44,7 @@ impl BatchRows {
     }
 
     fn target_and_run_end(&self, row: usize) -> &(Arc<SinkTarget>, usize) {
-        &self.targets[self.targets.partition_point(|(_, end)| *end <= row)]
+        &self.target_runs[self.target_runs.partition_point(|(_, end)| *end <= row)]
     }
 }
 

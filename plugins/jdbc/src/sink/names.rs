@@ -24,8 +24,9 @@ pub(super) struct TableNameMapper {
 }
 
 impl TableNameMapper {
-    /// Returns the table for a topic. Names with more parts than a schema and a table are rejected, because dropping
-    /// the first part could map several topics to one table.
+    /// Returns the table for a topic. The name may be `TABLE`, `SCHEMA.TABLE` or, for the connected database,
+    /// `DATABASE.SCHEMA.TABLE`. Other names are rejected, because dropping the first part could map several topics to
+    /// one table. SQLite accepts any name.
     pub fn table_for(&self, topic: &str) -> Result<TableName> {
         let name = match self.topic_to_table.get(topic) {
             Some(name) => name.clone(),

@@ -18,7 +18,8 @@ const EARLIEST_TIMESTAMP_MICROS: i64 = -30_610_224_000_000_000;
 /// The hint for a query to which the mode's conditions cannot be appended.
 const SUBQUERY_HINT: &str = "All modes except bulk append WHERE and ORDER BY clauses to the query. If it already has \
                              these clauses, or has duplicate column names, wrap it in SELECT * FROM (...) AS q";
-/// The hint for a query whose placeholders do not form a valid custom offset condition.
+/// The hint for a query whose placeholders are not valid offset placeholders. The query must end with the comment
+/// marker `--`, as it must for the Java connectors; see [`UserQuery`].
 const PLACEHOLDERS_HINT: &str = "A query with ? placeholders must end with --, and have 1 of them in mode \
                                  incrementing, 2 in mode timestamp, or 4 in mode timestamp+incrementing";
 /// The incrementing value that the Java connectors bind when there is no offset.
@@ -48,16 +49,16 @@ struct ParamList {
 }
 
 impl ParamList {
-    fn number(&mut self, number: i64) -> String {
+    fn bind_number(&mut self, number: i64) -> String {
         self.add(Param::Value(Value::Int64(number)))
     }
 
-    fn timestamp(&mut self, micros: i64, columns: &TrackingColumns) -> String {
+    fn bind_timestamp(&mut self, micros: i64, columns: &TrackingColumns) -> String {
         let column = columns.timestamps.first().cloned().unwrap_or_default();
         self.add(Param::Timestamp { micros, column })
     }
 
-    fn upper_bound(&mut self, micros: i64, columns: &TrackingColumns) -> String {
+    fn bind_upper_bound(&mut self, micros: i64, columns: &TrackingColumns) -> String {
         let column = columns.timestamps.first().cloned().unwrap_or_default();
         self.add(Param::UpperBound { micros, column })
     }
@@ -80,7 +81,7 @@ impl SourceInput {
     ) -> (String, Vec<Param>) {
         let mut params = ParamList { dialect, values: vec![] };
         if let Some(query) = self.sql_with_offset_placeholders() {
-            return (bind_own_condition(query, columns, after, until, &mut params), params.values);
+            return (bind_offset_placeholders(query, columns, after, until, &mut params), params.values);
         }
         let mut sql = self.select_all(dialect);
         let incrementing = columns.incrementing.as_ref().map(|name| self.column(dialect, name));
@@ -93,7 +94,7 @@ impl SourceInput {
             }
             (Some(timestamp), incrementing) => {
                 let upper_bound =
-                    until.timestamp.map(|until| format!("{timestamp} < {}", params.upper_bound(until, columns)));
+                    until.timestamp.map(|until| format!("{timestamp} < {}", params.bind_upper_bound(until, columns)));
                 upper_bound
                     .into_iter()
                     .chain([timestamp_condition(timestamp, incrementing.as_deref(), after, columns, &mut params)])
@@ -174,10 +175,10 @@ impl SourceInput {
         let mut params = ParamList { dialect, values: vec![] };
         let filter = match after {
             _ if self.sql_with_offset_placeholders().is_some() => {
-                params.number(after.unwrap_or(INITIAL_INCREMENTING));
+                params.bind_number(after.unwrap_or(INITIAL_INCREMENTING));
                 String::new()
             }
-            Some(after) => format!(" WHERE {} > {}", self.column(dialect, column), params.number(after)),
+            Some(after) => format!(" WHERE {} > {}", self.column(dialect, column), params.bind_number(after)),
             None => String::new(),
         };
         let column = dialect.quote(column);
@@ -195,35 +196,36 @@ impl SourceInput {
 /// AND (time > T OR id > N)`, because an index on the timestamp can serve a simple comparison but not an `OR`.
 fn timestamp_condition(
     timestamp: &str,
-    incrementing: Option<&str>,
+    incrementing_column: Option<&str>,
     after: ReadPosition,
     columns: &TrackingColumns,
     params: &mut ParamList,
 ) -> String {
     let last_timestamp = after.timestamp.unwrap_or(EARLIEST_TIMESTAMP_MICROS);
-    match (incrementing, after.incrementing) {
-        (_, None) => format!("{timestamp} > {}", params.timestamp(last_timestamp, columns)),
-        // The offset was written in another mode, which may have left rows with this timestamp unread.
-        (None, Some(_)) => format!("{timestamp} >= {}", params.timestamp(last_timestamp, columns)),
-        (Some(incrementing), Some(after)) => {
-            let from = format!("{timestamp} >= {}", params.timestamp(last_timestamp, columns));
-            let placeholder = params.timestamp(last_timestamp, columns);
-            format!("{from} AND ({timestamp} > {placeholder} OR {incrementing} > {})", params.number(after))
+    match (incrementing_column, after.incrementing) {
+        (_, None) => format!("{timestamp} > {}", params.bind_timestamp(last_timestamp, columns)),
+        // The offset has an incrementing value, but the current mode has no incrementing column. The earlier mode may
+        // have left rows with this timestamp unread.
+        (None, Some(_)) => format!("{timestamp} >= {}", params.bind_timestamp(last_timestamp, columns)),
+        (Some(column), Some(last_value)) => {
+            let from = format!("{timestamp} >= {}", params.bind_timestamp(last_timestamp, columns));
+            let placeholder = params.bind_timestamp(last_timestamp, columns);
+            format!("{from} AND ({timestamp} > {placeholder} OR {column} > {})", params.bind_number(last_value))
         }
     }
 }
 
 fn incrementing_range(column: &str, after: Option<i64>, until: Option<i64>, params: &mut ParamList) -> Vec<String> {
     let after = match after {
-        Some(after) => format!("{column} > {}", params.number(after)),
+        Some(after) => format!("{column} > {}", params.bind_number(after)),
         None => format!("{column} IS NOT NULL"),
     };
-    let until = until.map(|until| format!("{column} <= {}", params.number(until)));
+    let until = until.map(|until| format!("{column} <= {}", params.bind_number(until)));
     [after].into_iter().chain(until).collect()
 }
 
 /// Binds the placeholders of a query in the order in which the Java connectors do.
-fn bind_own_condition(
+fn bind_offset_placeholders(
     query: &str,
     columns: &TrackingColumns,
     after: ReadPosition,
@@ -236,22 +238,22 @@ fn bind_own_condition(
     match (columns.timestamps.first(), &columns.incrementing) {
         (None, None) => {}
         (None, Some(column)) => {
-            params.number(last_incrementing);
+            params.bind_number(last_incrementing);
             // Exclude rows beyond `until`, because open transactions may still commit rows with smaller values.
             if let Some(until) = until.incrementing {
-                let (column, until) = (params.dialect.quote(column), params.number(until));
+                let (column, until) = (params.dialect.quote(column), params.bind_number(until));
                 return format!("SELECT * FROM (\n{query}\n) AS q WHERE {column} <= {until} ORDER BY {column}");
             }
         }
         (Some(_), None) => {
-            params.timestamp(start, columns);
-            params.upper_bound(end, columns);
+            params.bind_timestamp(start, columns);
+            params.bind_upper_bound(end, columns);
         }
         (Some(_), Some(_)) => {
-            params.upper_bound(end, columns);
-            params.timestamp(start, columns);
-            params.number(last_incrementing);
-            params.timestamp(start, columns);
+            params.bind_upper_bound(end, columns);
+            params.bind_timestamp(start, columns);
+            params.bind_number(last_incrementing);
+            params.bind_timestamp(start, columns);
         }
     }
     query.to_owned()

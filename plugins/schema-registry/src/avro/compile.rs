@@ -25,7 +25,7 @@ use super::write::{DAY_MS, Encoder, FieldEncoder};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
     /// The Avro schema was generated from the Connect schema.
-    Generated,
+    FromConnectSchema,
     /// The settings selected a registered Avro schema. A value that it cannot represent is rejected at write time.
     Lenient,
     /// The settings selected a registered Avro schema, which must accept every type of the Connect schema, including
@@ -128,7 +128,7 @@ impl EncoderCompiler<'_> {
         member: Option<UnionMember<'_>>,
     ) -> Result<(usize, Encoder)> {
         let position = member.and_then(|member| member.position);
-        if let Some(index) = position.filter(|_| self.mode == Mode::Generated) {
+        if let Some(index) = position.filter(|_| self.mode == Mode::FromConnectSchema) {
             return Ok((index, self.compile_non_union(schema, union.types[index])?));
         }
         let name_matches = self.named_branches(schema, union, member);
@@ -291,7 +291,7 @@ impl EncoderCompiler<'_> {
     /// Compiles the encoder that writes an integer schema, which may be a Debezium temporal type, as `int` or `long`.
     fn compile_integer(&self, target: Option<LogicalType>, schema: &Schema, avro: &AvroType) -> Result<Encoder> {
         let is_int = matches!(avro.kind, Kind::Int);
-        if self.mode == Mode::Generated || (target.is_none() && avro.string_prop(CONNECT_TYPE).is_none()) {
+        if self.mode == Mode::FromConnectSchema || (target.is_none() && avro.string_prop(CONNECT_TYPE).is_none()) {
             return Ok(if is_int { Encoder::Int } else { Encoder::Long });
         }
         let source = schema.name().and_then(LogicalType::from_connect_name);
@@ -351,7 +351,7 @@ impl EncoderCompiler<'_> {
         }
         let size = if let Kind::Fixed(size) = avro.kind { Some(size) } else { None };
         // The precision in a generated schema is often just the default, so it is not enforced.
-        Ok(Encoder::Decimal { scale, precision: precision.filter(|_| self.mode != Mode::Generated), size })
+        Ok(Encoder::Decimal { scale, precision: precision.filter(|_| self.mode != Mode::FromConnectSchema), size })
     }
 
     fn compile_record(&mut self, schema: &Schema, avro: &AvroType) -> Result<Encoder> {

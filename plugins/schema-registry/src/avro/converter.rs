@@ -87,7 +87,7 @@ impl Format for AvroFormat {
             })?;
             return Ok(Writer {
                 id: chosen.id,
-                encoder: compile_encoder(schema, &generated, &self.0, Mode::Generated)?.encoder,
+                encoder: compile_encoder(schema, &generated, &self.0, Mode::FromConnectSchema)?.encoder,
                 schema: schema_ref,
             });
         };

@@ -19,8 +19,8 @@ use super::schema::{AvroType, Document, Kind, MAX_DEPTH};
 const MAX_DEFAULT_SIZE: usize = 1_000_000;
 
 /// Converts a default value to JSON. Returns `None` if Avro cannot represent it.
-pub fn json(schema: &Schema, value: &Value, options: &Options) -> Option<Json> {
-    let inner = |schema: Option<&SchemaRef>, value: &Value| json(schema?, value, options);
+pub fn to_json(schema: &Schema, value: &Value, options: &Options) -> Option<Json> {
+    let inner = |schema: Option<&SchemaRef>, value: &Value| to_json(schema?, value, options);
     Some(match (schema.schema_type(), logical::to_physical(schema, value).ok()?) {
         (_, Value::Null) => Json::Null,
         (_, Value::Boolean(flag)) => flag.into(),
@@ -54,9 +54,9 @@ pub fn json(schema: &Schema, value: &Value, options: &Options) -> Option<Json> {
     })
 }
 
-/// Converts a JSON default to a value of `schema`. The schema itself must not have its default set yet. Returns `None`
-/// for null and for a value of the wrong type.
-pub fn value(schema: &SchemaRef, json: &Json) -> Option<Value> {
+/// Converts a JSON default to a value of `schema`. The caller sets the result as the schema's default, so `schema` does
+/// not have one yet. Returns `None` for null and for a value of the wrong type.
+pub fn from_json(schema: &SchemaRef, json: &Json) -> Option<Value> {
     let physical = match (schema.schema_type(), json) {
         (SchemaType::Boolean, Json::Boolean(flag)) => Value::Boolean(*flag),
         (SchemaType::Int8, json) => Value::Int8(integer(json)?),
@@ -68,7 +68,7 @@ pub fn value(schema: &SchemaRef, json: &Json) -> Option<Value> {
         (SchemaType::Float32, Json::String(text)) => Value::Float32(text.parse().ok()?),
         (SchemaType::Float64, Json::String(text)) => Value::Float64(text.parse().ok()?),
         (SchemaType::String, Json::String(text)) => Value::String(text.clone()),
-        (SchemaType::Bytes, Json::String(text)) => Value::Bytes(bytes(text)?.into()),
+        (SchemaType::Bytes, Json::String(text)) => Value::Bytes(bytes_from_text(text)?.into()),
         (SchemaType::Array(Some(items)), Json::Array(elements)) => {
             elements.iter().map(|json| nested_value(items, json)).collect::<Option<Vec<Value>>>()?.into()
         }
@@ -93,10 +93,10 @@ pub fn value(schema: &SchemaRef, json: &Json) -> Option<Value> {
 
 /// Converts a nested value of a default, which may be null.
 fn nested_value(schema: &SchemaRef, json: &Json) -> Option<Value> {
-    if *json == Json::Null { Some(Value::Null) } else { value(schema, json) }
+    if *json == Json::Null { Some(Value::Null) } else { from_json(schema, json) }
 }
 
-fn bytes(text: &str) -> Option<Vec<u8>> {
+fn bytes_from_text(text: &str) -> Option<Vec<u8>> {
     text.chars().map(|c| u8::try_from(u32::from(c)).ok()).collect()
 }
 
@@ -144,9 +144,9 @@ impl DefaultEncoder<'_> {
             (Kind::Float, json) => out.extend_from_slice(&float::<f32>(json)?.to_le_bytes()),
             (Kind::Double, json) => out.extend_from_slice(&float::<f64>(json)?.to_le_bytes()),
             (Kind::String, Json::String(text)) => put_bytes(out, text.as_bytes()),
-            (Kind::Bytes, Json::String(text)) => put_bytes(out, &bytes(text)?),
+            (Kind::Bytes, Json::String(text)) => put_bytes(out, &bytes_from_text(text)?),
             (Kind::Fixed(size), Json::String(text)) => {
-                out.extend_from_slice(&bytes(text).filter(|bytes| bytes.len() == *size)?);
+                out.extend_from_slice(&bytes_from_text(text).filter(|bytes| bytes.len() == *size)?);
             }
             (Kind::Enum(symbols, _), Json::String(text)) => put_count(out, symbols.index(text)?),
             (Kind::Array(items), Json::Array(elements)) => {

@@ -359,7 +359,7 @@ impl SchemaWriter<'_> {
             json.insert("doc", doc);
         }
         let default = schema.and_then(|schema| match schema.default_value() {
-            Some(value) => defaults::json(schema, value, self.options),
+            Some(value) => defaults::to_json(schema, value, self.options),
             None => schema.is_optional().then_some(Json::Null),
         });
         if let Some(default) = default {
@@ -487,7 +487,7 @@ impl SchemaWriter<'_> {
             }
             if let Some(value) = schema.default_value()
                 && (self.options.field_docs || !schema.parameters().contains_key(FIELD_DEFAULT))
-                && let Some(default) = defaults::json(schema, value, self.options)
+                && let Some(default) = defaults::to_json(schema, value, self.options)
             {
                 json.insert(CONNECT_DEFAULT, default);
             }

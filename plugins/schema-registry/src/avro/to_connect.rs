@@ -405,7 +405,7 @@ impl<'a> SchemaMapper<'a> {
             builder = builder.optional();
         }
         let schema = builder.clone().try_build()?;
-        let default = context.default.or(connect_default).and_then(|json| defaults::value(&schema, json));
+        let default = context.default.or(connect_default).and_then(|json| defaults::from_json(&schema, json));
         // As in Java, an invalid default is ignored. The default of a struct is also ignored: a struct value holds a
         // reference to its schema, so the value cannot be part of that same schema.
         Ok(default.and_then(|default| builder.default_value(default).try_build().ok()).unwrap_or(schema))

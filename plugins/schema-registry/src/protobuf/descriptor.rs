@@ -103,8 +103,9 @@ fn field(bytes: Bytes, is_proto3: bool) -> Result<Field> {
     let label = match field.integer(FIELD_LABEL) {
         Some(2) => Label::Required,
         Some(3) => Label::Repeated,
-        // A descriptor labels all other fields `optional`, whether or not the source did.
-        _ if is_proto3_optional || !(is_proto3 || oneof.is_some()) => Label::Optional,
+        // A descriptor labels all other fields `optional`, whether or not the source did. The source has the label on
+        // proto3 optional fields, and on proto2 fields outside a oneof.
+        _ if is_proto3_optional || (!is_proto3 && oneof.is_none()) => Label::Optional,
         _ => Label::None,
     };
     let kind = field

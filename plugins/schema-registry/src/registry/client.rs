@@ -20,24 +20,24 @@ pub struct Client {
     http: HttpClient,
     /// Whether any response since [`Client::begin`] could be different if its request were repeated. This applies to
     /// errors and to requests for the latest version.
-    saw_volatile_response: bool,
+    saw_changeable_response: bool,
 }
 
 impl Client {
     /// Creates a client without connecting.
     pub fn new(settings: HttpSettings) -> Result<Client> {
-        Ok(Client { http: HttpClient::new(settings)?, saw_volatile_response: false })
+        Ok(Client { http: HttpClient::new(settings)?, saw_changeable_response: false })
     }
 
     /// Starts a series of requests. With `keep_alive`, the connection stays open for the next series.
     pub fn begin(&mut self, keep_alive: bool) {
-        self.saw_volatile_response = false;
+        self.saw_changeable_response = false;
         self.http.set_keep_alive(keep_alive);
     }
 
     /// Whether repeating the requests since [`Client::begin`] could give another result.
-    pub fn saw_volatile_response(&self) -> bool {
-        self.saw_volatile_response
+    pub fn saw_changeable_response(&self) -> bool {
+        self.saw_changeable_response
     }
 
     /// Fetches the schema with this id. Ids are unique only within a context, which the registry determines from the
@@ -91,7 +91,7 @@ impl Client {
 
     /// Fetches the latest version of a subject.
     pub fn latest(&mut self, subject: &str) -> Result<StoredSchema> {
-        self.saw_volatile_response = true;
+        self.saw_changeable_response = true;
         let includes_deleted = false;
         self.fetch_version(subject, "latest", includes_deleted)
     }
@@ -109,7 +109,7 @@ impl Client {
             escape_segment(subject),
             query(&[("deleted", includes_deleted)])
         );
-        let response = self.request(&path, None, &description, RequestTarget::Dependency)?;
+        let response = self.request(&path, None, &description, RequestTarget::ConfiguredOrReferenced)?;
         let mut found = parse_schema(&response, None).ok_or_else(|| unexpected_response(&description))?;
         if found.context.is_empty() {
             context_of(subject).clone_into(&mut found.context);
@@ -132,7 +132,7 @@ impl Client {
         match (response.status, json) {
             (200..=299, Some(Json::Object(object))) => Ok(object),
             (_, json) => {
-                self.saw_volatile_response = true;
+                self.saw_changeable_response = true;
                 let error = rejection_error(&response, json.as_ref(), description, target);
                 if error.is_retriable() {
                     self.http.fail_over();

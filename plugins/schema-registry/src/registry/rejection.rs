@@ -18,17 +18,17 @@ const SCHEMA_TOO_LARGE: i64 = 42209;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequestTarget {
     /// The schema id in a record that is being read.
-    RecordId,
+    SchemaIdInRecord,
     /// The schema of a record that is being written.
     RecordSchema,
     /// A schema that the configuration selects, or that another schema references.
-    Dependency,
+    ConfiguredOrReferenced,
 }
 
 /// Returns the error kind and the remedy for a response. `code` is the `error_code` in its body.
 pub fn classify(target: RequestTarget, status: u16, code: Option<i64>) -> (ErrorKind, &'static str) {
     let is_about_record = match (status, code) {
-        (404, Some(SCHEMA_NOT_FOUND)) => target != RequestTarget::Dependency,
+        (404, Some(SCHEMA_NOT_FOUND)) => target != RequestTarget::ConfiguredOrReferenced,
         // Some registries repeat the HTTP status as the error code.
         (409, Some(409 | INCOMPATIBLE_SCHEMA)) | (422, Some(422 | INVALID_SCHEMA | SCHEMA_TOO_LARGE)) => {
             target == RequestTarget::RecordSchema
@@ -63,7 +63,7 @@ mod tests {
     fn only_error_codes_about_the_record_are_data_errors() {
         let codes = [401, 404, 409, 422, 40101, 40301, 40401, 40402, 40403, 40901, 40908, 42201, 42205, 42209];
         let mut found = Vec::new();
-        for target in [RecordId, RecordSchema, Dependency] {
+        for target in [SchemaIdInRecord, RecordSchema, ConfiguredOrReferenced] {
             for status in 200..500 {
                 for code in codes.map(Some).into_iter().chain([None]) {
                     match classify(target, status, code).0 {
@@ -74,7 +74,7 @@ mod tests {
             }
         }
         let expected = [
-            (RecordId, 404, 40403),
+            (SchemaIdInRecord, 404, 40403),
             (RecordSchema, 404, 40403),
             (RecordSchema, 409, 409),
             (RecordSchema, 409, 40901),

@@ -33,7 +33,7 @@ struct RoutingRules {
     /// The key field that identifies the source table, if key uniqueness is enforced.
     key_field: Option<ByteString>,
     /// Derives the value of the key field from the original topic. If `None`, the value is the original topic.
-    identifier: Option<RenameRule>,
+    identifier_rule: Option<RenameRule>,
     adjustment: NameAdjustment,
 }
 
@@ -48,7 +48,7 @@ impl RoutingRules {
             );
             return Ok(None);
         }
-        let identifier = match &self.identifier {
+        let identifier = match &self.identifier_rule {
             Some(rule) => rule.rename(topic)?,
             None => None,
         };
@@ -70,7 +70,7 @@ impl RoutingRules {
         }
     }
 
-    fn plan(&self, old: &SchemaRef, topic: &str) -> Result<EventPlan> {
+    fn build_plan(&self, old: &SchemaRef, topic: &str) -> Result<EventPlan> {
         let row = match old.field("before").or_else(|| old.field("after")) {
             Some((_, row)) if matches!(row.schema.schema_type(), SchemaType::Struct(_)) => {
                 Some((row.schema.clone(), self.renamed_schema(&row.schema, topic, "Value").try_build()?))
@@ -106,7 +106,7 @@ struct EventPlan {
 }
 
 impl EventPlan {
-    fn event(&self, original: &Struct) -> Result<SchemaAndValue> {
+    fn rewrite_event(&self, original: &Struct) -> Result<SchemaAndValue> {
         let replace_null = true;
         let mut values = Vec::with_capacity(original.values().len());
         for (field, value) in original.schema().fields().iter().zip(original.values()) {
@@ -145,7 +145,7 @@ struct Route {
 }
 
 impl Route {
-    fn key(&mut self, key: &Value, rules: &RoutingRules) -> Result<SchemaAndValue> {
+    fn rewrite_key(&mut self, key: &Value, rules: &RoutingRules) -> Result<SchemaAndValue> {
         let old = require_struct(key, PURPOSE)?;
         let schema =
             self.key_schemas.get_or_try_insert(old.schema(), || rules.key_schema(old.schema(), &self.topic))?;
@@ -154,9 +154,9 @@ impl Route {
         Ok(SchemaAndValue::new(schema, value))
     }
 
-    fn event(&mut self, event: &Struct, rules: &RoutingRules) -> Result<SchemaAndValue> {
-        let make = || rules.plan(event.schema(), &self.topic).map(Arc::new);
-        self.event_plans.get_or_try_insert(event.schema(), make)?.event(event)
+    fn rewrite_event(&mut self, event: &Struct, rules: &RoutingRules) -> Result<SchemaAndValue> {
+        let make = || rules.build_plan(event.schema(), &self.topic).map(Arc::new);
+        self.event_plans.get_or_try_insert(event.schema(), make)?.rewrite_event(event)
     }
 }
 
@@ -222,7 +222,7 @@ impl Transformation for LogicalTopicRouter {
         let adds_key_field = config.bool(UNIQUE_KEYS);
         let regex = config.opt_string(KEY_REGEX).filter(|regex| !regex.is_empty());
         let replacement = config.opt_string(KEY_REPLACEMENT).filter(|replacement| !replacement.is_empty());
-        let identifier = match (regex, replacement) {
+        let identifier_rule = match (regex, replacement) {
             (Some(_), None) => {
                 return Err(ConnectError::config(format!("{KEY_REGEX} requires {KEY_REPLACEMENT} to be set")));
             }
@@ -232,7 +232,7 @@ impl Transformation for LogicalTopicRouter {
         self.rules = Some(RoutingRules {
             topic: RenameRule::new(config.string(TOPIC_REGEX), config.string(TOPIC_REPLACEMENT))?,
             key_field: adds_key_field.then(|| config.string(KEY_NAME).into()),
-            identifier,
+            identifier_rule,
             adjustment: parse_choice(&config, ADJUSTMENT, ADJUSTMENTS),
         });
         Ok(())
@@ -245,12 +245,12 @@ impl Transformation for LogicalTopicRouter {
         };
         record.key = match &record.key.value {
             Value::Null => SchemaAndValue::NULL,
-            key => route.key(key, rules)?,
+            key => route.rewrite_key(key, rules)?,
         };
         if !record.value.value.is_null()
             && let Some(event) = change_event(&record.value)?
         {
-            record.value = route.event(&event, rules)?;
+            record.value = route.rewrite_event(&event, rules)?;
         }
         record.topic = route.topic.clone();
         Ok(Some(record))

@@ -28,12 +28,14 @@ fn strict_mode_validates_values() {
     let error = write(bounded, "true", &schema::INT32, 101).unwrap_err();
     assert!(error.kind() == ErrorKind::Data && error.message().contains("maximum"), "{error}");
     assert!(write(r#"{"type":"string","pattern":"^a"}"#, "true", &schema::STRING, "b").is_err());
+    // Strict mode has already checked the types, so an invalid pattern causes only a warning.
     assert_eq!(write(r#"{"type":"string","pattern":"("}"#, "true", &schema::STRING, "b").unwrap(), r#""b""#);
 }
 
 #[test]
 fn unusable_selected_schema_is_a_config_error() {
     assert_eq!(write(r#"{"$ref":"missing.json"}"#, "true", &schema::INT32, 1).unwrap_err().kind(), ErrorKind::Config);
+    // Without strict mode, validation is the only check, so an invalid pattern is an error.
     assert_eq!(write(r#"{"pattern":"("}"#, "false", &schema::STRING, "a").unwrap_err().kind(), ErrorKind::Config);
 }
 
