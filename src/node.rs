@@ -215,7 +215,7 @@ impl Node {
 
     /// Returns a handle for requesting a graceful shutdown from any thread, or checking whether one was requested.
     #[doc(hidden)]
-    pub fn shutdown_handle(&self) -> Shutdown {
+    pub fn shutdown(&self) -> Shutdown {
         self.shutdown.clone()
     }
 

@@ -63,7 +63,7 @@ pub fn start(
     let specs = read_all(connector_files)?;
     let node = Node::start_standalone(config, registry)?;
     tracing::info!(url = node.url(), "REST API is listening");
-    let (service, shutdown) = (node.service().clone(), node.shutdown_handle());
+    let (service, shutdown) = (node.service().clone(), node.shutdown());
     let thread_shutdown = shutdown.clone();
     let creation = thread::Builder::new().name("connectors".into()).spawn(move || {
         let created = create_all(&service, specs, &thread_shutdown);

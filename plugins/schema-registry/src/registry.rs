@@ -240,9 +240,10 @@ impl Registry {
             WriteMode::Register => (self.client.register(subject, schema, normalize), None),
             WriteMode::LookUp => (self.client.look_up(subject, schema, normalize), None),
             WriteMode::Latest { strict } => (self.client.latest(subject), Some(strict)),
-            WriteMode::Id { id, strict } => {
-                (self.client.schema(SchemaId::Id(id), Some(subject), RequestTarget::ConfiguredOrReferenced), Some(strict))
-            }
+            WriteMode::Id { id, strict } => (
+                self.client.schema(SchemaId::Id(id), Some(subject), RequestTarget::ConfiguredOrReferenced),
+                Some(strict),
+            ),
         };
         let stored = stored?.check_supported(self.kind, "WRITE", ErrorKind::Config)?;
         let SchemaId::Id(id) = stored.id else {

@@ -41,7 +41,10 @@ fn start_is_prepared_once_during_takeover_wait() {
         "an acknowledged claim may not be the last record"
     );
     assert_eq!(worker.read(UNIT, held(INCARNATION, 1)), NO_ACTIONS);
-    assert_eq!((worker.remaining_wait(), &*worker.prepared), (Some(TAKEOVER_WAIT_MS), &["connector-c #1".to_owned()][..]));
+    assert_eq!(
+        (worker.remaining_wait(), &*worker.prepared),
+        (Some(TAKEOVER_WAIT_MS), &["connector-c #1".to_owned()][..])
+    );
     assert_eq!(worker.plane.remaining_takeover_wait(UNIT, 2, Millis(worker.now)), None, "a different claim number");
     assert_eq!(worker.wait(1000), NO_ACTIONS);
     assert_eq!(worker.remaining_wait(), Some(100));

@@ -120,7 +120,9 @@ impl SharedReader {
                 own_reader.enable_packing(blocks);
             }
             self.subscription = Some(
-                self.pool.shared_fetches.subscribe_caught_up_reader(&positions, &|positions| self.create_upstream(positions))?,
+                self.pool
+                    .shared_fetches
+                    .subscribe_caught_up_reader(&positions, &|positions| self.create_upstream(positions))?,
             );
             self.own_reader = own_reader;
         }

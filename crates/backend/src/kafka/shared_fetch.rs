@@ -425,7 +425,10 @@ mod tests {
         let other_position = shared_fetches.subscribe_new_reader(&positions_at(7), &make).unwrap();
         assert!(!Arc::ptr_eq(&one.shared_fetch, &other_position.shared_fetch));
         // From now on, subscribers move to the newest shared fetch.
-        assert!(Arc::ptr_eq(&shared_fetches.move_to_newest_fetch(&one).unwrap().shared_fetch, &other_position.shared_fetch));
+        assert!(Arc::ptr_eq(
+            &shared_fetches.move_to_newest_fetch(&one).unwrap().shared_fetch,
+            &other_position.shared_fetch
+        ));
         assert!(shared_fetches.move_to_newest_fetch(&two).is_none(), "this subscriber has not caught up");
         assert!(shared_fetches.move_to_newest_fetch(&other_position).is_none());
     }

@@ -15,7 +15,9 @@ pub fn encode(data: &SchemaAndValue) -> Result<(String, Vec<u8>)> {
     let text = from_connect::schema_text(schema, &options)?;
     let avro = Parser::validating_names().parse(&text)?;
     let mut record = Vec::new();
-    compile_encoder(schema, &avro, &options, Mode::FromConnectSchema)?.encoder.encode_record(&mut record, &data.value)?;
+    compile_encoder(schema, &avro, &options, Mode::FromConnectSchema)?
+        .encoder
+        .encode_record(&mut record, &data.value)?;
     Ok((text, record))
 }
 

@@ -9,7 +9,7 @@ use connect_backend::ConsumerRecord;
 use connect_storage::config_records::{Commit, ConfigRecord};
 use connect_storage::config_writes;
 use connect_storage::fold::fold;
-use connect_storage::random_operation::RawConfig;
+use connect_storage::records::RawConfig;
 
 const PARTITIONS: usize = 3;
 const NAMES: [&str; 3] = ["a", "b", "a-0"];
