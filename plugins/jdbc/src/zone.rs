@@ -1,7 +1,6 @@
 //! Converts between UTC and the `db.timezone` time zone, which applies to timestamps that have no zone.
 
 use connect_api::java_text::calendar::gregorian_date;
-pub(crate) use connect_java_compat::calendar::epoch_day;
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
 
@@ -133,6 +132,8 @@ pub(crate) fn civil_date(day: i64) -> (i64, i64, i64) {
 
 #[cfg(test)]
 mod tests {
+    use connect_java_compat::calendar::epoch_day;
+
     use super::*;
 
     const HOUR: i64 = 3600 * MICROS_PER_SECOND;

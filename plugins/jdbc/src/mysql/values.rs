@@ -1,13 +1,14 @@
 //! Converts the values that the MySQL driver receives over the binary protocol to Connect values.
 
 use connect_api::{ByteString, Bytes, Value};
+use connect_java_compat::calendar::epoch_day;
 use mysql_async::Value as MySqlValue;
 
 use super::columns::ColumnSpec;
 use crate::connect_type::ConnectType;
 use crate::conversion::ConversionResult;
 use crate::decimal::parse_decimal;
-use crate::zone::{MICROS_PER_DAY, Zone, epoch_day};
+use crate::zone::{MICROS_PER_DAY, Zone};
 
 const MICROS_PER_SECOND: i64 = 1_000_000;
 

@@ -99,12 +99,12 @@ pub(super) fn numeric<'a>(value: &Value, bytes: &'a mut [u8; NUMERIC_BYTES]) -> 
 #[cfg(test)]
 mod tests {
     use connect_api::Decimal;
+    use connect_java_compat::calendar::epoch_day;
     use num_bigint::BigInt;
 
     use super::super::decode::{WireType, decode_value};
     use super::*;
     use crate::connect_type::ConnectType;
-    use crate::zone::epoch_day;
 
     #[test]
     fn dates_round_trip_within_server_range() {

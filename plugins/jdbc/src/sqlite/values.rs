@@ -1,6 +1,7 @@
 //! Converts between SQLite and Connect values. The type of a SQLite value is independent of its column's declared type.
 
 use connect_api::{Bytes, Decimal, Value};
+use connect_java_compat::calendar::epoch_day;
 use jiff::Timestamp;
 use jiff::civil::{DateTime, Time};
 use rusqlite::types::{Value as SqliteValue, ValueRef};
@@ -10,7 +11,7 @@ use crate::conversion::{ConversionError, ConversionResult, NOT_WHOLE_DECIMAL, NO
 use crate::decimal::parse_decimal;
 use crate::error::Result;
 use crate::text::{plain_decimal, unsupported_value_error};
-use crate::zone::{MICROS_PER_DAY, Zone, epoch_day};
+use crate::zone::{MICROS_PER_DAY, Zone};
 
 const MS_PER_DAY: i64 = 86_400_000;
 const MICROS_PER_MILLI: i64 = 1000;
