@@ -7,7 +7,7 @@ use connect_api::TopicPartition;
 use tokio::sync::Semaphore;
 
 use super::AdminClient;
-use super::native::{Client, ListOffsetsOutcome, OffsetSpec};
+use super::native::{Client, ListOffsetsOutcome, OffsetSpec, Topic};
 use crate::{BackendError, Result};
 
 /// Maximum number of concurrent offset requests from a backend's pooled readers. A worker may have thousands of such
@@ -67,10 +67,24 @@ fn fetch_blocking(
     if let ListOffsetsOutcome::Found(offsets) = client.list_offsets_blocking(partitions, spec, remaining() / 2)? {
         return Ok(offsets);
     }
-    client.list_topics_blocking(remaining())?;
+    refresh_metadata_blocking(client, partitions, remaining())?;
     match client.list_offsets_blocking(partitions, spec, remaining())? {
         ListOffsetsOutcome::Found(offsets) => Ok(offsets),
         ListOffsetsOutcome::Stale(error) => Err(error),
+    }
+}
+
+/// Refreshes the client's metadata for `partitions` with a single request.
+///
+/// librdkafka can request either one topic or all of them. All of them is expensive on a large cluster, so it is
+/// avoided where possible. In particular, every worker fetches the end offsets of its internal topics several times a
+/// second, and listing all topics after each timeout would keep a slow broker overloaded.
+fn refresh_metadata_blocking(client: &Client, partitions: &[TopicPartition], timeout: Duration) -> Result<()> {
+    match partitions {
+        [first, rest @ ..] if rest.iter().all(|partition| partition.topic == first.topic) => {
+            Topic::new(client, &first.topic)?.refresh_metadata_blocking(timeout)
+        }
+        _ => client.list_topics_blocking(timeout).map(drop),
     }
 }
 
@@ -147,6 +161,33 @@ mod tests {
         assert!(matches!(result, Err(BackendError::UnknownPartition(_))), "{result:?}");
         cluster.topic_error("t", RD_KAFKA_RESP_ERR_NO_ERROR).unwrap();
         assert_eq!(fetch_end_offset(&fetcher, TIMEOUT).await.unwrap(), [0]);
+    }
+
+    #[tokio::test]
+    async fn retry_requests_metadata_only_for_its_own_topic() {
+        let (cluster, fetcher) = cluster(1);
+        // Listing all topics would cache that `other` has no leader.
+        cluster.create_topic("other", 1, 1).unwrap();
+        cluster.partition_leader("other", 0, None).unwrap();
+        cluster.partition_leader("t", 0, None).unwrap();
+        fetch_end_offset(&fetcher, TIMEOUT).await.unwrap_err();
+
+        cluster.partition_leader("other", 0, Some(1)).unwrap();
+        let other = [TopicPartition::new("other", 0)];
+        let first_attempt = move |client: &Client| client.list_offsets_blocking(&other, OffsetSpec::End, TIMEOUT);
+        assert!(matches!(fetcher.client.blocking(first_attempt).await, Ok(ListOffsetsOutcome::Found(_))));
+    }
+
+    #[tokio::test]
+    async fn follows_leader_changes_in_several_topics() {
+        let (cluster, fetcher) = cluster(2);
+        cluster.create_topic("other", 1, 2).unwrap();
+        let partitions = [TopicPartition::new("t", 0), TopicPartition::new("other", 0)];
+        for leader in [1, 2] {
+            cluster.partition_leader("t", 0, Some(leader)).unwrap();
+            cluster.partition_leader("other", 0, Some(leader)).unwrap();
+            assert_eq!(fetcher.fetch(&partitions, OffsetSpec::End, TIMEOUT).await.unwrap(), [0, 0]);
+        }
     }
 
     #[tokio::test]
