@@ -46,8 +46,8 @@ pub struct Arguments {
     topic_option: Option<String>,
     /// Kafka brokers as HOST:PORT, or embedded:DIR for an embedded store (a local directory that stands in for Kafka)
     /// that no worker is using. Also accepted as --bootstrap-server. Without this option, the value comes from the
-    /// --command-config file or CONNECT_BOOTSTRAP_SERVERS. If neither sets it, it is
-    /// embedded:connect-node-quickstart/data.
+    /// --command-config file or CONNECT_BOOTSTRAP_SERVERS, if either sets it
+    /// [default: embedded:connect-node-quickstart/data].
     #[arg(long, global = true, alias = "bootstrap-server", value_name = "SERVERS")]
     bootstrap_servers: Option<String>,
     /// File with Kafka client settings for TLS and authentication. Accepts the same properties file as kafka-topics.sh,
