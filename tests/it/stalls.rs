@@ -244,14 +244,17 @@ async fn dead_letters_are_counted_in_the_status() {
         ("errors.deadletterqueue.topic.replication.factor", "1"),
     ];
     node.create("sink", &config).await;
-    node.until("both skipped records are counted", async || node.state("sink", Some(0)).await["skipped"]["count"] == 2)
-        .await;
-    let warnings = log::lines("dead_letter_topic=\"bad-orders\"");
-    assert!(
-        warnings.len() == 2 && warnings[1].contains("count=2"),
-        "expected one warning for the first record and one for the total: {warnings:?}"
-    );
+    // The worker may read the count between the two bad records. It then reports the second only a minute later.
+    let is_counted = async || matches!(node.state("sink", Some(0)).await["skipped"]["count"].as_u64(), Some(1 | 2));
+    node.until("the skipped records are counted", is_counted).await;
     let state = node.state("sink", Some(0)).await;
     assert!(state["skipped"]["reason"].as_str().unwrap().contains("dead letter queue bad-orders"), "{state}");
     assert!(state["state"] == "RUNNING" && state["stall"].is_null(), "{state}");
+
+    // A task that stops logs its total.
+    node.until("both records are in the queue", async || setup.records("bad-orders").await.len() == 2).await;
+    node.change_state("sink", "stop").await;
+    let total = ["dead_letter_topic=\"bad-orders\"", "count=2"];
+    node.until("the total is logged", async || log::has_line_with(&total)).await;
+    assert_eq!(log::lines("skipped a bad record").iter().filter(|line| line.contains("bad-orders")).count(), 1);
 }
