@@ -44,7 +44,7 @@ pub enum SchemaType {
     /// A byte array.
     Bytes,
     /// An array with the given element schema. `None` allows elements of any type. It only occurs in inferred schemas,
-    /// for example that of the header value `[1, "a"]`.
+    /// for example the schema of the header value `[1, "a"]`.
     Array(Option<SchemaRef>),
     /// A map with the given key and value schemas. `None` has the same meaning as for [`SchemaType::Array`].
     Map(Option<SchemaRef>, Option<SchemaRef>),

@@ -95,7 +95,7 @@ impl Arguments {
     }
 }
 
-/// Fails if `bootstrap.servers` names an embedded store (a local directory that stands in for Kafka) that does not
+/// Fails if `bootstrap.servers` names an embedded store (a local directory used instead of Kafka) that does not
 /// exist. Opening a missing store would create it.
 pub fn ensure_store_exists(config: &WorkerConfig) -> Result<()> {
     let servers = &config.bootstrap_servers;

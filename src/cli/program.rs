@@ -81,7 +81,7 @@ enum Command {
     Plugins(plugin_table::Arguments),
     /// Apply a connector's transformations to JSON lines from standard input. No Kafka needed.
     Transform(transform::Arguments),
-    /// List, read, write and manage topics in Kafka or in an embedded store (a local directory that stands in for
+    /// List, read, write and manage topics in Kafka or in an embedded store (a local directory used instead of
     /// Kafka).
     Topics(topics::Arguments),
     /// Inspect dead letter queues and replay their records to sink connectors.

@@ -44,7 +44,7 @@ pub struct Arguments {
     /// Topic name, as in kafka-topics.sh. It may appear before or after the subcommand.
     #[arg(long = "topic", global = true, hide = true, value_name = "TOPIC")]
     topic_option: Option<String>,
-    /// Kafka brokers as HOST:PORT, or embedded:DIR for an embedded store (a local directory that stands in for Kafka)
+    /// Kafka brokers as HOST:PORT, or embedded:DIR for an embedded store (a local directory used instead of Kafka)
     /// that no worker is using. Also accepted as --bootstrap-server. Without this option, the value comes from the
     /// --command-config file or CONNECT_BOOTSTRAP_SERVERS, if either sets it
     /// [default: embedded:connect-node-quickstart/data].
@@ -61,7 +61,7 @@ enum Command {
     /// List topics with their partition counts.
     #[command(alias = "list", long_flag_alias = "list")]
     Ls,
-    /// Print record values, one per line. Records of open or aborted transactions are left out.
+    /// Print record values, one per line. Records of open or aborted transactions are skipped.
     Tail {
         /// Topic name.
         topic: String,

@@ -18,9 +18,9 @@ const NODE_DEPENDENCY: &str = r#"{ path = "../.." }"#;
 
 /// The tokio features in the example's manifest.
 const EXAMPLE_TOKIO_FEATURES: &str = r#"["macros", "rt"]"#;
-/// The tokio features that the repository's tests enable. The copy uses them too, so that no dependency is built twice.
+/// The tokio features that the repository's tests enable. The copy uses them too.
 const TEST_TOKIO_FEATURES: &str = r#"["macros", "process", "rt", "test-util"]"#;
-/// Dependencies that are added to the manifest for the same reason.
+/// Dependencies that are added to the manifest, so that their features also match the repository's tests.
 const EXTRA_DEV_DEPENDENCIES: &str =
     "\n[dev-dependencies.regex-syntax]\nversion = \"0.8\"\n\n[dev-dependencies.rustix]\nversion = \"1\"\n";
 
@@ -36,8 +36,8 @@ fn run(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Returns a Cargo command with this test's target directory and profile settings, so that built dependencies are
-/// reused.
+/// Returns a Cargo command that uses this test's target directory. The copies lack the workspace's per-package profile
+/// settings, so the first of them builds the dependencies again.
 fn cargo(directory: &Path, arguments: &[&str]) -> Command {
     let mut cargo = Command::new(std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned()));
     let target =

@@ -69,7 +69,7 @@ pub fn read(variables: &BTreeMap<String, String>) -> RawSettings {
             raw_settings.warnings.push(format!("environment variable {variable}: {NOT_UTF8_WARNING}"));
             continue;
         };
-        // Warn about the escapes that `worker_settings` has kept. It removes those of `:`, `=`, `#`, `!` and space from
+        // Warn about the escapes that `worker_settings` has kept. It unescapes `:`, `=`, `#`, `!` and space in
         // most values, but not from secrets or `GROUP_WIDE_SETTINGS`.
         let is_escapable = |c: char| "\\ntrfu:=#! ".contains(c);
         // PEM and JAAS values need no warning, because they are accepted with or without the escapes.

@@ -31,7 +31,7 @@ pub struct RecordError {
     pub reason: String,
 }
 
-/// Stands in for the Kafka offset of a record if it is unknown or irrelevant. Decoders use the offset only in a
+/// A placeholder for a Kafka offset that is unknown or irrelevant. Decoders use the offset only in a
 /// [`RecordError`].
 pub(super) const NO_RECORD_OFFSET: i64 = 0;
 

@@ -332,7 +332,7 @@ async fn wait_for_isolated_failure(worker: &Worker, unit_type: UnitType, connect
     worker.eventually("no zombie threads remain", has_no_zombies).await;
 }
 
-/// Runs the crash case that needs a second worker, which is that of the cluster actor.
+/// Runs the cluster actor's crash case, which needs a second worker.
 /// It must not run concurrently with other tests, because a worker starved of CPU appears dead to its peers.
 pub async fn crash_gossip_actor() {
     for case in CRASHES.iter().filter(|case| case.outcome == NotEvicted) {

@@ -53,7 +53,7 @@ async fn offset_is_verified_against_the_server() {
     assert_eq!(next_events(&mut source, 1).await, events("c", 2..=2));
     source.stop().await.unwrap();
 
-    // The offset now claims an earlier commit time than that of row 1. The row therefore seems to have been written
+    // The offset now claims an earlier commit time than row 1 has. The row therefore seems to have been written
     // after the server was restored from a backup.
     set_offset_field(&offsets, "max_commit_usec", &Value::Int64(1));
     let error = await_failure(db.start_source(&[NO_SNAPSHOT], &offsets).await).await;

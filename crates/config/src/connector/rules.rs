@@ -187,7 +187,7 @@ pub fn check_exactly_once(
 ///
 /// In Java, a source with exactly-once delivery or its own offsets topic also creates a consumer and an admin client.
 /// connect-node does not create them, so it checks their overrides only for their type and against the override policy.
-/// Overrides for any other client have no effect and are left out of the results.
+/// Overrides for any other client have no effect and are omitted from the results.
 pub fn check_client_overrides(
     results: &mut ValidationResults,
     kind: ConnectorKind,

@@ -101,7 +101,7 @@ fn setting_name(group: &str, name: &str) -> String {
     format!("topic.creation.{group}.{name}")
 }
 
-/// Parses a group. The partition count and replication factor fall back to those of `default`. Pass `None` to parse the
+/// Parses a group. The partition count and replication factor fall back to `default`. Pass `None` to parse the
 /// default group itself, which must set both.
 fn parse_group(props: &Props, name: &str, default: Option<&TopicCreationGroup>) -> Result<TopicCreationGroup> {
     let mut settings = with_prefix(props, &setting_name(name, ""));

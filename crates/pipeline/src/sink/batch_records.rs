@@ -14,7 +14,7 @@ use connect_backend::{BlockAllocator, PackedRecords, ReadBatch};
 #[async_trait]
 pub trait PackedPut: BlockAllocator {
     /// Called instead of [`SinkTask::put`](connect_api::SinkTask::put). After putting `records`, the implementation may
-    /// go on to put the batches in `following`, one call each. It must stop after a call that fails, makes a request
+    /// also put the batches in `following`, one call each. It must stop after a call that fails, makes a request
     /// through the task's context, or takes more than negligible time.
     async fn put(&self, records: &[PackedRecords], following: &[Vec<PackedRecords>]) -> PutOutcome;
 }
