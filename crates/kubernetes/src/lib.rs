@@ -1,0 +1,1 @@
+//! Reads Kubernetes secrets and config maps for config providers.

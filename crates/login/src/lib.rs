@@ -1,0 +1,1 @@
+//! Token sources for OAUTHBEARER logins: OAuth, Amazon MSK IAM and Google Cloud.
