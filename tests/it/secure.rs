@@ -440,13 +440,14 @@ async fn unusable_security_settings_fail_startup() {
     let not_pem =
         [("security.protocol", "SSL"), ("ssl.truststore.type", "PEM"), ("ssl.truststore.location", "/etc/hosts")];
     let class = "org.apache.kafka.common.config.provider.FileConfigProvider";
-    let provider_without_allowed_paths = [("config.providers", "file"), ("config.providers.file.class", class)];
+    let paths = "config.providers.file.param.allowed.paths";
+    let missing_allowed_path = [("config.providers", "file"), ("config.providers.file.class", class), (paths, missing)];
     for (settings, fragments) in [
         (&not_pem[..], &["ssl.truststore.location", "expected PEM"][..]),
         (&missing_pem[..], &["ssl.truststore.location", missing][..]),
         (&wrong_jks_password[..], &["ssl.truststore.password", trust]),
         (&kerberos[..], &["sasl.mechanism", "GSSAPI"]),
-        (&provider_without_allowed_paths[..], &["config.providers.file.param.allowed.paths", "must be set"]),
+        (&missing_allowed_path[..], &[paths, "does not exist"]),
     ] {
         let mut worker = Worker::new("127.0.0.1:1", settings);
         worker.start();

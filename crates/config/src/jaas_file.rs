@@ -7,10 +7,12 @@ use std::path::Path;
 use connect_api::{ConnectError, Props, Result};
 
 use super::client_settings::jaas;
-use super::text;
+use super::{jvm_options, text};
 
-/// The variables that hold JVM options. The first one that contains the option wins.
+/// The variables that are searched first, with shell quoting. The first one that contains the option wins.
 const JVM_OPTION_VARIABLES: [&str; 2] = ["KAFKA_OPTS", "JAVA_TOOL_OPTIONS"];
+
+const JAAS_FILE_PROPERTY: &str = "java.security.auth.login.config";
 
 /// The JVM option that names the JAAS file, up to and including the `=`.
 pub const JAAS_FILE_OPTION_PREFIX: &str = "-Djava.security.auth.login.config=";
@@ -31,7 +33,10 @@ pub fn path(variables: &BTreeMap<String, String>) -> Option<String> {
         let option = options.iter().rev().find_map(|option| option.strip_prefix(JAAS_FILE_OPTION_PREFIX));
         option.map(|file| file.trim_start_matches('=').to_owned())
     });
-    let file = files.next()?;
+    let file = files.next().or_else(|| {
+        let file = jvm_options::system_properties(variables).remove(JAAS_FILE_PROPERTY)?;
+        Some(file.trim_start_matches('=').to_owned())
+    })?;
     let path = file.strip_prefix("file:").map(|path| path.strip_prefix("//").unwrap_or(path));
     Some(path.unwrap_or(&file).to_owned())
 }

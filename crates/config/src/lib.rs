@@ -6,6 +6,7 @@ pub mod connector;
 pub mod connector_file;
 pub mod environment;
 pub mod jaas_file;
+pub mod jvm_options;
 mod list;
 mod loader;
 pub mod names;

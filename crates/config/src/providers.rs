@@ -106,8 +106,8 @@ impl Providers {
         loader::load(path, variables, |props, _| Providers::new(&props, variables)).map(|(providers, _)| providers)
     }
 
-    /// Returns a warning for each unusable provider, and for each environment provider without an allowlist. As in
-    /// Java, a provider without an allowlist lets connectors read every environment variable.
+    /// Returns a warning for each unusable provider, and for the providers without an allowlist. As in Java, such a
+    /// provider lets connectors read every environment variable or every file.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let unusable = self.by_name.values().filter_map(|provider| provider.unusable_reason());
         let unusable =
@@ -124,7 +124,8 @@ impl Providers {
                  read all of the worker's environment variables"
             )
         };
-        unusable.chain(provider_names(&self.settings).filter(is_unrestricted).map(warning))
+        let unrestricted = provider_names(&self.settings).filter(is_unrestricted).map(warning);
+        unusable.chain(unrestricted).chain(files::unrestricted_warning(&self.settings))
     }
 
     /// Returns whether `settings` reference any of these providers.

@@ -42,7 +42,7 @@ pub fn check(vector: &Json) -> Result<(), String> {
     if is_match { Ok(()) } else { Err(format!("got {:?} with {problems:?}", resolved.settings())) }
 }
 
-/// Returns the worker's provider settings. Java allows all paths by default, but connect-node requires `allowed.paths`.
+/// Returns the worker's provider settings.
 fn worker_settings(vector: &Json, root: &str) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::from([("config.providers".to_owned(), "file,dir,env".to_owned())]);
     for (name, class) in
@@ -50,10 +50,7 @@ fn worker_settings(vector: &Json, root: &str) -> BTreeMap<String, String> {
     {
         let prefix = format!("config.providers.{name}");
         settings.insert(format!("{prefix}.class"), format!("org.apache.kafka.common.config.provider.{class}"));
-        settings.insert(format!("{prefix}.param.allowed.paths"), root.to_owned());
-        // An empty `allowed.paths` is equivalent to an unset one.
-        let recorded = props(&vector["provider_config"][name]).into_iter();
-        for (parameter, text) in recorded.filter(|(parameter, text)| parameter != "allowed.paths" || !text.is_empty()) {
+        for (parameter, text) in props(&vector["provider_config"][name]) {
             settings.insert(format!("{prefix}.param.{parameter}"), text.replace(DIR_PLACEHOLDER, root));
         }
     }

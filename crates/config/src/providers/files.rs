@@ -1,19 +1,39 @@
 //! Implements Kafka's file-based config providers. `FileConfigProvider` returns settings from a properties file, and
 //! `DirectoryConfigProvider` returns the contents of the files in a directory, keyed by file name.
 //!
-//! Java allows every file if `allowed.paths` is not set. Here the setting is required, because anyone who can create a
-//! connector could otherwise read any file that the worker can, including the worker's config.
+//! As in Java, every file is allowed if `allowed.paths` is not set. The worker warns about that, because anyone who can
+//! create a connector can then read any file that the worker can, including the worker's config.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use super::Provider;
+use connect_api::Props;
+
+use super::{DIRECTORY_CLASS, FILE_CLASS, PATHS_PARAM, PROVIDERS_SETTING, Provider, provider_names};
 use crate::list::elements;
 use crate::{settings_file, text};
 
-/// The files and directories that a provider may read.
+/// Returns one warning that names all file and directory providers without `allowed.paths`, if there are any.
+pub fn unrestricted_warning(settings: &Props) -> Option<String> {
+    let value = |name: &str| settings.get(name).map_or("", |text| text.trim());
+    let missing: Vec<String> = provider_names(settings)
+        .filter(|name| [FILE_CLASS, DIRECTORY_CLASS].contains(&value(&format!("{PROVIDERS_SETTING}.{name}.class"))))
+        .map(|name| format!("{PROVIDERS_SETTING}.{name}.param.{PATHS_PARAM}"))
+        .filter(|setting| value(setting).is_empty())
+        .collect();
+    let verb = if missing.len() == 1 { "is" } else { "are" };
+    (!missing.is_empty()).then(|| {
+        format!(
+            "{} {verb} not set: anyone who can create connectors can read every file that the worker can; list the \
+             files and directories that connectors may read",
+            missing.join(" and ")
+        )
+    })
+}
+
+/// The files and directories that a provider may read. An empty list allows all of them.
 pub struct AllowedPaths(Vec<PathBuf>);
 
 impl AllowedPaths {
@@ -28,12 +48,9 @@ impl AllowedPaths {
             }
         });
         let paths: Vec<PathBuf> = paths.collect::<Result<_, _>>()?;
-        if paths.is_empty() {
-            return Err(
-                "must be set to a comma-separated list of the files and directories that connectors may read. \
-                 Without it, Kafka Connect lets connectors read every file"
-                    .to_owned(),
-            );
+        // A list of only commas was meant to restrict access, so it must not allow everything.
+        if paths.is_empty() && !text.trim().is_empty() {
+            return Err("must list the files and directories that connectors may read".to_owned());
         }
         Ok(AllowedPaths(paths))
     }
@@ -43,6 +60,9 @@ impl AllowedPaths {
     fn check_allowed(&self, path: &str) -> Result<PathBuf, String> {
         if path.is_empty() {
             return Err("the reference needs a path, as in ${NAME:/run/secrets/db:password}".to_owned());
+        }
+        if self.0.is_empty() {
+            return Ok(path.into());
         }
         let path = normalized(path);
         match self.0.iter().any(|allowed| path.starts_with(allowed)) {
@@ -162,10 +182,28 @@ mod tests {
     }
 
     #[test]
+    fn missing_allowed_paths_allow_everything_with_one_warning() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(file.path(), "user=ann").unwrap();
+        let provider = FileProvider(AllowedPaths::parse("").unwrap());
+        let found = provider.get(&file.path().display().to_string(), &["user"].into());
+        assert_eq!(found, Ok([("user".to_owned(), "ann".to_owned())].into()));
+
+        let mut settings = Props::from([(PROVIDERS_SETTING.to_owned(), "a,b,c".to_owned())]);
+        for (name, class) in [("a", FILE_CLASS), ("b", DIRECTORY_CLASS), ("c", "x.Y")] {
+            settings.insert(format!("config.providers.{name}.class"), class.to_owned());
+        }
+        let [a, b] = ["a", "b"].map(|name| format!("config.providers.{name}.param.allowed.paths"));
+        assert!(unrestricted_warning(&settings).unwrap().starts_with(&format!("{a} and {b} are not set")));
+        settings.insert(a, "/".to_owned());
+        assert!(unrestricted_warning(&settings).unwrap().starts_with(&format!("{b} is not set")));
+        settings.insert(b, "/".to_owned());
+        assert_eq!(unrestricted_warning(&settings), None);
+    }
+
+    #[test]
     fn invalid_allowed_paths_are_rejected() {
-        for (paths, words) in
-            [("", "must be set"), (" ,", "must be set"), ("a/b", "slash"), ("/no/such", "/no/such does not exist")]
-        {
+        for (paths, words) in [(" ,", "must list"), ("a/b", "slash"), ("/no/such", "/no/such does not exist")] {
             let error = AllowedPaths::parse(paths).err().expect(paths);
             assert!(error.contains(words), "{paths}: {error}");
         }

@@ -52,8 +52,8 @@ fn unresolved_reference_error_names_setting_and_provider() {
 fn providers_read_only_allowed_values() {
     for class in [FILE_CLASS, DIRECTORY_CLASS] {
         let settings = props(&[("config.providers", "files"), ("config.providers.files.class", class)]);
-        let error = Providers::new(&settings, &Props::new()).err().expect("no paths are allowed");
-        assert!(error.message().contains("config.providers.files.param.allowed.paths"), "{error}");
+        let warnings: Vec<String> = Providers::new(&settings, &Props::new()).unwrap().warnings().collect();
+        assert!(warnings.len() == 1 && warnings[0].contains("files.param.allowed.paths"), "{warnings:?}");
     }
     let warnings = |extra_settings: &[(&str, &str)]| providers(extra_settings).warnings().collect::<Vec<_>>();
     let (unrestricted, name) = (warnings(&[]), "config.providers.env.param.allowlist.pattern");

@@ -109,7 +109,8 @@ fn empty_advertised_name_or_port_is_unset() {
 fn unsupported_value_error_names_setting() {
     for (line, expected_name) in [
         (
-            "config.providers=f\nconfig.providers.f.class=org.apache.kafka.common.config.provider.FileConfigProvider",
+            "config.providers=f\nconfig.providers.f.class=org.apache.kafka.common.config.provider.FileConfigProvider\n\
+             config.providers.f.param.allowed.paths=relative",
             "config.providers.f.param.allowed.paths",
         ),
         ("rest.extension.classes=x.Y", "x.Y"),
