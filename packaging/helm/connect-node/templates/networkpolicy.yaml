@@ -1,0 +1,41 @@
+{{- if .Values.networkPolicy.enabled }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "connect-node.metadata" . | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "connect-node.selector" . | nindent 6 }}
+  policyTypes: [Ingress{{ if .Values.networkPolicy.egress }}, Egress{{ end }}]
+  ingress:
+    # Probes and gossip between workers.
+    - from:
+        - podSelector:
+            matchLabels:
+              {{- include "connect-node.selector" . | nindent 14 }}
+      ports:
+        - {protocol: TCP, port: {{ .Values.port }}}
+        - {protocol: UDP, port: {{ .Values.port }}}
+    # Clients of the REST API.
+    - from:
+        - podSelector:
+            matchLabels:
+              connect-node/client: {{ include "connect-node.name" . }}
+        {{- with .Values.networkPolicy.clients }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      ports:
+        - {protocol: TCP, port: {{ .Values.port }}}
+  {{- if .Values.networkPolicy.egress }}
+  egress:
+    - to:
+        - podSelector:
+            matchLabels:
+              {{- include "connect-node.selector" . | nindent 14 }}
+    - ports:
+        - {protocol: TCP, port: 53}
+        - {protocol: UDP, port: 53}
+    {{- toYaml .Values.networkPolicy.egress | nindent 4 }}
+  {{- end }}
+{{- end }}
