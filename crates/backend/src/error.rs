@@ -27,6 +27,9 @@ pub enum BackendError {
     /// be transient.
     #[error("{0}")]
     NoTransactionCoordinator(String),
+    /// The brokers do not implement transactions.
+    #[error("{0}")]
+    TransactionsUnsupported(String),
     /// The topic's replication factor exceeds the number of brokers. This may be transient, for example while a cluster
     /// starts.
     #[error("{0}")]

@@ -26,6 +26,18 @@ pub trait Backend: Send + Sync {
     /// in flight.
     fn writer(&self, settings: &ClientSettings, max_bytes: usize) -> Result<Arc<dyn RecordWriter>>;
 
+    /// Opens a writer for records that must not be stored late or twice. It never resends a record, and fails any
+    /// record that it could not deliver within `delivery_timeout`. The caller must flush, and the records of one flush
+    /// share a batch if they fit. The default implementation suits backends without a network.
+    fn single_attempt_writer(
+        &self,
+        settings: &ClientSettings,
+        max_bytes: usize,
+        _delivery_timeout: Duration,
+    ) -> Result<Arc<dyn RecordWriter>> {
+        self.writer(settings, max_bytes)
+    }
+
     /// Opens a dedicated writer for a transactional ID. Fences all other writers of that ID before returning.
     async fn transactional_writer(
         &self,
@@ -79,8 +91,8 @@ pub enum Isolation {
     ReadCommitted,
 }
 
-/// Writes records in batches. Writes are idempotent and acknowledged by all in-sync replicas, and keyed records are
-/// partitioned with Java's murmur2 hash.
+/// Writes records in batches. Writes are acknowledged by all in-sync replicas, and are idempotent if the brokers allow
+/// it. Keyed records are partitioned with Java's murmur2 hash.
 ///
 /// Each accepted record gets this handle's next sequence number, starting at 0, and exactly one [`Ack`]. Order is
 /// preserved within a partition. All calls are cheap and never block a thread.

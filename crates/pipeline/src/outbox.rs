@@ -171,6 +171,7 @@ impl Outbox {
                     | BackendError::GroupAuthorization(_)
                     | BackendError::TransactionTimeout(_)
                     | BackendError::NoTransactionCoordinator(_)
+                    | BackendError::TransactionsUnsupported(_)
                     | BackendError::TooFewBrokers(_)
                     | BackendError::Revoked => {
                         summary.permanent_error.get_or_insert_with(|| error.clone());

@@ -247,6 +247,40 @@ async fn unauthorized_idempotence_falls_back_to_plain_writes() {
     write_with(&*smaller).await.unwrap();
 }
 
+/// A service either omits the request from its API versions, or offers it and responds with an error.
+#[tokio::test]
+async fn brokers_without_producer_ids_allow_plain_writes_but_no_transactions() {
+    let check = async |refusal: Option<Code>| {
+        let (cluster, backend) = cluster();
+        match refusal {
+            Some(code) => cluster.request_errors(Api::InitProducerId, &[code; 1000]),
+            None => cluster.apiversion(Api::InitProducerId, None, None).unwrap(),
+        }
+        let first = backend.writer(&ClientSettings::new(), 1 << 20).unwrap();
+        let result = write_with(&*first).await;
+        assert!(matches!(result, Err(BackendError::Fatal(_))), "{refusal:?}: {result:?}");
+        write(&backend).await.unwrap();
+        let error = backend.transactional_writer(&ClientSettings::new(), TRANSACTIONAL_ID, TIMEOUT / 20).await.err();
+        assert!(matches!(error, Some(BackendError::TransactionsUnsupported(_))), "{refusal:?}: {error:?}");
+    };
+    let refusals =
+        [None, Some(RD_KAFKA_RESP_ERR_UNSUPPORTED_VERSION), Some(RD_KAFKA_RESP_ERR_UNSUPPORTED_FOR_MESSAGE_FORMAT)];
+    tokio::time::timeout(TIMEOUT, future::join_all(refusals.map(check))).await.expect("no write should hang");
+}
+
+#[tokio::test]
+async fn single_attempt_writer_neither_resends_nor_waits_for_brokers() {
+    let (cluster, backend) = cluster();
+    let writer = backend.single_attempt_writer(&ClientSettings::new(), 1 << 20, Duration::from_secs(1)).unwrap();
+    let write_once = async || tokio::time::timeout(TIMEOUT, write_with(&*writer)).await.expect("the write should end");
+    // The first write can time out while the client connects.
+    while write_once().await.is_err() {}
+    cluster.request_errors(Api::Produce, &[RD_KAFKA_RESP_ERR_REQUEST_TIMED_OUT]);
+    write_once().await.unwrap_err();
+    cluster.broker_down(1).unwrap();
+    write_once().await.unwrap_err();
+}
+
 /// A topic can be reported as unknown while the brokers are starting, if one broker has not learned of it yet.
 #[tokio::test]
 async fn writes_resume_after_topic_is_temporarily_unknown() {

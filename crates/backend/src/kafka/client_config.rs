@@ -178,6 +178,17 @@ pub(super) fn producer(settings: &ClientSettings) -> ClientSettings {
     merged
 }
 
+/// Returns the settings for a producer that sends each record at most once, and only within `delivery_timeout`. It
+/// lingers until it is flushed, so that related records share a batch, which the broker stores atomically.
+pub(super) fn single_attempt(settings: &ClientSettings, delivery_timeout: Duration) -> ClientSettings {
+    let mut adjusted = without_idempotence(&producer(settings));
+    adjusted.remove("batch.size");
+    adjusted.insert("retries".into(), "0".into());
+    adjusted.insert("message.timeout.ms".into(), delivery_timeout.as_millis().to_string());
+    adjusted.insert("linger.ms".into(), (delivery_timeout / 10).as_millis().to_string());
+    adjusted
+}
+
 /// Returns the settings for a transactional producer. There is no message timeout, because records cannot outlive their
 /// transaction.
 pub(super) fn transactional(settings: &ClientSettings, transactional_id: &str) -> ClientSettings {
@@ -220,7 +231,7 @@ pub(super) fn shorter_transaction_timeout(settings: &ClientSettings) -> Option<&
     FALLBACK_TRANSACTION_TIMEOUTS_MS.into_iter().find(|ms| ms.parse::<usize>().is_ok_and(|ms| ms < rejected))
 }
 
-/// Disables idempotence for a producer that is not authorized to use it. The producers of Java's worker are not
+/// Disables idempotence, for brokers that do not support or permit it. The producers of Java's worker are not
 /// idempotent either. Allows only one request in flight, so that retries cannot reorder records.
 pub(super) fn without_idempotence(settings: &ClientSettings) -> ClientSettings {
     let mut adjusted = settings.clone();

@@ -257,6 +257,17 @@ impl Backend for KafkaBackend {
         Ok(Arc::new(KafkaWriter::shared(&self.producers, &settings, max_bytes)?))
     }
 
+    fn single_attempt_writer(
+        &self,
+        settings: &ClientSettings,
+        max_bytes: usize,
+        delivery_timeout: Duration,
+    ) -> Result<Arc<dyn RecordWriter>> {
+        let settings = client_config::single_attempt(&self.merged_settings(settings), delivery_timeout);
+        let producer = self.producers.dedicated(&self.producers.fit_batch_size(settings))?;
+        Ok(Arc::new(KafkaWriter::new(producer, max_bytes)?))
+    }
+
     async fn transactional_writer(
         &self,
         settings: &ClientSettings,

@@ -107,13 +107,13 @@ impl Producers {
         let producer = match shared_producers.get(settings).and_then(Weak::upgrade) {
             Some(producer) if producer.fatal_error().is_none() => return Ok(producer),
             // Fall back to a non-idempotent producer, which is what Java's worker uses by default.
-            Some(broken) if broken.client().is_idempotence_unauthorized() => {
+            Some(broken) if broken.client().is_idempotence_unavailable() => {
                 tracing::warn!(
-                    "idempotent writes are not authorized (brokers before Kafka 2.8 require an IdempotentWrite ACL \
-                     on the cluster); falling back to one batch at a time, which may duplicate records if a \
-                     response is lost"
+                    "the brokers do not support idempotent writes or do not authorize them (before Kafka 2.8, they \
+                     require an IdempotentWrite ACL on the cluster); falling back to one batch at a time, which may \
+                     duplicate records if a response is lost"
                 );
-                Producer::start(&client_config::without_idempotence(settings))?
+                start_and_connect(&client_config::without_idempotence(settings))?
             }
             _ => start_and_connect(settings)?,
         };

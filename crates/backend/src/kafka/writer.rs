@@ -197,6 +197,7 @@ impl ProducerState {
             queue.poll_deliveries(REPORT_WAIT, |deliveries| self.dispatch(deliveries));
             // Queue capacity becomes available only now that the reports have been freed.
             self.wake_blocked_handles();
+            self.client.fail_if_producer_id_refused();
             if self.linger_bypass.as_ref().is_some_and(LingerBypass::take_flush_due) {
                 self.client.flush_blocking(LINGER_BYPASS_TIMEOUT);
             }

@@ -25,7 +25,7 @@ use crate::{BackendError, ClientSettings, Result};
 const ALL_BROKERS_DOWN_SUFFIX: &str = "brokers are down";
 
 /// Phrases in librdkafka log lines about errors from which the worker recovers automatically.
-const RECOVERABLE_ERRORS: [&str; 6] = [
+const RECOVERABLE_ERRORS: &[&str] = &[
     // Writers of the config topic routinely take over its transactional ID, which fences the previous writer.
     "fenced by a newer instance",
     "old epoch",
@@ -37,6 +37,10 @@ const RECOVERABLE_ERRORS: [&str; 6] = [
     "max.transaction.timeout.ms",
     // The client is replaced by a non-idempotent one, like the producer of Java's worker.
     "Broker: Cluster authorization failed: Failed to acquire idempotence PID",
+    "Idempotent producer not supported by",
+    // The caller reports the cause once. The config topic is then written under a lease.
+    "Transactions not supported by",
+    "Broker: Transactional Id authorization failed",
 ];
 
 /// librdkafka settings that appear in creation and connection errors, and the Java names under which users configure
@@ -82,6 +86,8 @@ struct Diagnostics {
     /// The last connection error in the client's log. Request timeouts do not include this cause.
     connection_error: Mutex<Option<String>>,
     failures: ClientFailures,
+    /// Whether a broker has responded that it does not implement idempotent producers.
+    is_producer_id_refused: AtomicBool,
 }
 
 /// A client younger than this is not replaced when a coordinator moves.
@@ -132,6 +138,12 @@ extern "C" fn log(client: *const rd::rd_kafka_t, level: c_int, facility: *const 
             // Strip the thread name prefix.
             let text = line.split_once("]: ").map_or(&*line, |(_, text)| text);
             *diagnostics.connection_error.lock() = Some(text.to_owned());
+        }
+    }
+    if !client.is_null() && super::idempotence::is_producer_id_refusal(&facility, &line) {
+        // SAFETY: as above.
+        if let Some(diagnostics) = unsafe { rd::rd_kafka_opaque(client).cast::<Diagnostics>().as_ref() } {
+            diagnostics.is_producer_id_refused.store(true, Ordering::Relaxed);
         }
     }
     // These are syslog levels, so lower numbers are more severe.
@@ -351,7 +363,7 @@ impl Client {
     }
 
     /// Returns the code and message of the client's fatal error, if any.
-    fn fatal_code_and_message(&self) -> Option<(AnyCode, String)> {
+    pub(super) fn fatal_code_and_message(&self) -> Option<(AnyCode, String)> {
         let mut text: [c_char; ERROR_TEXT_BYTES] = [0; ERROR_TEXT_BYTES];
         // SAFETY: the client is valid, and the buffer has the given length.
         let code = unsafe { ffi::rd_kafka_fatal_error(self.ptr(), text.as_mut_ptr(), ERROR_TEXT_BYTES) };
@@ -367,10 +379,9 @@ impl Client {
         })
     }
 
-    /// Returns whether the client failed because its principal is not authorized to write idempotently.
-    pub(in crate::kafka) fn is_idempotence_unauthorized(&self) -> bool {
-        self.fatal_code_and_message()
-            .is_some_and(|(code, _)| code == Code::RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED)
+    /// Returns whether a broker has refused a producer ID since the last call.
+    pub(super) fn take_producer_id_refusal(&self) -> bool {
+        self.0.diagnostics.is_producer_id_refused.swap(false, Ordering::Relaxed)
     }
 
     /// Returns the queue that receives delivery reports.

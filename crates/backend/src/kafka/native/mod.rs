@@ -7,6 +7,7 @@
 //! * `ffi`: functions that may return an error code unknown to librdkafka.
 //! * `failures`: authentication failures and other client-level errors.
 //! * `produce`, `consume`, `transactions`: writing and reading records.
+//! * `idempotence`: recognition of brokers without idempotent producers.
 //! * `requests`: asynchronous admin requests.
 //! * `offsets`: start and end offsets of partitions.
 //! * `partitions`: partition lists.
@@ -20,6 +21,7 @@ mod consume;
 mod errors;
 mod failures;
 mod ffi;
+mod idempotence;
 mod offsets;
 mod partitions;
 mod produce;

@@ -11,6 +11,7 @@ use super::client::Client;
 use super::codes::Operation;
 use super::errors::take_error;
 use super::ffi;
+use super::idempotence::is_unsupported;
 use super::partitions::PartitionList;
 use super::text::{c_string, milliseconds};
 use crate::{BackendError, Result};
@@ -25,6 +26,7 @@ impl Client {
             Some(code) if code == Code::RD_KAFKA_RESP_ERR_CONCURRENT_TRANSACTIONS => {
                 BackendError::Fenced(error.to_string())
             }
+            Some(code) if is_unsupported(code) => BackendError::TransactionsUnsupported(error.to_string()),
             _ => error,
         })
     }
