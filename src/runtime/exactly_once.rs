@@ -29,8 +29,8 @@ use connect_pipeline::{InitTransactions, InitTransactionsError, InitTransactions
 use connect_rest_model::ConnectorTaskId;
 use connect_storage::config_store::ConfigStore;
 use connect_storage::fencing::FencingState;
-pub use producers::TaskSetRef;
 use producers::TransactionalProducers;
+pub use producers::{TaskSetRef, transactions_required_message};
 
 /// How much longer task n + 1 waits than task n before it does the fencing itself. Task 0 does not wait. Fencing takes
 /// well under a second, plus a few milliseconds per task of the previous set.

@@ -3,7 +3,6 @@
 use super::context::{BROKER_TIMEOUT, RequestContext};
 use super::errors::{catch_up_error, connector_not_found, too_large};
 use super::patch::merged;
-use super::validation;
 use super::writes::{PutMode, require_connector};
 use crate::runtime::clients;
 use crate::service::{ConnectorChange, DryRun, HerderError, HerderResult, Precondition};
@@ -36,7 +35,7 @@ impl RequestContext {
                 return Ok(DryRun { action: DryRunAction::Delete, config });
             }
         };
-        let config = validation::check(&self.deps, config).await?;
+        let config = self.check_config(config).await?;
         mode.check(&state, &name)?;
         self.check_record_size(&name, &config)?;
         let action = if require_connector(&state, &name).is_ok() { DryRunAction::Update } else { DryRunAction::Create };

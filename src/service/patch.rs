@@ -1,8 +1,8 @@
 //! Applies a PATCH to an existing connector's settings (KIP-477) without losing concurrent changes.
 
+use super::RequestContext;
 use super::errors::{connector_not_found, write_error};
 use super::writes::write_config;
-use super::{RequestContext, validation};
 use crate::service::{HerderError, HerderResult, Precondition};
 use connect_rest_model::ConnectorInfo;
 use connect_storage::ClusterState;
@@ -92,7 +92,7 @@ impl Patch {
             )));
         }
         self.validation_count += 1;
-        let outcome = validation::check(&context.deps, config.clone()).await.map(drop);
+        let outcome = context.check_config(config.clone()).await.map(drop);
         self.last_validation = Some((config, outcome));
         Ok(())
     }

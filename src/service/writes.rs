@@ -11,9 +11,10 @@ use super::reads::{connector_type, task_id};
 use super::validation;
 use crate::actors::queries::AppendConfigRecord;
 use crate::plugins::Registry;
+use crate::runtime::exactly_once::transactions_required_message;
 use crate::service::herder_query::query_herder;
 use crate::service::{HerderError, HerderResult, Precondition};
-use connect_rest_model::ConnectorInfo;
+use connect_rest_model::{ConnectorInfo, ConnectorType};
 use connect_storage::ClusterState;
 use connect_storage::config_records::{ConfigRecord, TargetState};
 use connect_storage::config_store::ConfigStore;
@@ -64,7 +65,7 @@ impl RequestContext {
         config: RawConfig,
         mode: PutMode,
     ) -> HerderResult<(bool, ConnectorInfo)> {
-        let config = validation::check(&self.deps, config).await?;
+        let config = self.check_config(config).await?;
         if matches!(mode, PutMode::Create(_)) {
             // Avoid a transaction if the name is already taken.
             self.find_or_catch_up(|state, _| require_free_name(state, &name)).await?;
@@ -79,6 +80,24 @@ impl RequestContext {
             self.await_start(&name, written.offset).await;
         }
         Ok((written.is_new, written.info(&self.deps.registry, &self.stores.config.snapshot(), &name)))
+    }
+
+    /// Validates a configuration that is about to be written. Also rejects a source that could not start because
+    /// exactly-once delivery is enabled and transactions are unavailable.
+    pub(super) async fn check_config(&self, config: RawConfig) -> HerderResult<RawConfig> {
+        let config = validation::check(&self.deps, config).await?;
+        if self.deps.config.has_exactly_once_sources()
+            && let Some(cause) = self.stores.config.no_transactions()
+            && connector_type(&self.deps.registry, &non_null_settings(&config)) == ConnectorType::Source
+        {
+            let message = transactions_required_message(&cause);
+            return Err(if cause.may_be_temporary {
+                HerderError::Unavailable(message)
+            } else {
+                HerderError::BadRequest(message)
+            });
+        }
+        Ok(config)
     }
 
     pub(super) async fn delete(&self, name: String, precondition: Precondition) -> HerderResult<()> {

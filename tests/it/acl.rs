@@ -1,5 +1,5 @@
-//! Tests that a worker reports the missing ACL if its principal has every permission except writing with the shared
-//! transactional ID. This file also provides the shared broker with ACLs enabled.
+//! Tests that a worker reports the missing ACL, and writes without transactions, if its principal has every permission
+//! except writing with the shared transactional ID. This file also provides the shared broker with ACLs enabled.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -99,34 +99,22 @@ async fn missing_transactional_id_acl_is_reported_until_granted() {
     worker.start();
     worker.ready().await;
     worker.eventually("/health reports the missing ACL", async || health_message(&worker).await.contains(&acl)).await;
-    let errors = || worker.log().lines().filter(|line| line.contains("ERROR") && line.contains(&acl)).count();
-    worker.eventually("the log reports the missing ACL", async || errors() == 1).await;
+    let warnings = || worker.log().lines().filter(|line| line.contains("WARN") && line.contains(&acl)).count();
+    worker.eventually("the log reports the missing ACL", async || warnings() == 1).await;
 
-    // The connectors that the worker takes over keep running, because that needs no transaction.
     writeln!(File::options().append(true).open(&input).unwrap(), "second").unwrap();
     worker.eventually("the second line is copied", async || copied("first\nsecond\n").await).await;
     assert_eq!(worker.get("/connectors").await.body.json().as_array().map(Vec::len), Some(2));
 
-    // With only Describe, the coordinator lookup succeeds but the request for a producer ID is rejected.
-    for (granted, failed_step) in [(None, "coordinator"), (Some("Describe"), "PID")] {
-        if let Some(operation) = granted {
-            allow(broker, &["--operation", operation, "--transactional-id", &id]).await;
-        }
-        let is_rejected = async || {
-            let reply = create(&worker, "refused").await;
-            let message = reply.body.json()["message"].as_str().unwrap_or_default().to_owned();
-            assert!(reply.status == 500 && message.contains(&acl), "{reply:?}");
-            message.contains(failed_step)
-        };
-        worker.eventually(&format!("the {failed_step} request is rejected"), is_rejected).await;
-    }
-    assert_eq!(errors(), 1, "the error must be logged once\n{}", worker.log_tail());
+    assert_eq!(create(&worker, "leased").await.status, 201);
+    assert_eq!(warnings(), 1, "the warning must be logged once\n{}", worker.log_tail());
+    assert!(!worker.log().contains("ERROR"), "{}", worker.log_tail());
 
     allow(broker, &["--operation", "Write", "--transactional-id", &id]).await;
-    worker.eventually("the worker is allowed to write", async || create(&worker, "created").await.status == 201).await;
-    assert!(!health_message(&worker).await.contains("ACL"));
-    worker
-        .eventually("the new connector is running", async || worker.states("created").await == ["RUNNING", "RUNNING"])
-        .await;
+    worker.eventually("the worker uses transactions", async || !health_message(&worker).await.contains("ACL")).await;
+    assert_eq!(create(&worker, "created").await.status, 201);
+    for name in ["leased", "created"] {
+        worker.eventually("the new connector is running", async || worker.states(name).await == ["RUNNING"; 2]).await;
+    }
     assert!(worker.terminate().await.success(), "{}", worker.log_tail());
 }

@@ -91,28 +91,6 @@ async fn source_waits_for_topic_when_auto_creation_is_off() {
     }
 }
 
-/// A single broker cannot create the transaction log with the default replication factor of 3. This happens to users
-/// who lower the factor only for the consumer offsets topic.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in .ci/full"]
-async fn unavailable_transaction_log_error_names_broker_setting() {
-    const SETTING: &str = "transaction.state.log.replication.factor";
-    let broker = broker(&[&format!("{SETTING}=3")]).await;
-    let worker = worker(&broker).await;
-    let message = |body: &Value| body["message"].as_str().unwrap_or_default().to_owned();
-    let names_setting = async || message(worker.get("/health").await.body.json()).contains(SETTING);
-    worker.eventually("/health names the setting", names_setting).await;
-    let config = json!({"connector.class": "FileStreamSource", "topic": "t"});
-    let rejection_names_setting = async || {
-        let rejected = worker.call("PUT", "/connectors/refused/config", Some(&config)).await.unwrap();
-        assert_eq!(rejected.status, 503, "{rejected:?}");
-        message(rejected.body.json()).contains(SETTING)
-    };
-    worker.eventually("the error response also names the setting", rejection_names_setting).await;
-    let error_lines = worker.log().lines().filter(|line| line.contains("ERROR") && line.contains(SETTING)).count();
-    assert_eq!(error_lines, 1, "the error should be logged once, not on every attempt: {}", worker.log_tail());
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn huge_tasks_max_is_rejected_and_a_stored_one_fails_only_its_connector() {
     const HUGE: &str = "2147483647";

@@ -29,6 +29,7 @@ mod lifecycle;
 mod limits;
 mod listeners;
 mod loggers;
+mod no_transactions;
 mod offset_changes;
 mod own_worker;
 mod plugins;

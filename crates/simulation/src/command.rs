@@ -59,7 +59,7 @@ fn simulate_and_print(arguments: &SimulateArgs, out: &mut impl Write) -> Result<
 
 /// Runs the config write simulation with the same seeds.
 fn simulate_config_writes(arguments: &SimulateArgs, threads: usize, out: &mut impl Write) -> Result<()> {
-    let options = writes::Options { workers: arguments.workers.into(), defect: None };
+    let options = writes::Options { workers: arguments.workers.into(), defect: None, transactions: None };
     let (stats, result) = writes::run_many(arguments.seed, arguments.seeds, threads, options, |_| true);
     drop(writeln!(out, "{stats}"));
     if let Err((seed, failure)) = result {

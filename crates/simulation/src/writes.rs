@@ -7,8 +7,7 @@
 //! * `executor` runs futures in virtual time, and `world` holds what they share.
 //! * `broker` is the config topic, with transactions, fencing and compaction.
 //! * `worker` is a process with its reader and its network calls. `faults` decides what goes wrong there.
-//! * `transactional` models the write lock, and is the only part of a worker that knows about transactions. To model
-//!   another kind of lock, write another loop that serves the worker's queue.
+//! * `transactional` models the write lock. Without transactions, `leased` runs the production write lease protocol.
 //! * `client` submits requests, and `checker` compares their results with the committed records.
 
 mod broker;
@@ -16,6 +15,7 @@ mod checker;
 mod client;
 mod executor;
 mod faults;
+mod leased;
 #[cfg(test)]
 mod tests;
 mod transactional;
@@ -36,6 +36,17 @@ pub(super) struct Options {
     pub(super) workers: usize,
     /// A safety rule to break on purpose. Only tests set this.
     pub(super) defect: Option<Defect>,
+    /// `None` lets the seed decide.
+    pub(super) transactions: Option<Transactions>,
+}
+
+/// Whether the brokers provide transactions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Transactions {
+    Available,
+    Unavailable,
+    /// Each worker loses and regains transactions at random, so workers use both modes at the same time.
+    Changing,
 }
 
 /// Event counts, which show whether a run reached the interesting cases.
@@ -56,6 +67,12 @@ pub(super) struct Stats {
     unknown_commits: u64,
     /// Records removed by compaction.
     compacted: u64,
+    /// Batches written under a write lease.
+    leased: u64,
+    /// Appends under a lease of which only the first records were stored.
+    partial_appends: u64,
+    /// Transactions that were given up because another worker had requested a lease.
+    lease_conflicts: u64,
 }
 
 impl Stats {
@@ -70,6 +87,9 @@ impl Stats {
         self.aborted += other.aborted;
         self.unknown_commits += other.unknown_commits;
         self.compacted += other.compacted;
+        self.leased += other.leased;
+        self.partial_appends += other.partial_appends;
+        self.lease_conflicts += other.lease_conflicts;
     }
 }
 
@@ -77,10 +97,16 @@ impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Stats { requests, delegated, fallbacks, rejected, unknown, .. } = self;
         let Stats { crashes, freezes, aborted, unknown_commits, compacted, .. } = self;
+        let Stats { leased, partial_appends, lease_conflicts, .. } = self;
         writeln!(
             f,
             "config writes: {requests} requests ({delegated} delegated, {fallbacks} written after a fallback, \
              {rejected} rejected, {unknown} with unknown outcome)"
+        )?;
+        writeln!(
+            f,
+            "write leases: {leased} batches, {partial_appends} partial appends, {lease_conflicts} conflicts with \
+             transactions"
         )?;
         write!(
             f,

@@ -22,6 +22,7 @@ use super::config_records::{
     Commit, ConfigRecord, commit_key, connector_key, is_member_key, is_write_lock_key, task_key,
 };
 use super::topic_log::{CheckedWriteError, LogError, TopicLog, home_partition};
+use super::write_lease::LEASE_ID_HEADER;
 use crate::warn_limit::WarnLimit;
 use crate::warn_or_debug;
 use connect_backend::{
@@ -293,7 +294,9 @@ impl TopicScan {
 
 fn to_producer_record(topic: &str, record: &ConsumerRecord) -> ProducerRecord {
     let key = record.key.clone().unwrap_or_default();
-    ProducerRecord { headers: record.headers.clone(), ..ProducerRecord::keyed(topic, key, record.value.clone()) }
+    // The copy is not written under the original's lease, and would be mistaken for a late write.
+    let headers = record.headers.iter().filter(|(name, _)| &**name != LEASE_ID_HEADER).cloned().collect();
+    ProducerRecord { headers, ..ProducerRecord::keyed(topic, key, record.value.clone()) }
 }
 
 /// Returns the record that cancels an aborted record whose key has no committed record. Task records need none, because

@@ -103,7 +103,8 @@ impl ClusterState {
         self.inner.next_offset
     }
 
-    /// Like [`Self::next_offset`], but ignores the records with which workers queue for the shared transactional id.
+    /// Like [`Self::next_offset`], but ignores the records with which workers queue for the shared transactional id
+    /// or for a write lease.
     pub(super) fn last_change_end(&self) -> i64 {
         self.inner.last_change_end
     }

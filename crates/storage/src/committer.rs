@@ -3,6 +3,8 @@
 //! lock (the transactional id that all workers share), are committed together in the next transaction.
 //!
 //! A transaction may also contain delegated writes, which other workers have asked the lock holder to perform.
+//!
+//! If transactions are unavailable, or another worker is using a write lease, the batch is written under a lease.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,7 +16,9 @@ use tokio::time::Instant;
 
 use super::cluster_state::ClusterState;
 use super::delegated_writes::{CheckedBatch, DelegatedWrites, WriteCheck, WriteOutcome};
+use super::lease_appender::LeaseAppender;
 use super::topic_log::{CheckedWriteError, IdleAction, LogError, TopicLog, TransactionBatch, Transactions, WriteLock};
+use super::write_lease::{IdleMark, LeaseLog, WriteLeases, write_under_lease};
 use connect_backend::{BackendError, ProducerRecord};
 
 /// Capacity of the write queue. When it is full, callers wait.
@@ -25,6 +29,9 @@ const MAX_BATCH_WRITES: usize = 64;
 
 /// Timeout for a write, including the time spent in the queue.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Timeout for checking whether the topic is readable after a transaction has failed.
+const READ_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 struct QueuedWrite {
     check: WriteCheck,
@@ -53,6 +60,7 @@ pub(super) struct Committer {
     queue: mpsc::Receiver<QueuedWrite>,
     delegated_writes: Arc<DelegatedWrites>,
     write_lock: WriteLock,
+    lease_appender: LeaseAppender,
 }
 
 impl WriteQueue {
@@ -103,18 +111,28 @@ impl Committer {
         state: watch::Receiver<ClusterState>,
         delegated_writes: Arc<DelegatedWrites>,
         worker_id: Option<String>,
+        lease_appender: LeaseAppender,
     ) -> (WriteQueue, Committer) {
         let (writes, queue) = mpsc::channel(WRITE_QUEUE_CAPACITY);
         let write_lock = WriteLock::new(worker_id, state.clone());
-        (WriteQueue(writes), Committer { log, transactions, state, queue, delegated_writes, write_lock })
+        (
+            WriteQueue(writes),
+            Committer { log, transactions, state, queue, delegated_writes, write_lock, lease_appender },
+        )
     }
 
     pub async fn run(mut self) {
-        let mut batch = Vec::new();
+        let (mut batch, mut states) = (Vec::new(), self.state.clone());
         loop {
             let has_delegated_writes =
                 || self.transactions.has_writer() && self.delegated_writes.has_pending(Instant::now());
+            let has_writes_for_lease = |_: &ClusterState| {
+                self.transactions.support.is_unavailable()
+                    && self.lease_appender.is_last_writer()
+                    && self.delegated_writes.has_pending(Instant::now())
+            };
             tokio::select! {
+                true = async { states.wait_for(has_writes_for_lease).await.is_ok() } => {}
                 count = self.queue.recv_many(&mut batch, MAX_BATCH_WRITES) => if count == 0 { return },
                 action = self.write_lock.next_idle_action(has_delegated_writes) => match action {
                     IdleAction::ReleaseLock => {
@@ -159,25 +177,60 @@ impl Committer {
         }
     }
 
-    /// Commits `writes` in one transaction. If `accepts_more` is set, newly queued and delegated writes may join it.
+    /// Commits `writes` in one transaction or under one lease. If `accepts_more` is set, newly queued and delegated
+    /// writes may join them.
     async fn commit_batch(
         &mut self,
         writes: &mut Vec<QueuedWrite>,
         accepts_more: bool,
     ) -> Result<Vec<WriteOutcome>, CheckedWriteError<Infallible>> {
+        if !self.transactions.support.is_unavailable()
+            && self.lease_appender.leases().idle_mark().is_some()
+            && let Some(outcomes) = self.commit_transaction(writes, accepts_more).await?
+        {
+            return Ok(outcomes);
+        }
+        let mut checks: Vec<_> = writes.iter_mut().map(|write| &mut write.check).collect();
+        write_under_lease(&mut self.lease_appender, &mut checks, accepts_more.then_some(&*self.delegated_writes)).await
+    }
+
+    /// Returns `None` if nothing was written and the batch needs a lease.
+    async fn commit_transaction(
+        &mut self,
+        writes: &mut Vec<QueuedWrite>,
+        accepts_more: bool,
+    ) -> Result<Option<Vec<WriteOutcome>>, CheckedWriteError<Infallible>> {
+        let support = &self.transactions.support;
         let mut batch = WriteBatch {
             log: &self.log,
             state: &self.state,
             extra_sources: accepts_more.then_some((&mut self.queue, &*self.delegated_writes)),
             writes,
             checked: CheckedBatch::default(),
+            leases: self.lease_appender.leases(),
+            idle_mark: None,
+            has_lease_conflict: false,
         };
         let offsets = match self.log.compare_and_append(&self.transactions, &mut self.write_lock, &mut batch).await {
-            Ok(stored) => Ok(stored.into_iter().map(|(_, offset)| offset).collect()),
+            Ok(stored) => Ok(stored.into_iter().map(|(_, offset)| offset).collect::<Vec<_>>()),
             Err(CheckedWriteError::NotReadBack(error)) => Err(error),
+            Err(CheckedWriteError::NotWritten(_)) if batch.has_lease_conflict => return Ok(None),
+            Err(CheckedWriteError::NotWritten(failure)) => {
+                if let LogError::Backend { error, .. } = &failure
+                    && !matches!(error, BackendError::Rejected(_) | BackendError::Fenced(_))
+                    && support.is_unproven()
+                    && self.log.read_to_end(READ_CHECK_TIMEOUT).await.is_ok()
+                {
+                    support.record_unexplained_failure(error);
+                }
+                return if support.is_unavailable() { Ok(None) } else { Err(CheckedWriteError::NotWritten(failure)) };
+            }
             Err(error) => return Err(error),
         };
-        Ok(batch.checked.outcomes(offsets))
+        if offsets.as_ref().is_ok_and(|offsets| !offsets.is_empty()) {
+            support.record_commit();
+        }
+        Ok(Some(batch.checked.outcomes(offsets)))
     }
 }
 
@@ -190,6 +243,10 @@ struct WriteBatch<'a> {
     writes: &'a mut Vec<QueuedWrite>,
     /// The result of the most recent run of the checks in `writes`.
     checked: CheckedBatch,
+    leases: &'a WriteLeases,
+    /// The state of the leases just before that run.
+    idle_mark: Option<IdleMark>,
+    has_lease_conflict: bool,
 }
 
 impl TransactionBatch for WriteBatch<'_> {
@@ -210,6 +267,7 @@ impl TransactionBatch for WriteBatch<'_> {
 
     fn records(&mut self) -> Vec<ProducerRecord> {
         let state = self.state.borrow().clone();
+        self.idle_mark = self.leases.idle_mark().filter(|mark| mark.is_included_in(&state));
         let checks = self.writes.iter_mut().map(|write| &mut write.check);
         self.checked = CheckedBatch::new(state, self.log.topic(), checks);
         self.checked.records.clone()
@@ -218,5 +276,10 @@ impl TransactionBatch for WriteBatch<'_> {
     fn delegated_writes(&mut self) -> Vec<ProducerRecord> {
         let Some((_, delegated_writes)) = &self.extra_sources else { return Vec::new() };
         self.checked.delegated(delegated_writes, self.log.topic(), Instant::now())
+    }
+
+    fn conflicts_with_lease(&mut self) -> bool {
+        self.has_lease_conflict = self.idle_mark.is_none() || self.leases.idle_mark() != self.idle_mark;
+        self.has_lease_conflict
     }
 }

@@ -163,6 +163,8 @@ pub struct MemberRecord {
     /// The converter, transformation and predicate names that the worker can resolve, each prefixed with its kind, if
     /// recorded.
     pub chain_plugins: Option<Arc<BTreeSet<String>>>,
+    /// Whether the worker waits for other workers' write leases. See [`crate::write_lease`].
+    pub respects_write_leases: bool,
     /// The worker's connect-node version.
     pub node_version: String,
 }
@@ -396,6 +398,7 @@ fn decode_member(value: &Object) -> Result<MemberRecord, Reason> {
         lease_ms: optional_int(value, "lease_ms")?.and_then(|ms| u64::try_from(ms).ok()),
         plugins: decode_plugins(value.get("plugins")),
         chain_plugins: decode_plugins(value.get("chain")),
+        respects_write_leases: value.get("write_leases") == Some(&Json::Boolean(true)),
         node_version: optional_string(value, "node_version")?.unwrap_or_default(),
     })
 }
@@ -431,6 +434,9 @@ fn member_value(member: &MemberRecord) -> Object {
         if let Some(ms) = ms {
             value.insert(field, i64::try_from(ms).unwrap_or(i64::MAX));
         }
+    }
+    if member.respects_write_leases {
+        value.insert("write_leases", true);
     }
     if !member.listens_at.is_empty() {
         value.insert("listens_at", member.listens_at.as_str());

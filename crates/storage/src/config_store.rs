@@ -1,9 +1,9 @@
 //! Implements the store for the config topic, which provides state snapshots and performs all writes.
 //!
 //! To fold a record is to apply it to the in-memory state. A checked write appends records only if a check accepts the
-//! current state. It requires the write lock, which is the transactional id that all workers share. A delegated write
-//! is a checked write that the lock holder performs for another worker. An incarnation is one period of a worker's
-//! membership.
+//! current state. It requires the write lock, which is the transactional id that all workers share, or a write lease
+//! if transactions are unavailable. A delegated write is a checked write that the lock holder performs for another
+//! worker. An incarnation is one period of a worker's membership.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,10 +22,13 @@ use super::config_records::{ConfigRecord, TASK, affected_connector};
 use super::config_writes;
 use super::delegated_writes::{ConfigLog, DelegatedWrites, WriteResult, write_connector};
 use super::fold::fold;
+use super::lease_appender::LeaseAppender;
 use super::liveness::LivenessMessage;
 use super::topic_log::{
-    AbortOnDrop, CheckedWriteError, Fold, LogError, LogSettings, Subscribers, TopicLog, Transactions, send_to_all,
+    AbortOnDrop, CheckedWriteError, Fold, LogError, LogSettings, NoTransactions, Subscribers, TopicLog, Transactions,
+    send_to_all,
 };
+use super::write_lease::{WriteLeases, unsupported_member_reason};
 use connect_backend::{Backend, ClientSettings, ConsumerRecord, Isolation, ProducerRecord, ReadBatch};
 use connect_cluster::Incarnation;
 use connect_failpoints::Failpoint;
@@ -36,6 +39,9 @@ pub const BLOCKED_READER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The config topic's only partition.
 const PARTITION: i32 = 0;
+
+/// The non-existent member whose tombstone tests whether transactions have become available.
+const TRANSACTION_TEST_MEMBER: &str = "transaction test";
 
 /// Settings for opening the config topic. The topic is always read with `read_committed`, regardless of the isolation
 /// level in `log`.
@@ -78,7 +84,8 @@ pub struct ConfigStore {
     /// This worker's id in the write lock queue.
     writer: Option<String>,
     repairer: AbortRepairer,
-    _committer: AbortOnDrop,
+    leases: Arc<WriteLeases>,
+    _tasks: [AbortOnDrop; 2],
     state: watch::Receiver<ClusterState>,
 }
 
@@ -113,6 +120,7 @@ struct FoldedState {
 struct ConfigFold {
     folded: Arc<Mutex<FoldedState>>,
     delegated_writes: Arc<DelegatedWrites>,
+    leases: Arc<WriteLeases>,
     snapshots: watch::Sender<ClusterState>,
 }
 
@@ -144,6 +152,15 @@ impl ConfigFold {
         }
         folded.position = position;
         self.delegated_writes.observe(&batch.records, Instant::now());
+        for record in self.leases.observe(&batch.records, Instant::now()) {
+            tracing::error!(
+                topic = %batch.partition(record).topic,
+                key = ?String::from_utf8_lossy(record.key.as_deref().unwrap_or_default()),
+                offset = record.offset,
+                "a record was stored after its write lease had ended, and may have overwritten a newer change; check \
+                 the connector's configuration and state"
+            );
+        }
         self.snapshots.send_replace(folded.state.clone());
         (folded.subscribers.current(), steps)
     }
@@ -165,11 +182,17 @@ impl ConfigStore {
         let (snapshots, state) = watch::channel(ClusterState::default());
         let folded = Arc::<Mutex<FoldedState>>::default();
         let delegated_writes = Arc::<DelegatedWrites>::default();
-        let fold = ConfigFold { folded: folded.clone(), delegated_writes: delegated_writes.clone(), snapshots };
+        let leases = Arc::<WriteLeases>::default();
+        let fold = ConfigFold {
+            folded: folded.clone(),
+            delegated_writes: delegated_writes.clone(),
+            leases: leases.clone(),
+            snapshots,
+        };
         let log = LogSettings { isolation: Isolation::ReadCommitted, ..log };
         let transactions = Transactions::new(backend.clone(), transactional_writer, &log.reader, transactional_id);
         let transactions = Arc::new(transactions.map_err(failed)?);
-        let reader = log.reader.clone();
+        let log_settings = log.clone();
         let log = Arc::new(TopicLog::open(backend.clone(), topic, log, fold).await?);
         // Delegated writes that predate this worker's startup have already timed out.
         delegated_writes.discard_pending();
@@ -185,10 +208,29 @@ impl ConfigStore {
         }
         // A worker that bypasses the write lock queue does not execute delegated writes either.
         let writes_to_execute = if writer.is_some() { delegated_writes.clone() } else { Arc::default() };
-        let (writes, committer) =
-            Committer::new(log.clone(), transactions.clone(), state.clone(), writes_to_execute, writer.clone());
-        let committer = log.supervise("committer", committer.run());
-        let repairer = AbortRepairer { backend, reader, log: log.clone(), writes: writes.clone() };
+        let lease_appender = LeaseAppender::new(
+            backend.clone(),
+            &log_settings,
+            log.clone(),
+            state.clone(),
+            leases.clone(),
+            writer.clone(),
+        );
+        let (writes, committer) = Committer::new(
+            log.clone(),
+            transactions.clone(),
+            state.clone(),
+            writes_to_execute,
+            writer.clone(),
+            lease_appender,
+        );
+        let (tested, test_record) =
+            (transactions.clone(), config_writes::member_tombstone(TRANSACTION_TEST_MEMBER).encode(topic));
+        let tasks = [
+            log.supervise("committer", committer.run()),
+            log.supervise("transaction test", async move { tested.retry_while_unavailable(test_record).await }),
+        ];
+        let repairer = AbortRepairer { backend, reader: log_settings.reader, log: log.clone(), writes: writes.clone() };
         Ok(ConfigStore {
             log,
             folded,
@@ -197,7 +239,8 @@ impl ConfigStore {
             delegated_writes,
             writer,
             repairer,
-            _committer: committer,
+            leases,
+            _tasks: tasks,
             state,
         })
     }
@@ -235,6 +278,8 @@ impl ConfigStore {
     /// Runs `check` against the fully read topic and atomically writes the records that it returns, with no other
     /// transactional write in between (see [`TopicLog::compare_and_append`]). Returns their offsets once they have been
     /// folded.
+    ///
+    /// Without transactions, the records are written under a lease, and are not atomic; see [`super::write_lease`].
     ///
     /// Concurrent writes share a transaction, and each check sees the preceding writes. Dropping the future does not
     /// cancel a write that is in flight.
@@ -276,8 +321,8 @@ impl ConfigStore {
         self.writes.put(&self.log, acquires_transactional_id, check).await
     }
 
-    /// Acquires the transactional id through the write lock queue without writing anything. This verifies that the
-    /// worker is authorized, and prepares a writer for the next write.
+    /// Acquires the transactional id through the write lock queue without writing anything. This finds out whether
+    /// transactions are available, and prepares a writer for the next write. Also succeeds if they are not.
     pub async fn acquire_transactional_id(&self) -> Result<(), CheckedWriteError<Infallible>> {
         let acquires_transactional_id = true;
         self.writes.put(&self.log, acquires_transactional_id, |_| Ok(Vec::new())).await.map(drop)
@@ -285,7 +330,14 @@ impl ConfigStore {
 
     /// Returns the reason why this worker cannot perform checked writes, or `None` if it can or has not tried yet.
     pub fn write_denied_reason(&self) -> Option<Arc<str>> {
-        self.transactions.write_denied_reason()
+        let (NoTransactions { reason, .. }, member) =
+            (self.no_transactions()?, unsupported_member_reason(&self.snapshot())?);
+        Some(format!("{member}. Transactions are unavailable: {reason}").into())
+    }
+
+    /// Returns the reason why this worker writes without transactions, or `None` if it uses them or has not tried yet.
+    pub fn no_transactions(&self) -> Option<NoTransactions> {
+        self.transactions.support.unavailable()
     }
 
     /// Writes the tombstone for `victim`, provided that both workers are still members with the given incarnations. An
@@ -418,13 +470,17 @@ impl ConfigStore {
     }
 
     /// Returns whether another worker that supports delegated writes appears to hold the transactional id, or is next
-    /// in line for it.
+    /// in line for it. Without transactions, returns whether another member requested the last write lease.
     fn can_delegate(&self) -> bool {
         let (state, Some(own_id)) = (self.snapshot(), self.writer.as_deref()) else { return false };
+        if self.transactions.support.is_unavailable() {
+            let is_other_member = |worker: Arc<str>| *worker != *own_id && state.member(&worker).is_some();
+            return self.leases.last_writer().is_some_and(is_other_member) && self.write_denied_reason().is_none();
+        }
         let queue = state.write_lock_queue();
         let mut others = queue.holder().into_iter().chain(queue.waiting().iter().map(|waiting| &**waiting));
         let holder = others.find(|worker| *worker != own_id).and_then(|worker| state.member(worker));
-        holder.is_some_and(|member| member.record.supports_delegated_writes()) && self.write_denied_reason().is_none()
+        holder.is_some_and(|member| member.record.supports_delegated_writes())
     }
 
     async fn take_over(&self, timeout: Duration) -> Result<(), LogError> {

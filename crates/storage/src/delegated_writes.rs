@@ -353,7 +353,7 @@ fn request_id(record: &ConsumerRecord) -> Option<i64> {
     std::str::from_utf8(header(record, REQUEST_ID_HEADER)?).ok()?.parse().ok()
 }
 
-fn header<'a>(record: &'a ConsumerRecord, name: &str) -> Option<&'a Bytes> {
+pub(crate) fn header<'a>(record: &'a ConsumerRecord, name: &str) -> Option<&'a Bytes> {
     record.headers.iter().find(|(known, _)| &**known == name)?.1.as_ref()
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::cluster_state::{ClusterState, ConnectorEntry, Inner, MemberEntry, TaskSet, WithOffset};
 use super::config_records::{Commit, ConfigRecord, Fingerprint, MemberRecord, is_write_lock_key};
 use super::records::RecordError;
+use super::write_lease::is_lease_key;
 use connect_api::TimestampType;
 use connect_backend::{ConsumerRecord, ProducerRecord};
 
@@ -20,7 +21,7 @@ pub type FoldIssue = RecordError;
 pub fn fold(mut state: ClusterState, record: &ConsumerRecord) -> (ClusterState, Vec<FoldIssue>) {
     let inner = Arc::make_mut(&mut state.inner);
     inner.next_offset = record.offset + 1;
-    if !record.key.as_deref().is_some_and(is_write_lock_key) {
+    if !record.key.as_deref().is_some_and(|key| is_write_lock_key(key) || is_lease_key(key)) {
         inner.last_change_end = inner.next_offset;
     }
     let issues = match ConfigRecord::decode(record.offset, record.key.as_ref(), record.value.as_ref()) {

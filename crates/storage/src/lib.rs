@@ -14,6 +14,7 @@ pub mod fencing;
 mod float_keys;
 pub mod fold;
 mod folded_config;
+mod lease_appender;
 pub mod liveness;
 mod misplaced;
 pub mod offset_file;
@@ -29,6 +30,7 @@ pub mod topic_classifier;
 pub mod topic_log;
 pub mod topics;
 pub mod warn_limit;
+pub mod write_lease;
 mod write_lock_queue;
 
 pub use cluster_state::ClusterState;

@@ -9,6 +9,7 @@ mod end_probe;
 mod monitor;
 mod subscribers;
 mod tail;
+mod transaction_support;
 mod transactions;
 mod write_lock;
 
@@ -32,6 +33,7 @@ use appender::AppendRequest;
 pub use monitor::{PARTITION_CHECK_INTERVAL, POLICY_CHECK_INTERVAL};
 use monitor::{TopicMonitor, partitions_added_reason, spawn_supervised};
 pub(super) use subscribers::{Subscribers, send_to_all};
+pub use transaction_support::NoTransactions;
 pub use transactions::{COMPARE_AND_APPEND_TIMEOUT, CheckedWriteError, TransactionBatch, Transactions};
 pub use write_lock::{IdleAction, WriteLock};
 
@@ -46,6 +48,10 @@ const METADATA_PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Delay before retrying a request after a transient error.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Timeout for the first end offset request of a read to the end. A request to a dead leader hangs until it times out,
+/// and blocks the requests behind it. The timeout doubles with each retry, so that a slow broker can still respond.
+const FIRST_END_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Capacity of the append queue.
 const APPEND_QUEUE_CAPACITY: usize = 1024;
@@ -206,6 +212,10 @@ pub struct TopicLog {
     shared: Arc<Shared>,
     partitions: Vec<TopicPartition>,
     progress: watch::Receiver<Progress>,
+    /// Serves [`TopicLog::end_offsets`], with which the worker renews its lease. These requests have short timeouts,
+    /// so they must not queue behind a request with a long one.
+    lease_end_fetcher: tokio::sync::Mutex<EndOffsetFetcher>,
+    /// Serves all other end offset requests.
     end_fetcher: tokio::sync::Mutex<EndOffsetFetcher>,
     appends: mpsc::Sender<AppendRequest>,
     /// Triggers a check of the partition count.
@@ -238,6 +248,7 @@ impl TopicLog {
         let partitions: Vec<_> =
             (0..count).map(|partition| TopicPartition { topic: (&*topic).into(), partition }).collect();
         let mut end_fetcher = backend.reader(&settings.reader, settings.isolation).map_err(failed)?;
+        let lease_end_fetcher = backend.reader(&settings.reader, settings.isolation).map_err(failed)?;
         let (start_offsets, ends) = fetch_initial_bounds(&mut end_fetcher, &partitions).await.map_err(failed)?;
         // Initialize the positions to the start offsets, so that an empty partition counts as fully read.
         let initial_progress = Progress {
@@ -266,11 +277,13 @@ impl TopicLog {
         let monitor = spawn_supervised(&shared, "partition monitor", monitor.run().boxed());
         let appender = appender::Appender::open(backend, settings, shared.clone(), requests).map_err(failed)?;
         let appender = spawn_supervised(&shared, "writer", appender.run().boxed());
-        let end_fetcher = tokio::sync::Mutex::new(EndOffsetFetcher { reader: end_fetcher, last: None });
+        let [end_fetcher, lease_end_fetcher] = [end_fetcher, lease_end_fetcher]
+            .map(|reader| tokio::sync::Mutex::new(EndOffsetFetcher { reader, last: None }));
         let log = TopicLog {
             shared,
             partitions,
             progress,
+            lease_end_fetcher,
             end_fetcher,
             appends,
             partition_check,
@@ -361,10 +374,18 @@ impl TopicLog {
     /// Requests are coalesced, because many tasks may start at the same time: all callers that arrive while a request
     /// is in flight share the response to the next request.
     pub async fn end_offsets(&self, timeout: Duration) -> Result<EndOffsets, LogError> {
+        self.fetch_end_offsets(&self.lease_end_fetcher, timeout).await
+    }
+
+    async fn fetch_end_offsets(
+        &self,
+        end_fetcher: &tokio::sync::Mutex<EndOffsetFetcher>,
+        timeout: Duration,
+    ) -> Result<EndOffsets, LogError> {
         let called_at = Instant::now();
         let positions_before = self.positions();
         let request = async {
-            let mut end_fetcher = self.end_fetcher.lock().await;
+            let mut end_fetcher = end_fetcher.lock().await;
             if let Some(ends) = end_fetcher.last.as_ref().filter(|ends| ends.requested_at > called_at) {
                 return Ok(ends.clone());
             }
@@ -392,15 +413,25 @@ impl TopicLog {
     /// Waits until every record that was in the log at the time of the call has been folded.
     pub async fn read_to_end(&self, timeout: Duration) -> Result<(), LogError> {
         let deadline = Instant::now() + timeout;
+        let mut request_timeout = FIRST_END_REQUEST_TIMEOUT;
         let ends = loop {
-            match self.end_offsets(deadline.saturating_duration_since(Instant::now())).await {
-                Err(LogError::Backend { error, .. })
-                    if error.is_retriable() && Instant::now() + RETRY_DELAY < deadline =>
-                {
-                    tokio::time::sleep(RETRY_DELAY).await;
-                }
-                ends => break ends?,
+            let started_at = Instant::now();
+            let limit = request_timeout.min(deadline.saturating_duration_since(started_at));
+            let error = match self.fetch_end_offsets(&self.end_fetcher, limit).await {
+                Ok(ends) => break ends,
+                Err(error) => error,
+            };
+            let may_retry = Instant::now() + RETRY_DELAY < deadline;
+            match error {
+                LogError::Timeout { operation, .. } if !may_retry => return Err(self.timeout_error(operation, timeout)),
+                LogError::Timeout { .. } => {}
+                LogError::Backend { error, .. } if error.is_retriable() && may_retry => {}
+                error => return Err(error),
             }
+            if started_at.elapsed() >= request_timeout / 2 {
+                request_timeout *= 2;
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
         };
         let read = self.wait_for(deadline, timeout, |positions| reached(positions, &ends.offsets)).await;
         read.map_err(|error| self.explain_timeout(error))

@@ -166,6 +166,7 @@ impl Herder {
             // `incarnation` is `None` only in the join record. All later records mark the worker as settled, which
             // means that it has held its share of the units at least once.
             settled: incarnation.is_some(),
+            respects_write_leases: true,
             node_version: env!("CARGO_PKG_VERSION").into(),
             fence_ms: Some(self.deps.config.worker_fence_timeout.as_millis() as u64),
             lease_ms: Some(lease_ms),
@@ -182,8 +183,8 @@ impl Herder {
         }
     }
 
-    /// Acquires the transactional id in the background, so that a missing ACL is reported at startup rather than on the
-    /// first request. Retries until it succeeds, so that `GET /health` recovers once the ACL is added.
+    /// Acquires the transactional id in the background, so that the worker finds out at startup rather than on the
+    /// first request whether it can use transactions. Retries until that is known.
     fn acquire_transactional_id(&self, context: &mut Context<Self>) {
         let Some(config) = self.stores.as_ref().map(|stores| stores.config.clone()) else { return };
         let acquire = async move {

@@ -74,6 +74,7 @@ impl TestCluster {
             lease_ms: None,
             plugins: None,
             chain_plugins: None,
+            respects_write_leases: false,
             node_version: "0".into(),
         };
         self.store().await.append(&config_writes::member_joined(id, record), TIMEOUT).await.unwrap();

@@ -4,7 +4,6 @@
 //! A *task set* is one generation of a connector's tasks. The producers of the previous set must be fenced before a
 //! task of the new set writes.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +17,7 @@ use connect_storage::ClusterState;
 use connect_storage::config_records::ConfigRecord;
 use connect_storage::config_store::ConfigStore;
 use connect_storage::fencing::{FencingState, fencing_record, fencing_state};
+use connect_storage::topic_log::{CheckedWriteError, NoTransactions};
 
 /// Timeout for acquiring a transactional id. The attempt is retried after a timeout.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -125,12 +125,25 @@ impl TransactionalProducers {
             try_join_all((first..end).map(|task| self.acquire(task, ACQUIRE_TIMEOUT))).await?;
         }
         let (connector, commit_offset) = (self.connector.clone(), self.set.commit_offset);
-        let build_records = move |state: &ClusterState| -> Result<Vec<ConfigRecord>, Infallible> {
-            Ok(fencing_record(state, &connector, commit_offset).into_iter().collect())
+        let config = Arc::downgrade(&self.set.config);
+        let build_records = move |state: &ClusterState| {
+            // A late record from a write lease could declare a newer task set fenced when it is not.
+            match (
+                fencing_record(state, &connector, commit_offset),
+                config.upgrade().and_then(|config| config.no_transactions()),
+            ) {
+                (Some(_), Some(cause)) => Err(cause),
+                (record, _) => Ok(record.into_iter().collect::<Vec<ConfigRecord>>()),
+            }
         };
-        let written = self.set.config.put(build_records).await;
-        written.map_err(|error| {
-            InitTransactionsError::transient(format!("failed to record the fencing of the previous tasks: {error}"))
+        self.set.config.put(build_records).await.map_err(|error| match error {
+            CheckedWriteError::Rejected(cause) => InitTransactionsError {
+                reason: transactions_required_message(&cause),
+                is_transient: cause.may_be_temporary,
+            },
+            error => {
+                InitTransactionsError::transient(format!("failed to record the fencing of the previous tasks: {error}"))
+            }
         })?;
         tracing::info!(
             connector = self.connector,
@@ -164,6 +177,14 @@ impl TransactionalProducers {
     }
 }
 
+/// Explains why an exactly-once source cannot run on a worker without transactions.
+pub fn transactions_required_message(cause: &NoTransactions) -> String {
+    format!(
+        "exactly-once sources need transactions, but {cause}. Provide transactions, or set \
+         exactly.once.source.support=disabled on all workers"
+    )
+}
+
 /// Converts a failure to acquire an id into an error with advice for the operator.
 fn acquire_error(id: &str, error: &BackendError) -> InitTransactionsError {
     match error {
@@ -172,6 +193,10 @@ fn acquire_error(id: &str, error: &BackendError) -> InitTransactionsError {
         )),
         BackendError::TransactionTimeout(_) => InitTransactionsError::permanent(format!(
             "the brokers' transaction.max.timeout.ms must be at least 1000: {error}"
+        )),
+        BackendError::TransactionsUnsupported(_) => InitTransactionsError::permanent(format!(
+            "exactly-once sources need transactions, but the brokers do not support them; set \
+             exactly.once.source.support=disabled on all workers: {error}"
         )),
         BackendError::NoTransactionCoordinator(_) => InitTransactionsError::transient(format!(
             "the brokers have no transaction log; transaction.state.log.replication.factor and \
@@ -286,6 +311,7 @@ mod tests {
             (BackendError::NoTransactionCoordinator("no log".into()), true),
             (BackendError::Fenced("id".into()), true),
             (BackendError::TransactionalIdAuthorization("no".into()), false),
+            (BackendError::TransactionsUnsupported("no".into()), false),
             (BackendError::TransactionTimeout("too long".into()), false),
         ] {
             assert_eq!(acquire_error("g-c-0", &error).is_transient, is_transient, "{error:?}");

@@ -1,7 +1,7 @@
 //! Mutation tests: removing a safety check from the source must make a named test fail. A check that can be removed
 //! without a test failure is untested.
 //!
-//! [`records::GUARDS`], [`sinks::GUARDS`] and [`table::GUARDS`] list the checks ("guards") that prevent lost,
+//! The `GUARDS` tables in the submodules list the checks ("guards") that prevent lost,
 //! duplicated or leaked data. Each entry has the edit that removes the guard and the test that detects it. Every test
 //! run verifies that the edits still match the source and that the tests exist. Applying the mutations needs another
 //! build, which takes minutes, so it must be requested explicitly:
@@ -12,6 +12,7 @@
 //!
 //! Set `CONNECT_NODE_GUARD` to run only the guards whose name contains its value.
 
+mod leases;
 mod records;
 mod sinks;
 mod switches;
@@ -39,7 +40,7 @@ struct Guard {
 }
 
 fn guards() -> impl Iterator<Item = &'static Guard> {
-    records::GUARDS.iter().chain(sinks::GUARDS).chain(table::GUARDS)
+    records::GUARDS.iter().chain(sinks::GUARDS).chain(table::GUARDS).chain(leases::GUARDS)
 }
 
 /// The timeout for one test.

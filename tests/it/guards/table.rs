@@ -202,8 +202,8 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "a new holder of the transactional id catches up before it checks",
         file: "crates/storage/src/topic_log/transactions.rs",
-        guard: "Ok(HeldWriter { writer, caught_up: false })",
-        removed: "Ok(HeldWriter { writer, caught_up: true })",
+        guard: "Ok(HeldWriter::new(writer))",
+        removed: "Ok(HeldWriter { caught_up: true, ..HeldWriter::new(writer) })",
         test: "storage::tests::config::lagging_worker_reads_to_end_before_check",
     },
     Guard {

@@ -102,7 +102,7 @@ pub const TABLE: &[WorkerSetting] = &[
     supported("listeners.https.", "The [certificates and TLS settings](rest-api.md#https) of `https` listeners."),
     supported(
         "exactly.once.source.support",
-        "`preparing` behaves like `disabled`, because the config topic is always written in transactions.",
+        "`preparing` behaves like `disabled`, because the config topic is written in transactions whenever possible.",
     ),
     supported("config.providers", "The names of the [config providers](#config-providers)."),
     supported("config.providers.", "The class and parameters of each [config provider](#config-providers)."),

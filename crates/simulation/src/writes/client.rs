@@ -14,11 +14,11 @@ use connect_storage::topic_log::{CheckedWriteError, LogError};
 use connect_storage::{ClusterState, config_writes};
 use tokio::time::Instant;
 
-use super::TOPIC;
 use super::checker::RequestId;
 use super::executor::NEVER;
 use super::faults::Defect;
 use super::worker::{QueuedWrite, Worker, timed_out};
+use super::{TOPIC, leased};
 use crate::clock::{MS, Micros};
 
 /// The setting that [`Operation::Increment`] changes.
@@ -159,10 +159,10 @@ impl ConfigLog for Request<'_> {
         mut check: impl FnMut(&ClusterState) -> Result<Vec<ConfigRecord>, E> + Send + 'static,
     ) -> WriteResult<E> {
         let world = &self.worker.world;
-        let (rejection_sender, rejections) = mpsc::channel();
+        let (id, (rejection_sender, rejections)) = (self.id, mpsc::channel());
         let check = Box::new(move |state: &ClusterState| {
             let records = check(state).map_err(|rejection| rejection_sender.send(rejection)).ok()?;
-            Some(records.iter().map(|record| record.encode(TOPIC)).collect())
+            Some(records.iter().map(|record| leased::with_request_id(record.encode(TOPIC), id)).collect())
         });
         let reply = Rc::new(RefCell::new(None));
         self.worker.queue.borrow_mut().push(QueuedWrite { request: self.id, check, reply: Rc::downgrade(&reply) });

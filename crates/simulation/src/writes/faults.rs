@@ -9,7 +9,7 @@ use crate::clock::{MS, Micros};
 /// prevent rare interleavings of the others.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct FaultRates {
-    /// The process crashes. This fault and the next three are drawn before and after each network call and each fetch.
+    /// The process crashes. This fault and the next four are drawn before and after each network call and each fetch.
     pub(super) crash: f64,
     /// The process freezes for up to three seconds.
     pub(super) freeze: f64,
@@ -17,6 +17,8 @@ pub(super) struct FaultRates {
     pub(super) long_freeze: f64,
     /// Another client takes the write lock.
     pub(super) fence: f64,
+    /// The worker loses or regains transactions, in runs in which their availability changes.
+    pub(super) access_change: f64,
     /// A request or a response is lost.
     pub(super) loss: f64,
     /// A message is delayed by up to two seconds.
@@ -40,6 +42,7 @@ impl FaultRates {
             freeze: up_to(0.01),
             long_freeze: up_to(0.002),
             fence: up_to(0.02),
+            access_change: 0.02,
             loss: up_to(0.03),
             delay: up_to(0.04),
             rejection: up_to(0.1),
@@ -72,4 +75,14 @@ pub(crate) enum Defect {
     NoCompactionLimit,
     /// A failure to read a transaction back is also reported for the rejected writes of the batch.
     ReadErrorForWholeBatch,
+    /// A worker ends another worker's lease without waiting for it to expire.
+    NoTakeoverWait,
+    /// A lease does not run out while its holder is frozen.
+    LeaseClockStops,
+    /// The producer delivers an append under a lease however late it is.
+    NoDeliveryTimeout,
+    /// A transaction commits without checking for leases that were requested before its records.
+    NoLeaseCheckBeforeCommit,
+    /// A worker that loses transactions after an unconfirmed commit writes the batch again under a lease.
+    UnknownCommitIsRewritten,
 }

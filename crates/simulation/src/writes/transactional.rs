@@ -13,14 +13,15 @@ use std::ops::Range;
 use connect_backend::ProducerRecord;
 use connect_storage::delegated_writes::{CheckedBatch, WriteOutcome};
 use connect_storage::topic_log::CheckedWriteError;
+use connect_storage::write_lease::IdleMark;
 
-use super::TOPIC;
 use super::broker::Epoch;
 use super::checker::RequestId;
 use super::executor::NEVER;
 use super::faults::Defect;
 use super::worker::{QueuedWrite, Worker, timed_out};
 use super::world::{CONNECTORS, World};
+use super::{TOPIC, leased};
 use crate::clock::{MS, Micros};
 
 /// The time limit for one batch, including retries.
@@ -35,6 +36,8 @@ struct Lock {
     /// Whether the worker has read every transaction so far. This may be wrong if the worker has been fenced without
     /// noticing.
     caught_up: bool,
+    /// The offset at which the next transaction starts if only the marker of the last one precedes it.
+    expected_offset: Option<i64>,
 }
 
 /// The records of one transaction, and the request that each belongs to. Closing records belong to no request.
@@ -52,6 +55,10 @@ struct Writer<'a> {
     /// The offsets of a transaction whose commit was sent but not confirmed.
     unconfirmed: Option<Range<i64>>,
     deadline: Micros,
+    /// The state of the write leases when the checks last ran.
+    idle_mark: Option<IdleMark>,
+    /// Whether the batch has to be written under a lease, because transactions are denied or a lease is in use.
+    needs_lease: bool,
 }
 
 /// Commits the worker's queued writes and, while it holds the lock, the delegated writes of all workers.
@@ -59,18 +66,32 @@ pub(super) async fn serve_writes(worker: &Worker) {
     let world = &worker.world;
     let mut lock: Option<Lock> = None;
     loop {
-        let has_delegated = || lock.is_some() && worker.delegated_writes.has_pending(world.instant());
+        let is_writer = || lock.is_some() || (worker.is_denied.get() && leased::is_last_writer(worker));
+        let has_delegated = || is_writer() && worker.delegated_writes.has_pending(world.instant());
         world.executor.wait(NEVER, || !worker.queue.borrow().is_empty() || has_delegated()).await;
-        let (checked, deadline) = (CheckedBatch::default(), world.now() + BATCH_TIMEOUT);
-        let mut writer = Writer { worker, lock, writes: Vec::new(), checked, unconfirmed: None, deadline };
+        let mut writer = Writer {
+            worker,
+            lock,
+            writes: Vec::new(),
+            checked: CheckedBatch::default(),
+            unconfirmed: None,
+            deadline: world.now() + BATCH_TIMEOUT,
+            idle_mark: None,
+            needs_lease: (lock.is_none() && worker.is_denied.get()) || worker.leases.idle_mark().is_none(),
+        };
         writer.take_queued();
         let outcomes = match writer.commit_batch().await {
-            Ok(offsets) => writer.checked.outcomes(Ok(offsets.collect())),
+            Ok(offsets) => Ok(writer.checked.outcomes(Ok(offsets.collect()))),
             Err(CheckedWriteError::NotReadBack(error)) if !world.has_defect(Defect::ReadErrorForWholeBatch) => {
-                writer.checked.outcomes(Err(error))
+                Ok(writer.checked.outcomes(Err(error)))
             }
-            Err(error) => writer.writes.iter().map(|_| WriteOutcome::Failed(error.clone())).collect(),
+            Err(CheckedWriteError::NotWritten(_)) if writer.needs_lease => {
+                leased::write(worker, &mut writer.writes).await
+            }
+            Err(error) => Err(error),
         };
+        let outcomes = outcomes
+            .unwrap_or_else(|error| writer.writes.iter().map(|_| WriteOutcome::Failed(error.clone())).collect());
         for (write, outcome) in writer.writes.iter().zip(outcomes) {
             if let Some(reply) = write.reply.upgrade() {
                 reply.replace(Some(outcome));
@@ -86,14 +107,19 @@ impl Writer<'_> {
     async fn commit_batch(&mut self) -> Result<Range<i64>, CheckedWriteError<Infallible>> {
         let (worker, world) = (self.worker, &self.worker.world);
         let offsets = loop {
-            if let Some(offsets) = self.attempt().await {
+            if !self.needs_lease
+                && let Some(offsets) = self.attempt().await
+            {
                 break offsets;
             }
             self.lock = None;
-            world.executor.sleep(world.random(MS..200 * MS)).await;
-            if world.now() >= self.deadline {
+            if !self.needs_lease {
+                world.executor.sleep(world.random(MS..200 * MS)).await;
+            }
+            if self.needs_lease || world.now() >= self.deadline {
                 let error = timed_out("a transaction");
-                let is_unknown = self.unconfirmed.is_some();
+                let is_unknown = self.unconfirmed.is_some()
+                    && !(self.needs_lease && world.has_defect(Defect::UnknownCommitIsRewritten));
                 return Err(if is_unknown {
                     CheckedWriteError::Unknown(error)
                 } else {
@@ -104,6 +130,7 @@ impl Writer<'_> {
         let read = worker.wait_for_position(offsets.end, self.deadline.max(world.now() + 1_000 * MS)).await;
         if let Some(lock) = &mut self.lock {
             lock.caught_up = read.is_ok();
+            lock.expected_offset = (read.is_ok() && !offsets.is_empty()).then_some(offsets.end + 1);
         }
         read.map(|()| offsets).map_err(CheckedWriteError::NotReadBack)
     }
@@ -124,9 +151,13 @@ impl Writer<'_> {
                 if self.unconfirmed.is_none() && self.needs_no_lock().await {
                     return Some(NO_OFFSETS);
                 }
+                if worker.is_denied.get() {
+                    self.needs_lease = true;
+                    return None;
+                }
                 let epoch = worker.call(deadline, |world| world.broker.borrow_mut().take_lock(world.now())).await?;
                 worker.trace(|| format!("has taken the write lock with epoch {epoch}"));
-                *self.lock.insert(Lock { epoch, caught_up: world.has_defect(Defect::NoCatchUp) })
+                *self.lock.insert(Lock { epoch, caught_up: world.has_defect(Defect::NoCatchUp), expected_offset: None })
             }
         };
         let mut transaction = Transaction::default();
@@ -145,7 +176,7 @@ impl Writer<'_> {
             self.unconfirmed = None;
             transaction = self.build_transaction();
         }
-        if transaction.records.is_empty() { Some(NO_OFFSETS) } else { self.write(lock.epoch, transaction).await }
+        if transaction.records.is_empty() { Some(NO_OFFSETS) } else { self.write(lock, transaction).await }
     }
 
     fn take_queued(&mut self) {
@@ -167,6 +198,7 @@ impl Writer<'_> {
     }
 
     fn run_checks(&mut self) -> &[ProducerRecord] {
+        self.idle_mark = self.worker.leases.idle_mark();
         let checks = self.writes.iter_mut().map(|write| &mut write.check);
         self.checked = CheckedBatch::new(self.worker.snapshot(), TOPIC, checks);
         &self.checked.records
@@ -182,7 +214,7 @@ impl Writer<'_> {
             self.hide_transient_connectors();
         }
         let delegated = self.checked.delegated(&self.worker.delegated_writes, TOPIC, world.instant());
-        requests.extend(delegated.iter().map(request_of_delegated_record));
+        requests.extend(delegated.iter().map(request_of_record));
         records.extend(delegated);
         Transaction { records, requests }
     }
@@ -199,8 +231,18 @@ impl Writer<'_> {
         }
     }
 
-    async fn write(&mut self, epoch: Epoch, transaction: Transaction) -> Option<Range<i64>> {
-        let (worker, world) = (self.worker, &self.worker.world);
+    /// Returns whether a lease was held when the checks ran, or has been requested since.
+    fn conflicts_with_lease(&mut self) -> bool {
+        self.needs_lease = self.idle_mark.is_none() || self.worker.leases.idle_mark() != self.idle_mark;
+        self.worker.world.stats.borrow_mut().lease_conflicts += u64::from(self.needs_lease);
+        self.needs_lease
+    }
+
+    async fn write(&mut self, lock: Lock, transaction: Transaction) -> Option<Range<i64>> {
+        let (worker, world, epoch) = (self.worker, &self.worker.world, lock.epoch);
+        if self.conflicts_with_lease() {
+            return None;
+        }
         let Transaction { records, requests } = transaction;
         let own_record_count = self.checked.counts.iter().flatten().sum();
         let send = move |world: &World| {
@@ -209,6 +251,14 @@ impl Writer<'_> {
             Some(offsets)
         };
         let offsets = worker.call(self.deadline, send).await.flatten()?;
+        if !world.has_defect(Defect::NoLeaseCheckBeforeCommit) {
+            let has_read_earlier_records = lock.expected_offset == Some(offsets.start)
+                || worker.wait_for_position(offsets.start, self.deadline).await.is_ok();
+            if !has_read_earlier_records || self.conflicts_with_lease() {
+                worker.call(self.deadline, move |world| world.broker.borrow_mut().abort(epoch, world.now())).await;
+                return None;
+            }
+        }
         world.executor.sleep(world.write_delay()).await;
         let sent = offsets.clone();
         if worker.call(self.deadline, move |world| commit(world, epoch, sent, &requests, own_record_count)).await
@@ -224,9 +274,9 @@ impl Writer<'_> {
     }
 }
 
-/// The request that a delegated record was written for, or `None` for a closing record.
-fn request_of_delegated_record(record: &ProducerRecord) -> Option<RequestId> {
-    let (_, number) = record.headers.first().filter(|_| !record.key.iter().any(|key| key.ends_with(b" asks")))?;
+/// The request that a record was written for, or `None` for a closing record or a lease request.
+pub(super) fn request_of_record(record: &ProducerRecord) -> Option<RequestId> {
+    let (_, number) = record.headers.first().filter(|_| !record.key.iter().any(|key| key.starts_with(b"worker-")))?;
     std::str::from_utf8(number.as_ref()?).ok()?.parse().ok()
 }
 

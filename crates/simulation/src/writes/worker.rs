@@ -12,13 +12,15 @@ use connect_storage::ClusterState;
 use connect_storage::delegated_writes::{DelegatedWrites, WriteCheck, WriteOutcome};
 use connect_storage::fold::fold;
 use connect_storage::topic_log::LogError;
+use connect_storage::write_lease::{TAKEOVER_WAIT, WriteLeases};
+use tokio::time::Instant;
 
 use super::broker::COMPACTION_LAG;
 use super::checker::RequestId;
 use super::executor::{NEVER, Process};
 use super::faults::Defect;
 use super::world::World;
-use super::{TOPIC, transactional};
+use super::{TOPIC, Transactions, transactional};
 use crate::clock::{MS, Micros};
 
 /// One of the worker's own writes that is waiting for the write lock.
@@ -34,6 +36,11 @@ pub(super) struct Worker {
     pub(super) name: String,
     pub(super) process: Rc<Process>,
     pub(super) delegated_writes: Arc<DelegatedWrites>,
+    pub(super) leases: WriteLeases,
+    /// Whether the brokers deny this worker the transactional id.
+    pub(super) is_denied: Cell<bool>,
+    /// The total time for which the process has been frozen.
+    frozen_time: Cell<Micros>,
     pub(super) queue: RefCell<Vec<QueuedWrite>>,
     /// The requests that the worker has not completed yet.
     pub(super) requests: RefCell<BTreeSet<RequestId>>,
@@ -62,6 +69,9 @@ impl Worker {
             name,
             process: Rc::default(),
             delegated_writes: Arc::default(),
+            leases: WriteLeases::default(),
+            is_denied: Cell::new(world.transactions == Transactions::Unavailable),
+            frozen_time: Cell::default(),
             queue: RefCell::default(),
             requests: RefCell::default(),
             is_ready: Cell::default(),
@@ -103,12 +113,20 @@ impl Worker {
                 records.iter_mut().for_each(|record| record.headers.retain(|(name, _)| &**name != "errand-of"));
             }
             self.delegated_writes.observe(&records, world.instant());
+            let head_start = if world.has_defect(Defect::NoTakeoverWait) { TAKEOVER_WAIT } else { Duration::ZERO };
+            self.leases.observe(&records, self.lease_clock() - head_start);
             self.state.replace(records.iter().fold(self.state.take(), |state, record| fold(state, record).0));
             self.delivered.borrow_mut().extend(records.iter().map(|record| record.offset));
             self.position.set(end);
             self.trace(|| format!("has read all offsets below {end}"));
             executor.notify();
         }
+    }
+
+    /// The time on the clock that measures write leases.
+    pub(super) fn lease_clock(&self) -> Instant {
+        let missed = if self.world.has_defect(Defect::LeaseClockStops) { self.frozen_time.get() } else { 0 };
+        self.world.instant() - Duration::from_micros(missed)
     }
 
     pub(super) fn snapshot(&self) -> ClusterState {
@@ -158,7 +176,8 @@ impl Worker {
         self.exchange(self.world.now() + self.world.latency(), deadline, handler).await
     }
 
-    async fn exchange<T: 'static>(
+    /// Like [`Worker::call`], for a request that has already been sent and reaches the brokers at `arrival`.
+    pub(super) async fn exchange<T: 'static>(
         &self,
         arrival: Micros,
         deadline: Micros,
@@ -182,9 +201,13 @@ impl Worker {
         result
     }
 
-    /// May crash, freeze or fence this worker.
+    /// May crash, freeze or fence this worker, or change its access to transactions.
     pub(super) async fn fault_point(&self) {
         let (world, faults) = (&self.world, self.world.faults.get());
+        if world.transactions == Transactions::Changing && world.chance(faults.access_change) {
+            self.is_denied.set(!self.is_denied.get());
+            self.trace(|| format!("{} transactions", if self.is_denied.get() { "loses" } else { "regains" }));
+        }
         if world.chance(faults.fence) {
             self.trace(|| "is fenced by another client".into());
             world.broker.borrow_mut().take_lock(world.now());
@@ -210,6 +233,7 @@ impl Worker {
     fn freeze(&self, duration: Micros) -> Micros {
         self.trace(|| format!("freezes for {} ms", duration / MS));
         self.world.stats.borrow_mut().freezes += 1;
+        self.frozen_time.set(self.frozen_time.get() + duration);
         self.process.frozen_until.set(self.world.now() + duration);
         self.process.frozen_until.get()
     }

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use connect_storage::config_records::{ConfigRecord, TargetState};
+use connect_storage::write_lease::TAKEOVER_WAIT;
 use fastrand::Rng;
 use tokio::time::Instant;
 
@@ -16,7 +17,7 @@ use super::client::{Operation, submit};
 use super::executor::Executor;
 use super::faults::{Defect, FaultRates};
 use super::worker::Worker;
-use super::{Options, Stats, TOPIC};
+use super::{Options, Stats, TOPIC, Transactions};
 use crate::clock::{MS, Micros};
 use crate::history::{EventLog, Violation};
 
@@ -38,6 +39,7 @@ pub(super) struct World {
     pub(super) history: RefCell<Option<EventLog>>,
     /// The first violation, which ends the run.
     pub(super) failure: RefCell<Option<Violation>>,
+    pub(super) transactions: Transactions,
     defect: Option<Defect>,
     rng: RefCell<Rng>,
     /// Virtual time zero. Only differences from it matter.
@@ -50,6 +52,8 @@ impl World {
     /// Runs one seed to its end or to its first violation.
     pub(super) fn run(seed: u64, options: Options, history: Option<EventLog>) -> Rc<World> {
         let mut rng = Rng::with_seed(seed);
+        let transactions =
+            [Transactions::Available, Transactions::Unavailable, Transactions::Changing][(seed % 3) as usize];
         let world = Rc::new(World {
             executor: Executor::default(),
             broker: RefCell::default(),
@@ -58,9 +62,11 @@ impl World {
             stats: RefCell::default(),
             history: RefCell::new(history),
             failure: RefCell::default(),
+            transactions: options.transactions.unwrap_or(transactions),
             defect: options.defect,
             rng: RefCell::new(rng),
-            origin: Instant::now(),
+            // Leave room for defects that turn a clock back.
+            origin: Instant::now() + Duration::from_secs(60),
             workers: RefCell::default(),
             is_finished: Cell::default(),
         });
@@ -147,7 +153,8 @@ impl World {
                 let result = submit(writer, CONNECTORS[0], Operation::Put).await;
                 world.enforce(result.map(drop).map_err(|error| format!("a write failed without faults: {error:?}")));
             });
-            self.executor.sleep(2_000 * MS).await;
+            // The write may have to wait for the lease of a crashed worker.
+            self.executor.sleep(TAKEOVER_WAIT.as_micros() as Micros + 2_000 * MS).await;
             self.check_none_pending()?;
             self.checker.borrow().check_state(&worker.name, &worker.snapshot())?;
         }

@@ -125,9 +125,9 @@ async fn delegate<E: Send + 'static>(
         // Check again, because the lock holder may have executed the request during the fallback.
         if request.written_offsets().is_none() {
             let result = match result {
-                // The fallback saw the first records of the request, but the reader lagged so much that the rest may
-                // have been compacted.
-                Ok(_) if request.is_written() => Err(CheckedWriteError::NotReadBack(outcome_not_read(log))),
+                // The fallback saw the first records of the request but not the closing record. The rest may have been
+                // compacted, or a writer without transactions may have died before it appended them.
+                Ok(_) if request.is_written() => Err(CheckedWriteError::Unknown(outcome_not_read(log))),
                 result => result,
             };
             // Cancel only after the check above, because reading the cancellation also makes `is_written` true.

@@ -47,10 +47,13 @@ pub struct FaultyBackend {
     pub take_over_delay: Duration,
     /// Whether the principal is denied all transactional ids.
     pub denies_transactions: Arc<AtomicBool>,
+    /// The error with which every takeover of a transactional id fails.
+    pub take_over_error: Arc<parking_lot::Mutex<Option<BackendError>>>,
     pub takeovers: Arc<AtomicUsize>,
     /// Counts the transactions that failed because another writer had taken over the id.
     pub fenced: Arc<AtomicUsize>,
     pub end_offset_requests: Arc<AtomicUsize>,
+    pub next_end_offset_request_hangs: Arc<AtomicBool>,
 }
 
 impl FaultyBackend {
@@ -64,9 +67,11 @@ impl FaultyBackend {
             end_delay: Duration::ZERO,
             take_over_delay: Duration::ZERO,
             denies_transactions: Arc::default(),
+            take_over_error: Arc::default(),
             takeovers: Arc::default(),
             fenced: Arc::default(),
             end_offset_requests: Arc::default(),
+            next_end_offset_request_hangs: Arc::default(),
         }
     }
 }
@@ -87,6 +92,9 @@ impl Backend for FaultyBackend {
             return Err(BackendError::TransactionalIdAuthorization("no".into()));
         }
         tokio::time::sleep(self.take_over_delay).await;
+        if let Some(error) = self.take_over_error.lock().clone() {
+            return Err(error);
+        }
         if let Some(in_doubt) = &self.in_doubt
             && let Some(late_writer) = in_doubt.late_writer.lock().await.take()
         {
@@ -110,6 +118,7 @@ impl Backend for FaultyBackend {
             end_delay: self.end_delay,
             held_back_ends: Vec::new(),
             positions: HashMap::new(),
+            next_end_offset_request_hangs: self.next_end_offset_request_hangs.clone(),
             end_offset_requests: self.end_offset_requests.clone(),
         }))
     }
@@ -142,6 +151,7 @@ struct LaggingReader {
     held_back_ends: Vec<(TopicPartition, i64)>,
     /// The offset after the last record read from each partition.
     positions: HashMap<TopicPartition, i64>,
+    next_end_offset_request_hangs: Arc<AtomicBool>,
     end_offset_requests: Arc<AtomicUsize>,
 }
 
@@ -206,6 +216,10 @@ impl RecordReader for LaggingReader {
 
     async fn end_offsets(&self, partitions: &[TopicPartition], timeout: Duration) -> Result<Vec<i64>> {
         self.end_offset_requests.fetch_add(1, Ordering::Relaxed);
+        if self.next_end_offset_request_hangs.swap(false, Ordering::Relaxed) {
+            tokio::time::sleep(timeout).await;
+            return Err(BackendError::Retriable("timed out".into()));
+        }
         self.inner.lock().await.end_offsets(partitions, timeout).await
     }
 

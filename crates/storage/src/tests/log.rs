@@ -208,6 +208,22 @@ async fn concurrent_end_offset_requests_are_coalesced() {
     assert!(ends.iter().all(|ends| ends.offsets[partition as usize] == offset + 1));
 }
 
+/// A request to a dead leader hangs until its timeout, even after a new leader has been elected.
+#[tokio::test(start_paused = true)]
+async fn hung_end_offset_request_delays_neither_lease_renewal_nor_its_own_retry() {
+    let cluster = TestCluster::new().await;
+    let backend = FaultyBackend::new(cluster.backend.clone());
+    let hangs_once = backend.next_end_offset_request_hangs.clone();
+    let log =
+        TopicLog::open(Arc::new(backend), "status", log_settings(Isolation::ReadCommitted), OffsetRecorder::default());
+    let (log, started_at) = (log.await.unwrap(), tokio::time::Instant::now());
+    hangs_once.store(true, Ordering::Relaxed);
+    let (read, renewal) = tokio::join!(biased; log.read_to_end(6 * TIMEOUT), log.end_offsets(Duration::from_secs(1)));
+    read.unwrap();
+    renewal.unwrap();
+    assert!(started_at.elapsed() < TIMEOUT / 2, "{:?}", started_at.elapsed());
+}
+
 #[tokio::test(start_paused = true)]
 async fn reading_survives_an_outage() {
     let cluster = TestCluster::new().await;

@@ -10,6 +10,7 @@ mod positions;
 mod records;
 mod status;
 mod topics;
+mod write_lease;
 mod write_lock;
 
 use std::sync::Arc;
@@ -77,10 +78,10 @@ async fn open_as(backend: Arc<dyn Backend>, worker: Option<&str>) -> ConfigStore
     ConfigStore::open(backend, "configs", settings).await.unwrap()
 }
 
-/// Opens a store whose worker has joined the cluster and supports delegated writes.
+/// Opens a store whose worker has joined the cluster and supports delegated writes and write leases.
 async fn open_member(backend: Arc<dyn Backend>, worker: &str) -> ConfigStore {
     let store = open_as(backend, Some(worker)).await;
-    let record = MemberRecord { lease_ms: Some(500), ..member(1) };
+    let record = MemberRecord { lease_ms: Some(500), respects_write_leases: true, ..member(1) };
     store.append(&config_writes::member_joined(worker, record), TIMEOUT).await.unwrap();
     store
 }
@@ -100,6 +101,7 @@ fn member(nonce: u64) -> MemberRecord {
         lease_ms: None,
         plugins: None,
         chain_plugins: None,
+        respects_write_leases: false,
         node_version: "0".into(),
     }
 }

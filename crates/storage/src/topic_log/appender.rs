@@ -22,13 +22,16 @@ pub(super) struct AppendRequest {
     locations: Vec<Option<(i32, i64)>>,
     unacknowledged: usize,
     error: Option<BackendError>,
+    /// Whether the writer has already been replaced for this request.
+    has_new_writer: bool,
     reply: oneshot::Sender<AppendResult>,
 }
 
 impl AppendRequest {
     pub(super) fn new(records: Vec<ProducerRecord>, reply: oneshot::Sender<AppendResult>) -> Self {
         let count = records.len();
-        AppendRequest { records, sent: 0, locations: vec![None; count], unacknowledged: count, error: None, reply }
+        let locations = vec![None; count];
+        AppendRequest { records, sent: 0, locations, unacknowledged: count, error: None, has_new_writer: false, reply }
     }
 
     /// Fails the request and drops its unsent records, so that nothing is sent after a rejected record.
@@ -133,6 +136,12 @@ impl Appender {
                         self.next_sequence += 1;
                     }
                     request.sent += accepted;
+                }
+                // The shared client had already failed, for example because the brokers lack idempotence. Nothing of
+                // this request was sent, so it gets one attempt with a new client.
+                Err(error @ BackendError::Fatal(_)) if request.sent == 0 && !request.has_new_writer => {
+                    request.has_new_writer = true;
+                    self.replace_writer(&error);
                 }
                 Err(error) => {
                     let is_writer_unusable = leaves_writer_unusable(&error);

@@ -4,6 +4,8 @@
 //! All writers share one transactional id. Taking it over fences every other writer, whose commit then fails. A
 //! successful commit therefore proves that no other transaction was written between the check and the commit.
 //!
+//! A worker that writes under a lease is not fenced, so a transaction also checks for leases before it commits.
+//!
 //! The *write lock* is an advisory queue in which workers wait for their turn to take over the id. A commit is *in
 //! doubt* if its response was lost. A *delegated* write is one that this worker performs for another worker. A record
 //! is *folded* once it has been applied to the in-memory state.
@@ -13,10 +15,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::transaction_support::TransactionSupport;
 use super::{LogError, TopicLog, WriteLock};
 use connect_backend::{
     Backend, BackendError, ClientSettings, Isolation, ProducerRecord, RecordReader, TransactionalWriter,
@@ -51,6 +53,12 @@ const OPEN_TRANSACTION_POLL_INTERVAL: Duration = Duration::from_millis(40);
 
 /// Minimum time allowed for an abort, or for reading back a committed record, even after the overall deadline.
 const MIN_FINAL_STEP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Delay before the first test of whether transactions have become available. Doubles up to [`MAX_TEST_INTERVAL`].
+const MIN_TEST_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Longest wait between two such tests.
+const MAX_TEST_INTERVAL: Duration = Duration::from_secs(60);
 
 /// An error from a compare-and-append. The variant shows whether the records were written.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -93,8 +101,8 @@ pub struct Transactions {
     writer: tokio::sync::Mutex<Option<HeldWriter>>,
     /// Counts possible aborts, both from taking over the id and from this worker's own failed transactions.
     aborts: watch::Sender<u64>,
-    /// The last known reason why this worker cannot use the id.
-    write_denied_reason: Mutex<Option<Arc<str>>>,
+    /// Whether this worker can use the id.
+    pub(crate) support: TransactionSupport,
 }
 
 /// This worker's writer, which holds the id unless it has since been fenced.
@@ -103,6 +111,14 @@ struct HeldWriter {
     /// Whether every record written under the id, by earlier writers or by this one, has been read. If so, the state is
     /// complete unless another writer has taken over the id, which the next commit reveals.
     caught_up: bool,
+    /// The offset at which the next transaction starts if only the marker of this writer's last one precedes it.
+    expected_offset: Option<i64>,
+}
+
+impl HeldWriter {
+    fn new(writer: Arc<dyn TransactionalWriter>) -> HeldWriter {
+        HeldWriter { writer, caught_up: false, expected_offset: None }
+    }
 }
 
 /// The writes of one transaction. Each method may be called several times.
@@ -120,6 +136,10 @@ pub trait TransactionBatch: Send {
     /// Returns the records of other workers' delegated writes, which follow the records from the last call to
     /// [`TransactionBatch::records`].
     fn delegated_writes(&mut self) -> Vec<ProducerRecord>;
+
+    /// Returns whether the records read so far show a write lease that was held at the last call to
+    /// [`TransactionBatch::records`], or requested since.
+    fn conflicts_with_lease(&mut self) -> bool;
 }
 
 /// The result of one attempt. The lists hold the partition and offset of each record written to this topic.
@@ -144,50 +164,55 @@ impl Transactions {
         let high_watermark_reader =
             tokio::sync::Mutex::new(backend.reader(reader_settings, Isolation::ReadUncommitted)?);
         let empty_slot = tokio::sync::Mutex::default();
-        let (aborts, write_denied_reason) = (watch::Sender::default(), Mutex::default());
+        let id = id.into();
         Ok(Transactions {
             backend,
             settings: writer_settings,
-            id: id.into(),
+            support: TransactionSupport::new(&id),
+            id,
             high_watermark_reader,
             writer: empty_slot,
-            aborts,
-            write_denied_reason,
+            aborts: watch::Sender::default(),
         })
     }
 
-    /// Returns the reason why this worker cannot use the id until an operator intervenes, or `None` if it can or has
-    /// not tried yet.
-    pub fn write_denied_reason(&self) -> Option<Arc<str>> {
-        self.write_denied_reason.lock().clone()
-    }
-
-    /// Takes over the id and records whether that is permitted. A problem that needs an operator is logged once, not on
-    /// every attempt.
+    /// Takes over the id and records whether that is possible.
     async fn open_writer(&self, timeout: Duration) -> Result<Arc<dyn TransactionalWriter>, BackendError> {
-        let error = match self.backend.transactional_writer(&self.settings, &self.id, timeout).await {
-            Ok(writer) => {
-                if self.write_denied_reason.lock().take().is_some() {
-                    tracing::info!(transactional_id = self.id, "this worker can now use the transactional id");
+        let timeout = self.support.limit_first_attempt(timeout);
+        let opened = self.backend.transactional_writer(&self.settings, &self.id, timeout).await;
+        opened.inspect_err(|error| self.support.record_open_failure(error))
+    }
+
+    /// Whenever transactions are unavailable, keeps trying to commit `test_record` until that succeeds. Obtaining the
+    /// id is not enough, because some services grant it and then reject the transaction. Never returns.
+    pub(crate) async fn retry_while_unavailable(&self, test_record: ProducerRecord) {
+        loop {
+            self.support.wait_until_unavailable().await;
+            for attempt in 0.. {
+                tokio::time::sleep(connect_backoff::exponential(MIN_TEST_INTERVAL, attempt, MAX_TEST_INTERVAL)).await;
+                match self.commit_test_record(&test_record).await {
+                    Ok(()) => break,
+                    Err(error) => tracing::debug!(%error, "transactions are still unavailable"),
                 }
-                return Ok(writer);
             }
-            Err(error) => error,
-        };
-        let message = match &error {
-            BackendError::TransactionalIdAuthorization(reason) => missing_acl_message(&self.id, reason),
-            BackendError::TransactionTimeout(reason) => max_timeout_too_low_message(reason),
-            BackendError::NoTransactionCoordinator(reason) => no_transaction_log_message(reason),
-            _ => return Err(error),
-        };
-        let is_first = self.write_denied_reason.lock().replace(message.as_str().into()).is_none();
-        if is_first {
-            tracing::error!(transactional_id = self.id, "{message}");
+            self.support.record_commit();
         }
-        Err(match error {
-            BackendError::TransactionalIdAuthorization(_) => BackendError::TransactionalIdAuthorization(message),
-            _ => BackendError::Retriable(message),
-        })
+    }
+
+    async fn commit_test_record(&self, record: &ProducerRecord) -> Result<(), BackendError> {
+        let writer = self.open_writer(COMPARE_AND_APPEND_TIMEOUT).await?;
+        self.record_possible_abort();
+        writer.begin()?;
+        let deadline = Instant::now() + COMPARE_AND_APPEND_TIMEOUT;
+        let committed = match send_before(&*writer, std::slice::from_ref(record), deadline).await {
+            Ok(_) => writer.commit(COMPARE_AND_APPEND_TIMEOUT).await,
+            Err(error) => Err(error),
+        };
+        if committed.is_err() {
+            // Best effort. Otherwise the transaction blocks readers until it is taken over or times out.
+            _ = writer.abort(MIN_FINAL_STEP_TIMEOUT).await;
+        }
+        committed
     }
 
     /// Returns whether this worker appears to hold the id.
@@ -226,10 +251,11 @@ impl Transactions {
         loop {
             match self.open_writer(remaining(deadline)).await {
                 // The broker returns retriable errors while it completes the previous transaction.
-                Err(BackendError::Retriable(_) | BackendError::Fenced(_))
-                    if Instant::now() + MIN_BACKOFF < deadline => {}
+                Err(
+                    BackendError::Retriable(_) | BackendError::Fenced(_) | BackendError::NoTransactionCoordinator(_),
+                ) if Instant::now() + MIN_BACKOFF < deadline => {}
                 opened => {
-                    *writer = Some(HeldWriter { writer: opened?, caught_up: false });
+                    *writer = Some(HeldWriter::new(opened?));
                     return Ok(());
                 }
             }
@@ -287,6 +313,7 @@ impl TopicLog {
                     let offsets = self.await_read_back(offsets, deadline).await?;
                     if let Some(held_writer) = &mut *slot {
                         held_writer.caught_up = true;
+                        held_writer.expected_offset = offsets.last().map(|(_, last)| last + 2);
                     }
                     return Ok(offsets);
                 }
@@ -363,14 +390,19 @@ impl TopicLog {
         deadline: Instant,
     ) -> AttemptOutcome {
         let outcome = match self.acquire_writer(transactions, slot.take(), deadline).await {
-            Err(error @ (BackendError::Rejected(_) | BackendError::TransactionalIdAuthorization(_))) => {
-                AttemptOutcome::Failed(CheckedWriteError::NotWritten(self.shared.backend_error(error)))
+            Err(error) if matches!(error, BackendError::Rejected(_)) || transactions.support.is_unavailable() => {
+                let error = self.shared.backend_error(error);
+                // An earlier attempt may have been committed. If so, the caller must not write the batch again.
+                AttemptOutcome::Failed(match in_doubt {
+                    Some(_) => CheckedWriteError::Unknown(error),
+                    None => CheckedWriteError::NotWritten(error),
+                })
             }
             Err(error) => AttemptOutcome::Retry(error),
             Ok(held_writer) => {
                 let outcome = self.attempt(&held_writer, batch, release_records, in_doubt.take(), deadline).await;
                 if matches!(outcome, AttemptOutcome::Done(_)) {
-                    *slot = Some(HeldWriter { caught_up: false, ..held_writer });
+                    *slot = Some(HeldWriter::new(held_writer.writer));
                 }
                 outcome
             }
@@ -393,7 +425,7 @@ impl TopicLog {
                 self.await_open_transaction(transactions, deadline).await?;
                 transactions.record_possible_abort();
                 let writer = transactions.open_writer(remaining(deadline)).await?;
-                Ok(HeldWriter { writer, caught_up: false })
+                Ok(HeldWriter::new(writer))
             }
         }
     }
@@ -448,7 +480,7 @@ impl TopicLog {
         if held_writer.caught_up {
             let records = all_records(batch, release_records);
             if !records.is_empty() {
-                return self.write(&*held_writer.writer, &records, deadline).await;
+                return self.write(held_writer, batch, &records, deadline).await;
             }
         }
         if let Err(error) = self.read_to_end(remaining(deadline)).await {
@@ -468,34 +500,50 @@ impl TopicLog {
         if records.is_empty() {
             return AttemptOutcome::Done(Vec::new());
         }
-        self.write(&*held_writer.writer, &records, deadline).await
+        self.write(held_writer, batch, &records, deadline).await
     }
 
     async fn write(
         &self,
-        writer: &dyn TransactionalWriter,
+        held_writer: &HeldWriter,
+        batch: &mut impl TransactionBatch,
         records: &[ProducerRecord],
         deadline: Instant,
     ) -> AttemptOutcome {
+        let writer = &*held_writer.writer;
+        if batch.conflicts_with_lease() {
+            return self.lease_conflict();
+        }
         Failpoint::TransactionSend.hit();
         let sent = match writer.begin() {
-            Ok(()) => match tokio::time::timeout(remaining(deadline), writer.send(records)).await {
-                Ok(sent) => sent,
-                Err(_) => Err(BackendError::Retriable("the records were not acknowledged in time".into())),
-            },
+            Ok(()) => send_before(writer, records, deadline).await,
+            Err(error) => Err(error),
+        };
+        let located = match sent {
+            Ok(locations) => records.iter().zip(locations),
             Err(error) => return self.abort_and_classify(writer, error, deadline).await,
         };
-        match sent {
-            Ok(locations) => {
-                let located = records.iter().zip(locations);
-                let own_locations = located
-                    .filter(|(record, _)| self.is_for_this_topic(record))
-                    .map(|(_, location)| location)
-                    .collect();
-                self.commit(writer, own_locations, deadline).await
-            }
-            Err(error) => self.abort_and_classify(writer, error, deadline).await,
+        let offsets: Vec<_> =
+            located.filter(|(record, _)| self.is_for_this_topic(record)).map(|(_, location)| location).collect();
+        // A worker whose lease request follows these records cannot read it back until the transaction has ended. A
+        // request that precedes them is visible once the reader has reached them.
+        if let Some(&(partition, first)) = offsets.first()
+            && held_writer.expected_offset != Some(first)
+            && let Err(error) = self.wait_until_folded(partition, first - 1, remaining(deadline)).await
+        {
+            self.abort(writer, deadline).await;
+            return AttemptOutcome::Failed(CheckedWriteError::NotWritten(error));
         }
+        if batch.conflicts_with_lease() {
+            self.abort(writer, deadline).await;
+            return self.lease_conflict();
+        }
+        self.commit(writer, offsets, deadline).await
+    }
+
+    fn lease_conflict(&self) -> AttemptOutcome {
+        let error = BackendError::Retriable("another worker is writing under a lease".into());
+        AttemptOutcome::Failed(CheckedWriteError::NotWritten(self.shared.backend_error(error)))
     }
 
     pub(crate) fn is_for_this_topic(&self, record: &ProducerRecord) -> bool {
@@ -576,31 +624,13 @@ fn all_records(batch: &mut impl TransactionBatch, release_records: &[ProducerRec
     records
 }
 
-/// Describes what a worker cannot do without transactions.
-const IMPACT_WITHOUT_TRANSACTIONS: &str = "Until then this worker cannot create, change, stop or delete connectors, \
-                                           write task configurations, or remove dead workers; running connectors and \
-                                           tasks are not affected";
-
-/// Returns the error message for a principal that is not authorized to use the id.
-fn missing_acl_message(id: &str, reason: &str) -> String {
-    format!(
-        "this worker's principal is not authorized to use the transactional id {id}: add an ACL that allows Write \
-         and Describe on TransactionalId {id}. {IMPACT_WITHOUT_TRANSACTIONS} ({reason})"
-    )
-}
-
-/// Returns the error message for brokers that have no transaction log.
-fn no_transaction_log_message(reason: &str) -> String {
-    format!(
-        "the brokers have no transaction state log and did not create one. This happens if there are fewer brokers \
-         than transaction.state.log.replication.factor (3 by default): set it and transaction.state.log.min.isr to \
-         the number of brokers, and restart them. {IMPACT_WITHOUT_TRANSACTIONS} ({reason})"
-    )
-}
-
-/// Returns the error message for brokers whose maximum transaction timeout is below the client's minimum.
-fn max_timeout_too_low_message(reason: &str) -> String {
-    format!("transaction.max.timeout.ms must be at least 1000 on the brokers. {IMPACT_WITHOUT_TRANSACTIONS} ({reason})")
+async fn send_before(
+    writer: &dyn TransactionalWriter,
+    records: &[ProducerRecord],
+    deadline: Instant,
+) -> Result<Vec<(i32, i64)>, BackendError> {
+    let sent = tokio::time::timeout_at(deadline, writer.send(records)).await;
+    sent.unwrap_or_else(|_| Err(BackendError::Retriable("the records were not acknowledged in time".into())))
 }
 
 fn remaining(deadline: Instant) -> Duration {

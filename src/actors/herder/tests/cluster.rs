@@ -47,6 +47,7 @@ impl Fixture {
             lease_ms: None,
             plugins: None,
             chain_plugins: None,
+            respects_write_leases: true,
             node_version: "9.9".into(),
         };
         self.append(config_writes::member_joined(OTHER, record)).await;
