@@ -17,6 +17,7 @@ mod bounded;
 mod edited;
 mod former_names;
 mod levels;
+mod log4j;
 mod names;
 mod outages;
 
@@ -40,6 +41,7 @@ use edited::RedactingWriter;
 use former_names::current_name;
 use levels::{JAVA_PLUGIN_TARGET, Levels, TooManyLoggers, effective_level};
 pub(crate) use levels::{Logger, LoggerLevel};
+pub(crate) use log4j::{follow_log4j_file, init_for_worker};
 use names::resolve_targets;
 use outages::{KAFKA_CLIENT_TARGET, OutageFilter};
 
@@ -80,7 +82,11 @@ pub enum LoggingError {
 /// Initializes logging for the process. `filter` is the value of [`FILTER_VARIABLE`]; if it is absent or empty,
 /// [`DEFAULT_LEVEL`] applies. Output is coloured only if stderr is a terminal.
 pub fn init(filter: Option<&str>) -> Result<(), LoggingError> {
-    let levels = Levels::new(&parse_filter(filter)?);
+    install(&parse_filter(filter)?)
+}
+
+fn install(startup_filter: &Targets) -> Result<(), LoggingError> {
+    let levels = Levels::new(startup_filter);
     let targets = levels.filter();
     let verbose_client = Arc::new(AtomicBool::new(is_client_verbose(&targets)));
     let (filter, handle) = reload::Layer::<Targets, Registry>::new(targets);
@@ -146,6 +152,18 @@ impl Loggers {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let mut levels = self.lock();
         let changed = levels.set(name, level, now.as_millis() as u64)?;
+        self.apply(&levels);
+        Ok(changed)
+    }
+
+    /// Replaces all levels.
+    fn replace(&self, new_levels: Levels) {
+        let mut levels = self.lock();
+        *levels = new_levels;
+        self.apply(&levels);
+    }
+
+    fn apply(&self, levels: &Levels) {
         if let Some(FilterHandles { filter, verbose_client }) = self.handles.get() {
             let targets = levels.filter();
             verbose_client.store(is_client_verbose(&targets), Ordering::Relaxed);
@@ -153,7 +171,6 @@ impl Loggers {
                 tracing::error!(%error, "cannot change the log levels");
             }
         }
-        Ok(changed)
     }
 
     /// Returns the levels to apply in JVMs, by logger name; the empty name is the root logger. Returns `None` if the

@@ -26,6 +26,7 @@ use crate::actors::queries::HerderState;
 use crate::actors::shutdown::Shutdown;
 use crate::actors::supervision;
 use crate::actors::worker::Worker;
+use crate::logging;
 use crate::peers::advertised;
 use crate::peers::identity::LocalIdentity;
 use crate::plugins::{PluginCategory, Registry};
@@ -194,6 +195,11 @@ impl Node {
         let (registry, metrics) = (deps.registry.clone(), deps.metrics.clone());
         let state = RestState::new(Arc::new(service.clone()), registry, &*identity.rest_url, metrics);
         serve_all(&rest, listeners, certificates, &state, &deps.config)?;
+        if deps.replay.is_none() {
+            serve_metrics(&rest, &state, &deps.config)?;
+        }
+        let registry = deps.registry.clone();
+        rest.spawn(logging::follow_log4j_file(move || sync_jvm_log_levels(&registry)).boxed());
         rest.spawn(service.clone().follow_cluster_log_levels().instrument(worker_span(&identity)).boxed());
         let (actors, alive) = start_actors(deps, shared, stopped.clone())?;
         if is_distributed {
@@ -326,9 +332,20 @@ fn serve_all(
         // As in Java, the configured response headers apply only to the main API, not to admin-only listeners.
         let extra_headers =
             if endpoints == Endpoints::AdminOnly { ExtraHeaders::default() } else { ExtraHeaders::new(rest_config) };
+        tracing::info!(address = %socket.local_addr()?, https = tls.is_some(), "REST API is listening");
         serve(rest, socket, RestState { access, extra_headers, tls, ..state.clone() })?;
     }
     certificates.reload_on_change(rest);
+    Ok(())
+}
+
+/// Serves `/metrics` on the ports of a Java worker's exporter. Like that exporter, they need no credentials.
+fn serve_metrics(rest: &Runtime, state: &RestState, config: &WorkerConfig) -> Result<()> {
+    for socket in listeners::listen_for_metrics(config) {
+        tracing::info!(address = %socket.local_addr()?, "serving /metrics");
+        let access = AccessPolicy { endpoints: Endpoints::MetricsOnly, ..AccessPolicy::default() };
+        serve(rest, socket, RestState { access, ..state.clone() })?;
+    }
     Ok(())
 }
 
@@ -342,8 +359,6 @@ fn own_host_names(config: &WorkerConfig) -> Vec<String> {
 /// Serves a socket until its runtime stops. The listener is not closed earlier, because other workers may probe this
 /// worker until it has left the group.
 fn serve(rest: &Runtime, listener: std::net::TcpListener, state: RestState) -> Result<()> {
-    let address = listener.local_addr()?;
-    tracing::info!(%address, https = state.tls.is_some(), "REST API is listening");
     listener.set_nonblocking(true)?;
     let _entered = rest.enter();
     let listener = tokio::net::TcpListener::from_std(listener)?;

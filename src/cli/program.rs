@@ -159,12 +159,12 @@ impl Program {
         }
         match command {
             Command::Distributed { worker_properties, connectors } => {
-                logging::init(filter.as_deref())?;
+                logging::init_for_worker(filter.as_deref())?;
                 warn_ignored_connector_files(&connectors);
                 self.run_distributed(worker_properties.as_deref())
             }
             Command::Standalone { worker_properties, connectors } => {
-                logging::init(filter.as_deref())?;
+                logging::init_for_worker(filter.as_deref())?;
                 self.run_standalone(&worker_properties, &connectors)
             }
             Command::Leave { hand_back: _, worker_properties } => {
@@ -373,7 +373,12 @@ fn read_config_or_quickstart(worker_properties: Option<&Path>) -> Result<WorkerC
     if worker_properties.is_some() || std::env::var_os("CONNECT_BOOTSTRAP_SERVERS").is_some() {
         return read_group_config(worker_properties);
     }
-    quickstart::existing_worker_config()?.context(
+    let quickstart = quickstart::existing_worker_config()?;
+    // The name in Debezium's image. Other programs use it too, so the quickstart's data takes precedence.
+    if quickstart.is_none() && std::env::var_os("BOOTSTRAP_SERVERS").is_some() {
+        return read_group_config(None);
+    }
+    quickstart.context(
         "no worker configuration given, and no quickstart data found in connect-node-quickstart/data; pass the \
          configuration file of the group's workers, as in `dlq list worker.properties`",
     )

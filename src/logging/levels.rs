@@ -73,7 +73,7 @@ impl LoggerLevel {
         }
     }
 
-    fn filter(self) -> LevelFilter {
+    pub(super) fn filter(self) -> LevelFilter {
         match self {
             LoggerLevel::Off => LevelFilter::OFF,
             LoggerLevel::Fatal | LoggerLevel::Error => LevelFilter::ERROR,

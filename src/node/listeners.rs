@@ -10,7 +10,7 @@ use super::address;
 use crate::peers::identity::{GossipEndpoint, LocalIdentity};
 use crate::rest::Endpoints;
 use connect_config::WorkerConfig;
-use connect_config::worker::{Listener, RestListener, Scheme};
+use connect_config::worker::{Listener, MetricsListener, RestListener, Scheme};
 
 /// The listen backlog. The kernel also caps it at `net.core.somaxconn`.
 const BACKLOG: i32 = 4096;
@@ -31,6 +31,18 @@ pub fn listen_all(config: &WorkerConfig) -> Result<Vec<BoundListener>> {
         socket.map(|socket| BoundListener { socket, scheme: *scheme, endpoints })
     };
     with_endpoints(config).into_iter().map(open).collect()
+}
+
+/// Binds the listeners that replace a Java worker's metrics exporter. A failure is only logged, because the same
+/// metrics are available through the REST API, and the port may belong to a Java worker on this machine.
+pub fn listen_for_metrics(config: &WorkerConfig) -> Vec<TcpListener> {
+    let open = |MetricsListener { source, address }: &MetricsListener| {
+        let warn = |error: &anyhow::Error| {
+            tracing::warn!("{source}: {error:#}; the metrics are still available at GET /metrics of the REST API");
+        };
+        listen(address).inspect_err(warn).ok()
+    };
+    config.metrics_listeners.iter().filter_map(open).collect()
 }
 
 /// Returns each listener with its endpoints. A listener that appears in both settings serves all endpoints; a Java

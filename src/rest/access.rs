@@ -21,6 +21,8 @@ pub enum Endpoints {
     WithoutAdmin,
     /// Only the endpoints under `/admin`.
     AdminOnly,
+    /// Only `/metrics`.
+    MetricsOnly,
 }
 
 impl Endpoints {
@@ -30,6 +32,7 @@ impl Endpoints {
             Endpoints::All => true,
             Endpoints::WithoutAdmin => !path.starts_with("/admin/"),
             Endpoints::AdminOnly => path.starts_with("/admin/"),
+            Endpoints::MetricsOnly => path == "/metrics",
         }
     }
 }

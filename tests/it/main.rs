@@ -13,6 +13,7 @@ mod conditions;
 mod dlq;
 mod documentation;
 mod embedded;
+mod environment;
 mod exactly_once;
 mod failover;
 mod golden;

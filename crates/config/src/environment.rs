@@ -6,6 +6,8 @@
 //! unlikely to be intended, as in `\:` or a line continuation. An ambiguous escape, such as `\t`, is kept and causes a
 //! warning.
 
+pub(crate) mod debezium;
+
 use std::collections::BTreeMap;
 
 use connect_api::Props;
@@ -21,19 +23,6 @@ const PREFIX: &str = "CONNECT_";
 /// The prefix of connect-node's own variables, such as `CONNECT_NODE_LOG`, which are not worker settings.
 const OWN_PREFIX: &str = "CONNECT_NODE_";
 
-/// Variables that Debezium's container image accepts without the `CONNECT_` prefix.
-const DEBEZIUM_UNPREFIXED_VARIABLES: [&str; 9] = [
-    "BOOTSTRAP_SERVERS",
-    "GROUP_ID",
-    "CONFIG_STORAGE_TOPIC",
-    "OFFSET_STORAGE_TOPIC",
-    "STATUS_STORAGE_TOPIC",
-    "KEY_CONVERTER",
-    "VALUE_CONVERTER",
-    "OFFSET_FLUSH_INTERVAL_MS",
-    "OFFSET_FLUSH_TIMEOUT_MS",
-];
-
 /// The character that replaces invalid Unicode in a variable. A variable that contains it is ignored, because its
 /// intended value is unknown.
 const INVALID_UNICODE: char = char::REPLACEMENT_CHARACTER;
@@ -41,8 +30,6 @@ const INVALID_UNICODE: char = char::REPLACEMENT_CHARACTER;
 const NOT_UTF8_WARNING: &str = "the value is not valid UTF-8 and is ignored; encode it as UTF-8";
 
 const LOWERCASE_WARNING: &str = "the name is not uppercase, so it is ignored; write the name in capitals";
-
-const UNPREFIXED_WARNING: &str = "only Debezium's image reads this name, so it is ignored; use CONNECT_";
 
 const ESCAPE_WARNING: &str = "a backslash is literal here, but starts an escape in Kafka Connect container images; \
                               write the intended character directly";
@@ -83,15 +70,6 @@ pub fn read(variables: &BTreeMap<String, String>) -> RawSettings {
     raw_settings
 }
 
-/// Returns a warning for each Debezium-style variable that lacks the `CONNECT_` prefix. Used when there is no config
-/// file, because the worker would otherwise silently start with the default group and topics.
-pub(crate) fn unprefixed_warnings(variables: &BTreeMap<String, String>) -> impl Iterator<Item = String> {
-    let is_unprefixed =
-        move |name: &&str| variables.contains_key(*name) && !variables.contains_key(&format!("{PREFIX}{name}"));
-    let warning_for = |name: &str| format!("environment variable {name}: {UNPREFIXED_WARNING}{name}");
-    DEBEZIUM_UNPREFIXED_VARIABLES.into_iter().filter(is_unprefixed).map(warning_for)
-}
-
 /// Returns the worker settings in `variables`. After `CONNECT_`, one underscore becomes a dot, two become an
 /// underscore, three become a dash, and letters are lowercased. This matches `env_to_props` in Confluent's images,
 /// although their documentation swaps the meanings of the underscore and the dash.
@@ -107,7 +85,7 @@ pub fn worker_settings(variables: &BTreeMap<String, String>) -> Props {
 }
 
 /// Returns the name of the setting that a variable holds, if any.
-fn setting_for_variable(variable: &str) -> Option<String> {
+pub(crate) fn setting_for_variable(variable: &str) -> Option<String> {
     let name = variable.strip_prefix(PREFIX).filter(|_| !variable.starts_with(OWN_PREFIX))?;
     Some(setting_name(name)).filter(|name| !name.is_empty())
 }
@@ -229,15 +207,6 @@ mod tests {
             assert_eq!(read(variable, value).warnings, Vec::<String>::new(), "{variable}");
         }
         assert_eq!(read("CONNECT_GROUP_ID", "K\u{fffd}che").props, Props::new());
-    }
-
-    #[test]
-    fn unprefixed_debezium_variables_cause_warnings() {
-        let names = ["GROUP_ID", "KEY_CONVERTER", "CONNECT_KEY_CONVERTER", "PATH"];
-        let variables = BTreeMap::from(names.map(|name| (name.to_owned(), "hunter2".to_owned())));
-        let warnings: Vec<String> = unprefixed_warnings(&variables).collect();
-        assert!(warnings.len() == 1 && warnings[0].contains("use CONNECT_GROUP_ID"), "{warnings:?}");
-        assert!(!warnings[0].contains("hunter2"), "{warnings:?}");
     }
 
     #[test]

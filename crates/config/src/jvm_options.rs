@@ -1,9 +1,15 @@
 //! Reads the JVM options that a Java worker would get from its environment. The worker is not a JVM, but these options
 //! also locate its credentials, its log configuration and its metrics port, and some of them apply to plugin JVMs.
 
+mod inherited;
+mod trust_store;
+
 use std::collections::BTreeMap;
 
 use connect_api::Props;
+
+pub use inherited::InheritedOptions;
+pub(crate) use trust_store::add_default_trust_store;
 
 /// The variables that `java` itself reads before its command line.
 const LEADING_JAVA_VARIABLES: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
@@ -42,7 +48,7 @@ const OPTIONS_WITH_VALUE: [&str; 10] = [
 ];
 
 /// One JVM option. It does not implement `Debug`, because it may contain a secret.
-pub struct JvmOption {
+pub(crate) struct JvmOption {
     /// The environment variable that holds the option.
     pub variable: &'static str,
     /// The option as a single word, so `--add-opens X` is `--add-opens=X`.
@@ -70,7 +76,7 @@ pub fn system_properties(variables: &BTreeMap<String, String>) -> Props {
 }
 
 /// Returns all options in the order in which a Java worker would apply them.
-pub fn all(variables: &BTreeMap<String, String>) -> Vec<JvmOption> {
+pub(crate) fn all(variables: &BTreeMap<String, String>) -> Vec<JvmOption> {
     let has_debezium_heap = variables.get(DEBEZIUM_HEAP_VARIABLE).is_some_and(|text| !text.trim().is_empty());
     let heap = if has_debezium_heap { DEBEZIUM_HEAP_VARIABLE } else { KAFKA_HEAP_VARIABLE };
     let mut options = Vec::new();

@@ -9,6 +9,7 @@ pub mod jaas_file;
 pub mod jvm_options;
 mod list;
 mod loader;
+pub mod log_levels;
 pub mod names;
 pub mod override_policy;
 pub mod plugin_names;

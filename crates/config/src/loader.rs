@@ -5,6 +5,8 @@ use std::path::Path;
 
 use connect_api::{ConnectError, Props, Result};
 
+use super::environment::debezium;
+use super::log_levels::LOG4J_VARIABLE_PREFIX;
 use super::names::{self, LineNumbers};
 use super::settings_file::{self, RawSettings};
 use super::{environment, properties, text};
@@ -24,7 +26,8 @@ pub(crate) fn load<T>(
 ) -> Result<(T, Vec<String>)> {
     let RawSettings { mut props, mut warnings, lines } = path.map(read_file).transpose()?.unwrap_or_default();
     let hint = wrong_file_hint(&props);
-    let from_environment = environment::read(variables);
+    let debezium = if path.is_none() { debezium::translate(variables) } else { None };
+    let from_environment = environment::read(debezium.as_ref().map_or(variables, |(translated, _)| translated));
     let names: Vec<String> =
         from_environment.props.keys().map(|name| names::printable(name, None).into_owned()).collect();
     if !names.is_empty() {
@@ -32,8 +35,11 @@ pub(crate) fn load<T>(
     }
     props.extend(from_environment.props);
     warnings.extend(from_environment.warnings);
-    if path.is_none() {
-        warnings.extend(environment::unprefixed_warnings(variables));
+    warnings.extend(debezium.map_or_else(|| debezium::unused_warnings(variables, &props), |(_, warnings)| warnings));
+    // These variables configure logging, but Confluent's image also copies them into the file.
+    let log4j_variables = variables.keys().filter(|variable| variable.starts_with(LOG4J_VARIABLE_PREFIX));
+    for name in log4j_variables.filter_map(|variable| environment::setting_for_variable(variable)) {
+        props.remove(&name);
     }
     match parse(props, &lines) {
         Ok(config) => Ok((config, warnings)),

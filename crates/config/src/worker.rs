@@ -15,6 +15,7 @@ use connect_api::{ConnectError, ParsedConfig, Props, Result};
 use super::client_settings::{self, ClientKind, SettingProblem};
 use super::environment;
 use super::jaas_file;
+use super::jvm_options::{InheritedOptions, add_default_trust_store};
 use super::list::{elements, without_empty};
 use super::loader;
 use super::names::{self, LineNumbers};
@@ -26,6 +27,7 @@ mod definition;
 mod gossip;
 pub mod java;
 mod listeners;
+pub(crate) mod metrics_listeners;
 pub mod rest;
 pub mod table;
 
@@ -34,6 +36,8 @@ pub use gossip::{GossipConfig, SECRET_MIN_BYTES};
 pub use java::JavaConfig;
 use listeners::parse_listeners;
 pub use listeners::{Listener, RestListener, Scheme};
+pub use metrics_listeners::MetricsListener;
+use metrics_listeners::MetricsListeners;
 pub use rest::RestConfig;
 
 /// A converter class and its settings.
@@ -109,6 +113,8 @@ pub struct WorkerConfig {
     pub rest_advertised_port: Option<u16>,
     /// The remaining REST settings.
     pub rest: RestConfig,
+    /// The additional listeners that serve only `/metrics`, in place of a Java worker's exporter.
+    pub metrics_listeners: Vec<MetricsListener>,
     /// Whether sources may use transactions.
     pub exactly_once_source: ExactlyOnceSource,
     /// Whether source topics are created according to the connector's `topic.creation.*` settings.
@@ -229,6 +235,7 @@ impl WorkerConfig {
         let providers = Providers::new(&unresolved, variables)?;
         let props = jaas_file::with_jaas_credentials(providers.resolve(&unresolved)?.into_settings(), variables)?;
         let definition = definition();
+        let (props, metrics_listeners, environment_warnings) = apply_java_environment(props, variables);
         let config = definition.parse(&without_empty_port(&props))?;
         let (clients, problems, client_warnings) = build_client_props(&props);
         if !problems.is_empty() {
@@ -237,6 +244,7 @@ impl WorkerConfig {
         let listeners = parse_listeners("listeners", config.list("listeners"))?;
         let value_warnings = unknown_provider_warnings(&providers, &unresolved, lines)
             .chain(providers.warnings())
+            .chain(environment_warnings)
             .chain(java::discovery_warning(&config))
             .chain(rest::collect_warnings(&config, &props, &listeners));
         let warnings = ignored_setting_warnings(&props).chain(value_warnings).chain(client_warnings).collect();
@@ -265,6 +273,7 @@ impl WorkerConfig {
             task_shutdown_graceful_timeout: duration("task.shutdown.graceful.timeout.ms"),
             rest: rest::parse(&config, &props, &listeners)?,
             listeners,
+            metrics_listeners,
             rest_advertised_listener: config.opt_string(ADVERTISED_LISTENER).and_then(Scheme::parse),
             rest_advertised_host_name: advertised_host.map(str::to_owned),
             rest_advertised_port: config.opt_int(ADVERTISED_PORT).and_then(|port| u16::try_from(port).ok()),
@@ -299,6 +308,18 @@ impl WorkerConfig {
             props,
         })
     }
+}
+
+/// Applies what a Java worker gets from its JVM options and agents. Returns the adjusted settings, the metrics
+/// listeners, and warnings about everything that has no effect.
+fn apply_java_environment(
+    mut props: Props,
+    variables: &BTreeMap<String, String>,
+) -> (Props, Vec<MetricsListener>, Vec<String>) {
+    let MetricsListeners { listeners, mut warnings } = MetricsListeners::extract(&mut props, variables);
+    warnings.extend(add_default_trust_store(&mut props, variables));
+    warnings.extend(InheritedOptions::read(variables).warnings);
+    (props, listeners, warnings)
 }
 
 /// Returns a warning for each ignored setting whose value would have an effect in Java.

@@ -3,6 +3,9 @@
 //! The JVM runs the host, connect-node's Java program that loads plugins. The "archive" is a class data sharing
 //! archive, which speeds up JVM startup.
 
+mod inherited;
+mod libs;
+
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -10,6 +13,7 @@ use std::process::Command;
 use std::{env, fs, io};
 
 use connect_config::environment;
+use connect_config::jvm_options::InheritedOptions;
 use connect_config::worker::JavaConfig;
 use connect_config::worker::java::JavaProcess;
 use twox_hash::XxHash3_64;
@@ -88,6 +92,8 @@ pub(crate) struct Launcher {
     java: PathBuf,
     class_path: OsString,
     options: Vec<String>,
+    /// The options from the variables of Kafka's start script, such as `KAFKA_OPTS`.
+    inherited: InheritedOptions,
     /// The variables in [`OPTION_VARIABLES`] that are set.
     variables: BTreeMap<String, String>,
     /// The archive of classes that most JVMs load.
@@ -110,7 +116,7 @@ impl Launcher {
         }
         let libs = match &config.libs {
             Some(libs) => libs.clone(),
-            None => default_libs_dir()?,
+            None => libs::find(&variables)?,
         };
         let cache = resolve_cache_dir(config).ok_or_else(|| {
             OpenError::new("no writable directory for the jar that runs Java plugins; set java.cache.dir")
@@ -127,17 +133,21 @@ impl Launcher {
                 libs.display()
             );
         }
+        let inherited = InheritedOptions::read(&variables);
+        jars.extend(inherited::class_path(&inherited));
         let class_path =
             env::join_paths(jars).map_err(|error| OpenError::new(format!("java.libs={}: {error}", libs.display())))?;
         variables.retain(|name, _| OPTION_VARIABLES.contains(&name.as_str()));
         let options = config.options.clone();
-        Ok(Launcher { java, class_path, options, variables, archive: None, sharing: config.process })
+        Ok(Launcher { java, class_path, options, inherited, variables, archive: None, sharing: config.process })
     }
 
     /// Builds the command that runs class `main` from the host jar. `options` follow the worker's options and override
     /// them.
     pub(crate) fn command(&self, options: &[String], main: &str) -> Command {
-        let options = all_options(&options_from_env(&self.variables), &self.options, options);
+        let from_env = options_from_env(&self.variables);
+        let from_worker = inherited::worker_options(&self.inherited, &from_env, &self.options, options);
+        let options = all_options(&from_env, &from_worker, options);
         let archive = self.archive.as_ref().filter(|_| can_use_archive(&options)).and_then(ClassArchive::jvm_option);
         // Pass system properties through the environment, because they may contain passwords and every local user can
         // read the command line. Multi-line properties stay on the command line, because the log would redact only
@@ -200,17 +210,6 @@ fn java_version(java: &Path) -> Option<u32> {
     // Versions up to 8 have the form 1.8.
     let version = version.strip_prefix("1.").unwrap_or(version);
     version.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
-}
-
-fn default_libs_dir() -> Result<PathBuf, OpenError> {
-    let program = env::current_exe().ok();
-    let dir = program.as_deref().and_then(Path::parent).map(|dir| dir.join("java"));
-    dir.filter(|dir| dir.is_dir()).ok_or_else(|| {
-        OpenError::new(
-            "Java plugins require Kafka's jars, but there is no java directory next to the connect-node executable; \
-             set java.libs, for example to /opt/kafka/libs",
-        )
-    })
 }
 
 /// Lists Kafka's jars, excluding SLF4J bindings, which would replace the host's own binding. Log4j itself is kept
@@ -378,6 +377,7 @@ mod tests {
             java: "java".into(),
             class_path: "a.jar".into(),
             options: ["-Xmx1g", "-Dpassword=hunter2"].map(str::to_owned).into(),
+            inherited: InheritedOptions::default(),
             variables: props([(TOOL_OPTIONS, "-Da=1"), ("_JAVA_OPTIONS", "-Db=2")]),
             archive: None,
             sharing: JavaProcess::Connector,

@@ -87,7 +87,7 @@ pub struct JavaConfig {
     pub runtime: PluginRuntime,
     /// The JDK or JRE directory. Defaults to `JAVA_HOME`, or `java` on the `PATH`.
     pub home: Option<PathBuf>,
-    /// The directory with Kafka's JARs. Defaults to the `java` directory next to the executable.
+    /// The directory with Kafka's JARs. By default, the usual places are searched.
     pub libs: Option<PathBuf>,
     /// Options for every JVM, appended to the built-in ones.
     pub options: Vec<String>,
@@ -157,8 +157,8 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
             key(
                 "java.libs",
                 Type::String,
-                "The directory with Kafka's JARs, such as /opt/kafka/libs. Defaults to the `java` directory next to \
-                 the executable.",
+                "The directory with Kafka's JARs, such as /opt/kafka/libs. By default, the worker looks in the \
+                 [usual places](environment.md#kafkas-jars).",
             )
             .optional(),
         )

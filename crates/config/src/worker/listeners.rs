@@ -73,7 +73,7 @@ pub(super) fn parse_listeners(setting: &str, urls: &[String]) -> Result<Vec<Rest
         .collect()
 }
 
-fn parse_listener(url: &str) -> std::result::Result<RestListener, &'static str> {
+pub(super) fn parse_listener(url: &str) -> std::result::Result<RestListener, &'static str> {
     let (scheme, rest) = url.split_once("://").ok_or("expected the form http://host:port")?;
     let scheme = Scheme::parse(scheme).ok_or("the scheme must be http or https")?;
     let rest = rest.trim_end_matches('/');

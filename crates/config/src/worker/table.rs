@@ -222,9 +222,12 @@ pub fn is_client_setting(name: &str) -> bool {
 
 /// Returns the settings that neither Java nor `definition` defines.
 pub fn unknown_settings(props: &Props, definition: &ConfigDef) -> Vec<String> {
-    let is_defined = |name: &str| definition.key(name).is_some() || support_level(name).is_some();
-    let is_known = |name: &str| is_defined(name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-    props.keys().filter(|name| !is_known(name)).cloned().collect()
+    props.keys().filter(|name| definition.key(name).is_none() && !is_known_setting(name)).cloned().collect()
+}
+
+/// Returns whether Java defines a setting, or passes it on to a plugin, a client or a topic.
+pub(crate) fn is_known_setting(name: &str) -> bool {
+    support_level(name).is_some() || PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Returns the ignored settings that are set to a non-neutral value.

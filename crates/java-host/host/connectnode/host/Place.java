@@ -22,7 +22,9 @@ record Place(String name, ClassLoader loader, List<Path> files) {
     static Place open(String name) throws IOException {
         if (name.equals(Loaders.CLASS_PATH)) {
             String[] classPath = System.getProperty("java.class.path").split(File.pathSeparator);
-            return new Place(name, Loaders.classPath(), Stream.of(classPath).map(Path::of).toList());
+            // Directories are not scanned, because an entry such as "." in CLASSPATH may contain a whole file system.
+            List<Path> jars = Stream.of(classPath).map(Path::of).filter(path -> path.toFile().isFile()).toList();
+            return new Place(name, Loaders.classPath(), jars);
         }
         Path path = Path.of(name);
         return new Place(name, Loaders.open(path, Loaders.classPath()), PluginUtils.pluginUrls(path));

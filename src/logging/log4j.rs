@@ -1,0 +1,64 @@
+//! Applies the log levels of a Java worker's environment, such as `CONNECT_LOG4J_ROOT_LOGLEVEL` or a Log4j file, to a
+//! worker without a filter of its own.
+
+use std::sync::OnceLock;
+
+use connect_config::environment;
+use connect_config::log_levels::{LogLevels, ROOT};
+use tracing_subscriber::filter::Targets;
+
+use super::levels::{Levels, LoggerLevel};
+use super::{FILTER_VARIABLE, LoggingError, init, install, loggers, with_defaults};
+
+/// The levels that logging was initialized with, unless [`FILTER_VARIABLE`] is set.
+static STARTUP_LEVELS: OnceLock<LogLevels> = OnceLock::new();
+
+/// Like [`init`], but without a filter, uses the levels that a Java worker would have.
+pub(crate) fn init_for_worker(filter: Option<&str>) -> Result<(), LoggingError> {
+    let found = LogLevels::read(&environment::variables());
+    if filter.is_some_and(|filter| !filter.trim().is_empty()) {
+        init(filter)?;
+        if found != LogLevels::default() {
+            tracing::warn!(
+                "{FILTER_VARIABLE} is set, so LOG_LEVEL, CONNECT_LOG4J_* and Log4j configuration files have no effect"
+            );
+        }
+        return Ok(());
+    }
+    install(&to_targets(&found))?;
+    for warning in &STARTUP_LEVELS.get_or_init(|| found).warnings {
+        tracing::warn!("{warning}");
+    }
+    Ok(())
+}
+
+/// Applies changes to a Log4j file that has a `monitorInterval`, and calls `on_change` after each. Strimzi changes log
+/// levels this way, without restarting the worker. As in Java, a change discards the levels set through the REST API.
+pub(crate) async fn follow_log4j_file(on_change: impl Fn()) {
+    let Some(LogLevels { levels, reload_interval: Some(interval), .. }) = STARTUP_LEVELS.get() else { return };
+    let mut applied = levels.clone();
+    loop {
+        tokio::time::sleep(*interval).await;
+        let Ok(found) = tokio::task::spawn_blocking(|| LogLevels::read(&environment::variables())).await else {
+            return;
+        };
+        // A file that is being replaced may be missing or empty for a moment.
+        if found.levels == applied || found.levels.is_empty() {
+            continue;
+        }
+        loggers().replace(Levels::new(&to_targets(&found)));
+        on_change();
+        tracing::info!("applied the changed log levels of the Log4j configuration");
+        for warning in &found.warnings {
+            tracing::warn!("{warning}");
+        }
+        applied = found.levels;
+    }
+}
+
+fn to_targets(found: &LogLevels) -> Targets {
+    let levels = found.levels.iter().filter_map(|(name, level)| Some((name, LoggerLevel::parse(level)?.filter())));
+    with_defaults(&levels.fold(Targets::new(), |targets, (name, level)| {
+        if name == ROOT { targets.with_default(level) } else { targets.with_target(name.clone(), level) }
+    }))
+}
