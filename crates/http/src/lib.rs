@@ -1,1 +1,256 @@
-//! The HTTP client that connect-node uses for token endpoints and other services.
+//! A blocking HTTP client for token endpoints, cloud metadata services and the Kubernetes API.
+//!
+//! These requests are rare, small and carry credentials. So every request has a time limit, every response has a size
+//! limit, redirects are returned instead of followed, and errors contain no headers, bodies, queries or user info.
+//!
+//! A [`Client`] owns no threads or connections between requests. It can be created, used and dropped on any thread,
+//! including a thread of a tokio runtime, which a request blocks until it ends.
+
+#[cfg(test)]
+mod tests;
+mod tls;
+
+use std::error::Error as _;
+use std::net::IpAddr;
+use std::sync::OnceLock;
+use std::time::Duration;
+use std::{fmt, iter, thread};
+
+use reqwest::header::HeaderValue;
+use reqwest::{Method, Proxy, redirect};
+
+pub use reqwest::Url;
+pub use tls::Tls;
+
+/// The limits and TLS settings of a [`Client`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Options {
+    pub connect_timeout: Duration,
+    /// The time limit for a whole request, from name resolution to the last byte of the response.
+    pub timeout: Duration,
+    pub max_response_bytes: usize,
+    /// Whether to honour `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`. Loopback and link-local hosts never use a proxy.
+    pub use_proxy: bool,
+    /// The URL of a proxy to use instead of the one in the environment, even if `use_proxy` is false.
+    pub proxy: Option<String>,
+    pub tls: Tls,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Options {
+            connect_timeout: Duration::from_secs(10),
+            timeout: Duration::from_secs(30),
+            max_response_bytes: 1 << 20,
+            use_proxy: true,
+            proxy: None,
+            tls: Tls::default(),
+        }
+    }
+}
+
+/// The reason why there is no response. A response with an error status is not an error.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The URL, a header or the TLS material is unusable, so a retry will not help.
+    #[error("{0}")]
+    Invalid(String),
+    #[error("the request to {url} failed: {cause}")]
+    Transport { url: String, cause: String },
+    #[error("the request to {url} timed out")]
+    Timeout { url: String },
+    #[error("the response from {url} is larger than {limit} bytes")]
+    TooLarge { url: String, limit: usize },
+}
+
+impl Error {
+    /// Returns whether the same request might succeed later.
+    pub fn is_retriable(&self) -> bool {
+        matches!(self, Error::Transport { .. } | Error::Timeout { .. })
+    }
+}
+
+/// A request. It does not implement `Debug`, because it usually holds credentials.
+#[derive(Clone)]
+pub struct Request {
+    method: Method,
+    url: String,
+    headers: Vec<(String, String)>,
+    body: Option<Vec<u8>>,
+}
+
+impl Request {
+    fn new(method: Method, url: &str, body: Option<Vec<u8>>) -> Self {
+        Request { method, url: url.to_owned(), headers: Vec::new(), body }
+    }
+
+    pub fn get(url: &str) -> Self {
+        Request::new(Method::GET, url, None)
+    }
+
+    /// Creates a PUT request with an empty body.
+    pub fn put(url: &str) -> Self {
+        Request::new(Method::PUT, url, None).header("Content-Length", "0")
+    }
+
+    pub fn post(url: &str, content_type: &str, body: impl Into<Vec<u8>>) -> Self {
+        Request::new(Method::POST, url, Some(body.into())).header("Content-Type", content_type)
+    }
+
+    pub fn header(mut self, name: &str, value: &str) -> Self {
+        self.headers.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    pub fn bearer(self, token: &str) -> Self {
+        self.header("Authorization", &format!("Bearer {token}"))
+    }
+}
+
+/// A response with any status. Its `Debug` output omits the body.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Response {
+    pub status: u16,
+    pub body: Vec<u8>,
+}
+
+impl Response {
+    pub fn is_success(&self) -> bool {
+        (200..300).contains(&self.status)
+    }
+
+    /// Returns whether the status indicates a temporary problem of the server.
+    pub fn is_retriable(&self) -> bool {
+        matches!(self.status, 408 | 429 | 500..)
+    }
+}
+
+impl fmt::Debug for Response {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Response({}, {} bytes)", self.status, self.body.len())
+    }
+}
+
+/// An HTTP client. Reuse it where possible, because its first request loads the system's certificates.
+pub struct Client {
+    options: Options,
+    material: tls::Material,
+    direct: OnceLock<Result<reqwest::Client, Error>>,
+    proxied: OnceLock<Result<reqwest::Client, Error>>,
+}
+
+impl Client {
+    /// Creates a client. It fails if the TLS material is unusable.
+    pub fn new(options: Options) -> Result<Client, Error> {
+        let material = options.tls.parse().map_err(Error::Invalid)?;
+        Ok(Client { options, material, direct: OnceLock::new(), proxied: OnceLock::new() })
+    }
+
+    /// Sends a request once, and waits for the whole response.
+    pub fn send(&self, request: Request) -> Result<Response, Error> {
+        let url = parse_url(&request.url)?;
+        let shown = without_secrets(&url);
+        let use_proxy = (self.options.use_proxy || self.options.proxy.is_some()) && !is_local(&url);
+        let cell = if use_proxy { &self.proxied } else { &self.direct };
+        let client = cell.get_or_init(|| self.build(use_proxy)).as_ref().map_err(Error::clone)?;
+        let mut builder = client.request(request.method, url);
+        for (name, value) in &request.headers {
+            let mut value = HeaderValue::from_str(value)
+                .map_err(|_| Error::Invalid(format!("the {name} header for {shown} contains a control character")))?;
+            value.set_sensitive(true);
+            builder = builder.header(name.as_str(), value);
+        }
+        if let Some(body) = request.body {
+            builder = builder.body(body);
+        }
+        let failed = |cause: String| Error::Transport { url: shown.clone(), cause };
+        // A runtime cannot be started on a thread that already belongs to one.
+        let run = || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let runtime = runtime.map_err(|error| failed(error.to_string()))?;
+            let response = runtime.block_on(exchange(builder, &shown, self.options.max_response_bytes));
+            // A name lookup that outlived the timeout cannot be cancelled, so do not wait for it.
+            runtime.shutdown_background();
+            response
+        };
+        thread::scope(|scope| {
+            let thread = thread::Builder::new().name("http-request".into()).spawn_scoped(scope, run);
+            let thread = thread.map_err(|error| failed(format!("cannot start a thread: {error}")))?;
+            thread.join().unwrap_or_else(|_| Err(failed("the HTTP client panicked".into())))
+        })
+    }
+
+    fn build(&self, use_proxy: bool) -> Result<reqwest::Client, Error> {
+        let builder = reqwest::Client::builder()
+            .user_agent(concat!("connect-node/", env!("CARGO_PKG_VERSION")))
+            .connect_timeout(self.options.connect_timeout)
+            .timeout(self.options.timeout)
+            .redirect(redirect::Policy::none())
+            // A connection cannot outlive the runtime of its request.
+            .pool_max_idle_per_host(0);
+        let builder = match &self.options.proxy {
+            _ if !use_proxy => builder.no_proxy(),
+            Some(url) => builder.proxy(Proxy::all(url).map_err(|_| Error::Invalid("the proxy URL is invalid".into()))?),
+            None => builder,
+        };
+        let built = self.material.apply(builder).build();
+        built.map_err(|error| Error::Invalid(format!("cannot set up TLS: {}", root_cause(error))))
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Client").field(&self.options).finish()
+    }
+}
+
+async fn exchange(request: reqwest::RequestBuilder, url: &str, limit: usize) -> Result<Response, Error> {
+    let failed = |error: reqwest::Error| match error.is_timeout() {
+        true => Error::Timeout { url: url.to_owned() },
+        false => Error::Transport { url: url.to_owned(), cause: root_cause(error) },
+    };
+    let mut response = request.send().await.map_err(failed)?;
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(failed)? {
+        if body.len() + chunk.len() > limit {
+            return Err(Error::TooLarge { url: url.to_owned(), limit });
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(Response { status: response.status().as_u16(), body })
+}
+
+/// Returns the most specific message of an error. The outer ones only name the layer that failed.
+fn root_cause(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let causes = iter::successors(error.source(), |&cause| cause.source()).map(ToString::to_string);
+    // OpenSSL gives the reason for a rejected certificate one level above the innermost error.
+    let causes: Vec<String> = causes.collect();
+    let cause = causes.iter().find(|cause| cause.contains("certificate")).or(causes.last());
+    cause.cloned().unwrap_or_else(|| error.to_string())
+}
+
+/// Parses an `http` or `https` URL. The error does not repeat the text, which may contain a password.
+pub fn parse_url(text: &str) -> Result<Url, Error> {
+    let url = Url::parse(text).map_err(|error| Error::Invalid(format!("the URL is invalid: {error}")))?;
+    match url.scheme() {
+        "http" | "https" => Ok(url),
+        _ => Err(Error::Invalid("the URL must start with http:// or https://".into())),
+    }
+}
+
+/// Formats a URL for a message, without its user info, query and fragment.
+pub fn without_secrets(url: &Url) -> String {
+    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+    format!("{}://{}{port}{}", url.scheme(), url.host_str().unwrap_or_default(), url.path())
+}
+
+/// Returns whether a URL names this machine or its link, where a proxy would reach a different service.
+fn is_local(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default();
+    match host.trim_matches(['[', ']']).parse::<IpAddr>().map(|address| address.to_canonical()) {
+        Ok(IpAddr::V4(address)) => address.is_loopback() || address.is_link_local(),
+        Ok(IpAddr::V6(address)) => address.is_loopback() || address.is_unicast_link_local(),
+        Err(_) => host == "localhost",
+    }
+}

@@ -1,0 +1,251 @@
+//! Finds AWS keys in the order of the SDK's default chain: variables, system properties, a web identity, a profile, the
+//! container endpoint and the instance metadata service.
+
+use connect_http::Request;
+
+use super::signature::presign;
+use crate::connection::{self, Connection, FORM, form};
+use crate::settings::{non_empty, read_optional, read_text};
+use crate::token::now_ms;
+use crate::{Inputs, Props, TokenError};
+
+/// MSK refuses to reauthenticate a connection under another session name, so the name must not vary.
+const DEFAULT_SESSION: &str = "connect-node";
+const STS_VERSION: (&str, &str) = ("Version", "2011-06-15");
+/// The maximum length of a chain of `source_profile` entries, which may be a cycle.
+const MAX_PROFILE_DEPTH: usize = 5;
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Keys {
+    pub id: String,
+    pub secret: String,
+    pub session: Option<String>,
+    pub expires_at_ms: Option<i64>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Role {
+    pub arn: String,
+    pub session: Option<String>,
+    pub external_id: Option<String>,
+    /// The region of the STS endpoint, if it differs from that of the brokers.
+    pub region: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Chain {
+    /// `HOME`, the `AWS_*` variables and the `aws.*` system properties.
+    environment: Props,
+    connection: Connection,
+}
+
+fn static_keys(props: &Props, [id, secret, session]: [&str; 3]) -> Option<Keys> {
+    let get = |name| non_empty(props, name).map(str::to_owned);
+    Some(Keys { id: get(id)?, secret: get(secret)?, session: get(session), expires_at_ms: None })
+}
+
+/// Reads temporary keys from the fields of a response. STS and the metadata services name the session differently.
+fn temporary_keys(url: &str, field: impl Fn(&str) -> Option<String>) -> Result<Keys, TokenError> {
+    let missing = || TokenError::retriable(format!("the response from {} has no keys", connection::shown(url)));
+    let expiry = field("Expiration").and_then(|text| text.parse::<jiff::Timestamp>().ok());
+    Ok(Keys {
+        id: field("AccessKeyId").ok_or_else(missing)?,
+        secret: field("SecretAccessKey").ok_or_else(missing)?,
+        session: field("SessionToken").or_else(|| field("Token")),
+        expires_at_ms: expiry.map(|time| time.as_millisecond()),
+    })
+}
+
+/// Returns the entries of one profile in a config or credentials file.
+fn profile_entries(text: &str, profile: &str) -> Props {
+    let (mut entries, mut is_selected) = (Props::new(), false);
+    for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
+        if let Some((section, _)) = line.strip_prefix('[').and_then(|line| line.split_once(']')) {
+            is_selected = section.trim().trim_start_matches("profile ").trim() == profile;
+        } else if let Some((name, value)) = line.split_once('=').filter(|_| is_selected) {
+            entries.insert(name.trim().to_ascii_lowercase(), value.trim().to_owned());
+        }
+    }
+    entries
+}
+
+impl Chain {
+    pub fn new(inputs: &Inputs<'_>) -> Chain {
+        let variables = inputs.variables.iter().filter(|(name, _)| name.starts_with("AWS_") || *name == "HOME");
+        let properties = inputs.properties.iter().filter(|(name, _)| name.starts_with("aws."));
+        let environment = variables.chain(properties).map(|(name, value)| (name.clone(), value.clone())).collect();
+        let mut connection = Connection::new(inputs.properties);
+        connection.proxy_from_variables = true;
+        Chain { environment, connection }
+    }
+
+    fn get(&self, name: &str) -> Option<&str> {
+        non_empty(&self.environment, name)
+    }
+
+    fn default_profile(&self) -> &str {
+        self.get("aws.profile").or(self.get("AWS_PROFILE")).unwrap_or("default")
+    }
+
+    fn read_profile(&self, name: &str) -> Result<Props, TokenError> {
+        let mut entries = Props::new();
+        for (variable, file) in [("AWS_CONFIG_FILE", "config"), ("AWS_SHARED_CREDENTIALS_FILE", "credentials")] {
+            let default = || self.get("HOME").map(|home| format!("{home}/.aws/{file}"));
+            if let Some(path) = self.get(variable).map(str::to_owned).or_else(default) {
+                entries.extend(profile_entries(&read_optional(&path)?, name));
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Returns the region that the environment or the profile configures.
+    pub fn region(&self, profile: Option<&str>) -> Result<Option<String>, TokenError> {
+        match ["aws.region", "AWS_REGION", "AWS_DEFAULT_REGION"].iter().find_map(|name| self.get(name)) {
+            Some(region) => Ok(Some(region.to_owned())),
+            None => Ok(self.read_profile(profile.unwrap_or(self.default_profile()))?.remove("region")),
+        }
+    }
+
+    /// Returns the keys of `profile`, or else the first ones in the chain.
+    pub fn keys(&self, profile: Option<&str>, region: &str) -> Result<Keys, TokenError> {
+        if let Some(name) = profile {
+            let missing = || TokenError::permanent(format!("the AWS profile {name} has no keys"));
+            let keys = self.profile_keys(name, region, 0).and_then(|keys| keys.ok_or_else(missing));
+            return keys.map_err(|error| error.check("awsProfileName in sasl.jaas.config"));
+        }
+        let keys = static_keys(&self.environment, ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"])
+            .or_else(|| static_keys(&self.environment, ["aws.accessKeyId", "aws.secretAccessKey", "aws.sessionToken"]));
+        if let Some(keys) = keys {
+            return Ok(keys);
+        }
+        if let (Some(file), Some(arn)) = (self.get("AWS_WEB_IDENTITY_TOKEN_FILE"), self.get("AWS_ROLE_ARN")) {
+            let keys = self.web_identity(file, arn, self.get("AWS_ROLE_SESSION_NAME"), region);
+            return keys.map_err(|error| error.check("AWS_ROLE_ARN and AWS_WEB_IDENTITY_TOKEN_FILE"));
+        }
+        self.profile_keys(self.default_profile(), region, 0)?.map_or_else(|| self.metadata_keys(), Ok)
+    }
+
+    fn profile_keys(&self, name: &str, region: &str, depth: usize) -> Result<Option<Keys>, TokenError> {
+        let profile = self.read_profile(name)?;
+        let get = |entry: &str| non_empty(&profile, entry);
+        let unusable = |reason: &str| TokenError::permanent(format!("the AWS profile {name} {reason}"));
+        let own_keys = static_keys(&profile, ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"]);
+        let Some(arn) = get("role_arn") else {
+            // Going on to the next source would silently log in under another identity.
+            let is_unsupported = profile.keys().any(|entry| entry == "credential_process" || entry.starts_with("sso_"));
+            return match own_keys {
+                None if is_unsupported => Err(unusable("uses SSO or credential_process, which are not supported")),
+                keys => Ok(keys),
+            };
+        };
+        if let Some(file) = get("web_identity_token_file") {
+            return self.web_identity(file, arn, get("role_session_name"), region).map(Some);
+        }
+        let source = match (get("source_profile"), get("credential_source")) {
+            (Some(source), _) if source == name => own_keys,
+            (Some(source), _) if depth < MAX_PROFILE_DEPTH => self.profile_keys(source, region, depth + 1)?,
+            (None, Some("Ec2InstanceMetadata" | "EcsContainer")) => Some(self.metadata_keys()?),
+            (None, Some("Environment")) => {
+                static_keys(&self.environment, ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"])
+            }
+            _ => None,
+        };
+        let source = source.ok_or_else(|| unusable("has no usable source_profile or credential_source"))?;
+        let (session, external_id) =
+            ["role_session_name", "external_id"].map(|entry| get(entry).map(str::to_owned)).into();
+        self.assume(&Role { arn: arn.to_owned(), session, external_id, region: None }, &source, region).map(Some)
+    }
+
+    fn sts_endpoint(&self, region: &str) -> String {
+        let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
+        let configured = self.get("AWS_ENDPOINT_URL_STS").or(self.get("AWS_ENDPOINT_URL"));
+        configured.map_or_else(|| format!("https://sts.{region}.amazonaws.com{suffix}/"), str::to_owned)
+    }
+
+    /// Exchanges `keys` for those of a role.
+    pub fn assume(&self, role: &Role, keys: &Keys, region: &str) -> Result<Keys, TokenError> {
+        let region = role.region.as_deref().unwrap_or(region);
+        let session = role.session.as_deref().unwrap_or(DEFAULT_SESSION);
+        let mut parameters =
+            vec![("Action", "AssumeRole"), STS_VERSION, ("RoleArn", &role.arn), ("RoleSessionName", session)];
+        parameters.extend(role.external_id.as_deref().map(|id| ("ExternalId", id)));
+        let url = presign(&self.sts_endpoint(region), &parameters, [region, "sts"], keys, now_ms())?;
+        self.call_sts(&url, Request::get, &[&keys.secret, keys.session.as_deref().unwrap_or_default()])
+    }
+
+    fn web_identity(&self, file: &str, arn: &str, session: Option<&str>, region: &str) -> Result<Keys, TokenError> {
+        let token = read_text(file)?;
+        let body = form(&[
+            ("Action", "AssumeRoleWithWebIdentity"),
+            STS_VERSION,
+            ("RoleArn", arn),
+            ("RoleSessionName", session.unwrap_or(DEFAULT_SESSION)),
+            ("WebIdentityToken", &token),
+        ]);
+        self.call_sts(&self.sts_endpoint(region), |url| Request::post(url, FORM, body), &[&token])
+    }
+
+    fn call_sts(&self, url: &str, request: impl FnOnce(&str) -> Request, secrets: &[&str]) -> Result<Keys, TokenError> {
+        let response = self.connection.send(url, request)?;
+        let text = String::from_utf8_lossy(&response.body);
+        let document = roxmltree::Document::parse(&text).ok();
+        let field = |name: &str| {
+            let element = document.as_ref()?.descendants().find(|node| node.tag_name().name() == name)?;
+            element.text().map(|text| text.trim().to_owned())
+        };
+        if response.is_success() {
+            return temporary_keys(url, field);
+        }
+        let [code, message] = ["Code", "Message"].map(|name| field(name).unwrap_or_default());
+        let error = connection::rejection(url, &response, &[&code, &message], secrets);
+        let is_transient = matches!(&*code, "Throttling" | "IDPCommunicationError");
+        Err(TokenError { retriable: error.retriable || is_transient, ..error })
+    }
+
+    /// Returns the keys of the container, or else of the EC2 instance.
+    fn metadata_keys(&self) -> Result<Keys, TokenError> {
+        let relative =
+            self.get("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI").map(|path| format!("http://169.254.170.2{path}"));
+        if let Some(url) = relative.as_deref().or(self.get("AWS_CONTAINER_CREDENTIALS_FULL_URI")) {
+            let from_file = self.get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE").map(read_text).transpose()?;
+            let token = from_file.as_deref().or(self.get("AWS_CONTAINER_AUTHORIZATION_TOKEN"));
+            return json_keys(url, token.map(|token| ("Authorization", token)));
+        }
+        let keys = match self.get("AWS_EC2_METADATA_DISABLED").is_some_and(|text| text.eq_ignore_ascii_case("true")) {
+            true => Err(TokenError::permanent("the instance metadata service is disabled")),
+            false => instance_keys(self.get("AWS_EC2_METADATA_SERVICE_ENDPOINT").unwrap_or("http://169.254.169.254")),
+        };
+        keys.map_err(|error| {
+            let error = TokenError { message: format!("found no AWS credentials: {error}"), ..error };
+            error.check("AWS_ACCESS_KEY_ID, AWS_PROFILE, or the role of the pod, task or instance")
+        })
+    }
+}
+
+fn instance_keys(endpoint: &str) -> Result<Keys, TokenError> {
+    let endpoint = endpoint.trim_end_matches('/');
+    let text = |url: &str, request: Request| {
+        let response = Connection::for_metadata().send(url, |_| request)?;
+        match response.is_success() {
+            true => Ok(String::from_utf8_lossy(&response.body).lines().next().unwrap_or_default().to_owned()),
+            false => Err(connection::rejection(url, &response, &[], &[])),
+        }
+    };
+    let url = format!("{endpoint}/latest/api/token");
+    // In a container, the response to this request may exceed its hop limit. The older protocol needs no session.
+    let session = text(&url, Request::put(&url).header("X-aws-ec2-metadata-token-ttl-seconds", "60")).ok();
+    let header = session.as_deref().map(|session| ("X-aws-ec2-metadata-token", session));
+    let url = format!("{endpoint}/latest/meta-data/iam/security-credentials/");
+    let role = text(&url, get(&url, header))?;
+    json_keys(&format!("{url}{role}"), header)
+}
+
+fn get(url: &str, header: Option<(&str, &str)>) -> Request {
+    header.into_iter().fold(Request::get(url), |request, (name, value)| request.header(name, value))
+}
+
+fn json_keys(url: &str, header: Option<(&str, &str)>) -> Result<Keys, TokenError> {
+    let response = Connection::for_metadata().send(url, |url| get(url, header))?;
+    let body = connection::json_body(url, &response, &[header.map_or("", |(_, value)| value)])?;
+    temporary_keys(url, |name| body[name].as_str().map(str::to_owned))
+}
