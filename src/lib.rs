@@ -9,6 +9,7 @@
 
 mod allocator;
 pub mod logging;
+mod logins;
 pub mod node;
 mod open_files;
 pub mod plugins;

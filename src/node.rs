@@ -294,6 +294,7 @@ fn open_backends(
     cluster: Option<Arc<dyn Backend>>,
     is_distributed: bool,
 ) -> Result<[Arc<dyn Backend>; 2]> {
+    crate::logins::enable_for_worker(config)?;
     let settings = clients::connection_settings(config)?;
     let open = || connect_backend::open(&config.bootstrap_servers, &settings);
     let backend = cluster

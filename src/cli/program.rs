@@ -4,6 +4,7 @@
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::thread;
 
 use anyhow::{Context, Result};
@@ -24,14 +25,17 @@ use crate::cli::topics;
 use crate::cli::transform;
 use crate::failpoints;
 use crate::logging;
+use crate::logins;
 use crate::node::{Node, Signals};
 use crate::open_files;
 use crate::plugins::Registry;
 use crate::runtime::clients;
 use crate::simulation;
 use connect_backend::ClientSettings;
+use connect_config::client_settings::login::LOGIN_SETTING;
 use connect_config::client_settings::{ClientKind, client_settings};
 use connect_config::providers::{Providers, hide};
+use connect_config::worker::JavaConfig;
 use connect_config::{WorkerConfig, environment, jaas_file, settings_file, text};
 
 /// Error context for an invalid worker configuration.
@@ -137,6 +141,8 @@ impl Program {
     /// Parses the process's command line and runs the subcommand. Call this first in `main`, because it initializes
     /// logging and starts threads.
     pub fn run(self) -> ExitCode {
+        // SAFETY: this is the first call in `main`, so there are no other threads.
+        unsafe { logins::apply_kerberos_config_property() };
         failpoints::init();
         open_files::raise_limit();
         allocator::keep_memory_between_batches();
@@ -170,7 +176,7 @@ impl Program {
             Command::Leave { hand_back: _, worker_properties } => {
                 logging::init(filter.as_deref().or(Some("warn")))?;
                 let config = read_group_config(worker_properties.as_deref())?;
-                let backend = backend::open(&config.bootstrap_servers, &clients::connection_settings(&config)?)?;
+                let backend = open_worker_backend(&config)?;
                 let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
                 let mut report = |message: String| print_line(&message);
                 // Boxed so that the binary does not contain a copy of this future for each tokio scheduler.
@@ -204,7 +210,7 @@ impl Program {
                 logging::init(filter.as_deref().or(Some("warn")))?;
                 let config = read_config_or_quickstart(arguments.worker_properties())?;
                 dlq::ensure_store_exists(&config)?;
-                let backend = backend::open(&config.bootstrap_servers, &clients::connection_settings(&config)?)?;
+                let backend = open_worker_backend(&config)?;
                 ignore_broken_pipe(dlq::run(backend, config, self.registry, &arguments))
             }
             Command::Simulate(arguments) => simulation::run(&arguments),
@@ -298,12 +304,21 @@ fn add_listen_hint(error: anyhow::Error, setting: &str) -> anyhow::Error {
     error.context(remedy)
 }
 
+/// Opens a worker's backend for a command that does not start a worker.
+fn open_worker_backend(config: &WorkerConfig) -> Result<Arc<dyn backend::Backend>> {
+    logins::enable_for_worker(config)?;
+    Ok(backend::open(&config.bootstrap_servers, &clients::connection_settings(config)?)?)
+}
+
 /// Runs `topics`. The names of a worker's internal topics are taken from both the `--command-config` file and the
 /// environment.
 fn run_topics(mut arguments: topics::Arguments) -> Result<()> {
     let worker_props = environment::worker_settings(&environment::variables());
     let (settings, props) = topics_client_settings(&mut arguments, &worker_props)?;
     arguments.check()?;
+    if settings.contains_key(LOGIN_SETTING) {
+        logins::enable(JavaConfig::load(arguments.command_config.as_deref(), &environment::variables())?.0);
+    }
     let backend = backend::open(arguments.servers(), &settings)?;
     let mut internal_topics = topics::internal_topics_in(&props);
     internal_topics.extend(topics::internal_topics_in(&worker_props));

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use connect_api::{ConnectError, Props, Result};
 
+use crate::logins::WorkerLogins;
 use crate::runtime::deps::Deps;
 use crate::runtime::sink_groups::consumer_group;
 use connect_backend::{Backend, ClientSettings, Isolation, TopicAdmin};
 use connect_config::WorkerConfig;
 use connect_config::client_settings::{self, ClientKind};
 use connect_config::worker::{brokers, with_prefix};
+use connect_login::ConfigError;
 use connect_pipeline::OffsetReset;
 use connect_storage::config_store::ConfigStoreSettings;
 use connect_storage::topic_log::LogSettings;
@@ -171,6 +173,10 @@ fn topic_admin_settings(config: &WorkerConfig, connector: &Props) -> Result<Opti
     if !has_admin_brokers && producer.get("bootstrap.servers") != admin_props.get("bootstrap.servers") {
         admin_props = producer;
         admin_props.extend(with_prefix(connector, "admin.override."));
+        let mut overrides = with_prefix(connector, "producer.override.");
+        overrides.extend(with_prefix(connector, "admin.override."));
+        let checked = WorkerLogins::new(config).check(&config.producer, &admin_props, &overrides);
+        checked.map_err(|error| ConnectError::config(format!("admin.override.{error}")))?;
         resolved = client_settings::client_settings(ClientKind::Admin, &admin_props)?;
     }
     let mut worker_settings = config.client.clone();
@@ -214,10 +220,20 @@ fn check_policy(config: &WorkerConfig, kind: ClientKind, connector: &Props) -> R
     let prefix = format!("{}override.", kind.prefix());
     let policy = &config.client_override_policy;
     let forbidden = with_prefix(connector, &prefix).into_keys().find(|name| !policy.allows(name));
-    forbidden.map_or(Ok(()), |name| {
+    if let Some(name) = forbidden {
         let message = format!("{prefix}{name}: the worker's override policy {} does not allow it", policy.name());
-        Err(ConnectError::config(message))
-    })
+        return Err(ConnectError::config(message));
+    }
+    check_login(config, kind, connector).map_err(|error| ConnectError::config(error.to_string()))
+}
+
+/// Rejects overrides that describe an invalid login, or one that the worker's settings do not allow.
+pub fn check_login(config: &WorkerConfig, kind: ClientKind, connector: &Props) -> std::result::Result<(), ConfigError> {
+    let prefix = format!("{}override.", kind.prefix());
+    if !connector.keys().any(|name| name.starts_with(&prefix)) {
+        return Ok(());
+    }
+    WorkerLogins::new(config).check_connector(kind, connector)
 }
 
 /// Returns the worker's settings for this kind of client, with the connector's overrides applied. Logs overrides that

@@ -15,6 +15,7 @@ use connect_java_host::{DiscoveredPlugin, JavaRuntime, KillHandle};
 use super::plugin_calls::{PluginCall, call_plugin, plugin_failure};
 use crate::plugins::{InstalledPlugin, LookupError, PluginCategory, PluginFactory, Registry};
 use crate::runtime::chain_plugins::{self, not_in_jar_message};
+use crate::runtime::clients;
 use crate::runtime::connector_plugin::{self, jar_implementation};
 use crate::runtime::connector_runner;
 use crate::runtime::deps::Deps;
@@ -25,7 +26,7 @@ use crate::service::{HerderError, HerderResult};
 use connect_config::connector::{
     CONNECTOR_VERSION, ConfigInfos, ConnectorKind, ConnectorPlugin, NestedKind, NestedPlugin, PluginLookup,
     TopicCreationGroups, WorkerDefaults, invalid_topic_errors, java_definition, reject_missing_version,
-    shared_definition, validate_connector,
+    shared_definition, used_clients, validate_connector,
 };
 use connect_config::providers::{ResolvedConfig, hide};
 use connect_config::runtime::{PLUGIN_RUNTIME, PluginRuntime};
@@ -80,6 +81,7 @@ pub async fn validate(deps: &Arc<Deps>, plugin: &str, config: RawConfig) -> Herd
             return Err(HerderError::BadRequest(reasons.join("; ")));
         }
         let mut checked = validate_blocking(&deps.registry, &worker_defaults(deps), &with_resolved(&config, &values))?;
+        check_logins(deps, values.settings(), &mut checked);
         checked.configs.iter_mut().for_each(|info| restore_references(&mut info.value, &values));
         checked.replace_errors_in_bulk(problems);
         Ok(checked)
@@ -158,8 +160,9 @@ fn errors_and_suggestions(deps: &Deps, config: &RawConfig) -> HerderResult<(Vec<
     let values = deps.config.providers.resolve(&non_null_settings(config));
     let values = values.map_err(|error| HerderError::BadRequest(error.to_string()))?;
     let config = with_resolved(config, &values);
-    let checked = validate_blocking(&deps.registry, &worker_defaults(deps), &config)?;
+    let mut checked = validate_blocking(&deps.registry, &worker_defaults(deps), &config)?;
     let suggestions = typos::suggestions(&config, checked.configs.iter().map(|info| info.value.name.as_str()));
+    check_logins(deps, values.settings(), &mut checked);
     let mut errors: Vec<String> = checked.errors().map(str::to_owned).collect();
     // A plugin's validation may accept a null setting, but a connector cannot be started with one.
     errors.extend(checked.missing_null_errors(&null_setting_names(&config)));
@@ -183,6 +186,16 @@ fn errors_and_suggestions(deps: &Deps, config: &RawConfig) -> HerderResult<(Vec<
         _ => {}
     }
     Ok((errors, suggestions))
+}
+
+/// Adds an error for each of a connector's clients whose login is invalid or not allowed.
+fn check_logins(deps: &Deps, props: &Props, checked: &mut ConfigInfos) {
+    let kind = if may_be_sink(&deps.registry, props) { ConnectorKind::Sink } else { ConnectorKind::Source };
+    for client in used_clients(kind, props) {
+        if let Err(error) = clients::check_login(&deps.config, *client, props) {
+            checked.replace_errors(&error.setting, vec![error.to_string()]);
+        }
+    }
 }
 
 /// Returns the worker settings that validation depends on.

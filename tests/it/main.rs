@@ -30,6 +30,7 @@ mod lifecycle;
 mod limits;
 mod listeners;
 mod loggers;
+mod logins;
 mod no_transactions;
 mod offset_changes;
 mod own_worker;

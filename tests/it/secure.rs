@@ -446,7 +446,7 @@ async fn unusable_security_settings_fail_startup() {
         (&not_pem[..], &["ssl.truststore.location", "expected PEM"][..]),
         (&missing_pem[..], &["ssl.truststore.location", missing][..]),
         (&wrong_jks_password[..], &["ssl.truststore.password", trust]),
-        (&kerberos[..], &["sasl.mechanism", "GSSAPI"]),
+        (&kerberos[..], &["sasl.jaas.config", "GSSAPI"]),
         (&missing_allowed_path[..], &[paths, "does not exist"]),
     ] {
         let mut worker = Worker::new("127.0.0.1:1", settings);

@@ -6,6 +6,7 @@ pub mod brokers;
 pub(crate) mod ciphers;
 mod definitions;
 pub(crate) mod jaas;
+pub mod login;
 pub mod pem;
 mod security;
 mod table;

@@ -32,7 +32,7 @@ pub use restart::{RestartOnFailure, definition as restart_definition};
 use results::ValidationResults;
 pub use results::{ConfigInfo, ConfigInfos};
 pub use retriable_errors::definition as retriable_errors_definition;
-pub use rules::{invalid_topic_errors, null_error};
+pub use rules::{invalid_topic_errors, null_error, used_clients};
 pub use topic_creation::{TopicCreationGroup, TopicCreationGroups};
 pub use worker_defaults::WorkerDefaults;
 

@@ -125,6 +125,8 @@ pub struct WorkerConfig {
     pub topic_tracking_allow_reset: bool,
     /// The policy that decides which client settings connectors may override.
     pub client_override_policy: OverridePolicy,
+    /// The login handler classes from JARs that connectors may configure.
+    pub client_override_login_handlers: Vec<String>,
     /// The maximum lease duration: how long a worker may keep running tasks after it loses contact with the cluster.
     /// Each worker publishes its actual lease duration, and other workers wait at least that long before they take over
     /// its tasks.
@@ -286,6 +288,7 @@ impl WorkerConfig {
             topic_tracking_enable: config.bool("topic.tracking.enable"),
             topic_tracking_allow_reset: config.bool("topic.tracking.allow.reset"),
             client_override_policy: OverridePolicy::from_props(&props).map_err(ConnectError::config)?,
+            client_override_login_handlers: config.list("connector.client.config.override.login.handlers").to_vec(),
             worker_fence_timeout: duration("worker.fence.timeout.ms"),
             scheduled_rebalance_max_delay: Duration::from_millis(
                 config.int("scheduled.rebalance.max.delay.ms").unsigned_abs().into(),

@@ -15,6 +15,7 @@
 //! * `unit` starts a connector or task over a `connection`. `wire` defines the frame format.
 //! * `task_chain` runs a task's chain, `shared_task` holds the state that a Java task shares with its chain, and
 //!   `rejection` describes records that the chain rejects.
+//! * `login_handler` gets OAUTHBEARER tokens from a login callback handler.
 //! * `validator` validates configurations with plugins that are not running.
 //!
 //! There is no global state: a worker owns one [`JavaRuntime`], and dropping it releases everything.
@@ -35,6 +36,7 @@ mod jvm_pool;
 mod kill_handle;
 mod launch;
 mod log;
+mod login_handler;
 mod metrics;
 mod process;
 mod rejection;
@@ -63,6 +65,7 @@ pub use fuzz::read_frame;
 pub use kill_handle::KillHandle;
 pub use launch::OpenError;
 pub use log::PLUGIN_LOG_TARGET;
+pub use login_handler::{HandlerError, HandlerToken, JavaLoginHandler};
 pub use rejection::{ChainFailure, ChainPart, RecordRejection};
 pub use runtime::JavaRuntime;
 pub use shared_buffer::SharedBuffer;

@@ -58,6 +58,7 @@ const SETTINGS_BY_TEST: &[(&str, &[&str])] = &[
     ),
     ("topic_tracking_and_reset_can_be_disabled", &["topic.tracking.enable"]),
     ("worker_returning_within_delay_gets_its_units_back", &["scheduled.rebalance.max.delay.ms"]),
+    ("jar_handler_logs_in_and_needs_permission_in_connectors", &["connector.client.config.override.login.handlers"]),
     ("blocked_put_is_reported_by_every_worker_until_it_returns", &["task.stall.report.ms"]),
     ("worker_cut_off_from_gossip_only_keeps_its_units", &["cluster.advertised.listener"]),
     ("worker_with_wrong_secret_is_logged_once_and_keeps_its_units", &["cluster.secret", "cluster.secret.file"]),

@@ -88,6 +88,8 @@ pub struct BrokerOptions {
     pub properties: Vec<String>,
     /// SCRAM users in the format of `kafka-storage format --add-scram`.
     pub scram: Vec<String>,
+    /// Extra options for the JVM, which override the defaults.
+    pub jvm_options: Vec<String>,
 }
 
 /// A node's identity and roles in its cluster.
@@ -105,6 +107,7 @@ struct NodeSpec {
 struct KafkaNode {
     lib: PathBuf,
     heap: &'static str,
+    jvm_options: Vec<String>,
     directory: PathBuf,
     /// The client port, or the controller port on a controller-only node.
     port: u16,
@@ -318,7 +321,8 @@ impl KafkaNode {
             fs::create_dir_all(&directory).and_then(|()| fs::write(directory.join("server.properties"), properties));
         written.map_err(|error| format!("cannot write to {}: {error}", directory.display()))?;
         let heap = if spec.replicas > 1 { CLUSTER_NODE_HEAP } else { SINGLE_NODE_HEAP };
-        let node = KafkaNode { lib, heap, directory, port, watchdog: Mutex::new(None) };
+        let jvm_options = options.jvm_options.clone();
+        let node = KafkaNode { lib, heap, jvm_options, directory, port, watchdog: Mutex::new(None) };
         let cached_checkpoint = run::directory().join(BOOTSTRAP_CHECKPOINT_FILE);
         let (data, has_users) = (node.directory.join("data"), !options.scram.is_empty());
         if let Some(checkpoint) = fs::read(&cached_checkpoint).ok().filter(|_| !has_users) {
@@ -347,7 +351,10 @@ impl KafkaNode {
     }
 
     fn java_arguments(&self, class: &str) -> Vec<String> {
-        java_arguments(&self.lib, self.heap, class)
+        let mut arguments = java_arguments(&self.lib, self.heap, class);
+        let class_index = arguments.len() - 1;
+        arguments.splice(class_index..class_index, self.jvm_options.clone());
+        arguments
     }
 
     /// Kills the node immediately.

@@ -11,6 +11,7 @@ pub mod healthy;
 pub mod java_plugins;
 pub mod java_worker;
 pub mod kafka_lib;
+pub mod kdc;
 pub mod log;
 pub mod mariadb;
 pub mod node;

@@ -8,6 +8,7 @@
 //! * `shared`: pooled readers. Those at the same position subscribe to one `shared_fetch` and read from its
 //!   `fetch_buffer`.
 //! * `offset_fetcher`: fetches start and end offsets from partition leaders.
+//! * `login`: OAUTHBEARER tokens and Kerberos tickets, shared by the clients of a login.
 //! * `admin`: topics, groups and committed offsets.
 //! * `blocking`: threads for blocking client calls. `background_drop`: closes clients on a separate thread.
 //! * `native`: wrappers around the C library, including all `unsafe` code.
@@ -23,7 +24,7 @@
 //! # Build
 //!
 //! The features `ssl`, `zstd`, `libz-static` and `tokio` provide TLS, PLAIN, SCRAM, OAUTHBEARER with caller-supplied
-//! tokens, and gzip, snappy, lz4 and zstd compression. Kerberos and OIDC would need libsasl2 and curl. The
+//! tokens, and gzip, snappy, lz4 and zstd compression. The `kerberos` feature adds GSSAPI and libsasl2. The
 //! `cmake-build` feature is off, because version 2.12.1 would then need curl's headers. The build uses the library's
 //! `configure` script instead, which does not need cmake. A fresh Debian 12 needs `gcc`, `g++` (required only by
 //! `configure`), `make`, `pkg-config` and `libssl-dev`. The binary links dynamically to libssl 3, libcrypto 3 and libc,
@@ -42,6 +43,7 @@ mod copy;
 mod epoch;
 mod fetch_buffer;
 mod linger;
+pub mod login;
 mod message_source;
 mod native;
 mod offset_fetcher;

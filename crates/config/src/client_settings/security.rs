@@ -1,24 +1,24 @@
 //! Translates `security.protocol`, `ssl.*` and `sasl.*`. Java uses key stores and a JAAS configuration, whereas
-//! librdkafka takes PEM strings or files, a user name and a password.
+//! librdkafka takes PEM strings or files, a user name and a password. `login` covers credentials that expire.
 
 use std::path::Path;
 
 use connect_api::Props;
 use connect_keystores::{StoreError, identity, is_pkcs12, is_store, trusted};
 
+use super::login::{BUILT_IN_CLASSES, HANDLER, LoginSettings};
 use super::table::JAVA_CLASS_NOTE;
 use super::{ClientSettings, SettingProblem, SupportLevel, ciphers, jaas, pem};
 use crate::text;
 
-const MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
+const PASSWORD_MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
+const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, AWS_MSK_IAM or GSSAPI";
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 
 const JVM_TLS_NOTE: &str = "This configures the JVM's TLS implementation; connect-node uses OpenSSL.";
 const FORMAT_NOTE: &str = "The format is detected from the contents of the file.";
-const KERBEROS_NOTE: &str = "Kerberos (GSSAPI) is not supported as `sasl.mechanism`.";
-const OAUTH_NOTE: &str = "OAUTHBEARER is not supported as `sasl.mechanism`.";
-const LOGIN_REFRESH_NOTE: &str = "This applies to credentials that expire; PLAIN and SCRAM credentials do not.";
+const SASL_CLASS_NOTE: &str = "only Kafka's default classes and the classes of Amazon MSK IAM are accepted";
 
 /// The support level and note of each security setting. A name ending in a dot is a prefix.
 pub const TABLE: &[(&str, SupportLevel, &str)] = &[
@@ -69,22 +69,32 @@ pub const TABLE: &[(&str, SupportLevel, &str)] = &[
         SupportLevel::NoEffect,
         "This is a server-side setting; it applies to [HTTPS listeners](rest-api.md#https).",
     ),
-    (
-        "sasl.mechanism",
-        SupportLevel::Supported,
-        "PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512. Other mechanisms are rejected.",
-    ),
+    ("sasl.mechanism", SupportLevel::Supported, MECHANISMS),
     (
         "sasl.jaas.config",
         SupportLevel::Supported,
-        "A single PlainLoginModule or ScramLoginModule with `username` and `password` options.",
+        "The [login module of the mechanism](../guides/kafka-logins.md), with its options.",
     ),
-    ("sasl.client.callback.handler.class", SupportLevel::Rejected, JAVA_CLASS_NOTE),
-    ("sasl.login.callback.handler.class", SupportLevel::Rejected, JAVA_CLASS_NOTE),
-    ("sasl.login.class", SupportLevel::Rejected, JAVA_CLASS_NOTE),
-    ("sasl.login.", SupportLevel::NoEffect, LOGIN_REFRESH_NOTE),
-    ("sasl.kerberos.", SupportLevel::NoEffect, KERBEROS_NOTE),
-    ("sasl.oauthbearer.", SupportLevel::NoEffect, OAUTH_NOTE),
+    ("sasl.client.callback.handler.class", SupportLevel::Rejected, SASL_CLASS_NOTE),
+    (
+        HANDLER,
+        SupportLevel::Supported,
+        "The source of OAUTHBEARER tokens. A handler that is not built in [runs from its \
+         JAR](../guides/kafka-logins.md#other-login-handlers).",
+    ),
+    ("sasl.login.class", SupportLevel::Rejected, SASL_CLASS_NOTE),
+    ("sasl.login.", SupportLevel::Supported, "The timeouts, retries and renewal times for OAUTHBEARER tokens."),
+    ("sasl.kerberos.service.name", SupportLevel::Supported, "The first part of the brokers' Kerberos principals."),
+    (
+        "sasl.kerberos.",
+        SupportLevel::NoEffect,
+        "Tickets are renewed after about 80% of their lifetime, without running `kinit`.",
+    ),
+    (
+        "sasl.oauthbearer.",
+        SupportLevel::Supported,
+        "The settings of [Kafka's OAuth handler](../guides/kafka-logins.md#oauth).",
+    ),
 ];
 
 /// Returns the support level and note of a setting, or `None` if the setting is unknown.
@@ -158,7 +168,8 @@ impl<'a> SecurityTranslator<'a> {
 
     fn reject_unsupported(&mut self, prefix: &str) {
         for &(name, support_level, reason) in TABLE {
-            if support_level == SupportLevel::Rejected && name.starts_with(prefix) && self.get(name).is_some() {
+            let is_set = self.get(name).is_some_and(|class| !BUILT_IN_CLASSES.contains(&class));
+            if support_level == SupportLevel::Rejected && name.starts_with(prefix) && is_set {
                 self.reject(name, reason);
             }
         }
@@ -324,32 +335,32 @@ impl<'a> SecurityTranslator<'a> {
     }
 
     fn translate_sasl(&mut self) {
-        let configured = self.get("sasl.mechanism");
-        let mechanism = configured.unwrap_or("GSSAPI").to_ascii_uppercase();
-        if !MECHANISMS.contains(&mechanism.as_str()) {
-            let default_note = if configured.is_none() { ", the default," } else { "" };
-            let reason =
-                format!("{mechanism}{default_note} is not supported; it must be one of {}", MECHANISMS.join(", "));
-            return self.reject("sasl.mechanism", &reason);
+        let module = self.get("sasl.jaas.config").map(jaas::parse);
+        if matches!(&module, Some(Ok(module)) if module.drops_backslash) {
+            self.warn(
+                "sasl.jaas.config",
+                "a backslash is treated as an escape and dropped, as in Java; write \\\\ for a literal backslash",
+            );
+        }
+        let login = match LoginSettings::from_props(self.props) {
+            Ok(login) => login,
+            Err(problem) => return self.errors.push(problem),
+        };
+        if self.get(HANDLER).is_some() && !matches!(login, Some(LoginSettings::Token(_))) {
+            self.reject(HANDLER, "a login handler can only be used with sasl.mechanism=OAUTHBEARER");
+        }
+        if let Some(login) = login {
+            return login.translate().iter().for_each(|(name, value)| self.set(name, value));
+        }
+        let mechanism = self.get("sasl.mechanism").unwrap_or_default().to_ascii_uppercase();
+        if !PASSWORD_MECHANISMS.contains(&mechanism.as_str()) {
+            return self.reject("sasl.mechanism", &format!("{mechanism} is not supported; it must be {MECHANISMS}"));
         }
         self.set("sasl.mechanism", &mechanism);
-        let Some(text) = self.get("sasl.jaas.config") else {
-            return self
-                .reject("sasl.jaas.config", "this setting is required and must contain the user name and password");
-        };
         // The value contains a secret, so errors must not quote it.
-        match jaas::parse(text) {
+        match module.unwrap_or(Err("this setting is required and must contain the user name and password")) {
             Err(reason) => self.reject("sasl.jaas.config", reason),
-            Ok(module) => {
-                if module.drops_backslash {
-                    self.warn(
-                        "sasl.jaas.config",
-                        "a backslash is treated as an escape and dropped, as in Java; write \\\\ for a literal \
-                         backslash",
-                    );
-                }
-                self.set_credentials(&mechanism, &module);
-            }
+            Ok(module) => self.set_credentials(&mechanism, &module),
         }
     }
 

@@ -226,7 +226,9 @@ fn login_module_must_match_mechanism() {
         ("SCRAM-SHA-256", format!("{scram} required {credentials} tokenauth=\"true\";"), Some("delegation tokens")),
         ("PLAIN", format!("{plain} required password=\"hunter2\";"), Some("username and password")),
         ("PLAIN", format!("{plain} required {credentials}"), Some("semicolon")),
-        ("OAUTHBEARER", String::new(), Some("OAUTHBEARER is not supported")),
+        ("OAUTHBEARER", format!("{plain} required {credentials};"), Some("the login module for OAUTHBEARER")),
+        ("GSSAPI", String::new(), Some("GSSAPI needs this setting")),
+        ("DIGEST-MD5", String::new(), Some("DIGEST-MD5 is not supported")),
     ] {
         let translated = client_settings(ClientKind::Consumer, &sasl_settings(mechanism, &jaas).into_iter().collect());
         match (translated, error) {

@@ -194,16 +194,7 @@ pub fn check_client_overrides(
     props: &Props,
     worker: &WorkerDefaults,
 ) {
-    let has_dead_letter_queue = props.get(DEAD_LETTER_QUEUE).is_some_and(|text| !text.trim().is_empty());
-    let creates_topics = props.keys().any(|name| name.starts_with("topic.creation."));
-    let clients: &[ClientKind] = match kind {
-        ConnectorKind::Source if creates_topics || has_dead_letter_queue => &[ClientKind::Producer, ClientKind::Admin],
-        ConnectorKind::Source => &[ClientKind::Producer],
-        ConnectorKind::Sink if has_dead_letter_queue => {
-            &[ClientKind::Consumer, ClientKind::Producer, ClientKind::Admin]
-        }
-        ConnectorKind::Sink => &[ClientKind::Consumer],
-    };
+    let clients = used_clients(kind, props);
     let java_only_clients: &[ClientKind] = match kind {
         ConnectorKind::Source if has_own_offset_clients(props, worker) => &[ClientKind::Consumer, ClientKind::Admin],
         _ => &[],
@@ -236,6 +227,20 @@ pub fn check_client_overrides(
         if has_effect {
             check_security(results, client, &prefix, &overrides, worker);
         }
+    }
+}
+
+/// Returns the kinds of Kafka client that a connector's tasks use.
+pub fn used_clients(kind: ConnectorKind, props: &Props) -> &'static [ClientKind] {
+    let has_dead_letter_queue = props.get(DEAD_LETTER_QUEUE).is_some_and(|text| !text.trim().is_empty());
+    let creates_topics = props.keys().any(|name| name.starts_with("topic.creation."));
+    match kind {
+        ConnectorKind::Source if creates_topics || has_dead_letter_queue => &[ClientKind::Producer, ClientKind::Admin],
+        ConnectorKind::Source => &[ClientKind::Producer],
+        ConnectorKind::Sink if has_dead_letter_queue => {
+            &[ClientKind::Consumer, ClientKind::Producer, ClientKind::Admin]
+        }
+        ConnectorKind::Sink => &[ClientKind::Consumer],
     }
 }
 

@@ -499,7 +499,7 @@ fn override_policy_applies_to_source_offset_clients() {
             ("file", "/x"),
             ("consumer.override.fetch.min.bytes", "9"),
             ("admin.override.retries", "9"),
-            // A SASL mechanism that connect-node does not support.
+            // An incomplete login.
             ("consumer.override.security.protocol", "SASL_SSL"),
             ("consumer.override.sasl.mechanism", "GSSAPI"),
         ];

@@ -249,6 +249,15 @@ fn define_connector_features(definition: ConfigDef) -> ConfigDef {
             )
             .default_value(""),
         )
+        .define(
+            key(
+                "connector.client.config.override.login.handlers",
+                Type::List,
+                "The login handler classes from JARs that connectors may configure. The worker cannot restrict which \
+                 files and URLs such a handler uses.",
+            )
+            .default_value(""),
+        )
         .define(key("config.providers", Type::List, "The names of the config providers.").default_value(""))
 }
 

@@ -16,9 +16,10 @@ use tokio::sync::Notify;
 
 use super::codes::Operation;
 use super::errors::{check, error_from_code};
-use super::failures::{ClientFailures, is_auth_failure};
+use super::failures::{ClientFailures, is_auth_failure, reports_auth_failure};
 use super::ffi::{self, AnyCode};
 use super::text::{ERROR_TEXT_BYTES, buffer_to_string, c_string, copy_c_string};
+use crate::kafka::login::{Credentials, LOGIN_SETTING, Login};
 use crate::{BackendError, ClientSettings, Result};
 
 /// The suffix of the line that librdkafka logs when it has no connections left.
@@ -88,6 +89,8 @@ struct Diagnostics {
     failures: ClientFailures,
     /// Whether a broker has responded that it does not implement idempotent producers.
     is_producer_id_refused: AtomicBool,
+    /// The source of the client's credentials, if they expire.
+    login: Option<Arc<Login>>,
 }
 
 /// A client younger than this is not replaced when a coordinator moves.
@@ -113,6 +116,9 @@ unsafe impl Sync for OwnedClient {}
 
 impl Drop for OwnedClient {
     fn drop(&mut self) {
+        if let Some(credentials) = self.diagnostics.credentials() {
+            credentials.receivers().remove(self.client);
+        }
         // SAFETY: this is the last reference, since queues also hold one. Skipping the consumer close is fine because
         // no group is ever joined.
         unsafe { rd::rd_kafka_destroy_flags(self.client.as_ptr(), rd::RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE) }
@@ -137,7 +143,7 @@ extern "C" fn log(client: *const rd::rd_kafka_t, level: c_int, facility: *const 
         if let Some(diagnostics) = diagnostics {
             // Strip the thread name prefix.
             let text = line.split_once("]: ").map_or(&*line, |(_, text)| text);
-            *diagnostics.connection_error.lock() = Some(text.to_owned());
+            diagnostics.record_connection_error(text);
         }
     }
     if !client.is_null() && super::idempotence::is_producer_id_refusal(&facility, &line) {
@@ -172,9 +178,46 @@ unsafe extern "C" fn on_error(_client: *mut rd::rd_kafka_t, code: c_int, reason:
     }
 }
 
+/// Creates the socket for a Kerberos client's connection, or fails if there is no ticket to authenticate it with.
+#[cfg(feature = "kerberos")]
+unsafe extern "C" fn kerberos_socket<const IS_PRODUCER: bool>(
+    domain: c_int,
+    kind: c_int,
+    protocol: c_int,
+    opaque: *mut c_void,
+) -> c_int {
+    // SAFETY: the opaque pointer is the `Diagnostics` set by `Client::new`, which outlives the client.
+    let login = unsafe { opaque.cast::<Diagnostics>().as_ref() }.and_then(|diagnostics| diagnostics.login.as_deref());
+    if !login.is_some_and(super::kerberos::prepare_connection) {
+        // SAFETY: the location is valid for this thread.
+        unsafe { *libc::__errno_location() = libc::ENOKEY };
+        return -1;
+    }
+    #[cfg(feature = "poll-override")]
+    if IS_PRODUCER {
+        return super::spin::socket(domain, kind, protocol, opaque);
+    }
+    // SAFETY: the call accepts any arguments.
+    unsafe { libc::socket(domain, kind | libc::SOCK_CLOEXEC, protocol) }
+}
+
 impl Diagnostics {
+    fn credentials(&self) -> Option<&Credentials> {
+        self.login.as_ref().map(|login| &*login.credentials)
+    }
+
+    /// Records a logged connection failure. For credentials that expire, this is also where authentication failures are
+    /// counted. The error event may be polled much later, when it is no longer known whether the credential was fresh.
+    fn record_connection_error(&self, text: &str) {
+        *self.connection_error.lock() = Some(text.to_owned());
+        if self.credentials().is_some_and(|credentials| reports_auth_failure(text) && !credentials.explains_rejection())
+        {
+            self.failures.record_auth_failure(text, Instant::now());
+        }
+    }
+
     fn record_error(&self, code: AnyCode, text: &str) {
-        if is_auth_failure(code, text) {
+        if self.login.is_none() && is_auth_failure(code, text) {
             return self.failures.record_auth_failure(text, Instant::now());
         }
         match error_from_code(code, Operation::Transact, "the client failed", text) {
@@ -196,7 +239,7 @@ impl Config {
     fn new(kind: ClientKind, settings: &ClientSettings) -> Result<Config> {
         // SAFETY: the call only allocates.
         let config = Config(NonNull::new(unsafe { rd::rd_kafka_conf_new() }).ok_or_else(out_of_memory)?);
-        for (name, value) in settings {
+        for (name, value) in settings.iter().filter(|(name, _)| *name != LOGIN_SETTING) {
             config.set(name, value)?;
         }
         // SAFETY: the configuration is valid. `log` and `on_error` have the right signatures and may be called from any
@@ -250,7 +293,14 @@ impl Client {
         // using TLS.
         openssl::init();
         let config = Config::new(kind, settings)?;
-        let diagnostics = Box::<Diagnostics>::default();
+        let diagnostics = Box::new(Diagnostics { login: Login::for_client(settings)?, ..Diagnostics::default() });
+        let uses_tickets = diagnostics.login.as_ref().is_some_and(|login| login.renewal.ticket_cache.is_some());
+        #[cfg(feature = "kerberos")]
+        if uses_tickets {
+            let socket = if kind == ClientKind::Producer { kerberos_socket::<true> } else { kerberos_socket::<false> };
+            // SAFETY: the configuration is valid, and the callback may be called from any thread.
+            unsafe { rd::rd_kafka_conf_set_socket_cb(config.0.as_ptr(), Some(socket)) };
+        }
         // SAFETY: the configuration is valid, and the pointee is freed after the client.
         unsafe { rd::rd_kafka_conf_set_opaque(config.0.as_ptr(), (&raw const *diagnostics).cast_mut().cast()) };
         let mut text: [c_char; ERROR_TEXT_BYTES] = [0; ERROR_TEXT_BYTES];
@@ -273,6 +323,10 @@ impl Client {
             created_at: Instant::now(),
             stuck: AtomicBool::new(false),
         }));
+        if let Some(credentials) = client.0.diagnostics.credentials().filter(|_| !uses_tickets) {
+            // SAFETY: `OwnedClient::drop` removes the client before destroying it.
+            unsafe { credentials.receivers().add(client.0.client) };
+        }
         if kind == ClientKind::Consumer {
             // SAFETY: the client is valid. From now on, all events arrive on the consumer queue.
             check(
@@ -313,9 +367,14 @@ impl Client {
         }
     }
 
-    /// Returns the last connection error since [`Client::clear_connection_error`] was called.
+    /// Returns why the client has no usable token or ticket, if that is the case.
+    pub(in crate::kafka) fn login_error(&self) -> Option<String> {
+        self.0.diagnostics.credentials()?.error()
+    }
+
+    /// Returns the login error, or else the last connection error since [`Client::clear_connection_error`] was called.
     pub(in crate::kafka) fn connection_error(&self) -> Option<String> {
-        self.0.diagnostics.connection_error.lock().clone()
+        self.login_error().or_else(|| self.0.diagnostics.connection_error.lock().clone())
     }
 
     /// Clears the last connection error after the brokers have responded.
@@ -343,9 +402,10 @@ impl Client {
         self.0.diagnostics.failures.failure_count()
     }
 
-    /// Returns the latest client-level failure if there have been more than `seen`.
+    /// Returns the latest client-level failure if there have been more than `seen`, or the refusal of the client's login.
     pub(in crate::kafka) fn failure_since(&self, seen: u64) -> Option<BackendError> {
-        self.0.diagnostics.failures.failure_since(seen)
+        let diagnostics = &self.0.diagnostics;
+        diagnostics.failures.failure_since(seen).or_else(|| diagnostics.credentials()?.refusal())
     }
 
     /// Drains the main queue for clients that have no thread polling it. Events would otherwise pile up.

@@ -87,7 +87,9 @@ const CODES: [(Code, [ErrorClass; 4]); 169] = [
     (RD_KAFKA_RESP_ERR__STATE, [Retry, Retry, Permanent, Permanent]),
     (RD_KAFKA_RESP_ERR__UNKNOWN_PROTOCOL, PERMANENT),
     (RD_KAFKA_RESP_ERR__NOT_IMPLEMENTED, PERMANENT),
-    (RD_KAFKA_RESP_ERR__AUTHENTICATION, PERMANENT),
+    // A request fails with this code if it was queued while its connection failed to reauthenticate, for example with
+    // an expired token. Wrong credentials are reported for the whole client; see `failures`.
+    (RD_KAFKA_RESP_ERR__AUTHENTICATION, RETRY),
     (RD_KAFKA_RESP_ERR__NO_OFFSET, PERMANENT),
     (RD_KAFKA_RESP_ERR__OUTDATED, [Permanent, Retry, Permanent, Permanent]),
     (RD_KAFKA_RESP_ERR__TIMED_OUT_QUEUE, RETRY),

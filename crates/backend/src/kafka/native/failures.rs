@@ -41,6 +41,20 @@ pub(super) fn is_auth_failure(code: AnyCode, text: &str) -> bool {
     code == Code::RD_KAFKA_RESP_ERR__AUTHENTICATION && !text.contains("Local: ")
 }
 
+/// Phrases in librdkafka's log lines about a failed authentication.
+const AUTH_FAILURE_PHRASES: [&str; 3] =
+    ["SASL authentication error", "mechanism handshake failed", "Failed to initialize SASL authentication"];
+/// Phrases in those lines that indicate a transient cause: a lost connection, a reauthentication less than a second after
+/// the previous one, or a KDC outage.
+const TRANSIENT_PHRASES: [&str; 4] =
+    ["Local: ", "not valid in current SASL state", "Cannot contact any KDC", "Cannot find KDC"];
+
+/// Like [`is_auth_failure`], but for a log line, which has no error code.
+pub(super) fn reports_auth_failure(line: &str) -> bool {
+    let contains_any = |phrases: &[&str]| phrases.iter().any(|phrase| line.contains(phrase));
+    contains_any(&AUTH_FAILURE_PHRASES) && !contains_any(&TRANSIENT_PHRASES)
+}
+
 impl ClientFailures {
     /// Records a broker response, which shows that authentication succeeded.
     pub(super) fn record_authenticated(&self) {
@@ -110,6 +124,22 @@ mod tests {
         assert_eq!(failures.failure_count(), 0, "a successful authentication resets the grace period");
         failures.record_auth_failure("again", later(start, 50));
         assert_eq!(failures.failure_count(), 1);
+    }
+
+    #[test]
+    fn log_lines_with_transient_causes_are_not_auth_failures() {
+        assert!(reports_auth_failure(r#"a:1/1: SASL authentication error: {"status":"invalid_token"}"#));
+        assert!(reports_auth_failure(
+            "Failed to initialize SASL authentication: (Server not found in Kerberos database)"
+        ));
+        for line in [
+            "SASL OAUTHBEARER mechanism handshake failed: Broker: Request not valid in current SASL state: ...",
+            "SASL authentication error: SaslAuthenticateRequest failed: Local: Broker transport failure",
+            "Failed to initialize SASL authentication: (Cannot contact any KDC for realm 'A')",
+            "Connect to ipv4#127.0.0.1:1 failed: Connection refused",
+        ] {
+            assert!(!reports_auth_failure(line), "{line}");
+        }
     }
 
     #[test]

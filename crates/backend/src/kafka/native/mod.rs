@@ -6,6 +6,7 @@
 //! * `codes`, `errors`: the classification of error codes and their conversion to backend errors.
 //! * `ffi`: functions that may return an error code unknown to librdkafka.
 //! * `failures`: authentication failures and other client-level errors.
+//! * `sasl`, `kerberos`: OAUTHBEARER tokens, and Kerberos tickets from the system's Kerberos library.
 //! * `produce`, `consume`, `transactions`: writing and reading records.
 //! * `idempotence`: recognition of brokers without idempotent producers.
 //! * `requests`: asynchronous admin requests.
@@ -22,10 +23,13 @@ mod errors;
 mod failures;
 mod ffi;
 mod idempotence;
+#[cfg(feature = "kerberos")]
+pub(super) mod kerberos;
 mod offsets;
 mod partitions;
 mod produce;
 mod requests;
+pub(super) mod sasl;
 #[cfg(feature = "poll-override")]
 mod spin;
 mod text;

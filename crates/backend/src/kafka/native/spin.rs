@@ -40,7 +40,7 @@ pub(super) unsafe fn prevent_busy_loop(config: *mut rd::rd_kafka_conf_t) {
 /// Creates a socket like librdkafka's default callback, and marks the calling broker thread as a producer thread. An
 /// interceptor could also detect these threads, but librdkafka double-frees interceptors when it rejects a client's
 /// settings.
-extern "C" fn socket(domain: c_int, kind: c_int, protocol: c_int, _: *mut c_void) -> c_int {
+pub(super) extern "C" fn socket(domain: c_int, kind: c_int, protocol: c_int, _: *mut c_void) -> c_int {
     EMPTY_POLLS.set(Some(0));
     // SAFETY: the call accepts any arguments.
     unsafe { libc::socket(domain, kind | libc::SOCK_CLOEXEC, protocol) }

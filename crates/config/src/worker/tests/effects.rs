@@ -27,6 +27,11 @@ const VALUES: &[&str] = &[
         env!("CARGO_MANIFEST_DIR"),
         "/../keystores/testdata/key.jks"
     ),
+    "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\nsasl.login.callback.handler.class=x.Y\n\
+     sasl.oauthbearer.scope=x\nsasl.jaas.config=\
+     org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
+    "security.protocol=SASL_SSL\nsasl.kerberos.service.name=x\nsasl.jaas.config=\
+     com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true;",
     "plugin.runtime=native",
     "security.protocol=SSL\nssl.truststore.certificates=-----BEGIN X-----QUJD-----END X-----",
     "security.protocol=SSL\nssl.keystore.key=-----BEGIN X-----QUJD-----END X-----",

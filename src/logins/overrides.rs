@@ -1,0 +1,245 @@
+//! Decides which logins a connector's client overrides may describe.
+//!
+//! A login can read files, call URLs and load classes, and the worker's credentials are available to it. Whoever creates
+//! a connector must gain none of that unless the worker's settings allow it. [`Policy`] has the rule for built-in token
+//! sources, and this module applies the same idea to Kerberos and to handlers from JARs.
+
+use connect_api::Props;
+use connect_config::WorkerConfig;
+use connect_config::client_settings::login::{HANDLER, JAAS_CONFIG, LoginSettings, TicketSource, TokenSettings};
+use connect_config::client_settings::{ClientKind, is_secret};
+use connect_config::worker::{brokers, with_prefix};
+use connect_login::{ConfigError, Policy, Usage};
+
+use super::{Environment, servers, worker_clients};
+
+const ALLOWED_HANDLERS: &str = "connector.client.config.override.login.handlers";
+const ALLOWED_FILES: &str = "org.apache.kafka.sasl.oauthbearer.allowed.files";
+
+/// The settings, besides the brokers, that determine who can receive a client's credentials.
+const DESTINATION_SETTINGS: [&str; 4] = [
+    "security.protocol",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+];
+
+/// The logins in a worker's settings, and what they allow connectors to do.
+pub struct WorkerLogins<'a> {
+    pub policy: Policy,
+    pub environment: Environment,
+    config: &'a WorkerConfig,
+    logins: Vec<LoginSettings>,
+}
+
+impl<'a> WorkerLogins<'a> {
+    /// Reads the logins from a worker's settings and the environment of this process.
+    pub fn new(config: &'a WorkerConfig) -> Self {
+        WorkerLogins::with_environment(config, Environment::read())
+    }
+
+    fn with_environment(config: &'a WorkerConfig, environment: Environment) -> Self {
+        let (mut logins, mut built_in) = (Vec::new(), Vec::new());
+        for (_, client) in worker_clients(config) {
+            let Ok(Some(login)) = LoginSettings::from_props(client) else { continue };
+            if let LoginSettings::Token(token) = &login {
+                built_in.extend(environment.built_in(token, servers(client)).ok().flatten());
+            }
+            logins.push(login);
+        }
+        let policy = Policy::new(&environment.properties, &config.props, built_in);
+        WorkerLogins { policy, environment, config, logins }
+    }
+
+    /// Checks the login of one of a connector's clients. The error has the setting's name in the connector.
+    pub fn check_connector(&self, kind: ClientKind, connector: &Props) -> Result<(), ConfigError> {
+        let prefix = format!("{}override.", kind.prefix());
+        let inherited = self.config.client_props_of(kind, &Props::new());
+        self.check(&inherited, &self.config.client_props_of(kind, connector), &with_prefix(connector, &prefix))
+            .map_err(|error| ConfigError { setting: format!("{prefix}{}", error.setting), ..error })
+    }
+
+    /// Checks the login of `client`, which is the result of applying a connector's `overrides` to the worker's
+    /// `inherited` settings. A login that cannot be parsed passes, because no client can be created with it.
+    pub fn check(&self, inherited: &Props, client: &Props, overrides: &Props) -> Result<(), ConfigError> {
+        let Ok(Some(login)) = LoginSettings::from_props(client) else { return Ok(()) };
+        let value = |props: &Props, name: &str| props.get(name).map(|text| text.trim().to_owned());
+        let to_worker_destination = brokers(client) == brokers(inherited)
+            && DESTINATION_SETTINGS.iter().all(|name| value(client, name) == value(inherited, name));
+        if to_worker_destination && self.logins.contains(&login) {
+            return Ok(());
+        }
+        self.environment.validate(client)?;
+        let chosen: Vec<&str> = overrides.keys().map(String::as_str).collect();
+        let usage = Usage { chosen: &chosen, to_worker_destination };
+        match &login {
+            LoginSettings::Kerberos(kerberos) => self.check_tickets(&kerberos.source, &kerberos.service_name, &usage),
+            LoginSettings::Token(token) => match self.environment.built_in(token, servers(client))? {
+                Some(built_in) => self.policy.check(&built_in, &usage),
+                None => self.check_jar_handler(token, &usage),
+            },
+        }
+    }
+
+    fn check_tickets(&self, source: &TicketSource, service_name: &str, usage: &Usage<'_>) -> Result<(), ConfigError> {
+        let worker_tickets = || {
+            self.logins.iter().filter_map(|login| match login {
+                LoginSettings::Kerberos(kerberos) => Some(kerberos),
+                LoginSettings::Token(_) => None,
+            })
+        };
+        let is_own_file = |path: &str| {
+            let is_same = |other: &str| std::path::Path::new(other) == std::path::Path::new(path);
+            self.policy.allows_file(path) && !worker_tickets().any(|worker| worker.source.path().is_some_and(is_same))
+        };
+        // A keytab may hold several principals, and a Java worker lets connectors choose among them.
+        let shares_worker_file = worker_tickets().any(|worker| {
+            let is_same_kind = std::mem::discriminant(&worker.source) == std::mem::discriminant(source);
+            is_same_kind && worker.source.path() == source.path() && worker.service_name == service_name
+        });
+        if source.path().is_some_and(is_own_file) || shares_worker_file && usage.to_worker_destination {
+            return Ok(());
+        }
+        Err(denied(
+            JAAS_CONFIG,
+            format!(
+                "a connector may use the worker's keytab or ticket cache only with the worker's brokers and connection \
+                 settings; give it a file of its own, and add that to -D{ALLOWED_FILES} in the worker's KAFKA_OPTS"
+            ),
+        ))
+    }
+
+    fn check_jar_handler(&self, token: &TokenSettings, usage: &Usage<'_>) -> Result<(), ConfigError> {
+        let is_chosen = |name: &str| usage.chosen.contains(&name);
+        // The JVM loads every class that the settings name.
+        let classes =
+            token.settings.iter().filter(|(name, _)| *name == HANDLER || is_chosen(name) && name.ends_with(".class"));
+        for (name, class) in classes.map(|(name, class)| (name, class.trim())) {
+            if !class.is_empty() && !self.config.client_override_login_handlers.iter().any(|allowed| allowed == class) {
+                let reason = format!(
+                    "{class} runs from a JAR, so connectors may use it only with the worker's brokers and login \
+                     settings; to let them configure it, add it to the worker's {ALLOWED_HANDLERS}"
+                );
+                return Err(denied(name, reason));
+            }
+        }
+        let holds_credentials = |name: &str| name.starts_with("sasl.") && (is_secret(name) || name.ends_with(".file"));
+        match token.settings.keys().find(|name| holds_credentials(name) && !is_chosen(name)) {
+            Some(name) => Err(denied(
+                name,
+                "the connector changes the login, so it cannot inherit the worker's credentials; override this setting too"
+                    .to_owned(),
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+fn denied(setting: &str, reason: String) -> ConfigError {
+    ConfigError { setting: setting.to_owned(), reason }
+}
+
+#[cfg(test)]
+mod tests {
+    use connect_api::testing::props;
+
+    use super::*;
+
+    const OAUTH: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
+    const KAFKA_HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler";
+    const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+    const OTHER_BROKERS: [(&str, &str); 2] = [("bootstrap.servers", "c:3"), ("security.protocol", "SASL_SSL")];
+
+    type Settings<'a> = &'a [(&'a str, &'a str)];
+
+    /// Returns the setting for which a producer's overrides are denied, without its prefix.
+    fn denial(worker: Settings<'_>, overrides: Settings<'_>) -> Option<String> {
+        let mut settings = props([
+            ("bootstrap.servers", "a:1"),
+            ("security.protocol", "SASL_SSL"),
+            ("key.converter", "x.Y"),
+            ("value.converter", "x.Y"),
+        ]);
+        settings.extend(worker.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+        let config = WorkerConfig::from_props(settings).unwrap();
+        let properties = props([
+            (ALLOWED_FILES, "/worker.keytab,/own.keytab"),
+            ("org.apache.kafka.sasl.oauthbearer.allowed.urls", "https://listed/"),
+        ]);
+        let logins = WorkerLogins::with_environment(&config, Environment { properties, ..Environment::default() });
+        let connector =
+            overrides.iter().map(|(name, value)| (format!("producer.override.{name}"), (*value).to_owned()));
+        let error = logins.check_connector(ClientKind::Producer, &connector.collect()).err()?;
+        assert!(!error.reason.contains("hunter2"), "{error}");
+        Some(error.setting.strip_prefix("producer.override.").unwrap().to_owned())
+    }
+
+    #[test]
+    fn worker_secret_reaches_only_the_worker_issuer_and_brokers() {
+        let (workers, own) =
+            (format!("{OAUTH} clientId=w clientSecret=hunter2;"), format!("{OAUTH} clientId=c clientSecret=own;"));
+        let login = [("sasl.mechanism", "OAUTHBEARER"), (HANDLER, KAFKA_HANDLER), (URL, "https://issuer/")];
+        let worker = [&login[..], &[(JAAS_CONFIG, &*workers)]].concat();
+        let own = (JAAS_CONFIG, &*own);
+        for (overrides, expected) in [
+            (&[("linger.ms", "1")][..], None),
+            (&[own], None),
+            (&[own, (URL, "https://listed/")], None),
+            (&[&login[..], &OTHER_BROKERS, &[own]].concat(), None),
+            (&[(URL, "https://listed/")], Some(JAAS_CONFIG)),
+            (&[("security.protocol", "SASL_PLAINTEXT")], Some(JAAS_CONFIG)),
+            (&[("ssl.endpoint.identification.algorithm", "")], Some(JAAS_CONFIG)),
+            (&[own, (URL, "https://other/")], Some(URL)),
+            (&[own, (URL, "file:///etc/token")], Some(URL)),
+            (&[own, (HANDLER, "x.Handler")], Some(HANDLER)),
+            (&[own, ("sasl.oauthbearer.jwt.retriever.class", "x.Retriever")], Some(HANDLER)),
+        ] {
+            assert_eq!(denial(&worker, overrides).as_deref(), expected, "{overrides:?}");
+        }
+    }
+
+    #[test]
+    fn jar_handler_needs_permission_and_own_credentials() {
+        let (workers, own) = (format!("{OAUTH} password=hunter2;"), format!("{OAUTH} password=own;"));
+        let worker = [("sasl.mechanism", "OAUTHBEARER"), (HANDLER, "x.Handler"), (JAAS_CONFIG, &*workers)];
+        let permissive = [&worker[..], &[(ALLOWED_HANDLERS, "x.Handler")]].concat();
+        let (own, engine) = ((JAAS_CONFIG, &*own), "sasl.oauthbearer.jwt.validator.class");
+        assert_eq!(denial(&worker, &[("linger.ms", "1")]), None);
+        assert_eq!(denial(&worker, &[own]).as_deref(), Some(HANDLER));
+        assert_eq!(denial(&worker, &[("vault.url", "https://other/")]).as_deref(), Some(HANDLER));
+        assert_eq!(denial(&permissive, &[own]), None);
+        assert_eq!(denial(&permissive, &[(URL, "https://other/")]).as_deref(), Some(JAAS_CONFIG));
+        assert_eq!(denial(&permissive, &[own, (engine, "x.Other")]).as_deref(), Some(engine));
+    }
+
+    #[test]
+    #[cfg(feature = "kerberos")]
+    fn keytab_must_be_listed_or_used_with_the_worker_brokers() {
+        let jaas = |options: &str| {
+            format!("com.sun.security.auth.module.Krb5LoginModule required serviceName=kafka principal=me {options};")
+        };
+        let keytab = |path: &str| jaas(&format!("useKeyTab=true keyTab=\"{path}\""));
+        let workers = keytab("/worker.keytab");
+        for (login, has_other_brokers, is_allowed) in [
+            (workers.replace("=me", "=you"), false, true),
+            (keytab("/own.keytab"), true, true),
+            (workers.clone(), true, false),
+            (keytab("//worker.keytab"), true, false),
+            (workers.replace("=kafka", "=ldap"), false, false),
+            (keytab("/etc/krb5.keytab"), false, false),
+            (jaas("useKeyTab=true"), false, false),
+            (jaas("useTicketCache=true"), false, false),
+        ] {
+            let brokers = if has_other_brokers { &OTHER_BROKERS[..] } else { &[] };
+            let denial = denial(&[(JAAS_CONFIG, &workers)], &[brokers, &[(JAAS_CONFIG, &*login)]].concat());
+            assert_eq!(denial.is_none(), is_allowed, "{login} {has_other_brokers}");
+        }
+    }
+
+    #[test]
+    fn passwords_are_not_restricted() {
+        let jaas = "org.apache.kafka.common.security.plain.PlainLoginModule required username=u password=p;";
+        let login = [("sasl.mechanism", "PLAIN"), (JAAS_CONFIG, jaas)];
+        assert_eq!(denial(&login, &[&login[..], &OTHER_BROKERS].concat()), None);
+    }
+}
