@@ -85,6 +85,11 @@ const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// transactional writer has already failed, usually by timing out.
 const TOPIC_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The broker setting that determines how many brokers that topic needs.
+const TRANSACTIONS_REPLICAS_SETTING: &str = "transaction.state.log.replication.factor";
+/// Timeout for reading that setting.
+const SETTING_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Number of clients for consumer group offset requests. A broker handles the requests on a connection one at a time,
 /// so with a single client the final commits of many sinks would queue up when a worker shuts down.
 const GROUP_CLIENTS: usize = 3;
@@ -239,6 +244,19 @@ impl KafkaBackend {
         matches!(topics, Ok(Ok(topics)) if topics.is_empty())
     }
 
+    /// Returns whether the brokers may merely be slow to create the transaction state topic: their settings allow them
+    /// to create it, or they do not respond in time.
+    async fn may_be_creating_transaction_topic(&self) -> bool {
+        let has_enough_brokers = async {
+            let brokers = self.admin.blocking(|client| client.broker_ids_blocking(SETTING_CHECK_TIMEOUT)).await?;
+            let Some(broker) = brokers.first() else { return Ok(false) };
+            let settings = self.admin.get()?.broker_settings(*broker, SETTING_CHECK_TIMEOUT).await?;
+            let replicas = settings.get(TRANSACTIONS_REPLICAS_SETTING).and_then(|text| text.parse::<usize>().ok());
+            Ok(replicas.is_some_and(|replicas| replicas <= brokers.len()))
+        };
+        has_enough_brokers.await.unwrap_or_else(|error: BackendError| error.is_retriable())
+    }
+
     /// Returns the consumer pool for these settings, which include the isolation level.
     fn pool(&self, settings: ClientSettings) -> Arc<ConsumerPool> {
         let mut pools = self.pools.lock();
@@ -291,7 +309,8 @@ impl Backend for KafkaBackend {
                     *self.transaction_timeout_cap.lock() = Some(shorter);
                 }
                 (BackendError::Retriable(reason), _) => {
-                    let topic_missing = self.is_transaction_topic_missing().await;
+                    let topic_missing =
+                        self.is_transaction_topic_missing().await && !self.may_be_creating_transaction_topic().await;
                     return Err(match topic_missing {
                         true => BackendError::NoTransactionCoordinator(reason),
                         false => BackendError::Retriable(reason),

@@ -415,10 +415,31 @@ impl Client {
         name: &str,
         timeout: Duration,
     ) -> Result<BTreeMap<String, String>> {
-        let (op, what) = (Op::RD_KAFKA_ADMIN_OP_DESCRIBECONFIGS, format!("reading the settings of topic {name}"));
+        let what = format!("reading the settings of topic {name}");
+        self.resource_settings(rd::rd_kafka_ResourceType_t::RD_KAFKA_RESOURCE_TOPIC, name, what, timeout).await
+    }
+
+    /// Returns all of the broker's settings that have a value, including defaults.
+    pub(in crate::kafka) async fn broker_settings(
+        &self,
+        id: i32,
+        timeout: Duration,
+    ) -> Result<BTreeMap<String, String>> {
+        let what = format!("reading the settings of broker {id}");
+        self.resource_settings(rd::rd_kafka_ResourceType_t::RD_KAFKA_RESOURCE_BROKER, &id.to_string(), what, timeout)
+            .await
+    }
+
+    async fn resource_settings(
+        &self,
+        kind: rd::rd_kafka_ResourceType_t,
+        name: &str,
+        what: String,
+        timeout: Duration,
+    ) -> Result<BTreeMap<String, String>> {
+        let op = Op::RD_KAFKA_ADMIN_OP_DESCRIBECONFIGS;
         let pending = PendingRequest::start(self, op, what.clone(), timeout, |options, queue| {
             let name = c_string("the topic name", name)?;
-            let kind = rd::rd_kafka_ResourceType_t::RD_KAFKA_RESOURCE_TOPIC;
             // SAFETY: all arguments are valid during the calls, which copy any data that they retain.
             unsafe {
                 let resource = rd::rd_kafka_ConfigResource_new(kind, name.as_ptr());
@@ -563,6 +584,11 @@ impl Client {
 
     /// Blocks until a broker is connected and all broker addresses are known.
     pub(in crate::kafka) fn await_brokers_blocking(&self, timeout: Duration) -> Result<()> {
+        self.broker_ids_blocking(timeout).map(drop)
+    }
+
+    /// Returns the IDs of the running brokers. Blocks.
+    pub(in crate::kafka) fn broker_ids_blocking(&self, timeout: Duration) -> Result<Vec<i32>> {
         let mut metadata = ptr::null();
         // SAFETY: the client is valid. On success we own the metadata and free it once.
         unsafe {
@@ -575,9 +601,10 @@ impl Client {
                 milliseconds(timeout),
             );
             check(code, Operation::Request, "connecting")?;
+            let ids = (0..(*metadata).broker_cnt as usize).map(|index| (*(*metadata).brokers.add(index)).id).collect();
             rd::rd_kafka_metadata_destroy(metadata);
+            Ok(ids)
         }
-        Ok(())
     }
 
     /// Describes a group of any protocol type. Returns `None` if it does not exist. Blocks.
