@@ -50,6 +50,8 @@ struct Request {
 pub(super) struct Checker {
     connectors: BTreeMap<&'static str, Version>,
     requests: Vec<Request>,
+    /// The first offset of each change, its connector, and the version that it replaced.
+    changes: Vec<(i64, &'static str, Option<Version>)>,
 }
 
 fn precondition_holds(operation: Operation, current: Option<Version>) -> bool {
@@ -62,8 +64,12 @@ fn precondition_holds(operation: Operation, current: Option<Version>) -> bool {
 }
 
 impl Checker {
-    pub(super) fn submitted(&mut self, connector: &'static str, operation: Operation) -> RequestId {
-        let may_be_rejected = !precondition_holds(operation, self.connectors.get(connector).copied());
+    /// Registers a request. An open transaction hides the records from `stable_offset` on. A change that was appended
+    /// there under a lease cannot have been read or acknowledged yet, so the request may be ordered before it.
+    pub(super) fn submitted(&mut self, connector: &'static str, operation: Operation, stable_offset: i64) -> RequestId {
+        let hidden = self.changes.iter().filter(|(offset, name, _)| *offset >= stable_offset && *name == connector);
+        let mut versions = hidden.map(|(.., before)| *before).chain([self.connectors.get(connector).copied()]);
+        let may_be_rejected = versions.any(|version| !precondition_holds(operation, version));
         let progress = Progress::Pending;
         self.requests.push(Request { connector, operation, progress, may_be_rejected, committed_offsets: None });
         self.requests.len() - 1
@@ -83,6 +89,7 @@ impl Checker {
         if !precondition_holds(operation, before) {
             return Err(format!("request {id} ({operation:?}) took effect although its precondition was false"));
         }
+        self.changes.extend(records.first().map(|first| (first.offset, connector, before)));
         let mut after = before;
         for ConsumerRecord { offset, key, value, .. } in records {
             let record = ConfigRecord::decode(*offset, key.as_ref(), value.as_ref());

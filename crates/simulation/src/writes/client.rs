@@ -77,7 +77,7 @@ pub(super) async fn submit(
     operation: Operation,
 ) -> WriteResult<PreconditionFailed> {
     let world = &worker.world;
-    let id = world.checker.borrow_mut().submitted(connector, operation);
+    let id = world.checker.borrow_mut().submitted(connector, operation, world.broker.borrow().last_stable_offset());
     world.stats.borrow_mut().requests += 1;
     worker.trace(|| format!("receives request {id}: {operation:?} {connector}"));
     worker.requests.borrow_mut().insert(id);

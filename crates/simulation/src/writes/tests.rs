@@ -62,11 +62,17 @@ fn invariants_hold_with_other_cluster_sizes() {
 }
 
 #[test]
-#[ignore = "slow: runs 6,000 seeds"]
+#[ignore = "slow: runs 4,000 seeds"]
 fn invariants_hold_for_many_seeds() {
-    for options in [THREE_WORKERS, WITHOUT_TRANSACTIONS, CHANGING] {
+    for options in [THREE_WORKERS, WITHOUT_TRANSACTIONS] {
         println!("{}", assert_invariants_hold(2_000, options));
     }
+}
+
+#[test]
+#[ignore = "slow: runs 2,000 seeds"]
+fn invariants_hold_for_many_seeds_while_modes_change() {
+    println!("{}", assert_invariants_hold(2_000, CHANGING));
 }
 
 #[test]
