@@ -29,7 +29,7 @@ use crate::actors::worker::Worker;
 use crate::logging;
 use crate::peers::advertised;
 use crate::peers::identity::LocalIdentity;
-use crate::plugins::{PluginCategory, Registry};
+use crate::plugins::{PluginCategory, Registry, enable_java_config_providers, warn_about_missing_providers};
 use crate::rest::{self, AccessPolicy, Endpoints, ExtraHeaders, RestState};
 use crate::runtime::clients;
 use crate::runtime::deps::Deps;
@@ -151,9 +151,11 @@ impl Node {
         registry: Registry,
     ) -> Result<Node> {
         panics::install_panic_hook();
+        enable_java_config_providers();
         log_config_notices(&config);
         let registry = registry.with_java(&config.java)?;
         sync_jvm_log_levels(&registry);
+        warn_about_missing_providers(&config.providers, &registry);
         check_converters(&config, &registry)?;
         let certificates = ListenerCertificates::read(&mut config.rest)?;
         let listeners = listeners::listen_all(&config)?;

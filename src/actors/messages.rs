@@ -100,6 +100,8 @@ pub enum UnitEvent {
     PluginLoaded(LoadedPlugin),
     /// The connector has generated task configurations.
     TaskConfigs(Vec<Props>),
+    /// A config provider value has expired and changed, so the unit needs a restart.
+    ValuesChanged,
     /// The unit can no longer write anything. Sent once, after a stop request.
     Ended,
 }

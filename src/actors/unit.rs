@@ -16,7 +16,7 @@ use actix::prelude::*;
 use connect_java_host::KillHandle;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tracing::Span;
+use tracing::{Instrument, Span};
 
 use self::stop_timer::{StopDecision, StopTimer, StoppingUnit};
 use super::messages::{RunId, StartCommitter, StartUnit, UnitCommand, UnitEvent, UnitReport};
@@ -27,7 +27,7 @@ use crate::runtime::deps::Deps;
 use crate::runtime::executor::{self, RunnerHandle, RunnerResult};
 use crate::runtime::lease::Lease;
 use crate::runtime::prepared::{PreparedRunner, UnitChannels};
-use crate::runtime::references;
+use crate::runtime::references::{self, ExpiringValues};
 use crate::runtime::sink_groups::may_be_sink;
 use crate::runtime::task_runner;
 use crate::runtime::unit_spec::UnitSpec;
@@ -162,10 +162,34 @@ impl UnitActor {
             return self.start_resolved(Ok(spec), &resources, context);
         }
         // Resolve asynchronously, so that the unit can be stopped in the meantime.
-        let resolved = references::resolve_unit(spec, providers.clone()).into_actor(self);
-        context.spawn(resolved.map(move |spec, unit, context| {
+        let (worker, run) = (self.worker.clone(), self.run.clone());
+        let report_stall = move |stall| {
+            if let Some(worker) = worker.upgrade() {
+                worker.do_send(UnitReport { run: run.clone(), event: UnitEvent::Stalled(stall) });
+            }
+        };
+        let resolved = references::resolve_unit(spec, providers.clone(), report_stall).instrument(self.span.clone());
+        context.spawn(resolved.into_actor(self).map(move |resolved, unit, context| {
             let _entered = unit.span.clone().entered();
+            let spec = resolved.map(|(spec, expiring)| {
+                if let Some(values) = expiring {
+                    unit.restart_on_change(values, context);
+                }
+                spec
+            });
             unit.start_resolved(spec, &resources, context);
+        }));
+    }
+
+    /// Asks the herder for a restart once the values have changed. Each unit watches the values that it was started
+    /// with, so a connector and its tasks need no coordination across workers.
+    fn restart_on_change(&self, values: ExpiringValues, context: &mut Context<Self>) {
+        let changed = values.wait_for_change(self.deps.config.providers.clone()).instrument(self.span.clone());
+        context.spawn(changed.into_actor(self).map(|(), unit, _| {
+            if !unit.stopping {
+                unit.span.in_scope(|| tracing::info!("restarting, because a config provider value has changed"));
+                unit.report(UnitEvent::ValuesChanged);
+            }
         }));
     }
 

@@ -28,7 +28,7 @@ use crate::logging;
 use crate::logins;
 use crate::node::{Node, Signals};
 use crate::open_files;
-use crate::plugins::Registry;
+use crate::plugins::{Registry, enable_java_config_providers};
 use crate::runtime::clients;
 use crate::simulation;
 use connect_backend::ClientSettings;
@@ -145,6 +145,7 @@ impl Program {
         unsafe { logins::apply_kerberos_config_property() };
         failpoints::init();
         open_files::raise_limit();
+        enable_java_config_providers();
         allocator::keep_memory_between_batches();
         let command = Arguments::command().name(self.name).version(self.version);
         let arguments = Arguments::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit());
@@ -367,7 +368,7 @@ fn resolve_client_settings(mut props: Props) -> Result<(ClientSettings, Props)> 
     let variables = environment::variables();
     // Only create the providers if they are needed, so that an unusable but unused provider is not an error.
     if props.values().any(|value| value.contains("${")) {
-        props = Providers::new(&props, &variables)?.resolve(&props)?.into_settings();
+        props = Providers::new(&props, &variables)?.resolve_at_startup(&props)?.into_settings();
     }
     let props = jaas_file::with_jaas_credentials(props, &variables)?;
     let client = client_settings(ClientKind::Admin, &props)?;

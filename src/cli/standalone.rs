@@ -17,6 +17,7 @@ use crate::service::{ConnectService, HerderError, ManagementApi};
 use connect_config::connector_file::{ConnectorFile, InitialState};
 use connect_config::{StandaloneConfig, environment};
 use connect_storage::config_records::TargetState;
+use connect_storage::warn_or_debug;
 
 /// How often to check whether the worker is ready or a connector has started.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -131,12 +132,14 @@ pub async fn create(service: &ConnectService, name: &str, connector: ConnectorFi
     }
     let mut is_retry = false;
     loop {
-        let (name, config) = (name.to_owned(), config.clone());
-        match service.create_connector(name, config, initial_state).await {
+        match service.create_connector(name.to_owned(), config.clone(), initial_state).await {
             Ok(_) => break,
             // An earlier attempt succeeded, but its response was lost.
             Err(HerderError::Conflict(_)) if is_retry => break,
-            Err(error) if error.is_transient() => wait_until_ready(service).await?,
+            Err(error) if error.is_transient() => {
+                warn_or_debug!(!is_retry, connector = name, %error, "cannot create the connector yet; retrying");
+                wait_until_ready(service).await?;
+            }
             Err(error) => bail!(error),
         }
         is_retry = true;

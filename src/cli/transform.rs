@@ -150,7 +150,7 @@ fn resolve_chain_settings(connector: Props, worker: Option<&Path>) -> Result<Pro
     let has_references = chain.values().any(|value| value.contains("${"));
     let providers =
         if has_references { Providers::load(worker, &environment::variables())? } else { Providers::default() };
-    settings.extend(providers.resolve(&chain)?.into_settings());
+    settings.extend(providers.resolve_at_startup(&chain)?.into_settings());
     Ok(settings)
 }
 

@@ -1,12 +1,15 @@
 //! Provides the registry of a worker's plugins: built-in plugins, plugins added by an embedding program, and Java
 //! plugins.
 
+mod config_providers;
 mod installed;
 mod java;
 mod registry;
 #[cfg(test)]
 mod tests;
 
+pub use config_providers::enable_java_config_providers;
+pub(crate) use config_providers::warn_about_missing_providers;
 pub use connect_api::{Plugin, PluginKind};
 pub use connect_config::plugin_names::LookupError;
 pub(crate) use connect_config::plugin_names::PluginCategory;

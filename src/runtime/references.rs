@@ -1,17 +1,42 @@
-//! Resolves the config provider references in the settings of a unit (a connector or a task) before it starts, and
-//! redacts the resolved values from its error messages.
+//! Resolves the config provider references in the settings of a unit (a connector or a task) before it starts, watches
+//! the values that expire, and redacts the resolved values from its error messages.
+//!
+//! Providers block, so they are called on blocking threads, with a timeout and a limit on concurrent calls.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::{ConnectError, Props, Result};
-use tokio::time::timeout;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::Span;
 
 use crate::runtime::unit_spec::UnitSpec;
-use connect_config::providers::{Providers, hide};
-use connect_pipeline::{Failure, Phase};
+use connect_config::providers::{Providers, ResolveErrors, ResolvedConfig, hide};
+use connect_pipeline::{Failure, Phase, Stall, StallCause};
+use connect_storage::warn_or_debug;
 
-/// Timeout for resolving all settings of one unit.
+/// Timeout for one attempt to resolve all settings of a unit.
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The first and the longest delay between attempts.
+const RETRY_DELAY_INITIAL: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+
+/// The shortest interval between checks of expired values. A provider may report a TTL of zero.
+const TTL_MIN: Duration = Duration::from_secs(1);
+
+const RELOAD_ACTION: &str = "config.action.reload";
+
+/// The connector configuration and the task configuration of a unit. The second is empty for a connector.
+type UnitConfigs = [Props; 2];
+
+/// The settings that a unit was started with, if some of their values expire.
+pub struct ExpiringValues {
+    unresolved: UnitConfigs,
+    resolved: UnitConfigs,
+    ttl: Duration,
+}
 
 /// Returns whether the unit's settings contain config provider references.
 pub fn has_references(spec: &UnitSpec, providers: &Providers) -> bool {
@@ -19,45 +44,160 @@ pub fn has_references(spec: &UnitSpec, providers: &Providers) -> bool {
     is_in_task || providers.are_referenced_by(spec.connector_settings())
 }
 
-/// Returns the unit with its references resolved.
-pub async fn resolve_unit(spec: UnitSpec, providers: Providers) -> std::result::Result<UnitSpec, Failure> {
-    run_with_timeout(move || resolve_spec(spec, &providers))
-        .await
-        .map_err(|error| Failure::new(Phase::Configure, &error))
+/// Returns the unit with its references resolved, and the values to watch if it must be restarted when they change.
+/// Temporary failures are retried until the future is dropped, and are passed to `report_stall` in the meantime.
+pub async fn resolve_unit(
+    mut spec: UnitSpec,
+    providers: Providers,
+    report_stall: impl Fn(Option<Stall>),
+) -> std::result::Result<(UnitSpec, Option<ExpiringValues>), Failure> {
+    let unresolved = match &spec {
+        UnitSpec::Connector { config, .. } => [config.settings().clone(), Props::new()],
+        UnitSpec::Task { connector_props, props, .. } => [connector_props.clone(), props.clone()],
+    };
+    let resolved = resolve_with_retries(&unresolved, &providers, &report_stall).await;
+    let resolved = resolved.map_err(|error| Failure::new(Phase::Configure, &error))?;
+    let expiring = ExpiringValues::new(unresolved, &resolved);
+    let [connector, task] = resolved;
+    match &mut spec {
+        UnitSpec::Connector { config, .. } => *config = connector,
+        UnitSpec::Task { connector_props, props, .. } => {
+            (*connector_props, *props) = (connector.into_settings(), task.into_settings());
+        }
+    }
+    Ok((spec, expiring))
+}
+
+async fn resolve_with_retries(
+    unresolved: &UnitConfigs,
+    providers: &Providers,
+    report_stall: &dyn Fn(Option<Stall>),
+) -> Result<[ResolvedConfig; 2]> {
+    let (since, mut failures, mut reported) = (Instant::now(), 0, None);
+    loop {
+        let error = match resolve_both(unresolved, providers).await {
+            Err(error) if error.is_retriable() => error,
+            result => {
+                if reported.is_some() {
+                    report_stall(None);
+                }
+                return result;
+            }
+        };
+        let detail = error.message().lines().next().map(str::to_owned);
+        let is_new = detail != reported;
+        warn_or_debug!(is_new, %error, "a config provider failed; retrying until it succeeds");
+        if is_new {
+            reported.clone_from(&detail);
+            report_stall(Some(Stall { cause: StallCause::MissingInput, since, detail }));
+        }
+        sleep(retry_delay(failures)).await;
+        failures = failures.saturating_add(1);
+    }
+}
+
+/// Returns the delay after this many earlier failures. The jitter spreads the retries of a worker's units.
+fn retry_delay(failures: u32) -> Duration {
+    connect_backoff::exponential(RETRY_DELAY_INITIAL, failures, RETRY_DELAY_MAX).mul_f64(1.0 - fastrand::f64() / 2.0)
+}
+
+impl ExpiringValues {
+    /// Returns `None` if no value expires, or if the connector has opted out of restarts.
+    fn new(unresolved: UnitConfigs, resolved: &[ResolvedConfig; 2]) -> Option<Self> {
+        let action = resolved[0].settings().get(RELOAD_ACTION);
+        if action.is_some_and(|action| action.trim().eq_ignore_ascii_case("none")) {
+            return None;
+        }
+        let ttl = shortest_ttl(resolved)?;
+        Some(ExpiringValues { unresolved, resolved: resolved.each_ref().map(|config| config.settings().clone()), ttl })
+    }
+
+    /// Resolves the settings again whenever they expire, and returns once they have changed. Any failure is retried,
+    /// because the unit is better off with its old values than with a restart that cannot succeed.
+    pub async fn wait_for_change(self, providers: Providers) {
+        let (mut delay, mut failures) = (self.ttl, 0);
+        loop {
+            sleep(delay).await;
+            match resolve_both(&self.unresolved, &providers).await {
+                Ok(current) if current.each_ref().map(ResolvedConfig::settings) != self.resolved.each_ref() => return,
+                Ok(current) => {
+                    if failures > 0 {
+                        tracing::info!("the expired config provider values are available again");
+                    }
+                    // Values that no longer have a TTL stay valid.
+                    let Some(ttl) = shortest_ttl(&current) else { return std::future::pending().await };
+                    (delay, failures) = (ttl, 0);
+                }
+                Err(error) => {
+                    warn_or_debug!(
+                        failures == 0,
+                        %error,
+                        "cannot reload expired config provider values; keeping the old values and retrying"
+                    );
+                    (delay, failures) = (retry_delay(failures), failures.saturating_add(1));
+                }
+            }
+        }
+    }
+}
+
+fn shortest_ttl(configs: &[ResolvedConfig; 2]) -> Option<Duration> {
+    configs.iter().filter_map(ResolvedConfig::ttl).min().map(|ttl| ttl.max(TTL_MIN))
+}
+
+async fn resolve_both(unresolved: &UnitConfigs, providers: &Providers) -> Result<[ResolvedConfig; 2]> {
+    let slots = providers.call_slots(unresolved);
+    let (unresolved, providers) = (unresolved.clone(), providers.clone());
+    call_providers(slots, move || providers.resolve_both(&unresolved)).await?
 }
 
 /// Resolves a connector's settings to their current values, for a plugin call outside of a running connector or task.
 pub async fn resolve_settings(settings: Props, providers: Providers) -> Result<Props> {
-    run_with_timeout(move || Ok(providers.resolve(&settings)?.into_settings())).await
+    resolve_config(settings, &providers).await.map(ResolvedConfig::into_settings)
 }
 
-/// Runs `resolve` on a blocking thread with a timeout, because the disk that holds the values may hang.
-async fn run_with_timeout<T: Send + 'static>(resolve: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    match timeout(TIMEOUT, tokio::task::spawn_blocking(resolve)).await {
-        Ok(Ok(found)) => found,
+/// Like [`resolve_settings`], but keeps the references too.
+pub async fn resolve_config(settings: Props, providers: &Providers) -> Result<ResolvedConfig> {
+    let (slots, providers) = (providers.call_slots(std::slice::from_ref(&settings)), providers.clone());
+    call_providers(slots, move || providers.resolve(&settings)).await?
+}
+
+/// Like [`resolve_config`], but returns the errors of unresolved references by setting.
+pub async fn resolve_partially(settings: Props, providers: &Providers) -> Result<(ResolvedConfig, ResolveErrors)> {
+    let (slots, providers) = (providers.call_slots(std::slice::from_ref(&settings)), providers.clone());
+    call_providers(slots, move || providers.resolve_partially(&settings)).await
+}
+
+/// Runs `resolve` on a blocking thread, once it has a slot of each provider that it calls. A call that times out keeps
+/// its slots until it returns, so that retries cannot pile up threads.
+async fn call_providers<T: Send + 'static>(
+    slots: Vec<Arc<Semaphore>>,
+    resolve: impl FnOnce() -> T + Send + 'static,
+) -> Result<T> {
+    if slots.is_empty() {
+        return Ok(resolve());
+    }
+    let call = async {
+        let mut permits = Vec::new();
+        for slot in slots {
+            // This cannot fail, because the semaphores are never closed.
+            permits.extend(slot.acquire_owned().await.ok());
+        }
+        let span = Span::current();
+        let resolve = move || {
+            let _permits = permits;
+            span.in_scope(resolve)
+        };
+        tokio::task::spawn_blocking(resolve).await
+    };
+    match timeout(TIMEOUT, call).await {
+        Ok(Ok(found)) => Ok(found),
         Ok(Err(error)) => Err(ConnectError::fatal(format!("a config provider crashed: {error}"))),
         Err(_) => {
             let seconds = TIMEOUT.as_secs();
             Err(ConnectError::retriable(format!("the config providers did not respond within {seconds} s")))
         }
     }
-}
-
-fn resolve_spec(spec: UnitSpec, providers: &Providers) -> Result<UnitSpec> {
-    Ok(match spec {
-        UnitSpec::Connector { name, config } => {
-            UnitSpec::Connector { name, config: providers.resolve(config.settings())? }
-        }
-        UnitSpec::Task { id, props, connector_props, task_count, topics, sharing, task_set } => UnitSpec::Task {
-            connector_props: providers.resolve(&connector_props)?.into_settings(),
-            props: providers.resolve(&props)?.into_settings(),
-            id,
-            task_count,
-            topics,
-            sharing,
-            task_set,
-        },
-    })
 }
 
 /// Returns the failure with all secrets redacted.
@@ -72,9 +212,91 @@ pub fn redact_failure(failure: &Failure) -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::{BTreeSet, VecDeque};
+
     use connect_api::testing::props;
+    use connect_config::providers::{ConfigData, RemoteProvider};
+    use futures_util::future::join_all;
+    use parking_lot::Mutex;
 
     use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// Gives one prepared response per call.
+    struct Scripted(Mutex<VecDeque<Result<ConfigData>>>);
+
+    impl RemoteProvider for Scripted {
+        fn get(&self, _: &str, _: &BTreeSet<&str>) -> Result<ConfigData> {
+            self.0.lock().pop_front().expect("the provider was called too often")
+        }
+    }
+
+    fn scripted(responses: impl IntoIterator<Item = Result<ConfigData>>) -> Providers {
+        Providers::from_remote("vault", Box::new(Scripted(Mutex::new(responses.into_iter().collect()))))
+    }
+
+    fn password(value: &str, ttl: Option<Duration>) -> Result<ConfigData> {
+        Ok(ConfigData { values: props([("password", value)]), ttl })
+    }
+
+    fn connector(action: &str) -> UnitSpec {
+        let config = props([("password", "${vault:db:password}"), (RELOAD_ACTION, action)]).into();
+        UnitSpec::Connector { name: "orders".to_owned(), config }
+    }
+
+    /// Returns the time until a restart is requested, or `None` if there is none within a day.
+    async fn time_until_restart(action: &str, providers: Providers) -> Option<Duration> {
+        let (_, expiring) = resolve_unit(connector(action), providers.clone(), drop).await.unwrap();
+        let started_at = Instant::now();
+        timeout(24 * HOUR, expiring?.wait_for_change(providers)).await.ok().map(|()| started_at.elapsed())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unit_restarts_only_when_an_expired_value_has_changed() {
+        let (old, new) = (|ttl| password("old-hunter2", ttl), || password("new-hunter2", None));
+        for (action, responses, expected) in [
+            ("restart", vec![old(Some(HOUR)), new()], Some(HOUR)),
+            ("restart", vec![old(Some(HOUR)), old(Some(2 * HOUR)), new()], Some(3 * HOUR)),
+            ("restart", vec![old(Some(Duration::ZERO)), new()], Some(TTL_MIN)),
+            ("restart", vec![old(Some(Duration::from_millis(i64::MAX as u64))), new()], None),
+            ("restart", vec![old(Some(HOUR)), old(None), new()], None),
+            ("restart", vec![old(None), new()], None),
+            ("none", vec![old(Some(HOUR)), new()], None),
+        ] {
+            assert_eq!(time_until_restart(action, scripted(responses)).await, expected, "{action}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failed_reload_keeps_the_old_value_and_is_retried() {
+        let (old, denied) = (|| password("old-hunter2", Some(HOUR)), || Err(ConnectError::config("denied")));
+        let providers = scripted([old(), denied(), denied(), old(), password("new-hunter2", None)]);
+        let elapsed = time_until_restart("restart", providers).await.unwrap();
+        assert!(elapsed > 2 * HOUR && elapsed < 2 * HOUR + RETRY_DELAY_MAX, "{elapsed:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn outage_at_start_is_reported_as_a_stall_and_retried() {
+        let outage = (0..3).map(|_| Err(ConnectError::retriable("the vault is sealed")));
+        let (providers, stalls) = (scripted(outage.chain([password("late-hunter2", None)])), Mutex::new(Vec::new()));
+        let report = |stall: Option<Stall>| stalls.lock().push(stall.and_then(|stall| stall.detail));
+        let (spec, _) = resolve_unit(connector("restart"), providers, report).await.unwrap();
+        assert_eq!(spec.connector_settings()["password"], "late-hunter2");
+        let stalls = stalls.into_inner();
+        assert!(matches!(&stalls[..], [Some(detail), None] if detail.ends_with("the vault is sealed")), "{stalls:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn callers_time_out_while_all_slots_of_a_provider_are_taken() {
+        let (providers, settings) = (scripted([password("hunter2", None)]), [props([("a", "${vault:db:password}")])]);
+        let slots = providers.call_slots(&settings).remove(0);
+        let hung_calls = join_all((0..slots.available_permits()).map(|_| slots.acquire())).await;
+        assert!(resolve_config(settings[0].clone(), &providers).await.unwrap_err().is_retriable());
+        assert!(resolve_config(props([("a", "${other:b}")]), &providers).await.is_ok());
+        drop(hung_calls);
+        assert!(resolve_config(settings[0].clone(), &providers).await.is_ok());
+    }
 
     /// Returns an environment provider with one variable.
     fn providers(variable: &str, value: &str) -> Providers {
@@ -92,12 +314,13 @@ mod tests {
         };
         assert!(!has_references(&spec("${file:/f:k}"), &providers));
         assert!(has_references(&spec("${env:PASSWORD}"), &providers));
-        let Ok(UnitSpec::Connector { config, .. }) = resolve_unit(spec("${env:PASSWORD}"), providers.clone()).await
+        let Ok((UnitSpec::Connector { config, .. }, None)) =
+            resolve_unit(spec("${env:PASSWORD}"), providers.clone(), drop).await
         else {
             panic!("the reference is resolved")
         };
         assert_eq!(config.settings()["connection.password"], "hunter2-of-a-unit");
-        let failure = resolve_unit(spec("${env:NOPE}"), providers).await.unwrap_err();
+        let failure = resolve_unit(spec("${env:NOPE}"), providers, drop).await.err().unwrap();
         assert!(failure.message.starts_with("connection.password: the config provider env "), "{}", failure.message);
     }
 

@@ -111,6 +111,12 @@ pub(super) fn connector_not_found(name: &str) -> HerderError {
     HerderError::NotFound(format!("Connector {name} not found"))
 }
 
+/// Converts a failure to resolve config provider references.
+pub(super) fn reference_error(error: &connect_api::ConnectError) -> HerderError {
+    let variant = if error.is_retriable() { HerderError::Unavailable } else { HerderError::BadRequest };
+    redact_secrets(variant(error.to_string()))
+}
+
 /// Redacts values resolved by config providers, because plugins often quote their settings in errors.
 pub(super) fn redact_secrets(error: HerderError) -> HerderError {
     let hide = |message: String| hide(&message).into_owned();

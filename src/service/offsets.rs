@@ -9,7 +9,7 @@ use connect_api::{FieldMap, Props, SourceOffset, SourcePartition, TopicPartition
 use serde_json::value::RawValue;
 
 use super::RequestContext;
-use super::errors::{connector_not_found, group_read_error, offset_read_error, offset_write_error};
+use super::errors::{connector_not_found, group_read_error, offset_read_error, offset_write_error, reference_error};
 use super::outage::read_from_kafka;
 use super::reads::connector_type;
 use crate::runtime::connector_offsets;
@@ -143,10 +143,9 @@ impl RequestContext {
 
     /// Resolves config provider references, as at connector startup.
     pub(super) async fn resolve_references(&self, unresolved_config: Props) -> HerderResult<Props> {
-        resolve_settings(unresolved_config, self.deps.config.providers.clone()).await.map_err(|error| {
-            let variant = if error.is_retriable() { HerderError::Unavailable } else { HerderError::BadRequest };
-            variant(error.to_string())
-        })
+        resolve_settings(unresolved_config, self.deps.config.providers.clone())
+            .await
+            .map_err(|error| reference_error(&error))
     }
 
     /// Returns a handle to a sink's committed offsets and their backups in the offset topic.

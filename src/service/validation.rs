@@ -12,6 +12,7 @@ use connect_api::config_def::HIDDEN;
 use connect_api::{ConfigDef, ConfigKey, ConfigValue, ConnectError, ExactlyOnceSupport, Props};
 use connect_java_host::{DiscoveredPlugin, JavaRuntime, KillHandle};
 
+use super::errors::reference_error;
 use super::plugin_calls::{PluginCall, call_plugin, plugin_failure};
 use crate::plugins::{InstalledPlugin, LookupError, PluginCategory, PluginFactory, Registry};
 use crate::runtime::chain_plugins::{self, not_in_jar_message};
@@ -20,6 +21,7 @@ use crate::runtime::connector_plugin::{self, jar_implementation};
 use crate::runtime::connector_runner;
 use crate::runtime::deps::Deps;
 use crate::runtime::plugin_runtime::{ChainReason, PluginSelection, select};
+use crate::runtime::references;
 use crate::runtime::sink_groups::may_be_sink;
 use crate::runtime::unsupported::unsupported_setting;
 use crate::service::{HerderError, HerderResult};
@@ -42,9 +44,12 @@ const VALIDATE: PluginCall = PluginCall { activity: "validating its configuratio
 
 /// Validates a configuration that is about to be written, and returns it if it has no errors.
 pub async fn check(deps: &Arc<Deps>, config: RawConfig) -> HerderResult<RawConfig> {
+    // Resolve outside the plugin call, so that a slow provider does not delay the validation of other connectors.
+    let values = references::resolve_config(non_null_settings(&config), &deps.config.providers).await;
     let checked = call_plugin(deps, responsible_unit(&config, ""), VALIDATE, move |deps| {
+        let values = values.map_err(|error| reference_error(&error));
         let mut warnings = warnings::for_settings(&config);
-        let error_message = match errors_and_suggestions(deps, &config) {
+        let error_message = match values.and_then(|values| errors_and_suggestions(deps, &config, &values)) {
             Ok((errors, suggestions)) if errors.is_empty() => {
                 let connector = config.get("name").and_then(Option::as_deref);
                 suggestions.iter().for_each(|suggestion| tracing::warn!(connector, "{suggestion}"));
@@ -75,8 +80,9 @@ pub async fn validate(deps: &Arc<Deps>, plugin: &str, config: RawConfig) -> Herd
             "the setting {CONNECTOR_CLASS} is {class:?}, which does not match the plugin {plugin:?} in the path"
         )));
     }
+    let resolved = references::resolve_partially(non_null_settings(&config), &deps.config.providers).await;
+    let (values, problems) = resolved.map_err(|error| reference_error(&error))?;
     call_plugin(deps, responsible_unit(&config, plugin), VALIDATE, move |deps| {
-        let (values, problems) = deps.config.providers.resolve_partially(&non_null_settings(&config));
         if let Some(reasons) = problems.get(CONNECTOR_CLASS) {
             return Err(HerderError::BadRequest(reasons.join("; ")));
         }
@@ -156,10 +162,12 @@ fn responsible_unit(config: &RawConfig, plugin: &str) -> UnitId {
 
 /// Returns the errors in a configuration that is about to be written, one sentence each, and typo suggestions for its
 /// setting names.
-fn errors_and_suggestions(deps: &Deps, config: &RawConfig) -> HerderResult<(Vec<String>, Vec<String>)> {
-    let values = deps.config.providers.resolve(&non_null_settings(config));
-    let values = values.map_err(|error| HerderError::BadRequest(error.to_string()))?;
-    let config = with_resolved(config, &values);
+fn errors_and_suggestions(
+    deps: &Deps,
+    config: &RawConfig,
+    values: &ResolvedConfig,
+) -> HerderResult<(Vec<String>, Vec<String>)> {
+    let config = with_resolved(config, values);
     let mut checked = validate_blocking(&deps.registry, &worker_defaults(deps), &config)?;
     let suggestions = typos::suggestions(&config, checked.configs.iter().map(|info| info.value.name.as_str()));
     check_logins(deps, values.settings(), &mut checked);

@@ -1,6 +1,9 @@
 //! Tests that plugins receive the resolved values of config provider references such as `${env:NAME}`, and that those
 //! values appear nowhere else.
 
+mod jars;
+mod kubernetes;
+
 use std::fs;
 use std::sync::Arc;
 

@@ -2,15 +2,18 @@
 //! `${file:/run/secrets/db.properties:password}` is a *reference* to the key `password`, which the provider `file`
 //! reads from that path. The syntax, class names and settings match Java (`ConfigTransformer`).
 //!
-//! Configs are stored and displayed with their references. References are resolved on every validation and whenever a
-//! connector or task starts. [`hide`] redacts the resolved values from logs, statuses and responses.
+//! Configs are stored and displayed with their references. References are resolved on every validation, whenever a
+//! connector or task starts, and when a value expires. [`hide`] redacts the resolved values from logs, statuses and
+//! responses. Kafka's providers and Strimzi's Kubernetes providers are built in, and any other class runs in a JVM.
 //!
 //! Unlike in Java, a reference without a value is an error instead of being used literally, for example as a password.
 //! The exception is a reference to a provider that is not configured on the worker, which is left as literal text.
 
 mod files;
+mod java;
 mod redaction;
 mod reference;
+mod remote;
 mod resolved;
 mod secrets;
 #[cfg(test)]
@@ -20,15 +23,22 @@ mod variables;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use connect_api::{ConnectError, Props, Result};
+use connect_kubernetes::{Kind, Reader};
+use tokio::sync::Semaphore;
 
 use super::list::elements;
 use super::{loader, names, warnings};
 use files::{AllowedPaths, DirectoryProvider, FileProvider};
+use java::LazyJavaProvider;
+pub use java::{JavaProviderFactory, JavaProviderSpec, set_java_provider_factory};
 pub use redaction::hide;
 use redaction::register_secret;
 use reference::{Reference, references, replace_references};
+pub use remote::{ConfigData, RemoteProvider};
 use resolved::forbidden_reason;
 pub use resolved::{PackedConfig, ResolvedConfig};
 use secrets::{Secrets, should_redact};
@@ -37,15 +47,28 @@ use variables::EnvVarProvider;
 /// The setting that lists the provider names. It is also the prefix of each provider's settings.
 const PROVIDERS_SETTING: &str = "config.providers";
 
-/// The supported provider classes, all from Apache Kafka.
+/// The built-in provider classes from Apache Kafka.
 const FILE_CLASS: &str = "org.apache.kafka.common.config.provider.FileConfigProvider";
 const DIRECTORY_CLASS: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
 const ENV_VAR_CLASS: &str = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";
 
+/// The built-in provider classes from Strimzi.
+const SECRET_CLASS: &str = "io.strimzi.kafka.KubernetesSecretConfigProvider";
+const CONFIG_MAP_CLASS: &str = "io.strimzi.kafka.KubernetesConfigMapConfigProvider";
+
+/// The number of concurrent calls per provider. See [`Providers::call_slots`].
+const CALLS_MAX: usize = 8;
+
+/// How long temporary failures are retried while the worker's own settings are resolved, and the delay between
+/// attempts. The time includes the first scan of `plugin.path`.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
+const STARTUP_RETRY_DELAY: Duration = Duration::from_secs(2);
+
+const SEPARATOR_PARAM: &str = "separator";
 const PATHS_PARAM: &str = "allowed.paths";
 const PATTERN_PARAM: &str = "allowlist.pattern";
 
-/// A source of config values.
+/// A source of config values in this process.
 trait Provider: Send + Sync {
     /// Returns the values of the keys that exist. Errors never contain a value.
     fn get(&self, path: &str, keys: &BTreeSet<&str>) -> std::result::Result<BTreeMap<String, String>, String>;
@@ -70,12 +93,45 @@ impl Provider for UnusableProvider {
     }
 }
 
-/// A worker's config providers.
+enum Source {
+    Local(Box<dyn Provider>),
+    Remote(Box<dyn RemoteProvider>),
+    Java(Box<LazyJavaProvider>),
+}
+
+/// One of the providers in `config.providers`.
+struct NamedProvider {
+    source: Source,
+    call_slots: Arc<Semaphore>,
+}
+
+impl NamedProvider {
+    fn new(source: Source) -> Self {
+        NamedProvider { source, call_slots: Arc::new(Semaphore::new(CALLS_MAX)) }
+    }
+
+    fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<ConfigData> {
+        match &self.source {
+            Source::Local(provider) => provider.get(path, keys).map(ConfigData::from).map_err(ConnectError::config),
+            Source::Remote(provider) => remote::get_with_retries(&**provider, path, keys),
+            Source::Java(provider) => remote::get_with_retries(&**provider, path, keys),
+        }
+    }
+
+    fn unusable_reason(&self) -> Option<&str> {
+        match &self.source {
+            Source::Local(provider) => provider.unusable_reason(),
+            Source::Remote(_) | Source::Java(_) => None,
+        }
+    }
+}
+
+/// A worker's config providers. Resolving a reference may block for many seconds.
 #[derive(Clone, Default)]
 pub struct Providers {
     /// The settings that configure the providers.
     settings: Props,
-    by_name: Arc<BTreeMap<String, Box<dyn Provider>>>,
+    by_name: Arc<BTreeMap<String, NamedProvider>>,
 }
 
 /// Providers with equal settings are equal.
@@ -89,16 +145,22 @@ impl PartialEq for Providers {
 pub type ResolveErrors = BTreeMap<String, Vec<String>>;
 
 /// Provider results, keyed by provider name and path.
-type ProviderResults<'a> = BTreeMap<(&'a str, &'a str), std::result::Result<BTreeMap<String, String>, String>>;
+type ProviderResults<'a> = BTreeMap<(&'a str, &'a str), Result<ConfigData>>;
 
 impl Providers {
     /// Creates the providers from the worker's settings and environment variables. Errors name the invalid setting.
     pub fn new(worker: &Props, variables: &BTreeMap<String, String>) -> Result<Self> {
         let provider_entries = worker.iter().filter(|(name, _)| is_provider_setting(name));
         let settings: Props = provider_entries.map(|(name, value)| (name.clone(), value.clone())).collect();
-        let create_provider = |name: &str| Ok((name.to_owned(), provider(name, &settings, variables)?));
+        let create_provider = |name: &str| Ok((name.to_owned(), NamedProvider::new(source(name, worker, variables)?)));
         let by_name: BTreeMap<_, _> = provider_names(&settings).map(create_provider).collect::<Result<_>>()?;
         Ok(Providers { settings, by_name: Arc::new(by_name) })
+    }
+
+    /// Creates a set with one given provider, for tests.
+    pub fn from_remote(name: &str, provider: Box<dyn RemoteProvider>) -> Self {
+        let by_name = [(name.to_owned(), NamedProvider::new(Source::Remote(provider)))];
+        Providers { settings: Props::new(), by_name: Arc::new(by_name.into()) }
     }
 
     /// Creates the providers from a worker config file and the environment, which takes precedence.
@@ -133,6 +195,26 @@ impl Providers {
         settings.values().any(|value| references(value).any(|reference| self.by_name.contains_key(reference.provider)))
     }
 
+    fn is_referenced(name: &str, settings: &Props) -> bool {
+        settings.values().any(|value| references(value).any(|reference| reference.provider == name))
+    }
+
+    /// Returns the name and class of each provider that runs in a JVM.
+    pub fn java_providers(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.by_name.iter().filter_map(|(name, provider)| match &provider.source {
+            Source::Java(provider) => Some((name.as_str(), provider.class.as_str())),
+            Source::Local(_) | Source::Remote(_) => None,
+        })
+    }
+
+    /// Returns a semaphore for each provider that `configs` reference, always in the same order. An async caller holds
+    /// a permit of each while it resolves them, so that a provider that hangs occupies only a few threads.
+    pub fn call_slots(&self, configs: &[Props]) -> Vec<Arc<Semaphore>> {
+        let is_referenced = |name: &str| configs.iter().any(|settings| Providers::is_referenced(name, settings));
+        let referenced = self.by_name.iter().filter(|(name, _)| is_referenced(name));
+        referenced.map(|(_, provider)| provider.call_slots.clone()).collect()
+    }
+
     /// Returns the names of the settings that refer to an unconfigured provider. As in Java, such a reference is used
     /// literally.
     pub fn unknown_provider_settings<'a>(&'a self, settings: &'a Props) -> impl Iterator<Item = &'a str> {
@@ -143,24 +225,58 @@ impl Providers {
     }
 
     /// Resolves all references in a config. The error names the setting and the provider of each unresolved reference.
+    /// It is retriable if a provider failed temporarily.
     pub fn resolve(&self, unresolved: &Props) -> Result<ResolvedConfig> {
-        let (resolved, errors) = self.resolve_partially(unresolved);
-        if errors.is_empty() {
-            return Ok(resolved);
+        self.substitute_all(unresolved, &self.fetch(&[unresolved]))
+    }
+
+    /// Like [`Providers::resolve`], but resolves two configs from the same provider calls.
+    pub fn resolve_both(&self, [first, second]: &[Props; 2]) -> Result<[ResolvedConfig; 2]> {
+        let results = self.fetch(&[first, second]);
+        Ok([self.substitute_all(first, &results)?, self.substitute_all(second, &results)?])
+    }
+
+    /// Like [`Providers::resolve`], but waits for providers that fail temporarily. This is for the settings without
+    /// which a worker or a command cannot start.
+    pub fn resolve_at_startup(&self, unresolved: &Props) -> Result<ResolvedConfig> {
+        let started_at = Instant::now();
+        loop {
+            match self.resolve(unresolved) {
+                Err(error) if error.is_retriable() && started_at.elapsed() < STARTUP_TIMEOUT => {
+                    tracing::warn!(%error, "a config provider failed; retrying for up to {STARTUP_TIMEOUT:?}");
+                    thread::sleep(STARTUP_RETRY_DELAY);
+                }
+                result => return result,
+            }
         }
-        let messages: Vec<String> = errors.into_values().flatten().collect();
-        Err(ConnectError::config(messages.join("; ")))
     }
 
     /// Like [`Providers::resolve`], but leaves unresolved references unchanged and returns their errors separately.
     pub fn resolve_partially(&self, unresolved: &Props) -> (ResolvedConfig, ResolveErrors) {
+        self.substitute(unresolved, &self.fetch(&[unresolved]))
+    }
+
+    fn substitute_all<'a>(&self, unresolved: &'a Props, results: &'a ProviderResults<'a>) -> Result<ResolvedConfig> {
+        let (resolved, errors) = self.substitute(unresolved, results);
+        if errors.is_empty() {
+            return Ok(resolved);
+        }
+        let message = errors.into_values().flatten().collect::<Vec<_>>().join("; ");
+        let is_temporary = results.values().any(|result| result.as_ref().is_err_and(ConnectError::is_retriable));
+        Err(if is_temporary { ConnectError::retriable(message) } else { ConnectError::config(message) })
+    }
+
+    fn substitute<'a>(
+        &self,
+        unresolved: &'a Props,
+        results: &'a ProviderResults<'a>,
+    ) -> (ResolvedConfig, ResolveErrors) {
         if !self.are_referenced_by(unresolved) {
             return (unresolved.clone().into(), ResolveErrors::new());
         }
-        let results = self.fetch(unresolved);
         let (mut secrets, mut errors) = (Secrets::default(), ResolveErrors::new());
         let mut value_of = |setting: &str, setting_text: &str, reference: Reference<'_>| match lookup_value(
-            &results, setting, reference,
+            results, setting, reference,
         )? {
             Ok(value) => {
                 if should_redact(value.trim(), setting, reference) {
@@ -187,21 +303,33 @@ impl Providers {
             (name.clone(), value)
         };
         let settings = unresolved.iter().map(resolve_setting).collect();
-        (ResolvedConfig { unresolved: unresolved.clone(), settings, secrets }, errors)
+        let ttl = results.values().filter_map(|result| result.as_ref().ok()?.ttl).min();
+        (ResolvedConfig { unresolved: unresolved.clone(), settings, secrets, ttl }, errors)
     }
 
     /// Fetches all keys of a path in one call, so that a user name and password come from the same version of a file.
-    fn fetch<'a>(&self, settings: &'a Props) -> ProviderResults<'a> {
+    fn fetch<'a>(&self, configs: &[&'a Props]) -> ProviderResults<'a> {
+        let mut results = ProviderResults::new();
+        if self.by_name.is_empty() {
+            return results;
+        }
         let mut keys_by_location: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
-        for Reference { provider, path, key, .. } in settings.values().flat_map(|value| references(value)) {
+        let settings = configs.iter().copied().flatten().filter(|(name, _)| !is_provider_setting(name));
+        for Reference { provider, path, key, .. } in settings.flat_map(|(_, value)| references(value)) {
             keys_by_location.entry((provider, path)).or_default().insert(key);
         }
-        let result = |(location, keys): ((&'a str, &'a str), BTreeSet<&'a str>)| {
-            let (provider_name, path) = location;
-            let provider = self.by_name.get(provider_name)?;
-            Some((location, provider.get(path, &keys)))
-        };
-        keys_by_location.into_iter().filter_map(result).collect()
+        // A provider that is unavailable is not called again, because each call may take until its timeout.
+        let mut outages: BTreeMap<&str, String> = BTreeMap::new();
+        for ((name, path), keys) in keys_by_location {
+            let Some(provider) = self.by_name.get(name) else { continue };
+            let outage = outages.get(name).map(ConnectError::retriable);
+            let result = outage.map_or_else(|| provider.get(path, &keys), Err);
+            if let Some(error) = result.as_ref().err().filter(|error| error.is_retriable()) {
+                outages.insert(name, error.message().to_owned());
+            }
+            results.insert((name, path), result);
+        }
+        results
     }
 }
 
@@ -217,10 +345,10 @@ fn lookup_value<'a>(
     if let Some(reason) = forbidden_reason(setting) {
         return Some(Err(format!("{text} is not allowed in this setting, because {reason}")));
     }
-    let reason: &str = match result.as_ref().map(|values| values.get(key)) {
+    let reason: &str = match result.as_ref().map(|data| data.values.get(key)) {
         Ok(Some(value)) => return Some(Ok(value)),
         Ok(None) => "the key does not exist or the provider is not allowed to read it",
-        Err(reason) => reason,
+        Err(error) => error.message(),
     };
     Some(Err(format!("the config provider {provider} has no value for {text}: {reason}")))
 }
@@ -250,7 +378,7 @@ fn provider_names(settings: &Props) -> impl Iterator<Item = &str> {
     elements(settings.get(PROVIDERS_SETTING).map_or("", String::as_str))
 }
 
-fn provider(name: &str, settings: &Props, variables: &BTreeMap<String, String>) -> Result<Box<dyn Provider>> {
+fn source(name: &str, settings: &Props, variables: &BTreeMap<String, String>) -> Result<Source> {
     let class_setting = format!("{PROVIDERS_SETTING}.{name}.class");
     let parameter = |param_name: &str| {
         settings.get(&format!("{PROVIDERS_SETTING}.{name}.param.{param_name}")).map(|text| text.trim())
@@ -262,6 +390,11 @@ fn provider(name: &str, settings: &Props, variables: &BTreeMap<String, String>) 
         AllowedPaths::parse(parameter(PATHS_PARAM).unwrap_or_default())
             .map_err(|reason| param_error(PATHS_PARAM, reason))
     };
+    let kubernetes = |kind| {
+        // The separator is not trimmed, because it is often whitespace.
+        let separator = settings.get(&format!("{PROVIDERS_SETTING}.{name}.param.{SEPARATOR_PARAM}"));
+        Source::Remote(Box::new(Reader::new(kind, separator.map(String::as_str), variables)))
+    };
     let provider: Box<dyn Provider> = match settings.get(&class_setting).map_or("", |class| class.trim()) {
         FILE_CLASS => Box::new(FileProvider(paths()?)),
         DIRECTORY_CLASS => Box::new(DirectoryProvider(paths()?)),
@@ -270,10 +403,9 @@ fn provider(name: &str, settings: &Props, variables: &BTreeMap<String, String>) 
                 .map_err(|reason| param_error(PATTERN_PARAM, reason))?,
         ),
         "" => Box::new(UnusableProvider(format!("{class_setting} is not set"))),
-        other => Box::new(UnusableProvider(format!(
-            "{class_setting} is {other}, which is not supported; connect-node supports FileConfigProvider, \
-             DirectoryConfigProvider and EnvVarConfigProvider from org.apache.kafka.common.config.provider"
-        ))),
+        SECRET_CLASS => return Ok(kubernetes(Kind::Secret)),
+        CONFIG_MAP_CLASS => return Ok(kubernetes(Kind::ConfigMap)),
+        class => return Ok(Source::Java(Box::new(LazyJavaProvider::new(name, class, settings, variables)))),
     };
-    Ok(provider)
+    Ok(Source::Local(provider))
 }

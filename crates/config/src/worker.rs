@@ -235,7 +235,8 @@ impl WorkerConfig {
         variables: &BTreeMap<String, String>,
     ) -> Result<Self> {
         let providers = Providers::new(&unresolved, variables)?;
-        let props = jaas_file::with_jaas_credentials(providers.resolve(&unresolved)?.into_settings(), variables)?;
+        let props =
+            jaas_file::with_jaas_credentials(providers.resolve_at_startup(&unresolved)?.into_settings(), variables)?;
         let definition = definition();
         let (props, metrics_listeners, environment_warnings) = apply_java_environment(props, variables);
         let config = definition.parse(&without_empty_port(&props))?;

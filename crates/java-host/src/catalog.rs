@@ -82,6 +82,20 @@ impl Catalog {
         if location_files.is_empty() && config.libs.is_none() {
             return Ok(None);
         }
+        Catalog::discover_in(config, location_files, retry_failed).map(Some)
+    }
+
+    /// Like [`Self::discover`], but also needs Java if only the class path can contain plugins.
+    pub(super) fn discover_required(config: &JavaConfig) -> std::result::Result<(Catalog, Launcher), OpenError> {
+        let ((location_files, _warnings), retry_failed) = (locations::find(&config.plugin_path), false);
+        Catalog::discover_in(config, location_files, retry_failed)
+    }
+
+    fn discover_in(
+        config: &JavaConfig,
+        location_files: Vec<LocationFiles>,
+        retry_failed: bool,
+    ) -> std::result::Result<(Catalog, Launcher), OpenError> {
         let mut launcher = Launcher::find(config)?;
         // Opening the archive and scanning may each launch a JVM, so run them in parallel.
         let (catalog, archive) = thread::scope(|scope| {
@@ -89,7 +103,7 @@ impl Catalog {
             (Catalog::open(config, location_files, Some(&launcher), retry_failed), archive.join().unwrap_or_default())
         });
         launcher.archive = archive;
-        Ok(Some((catalog, launcher)))
+        Ok((catalog, launcher))
     }
 
     /// Returns the plugins cached by earlier starts.

@@ -53,7 +53,10 @@ impl PendingRequests {
     }
 
     fn complete(&self, mut frame: Frame) -> Result<(), JvmError> {
-        if !matches!(frame.kind, FromHost::Validated | FromHost::Metrics | FromHost::OffsetsAltered) {
+        if !matches!(
+            frame.kind,
+            FromHost::Validated | FromHost::Metrics | FromHost::OffsetsAltered | FromHost::ConfigData
+        ) {
             return Err(JvmError::fatal(format!(
                 "it sent an unexpected {:?} frame on its control connection",
                 frame.kind

@@ -5,6 +5,7 @@ use bytes::{Buf, Bytes};
 use connect_api::Result;
 
 use super::batches::{self, BatchDecoder};
+use super::config_provider;
 use super::connector::ALTER_FAILED;
 use super::data::DataDecoder;
 use super::rejection::{ChainFailure, ChainResult, read_entries, record_failure};
@@ -38,6 +39,10 @@ fn read(kind: FromHost, mut payload: Payload) -> Result<()> {
             if payload.u8()? == ALTER_FAILED {
                 drop(payload.failure()?);
             }
+        }
+        FromHost::ConfigData => {
+            let _request_id = payload.i32()?;
+            drop(config_provider::read_response(payload)?);
         }
         FromHost::ReadOffsets => {
             let _request_id = payload.i32()?;

@@ -17,6 +17,7 @@
 //!   `rejection` describes records that the chain rejects.
 //! * `login_handler` gets OAUTHBEARER tokens from a login callback handler.
 //! * `validator` validates configurations with plugins that are not running.
+//! * `config_provider` runs a config provider, with a runtime and a JVM of its own.
 //!
 //! There is no global state: a worker owns one [`JavaRuntime`], and dropping it releases everything.
 
@@ -24,6 +25,7 @@ mod acks;
 mod batches;
 mod catalog;
 mod chain;
+mod config_provider;
 mod connection;
 mod connector;
 mod control;
@@ -57,6 +59,7 @@ use connect_api::{ConfigValue, Props, Result};
 
 pub use catalog::{DiscoveredPlugin, JavaEnvironment, JavaPluginKind, NO_VERSION, PluginLocation};
 pub use chain::{ChainSettings, PluginSpec, TransformationSpec};
+pub use config_provider::{JavaConfigProvider, find_config_provider};
 pub use connector::JavaConnector;
 #[doc(hidden)]
 pub use data::{decode, encode};

@@ -38,6 +38,11 @@ impl JavaRuntime {
         Ok(Catalog::discover(config, retry_failed)?.map(JavaRuntime::new))
     }
 
+    /// Like [`Self::open`], for a class that the configuration names and that may be on `CLASSPATH`.
+    pub(crate) fn open_for_class(config: &JavaConfig) -> Result<Arc<JavaRuntime>, OpenError> {
+        Catalog::discover_required(config).map(JavaRuntime::new)
+    }
+
     fn new((catalog, launcher): (Catalog, Launcher)) -> Arc<JavaRuntime> {
         let levels = watch::Sender::new([(String::new(), enabled_level().to_owned())].into());
         Arc::new(JavaRuntime { catalog, jvms: JvmPool::default(), validator: Validator::default(), launcher, levels })

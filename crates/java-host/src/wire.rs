@@ -39,6 +39,8 @@
 //! * `Commit`.
 //! * `Offsets`: i32 request ID, list of fields. This is the response to ReadOffsets.
 //! * `ReadMetrics`: i32 request ID. Response: Metrics.
+//! * `GetConfig`: i32 request ID, props `class`, `at` and `config.*` of a config provider, text path, list of text keys.
+//!   Response: ConfigData.
 //! * `SetLogLevels`: props from logger to level.
 //! * `AlterOffsets`: i32 request ID, props as for Validate, then the offsets. Source: u8 0, list of (fields partition,
 //!   fields offset). Sink: u8 1, list of (tp, i64 offset or -1 for none). Response: OffsetsAltered.
@@ -78,6 +80,7 @@
 //! * `Reconfigure`.
 //! * `ErrorRaised`, `RetriableError`: failure.
 //! * `Metrics`: i32 request ID, text.
+//! * `ConfigData`: i32 request ID, then u8 0, i64 TTL in milliseconds (negative: none), props; or u8 1, failure.
 //! * `OffsetsAltered`: i32 request ID, u8 (0 not handled, 1 accepted, 2 rejected and followed by a failure).
 //! * `Done`: u8 1 to retry, text message, u8 commit, i64 timeout, list of (tp, i64 offset) to rewind, list of tp to
 //!   pause, list of tp to resume.
@@ -144,6 +147,8 @@ pub enum ToHost {
     ReadMetrics = 11,
     SetLogLevels = 12,
     AlterOffsets = 13,
+    /// Asks a config provider for values.
+    GetConfig = 40,
     StartChain = 14,
     Poll = 15,
     Open = 16,
@@ -182,6 +187,8 @@ pub enum FromHost {
     /// `poll` failed with a retriable error.
     RetriableError = 75,
     OffsetsAltered = 76,
+    /// The response to [`ToHost::GetConfig`].
+    ConfigData = 100,
     Polled = 77,
     Unconverted = 78,
     TransactionEnds = 79,
@@ -200,7 +207,7 @@ pub enum FromHost {
 }
 
 impl FromHost {
-    const ALL: [FromHost; 24] = [
+    const ALL: [FromHost; 25] = [
         FromHost::Hello,
         FromHost::Validated,
         FromHost::Started,
@@ -214,6 +221,7 @@ impl FromHost {
         FromHost::Metrics,
         FromHost::RetriableError,
         FromHost::OffsetsAltered,
+        FromHost::ConfigData,
         FromHost::Polled,
         FromHost::Unconverted,
         FromHost::TransactionEnds,

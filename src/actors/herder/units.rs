@@ -459,6 +459,15 @@ impl RunningUnits {
         }
     }
 
+    /// Restarts a unit whose config provider values have changed. This includes a failed unit, because the old values
+    /// may have caused its failure.
+    pub(super) fn on_values_changed(&mut self, unit: &UnitId, context: &mut UnitContext<'_>) {
+        if self.restart(unit) {
+            self.reset_failures(unit);
+            self.set_state(unit, UnitState::Restarting, None, context);
+        }
+    }
+
     /// Records which plugin implementation a unit uses. It is included in the unit's next status.
     pub(super) fn on_plugin_loaded(&mut self, unit: &UnitId, plugin: LoadedPlugin) {
         if let Some(running) = self.running.get_mut(unit) {

@@ -83,6 +83,14 @@ fn build() -> Result<Jars, String> {
     Ok(jars)
 }
 
+/// Builds a `plugin.path` directory in `dir`, with the config provider in `tests/java/provider`.
+pub fn config_provider(dir: &Path) -> Result<PathBuf, String> {
+    let (sources, plugins) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java/provider"), dir.join("plugins"));
+    compile(&list_files(&sources.join("probe")), &dir.join("classes"))?;
+    build_jar(dir, &plugins.join("provider"), "1.0", "probe", Some(&sources))?;
+    Ok(plugins)
+}
+
 fn compile(sources: &[PathBuf], classes: &Path) -> Result<(), String> {
     let is_library = |jar: &PathBuf| {
         let name = jar.file_name().and_then(OsStr::to_str).unwrap_or_default();

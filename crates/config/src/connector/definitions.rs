@@ -111,7 +111,8 @@ fn add_nested_plugin_settings(definition: ConfigDef) -> ConfigDef {
                 "config.action.reload",
                 Type::String,
                 Importance::Low,
-                "Has no effect, because config provider values never expire.",
+                "What happens when a value from a config provider expires: `restart` restarts the connector and its \
+                 tasks if the value has changed, and `none` keeps the old value.",
             )
             .default_value("restart")
             .validator(Validator::one_of(&["none", "restart"]))

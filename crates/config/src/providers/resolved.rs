@@ -3,6 +3,7 @@
 //! secrets.
 
 use std::fmt;
+use std::time::Duration;
 
 use connect_api::Props;
 
@@ -30,6 +31,7 @@ pub struct ResolvedConfig {
     pub(super) unresolved: Props,
     pub(super) settings: Props,
     pub(super) secrets: Secrets,
+    pub(super) ttl: Option<Duration>,
 }
 
 /// A compact form of a rarely accessed config. A worker may hold the configs of thousands of connectors, and a map
@@ -68,6 +70,11 @@ impl ResolvedConfig {
     /// Returns the resolved settings, as passed to plugins.
     pub fn settings(&self) -> &Props {
         &self.settings
+    }
+
+    /// Returns the time after which the first resolved value expires, if any does.
+    pub fn ttl(&self) -> Option<Duration> {
+        self.ttl
     }
 
     /// Converts the config to a compact form for long-term storage in memory.
@@ -124,7 +131,7 @@ mod tests {
         let unresolved =
             props([("password", "${env:PASSWORD}"), ("tables", "${env:N}"), ("topic", " t"), ("name", "a")]);
         let settings = props([("password", "hunter2\n"), ("tables", "a,b"), ("topic", " t"), ("name", "a")]);
-        let connector = ResolvedConfig { unresolved, settings, secrets };
+        let connector = ResolvedConfig { unresolved, settings, secrets, ttl: None };
         let task = props([
             ("password", "hunter2"),
             ("url", "db://u:hunter2@h"),

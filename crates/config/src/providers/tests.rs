@@ -6,7 +6,7 @@ fn props(pairs: &[(&str, &str)]) -> Props {
     pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-/// Returns an environment provider, two unusable providers and any configured by `extra_settings`.
+/// Returns an environment provider, one from a JAR, an unusable one and any configured by `extra_settings`.
 fn providers(extra_settings: &[(&str, &str)]) -> Providers {
     let base = [("config.providers", "env, vault,none"), ("config.providers.env.class", ENV_VAR_CLASS)];
     let vault = [("config.providers.vault.class", "com.example.Vault")];
@@ -36,7 +36,6 @@ fn unresolved_reference_error_names_setting_and_provider() {
     for (setting, value, words) in [
         ("password", "hunter2 ${env:NOPE}", ["password: ", "provider env ", "${env:NOPE}"]),
         ("password", "${env:/x:N}", ["password: ", "provider env ", "no path"]),
-        ("password", "${vault:x:y}", ["password: ", "provider vault ", "com.example.Vault"]),
         ("password", "${none:x}", ["password: ", "provider none ", "config.providers.none.class is not set"]),
         ("connector.class", "${env:N}", ["connector.class: ", "${env:N}", "do not run"]),
         ("restart.policy", "${env:N}", ["restart.policy: ", "${env:N}", "do not run"]),
@@ -73,9 +72,8 @@ fn providers_read_only_allowed_values() {
 #[test]
 fn unusable_providers_cause_startup_warnings() {
     let warnings: Vec<String> = providers(&[]).warnings().collect();
-    for expected in ["config.providers.none.class is not set", "config.providers.vault.class is com.example.Vault"] {
-        assert!(warnings.iter().any(|warning| warning.starts_with(expected)), "{warnings:?}");
-    }
+    assert!(warnings.iter().any(|warning| warning.starts_with("config.providers.none.class is not set")));
+    assert!(!warnings.iter().any(|warning| warning.contains("vault")), "{warnings:?}");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use connect_api::{ConfigDef, ConfigKey, ConnectError, Importance, ParsedConfig, Result, Type, Validator};
+use connect_api::{ConfigDef, ConfigKey, ConnectError, Importance, ParsedConfig, Props, Result, Type, Validator};
 
 use crate::list::without_empty;
 use crate::loader;
@@ -102,18 +102,28 @@ impl JavaConfig {
     /// returns warnings about likely mistakes.
     pub fn load(path: Option<&Path>, variables: &BTreeMap<String, String>) -> Result<(Self, Vec<String>)> {
         let ((java, discovery_warning), mut warnings) = loader::load(path, variables, |props, _| {
-            let (definition, mut java_props) = (define(ConfigDef::new()), props.clone());
-            java_props.retain(|name, _| definition.key(name).is_some());
-            // Create the config providers only if a value references one, so that a misconfigured provider does not
-            // fail unrelated commands.
-            if java_props.values().any(|value| value.contains("${")) {
-                java_props = Providers::new(&props, variables)?.resolve(&java_props)?.into_settings();
-            }
-            let config = definition.parse(&java_props)?;
-            Ok((parse(&config)?, discovery_warning(&config)))
+            JavaConfig::from_worker_props(&props, &|java_props| {
+                Ok(Providers::new(&props, variables)?.resolve_at_startup(java_props)?.into_settings())
+            })
         })?;
         warnings.extend(discovery_warning);
         Ok((java, warnings))
+    }
+
+    /// Parses the Java settings among a worker's unresolved settings. Also returns a warning about `plugin.discovery`.
+    pub(crate) fn from_worker_props(
+        worker: &Props,
+        resolve: &dyn Fn(&Props) -> Result<Props>,
+    ) -> Result<(Self, Option<String>)> {
+        let (definition, mut java_props) = (define(ConfigDef::new()), worker.clone());
+        java_props.retain(|name, _| definition.key(name).is_some());
+        // Use the config providers only if a value references one, so that a misconfigured provider does not fail
+        // unrelated commands.
+        if java_props.values().any(|value| value.contains("${")) {
+            java_props = resolve(&java_props)?;
+        }
+        let config = definition.parse(&java_props)?;
+        Ok((parse(&config)?, discovery_warning(&config)))
     }
 }
 

@@ -70,9 +70,6 @@ impl JavaPluginKind {
     /// If plugins of this kind are unsupported, returns the reason and the alternative.
     pub fn unsupported_reason(self) -> Option<&'static str> {
         match self {
-            JavaPluginKind::ConfigProvider => {
-                Some("config.providers supports only Kafka's file, directory and environment variable providers")
-            }
             JavaPluginKind::RestExtension => Some(
                 "REST extensions require the Java worker's REST server; use the built-in password authentication \
                  (docs/reference/rest-api.md) or a reverse proxy instead",

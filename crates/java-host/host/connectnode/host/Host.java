@@ -109,6 +109,10 @@ public final class Host {
                     AlterOffsets change = AlterOffsets.read(in);
                     ask(change.about(), () -> change.answer(loaders));
                 }
+                case Kind.GET_CONFIG -> {
+                    ConfigRequest request = ConfigRequest.read(in);
+                    Threads.start("config provider", () -> control.send(request.respond(loaders)));
+                }
                 case Kind.READ_METRICS -> {
                     int question = in.i32();
                     metrics.execute(() ->

@@ -15,6 +15,7 @@ final class Kind {
     static final int READ_METRICS = 11;
     static final int LEVELS = 12;
     static final int ALTER_OFFSETS = 13;
+    static final int GET_CONFIG = 40;
     static final int START_CHAIN = 14;
     static final int POLL = 15;
     static final int OPEN = 16;
@@ -43,6 +44,7 @@ final class Kind {
     static final int METRICS = 74;
     static final int RETRIED = 75;
     static final int ALTERED = 76;
+    static final int CONFIG_DATA = 100;
     static final int POLLED = 77;
     static final int UNCONVERTED = 78;
     static final int TRANSACTION_ENDS = 79;
