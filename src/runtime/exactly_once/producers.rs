@@ -213,6 +213,8 @@ fn acquire_error(id: &str, error: &BackendError) -> InitTransactionsError {
 
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
+
     use connect_backend::{Isolation, NewTopic, ProducerRecord, memory};
     use connect_storage::config_records::Commit;
     use connect_storage::config_store::ConfigStoreSettings;
