@@ -10,6 +10,7 @@ mod client;
 #[cfg(test)]
 pub(crate) mod fake;
 mod http;
+pub mod login;
 mod rejection;
 pub mod settings;
 mod subject;

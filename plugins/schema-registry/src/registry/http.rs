@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use connect_api::{ConnectError, Result};
+use connect_login::{Login, SharedToken};
 use ureq::http::Request;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{ConnectProxyConnector, Connector, TcpConnector};
@@ -57,6 +58,8 @@ pub struct HttpSettings {
     pub first: usize,
     /// The TLS connector for `https` URLs.
     pub tls: Option<TlsConnector>,
+    /// The source of bearer tokens, which replace the credentials of the endpoints.
+    pub login: Option<Login>,
     /// Extra headers for each request. They override built-in headers of the same name.
     pub headers: Vec<(String, String)>,
     pub connect_timeout: Duration,
@@ -93,12 +96,15 @@ pub struct HttpClient {
     headers: Vec<(String, String)>,
     retries: RetryPolicy,
     keep_alive: bool,
+    token: Option<SharedToken>,
+    token_timeout: Duration,
 }
 
 impl HttpClient {
-    /// Creates a client without connecting.
+    /// Creates a client without connecting to the registry.
     pub fn new(settings: HttpSettings) -> Result<HttpClient> {
-        let HttpSettings { endpoints, first, tls, headers, connect_timeout, read_timeout, retries, proxy } = settings;
+        let HttpSettings { endpoints, first, tls, login, headers, connect_timeout, read_timeout, retries, proxy } =
+            settings;
         let proxy = proxy.map(|(host, port)| Proxy::builder(ProxyProtocol::Http).host(&host).port(port).build());
         let proxy = proxy.transpose().map_err(|_| ConnectError::config("proxy.host is not a valid host name"))?;
         let config = Agent::config_builder()
@@ -122,7 +128,17 @@ impl HttpClient {
             None => Agent::with_parts(config, plain, resolver),
         };
         let current = first % endpoints.len().max(1);
-        Ok(HttpClient { agent, endpoints, current, headers, retries, keep_alive: false })
+        let token = login.as_ref().map(Login::share);
+        Ok(HttpClient {
+            agent,
+            endpoints,
+            current,
+            headers,
+            retries,
+            keep_alive: false,
+            token,
+            token_timeout: read_timeout,
+        })
     }
 
     /// Sets whether connections are reused. By default they are not, because most converters send few requests.
@@ -139,6 +155,7 @@ impl HttpClient {
     pub fn call(&mut self, path: &str, body: Option<&[u8]>) -> Result<RegistryResponse> {
         let mut retry_count = 0;
         loop {
+            self.update_token()?;
             let mut failures = Vec::with_capacity(self.endpoints.len());
             for _ in 0..self.endpoints.len() {
                 let endpoint = &self.endpoints[self.current];
@@ -161,6 +178,18 @@ impl HttpClient {
             thread::sleep(wait.max(Duration::from_millis(10)));
             retry_count += 1;
         }
+    }
+
+    /// Fails with a retriable error, like a registry that rejects the credentials, so that no record is skipped.
+    fn update_token(&mut self) -> Result<()> {
+        let Some(token) = &self.token else { return Ok(()) };
+        let token = token.wait(self.token_timeout);
+        let token = token
+            .map_err(|error| ConnectError::retriable(format!("cannot get a token for the schema registry: {error}")))?;
+        for endpoint in &mut self.endpoints {
+            endpoint.authorization = Some(format!("Bearer {}", token.value));
+        }
+        Ok(())
     }
 
     fn try_endpoint(

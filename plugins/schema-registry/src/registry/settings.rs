@@ -14,13 +14,14 @@ use connect_config::client_settings::{
 
 use super::http::{Endpoint, HttpSettings, RetryPolicy};
 use super::subject::{PACKAGE, SubjectStrategy};
-use super::tls;
+use super::{login, tls};
 
 const URL: &str = "schema.registry.url";
 const RANDOMIZE: &str = "url.randomize";
 const CREDENTIALS_SOURCE: &str = "basic.auth.credentials.source";
 const USER_INFO: &str = "basic.auth.user.info";
-const TOKEN_SOURCE: &str = "bearer.auth.credentials.source";
+const TOKEN_SOURCES: [&str; 3] = ["STATIC_TOKEN", "OAUTHBEARER", "SASL_OAUTHBEARER_INHERIT"];
+pub(super) const TOKEN_SOURCE: &str = "bearer.auth.credentials.source";
 const TOKEN: &str = "bearer.auth.token";
 const LOGICAL_CLUSTER: &str = "bearer.auth.logical.cluster";
 const IDENTITY_POOL: &str = "bearer.auth.identity.pool.id";
@@ -50,7 +51,7 @@ const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
 /// The prefix of settings that add HTTP headers.
 const HEADER_PREFIX: &str = "request.header.";
 const SASL_MECHANISM: &str = "sasl.mechanism";
-const SASL_JAAS: &str = "sasl.jaas.config";
+pub(super) const SASL_JAAS: &str = "sasl.jaas.config";
 
 /// The setting that says whether a converter handles keys or values. The worker sets it, so users do not need to.
 const CONVERTER_TYPE: &str = "converter.type";
@@ -202,13 +203,13 @@ fn client_keys() -> impl Iterator<Item = ConfigKey> {
     }));
     let token_source = ConfigKey::new(TOKEN_SOURCE, Type::String, Medium, "The source of the bearer token.")
         .default_value("STATIC_TOKEN")
-        .validator(Validator::new("STATIC_TOKEN", |_, value| match value {
-            Some(ParsedValue::String(source)) if !source.is_empty() && source != "STATIC_TOKEN" => Err(format!(
-                "{source} is not supported, because tokens cannot be fetched from an identity provider; use \
-                 STATIC_TOKEN and set {TOKEN}"
-            )),
+        .validator(Validator::new("[STATIC_TOKEN, OAUTHBEARER, SASL_OAUTHBEARER_INHERIT]", |_, value| match value {
+            Some(ParsedValue::String(source)) if !source.is_empty() && !TOKEN_SOURCES.contains(&&**source) => {
+                Err(format!("{source} is not supported; use one of {}", TOKEN_SOURCES.join(", ")))
+            }
             _ => Ok(()),
         }));
+    let text = |name: &str, description: &str| ConfigKey::new(name, Type::String, Medium, description).optional();
     let secret = |name: &str, description: &str| ConfigKey::new(name, Type::Password, Medium, description).optional();
     let randomize = ConfigKey::new(RANDOMIZE, Type::Boolean, Low, "Whether to start with a randomly chosen URL.");
     let keys = [
@@ -219,6 +220,13 @@ fn client_keys() -> impl Iterator<Item = ConfigKey> {
         ConfigKey::new(LOGICAL_CLUSTER, Type::String, Low, "The registry's cluster id, sent with the token.")
             .optional(),
         ConfigKey::new(IDENTITY_POOL, Type::String, Low, "The identity pool id, sent with the token.").optional(),
+        text("bearer.auth.issuer.endpoint.url", "The token endpoint of the identity provider."),
+        text("bearer.auth.client.id", "The client id for the identity provider."),
+        secret("bearer.auth.client.secret", "The client secret for the identity provider."),
+        text("bearer.auth.scope", "The scope to request from the identity provider."),
+        int_key("bearer.auth.cache.expiry.buffer.seconds", 300, 0, "How long before it expires a token is renewed."),
+        secret("sasl.oauthbearer.client.credentials.client.secret", "The client secret to inherit."),
+        secret("sasl.oauthbearer.assertion.private.key.passphrase", "The passphrase of the key to inherit."),
         secret(SASL_JAAS, "The JAAS configuration of Kafka clients, which supplies the credentials for SASL_INHERIT."),
         ConfigKey::new(SASL_MECHANISM, Type::String, Medium, "The SASL mechanism that sasl.jaas.config is for.")
             .optional(),
@@ -247,7 +255,7 @@ fn with_prefix(mut key: ConfigKey) -> ConfigKey {
 }
 
 /// Strips `schema.registry.` from the client settings. As in Java, a prefixed setting takes precedence.
-fn without_prefix(props: &Props) -> Props {
+pub(super) fn without_prefix(props: &Props) -> Props {
     let names: Vec<String> = client_keys().map(|key| key.name).collect();
     let prefixed = props.iter().filter_map(|(name, value)| {
         let short_name =
@@ -358,9 +366,14 @@ pub(super) fn http_settings(props: &Props) -> Result<HttpSettings> {
     let mut headers: Vec<(String, String)> = headers.collect();
     // Like the token itself, these headers are not sent if a basic authentication source is set.
     if !props.contains_key(CREDENTIALS_SOURCE) {
+        let inherited = login::inherited_options(props)?.unwrap_or_default();
+        let inherited_pool = inherited.get("extension_identityPoolId").map(String::as_str);
         for (setting, header) in TOKEN_HEADERS {
             let is_overridden = headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(header));
-            let value = config.opt_string(setting).filter(|value| !value.is_empty() && !is_overridden);
+            let value = config
+                .opt_string(setting)
+                .or(inherited_pool.filter(|_| setting == IDENTITY_POOL))
+                .filter(|value| !value.is_empty() && !is_overridden);
             headers.extend(value.map(|value| (header.to_owned(), value.to_owned())));
         }
     }
@@ -369,6 +382,7 @@ pub(super) fn http_settings(props: &Props) -> Result<HttpSettings> {
     Ok(HttpSettings {
         first: if config.bool(RANDOMIZE) { fastrand::usize(..endpoints.len().max(1)) } else { 0 },
         tls: if has_tls { Some(tls::TlsConnector::new(&tls_settings(props)?)?) } else { None },
+        login: login::login(props)?,
         endpoints,
         headers,
         connect_timeout: millis(CONNECT_TIMEOUT),
@@ -529,7 +543,8 @@ mod tests {
             (&[(CREDENTIALS_SOURCE, "USER_INFO")][..], USER_INFO),
             (&[(CREDENTIALS_SOURCE, "SASL_INHERIT")], SASL_JAAS),
             (&[(CREDENTIALS_SOURCE, "URL"), (TOKEN_SOURCE, "STATIC_TOKEN")], TOKEN_SOURCE),
-            (&[(TOKEN_SOURCE, "OAUTHBEARER")], "identity provider"),
+            (&[(TOKEN_SOURCE, "OAUTHBEARER")], "bearer.auth.issuer.endpoint.url"),
+            (&[(TOKEN_SOURCE, "CUSTOM")], "not supported"),
         ] {
             let error = http(settings).map(drop).unwrap_err();
             assert!(error.message().contains(named), "{error}");

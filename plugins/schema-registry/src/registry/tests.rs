@@ -67,6 +67,22 @@ fn schemas_are_registered_and_found_again() {
 }
 
 #[test]
+fn tokens_come_from_the_configured_source() {
+    let fake = FakeRegistry::start();
+    fake.require_authorization("Bearer abc");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "abc").unwrap();
+    let url = format!("file:{}", file.path().display());
+    for (source, setting) in [
+        ("OAUTHBEARER", "bearer.auth.issuer.endpoint.url"),
+        ("SASL_OAUTHBEARER_INHERIT", "sasl.oauthbearer.token.endpoint.url"),
+    ] {
+        let mut registry = registry(&fake, &[("bearer.auth.credentials.source", source), (setting, &url)]);
+        assert_eq!(registry.schema_for_writing("a", &new_schema(SCHEMA)).unwrap().id, 1);
+    }
+}
+
+#[test]
 fn settings_select_the_schema_for_writing() {
     let fake = FakeRegistry::start();
     let mut lookup_only = registry(&fake, &[("auto.register.schemas", "false")]);
