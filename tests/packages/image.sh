@@ -27,7 +27,6 @@ expect "it lists the licences of the JARs" grep -q kafka-clients "$root/usr/shar
 buildah config --user 1000660000:0 "$container"
 logged build-java buildah commit "$container" localhost/java-any-user
 start_container java localhost/java-any-user --setenv CONNECT_BOOTSTRAP_SERVERS embedded:data \
-    --setenv CONNECT_PLUGIN_PATH /opt/kafka/plugins \
     --setenv CONNECT_KEY_CONVERTER org.apache.kafka.connect.storage.StringConverter \
     --setenv CONNECT_VALUE_CONVERTER org.apache.kafka.connect.storage.StringConverter
 expect "its default command starts a worker, as any user" eventually java http "$REST/health"
