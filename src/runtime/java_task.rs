@@ -10,11 +10,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use connect_api::{Props, Result, SinkTask, SourceTask};
 use connect_java_host::{
-    ChainSettings, DiscoveredPlugin, JavaChain, JavaPluginKind, JavaRuntime, KillHandle, PluginSpec, RecordRun,
-    SharedBuffer, SharedTask, TaskName, TransformationSpec,
+    ChainSettings, DiscoveredPlugin, GroupMembership, JavaChain, JavaPluginKind, JavaRuntime, KillHandle, PluginSpec,
+    RecordRun, SharedBuffer, SharedTask, TaskName, TransformationSpec,
 };
 
 use crate::runtime::error_handling;
+use crate::runtime::iceberg;
 use crate::runtime::java_chain;
 use crate::runtime::task_runner::{TASK_CLASS, TaskInputs, converter_settings};
 use connect_backend::{BlockAllocator, PackedRecords};
@@ -42,6 +43,8 @@ pub struct JavaTask {
     dead_letters_skipped_records: bool,
     /// `task.shutdown.graceful.timeout.ms`.
     stop_timeout: Duration,
+    /// Set for a sink that commits its own offsets as a member of its consumer group.
+    membership: Option<GroupMembership>,
     /// Kills the task's JVM.
     pub kill_handle: KillHandle,
 }
@@ -67,6 +70,9 @@ impl JavaTask {
         let (java, mut plugin, id) = (java.clone(), plugin.clone(), inputs.id.clone());
         // Prefer the task class that the connector reported for this configuration.
         plugin.task_class = inputs.props.get(TASK_CLASS).map(|class| class.trim().into()).or(plugin.task_class);
+        let membership = (plugin.task_class.as_deref() == Some(iceberg::TASK_CLASS))
+            .then(|| iceberg::membership(worker, &id.connector, id.task, inputs.task_count, &inputs.connector_props))
+            .transpose()?;
         let (shared_task, kill_handle) = (SharedTask::default(), KillHandle::default());
         let buffer = if plugin.kind == JavaPluginKind::Sink && !is_chain_separate {
             SharedBuffer::open()
@@ -84,6 +90,7 @@ impl JavaTask {
             buffer,
             dead_letters_skipped_records,
             stop_timeout,
+            membership,
             kill_handle,
         })
     }
@@ -101,6 +108,11 @@ impl JavaTask {
     pub fn packed_put(&self) -> Option<Arc<dyn PackedPut>> {
         let (shared_task, buffer) = (self.shared_task.clone(), self.buffer.clone());
         (!self.is_chain_separate).then(|| Arc::new(JvmPackedPut { shared_task, buffer }) as _)
+    }
+
+    /// Returns whether the task commits the offsets of its consumer group itself.
+    pub fn commits_offsets(&self) -> bool {
+        self.membership.is_some()
     }
 
     fn name(&self) -> TaskName {
@@ -121,7 +133,10 @@ impl JavaTask {
     /// Creates a sink task, possibly to replace one that was stopped. The chain returned by `chain` keeps working with
     /// the replacement.
     pub fn sink(&self) -> Result<Box<dyn SinkTask>> {
-        let task = self.java.sink_task(&self.plugin, self.name(), &self.chain, &self.kill_handle)?;
+        let mut task = self.java.sink_task(&self.plugin, self.name(), &self.chain, &self.kill_handle)?;
+        if let Some(membership) = &self.membership {
+            task = task.with_group_membership(membership);
+        }
         Ok(Box::new(task.with_shared_state(&self.shared_task).with_shared_buffer(&self.buffer)))
     }
 }

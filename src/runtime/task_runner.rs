@@ -30,8 +30,8 @@ use connect_config::worker::ConverterConfig;
 use connect_metrics::{TaskKind, TaskMetrics};
 use connect_pipeline::{
     Chain, CommitSignal, Control, Converters, DeadLetterQueue, Delivery, Failure, GroupSharing, InitTransactions,
-    MonitoredSink, OffsetReset, PackedPut, PartitionSelector, Phase, PutTolerance, SinkConverter, SinkSettings,
-    SinkTaskRunner, SourceConverter, SourceTaskRunner, TopicCreation, TopicSubscription, TopicTracker, TransformChain,
+    MonitoredSink, OffsetReset, PartitionSelector, Phase, PutTolerance, SinkConverter, SinkSettings, SinkTaskRunner,
+    SourceConverter, SourceTaskRunner, TopicCreation, TopicSubscription, TopicTracker, TransformChain,
 };
 use connect_rest_model::ConnectorTaskId;
 use connect_schema_registry::registry::login::check_connector;
@@ -149,10 +149,9 @@ pub fn prepare(
             prepare_source(task, inputs, chain_location, deps, offsets, lease, control)?
         }
         PluginFactory::Sink(_, make) => {
-            let packed_put = java.as_ref().and_then(|java| java.packed_put());
-            let (make, java) = (make.clone(), java.clone());
-            let make: MakeSinkTask = Box::new(move || java.as_ref().map_or_else(|| make(), |java| java.sink()));
-            prepare_sink(make, packed_put, inputs, chain_location, deps, offsets, control)?
+            let (make, factory) = (make.clone(), java.clone());
+            let make: MakeSinkTask = Box::new(move || factory.as_ref().map_or_else(|| make(), |java| java.sink()));
+            prepare_sink(make, java.as_deref(), inputs, chain_location, deps, offsets, control)?
         }
         _ => return Err(Failure::from_message(Phase::Configure, format!("{} has no tasks", plugin.class))),
     };
@@ -295,7 +294,7 @@ fn topic_creation(deps: &Deps, connector: &Props) -> connect_api::Result<TopicCr
 
 fn prepare_sink(
     make: MakeSinkTask,
-    packed_put: Option<Arc<dyn PackedPut>>,
+    java: Option<&JavaTask>,
     inputs: TaskInputs,
     chain_location: Chain<()>,
     deps: &Arc<Deps>,
@@ -303,6 +302,8 @@ fn prepare_sink(
     control: Control,
 ) -> Result<PreparedRunner, Failure> {
     let TaskInputs { id, props, connector_props, task_count, topics: topic_tracker, sharing, .. } = inputs;
+    let packed_put = java.and_then(JavaTask::packed_put);
+    let task_commits_offsets = java.is_some_and(JavaTask::commits_offsets);
     let (blocking, task) = construct(|| make().map(|task| (task.blocking(), task)))?;
     let registration = deps.metrics.register_task(&id.connector, id.task, TaskKind::Sink);
     let metrics = registration.metrics();
@@ -354,6 +355,7 @@ fn prepare_sink(
                 max_poll_records: consumer.max_poll_records,
                 refresh_interval: consumer.refresh_interval,
                 commit_timeout: deps.config.offset_flush_timeout,
+                task_commits_offsets,
             },
             errors,
             put_tolerance,

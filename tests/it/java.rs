@@ -15,6 +15,7 @@ mod debezium;
 mod discovery;
 mod errors;
 mod faults;
+mod iceberg;
 mod kafka;
 mod providers;
 mod runtime;

@@ -33,6 +33,7 @@ mod data;
 mod error;
 mod frame_writer;
 mod fuzz;
+mod group_membership;
 mod jvm;
 mod jvm_pool;
 mod kill_handle;
@@ -65,6 +66,7 @@ pub use connector::JavaConnector;
 pub use data::{decode, encode};
 #[doc(hidden)]
 pub use fuzz::read_frame;
+pub use group_membership::{GroupMembership, Subscription};
 pub use kill_handle::KillHandle;
 pub use launch::OpenError;
 pub use log::PLUGIN_LOG_TARGET;

@@ -16,6 +16,7 @@ use connect_api::{
 
 use super::JavaRuntime;
 use super::connection::{EventHandlers, UnitConnection};
+use super::group_membership::GroupMembership;
 use super::rejection::{BatchLimit, ChainResult, expect_payload, read_all_entries};
 use super::retained::{OffsetSpan, RetainedRecords};
 use super::shared_buffer::SharedBuffer;
@@ -69,6 +70,12 @@ impl JavaSinkTask {
     /// `put` with a [`JavaChain`](super::JavaChain).
     pub fn with_shared_state(self, shared: &SharedTask) -> Self {
         JavaSinkTask { shared: shared.clone(), ..self }
+    }
+
+    /// Makes the task a member of its consumer group. The caller must not commit offsets for such a task.
+    pub fn with_group_membership(mut self, membership: &GroupMembership) -> Self {
+        self.spec.host_props.extend(membership.host_props());
+        self
     }
 
     /// Lets the JVM read blocks directly from this shared buffer.

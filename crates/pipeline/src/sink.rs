@@ -138,6 +138,8 @@ pub struct SinkSettings {
     pub refresh_interval: Duration,
     /// The timeout of one commit (`offset.flush.timeout.ms`).
     pub commit_timeout: Duration,
+    /// Whether the task commits to the group itself. The runner then only reads the offsets at which partitions start.
+    pub task_commits_offsets: bool,
 }
 
 impl SinkTaskRunner {
@@ -148,7 +150,8 @@ impl SinkTaskRunner {
         }
         // True if there is no per-record skipping, retrying or bisecting.
         let is_fast_path = self.errors.is_disabled() && self.errors.replay.is_none() && self.put_tolerance.is_none();
-        let SinkSettings { group, reset, max_poll_records, refresh_interval, commit_timeout } = self.settings;
+        let SinkSettings { group, reset, max_poll_records, refresh_interval, commit_timeout, task_commits_offsets } =
+            self.settings;
         let phase = &self.control.phase;
         let group = ConsumerGroup::new(self.committed, group, self.sharing, self.offset_backups, self.admin.clone());
         let start_offsets = StartOffsetResolver::new(group.clone(), reset, commit_timeout);
@@ -168,7 +171,7 @@ impl SinkTaskRunner {
                 self.metrics.clone(),
                 Prefetcher::new(is_fast_path.then_some(max_poll_records)),
             ),
-            commits: SinkCommitter::new(group, commit_timeout, self.metrics),
+            commits: SinkCommitter::new(group, commit_timeout, task_commits_offsets, self.metrics),
             backoff: BrokerBackoff::new(phase.clone()),
             commit_signal: self.commit,
             control: self.control,

@@ -11,6 +11,13 @@ pub(super) const GUARDS: &[Guard] = &[
         test: "pipeline::sink::tests::commits_only_offsets_that_were_put_and_allowed",
     },
     Guard {
+        name: "the worker does not commit for a sink task that commits its own offsets",
+        file: "crates/pipeline/src/sink/commits.rs",
+        guard: "if self.task_commits_offsets {\n            return Vec::new();\n        }",
+        removed: "",
+        test: "pipeline::sink::tests::external_offsets::commits_of_the_task_are_neither_overwritten_nor_followed",
+    },
+    Guard {
         name: "a reused sink record keeps no headers from an earlier record",
         file: "crates/pipeline/src/convert.rs",
         guard: "record.headers.clear();",

@@ -92,6 +92,7 @@ pub async fn run_sink(directory: &Path) {
             max_poll_records: BATCH,
             refresh_interval: Duration::from_secs(300),
             commit_timeout: WORKLOAD_TIMEOUT,
+            task_commits_offsets: false,
         },
         errors: ErrorHandling::disabled(metrics.clone()),
         put_tolerance: None,

@@ -53,6 +53,9 @@ pub(super) struct SinkCommitter {
     group: ConsumerGroup,
     /// The timeout of one commit.
     pub(super) timeout: Duration,
+    /// Set if the task commits to the group itself. A commit from here could overwrite a newer one of the task, and
+    /// the task's commits would look like external changes.
+    task_commits_offsets: bool,
     metrics: Arc<TaskMetrics>,
     /// The in-flight commit, which is kept even after it times out.
     in_flight: Option<PendingCommit>,
@@ -81,10 +84,16 @@ struct PendingCommit {
 type CommitResponse = (Result<(), BackendError>, Duration);
 
 impl SinkCommitter {
-    pub(super) fn new(group: ConsumerGroup, timeout: Duration, metrics: Arc<TaskMetrics>) -> Self {
+    pub(super) fn new(
+        group: ConsumerGroup,
+        timeout: Duration,
+        task_commits_offsets: bool,
+        metrics: Arc<TaskMetrics>,
+    ) -> Self {
         SinkCommitter {
             group,
             timeout,
+            task_commits_offsets,
             metrics,
             in_flight: None,
             authorization_error: None,
@@ -153,6 +162,9 @@ impl SinkCommitter {
         progress: &mut SinkProgress,
         control: &mut Control,
     ) -> Vec<TopicPartition> {
+        if self.task_commits_offsets {
+            return Vec::new();
+        }
         let (deadline, directive) = (Instant::now() + self.timeout, control.directive());
         let is_due = !offsets.is_empty() || has_elapsed(IDLE_CHECK_INTERVAL, self.checked_at);
         let (mut to_reopen, mut brokers_responded) = (Vec::new(), false);
@@ -182,6 +194,9 @@ impl SinkCommitter {
 
     /// Commits the final offsets that the task has allowed. No other commit may be in flight.
     pub(super) async fn commit_final(&mut self, progress: &mut SinkProgress, control: &mut Control, deadline: Instant) {
+        if self.task_commits_offsets {
+            return;
+        }
         let mut offsets = progress.to_commit();
         let mut brokers_responded = false;
         if self.group.can_change_externally() && !offsets.is_empty() {

@@ -7,6 +7,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.function.Supplier;
 
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.common.TopicPartition;
@@ -41,7 +42,8 @@ final class SinkRunner {
     SinkRunner(Line line, Loaders loaders, Settings settings, Meters meters) {
         this.line = line;
         config = settings.below("config.");
-        task = loaders.make(settings, "task.", SinkTask.class).get();
+        Supplier<SinkTask> factory = () -> loaders.make(settings, "task.", SinkTask.class).get();
+        task = settings.has("member.group") ? new GroupMemberTask(factory, settings) : factory.get();
         chain = new Chain<>(loaders, settings, meters);
         In window = Window.open(settings);
         hasWindow = window != null;

@@ -177,3 +177,25 @@ async fn nothing_is_committed_for_undiscovered_recreated_topic() {
     assert_eq!(fixture.committed("t", 0).await, None);
     fixture.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn commits_of_the_task_are_neither_overwritten_nor_followed() {
+    let mut fixture = SinkFixture::new(&["t"]);
+    fixture.task_commits_offsets = true;
+    fixture.create_topic("t", 1).await;
+    fixture.write("t", 0, 4);
+    fixture.set_offset("t", 0, Some(1)).await;
+    fixture.start();
+    fixture.wait_until("the records arrive", |script| script.put_records.len() == 3).await;
+    for committed in [1, 2] {
+        fixture.set_offset("t", 0, Some(committed)).await;
+        fixture.advance(11 * SECOND).await;
+        fixture.commit_signal.raise();
+        fixture.advance(SECOND).await;
+        assert_eq!(fixture.committed("t", 0).await, Some(committed));
+    }
+    assert_eq!(fixture.script().offsets_of("t", 0), [1, 2, 3]);
+    fixture.set_offset("t", 0, Some(1)).await;
+    fixture.stop().await;
+    assert_eq!(fixture.committed("t", 0).await, Some(1));
+}

@@ -373,6 +373,7 @@ pub struct SinkFixture {
     pub converters: Option<Converters>,
     /// Whether the task converts its own records and accepts them packed.
     pub uses_packed_put: bool,
+    pub task_commits_offsets: bool,
     pub errors: ErrorSettings,
     pub queue: Option<DeadLetterSettings>,
     /// How many consecutive records that make `put` fail may be skipped.
@@ -410,6 +411,7 @@ impl SinkFixture {
             chain: None,
             converters: None,
             uses_packed_put: false,
+            task_commits_offsets: false,
             errors: ErrorSettings::default(),
             queue: None,
             put_tolerance: None,
@@ -571,6 +573,7 @@ impl SinkFixture {
                 max_poll_records: self.max_poll_records,
                 refresh_interval: Duration::from_secs(30),
                 commit_timeout: Duration::from_secs(5),
+                task_commits_offsets: self.task_commits_offsets,
             },
             errors: self.error_handling(metrics.clone()),
             put_tolerance: self.put_tolerance.map(|max_consecutive_skips| PutTolerance {
