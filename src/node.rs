@@ -191,11 +191,13 @@ impl Node {
             metrics,
             executor,
             tls_client: tls_client.clone(),
+            gossip_inbox: Default::default(),
             client_settings: Default::default(),
         });
         let service = ConnectService::new(deps.clone(), herder_state_rx, rest.handle().clone(), worker_span(&identity));
         let (registry, metrics) = (deps.registry.clone(), deps.metrics.clone());
         let state = RestState::new(Arc::new(service.clone()), registry, &*identity.rest_url, metrics);
+        let state = RestState { gossip_inbox: deps.gossip_inbox.clone(), ..state };
         serve_all(&rest, listeners, certificates, &state, &deps.config)?;
         if deps.replay.is_none() {
             serve_metrics(&rest, &state, &deps.config)?;

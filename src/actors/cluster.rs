@@ -9,15 +9,16 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use actix::prelude::*;
-use futures_util::stream;
+use futures_util::{FutureExt, stream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::supervision::RestartCounter;
+use crate::peers::gossip_tunnel::{self, PeerUrls};
 use crate::peers::identity::GossipEndpoint;
 use crate::runtime::deps::Deps;
 use connect_failpoints::Failpoint;
-use connect_gossip::{Gossip, GossipKeys, GossipSettings, GossipTiming, NodeMetadata, PeerView};
+use connect_gossip::{Gossip, GossipKeys, GossipSettings, GossipTiming, NodeMetadata, PeerView, Tunnel};
 
 /// Timeout for resolving the gossip addresses. If it expires, starting gossip is retried.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,6 +36,8 @@ pub struct ClusterActorParams {
     pub keys: GossipKeys,
     /// Addresses at which other workers may be listening.
     pub seeds: Vec<String>,
+    /// The REST URLs of the other members, for gossip over TCP.
+    pub peer_urls: PeerUrls,
     /// The initial metadata to publish.
     pub metadata: NodeMetadata,
 }
@@ -50,6 +53,11 @@ pub struct PublishMetadata(pub NodeMetadata);
 #[rtype(result = "()")]
 pub struct UpdateSeeds(pub Vec<String>);
 
+/// Herder to cluster actor: the REST URLs of the other members.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct UpdatePeerUrls(pub PeerUrls);
+
 /// Herder to cluster actor: the session key has changed.
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -63,6 +71,7 @@ pub struct GossipViewChanged(pub PeerView);
 pub struct ClusterActor {
     settings: GossipSettings,
     metadata: NodeMetadata,
+    peer_urls: watch::Sender<PeerUrls>,
     gossip: Option<Gossip>,
     restarts: RestartCounter,
     deps: Arc<Deps>,
@@ -85,6 +94,7 @@ impl ClusterActor {
         ClusterActor {
             settings,
             metadata: params.metadata,
+            peer_urls: watch::Sender::new(params.peer_urls),
             gossip: None,
             restarts: RestartCounter::new(),
             deps,
@@ -105,13 +115,19 @@ impl ClusterActor {
         }));
     }
 
-    fn on_gossip_started(&mut self, gossip: Gossip, context: &mut Context<Self>) {
+    fn on_gossip_started(&mut self, mut gossip: Gossip, context: &mut Context<Self>) {
         tracing::info!(listen = %self.settings.listen, advertised = %gossip.address(), "gossip");
         let counters = gossip.counters();
         self.deps.metrics.set_gossip_counter(move || counters.all().to_vec());
         // The seeds and keys may have changed during startup.
         gossip.set_seeds(self.settings.seeds.clone());
         gossip.set_keys(self.settings.keys.clone());
+        gossip.set_tunnel_peers(&self.peer_urls.borrow().keys().copied().collect());
+        if let Some(Tunnel { outbound, inbound }) = gossip.take_tunnel() {
+            self.deps.gossip_inbox.connect(inbound);
+            let (urls, client) = (self.peer_urls.subscribe(), self.deps.tls_client.clone());
+            tokio::spawn(FutureExt::boxed(gossip_tunnel::send_frames(gossip.address(), outbound, urls, client)));
+        }
         context.add_stream(views(gossip.view()));
         self.gossip = Some(gossip);
     }
@@ -173,6 +189,16 @@ impl Handler<UpdateSeeds> for ClusterActor {
             gossip.set_seeds(seeds.clone());
         }
         self.settings.seeds = seeds;
+    }
+}
+
+impl Handler<UpdatePeerUrls> for ClusterActor {
+    type Result = ();
+    fn handle(&mut self, UpdatePeerUrls(urls): UpdatePeerUrls, _: &mut Context<Self>) {
+        if let Some(gossip) = &self.gossip {
+            gossip.set_tunnel_peers(&urls.keys().copied().collect());
+        }
+        self.peer_urls.send_replace(urls);
     }
 }
 

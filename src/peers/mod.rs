@@ -3,6 +3,7 @@
 
 pub mod advertised;
 pub mod connections;
+pub mod gossip_tunnel;
 pub mod identity;
 pub mod probe;
 pub mod reachability;

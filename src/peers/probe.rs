@@ -10,7 +10,7 @@ use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::FutureExt;
-use http_body_util::{BodyExt, Empty, Limited};
+use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper::{Method, Request, StatusCode};
@@ -161,7 +161,7 @@ impl WorkerIdentity {
 
 /// A connection to a worker for sequential requests. Dropping it closes the connection.
 pub(crate) struct Connection {
-    requests: http1::SendRequest<Empty<Bytes>>,
+    requests: http1::SendRequest<Full<Bytes>>,
     authority: String,
     /// The value of `Authorization`.
     credentials: Option<String>,
@@ -212,12 +212,27 @@ impl Connection {
         path: &str,
         max_response_bytes: usize,
     ) -> anyhow::Result<(StatusCode, Bytes)> {
+        self.send(Request::builder().method(method).uri(path), Bytes::new(), max_response_bytes).await
+    }
+
+    /// Sends a JSON body and returns the status of the response. The caller must apply a timeout.
+    pub(crate) async fn post_json(&mut self, path: &str, body: Vec<u8>) -> anyhow::Result<StatusCode> {
+        let request = Request::post(path).header("content-type", "application/json");
+        Ok(self.send(request, body.into(), RESPONSE_MAX_BYTES).await?.0)
+    }
+
+    async fn send(
+        &mut self,
+        request: hyper::http::request::Builder,
+        body: Bytes,
+        max_response_bytes: usize,
+    ) -> anyhow::Result<(StatusCode, Bytes)> {
         self.requests.ready().await?;
-        let mut request = Request::builder().method(method).uri(path).header("host", &self.authority);
+        let mut request = request.header("host", &self.authority);
         if let Some(credentials) = &self.credentials {
             request = request.header("authorization", credentials);
         }
-        let response = self.requests.send_request(request.body(Empty::new())?).await?;
+        let response = self.requests.send_request(request.body(Full::new(body))?).await?;
         let status = response.status();
         let body = Limited::new(response.into_body(), max_response_bytes)
             .collect()

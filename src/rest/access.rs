@@ -10,7 +10,7 @@ use super::error::ApiError;
 use connect_config::worker::rest::{HostPattern, OriginPattern, RestConfig, Users};
 
 /// The paths that other workers call. As in Java, they need no credentials. Their responses contain no connector data.
-const INTER_WORKER_PATHS: [&str; 2] = ["/cluster/self", "/cluster/reaches"];
+const INTER_WORKER_PATHS: [&str; 3] = ["/cluster/self", "/cluster/reaches", "/cluster/gossip"];
 
 /// The set of endpoints that a listener serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

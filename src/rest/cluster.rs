@@ -1,8 +1,11 @@
 //! Handles the `/cluster` endpoints, which are used by operators and by other workers. Kafka Connect has no equivalent.
 
+use warp::http::StatusCode;
+
+use super::body;
 use super::call::ApiCall;
 use super::error::{ApiError, ApiResult};
-use super::responses::ok;
+use super::responses::{empty, ok};
 use super::target::Query;
 use crate::service::UnitsPage;
 
@@ -21,6 +24,13 @@ pub(super) async fn can_reach_worker(call: ApiCall) -> ApiResult {
         .parse()
         .map_err(|_| ApiError::bad_request(format!("the query parameter nonce={nonce} is not a number")))?;
     ok(&call.service().can_reach_worker(worker_id, nonce).await?)
+}
+
+/// Accepts gossip frames from a worker that cannot use UDP. The frames authenticate themselves.
+pub(super) async fn gossip(call: ApiCall) -> ApiResult {
+    let batch = body::parse_object(&call.body, r#"{"from": "IP:PORT", "udp_blocked": true, "frames": [...]}"#)?;
+    call.state.gossip_inbox.deliver(&batch).map_err(ApiError::bad_request)?;
+    Ok(empty(StatusCode::NO_CONTENT))
 }
 
 fn required<'a>(query: &'a Query, name: &'a str) -> Result<&'a str, ApiError> {

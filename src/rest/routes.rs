@@ -20,6 +20,7 @@ use super::slots::Slot;
 use super::state::RestState;
 use super::target::{self, Query};
 use super::{body, cluster, connectors, dry_run, loggers, media, offsets, origin, plugins, root, tasks};
+use crate::peers::gossip_tunnel::GOSSIP_PATH;
 use crate::service::{HerderError, REQUEST_TIMEOUT};
 use connect_failpoints::Failpoint;
 
@@ -91,6 +92,7 @@ routes! {
     "/cluster"                                     => GET cluster::view;
     "/cluster/self"                                => GET cluster::identity;
     "/cluster/reaches"                             => GET cluster::can_reach_worker;
+    "/cluster/gossip"                              => POST cluster::gossip [no_dry_run];
     "/cluster/members/{member}/evict"              => POST cluster::evict [no_dry_run];
 }
 
@@ -266,7 +268,7 @@ async fn respond(
         }
     };
     let (status, ms) = (response.status().as_u16(), started_at.elapsed().as_millis() as u64);
-    if method.is_safe() {
+    if method.is_safe() || path == GOSSIP_PATH {
         tracing::debug!(%method, path, status, ms, "request completed");
     } else {
         let dry_run = response.headers().contains_key(dry_run::HEADER).then_some(true);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::access::AccessPolicy;
 use super::extra_headers::ExtraHeaders;
 use crate::peers::connections::IDLE_TIMEOUT;
+use crate::peers::gossip_tunnel::GossipInbox;
 use crate::plugins::Registry;
 use crate::service::ManagementApi;
 use connect_metrics::Metrics;
@@ -97,6 +98,8 @@ pub struct RestState {
     pub extra_headers: ExtraHeaders,
     /// The TLS acceptor, if this is an HTTPS listener.
     pub tls: Option<TlsServer>,
+    /// Receives the frames of `POST /cluster/gossip`.
+    pub gossip_inbox: GossipInbox,
 }
 
 impl RestState {
@@ -108,7 +111,7 @@ impl RestState {
         metrics: Metrics,
     ) -> Self {
         let advertised_url = advertised_url.into().trim_end_matches('/').to_owned();
-        let (limits, access, extra_headers) = Default::default();
-        RestState { service, registry, advertised_url, metrics, limits, access, extra_headers, tls: None }
+        let (limits, access, extra_headers, gossip_inbox) = Default::default();
+        RestState { service, registry, advertised_url, metrics, limits, access, extra_headers, tls: None, gossip_inbox }
     }
 }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::peers::gossip_tunnel::GossipInbox;
 use crate::plugins::Registry;
 use crate::runtime::executor::PluginExecutor;
 use crate::runtime::shared_settings::SharedSettings;
@@ -38,6 +39,8 @@ pub struct Deps {
     pub executor: PluginExecutor,
     /// The TLS client for requests to other workers.
     pub tls_client: TlsClient,
+    /// Receives the gossip that other workers send to the REST port.
+    pub gossip_inbox: GossipInbox,
     /// Deduplicates the client settings of tasks.
     pub client_settings: SharedSettings,
 }

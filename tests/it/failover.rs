@@ -11,6 +11,7 @@ mod kafka;
 mod leader_change;
 mod link_down;
 mod multiple_failures;
+mod no_udp;
 pub mod pairs;
 mod rebalance_delay;
 

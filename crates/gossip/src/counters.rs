@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::seal::RejectReason;
 
-/// Counters since startup. In a healthy network, only `received`, `sent` and `silenced` should increase.
+/// Counters since startup. In a healthy network, only the counters of received, sent and silenced
+/// messages should increase.
 ///
 /// chitchat (the gossip library) encodes and decodes messages through loopback sockets, so a message can also be lost
 /// inside this process.
@@ -14,6 +15,10 @@ pub struct GossipCounters {
     pub received: AtomicU64,
     /// Datagrams sent.
     pub sent: AtomicU64,
+    /// Frames received through the tunnel, valid or not.
+    pub received_over_tcp: AtomicU64,
+    /// Frames passed to the tunnel.
+    pub sent_over_tcp: AtomicU64,
     /// Datagrams that the operating system failed to send.
     pub send_failed: AtomicU64,
     /// Messages that the watchdog suppressed because the worker did not call `Gossip::keep_alive` in time.
@@ -49,11 +54,13 @@ pub struct GossipCounters {
 
 impl GossipCounters {
     /// Returns the name and value of every counter.
-    pub fn all(&self) -> [(&'static str, u64); 17] {
+    pub fn all(&self) -> [(&'static str, u64); 19] {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         [
             ("received", get(&self.received)),
             ("sent", get(&self.sent)),
+            ("received_over_tcp", get(&self.received_over_tcp)),
+            ("sent_over_tcp", get(&self.sent_over_tcp)),
             ("send_failed", get(&self.send_failed)),
             ("silenced", get(&self.silenced)),
             ("oversized", get(&self.oversized)),

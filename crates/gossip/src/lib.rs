@@ -3,8 +3,8 @@
 //! are the addresses that a node contacts to find its first peers.
 //!
 //! The protocol is [chitchat](https://docs.rs/chitchat) over UDP. Every datagram is encrypted and authenticated with
-//! the cluster's key (see [`GossipKeys`]), so only workers that have the key can take part. See
-//! docs/internals/gossip.md for the design.
+//! the cluster's key (see [`GossipKeys`]), so only workers that have the key can take part. Where UDP is
+//! blocked, the same frames go through a [`Tunnel`]. See docs/internals/gossip.md for the design.
 //!
 //! chitchat is pinned to an exact version, because its minor releases have changed the API and this crate works around
 //! these implementation details:
@@ -19,6 +19,7 @@
 //! * An oversized value silently blocks all later updates from its node, so metadata values are size-limited
 //!   ([`VALUE_MAX_BYTES`]).
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,9 +30,9 @@ use chitchat::{
     ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState, ProtocolVersion, spawn_chitchat,
 };
 use futures_util::FutureExt;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 mod counters;
 mod driver;
@@ -39,27 +40,32 @@ mod heartbeats;
 mod loopback;
 mod metadata;
 mod replay;
+mod routes;
 mod seal;
 mod seeds;
 mod test_endpoint;
 mod transport;
+mod tunnel;
 mod view;
 mod watchdog;
 mod wire;
 
 pub use counters::GossipCounters;
 pub use metadata::{NodeMetadata, VALUE_MAX_BYTES, ValueTooLarge};
+pub use routes::TunnelReason;
 pub use seal::{GossipKeys, random_secret};
 pub use seeds::SEEDS_MAX;
 #[doc(hidden)]
 pub use test_endpoint::TestEndpoint;
 pub use transport::SealedTransport;
+pub use tunnel::{Tunnel, TunnelFrame};
 pub use view::PeerView;
 pub use watchdog::WATCHDOG_TIMEOUT_MS;
 
 use driver::{Driver, MetadataEntries};
 use seal::Sealer;
 use transport::TransportState;
+use tunnel::TUNNEL_QUEUE_FRAMES;
 use watchdog::Watchdog;
 
 /// Milliseconds between gossip rounds. In each round a worker contacts three peers.
@@ -148,6 +154,7 @@ pub struct Gossip {
     published: watch::Sender<MetadataEntries>,
     seeds: watch::Sender<Vec<String>>,
     view: watch::Receiver<PeerView>,
+    tunnel: Option<Tunnel>,
     tasks: JoinSet<()>,
 }
 
@@ -174,8 +181,12 @@ impl Gossip {
         );
         let entries = metadata.to_entries()?;
         let sealer = Arc::new(Sealer::new(&settings.group_id, settings.keys.clone())?);
-        let shared = Arc::new(TransportState { sealer, counters: Arc::default(), watchdog: Watchdog::new() });
-        let (transport, listen, receive_task) = SealedTransport::bind(settings.listen, shared.clone()).await?;
+        let (to_tunnel, outbound) = mpsc::channel(TUNNEL_QUEUE_FRAMES);
+        let (inbound, from_tunnel) = mpsc::channel(TUNNEL_QUEUE_FRAMES);
+        let (counters, routes) = Default::default();
+        let shared = Arc::new(TransportState { sealer, counters, watchdog: Watchdog::new(), routes, to_tunnel });
+        let (transport, listen, receive_task) =
+            SealedTransport::bind(settings.listen, shared.clone(), from_tunnel).await?;
         let address = resolve_advertised(&settings.advertised, listen).await?;
         let initial_entries = entries.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
         let mut tasks = JoinSet::new();
@@ -193,7 +204,8 @@ impl Gossip {
             Driver::new(handle.clone(), settings.worker_id, published_rx, live, view_tx, counters).run().boxed(),
         );
         tasks.spawn(seeds::run(handle.clone(), address, seeds_rx).boxed());
-        Ok(Gossip { handle, address, shared, published, seeds, view, tasks })
+        let tunnel = Some(Tunnel { outbound, inbound });
+        Ok(Gossip { handle, address, shared, published, seeds, view, tunnel, tasks })
     }
 
     /// Returns the advertised address.
@@ -237,6 +249,16 @@ impl Gossip {
             *current = seeds;
             is_new
         });
+    }
+
+    /// Returns the caller's end of the tunnel, or `None` if it has already been taken.
+    pub fn take_tunnel(&mut self) -> Option<Tunnel> {
+        self.tunnel.take()
+    }
+
+    /// Sets the gossip addresses of the peers to which the tunnel can deliver frames.
+    pub fn set_tunnel_peers(&self, peers: &BTreeSet<SocketAddr>) {
+        self.shared.routes.lock().set_peers(peers, Instant::now());
     }
 
     /// Replaces the keys; see [`GossipKeys::also_accepting`].

@@ -1,5 +1,5 @@
 //! Implements the transport for chitchat (the gossip library): a single UDP socket that carries only encrypted
-//! ("sealed") frames.
+//! ("sealed") frames. Frames for peers that UDP does not reach also go through the tunnel.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -15,11 +15,15 @@ use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Type};
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::counters::{GossipCounters, increment};
 use super::loopback::LoopbackCodec;
+use super::routes::Routes;
 use super::seal::{Opener, RejectReason, Sealer};
+use super::tunnel::TunnelFrame;
 use super::watchdog::Watchdog;
+use super::wire::{self, Session};
 
 /// Capacity of the queue of decrypted messages for chitchat. Excess messages are dropped, which UDP allows anyway.
 const QUEUE_MESSAGES: usize = 64;
@@ -34,6 +38,20 @@ pub struct TransportState {
     pub sealer: Arc<Sealer>,
     pub counters: Arc<GossipCounters>,
     pub watchdog: Watchdog,
+    pub routes: Mutex<Routes>,
+    pub to_tunnel: mpsc::Sender<TunnelFrame>,
+}
+
+impl TransportState {
+    /// Sends a message through the tunnel if UDP does not reach the peer. The message is encrypted again, so that the
+    /// peer does not count it as a replay if the datagram arrives too.
+    fn tunnel_if_needed(&self, peer: SocketAddr, message: &[u8]) {
+        let Some(reason) = self.routes.lock().tunnel_reason(peer, Instant::now()) else { return };
+        for bytes in self.sealer.seal(message).unwrap_or_default() {
+            let is_queued = self.to_tunnel.try_send(TunnelFrame { peer, reason, bytes }).is_ok();
+            increment(if is_queued { &self.counters.sent_over_tcp } else { &self.counters.send_failed });
+        }
+    }
 }
 
 /// The transport that [`Gossip`](super::Gossip) uses. Exposed only so that tests and benchmarks can wrap it to inject
@@ -49,6 +67,7 @@ impl SealedTransport {
     pub async fn bind(
         listen: SocketAddr,
         shared: Arc<TransportState>,
+        from_tunnel: mpsc::Receiver<TunnelFrame>,
     ) -> anyhow::Result<(Self, SocketAddr, impl Future<Output = ()> + Send + use<>)> {
         let udp =
             bind_udp(listen).await.with_context(|| format!("cannot bind the gossip listener to {listen} (UDP)"))?;
@@ -59,8 +78,9 @@ impl SealedTransport {
             udp: udp.clone(),
             opener: Opener::new(shared.sealer.clone()),
             decoder: LoopbackCodec::default(),
-            counters: shared.counters.clone(),
+            shared: shared.clone(),
             logged: LoggedSenders::default(),
+            from_tunnel,
             to_chitchat,
         };
         let socket = SealedSocket { udp, address, encoder: LoopbackCodec::default(), shared, received };
@@ -116,8 +136,8 @@ impl Socket for SealedSocket {
             .encode(envelope)
             .await
             .inspect_err(|error| tracing::debug!(%error, "cannot encode a gossip message"));
-        let frames = message.ok().and_then(|message| self.shared.sealer.seal(&message));
-        let Some(frames) = frames else {
+        let frames = message.as_ref().ok().and_then(|message| self.shared.sealer.seal(message));
+        let (Ok(message), Some(frames)) = (message, frames) else {
             increment(&counters.unencodable);
             return Ok(SendOutcome { num_bytes_sent: 0 });
         };
@@ -134,6 +154,7 @@ impl Socket for SealedSocket {
                 }
             }
         }
+        self.shared.tunnel_if_needed(to, &message);
         Ok(SendOutcome { num_bytes_sent })
     }
 
@@ -156,52 +177,71 @@ struct ReceiveTask {
     udp: Arc<UdpSocket>,
     opener: Opener,
     decoder: LoopbackCodec,
-    counters: Arc<GossipCounters>,
+    shared: Arc<TransportState>,
     logged: LoggedSenders,
+    from_tunnel: mpsc::Receiver<TunnelFrame>,
     to_chitchat: mpsc::Sender<RecvOutcome>,
 }
 
 impl ReceiveTask {
     async fn run(mut self) {
         // One byte more than the IPv4 maximum, to detect the longer datagrams that IPv6 can carry.
-        let mut buffer = vec![0; super::wire::DATAGRAM_MAX_BYTES + 1];
+        let mut buffer = vec![0; wire::DATAGRAM_MAX_BYTES + 1];
         while !self.to_chitchat.is_closed() {
-            match self.udp.recv_from(&mut buffer).await {
-                // An IPv6 socket reports IPv4 senders in mapped form. Unmap them here; `map_destination` maps them
-                // again for sending.
-                Ok((length, from)) => {
-                    let from = SocketAddr::new(from.ip().to_canonical(), from.port());
-                    self.handle(&buffer[..length], from).await;
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot receive gossip datagrams");
-                    tokio::time::sleep(RECEIVE_RETRY).await;
-                }
+            tokio::select! {
+                received = self.udp.recv_from(&mut buffer) => match received {
+                    Ok((length, from)) => self.on_datagram(&buffer[..length], from).await,
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot receive gossip datagrams");
+                        tokio::time::sleep(RECEIVE_RETRY).await;
+                    }
+                },
+                Some(frame) = self.from_tunnel.recv() => self.on_tunnelled(frame).await,
             }
         }
     }
 
-    async fn handle(&mut self, datagram: &[u8], from: SocketAddr) {
-        increment(&self.counters.received);
-        let message = match self.opener.open(datagram) {
-            Ok(Some(message)) => message,
-            Ok(None) => return,
+    async fn on_datagram(&mut self, datagram: &[u8], from: SocketAddr) {
+        // An IPv6 socket reports IPv4 senders in mapped form. `map_destination` maps them again for sending.
+        let from = SocketAddr::new(from.ip().to_canonical(), from.port());
+        increment(&self.shared.counters.received);
+        let session = self.handle(datagram, from).await;
+        self.shared.routes.lock().on_datagram(from, session, Instant::now());
+    }
+
+    async fn on_tunnelled(&mut self, TunnelFrame { peer, reason, bytes }: TunnelFrame) {
+        increment(&self.shared.counters.received_over_tcp);
+        let Some(session) = self.handle(&bytes, peer).await else { return };
+        if self.shared.routes.lock().on_tunnelled(peer, session, reason, Instant::now()) {
+            tracing::info!(%peer, "no UDP datagrams arrive from a worker, so gossip with it uses the REST port");
+        }
+    }
+
+    /// Passes a frame on to chitchat. Returns the sender's session if the frame is authentic.
+    async fn handle(&mut self, frame: &[u8], from: SocketAddr) -> Option<Session> {
+        match self.opener.open(frame) {
+            Ok(Some(message)) => self.deliver(&message, from, frame.len()).await,
+            Ok(None) => {}
             Err(reason) => {
-                self.counters.record_rejection(reason);
-                return self.logged.log_rejection(reason, from);
+                self.shared.counters.record_rejection(reason);
+                self.logged.log_rejection(reason, from);
+                return None;
             }
-        };
-        let envelope = match self.decoder.decode(&message).await {
+        }
+        wire::read(frame).ok().map(|frame| frame.header.session)
+    }
+
+    async fn deliver(&mut self, message: &[u8], from: SocketAddr, num_bytes_received: usize) {
+        let envelope = match self.decoder.decode(message).await {
             Ok(envelope) => envelope,
             Err(error) => {
-                increment(&self.counters.undecodable);
+                increment(&self.shared.counters.undecodable);
                 tracing::debug!(%from, %error, "cannot decode a gossip message");
                 return;
             }
         };
-        let outcome = RecvOutcome { from_addr: from, envelope, num_bytes_received: datagram.len() };
-        if self.to_chitchat.try_send(outcome).is_err() {
-            increment(&self.counters.overflowed);
+        if self.to_chitchat.try_send(RecvOutcome { from_addr: from, envelope, num_bytes_received }).is_err() {
+            increment(&self.shared.counters.overflowed);
         }
     }
 }

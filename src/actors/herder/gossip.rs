@@ -8,9 +8,10 @@ use actix::prelude::*;
 use super::gossip_state::PeerSuspected;
 use super::{Event, Herder};
 use crate::actors::cluster::{
-    ClusterActor, ClusterActorParams, GossipViewChanged, PublishMetadata, UpdateKeys, UpdateSeeds,
+    ClusterActor, ClusterActorParams, GossipViewChanged, PublishMetadata, UpdateKeys, UpdatePeerUrls, UpdateSeeds,
 };
 use crate::actors::supervision;
+use crate::peers::gossip_tunnel::PeerUrls;
 use crate::runtime::lease;
 use crate::runtime::wall_clock::wall_clock_ms;
 use connect_cluster::{Incarnation, Peer};
@@ -38,10 +39,11 @@ impl Herder {
 
     fn publish_gossip(&mut self, context: &mut Context<Self>) {
         let Some(secret) = self.gossip_secret() else { return self.write_session_key(context) };
-        let seeds = self.seeds();
+        let (seeds, peer_urls) = (self.seeds(), self.peer_urls());
         let metadata = self.gossip_metadata();
         let Some(actor) = &self.gossip_state.actor else {
             (self.gossip_state.secret, self.gossip_state.seeds) = (secret, seeds);
+            self.gossip_state.peer_urls = peer_urls;
             return self.start_gossip(metadata, context);
         };
         // Drop the update if the mailbox is full. That only happens if the cluster actor hangs, and this worker should
@@ -50,6 +52,10 @@ impl Herder {
         if self.gossip_state.seeds != seeds {
             actor.do_send(UpdateSeeds(seeds.clone()));
             self.gossip_state.seeds = seeds;
+        }
+        if self.gossip_state.peer_urls != peer_urls {
+            actor.do_send(UpdatePeerUrls(peer_urls.clone()));
+            self.gossip_state.peer_urls = peer_urls;
         }
         if self.gossip_state.secret != secret {
             actor.do_send(UpdateKeys(GossipKeys::from_secret(&secret, &self.cluster_name())));
@@ -65,6 +71,7 @@ impl Herder {
             endpoint,
             keys: GossipKeys::from_stored_secret(&self.gossip_state.secret, &self.cluster_name()),
             seeds: self.gossip_state.seeds.clone(),
+            peer_urls: self.gossip_state.peer_urls.clone(),
             metadata,
         };
         let (deps, address) = (self.deps.clone(), context.address());
@@ -133,6 +140,14 @@ impl Herder {
             .map(|(_, member)| &member.record.gossip_address);
         let seeds = self.deps.config.gossip.seeds.iter().chain(others.filter(|address| !address.is_empty()));
         seeds.cloned().collect()
+    }
+
+    /// Returns the REST URLs of the other members. A gossip address is a host name only if an operator configured it
+    /// for UDP, so such members are left out.
+    fn peer_urls(&self) -> PeerUrls {
+        let others = self.topic_state.state.members().filter(|(id, _)| *id != self.shared.identity.worker_id);
+        let records = others.map(|(_, member)| &member.record);
+        records.filter_map(|record| Some((record.gossip_address.parse().ok()?, record.rest_url.clone()))).collect()
     }
 
     fn gossip_metadata(&self) -> NodeMetadata {

@@ -6,6 +6,7 @@ use actix::prelude::*;
 
 use crate::actors::cluster::ClusterActor;
 use crate::actors::supervision::RestartCounter;
+use crate::peers::gossip_tunnel::PeerUrls;
 use crate::peers::reachability::Reachability;
 use connect_cluster::{Nonce, Peer};
 
@@ -16,6 +17,7 @@ pub(super) struct GossipState {
     /// The secret from which the gossip key is derived.
     pub(super) secret: String,
     pub(super) seeds: Vec<String>,
+    pub(super) peer_urls: PeerUrls,
     /// A hash of the installed plugins.
     pub(super) plugins_hash: u64,
     /// The live workers last reported to the control plane.
