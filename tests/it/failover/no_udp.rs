@@ -19,7 +19,7 @@ async fn start_group(blocked: &[usize]) -> WorkerGroup {
     let addresses = relays.addresses();
     let settings: Vec<_> =
         addresses.iter().map(|address| vec![FAST_COMMITS, ("cluster.advertised.listener", &**address)]).collect();
-    let set_target = |index, worker: &Worker| relays.set_target(index, worker.port());
+    let set_target = |index, worker: &mut Worker| relays.set_target(index, worker.port());
     let group = WorkerGroup::start_on(broker().await.bootstrap(), &settings, set_target).await;
     for observer in group.all() {
         let hears_all = async || group.gossip_peers(observer).await == [true; 3];
