@@ -444,8 +444,17 @@ impl UnitActor {
             // If the runner had already failed and hung during cleanup, report the original failure.
             let earlier_failure =
                 self.phase.failure().inspect(|_| tracing::warn!(%phase, hang.message, "hung after an earlier failure"));
-            let failure = Failure { hung, ..earlier_failure.unwrap_or(hang) };
-            self.abandon_then(context, |unit, _| unit.on_failed(failure));
+            let kill_handle = active.kill_handle.clone().filter(|_| !hung);
+            kill_handle.iter().for_each(KillHandle::mark_at_fault);
+            let kill_handle = kill_handle.filter(|_| earlier_failure.is_none());
+            let mut failure = Failure { hung, ..earlier_failure.unwrap_or(hang) };
+            self.abandon_then(context, move |unit, _| {
+                // A unit that hung in a shared JVM starts again in its own.
+                if let Some(cause) = kill_handle.as_ref().and_then(KillHandle::restart_cause_after_hang) {
+                    failure = Failure { restartable_cause: Some(cause), is_restart_exempt: true, ..failure };
+                }
+                unit.on_failed(failure);
+            });
         }
     }
 }
@@ -523,6 +532,7 @@ impl Handler<RunnerEnded> for UnitActor {
         let kill_handle = self.runner.as_ref().and_then(|active| active.kill_handle.clone());
         if let Some(kill_handle) = kill_handle.filter(KillHandle::is_attached) {
             let reason = format!("{} ended without stopping its plugin", self.run.unit);
+            kill_handle.mark_at_fault();
             let killed = tokio::task::spawn_blocking(move || kill_handle.kill(&reason));
             context.wait(killed.into_actor(self).map(|_, unit, context| unit.handle(RunnerEnded(end), context)));
             return;
@@ -539,8 +549,10 @@ impl Handler<RunnerEnded> for UnitActor {
             }
             Err(failure) => {
                 let restartable_cause = active.kill_handle.as_ref().and_then(KillHandle::lost_jvm);
+                let is_restart_exempt = restartable_cause.is_some()
+                    && active.kill_handle.as_ref().is_some_and(KillHandle::is_in_shared_jvm);
                 let restartable_cause = restartable_cause.or_else(|| failure.restartable_cause.clone());
-                self.on_failed(Failure { restartable_cause, ..failure });
+                self.on_failed(Failure { restartable_cause, is_restart_exempt, ..failure });
             }
             // A runner only exits successfully after a stop request.
             Ok(()) if self.stopping => self.end(context),

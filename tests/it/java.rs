@@ -20,6 +20,7 @@ mod kafka;
 mod providers;
 mod runtime;
 mod rust;
+mod shared;
 mod sink;
 mod slow_start;
 mod source;

@@ -20,6 +20,7 @@ use tokio::time::sleep;
 use super::connection::FramedSocket;
 use super::control::ControlConnection;
 use super::error::{JvmError, TransientCause};
+use super::isolation::Tenants;
 use super::log::JvmLog;
 use super::process::Process;
 use super::wire::{FrameBuilder, FromHost, PROTOCOL_VERSION, ToHost};
@@ -95,6 +96,8 @@ pub struct Jvm {
     pub process: Arc<Process>,
     pub control: ControlConnection,
     pub log: Arc<JvmLog>,
+    /// The units in the JVM, if it is subject to isolation.
+    pub tenants: Arc<Tenants>,
     /// Properties from the JVM's `Hello` frame.
     hello_props: Props,
     listener: HostListener,
@@ -137,8 +140,9 @@ impl Jvm {
         };
         let control = ControlConnection::new(connection, process.clone(), levels);
         guard.0 = None;
-        let last_connection_id = Default::default();
-        let jvm = Jvm { name: name.to_owned(), process, control, log, hello_props, listener, last_connection_id };
+        let (tenants, last_connection_id) = Default::default();
+        let jvm =
+            Jvm { name: name.to_owned(), process, control, log, tenants, hello_props, listener, last_connection_id };
         jvm.log_owner();
         Ok(jvm)
     }

@@ -1,6 +1,7 @@
 //! Shares JVMs between units (connectors and tasks). The first caller that needs a JVM starts it while the others wait.
 //! The JVM exits when its last user drops it.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
@@ -18,17 +19,29 @@ pub enum JvmOwner {
     Connector(String),
     /// All connectors of a plugin, identified by the jar or directory that contains the plugin.
     Plugin(String),
+    /// A group of connectors with `java.process=shared`. They are all in group 0, except during the search for a
+    /// connector that terminates the JVM.
+    Shared(u32),
+    /// A connector with `java.process=shared` that runs alone because it may have terminated the shared JVM.
+    Suspect(String),
     /// The JVM that validates configurations.
     Validator,
 }
 
 impl JvmOwner {
     /// Returns the name used in logs and metrics.
-    pub fn name(&self) -> &str {
+    pub fn name(&self) -> Cow<'_, str> {
         match self {
-            JvmOwner::Connector(name) | JvmOwner::Plugin(name) => name,
-            JvmOwner::Validator => "validation",
+            JvmOwner::Connector(name) | JvmOwner::Plugin(name) | JvmOwner::Suspect(name) => name.into(),
+            JvmOwner::Shared(0) => "shared".into(),
+            JvmOwner::Shared(group) => format!("shared-{group}").into(),
+            JvmOwner::Validator => "validation".into(),
         }
+    }
+
+    /// Returns whether a connector that terminates this JVM is isolated.
+    pub fn is_shared(&self) -> bool {
+        matches!(self, JvmOwner::Shared(_) | JvmOwner::Suspect(_))
     }
 }
 

@@ -3,12 +3,13 @@
 
 use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use connect_api::{ConnectError, Result};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::isolation::Tenant;
 use super::process::Process;
 
 /// How long to wait for a killed process to exit.
@@ -27,7 +28,11 @@ struct Shared {
     attachment: Mutex<Attachment>,
     /// Whether the unit has missed its stop deadline. If so, it no longer counts as needing the JVM.
     is_stop_overdue: AtomicBool,
-    group: OnceLock<Arc<JvmGroup>>,
+    /// Whether a kill is the unit's own fault.
+    is_at_fault: AtomicBool,
+    group: Mutex<Option<Arc<JvmGroup>>>,
+    /// Set while the unit is in a JVM that is subject to isolation.
+    tenant: Mutex<Option<Arc<Tenant>>>,
 }
 
 /// The units that share a JVM. The group outlives the JVM, so that it can record when the previous JVM was killed.
@@ -65,14 +70,18 @@ impl KillHandle {
     /// JVM fail with `reason`. If the unit is not running, nothing is killed. In both cases the unit can no longer
     /// start.
     pub fn kill(&self, reason: &str) {
-        if let Some(group) = self.0.group.get()
+        if let Some(group) = self.group()
             && self.0.is_stop_overdue.load(Ordering::Relaxed)
             && self.is_jvm_needed_by_others()
         {
             *group.last_kill.lock() = Some(Instant::now());
+            self.mark_at_fault();
         }
         let attachment = mem::replace(&mut *self.lock(), Attachment::Killed);
         if let Attachment::Running(process) | Attachment::Stopping(process) = attachment {
+            if let Some(tenant) = self.tenant().filter(|_| !process.is_terminated()) {
+                tenant.on_kill(reason, self.0.is_at_fault.load(Ordering::Relaxed));
+            }
             process.kill(reason);
             if !process.wait_for_exit_blocking(EXIT_TIMEOUT) {
                 tracing::error!(reason, "a Java process is still running after it was killed");
@@ -94,6 +103,31 @@ impl KillHandle {
         }
     }
 
+    /// Records that the unit has hung or broken its connection. If it is in a shared JVM, [`KillHandle::kill`] then
+    /// moves its connector to a JVM of its own.
+    pub fn mark_at_fault(&self) {
+        self.0.is_at_fault.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the unit last ran with `java.process=shared`, and was not isolated. Such a unit can be restarted
+    /// whenever it loses its JVM, because the connector that causes this ends up isolated.
+    pub fn is_in_shared_jvm(&self) -> bool {
+        self.tenant().is_some()
+    }
+
+    /// Returns the reason for restarting a unit that was killed because it hung, or `None` if it stays failed.
+    pub fn restart_cause_after_hang(&self) -> Option<String> {
+        self.tenant().map(|tenant| tenant.with_verdict("the Java process was killed when a call hung".to_owned()))
+    }
+
+    fn group(&self) -> Option<Arc<JvmGroup>> {
+        self.0.group.lock().clone()
+    }
+
+    fn tenant(&self) -> Option<Arc<Tenant>> {
+        self.0.tenant.lock().clone()
+    }
+
     fn lock(&self) -> MutexGuard<'_, Attachment> {
         self.0.attachment.lock()
     }
@@ -105,7 +139,7 @@ impl KillHandle {
 
     /// Returns whether [`KillHandle::kill`] would also kill another unit that is not overdue.
     pub fn is_jvm_needed_by_others(&self) -> bool {
-        let Some(group) = self.0.group.get().filter(|_| self.is_attached()) else { return false };
+        let Some(group) = self.group().filter(|_| self.is_attached()) else { return false };
         let needs_jvm = |other: Arc<Shared>| {
             !Arc::ptr_eq(&other, &self.0)
                 && !other.is_stop_overdue.load(Ordering::Relaxed)
@@ -116,17 +150,21 @@ impl KillHandle {
 
     /// Returns whether this group's JVM was recently killed for an overdue unit while other units needed it.
     pub fn was_jvm_killed_recently(&self) -> bool {
-        self.0.group.get().is_some_and(|group| group.was_killed_recently())
+        self.group().is_some_and(|group| group.was_killed_recently())
     }
 
-    /// Adds the unit to the group of its JVM. Only the first call has an effect, because a unit's settings determine
-    /// its group and never change.
-    pub(crate) fn join(&self, group: Arc<JvmGroup>) {
-        if self.0.group.set(group.clone()).is_ok() {
-            let mut members = group.members.lock();
-            members.retain(|member| member.strong_count() > 0);
-            members.push(Arc::downgrade(&self.0));
+    /// Adds the unit to the group of its JVM. The unit leaves its previous group, which differs if its connector has
+    /// been moved in the meantime.
+    pub(crate) fn join(&self, group: Arc<JvmGroup>, tenant: Option<Arc<Tenant>>) {
+        *self.0.tenant.lock() = tenant;
+        let this = Arc::downgrade(&self.0);
+        let previous = self.0.group.lock().replace(group.clone());
+        if let Some(previous) = previous {
+            previous.members.lock().retain(|member| !member.ptr_eq(&this));
         }
+        let mut members = group.members.lock();
+        members.retain(|member| member.strong_count() > 0);
+        members.push(this);
     }
 
     /// Records that the unit is starting in `process`.
@@ -169,6 +207,7 @@ impl KillHandle {
         let mut attachment = self.lock();
         if matches!(*attachment, Attachment::Running(_) | Attachment::Stopping(_)) {
             *attachment = Attachment::Detached;
+            *self.0.tenant.lock() = None;
         }
     }
 }
@@ -202,7 +241,7 @@ mod tests {
         let group = Arc::<JvmGroup>::default();
         let [slow, also_slow, connector] = [(); 3].map(|()| KillHandle::default());
         for handle in [&slow, &also_slow, &connector] {
-            handle.join(group.clone());
+            handle.join(group.clone(), None);
             handle.attach(&process).unwrap();
         }
         assert!(slow.mark_stop_overdue() && !slow.mark_stop_overdue());

@@ -19,6 +19,7 @@ use connect_config::worker::java::JavaProcess;
 use twox_hash::XxHash3_64;
 
 use super::catalog::{ClassArchive, resolve_cache_dir};
+use super::heap;
 
 /// The jar of the host program, built from the `host` directory.
 static HOST_JAR: &[u8] = include_bytes!("../host/connect-host.jar");
@@ -29,9 +30,6 @@ const JAVA_MIN: u32 = 17;
 /// The oldest Kafka version whose jars have every API that the host offers to plugins. With older jars sinks cannot
 /// report errant records, and before 3.3 sources do not start.
 const KAFKA_MIN: (u32, u32) = (3, 6);
-
-/// The default maximum heap size.
-const DEFAULT_MAX_HEAP: &str = "-Xmx256m";
 
 /// The default initial heap size. On a large machine the JVM would otherwise start with the full heap and use 70 MiB of
 /// it for short-lived objects.
@@ -156,6 +154,16 @@ impl Launcher {
             options.into_iter().partition(|option| option.starts_with("-D") && !option.contains('\n'));
         let mut command = self.java_command(&properties);
         command.args(options).args(archive).arg("-cp").arg(&self.class_path).arg(main);
+        command
+    }
+
+    /// Like [`Self::command`], for a JVM that runs connectors with `java.process=shared`.
+    pub(crate) fn shared_command(&self, options: &[String], main: &str) -> Command {
+        let from_env = options_from_env(&self.variables);
+        let configured: Vec<&str> = from_env.iter().chain(&self.options).chain(options).map(String::as_str).collect();
+        let collector = configured.iter().copied().rfind(|option| COLLECTORS.contains(option));
+        let mut command = self.command(&[&heap::shared_jvm_options(&configured, collector), options].concat(), main);
+        command.env("CONNECT_NODE_SHARED_JVM", "true");
         command
     }
 
@@ -304,7 +312,7 @@ fn all_options<'a>(from_env: &[String], from_worker: &'a [String], from_connecto
     }
     if initial_heap_source.or(max_heap_source).is_none() {
         options.extend(last_source(&CONFLICTING_HEAP_OPTIONS).is_none().then_some(DEFAULT_INITIAL_HEAP));
-        options.push(DEFAULT_MAX_HEAP);
+        options.push(heap::default_max_heap());
     }
     options.extend(configured_options().filter(|option| !COLLECTORS.contains(option)));
     // The collector goes last, because some collectors must follow an option that unlocks them.
@@ -333,40 +341,41 @@ mod tests {
     fn later_options_win_and_only_one_collector_is_passed() {
         let defaults = ["-Xshare:auto", "-XX:+ExitOnOutOfMemoryError"];
         for (worker, connector, expected) in [
-            ("", "", "-XX:+UseSerialGC -XX:InitialHeapSize=64m -Xmx256m"),
-            ("-Da=1", "-Da=2", "-XX:+UseSerialGC -XX:InitialHeapSize=64m -Xmx256m -Da=1 -Da=2"),
-            ("", "-Xmn128m", "-XX:+UseSerialGC -Xmx256m -Xmn128m"),
+            ("", "", "-XX:+UseSerialGC -XX:InitialHeapSize=64m DEFAULT_HEAP"),
+            ("-Da=1", "-Da=2", "-XX:+UseSerialGC -XX:InitialHeapSize=64m DEFAULT_HEAP -Da=1 -Da=2"),
+            ("", "-Xmn128m", "-XX:+UseSerialGC DEFAULT_HEAP -Xmn128m"),
             ("-Xmx1g", "-Xmx2g", "-XX:+UseSerialGC -Xmx1g -Xmx2g"),
             ("-XX:MaxRAMPercentage=50", "", "-XX:+UseSerialGC -XX:MaxRAMPercentage=50"),
             ("-Xms2g -Xmx2g", "", "-XX:+UseSerialGC -Xms2g -Xmx2g"),
             ("-Xms2g -Xmx2g", "-Xmx1g", "-XX:+UseSerialGC -Xms2g -Xmx2g -Xmx1g -Xms16m"),
             ("-Xms2g -Xmx2g", "-Xms1g -Xmx1g", "-XX:+UseSerialGC -Xms2g -Xmx2g -Xms1g -Xmx1g"),
-            ("-XX:+UseG1GC -Da=1", "-XX:+UseZGC", "-XX:InitialHeapSize=64m -Xmx256m -Da=1 -XX:+UseZGC"),
+            ("-XX:+UseG1GC -Da=1", "-XX:+UseZGC", "-XX:InitialHeapSize=64m DEFAULT_HEAP -Da=1 -XX:+UseZGC"),
             (
                 "-XX:+UnlockExperimentalVMOptions -XX:+UseEpsilonGC",
                 "",
-                "-XX:InitialHeapSize=64m -Xmx256m -XX:+UnlockExperimentalVMOptions -XX:+UseEpsilonGC",
+                "-XX:InitialHeapSize=64m DEFAULT_HEAP -XX:+UnlockExperimentalVMOptions -XX:+UseEpsilonGC",
             ),
         ] {
             let split = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
             let (worker, connector) = (split(worker), split(connector));
             let options = all_options(&[], &worker, &connector);
             assert_eq!(options[..2], defaults);
-            assert_eq!(options[2..].join(" "), expected);
+            assert_eq!(options[2..].join(" "), expected.replace("DEFAULT_HEAP", heap::default_max_heap()));
         }
     }
 
     #[test]
     fn environment_options_replace_defaults() {
         for (variable, text, connector, expected) in [
-            ("JAVA_TOOL_OPTIONS", "-Da=1 -XX:+UseG1GC", "-Da=2", "-XX:InitialHeapSize=64m -Xmx256m -Da=2"),
+            ("JAVA_TOOL_OPTIONS", "-Da=1 -XX:+UseG1GC", "-Da=2", "-XX:InitialHeapSize=64m DEFAULT_HEAP -Da=2"),
             ("JDK_JAVA_OPTIONS", "-XX:MaxRAMPercentage=50", "-Da=2", "-XX:+UseSerialGC -Da=2"),
             ("JAVA_TOOL_OPTIONS", "-Xms2g -Xmx2g", "-Xmx1g", "-XX:+UseSerialGC -Xmx1g -Xms16m"),
-            ("_JAVA_OPTIONS", "'-Xmx48m'", "-Da=2", "-XX:+UseSerialGC -Xmx256m -Da=2"),
-            ("KAFKA_HEAP_OPTS", "-Xmx4g", "-Da=2", "-XX:+UseSerialGC -XX:InitialHeapSize=64m -Xmx256m -Da=2"),
+            ("_JAVA_OPTIONS", "'-Xmx48m'", "-Da=2", "-XX:+UseSerialGC DEFAULT_HEAP -Da=2"),
+            ("KAFKA_HEAP_OPTS", "-Xmx4g", "-Da=2", "-XX:+UseSerialGC -XX:InitialHeapSize=64m DEFAULT_HEAP -Da=2"),
         ] {
             let from_env = options_from_env(&[(variable.to_owned(), text.to_owned())].into());
             let connector = connector.split(' ').map(str::to_owned).collect::<Vec<_>>();
+            let expected = expected.replace("DEFAULT_HEAP", heap::default_max_heap());
             assert_eq!(all_options(&from_env, &[], &connector)[2..].join(" "), expected, "{variable}");
         }
     }

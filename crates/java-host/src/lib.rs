@@ -1,6 +1,7 @@
 //! Runs Java plugins for Kafka Connect: connectors and their tasks, converters, transformations and predicates.
 //!
-//! Plugins run in child JVMs, one per connector or one per plugin. The Java program in each JVM is called the host.
+//! Plugins run in child JVMs, one per connector, one per plugin or one for all. The Java program in each JVM is called
+//! the host.
 //!
 //! In the worker, a connector or task (a unit) is represented by a [`JavaConnector`], [`JavaSourceTask`] or
 //! [`JavaSinkTask`], which the worker calls like any other plugin. Each callback is sent as a frame over the unit's own
@@ -12,6 +13,7 @@
 //!
 //! * `catalog` discovers the plugins, and `launch` builds the `java` command line.
 //! * `jvm_pool` shares JVMs between units. `jvm` manages one JVM and its socket, and `process` monitors the OS process.
+//! * `isolation` moves a connector out of a shared JVM that it has terminated.
 //! * `unit` starts a connector or task over a `connection`. `wire` defines the frame format.
 //! * `task_chain` runs a task's chain, `shared_task` holds the state that a Java task shares with its chain, and
 //!   `rejection` describes records that the chain rejects.
@@ -29,11 +31,14 @@ mod config_provider;
 mod connection;
 mod connector;
 mod control;
+mod crash_report;
 mod data;
 mod error;
 mod frame_writer;
 mod fuzz;
 mod group_membership;
+mod heap;
+mod isolation;
 mod jvm;
 mod jvm_pool;
 mod kill_handle;

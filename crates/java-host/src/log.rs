@@ -6,11 +6,14 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::io::{BufRead, BufReader, ErrorKind, Read};
+use std::path::Path;
 use std::sync::Arc;
 
 use connect_config::providers::hide;
 use parking_lot::{Mutex, MutexGuard};
 use tracing::{Level, Span};
+
+use super::crash_report;
 
 /// The `tracing` target of the lines that a JVM writes. Operators use it as a logger name, so it must stay the same
 /// even if this module is moved or renamed.
@@ -30,6 +33,9 @@ const LAST_LINE_MAX: usize = 2000;
 const EXIT_LOGGER: &str = "connectnode.host.Exit";
 const FATAL_ERROR_LOGGER: &str = "connectnode.host";
 
+/// The logger on which the host of a shared JVM reports the unit that appears to hold most of the heap.
+const HEAP_LOGGER: &str = "connectnode.host.HeapWatch";
+
 /// The log of one JVM.
 pub struct JvmLog(Mutex<State>);
 
@@ -41,6 +47,10 @@ struct State {
     spans: HashMap<String, Span>,
     last_lines: VecDeque<String>,
     culprit: Option<Culprit>,
+    heap_suspect: Option<String>,
+    /// Whether the JVM's next line of its own is the path of its crash report.
+    expects_crash_report: bool,
+    crash_report: Option<String>,
 }
 
 /// The connector or task whose plugin caused the JVM to exit.
@@ -58,14 +68,9 @@ impl Culprit {
         match entry.logger {
             EXIT_LOGGER => {
                 let thread = entry.message.strip_suffix('`')?.split_once("in the thread `")?.1;
-                // The host names a thread after its unit, optionally followed by a word. Plugin threads have arbitrary
-                // names.
-                let owns_thread = |unit: &&String| {
-                    let rest = thread.strip_prefix(unit.as_str());
-                    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
-                };
-                let unit = units.filter(owns_thread).max_by_key(|unit| unit.len())?;
-                Some(Culprit { unit: unit.clone(), action: "called System.exit".to_owned() })
+                // The entry has a unit only in a shared JVM.
+                let unit = if entry.unit.is_empty() { unit_of_thread(thread, units)? } else { entry.unit };
+                Some(Culprit { unit: unit.to_owned(), action: "called System.exit".to_owned() })
             }
             FATAL_ERROR_LOGGER if !entry.unit.is_empty() => {
                 let error = entry.message.split_once("cannot go on after ")?.1;
@@ -74,6 +79,14 @@ impl Culprit {
             _ => None,
         }
     }
+}
+
+/// Returns the unit that owns a thread. The host names a thread after its unit, optionally followed by a word. Plugin
+/// threads have arbitrary names.
+fn unit_of_thread<'a>(thread: &str, units: impl Iterator<Item = &'a String>) -> Option<&'a str> {
+    let owns_thread =
+        |unit: &&str| thread.strip_prefix(*unit).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '));
+    units.map(String::as_str).filter(owns_thread).max_by_key(|unit| unit.len())
 }
 
 /// A parsed log line.
@@ -191,6 +204,14 @@ impl JvmLog {
             if culprit.is_some() {
                 state.culprit = culprit;
             }
+            if entry.logger == HEAP_LOGGER {
+                state.heap_suspect = Some(entry.unit.to_owned()).filter(|unit| !unit.is_empty());
+            } else if entry.logger.is_empty() {
+                if state.expects_crash_report {
+                    state.crash_report = entry.message.strip_prefix("# ").map(str::to_owned);
+                }
+                state.expects_crash_report = entry.message.ends_with(crash_report::ANNOUNCEMENT);
+            }
             let name = || if entry.unit.is_empty() { state.owner.clone() } else { entry.unit.to_owned() };
             state.spans.get(entry.unit).cloned().ok_or_else(name)
         };
@@ -203,6 +224,18 @@ impl JvmLog {
     /// Returns the unit that caused the JVM to exit, if the host identified one.
     pub fn culprit(&self) -> Option<Culprit> {
         self.lock().culprit.clone()
+    }
+
+    /// Returns the unit that appears to hold most of the heap.
+    pub fn heap_suspect(&self) -> Option<String> {
+        self.lock().heap_suspect.clone()
+    }
+
+    /// Returns the unit on whose thread native code crashed. This reads the JVM's crash report, if there is one.
+    pub fn crashed_unit(&self) -> Option<String> {
+        let path = self.lock().crash_report.clone()?;
+        let thread = crash_report::crashed_thread(Path::new(&path))?;
+        unit_of_thread(&thread, self.lock().spans.keys()).map(str::to_owned)
     }
 
     /// Returns the last lines of output as a suffix for an error message, or an empty string if there was no output.

@@ -45,10 +45,35 @@ pub struct ProcessExit {
     status: Option<ExitStatus>,
     /// The connector or task that caused the exit, if known.
     culprit: Option<Culprit>,
+    /// The unit that appeared to hold most of the heap, or on whose thread native code crashed.
+    suspect: Option<String>,
     last_lines: String,
 }
 
+/// Who caused a process to exit. The names are those of units in log lines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExitCause<'a> {
+    Unit(&'a str),
+    ProbablyUnit(&'a str),
+    UnknownUnit,
+    /// The worker, an operator or the kernel killed the process.
+    Killed,
+}
+
 impl ProcessExit {
+    /// Returns who caused the exit.
+    pub fn cause(&self) -> ExitCause<'_> {
+        let was_killed = self.status.is_some_and(|status| status.signal() == Some(Signal::KILL.as_raw()));
+        match (&self.culprit, &self.suspect) {
+            // The unit that fails to get memory or a thread is not always the one that has used them up.
+            (Some(culprit), _) if culprit.action.contains("OutOfMemoryError") => ExitCause::ProbablyUnit(&culprit.unit),
+            (Some(culprit), _) => ExitCause::Unit(&culprit.unit),
+            (None, Some(suspect)) => ExitCause::ProbablyUnit(suspect),
+            (None, None) if was_killed => ExitCause::Killed,
+            (None, None) => ExitCause::UnknownUnit,
+        }
+    }
+
     /// Returns the error for callers that were using the process.
     pub fn to_error(&self) -> JvmError {
         let is_explained = self.kill_reason.is_some() || self.culprit.is_some() || self.crash_signal().is_some();
@@ -89,7 +114,8 @@ impl ProcessExit {
         report.trim_start_matches(['#', ' ']).split(" at ").next()
     }
 
-    fn describe(&self) -> String {
+    /// Describes the exit as a predicate, such as "exited with code 4".
+    pub fn describe(&self) -> String {
         if let Some(reason) = &self.kill_reason {
             return format!("was killed by the worker: {reason}");
         }
@@ -116,7 +142,7 @@ impl ProcessExit {
 }
 
 /// Hints appended to an error when the JVM runs out of memory or threads.
-const HEAP_HINT: &str = "; increase the heap, for example with java.options=-Xmx1g in the connector configuration";
+const HEAP_HINT: &str = "; increase the heap, for example with java.options=-Xmx2g in the connector configuration";
 const THREADS_HINT: &str = "; raise the thread limit (ulimit -u, or the limit of the service or container)";
 
 /// Returns the hint for an `OutOfMemoryError`, which Java also throws when it cannot create a thread.
@@ -179,7 +205,9 @@ impl Process {
             // pipe open.
             _ = output_done_rx.recv_timeout(LAST_LINES_WAIT);
             let (culprit, last_lines) = (log.culprit(), log.last_lines());
-            process.exit.send_replace(Some(ProcessExit { kill_reason, status, culprit, last_lines }));
+            let is_heap_full = status.is_some_and(|status| status.code() == Some(JVM_OOM_EXIT_CODE));
+            let suspect = if is_heap_full { log.heap_suspect() } else { log.crashed_unit() };
+            process.exit.send_replace(Some(ProcessExit { kill_reason, status, culprit, suspect, last_lines }));
         })?;
         Ok(())
     }

@@ -8,6 +8,7 @@ use connect_config::worker::JavaConfig;
 use tokio::sync::watch;
 
 use super::catalog::{Catalog, DiscoveredPlugin, JavaEnvironment};
+use super::isolation::Isolation;
 use super::jvm_pool::JvmPool;
 use super::launch::{Launcher, OpenError};
 use super::log::enabled_level;
@@ -17,6 +18,7 @@ use super::validator::Validator;
 pub struct JavaRuntime {
     pub(super) catalog: Catalog,
     pub(super) jvms: JvmPool,
+    pub(super) isolation: Arc<Isolation>,
     pub(super) validator: Validator,
     pub(super) launcher: Launcher,
     /// Log levels for all JVMs, using Java's level names. The empty name is the root logger.
@@ -45,7 +47,8 @@ impl JavaRuntime {
 
     fn new((catalog, launcher): (Catalog, Launcher)) -> Arc<JavaRuntime> {
         let levels = watch::Sender::new([(String::new(), enabled_level().to_owned())].into());
-        Arc::new(JavaRuntime { catalog, jvms: JvmPool::default(), validator: Validator::default(), launcher, levels })
+        let (jvms, isolation) = (JvmPool::default(), Arc::default());
+        Arc::new(JavaRuntime { catalog, jvms, isolation, validator: Validator::default(), launcher, levels })
     }
 
     /// Returns the plugins cached by earlier starts, for a worker that cannot run a JVM.

@@ -9,6 +9,7 @@ use connect_config::worker::java::JavaProcess;
 
 use super::connection::{AbortOnDrop, EventHandlers, ExitFuture, UnitConnection, exit_error};
 use super::error::{JvmError, TransientCause};
+use super::isolation::{Isolation, Tenant};
 use super::jvm::{HostListener, Jvm};
 use super::jvm_pool::{JvmKey, JvmOwner};
 use super::kill_handle::KillHandle;
@@ -72,11 +73,13 @@ impl StartSpec {
 
     /// Returns a future that waits for the JVM to exit, and records in the kill handle whether the unit may be
     /// restarted.
-    fn watch_exit(&self, process: &Arc<Process>) -> ExitFuture {
+    fn watch_exit(&self, process: &Arc<Process>, tenant: Option<Arc<Tenant>>) -> ExitFuture {
         let (process, unit, kill_handle) = (process.clone(), self.unit.clone(), self.kill_handle.clone());
         Box::pin(async move {
             let exit = process.wait_for_exit().await;
-            if let Some(description) = exit.describe_loss(&unit) {
+            // In a shared JVM, the culprit is restarted too, in a JVM of its own.
+            let loss = tenant.map(|tenant| tenant.on_exit(&exit)).or_else(|| exit.describe_loss(&unit));
+            if let Some(description) = loss {
                 kill_handle.mark_jvm_lost(description);
             }
             exit.to_error()
@@ -127,16 +130,18 @@ impl JavaRuntime {
         Ok(StartSpec::for_task(task, class.to_owned(), host_props, kill_handle))
     }
 
-    /// Returns the JVM for a connector with these settings, or for its tasks.
-    async fn jvm_for(&self, spec: &StartSpec, settings: &Props) -> Result<Arc<Jvm>> {
-        let key = jvm_key(self.launcher.sharing, &spec.connector, &spec.location, settings)?;
+    /// Returns the JVM for a connector with these settings, or for its tasks. If the JVM is shared, also returns the
+    /// unit's registration in it.
+    async fn jvm_for(&self, spec: &StartSpec, settings: &Props) -> Result<(Arc<Jvm>, Option<Arc<Tenant>>)> {
+        let key = jvm_key(self.launcher.sharing, &self.isolation, &spec.connector, &spec.location, settings)?;
         let jvm = self.jvm(key.clone()).await.inspect_err(|reason| {
             if reason.transient_cause.is_some() {
                 spec.kill_handle.mark_jvm_lost(reason.to_connect_error().message().to_owned());
             }
         })?;
-        spec.kill_handle.join(self.jvms.group(&key));
-        Ok(jvm)
+        let tenant = self.isolation.admit(&key.owner, &jvm.tenants, &spec.unit, &spec.connector);
+        spec.kill_handle.join(self.jvms.group(&key), tenant.clone());
+        Ok((jvm, tenant))
     }
 
     pub(super) async fn jvm(&self, key: JvmKey) -> std::result::Result<Arc<Jvm>, JvmError> {
@@ -145,18 +150,17 @@ impl JavaRuntime {
             if let Some(jvm) = self.validator.hand_over(&start_key) {
                 return Ok(jvm);
             }
-            let (options, name) = (&start_key.options, start_key.owner.name());
-            match self.start_jvm(options, name).await {
+            match self.start_jvm(&start_key).await {
                 // A damaged class data sharing archive may have caused the crash, so retry without it.
                 Err(reason)
                     if reason.transient_cause == Some(TransientCause::Signal) && self.launcher.disable_archive() =>
                 {
                     tracing::warn!(
-                        process = name,
+                        process = &*start_key.owner.name(),
                         "{}; retrying without the class archive",
                         reason.to_connect_error().message()
                     );
-                    self.start_jvm(options, name).await
+                    self.start_jvm(&start_key).await
                 }
                 started => started,
             }
@@ -164,7 +168,7 @@ impl JavaRuntime {
         self.jvms.get_or_start(key, start).await
     }
 
-    async fn start_jvm(&self, options: &[String], name: &str) -> std::result::Result<Jvm, JvmError> {
+    async fn start_jvm(&self, JvmKey { owner, options }: &JvmKey) -> std::result::Result<Jvm, JvmError> {
         let listener = HostListener::new().map_err(|error| {
             let dir = std::env::temp_dir();
             let dir = dir.display();
@@ -172,8 +176,12 @@ impl JavaRuntime {
                 "cannot create a socket for Java in {dir}: {error}; set TMPDIR to another directory"
             ))
         })?;
-        let jvm =
-            Jvm::start(listener, self.launcher.command(options, HOST_CLASS), name, self.levels.subscribe()).await?;
+        let command = if owner.is_shared() {
+            self.launcher.shared_command(options, HOST_CLASS)
+        } else {
+            self.launcher.command(options, HOST_CLASS)
+        };
+        let jvm = Jvm::start(listener, command, &owner.name(), self.levels.subscribe()).await?;
         let mut plugins = FrameBuilder::new(ToHost::Plugins);
         plugins.props(&self.catalog.class_locations()).props(&self.catalog.aliases());
         jvm.control.send(plugins.finish()).await;
@@ -188,17 +196,17 @@ impl JavaRuntime {
         settings: &Props,
         handlers: EventHandlers,
     ) -> Result<(StartedUnit, Payload)> {
-        let jvm = self.jvm_for(spec, settings).await?;
+        let (jvm, tenant) = self.jvm_for(spec, settings).await?;
         let log = jvm.log.register_unit(&spec.unit);
         let socket = match jvm.open_connection().await {
             // Another unit may have killed the JVM in the meantime.
             Err(_) if jvm.process.is_terminated() => {
-                return Err(exit_error(spec.watch_exit(&jvm.process)).await.to_connect_error());
+                return Err(exit_error(spec.watch_exit(&jvm.process, tenant)).await.to_connect_error());
             }
             opened => opened?,
         };
         spec.kill_handle.attach(&jvm.process)?;
-        let mut connection = UnitConnection::new(socket, handlers, spec.watch_exit(&jvm.process));
+        let mut connection = UnitConnection::new(socket, handlers, spec.watch_exit(&jvm.process, tenant));
         let mut out = FrameBuilder::new(kind);
         out.props(&with_settings(spec.host_props.clone(), settings));
         connection.send_request(out.try_finish()?).await;
@@ -212,15 +220,24 @@ impl JavaRuntime {
 }
 
 /// Returns the key that determines which connectors share a JVM.
-fn jvm_key(worker_default: JavaProcess, connector: &str, location: &str, settings: &Props) -> Result<JvmKey> {
+fn jvm_key(
+    worker_default: JavaProcess,
+    isolation: &Isolation,
+    connector: &str,
+    location: &str,
+    settings: &Props,
+) -> Result<JvmKey> {
     let process = match settings.get(PROCESS_SETTING) {
         Some(text) => JavaProcess::parse(text).ok_or_else(|| {
-            ConnectError::config(format!("invalid value {text:?} for {PROCESS_SETTING}; expected connector or plugin"))
+            ConnectError::config(format!(
+                "invalid value {text:?} for {PROCESS_SETTING}; expected connector, plugin or shared"
+            ))
         })?,
         None => worker_default,
     };
     let owner = match process {
         JavaProcess::Plugin => JvmOwner::Plugin(location.to_owned()),
+        JavaProcess::Shared => isolation.owner(connector),
         // This is `Connector`, the default. Any mode that is added later also gets one JVM per connector until it is
         // handled here.
         _ => JvmOwner::Connector(connector.to_owned()),
@@ -282,12 +299,14 @@ mod tests {
 
     #[test]
     fn connector_settings_determine_jvm_key() {
-        let key = |worker, settings: &Props| jvm_key(worker, "orders", "/plugins/jdbc", settings);
+        let key =
+            |worker, settings: &Props| jvm_key(worker, &Isolation::default(), "orders", "/plugins/jdbc", settings);
         let owner = |worker, process: &str| key(worker, &props([(PROCESS_SETTING, process)])).unwrap().owner;
         let (connector, plugin) =
             (JvmOwner::Connector("orders".to_owned()), JvmOwner::Plugin("/plugins/jdbc".to_owned()));
         assert_eq!(owner(JavaProcess::Connector, "Plugin"), plugin);
         assert_eq!(owner(JavaProcess::Plugin, "connector"), connector);
+        assert_eq!(owner(JavaProcess::Connector, "shared"), JvmOwner::Shared(0));
         let plain = key(JavaProcess::Plugin, &Props::new()).unwrap();
         assert_eq!(plain, JvmKey { owner: plugin, options: Vec::new() });
         let options = key(JavaProcess::Connector, &props([(OPTIONS_SETTING, "-Xmx1g  -Da='b c'")])).unwrap().options;

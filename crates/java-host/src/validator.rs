@@ -144,7 +144,7 @@ impl Validator {
             |last: &mut LastJvm| last.reusable_for.as_ref() == Some(key) && !last.jvm.process.is_terminated();
         let last = self.0.lock().last.take_if(reusable)?;
         // A request in flight holds another reference to the JVM and could still kill it.
-        Some(Arc::into_inner(last.jvm)?.transfer_to(key.owner.name()))
+        Some(Arc::into_inner(last.jvm)?.transfer_to(&key.owner.name()))
     }
 
     /// Keeps the JVM for further requests, until the idle timeout or until the validator is dropped. `connector_key` is

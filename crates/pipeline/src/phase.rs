@@ -99,6 +99,9 @@ pub struct Failure {
     /// * The plugin's JVM exited, and the plugin is not known to have caused that.
     /// * The task's transaction was aborted, and the next run can read its records again.
     pub restartable_cause: Option<String>,
+    /// Whether the restart for `restartable_cause` is exempt from the restart limit. This is so for the loss of a shared
+    /// JVM, which stops recurring once the connector that causes it has been isolated.
+    pub is_restart_exempt: bool,
     /// The transaction timeout, if the task lost its transaction by exceeding it. The next transaction may time out as
     /// well.
     pub exceeded_timeout: Option<Duration>,
@@ -118,6 +121,7 @@ impl Failure {
             backtrace: None,
             hung: false,
             restartable_cause: None,
+            is_restart_exempt: false,
             exceeded_timeout: None,
         }
     }

@@ -35,6 +35,8 @@ struct LastFailure {
     hung: bool,
     /// The reason why the unit lost its JVM. `None` if it did not lose it, or is known to have caused the loss.
     lost_jvm: Option<String>,
+    /// Whether the restart for `lost_jvm` is exempt from the restart limit.
+    is_restart_exempt: bool,
     /// The transaction timeout that the unit exceeded, if it failed for that reason.
     exceeded_transaction_timeout: Option<Duration>,
 }
@@ -43,7 +45,16 @@ struct LastFailure {
 pub(super) struct RestartSettings {
     /// Whether the unit is supposed to run. A failure from before a pause is evaluated when the unit is resumed.
     should_run: bool,
+    is_paused: bool,
     policy: Option<RestartOnFailure>,
+}
+
+impl RestartSettings {
+    /// A paused unit is restarted only if it lost a shared JVM, so that another connector's fault does not leave it
+    /// FAILED. It stays paused.
+    fn may_restart(&self, failure: &LastFailure) -> bool {
+        self.should_run || (self.is_paused && failure.is_restart_exempt)
+    }
 }
 
 /// The restart state of one unit. The large fields are boxed, because a worker may have tens of thousands of units and
@@ -103,6 +114,7 @@ impl RestartState {
             message: first_line(&failure.message),
             hung: failure.hung,
             lost_jvm: failure.restartable_cause.as_deref().map(first_line),
+            is_restart_exempt: failure.is_restart_exempt,
             exceeded_transaction_timeout: failure.exceeded_timeout,
         }));
         true
@@ -112,8 +124,15 @@ impl RestartState {
     /// [`LOST_JVM_POLICY`] applies.
     pub(super) fn decide(&mut self, settings: &RestartSettings, unit: &UnitId, schedule: &mut RestartSchedule) {
         self.status = None;
-        let Some(failed) = self.failed.as_ref().filter(|_| settings.should_run) else { return };
+        let Some(failed) = self.failed.as_ref().filter(|failed| settings.may_restart(failed)) else { return };
         let now = lease::now();
+        if let Some(cause) = failed.lost_jvm.as_ref().filter(|_| failed.is_restart_exempt) {
+            let (reason, since_ms) = (format!("was restarted because {cause}"), wall_clock_ms());
+            tracing::warn!(%unit, reason, "restarting immediately");
+            let status = RestartStatus { breaker_open: false, attempt: 0, since_ms, next_at_ms: None, reason };
+            self.status = Some(Box::new(status));
+            return self.schedule_restart(now, 0, unit, schedule);
+        }
         let ran_ms = self.running_since.map(|since| now.since(since));
         let (lost_jvm, policy) = (failed.lost_jvm.is_some(), settings.policy.as_ref());
         let failures = self.failures.get_or_insert_default();
@@ -147,7 +166,9 @@ impl RestartState {
         schedule: &mut RestartSchedule,
     ) -> DueAction {
         self.due = None;
-        let Some(failed) = self.failed.as_ref().filter(|_| settings.should_run) else { return DueAction::Nothing };
+        let Some(failed) = self.failed.as_ref().filter(|failed| settings.may_restart(failed)) else {
+            return DueAction::Nothing;
+        };
         match &settings.policy {
             Some(policy) if failed.hung && too_many_zombies => {
                 self.schedule_restart(now, policy.backoff_max_ms, unit, schedule);
@@ -211,17 +232,20 @@ impl RestartState {
 
 /// Reads the restart settings for a unit from its connector's configuration and target state.
 pub(super) fn restart_settings(state: &ClusterState, unit: &UnitId) -> RestartSettings {
-    let no_restart = RestartSettings { should_run: false, policy: None };
+    let no_restart = RestartSettings { should_run: false, is_paused: false, policy: None };
     let Some(connector) = state.connector(unit.connector()) else { return no_restart };
     if state.target_state(unit.connector()) != TargetState::Started {
-        return no_restart;
+        return RestartSettings {
+            is_paused: state.target_state(unit.connector()) == TargetState::Paused,
+            ..no_restart
+        };
     }
     let policy = RestartOnFailure::from_props(&non_null_settings(&connector.config)).unwrap_or_else(|error| {
         // This worker's validation rejects an invalid policy, so another program must have written this configuration.
         tracing::warn!(%unit, %error, "ignoring the connector's invalid restart policy");
         None
     });
-    RestartSettings { should_run: true, policy }
+    RestartSettings { should_run: true, is_paused: false, policy }
 }
 
 /// Returns the first line, truncated to [`REASON_MAX_BYTES`].

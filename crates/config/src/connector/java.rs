@@ -33,9 +33,10 @@ pub fn definition() -> ConfigDef {
         .define(
             key(
                 PROCESS,
-                "Whether the connector runs in its own JVM or shares one with the other connectors of its plugin.",
+                "Whether the connector runs in its own JVM, or shares one with the connectors of its plugin or with \
+                 all connectors.",
             )
-            .validator(Validator::text("connector or plugin", |text| JavaProcess::parse(text).is_some()))
+            .validator(Validator::text("connector, plugin or shared", |text| JavaProcess::parse(text).is_some()))
             .group(GROUP, 2, Width::Short, "Process"),
         )
 }
@@ -108,6 +109,7 @@ mod tests {
             (OPTIONS, "-Xmx1g '-Da=hunter2", true),
             (OPTIONS, "-Xmx1g -XX:OnError=hunter2", true),
             (PROCESS, "Plugin", false),
+            (PROCESS, "shared", false),
             (PROCESS, "worker", true),
         ] {
             let has_jar = true;

@@ -12,7 +12,7 @@ use crate::providers::Providers;
 use crate::runtime::{self, PLUGIN_RUNTIME, PluginRuntime};
 
 /// The valid values of `java.process`.
-const PROCESS_VALUES: [&str; 2] = ["connector", "plugin"];
+const PROCESS_VALUES: [&str; 3] = ["connector", "plugin", "shared"];
 
 /// How plugins are discovered in JARs (Java: `PluginDiscoveryMode`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -62,6 +62,8 @@ pub enum JavaProcess {
     Connector,
     /// Connectors with the same plugin and the same options share a JVM.
     Plugin,
+    /// All connectors with the same options share a JVM. A connector that terminates it is moved to its own JVM.
+    Shared,
 }
 
 impl JavaProcess {
@@ -70,6 +72,7 @@ impl JavaProcess {
         match text.trim().to_ascii_lowercase().as_str() {
             "connector" => Some(JavaProcess::Connector),
             "plugin" => Some(JavaProcess::Plugin),
+            "shared" => Some(JavaProcess::Shared),
             _ => None,
         }
     }
@@ -186,7 +189,8 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
                 "java.process",
                 Type::String,
                 "`connector` runs each connector in its own JVM. `plugin` shares one JVM between all connectors of \
-                 a plugin. Connectors can override this setting.",
+                 a plugin. `shared` runs all connectors in one JVM, and moves a connector that crashes it, hangs or \
+                 exhausts its heap to its own JVM. Connectors can override this setting.",
             )
             .default_value("connector")
             .validator(Validator::one_of_ignoring_case(&PROCESS_VALUES)),

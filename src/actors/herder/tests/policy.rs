@@ -194,6 +194,37 @@ fn lost_jvm_causes_bounded_restarts_without_policy() {
     });
 }
 
+#[test]
+fn losing_shared_jvm_does_not_use_up_restarts() {
+    with_worker(async |fixture| {
+        fixture.start_with_settings(&[]).await;
+        let first = fixture.current_run(TASK).await.start;
+        let exempt = LOST_JVM_POLICY.attempts_max + 1;
+        // The last failure counts against the limit, which must still be unused.
+        for restart in 1..=exempt + 1 {
+            fixture.fail_with(TASK, Failure { is_restart_exempt: restart <= exempt, ..lost_jvm_failure() }).await;
+            fixture
+                .wait_until("the task is restarted", move |herder| {
+                    let running = herder.units.running.get(&wanted::parse_unit_name(TASK));
+                    running.is_some_and(|it| it.run.start == first + restart && it.state.0 == UnitState::Running)
+                })
+                .await;
+        }
+    });
+}
+
+#[test]
+fn paused_unit_is_restarted_after_losing_shared_jvm() {
+    with_worker(async |fixture| {
+        fixture.start_with_settings(&[]).await;
+        fixture.set_target_state(TargetState::Paused).await;
+        fixture.wait_observed("the task is paused", TASK, |observed| observed.state == Some(UnitState::Paused)).await;
+        fixture.fail_with(TASK, Failure { is_restart_exempt: true, ..lost_jvm_failure() }).await;
+        let is_back = |observed: &Observed| observed.state == Some(UnitState::Paused) && observed.restart.is_some();
+        fixture.wait_observed("the task is paused again", TASK, is_back).await;
+    });
+}
+
 /// A source exceeds its transaction timeout when its topic is missing, for example.
 #[test]
 fn restart_after_short_transaction_timeout_is_delayed() {

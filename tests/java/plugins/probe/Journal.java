@@ -76,7 +76,16 @@ final class Journal {
             case "block" -> blockUntilReleased();
             case "hang" -> hang();
             case "exit" -> System.exit(4);
+            case "exit-in-thread" -> {
+                new Thread(() -> System.exit(4), "plugin-pool-1").start();
+                hang();
+            }
+            case "halt-later" -> {
+                LockSupport.parkNanos(2_000_000_000);
+                Runtime.getRuntime().halt(5);
+            }
             case "heap" -> eat();
+            case "leak" -> leak();
             case "memory" -> throw new OutOfMemoryError("on purpose");
             default -> throw new ConfigException("fault.kind", kind);
         }
@@ -100,6 +109,15 @@ final class Journal {
     private static void eat() {
         List<byte[]> eaten = new ArrayList<>();
         while (true) eaten.add(new byte[1 << 20]);
+    }
+
+    /** Fills the heap over a few seconds. */
+    private static void leak() {
+        List<byte[]> leaked = new ArrayList<>();
+        while (true) {
+            leaked.add(new byte[100_000]);
+            LockSupport.parkNanos(1_000_000);
+        }
     }
 
     /** Those that live, of the processes whose numbers were noted with this call. */

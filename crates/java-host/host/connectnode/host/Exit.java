@@ -4,7 +4,24 @@ package connectnode.host;
 final class Exit {
     /** It takes some milliseconds, unless a plug-in hangs. The worker waits a little longer. */
     private static final long MAX_MILLIS = 3_000;
-    private static final Thread EXPLANATION = Threads.make("exit", Exit::explain);
+    private static final Thread EXPLANATION = Host.IS_SHARED ? new Halt() : Threads.make("exit", Exit::explain);
+    private static final int HALT_STATUS = 1;
+
+    /**
+     * The shutdown hook of a shared JVM. Java starts hooks on the thread that called System.exit, so the log entry has
+     * that thread's unit even if the plugin created the thread. The hook then halts, because other hooks could hang, or
+     * close resources that other connectors are using and so make them fail.
+     */
+    private static final class Halt extends Thread {
+        @Override
+        public void start() {
+            try {
+                explain();
+            } finally {
+                Runtime.getRuntime().halt(HALT_STATUS);
+            }
+        }
+    }
 
     private Exit() { }
 

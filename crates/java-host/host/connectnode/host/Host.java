@@ -16,6 +16,8 @@ import org.slf4j.LoggerFactory;
  * is one more: see {@link Unit}. `crates/java-host/src/wire.rs` is the other side of the protocol.
  */
 public final class Host {
+    /** Whether this JVM runs connectors with `java.process=shared`, so the worker needs to know who ends it. */
+    static final boolean IS_SHARED = System.getenv("CONNECT_NODE_SHARED_JVM") != null;
     private static final int NO_WORKER_STATUS = 1;
 
     private final Path socket;
@@ -57,7 +59,19 @@ public final class Host {
         Signals.ignore();
         Thread.setDefaultUncaughtExceptionHandler(Host::uncaught);
         Exit.watch();
+        if (IS_SHARED) {
+            watchHeap();
+        }
         new Host(socket).serve();
+    }
+
+    private static void watchHeap() {
+        try {
+            HeapWatch.start();
+        } catch (LinkageError | ClassCastException error) {
+            // This Java has no jdk.management module. The worker then finds the cause of a full heap by elimination.
+            LoggerFactory.getLogger(Host.class).debug("Cannot attribute heap usage to connectors", error);
+        }
     }
 
     private static void end(String why, Throwable error) {

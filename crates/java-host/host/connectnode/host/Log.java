@@ -60,10 +60,18 @@ final class Log {
     }
 
     static void write(String level, String logger, String message) {
+        String unit = UNIT.get();
+        if (Host.IS_SHARED) {
+            HeapWatch.register(Thread.currentThread(), unit);
+        }
+        write(level, unit, logger, message);
+    }
+
+    static void write(String level, String unit, String logger, String message) {
         String text = message.length() <= MAX_MESSAGE_CHARS ? message
             : message.substring(0, MAX_MESSAGE_CHARS) + "... (" + message.length() + " characters)";
         StringBuilder entry = new StringBuilder(text.length() + 100);
-        entry.append(ENTRY).append(level).append(FIELD).append(UNIT.get()).append(FIELD).append(logger).append(FIELD);
+        entry.append(ENTRY).append(level).append(FIELD).append(unit).append(FIELD).append(logger).append(FIELD);
         appendInOneLine(entry, text);
         byte[] line = entry.append('\n').toString().getBytes(StandardCharsets.UTF_8);
         synchronized (STANDARD_ERROR) {

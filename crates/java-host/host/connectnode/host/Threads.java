@@ -29,6 +29,9 @@ final class Threads {
         String unit = Log.UNIT.get();
         Thread thread = new Thread(work, unit.isEmpty() ? name : unit + " " + name);
         thread.setDaemon(true);
+        if (Host.IS_SHARED) {
+            HeapWatch.register(thread, unit);
+        }
         return thread;
     }
 }

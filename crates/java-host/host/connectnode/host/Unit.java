@@ -76,6 +76,9 @@ final class Unit {
         String name = settings.text("connector") + (settings.has("task") ? "-" + settings.text("task") : "");
         Log.UNIT.set(name);
         Thread.currentThread().setName(name);
+        if (Host.IS_SHARED) {
+            HeapWatch.register(Thread.currentThread(), name);
+        }
     }
 
     private static Map<String, String> tags(Settings settings) {
