@@ -160,7 +160,8 @@ impl Launcher {
     /// Like [`Self::command`], for a JVM that runs connectors with `java.process=shared`.
     pub(crate) fn shared_command(&self, options: &[String], main: &str) -> Command {
         let from_env = options_from_env(&self.variables);
-        let configured: Vec<&str> = from_env.iter().chain(&self.options).chain(options).map(String::as_str).collect();
+        let sources = [&from_env[..], &self.inherited.options, &self.options, options];
+        let configured: Vec<&str> = sources.into_iter().flatten().map(String::as_str).collect();
         let collector = configured.iter().copied().rfind(|option| COLLECTORS.contains(option));
         let mut command = self.command(&[&heap::shared_jvm_options(&configured, collector), options].concat(), main);
         command.env("CONNECT_NODE_SHARED_JVM", "true");
