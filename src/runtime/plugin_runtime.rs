@@ -22,6 +22,7 @@ use connect_config::connector::{CONNECTOR_VERSION, JAVA_SETTINGS};
 use connect_config::providers::hide;
 use connect_config::runtime::{PLUGIN_RUNTIME, PluginRuntime};
 use connect_config::worker::with_prefix;
+use connect_schema_registry::registry::login::uses_identity_provider;
 
 /// The package of connectors that have no Java implementation. `plugin.runtime=java` applies only to their chain.
 const NATIVE_ONLY_PACKAGE: &str = "connect.node.";
@@ -42,6 +43,9 @@ pub enum ChainReason {
     Requested,
     /// The built-in implementation of this plugin rejects its settings with this message.
     Rejected(ChainPlugin, String),
+    /// This converter gets tokens from an identity provider. Its jar is preferred, because the built-in converter
+    /// limits which providers a connector may use, and a configuration that works with the jar must keep working.
+    IdentityProvider(ChainPlugin),
 }
 
 impl fmt::Display for ChainReason {
@@ -51,6 +55,9 @@ impl fmt::Display for ChainReason {
                 write!(f, "{} ({}) exists only in a jar", chain_plugin.name, chain_plugin.setting)
             }
             ChainReason::Requested => write!(f, "{PLUGIN_RUNTIME} is java"),
+            ChainReason::IdentityProvider(chain_plugin) => {
+                write!(f, "{} ({}) uses an identity provider", chain_plugin.name, chain_plugin.setting)
+            }
             ChainReason::Rejected(chain_plugin, error_message) => {
                 write!(
                     f,
@@ -122,8 +129,11 @@ pub fn select_chain<'a>(
         PluginRuntime::Java if are_all_in_jars || props.contains_key(PLUGIN_RUNTIME) => ChainReason::Requested,
         PluginRuntime::Auto if are_all_in_jars => {
             chain_entries.iter().zip(plugins).find_map(|(chain_plugin, plugin)| {
-                let error_message =
-                    chain_plugin_rejection(plugin, chain_plugin, &plugin_settings(chain_plugin, props, defaults)?)?;
+                let settings = plugin_settings(chain_plugin, props, defaults)?;
+                if uses_identity_provider(&settings) {
+                    return Some(ChainReason::IdentityProvider(chain_plugin.clone()));
+                }
+                let error_message = chain_plugin_rejection(plugin, chain_plugin, &settings)?;
                 Some(ChainReason::Rejected(chain_plugin.clone(), error_message))
             })?
         }

@@ -360,7 +360,10 @@ impl<'a> AvailablePlugins<'a> {
             });
         }
         // If the JVM was requested, or chosen because a built-in plugin rejects its settings, use the jar's definition.
-        let is_jar_wanted = matches!(self.reason, Some(ChainReason::Requested | ChainReason::Rejected(..)));
+        let is_jar_wanted = matches!(
+            self.reason,
+            Some(ChainReason::Requested | ChainReason::Rejected(..) | ChainReason::IdentityProvider(_))
+        );
         Ok(match self.java {
             // Kafka's plugins have the same settings in both implementations. Confluent's have more in the jar.
             Some(_) if is_jar_wanted || !plugin.class.starts_with("org.apache.kafka.") => self

@@ -250,7 +250,7 @@ async fn each_row_arrives_once_through_migration_and_failures() {
     let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let settings = [&settings[..], &LONG_SHUTDOWN_TIMEOUTS, &[("java.options", "-XX:TieredStopAtLevel=1")]].concat();
     let mut first = SwitchableWorker::new(bootstrap, &settings);
-    let mut second = first.worker.new_peer(bootstrap, &[&settings[..], &[("java.process", "plugin")]].concat());
+    let mut second = first.worker.new_peer(bootstrap, &[&settings[..], &[("java.process", "shared")]].concat());
     let mut lake = Lake::new(bootstrap).await;
 
     first.start(WorkerKind::Java).await;

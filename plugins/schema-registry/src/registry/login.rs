@@ -16,14 +16,20 @@ pub(super) fn inherited_options(props: &Props) -> Result<Option<Props>> {
     Ok(Some(options.map_err(|reason| ConnectError::config(format!("{SASL_JAAS}: {reason}")))?.unwrap_or_default()))
 }
 
+/// Returns whether a converter's settings get tokens from an identity provider.
+pub fn uses_identity_provider(props: &Props) -> bool {
+    let is_provider = |source: &String| matches!(source.trim(), "OAUTHBEARER" | "SASL_OAUTHBEARER_INHERIT");
+    without_prefix(props).get(TOKEN_SOURCE).is_some_and(is_provider)
+}
+
 /// Returns the login that a converter's settings describe, unless they need no identity provider.
 pub(super) fn login(props: &Props) -> Result<Option<Login>> {
+    if !uses_identity_provider(props) {
+        return Ok(None);
+    }
     let settings = &without_prefix(props);
     let options = inherited_options(settings)?;
     let inherit = options.is_some();
-    if !inherit && settings.get(TOKEN_SOURCE).is_none_or(|source| source.trim() != "OAUTHBEARER") {
-        return Ok(None);
-    }
     let variables =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let (variables, jaas) = (&variables.collect(), &options.unwrap_or_default());
