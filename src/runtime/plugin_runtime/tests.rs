@@ -57,6 +57,15 @@ fn auto_runs_a_jar_only_if_the_built_in_class_cannot_run() {
 }
 
 #[test]
+fn installed_converter_is_preferred_for_tokens_from_an_identity_provider() {
+    let registry = registry(PluginRuntime::Auto);
+    let (converter, source) = (("value.converter", JSON), "value.converter.bearer.auth.credentials.source");
+    assert_eq!(outcome(&registry, FILE, &[converter, (source, "STATIC_TOKEN")]), "native");
+    assert_eq!(outcome(&registry, FILE, &[converter, (source, "OAUTHBEARER")]), "native+java");
+    assert_eq!(outcome(&registry, FILE, &[converter, (source, "OAUTHBEARER"), NATIVE]), "native");
+}
+
+#[test]
 fn connector_setting_is_mandatory() {
     let registry = registry(PluginRuntime::Auto);
     assert_eq!(outcome(&registry, FILE, &[NATIVE, JAVA_ONLY_CHARSET]), "native");
