@@ -2,14 +2,12 @@
 //! also locate its credentials, its log configuration and its metrics port, and some of them apply to plugin JVMs.
 
 mod inherited;
-mod trust_store;
 
 use std::collections::BTreeMap;
 
 use connect_api::Props;
 
 pub use inherited::InheritedOptions;
-pub(crate) use trust_store::add_default_trust_store;
 
 /// The variables that `java` itself reads before its command line.
 const LEADING_JAVA_VARIABLES: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];

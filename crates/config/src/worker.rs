@@ -15,7 +15,7 @@ use connect_api::{ConnectError, ParsedConfig, Props, Result};
 use super::client_settings::{self, ClientKind, SettingProblem};
 use super::environment;
 use super::jaas_file;
-use super::jvm_options::{InheritedOptions, add_default_trust_store};
+use super::jvm_options::InheritedOptions;
 use super::list::{elements, without_empty};
 use super::loader;
 use super::names::{self, LineNumbers};
@@ -321,7 +321,6 @@ fn apply_java_environment(
     variables: &BTreeMap<String, String>,
 ) -> (Props, Vec<MetricsListener>, Vec<String>) {
     let MetricsListeners { listeners, mut warnings } = MetricsListeners::extract(&mut props, variables);
-    warnings.extend(add_default_trust_store(&mut props, variables));
     warnings.extend(InheritedOptions::read(variables).warnings);
     (props, listeners, warnings)
 }

@@ -131,7 +131,7 @@ impl InheritedOptions {
         if NETWORK_PROPERTIES.contains(&name) {
             self.warnings.push(format!(
                 "environment variable {variable}: -D{name} applies to Java plugins, but not to built-in connectors and \
-                 converters; configure those in their own settings, or set plugin.runtime=java"
+                 converters, or to the worker's Kafka clients; configure those in their own settings"
             ));
         }
         // Plugin JVMs log through the worker, which reads the Log4j file itself.
