@@ -71,8 +71,8 @@ impl MetricsListeners {
         let note = match parse_exporter_arguments(arguments) {
             None => format!("the JMX exporter has no effect, because it is not given as [HOST:]PORT:FILE; {USE_REST}"),
             Some((_, file)) if is_protected(file) => format!(
-                "the JMX exporter's port stays closed, because {file} configures TLS or authentication for it; \
-                 {USE_REST}"
+                "the JMX exporter's port stays closed, because {file} configures TLS or authentication for it, or is \
+                 unreadable; {USE_REST}"
             ),
             Some((address, _)) => {
                 let port = address.port;
@@ -142,9 +142,10 @@ fn parse_exporter_arguments(arguments: &str) -> Option<(Listener, &str)> {
     Some((Listener { host: (!host.is_empty()).then(|| host.to_owned()), port: port.parse().ok()? }, file))
 }
 
-/// Returns whether the exporter's configuration restricts access to its port.
+/// Returns whether the exporter's configuration restricts access to its port, or may do so because it is unreadable.
 fn is_protected(file: &str) -> bool {
-    let content = text::read(Path::new(file)).unwrap_or_default();
+    let path = Path::new(file);
+    let Ok(content) = text::read(path) else { return path.try_exists().unwrap_or(true) };
     let content = String::from_utf8_lossy(&content);
     // Err on the side of a closed port: these words count anywhere after the server section starts.
     let lines = content.lines().filter(|line| !line.trim_start().starts_with('#'));
