@@ -114,7 +114,9 @@ impl<'a> WorkerLogins<'a> {
         // The JVM loads every class that the settings name.
         let classes =
             token.settings.iter().filter(|(name, _)| *name == HANDLER || is_chosen(name) && name.ends_with(".class"));
-        for (name, class) in classes.map(|(name, class)| (name, class.trim())) {
+        // `AWS_MSK_IAM` implies a handler that no setting names.
+        let handler = token.handler.as_deref().map(|class| (HANDLER, class.trim()));
+        for (name, class) in handler.into_iter().chain(classes.map(|(name, class)| (name.as_str(), class.trim()))) {
             if !class.is_empty() && !self.config.client_override_login_handlers.iter().any(|allowed| allowed == class) {
                 let reason = format!(
                     "{class} runs from a JAR, so connectors may use it only with the worker's brokers and login \
