@@ -177,10 +177,15 @@ impl JvmLog {
 
     /// Forwards lines until the pipe is closed.
     pub fn read(&self, output: impl Read) {
+        self.read_redacted(output, |line| line);
+    }
+
+    /// Like [`Self::read`], but passes each line through `redact` first.
+    pub(crate) fn read_redacted(&self, output: impl Read, redact: impl Fn(String) -> String) {
         let mut output = BufReader::new(output);
         let mut line = Vec::new();
         while next_line(&mut output, &mut line) {
-            let line = String::from_utf8_lossy(&line);
+            let line = redact(String::from_utf8_lossy(&line).into_owned());
             let line = line.trim_end();
             if !line.is_empty() {
                 self.write(&LogEntry::parse(line));

@@ -106,9 +106,9 @@ impl JavaLoginHandler {
         };
         let (log, request) = (JvmLog::new("login handler"), self.request());
         let ((result_tx, result_rx), (log_done_tx, log_done_rx)) = (mpsc::channel(), mpsc::channel::<()>());
-        let log_for_reader = log.clone();
+        let (log_for_reader, secrets) = (log.clone(), self.secrets());
         thread::Builder::new().name("java-log".into()).spawn(move || {
-            log_for_reader.read(errors);
+            log_for_reader.read_redacted(errors, |line| hide_secrets(&secrets, line));
             drop(log_done_tx);
         })?;
         thread::Builder::new().name("java-login".into()).spawn(move || {
@@ -142,14 +142,22 @@ impl JavaLoginHandler {
 
     /// Removes secret settings and options from a message, because handlers may quote them in exceptions.
     fn redact(&self, message: String) -> String {
+        hide_secrets(&self.secrets(), message)
+    }
+
+    fn secrets(&self) -> Vec<String> {
         let is_secret = |name: &str| {
             let name = name.to_ascii_lowercase();
             is_secret(&name) || ["key", "token", "assertion"].iter().any(|suffix| name.ends_with(suffix))
         };
         let entries = self.settings.iter().chain(&self.options);
         let secrets = entries.filter(|(name, value)| is_secret(name) && value.len() >= SECRET_MIN_BYTES);
-        secrets.fold(message, |message, (_, secret)| message.replace(secret, HIDDEN))
+        secrets.map(|(_, secret)| secret.clone()).collect()
     }
+}
+
+fn hide_secrets(secrets: &[String], text: String) -> String {
+    secrets.iter().fold(text, |text, secret| text.replace(secret, HIDDEN))
 }
 
 /// Returns the result line without its prefix, or else all other lines.
