@@ -22,7 +22,7 @@ use connect_config::connector::{CONNECTOR_VERSION, JAVA_SETTINGS};
 use connect_config::providers::hide;
 use connect_config::runtime::{PLUGIN_RUNTIME, PluginRuntime};
 use connect_config::worker::with_prefix;
-use connect_schema_registry::registry::login::uses_identity_provider;
+use connect_schema_registry::registry::login::{is_registry_converter, uses_identity_provider};
 
 /// The package of connectors that have no Java implementation. `plugin.runtime=java` applies only to their chain.
 const NATIVE_ONLY_PACKAGE: &str = "connect.node.";
@@ -130,7 +130,7 @@ pub fn select_chain<'a>(
         PluginRuntime::Auto if are_all_in_jars => {
             chain_entries.iter().zip(plugins).find_map(|(chain_plugin, plugin)| {
                 let settings = plugin_settings(chain_plugin, props, defaults)?;
-                if uses_identity_provider(&settings) {
+                if is_registry_converter(&plugin.class) && uses_identity_provider(&settings) {
                     return Some(ChainReason::IdentityProvider(chain_plugin.clone()));
                 }
                 let error_message = chain_plugin_rejection(plugin, chain_plugin, &settings)?;

@@ -34,7 +34,7 @@ use connect_pipeline::{
     SourceConverter, SourceTaskRunner, TopicCreation, TopicSubscription, TopicTracker, TransformChain,
 };
 use connect_rest_model::ConnectorTaskId;
-use connect_schema_registry::registry::login::check_connector;
+use connect_schema_registry::registry::login::{check_connector, is_registry_converter};
 use connect_storage::offset_store::ConnectorOffsets;
 use connect_storage::records::RawConfig;
 
@@ -414,21 +414,25 @@ fn transformations_and_converters(
     connector: &Props,
 ) -> Result<(TransformChain, Converters), Failure> {
     let transforms = transformations(registry, connector);
-    let check_login = |settings: &Props| {
+    let check_login = |class: &str, settings: &Props| {
+        let plugin = registry.find_installed(PluginCategory::Converter, class);
+        if !plugin.is_ok_and(|plugin| is_registry_converter(&plugin.class)) {
+            return Ok(());
+        }
         let workers = [&worker.key_converter.props, &worker.value_converter.props, &worker.header_converter.props];
         check_connector(settings, &workers, || crate::logins::WorkerLogins::new(worker).policy)
     };
     let converters = Converters {
         key: build_converter(connector, "key.converter", &worker.key_converter, |class, settings| {
-            check_login(settings)?;
+            check_login(class, settings)?;
             converter(registry, class, settings, true)
         })?,
         value: build_converter(connector, "value.converter", &worker.value_converter, |class, settings| {
-            check_login(settings)?;
+            check_login(class, settings)?;
             converter(registry, class, settings, false)
         })?,
         header: build_converter(connector, "header.converter", &worker.header_converter, |class, settings| {
-            check_login(settings)?;
+            check_login(class, settings)?;
             header_converter(registry, class, settings)
         })?,
     };

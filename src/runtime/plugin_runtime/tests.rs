@@ -9,11 +9,14 @@ use crate::plugins::java_tests::{config, plugin_dir};
 const FILE: &str = "org.apache.kafka.connect.file.FileStreamSourceConnector";
 const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 
+fn row(class: &str, kind: &str) -> String {
+    format!(r#""class": "{class}", "type": "{kind}", "version": "1""#)
+}
+
 /// Returns the registry of a worker whose jars have the file source, the JSON converter and two classes that are not
 /// built in.
 fn registry(runtime: PluginRuntime) -> Registry {
     let dir = tempfile::tempdir().unwrap();
-    let row = |class: &str, kind: &str| format!(r#""class": "{class}", "type": "{kind}", "version": "1""#);
     let rows = [row(FILE, "source"), row("a.Only", "source"), row(JSON, "converter"), row("a.Mask", "transformation")];
     plugin_dir(dir.path(), "one", &rows.each_ref().map(String::as_str));
     let mut config = config(dir.path());
@@ -58,11 +61,15 @@ fn auto_runs_a_jar_only_if_the_built_in_class_cannot_run() {
 
 #[test]
 fn installed_converter_is_preferred_for_tokens_from_an_identity_provider() {
-    let registry = registry(PluginRuntime::Auto);
-    let (converter, source) = (("value.converter", JSON), "value.converter.bearer.auth.credentials.source");
-    assert_eq!(outcome(&registry, FILE, &[converter, (source, "STATIC_TOKEN")]), "native");
-    assert_eq!(outcome(&registry, FILE, &[converter, (source, "OAUTHBEARER")]), "native+java");
-    assert_eq!(outcome(&registry, FILE, &[converter, (source, "OAUTHBEARER"), NATIVE]), "native");
+    const AVRO: &str = "io.confluent.connect.avro.AvroConverter";
+    let dir = tempfile::tempdir().unwrap();
+    let rows = [row(FILE, "source"), row(JSON, "converter"), row(AVRO, "converter")];
+    plugin_dir(dir.path(), "one", &rows.each_ref().map(String::as_str));
+    let registry = Registry::built_in().with_java(&config(dir.path())).unwrap();
+    let (avro, oauth) = (("value.converter", AVRO), ("value.converter.bearer.auth.credentials.source", "OAUTHBEARER"));
+    assert_eq!(outcome(&registry, FILE, &[avro, oauth]), "native+java");
+    assert_eq!(outcome(&registry, FILE, &[avro, oauth, NATIVE]), "native");
+    assert_eq!(outcome(&registry, FILE, &[("value.converter", JSON), oauth]), "native", "it has no registry");
 }
 
 #[test]

@@ -16,6 +16,11 @@ pub(super) fn inherited_options(props: &Props) -> Result<Option<Props>> {
     Ok(Some(options.map_err(|reason| ConnectError::config(format!("{SASL_JAAS}: {reason}")))?.unwrap_or_default()))
 }
 
+/// Returns whether this is the full class name of a converter that uses a registry.
+pub fn is_registry_converter(class: &str) -> bool {
+    crate::PLUGINS.iter().any(|plugin| plugin.class == class)
+}
+
 /// Returns whether a converter's settings get tokens from an identity provider.
 pub fn uses_identity_provider(props: &Props) -> bool {
     let is_provider = |source: &String| matches!(source.trim(), "OAUTHBEARER" | "SASL_OAUTHBEARER_INHERIT");
