@@ -227,6 +227,7 @@ impl Committer {
             }
             Err(error) => return Err(error),
         };
+        support.record_success();
         if offsets.as_ref().is_ok_and(|offsets| !offsets.is_empty()) {
             support.record_commit();
         }

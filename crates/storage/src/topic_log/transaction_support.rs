@@ -109,6 +109,11 @@ impl TransactionSupport {
         }
     }
 
+    /// Records an attempt that did not fail, even if it had nothing to commit.
+    pub fn record_success(&self) {
+        *self.failing_since.lock() = None;
+    }
+
     pub fn record_commit(&self) {
         self.has_committed.store(true, Ordering::Relaxed);
         if self.unavailable.send_if_modified(|unavailable| unavailable.take().is_some()) {
