@@ -9,7 +9,7 @@ const PROGRAM: &str = "connect_node";
 
 /// The components that are separate crates. Each logs under the target `connect_<name>`, for which
 /// `connect_node::<name>` is an alias.
-const CRATES: [&str; 22] = [
+const CRATES: [&str; 25] = [
     "backend",
     "backoff",
     "basic",
@@ -18,11 +18,14 @@ const CRATES: [&str; 22] = [
     "converters",
     "failpoints",
     "gossip",
+    "http",
     "java_compat",
     "java_host",
     "jdbc",
     "json",
     "keystores",
+    "kubernetes",
+    "login",
     "metrics",
     "pipeline",
     "postgres_cdc",

@@ -48,6 +48,10 @@ async fn every_write_route_honours_or_rejects_a_dry_run() {
             assert!(send(query).await.error(400).contains("dryRun"));
             assert!(server.take_seen().is_empty(), "{method} {path}?{query}");
         }
+        // Gossip does not go through the service.
+        if path == "/cluster/gossip" {
+            continue;
+        }
         let real = send("dryRun=false").await;
         assert!(real.status < 300 && real.header("dry-run").is_none(), "{method} {path}: {real:?}");
         assert_eq!(server.take_seen().len(), 1);
