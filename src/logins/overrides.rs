@@ -239,6 +239,14 @@ mod tests {
     }
 
     #[test]
+    fn implied_msk_handler_from_a_jar_must_be_allowed() {
+        let jaas = r#"software.amazon.msk.auth.iam.IAMLoginModule required awsMskRegionProvider="x.Y";"#;
+        let login = [("sasl.mechanism", "AWS_MSK_IAM"), (JAAS_CONFIG, jaas)];
+        assert_eq!(denial(&login, &login), None);
+        assert_eq!(denial(&login, &OTHER_BROKERS).as_deref(), Some(HANDLER));
+    }
+
+    #[test]
     fn passwords_are_not_restricted() {
         let jaas = "org.apache.kafka.common.security.plain.PlainLoginModule required username=u password=p;";
         let login = [("sasl.mechanism", "PLAIN"), (JAAS_CONFIG, jaas)];
