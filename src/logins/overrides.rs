@@ -243,7 +243,7 @@ mod tests {
         let jaas = r#"software.amazon.msk.auth.iam.IAMLoginModule required awsMskRegionProvider="x.Y";"#;
         let login = [("sasl.mechanism", "AWS_MSK_IAM"), (JAAS_CONFIG, jaas)];
         assert_eq!(denial(&login, &login), None);
-        assert_eq!(denial(&login, &OTHER_BROKERS).as_deref(), Some(HANDLER));
+        assert_eq!(denial(&login, &[&login[..], &OTHER_BROKERS].concat()).as_deref(), Some(HANDLER));
     }
 
     #[test]
