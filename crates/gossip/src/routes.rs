@@ -11,7 +11,7 @@ use super::wire::Session;
 /// How long to wait for the first datagram from a new peer.
 const FIRST_DATAGRAM_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the datagrams of a peer may pause. A dead worker is evicted well within this time, so only a live worker
-/// behind a new firewall rule reaches it.
+/// whose datagrams are newly blocked reaches it.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to keep using the tunnel after a peer reported that it receives no datagrams from this worker.
 const REQUEST_LIFETIME: Duration = Duration::from_secs(2);

@@ -152,7 +152,7 @@ impl LocatedProvider {
         })?;
         *self.jvm.lock() = Some(jvm.clone());
         if Instant::now() >= call.deadline {
-            // Nobody would use the values, and a provider may create credentials for each call.
+            // No caller would use the values, and a provider may create credentials for each call.
             return Err(ConnectError::retriable("Java did not start in time"));
         }
         let mut request = FrameBuilder::request(ToHost::GetConfig);

@@ -50,7 +50,7 @@ pub struct ProcessExit {
     last_lines: String,
 }
 
-/// Who caused a process to exit. The names are those of units in log lines.
+/// What caused a process to exit. Units are named as in log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExitCause<'a> {
     Unit(&'a str),

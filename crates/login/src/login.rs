@@ -8,7 +8,7 @@ use crate::settings::{self, ConfigError, Name, Setting};
 use crate::shared::Key;
 use crate::{Props, Refresh, SharedToken, Token, TokenError, TokenSource, aws, google, oauth, unsecured};
 
-/// Amazon's handler for OAUTHBEARER, which also stands in for the mechanism `AWS_MSK_IAM`.
+/// Amazon's handler for OAUTHBEARER, which also implements the mechanism `AWS_MSK_IAM`.
 pub const MSK_IAM_HANDLER: &str = "software.amazon.msk.auth.iam.IAMOAuthBearerLoginCallbackHandler";
 
 #[derive(Clone, Copy)]
@@ -107,7 +107,7 @@ impl Login {
     }
 
     /// Describes the login of a schema registry client from Confluent's `bearer.auth.*` settings. With `inherit`, the
-    /// Kafka client settings and JAAS options in `inputs` supply whatever those leave out. `inputs.handler` is ignored.
+    /// Kafka client settings and JAAS options in `inputs` supply any missing values. `inputs.handler` is ignored.
     pub fn for_registry(inputs: &Inputs<'_>, inherit: bool) -> Result<Login, ConfigError> {
         let mut access = Access::default();
         let method = oauth::kafka::registry_method(inputs, inherit, &mut access)?;

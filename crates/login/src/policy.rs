@@ -1,6 +1,6 @@
 //! Decides which logins a connector's settings may describe.
 //!
-//! Whoever can create a connector must not be able to read the worker's files, call arbitrary URLs from inside its
+//! A user who creates a connector must not be able to read the worker's files, call arbitrary URLs from inside its
 //! network, or obtain its credentials. The worker's own settings are trusted, and are not checked.
 
 use std::collections::BTreeSet;

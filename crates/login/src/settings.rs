@@ -31,7 +31,7 @@ pub(crate) enum Name {
 }
 
 impl Name {
-    /// Returns the client setting that holds the value. System properties and variables stand in for JAAS options.
+    /// Returns the client setting that holds the value. System properties and variables count as JAAS options.
     pub fn setting(&self) -> &str {
         match self {
             Name::Setting(name) => name,

@@ -258,7 +258,7 @@ mod tests {
     /// A value and its lifetime in milliseconds, or an error.
     type Step = Result<(&'static str, i64), TokenError>;
 
-    /// Answers each fetch with the next step that the test sends.
+    /// Completes each fetch with the next step that the test sends.
     struct Script(Receiver<Step>);
 
     impl TokenSource for Script {

@@ -63,7 +63,7 @@ impl Setup {
     }
 }
 
-/// Answers one request with each of the `bodies`, in order. Returns the server's URL and the requests.
+/// Responds to one request with each of the `bodies`, in order. Returns the server's URL and the requests.
 pub fn serve(bodies: &'static [&'static str]) -> (String, Receiver<String>) {
     let (listener, (sender, requests)) = (TcpListener::bind("127.0.0.1:0").unwrap(), channel());
     let url = format!("http://{}", listener.local_addr().unwrap());

@@ -143,7 +143,7 @@ impl Herder {
     }
 
     /// Returns the REST URLs of the other members. A gossip address is a host name only if an operator configured it
-    /// for UDP, so such members are left out.
+    /// for UDP, so such members are skipped.
     fn peer_urls(&self) -> PeerUrls {
         let others = self.topic_state.state.members().filter(|(id, _)| *id != self.shared.identity.worker_id);
         let records = others.map(|(_, member)| &member.record);

@@ -73,7 +73,8 @@ const INTERCEPTORS_NOTE: &str =
     "the worker process cannot load Java classes, so interceptors cannot inspect or modify records";
 const METRICS_NOTE: &str = "Java client metrics are not used; the worker serves its metrics at GET /metrics";
 const SERIALIZERS_NOTE: &str = "Converters serialize and deserialize records.";
-const NO_GROUP_NOTE: &str = "Sink tasks are assigned partitions directly and do not join a consumer group.";
+const NO_GROUP_NOTE: &str =
+    "Sink tasks are assigned partitions directly and do not join a consumer group, except for Iceberg's sink.";
 const PARTITIONER_NOTE: &str = "This tunes Java's partitioner for records without a key. connect-node sends each \
                                 batch of such records to a random partition.";
 const DURABILITY_NOTE: &str =

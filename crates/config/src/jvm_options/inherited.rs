@@ -53,7 +53,7 @@ const TOOL_VARIABLES: [(&str, &str); 6] = [
     ("KAFKA_DEBUG", "to debug a plugin, add -agentlib:jdwp to java.options"),
 ];
 
-/// Properties that affect every connection of a Java worker, but not those of built-in plugins.
+/// Properties that affect every connection of a Java worker, but here only apply to Java plugins.
 const NETWORK_PROPERTIES: [&str; 5] =
     ["javax.net.ssl.trustStore", "javax.net.ssl.keyStore", "http.proxyHost", "https.proxyHost", "socksProxyHost"];
 

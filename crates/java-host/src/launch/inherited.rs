@@ -1,4 +1,4 @@
-//! Adds the options and the class path from the variables of Kafka's start script to those of a JVM.
+//! Adds the options and the class path from the variables of Kafka's start script to a JVM's command.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use super::{CONFLICTING_HEAP_OPTIONS, DEFAULT_INITIAL_HEAP, INITIAL_HEAP_OPTIONS
 const DEFAULT_INITIAL_HEAP_BYTES: u64 = 64 << 20;
 
 /// Returns the inherited options followed by the worker's own. The inherited heap limit only replaces the default, so
-/// it is left out if any other option sets a heap size. The two can therefore never contradict each other.
+/// it is omitted if any other option sets a heap size. The two can therefore never contradict each other.
 pub(super) fn worker_options(
     inherited: &InheritedOptions,
     from_env: &[String],

@@ -9,7 +9,7 @@ use crate::settings::{non_empty, read_optional, read_text};
 use crate::token::now_ms;
 use crate::{Inputs, Props, TokenError};
 
-/// MSK refuses to reauthenticate a connection under another session name, so the name must not vary.
+/// MSK rejects the reauthentication of a connection under another session name, so the name must not vary.
 const DEFAULT_SESSION: &str = "connect-node";
 const STS_VERSION: (&str, &str) = ("Version", "2011-06-15");
 /// The maximum length of a chain of `source_profile` entries, which may be a cycle.
@@ -28,7 +28,7 @@ pub(super) struct Role {
     pub arn: String,
     pub session: Option<String>,
     pub external_id: Option<String>,
-    /// The region of the STS endpoint, if it differs from that of the brokers.
+    /// The region of the STS endpoint, if it differs from the brokers' region.
     pub region: Option<String>,
 }
 
@@ -162,7 +162,7 @@ impl Chain {
         configured.map_or_else(|| format!("https://sts.{region}.amazonaws.com{suffix}/"), str::to_owned)
     }
 
-    /// Exchanges `keys` for those of a role.
+    /// Exchanges `keys` for a role's temporary keys.
     pub fn assume(&self, role: &Role, keys: &Keys, region: &str) -> Result<Keys, TokenError> {
         let region = role.region.as_deref().unwrap_or(region);
         let session = role.session.as_deref().unwrap_or(DEFAULT_SESSION);

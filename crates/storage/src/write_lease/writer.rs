@@ -101,7 +101,7 @@ struct Plan {
     checked: CheckedBatch,
     /// The records for other topics. They are appended first, so that they exist once the config topic shows the write.
     other_topics: Vec<ProducerRecord>,
-    /// The worker's own config topic records, followed by those of delegated writes.
+    /// The worker's own config topic records, followed by the records of delegated writes.
     records: Vec<ProducerRecord>,
     /// The records that tell requesters that their delegated writes are complete.
     closing_records: Vec<ProducerRecord>,

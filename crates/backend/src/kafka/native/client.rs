@@ -402,7 +402,7 @@ impl Client {
         self.0.diagnostics.failures.failure_count()
     }
 
-    /// Returns the latest client-level failure if there have been more than `seen`, or the refusal of the client's login.
+    /// Returns the latest client-level failure if there have been more than `seen`, or the error of a rejected login.
     pub(in crate::kafka) fn failure_since(&self, seen: u64) -> Option<BackendError> {
         let diagnostics = &self.0.diagnostics;
         diagnostics.failures.failure_since(seen).or_else(|| diagnostics.credentials()?.refusal())
@@ -439,7 +439,7 @@ impl Client {
         })
     }
 
-    /// Returns whether a broker has refused a producer ID since the last call.
+    /// Returns whether a broker has denied a producer ID since the last call.
     pub(super) fn take_producer_id_refusal(&self) -> bool {
         self.0.diagnostics.is_producer_id_refused.swap(false, Ordering::Relaxed)
     }

@@ -28,7 +28,7 @@ pub(super) fn is_producer_id_refusal(facility: &str, line: &str) -> bool {
 }
 
 impl Client {
-    /// Fails the producer if a broker has refused its producer ID, so that its owner replaces it.
+    /// Fails the producer if a broker has denied it a producer ID, so that its owner replaces it.
     pub(in crate::kafka) fn fail_if_producer_id_refused(&self) {
         if self.take_producer_id_refusal() {
             let reason = c"Idempotent producer not supported by the brokers";
