@@ -243,6 +243,16 @@ async fn preconditions_are_passed_to_service() {
 }
 
 #[tokio::test]
+async fn gossip_endpoint_rejects_malformed_batches() {
+    let server = server().await;
+    let valid = r#"{"from": "127.0.0.1:1", "udp_blocked": true, "frames": ["AAAA"]}"#;
+    assert_eq!(server.json("POST", "/cluster/gossip", valid).await.status, 204);
+    for body in [valid.replace("AAAA", "?"), valid.replace("127.0.0.1:1", "worker"), "{}".to_owned()] {
+        server.json("POST", "/cluster/gossip", &body).await.error(400);
+    }
+}
+
+#[tokio::test]
 async fn inter_worker_endpoints() {
     let server = server().await;
     let identity = server.get("/cluster/self").await.json();

@@ -207,6 +207,15 @@ mod tests {
     }
 
     #[test]
+    fn exporter_port_stays_closed_if_its_file_is_unreadable() {
+        // Not even root can read a directory as a file.
+        let directory = tempfile::tempdir().unwrap();
+        let option = format!("-javaagent:jmx_prometheus.jar=9404:{}", directory.path().display());
+        let (listeners, warnings) = load("", &[("KAFKA_OPTS", &option)]);
+        assert!(listeners.is_empty() && warnings[0].contains("unreadable"), "{listeners:?} {warnings:?}");
+    }
+
+    #[test]
     fn strimzi_reporter_gets_one_listener() {
         let reporter = |prefix: &str, settings: &[&str]| {
             let settings = settings.iter().map(|setting| format!("{prefix}prometheus.metrics.reporter.{setting}\n"));
