@@ -1,0 +1,1 @@
+//! Identities, roles and secret masking for the REST API.

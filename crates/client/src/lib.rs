@@ -1,0 +1,1 @@
+//! A blocking client for the REST API of connect-node and Kafka Connect.

@@ -1,0 +1,1 @@
+//! The subcommands that operate a cluster over REST.
