@@ -27,11 +27,11 @@ use connect_backend::{BackendError, NewTopic};
 use connect_config::WorkerConfig;
 use connect_config::connector::{TopicCreationGroups, max_consecutive_put_skips};
 use connect_config::worker::ConverterConfig;
-use connect_metrics::{TaskKind, TaskMetrics};
+use connect_metrics::{TaskKind, TaskMetrics, TaskRegistration};
 use connect_pipeline::{
     Chain, CommitSignal, Control, Converters, DeadLetterQueue, Delivery, Failure, GroupSharing, InitTransactions,
     MonitoredSink, OffsetReset, PartitionSelector, Phase, PutTolerance, SinkConverter, SinkSettings, SinkTaskRunner,
-    SourceConverter, SourceTaskRunner, TopicCreation, TopicSubscription, TopicTracker, TransformChain,
+    SourceConverter, SourceTaskRunner, StepSettings, TopicCreation, TopicSubscription, TopicTracker, TransformChain,
 };
 use connect_rest_model::ConnectorTaskId;
 use connect_schema_registry::registry::login::{check_connector, is_registry_converter};
@@ -164,6 +164,14 @@ fn construct<T>(make: impl FnOnce() -> connect_api::Result<T>) -> Result<T, Fail
     result.map_err(|error| Failure::new(Phase::Configure, &error))
 }
 
+fn register_metrics(deps: &Deps, id: &ConnectorTaskId, kind: TaskKind, connector: &Props) -> TaskRegistration {
+    let registration = deps.metrics.register_task(&id.connector, id.task, kind);
+    // Invalid settings are reported when the chain is built.
+    let steps = StepSettings::parse_all(connector).unwrap_or_default();
+    registration.set_transformations(steps.into_iter().map(|step| step.alias).collect());
+    registration
+}
+
 fn prepare_source(
     (blocking, task): (bool, Box<dyn SourceTask>),
     inputs: TaskInputs,
@@ -174,7 +182,7 @@ fn prepare_source(
     control: Control,
 ) -> Result<PreparedRunner, Failure> {
     let TaskInputs { id, props, connector_props, topics, task_set, .. } = inputs;
-    let registration = deps.metrics.register_task(&id.connector, id.task, TaskKind::Source);
+    let registration = register_metrics(deps, &id, TaskKind::Source, &connector_props);
     let metrics = registration.metrics();
     let (delivery, transactions) = source_delivery(deps, &id, &connector_props, task_set, metrics.clone())?;
     let creation = topic_creation(deps, &connector_props).map_err(|error| Failure::new(Phase::Configure, &error))?;
@@ -305,21 +313,22 @@ fn prepare_sink(
     let packed_put = java.and_then(JavaTask::packed_put);
     let task_commits_offsets = java.is_some_and(JavaTask::commits_offsets);
     let (blocking, task) = construct(|| make().map(|task| (task.blocking(), task)))?;
-    let registration = deps.metrics.register_task(&id.connector, id.task, TaskKind::Sink);
+    let registration = register_metrics(deps, &id, TaskKind::Sink, &connector_props);
     let metrics = registration.metrics();
     let config_failure = |error: ConnectError| Failure::new(Phase::Configure, &error);
     let (consumer, subscription) =
         consumer_and_topics(deps, &id.connector, &connector_props).map_err(config_failure)?;
     let selection = Arc::new(PartitionSelector::new(subscription, id.task, task_count));
     let (group, reset) = (consumer.group.clone(), consumer.reset);
+    let (backend, isolation) = (deps.backend.clone(), consumer.isolation);
+    let settings = deps.client_settings.shared(consumer.settings);
     deps.lag_monitor.add(MonitoredSink {
         metrics: Arc::downgrade(&metrics),
         selection: selection.clone(),
         group,
         reset,
+        reader: (settings.clone(), isolation),
     });
-    let (backend, isolation) = (deps.backend.clone(), consumer.isolation);
-    let settings = deps.client_settings.shared(consumer.settings);
     let reader_settings = settings.clone();
     let make_reader = Box::new(move || backend.shared_reader(&reader_settings, isolation));
     let skipped_records = control.phase.skipped.clone();
@@ -399,7 +408,7 @@ fn build_chain<T>(
                     metrics.publish_converter(is_key, plugin_metrics);
                 }
             }
-            Ok(Chain::Local(make(transforms, converters)))
+            Ok(Chain::Local(make(transforms.with_counters(metrics.step_counters()), converters)))
         }
         Chain::Remote(remote) => Ok(Chain::Remote(remote)),
         Chain::InTask => Ok(Chain::InTask),

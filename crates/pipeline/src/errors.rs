@@ -237,8 +237,11 @@ impl ErrorHandling {
                 fastrand::f64(),
             ),
         };
-        if let ErrorAction::Retry(_) = decision {
-            self.metrics.count_retry();
+        match (decision, &record_error.step) {
+            (ErrorAction::Retry(_), _) => self.metrics.count_retry(),
+            (ErrorAction::Skip, ChainStep::Converter(_)) => self.metrics.count_rejected(None),
+            (ErrorAction::Skip, ChainStep::Transformation(index, _)) => self.metrics.count_rejected(Some(*index)),
+            (ErrorAction::Fail, _) => {}
         }
         decision
     }

@@ -15,6 +15,7 @@ mod convert;
 mod delivery;
 mod errors;
 mod lag;
+mod oldest_records;
 mod outbox;
 mod outgoing;
 mod phase;

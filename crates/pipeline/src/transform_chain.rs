@@ -2,10 +2,12 @@
 //! KIP-585).
 
 use std::fmt;
+use std::sync::Arc;
 
 use connect_api::{ConnectError, Predicate, Props, Record, Result, Transformation};
 
 use super::chain_settings::{NamedPlugin, StepSettings};
+use connect_metrics::StepCounters;
 
 /// One configured transformation.
 struct TransformStep {
@@ -16,6 +18,8 @@ struct TransformStep {
     predicate: Option<Box<dyn Predicate>>,
     /// Whether the predicate's result is inverted.
     negate: bool,
+    /// Where to count the records that the step drops, and the step's index there.
+    counters: Option<(Arc<StepCounters>, usize)>,
 }
 
 /// The failure of a step.
@@ -71,10 +75,18 @@ impl TransformChain {
                     .map_err(|error| settings_error(&plugin_settings, error))?;
                 Ok(predicate)
             });
-            Ok(TransformStep { alias, transformation, predicate: predicate.transpose()?, negate })
+            Ok(TransformStep { alias, transformation, predicate: predicate.transpose()?, negate, counters: None })
         };
         let steps = StepSettings::parse_all(props)?.into_iter().map(make_step);
         Ok(TransformChain { steps: steps.collect::<Result<_>>()?, saved: None })
+    }
+
+    /// Counts the records that each transformation drops.
+    pub fn with_counters(mut self, counters: Option<Arc<StepCounters>>) -> Self {
+        for (index, step) in self.steps.iter_mut().enumerate() {
+            step.counters = counters.clone().map(|counters| (counters, index));
+        }
+        self
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -136,7 +148,11 @@ impl TransformChain {
 impl TransformStep {
     /// Transforms the record in place if the step applies to it. Returns `false` if the record is dropped.
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {
-        if self.selects(record)? { self.transformation.apply_to(record) } else { Ok(true) }
+        let is_kept = !self.selects(record)? || self.transformation.apply_to(record)?;
+        if !is_kept && let Some((counters, index)) = &self.counters {
+            counters.count_filtered(*index, 1);
+        }
+        Ok(is_kept)
     }
 
     /// Returns whether the transformation applies to this record.

@@ -46,6 +46,8 @@ pub(super) struct CurrentBatch {
     offsets: Offsets,
     /// The positions and end offsets to report when the batch is put.
     ends: PositionsAndEnds,
+    /// The number of records that were read, before any were filtered out or skipped.
+    read_count: usize,
     /// When to continue with this batch: to retry a `put` or a conversion, or to put the rest of a batch that the
     /// bisector has split. `None` if there is nothing left to do.
     retry_at: Option<Instant>,
@@ -74,6 +76,7 @@ impl CurrentBatch {
             contents: BatchRecords::default(),
             offsets: Offsets::new(),
             ends: PositionsAndEnds::new(),
+            read_count: 0,
             retry_at: None,
             is_partial: false,
             conversion: TolerantConversion::default(),
@@ -91,7 +94,7 @@ impl CurrentBatch {
 
     fn begin(&mut self, BatchStats { records, bytes, offsets, ends }: BatchStats) {
         self.metrics.count_read(records as u64, bytes as u64);
-        (self.offsets, self.ends) = (offsets, ends);
+        (self.offsets, self.ends, self.read_count) = (offsets, ends, records);
         self.prefetcher.on_new_batch(records);
     }
 
@@ -213,6 +216,7 @@ impl CurrentBatch {
                 self.prefetcher.drop_spare();
             }
             self.contents.packed.clear();
+            self.metrics.count_finished(std::mem::take(&mut self.read_count) as u64);
             self.report_lag();
             progress.mark_put(std::mem::take(&mut self.offsets));
         }

@@ -549,7 +549,14 @@ impl SinkFixture {
         let selection = Arc::new(PartitionSelector::new(TopicSubscription::Listed(topics), 0, 1));
         let (group, reset) = (GROUP.to_owned(), self.reset);
         let monitor = self.lag.get_or_insert_with(|| LagMonitor::new(self.backend.clone(), &self.metrics));
-        monitor.add(MonitoredSink { metrics: Arc::downgrade(&metrics), selection: selection.clone(), group, reset });
+        let reader = (Arc::default(), Isolation::ReadUncommitted);
+        monitor.add(MonitoredSink {
+            metrics: Arc::downgrade(&metrics),
+            selection: selection.clone(),
+            group,
+            reset,
+            reader,
+        });
         let other_sink = self.other_sink.clone();
         let script = self.script.clone();
         let make = move || -> Box<dyn SinkTask> {
