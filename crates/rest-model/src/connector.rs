@@ -8,6 +8,7 @@ use crate::{ConnectorStatus, lenient};
 
 /// Whether a connector is a source or a sink.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum ConnectorType {
     Source,

@@ -8,6 +8,7 @@
 
 mod cluster;
 mod connector;
+mod health;
 mod lenient;
 mod offsets;
 mod plugin;
@@ -18,6 +19,11 @@ pub use cluster::{ClusterView, EvictedWorker, HolderView, MemberView, UnitView, 
 pub use connector::{
     ActiveTopics, ConnectorInfo, ConnectorTaskId, ConnectorType, CreateConnectorRequest, DryRunAction, DryRunResponse,
     ExpandedConnector, TaskInfo,
+};
+pub use health::{
+    ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, ConnectorSummary, Health, HealthCounts,
+    LatestChange, LogLine, MissingWorker, Overview, PipelineStep, PrecedingChange, Problem, RejectionCause,
+    SuggestedAction, TaskCounts, UnitHealth, WorkerSummary,
 };
 pub use offsets::{
     AlterOffsetsRequest, ConnectorOffset, ConnectorOffsets, CreateSavepointRequest, OffsetChange, OffsetsPreview,

@@ -64,6 +64,7 @@ fn is_undefined(version: &Option<String>) -> bool {
 
 /// How the restart policy is handling a unit that failed recently.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct RestartView {
     /// The circuit breaker: `open` if the unit failed too often to be restarted automatically, otherwise `closed`.
     pub breaker: String,
