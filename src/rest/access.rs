@@ -1,16 +1,21 @@
 //! Decides which endpoints a listener serves, and who may call them.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use connect_access::{Caller, Requirement, SignInMethod};
 use warp::http::{HeaderMap, StatusCode, header};
 
 use super::error::ApiError;
 use connect_config::worker::rest::{HostPattern, OriginPattern, RestConfig, Users};
 
-/// The paths that other workers call. As in Java, they need no credentials. Their responses contain no connector data.
-const INTER_WORKER_PATHS: [&str; 3] = ["/cluster/self", "/cluster/reaches", "/cluster/gossip"];
+/// What a connection says about its client.
+#[derive(Debug, Default)]
+pub(super) struct Client {
+    pub(super) address: Option<IpAddr>,
+}
 
 /// The set of endpoints that a listener serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -61,14 +66,30 @@ impl AccessPolicy {
         AccessPolicy { origins: config.allowed_origins.clone(), hosts, ..AccessPolicy::default() }
     }
 
-    /// Rejects a request without valid credentials with 401.
-    pub(super) fn authenticate(&self, path: &str, headers: &HeaderMap) -> Result<(), ApiError> {
-        let Some(users) = self.users.as_ref().filter(|_| !INTER_WORKER_PATHS.contains(&path)) else { return Ok(()) };
+    /// Finds out who is calling. Rejects invalid credentials with 401.
+    pub(super) async fn identify(&self, client: &Client, headers: &HeaderMap) -> Result<Caller, ApiError> {
+        let caller = Caller { address: client.address, ..Caller::unrestricted() };
+        let Some(users) = &self.users else { return Ok(caller) };
         match basic_credentials(headers) {
-            Some((name, password)) if users.authenticate(&name, &password) => Ok(()),
+            Some((name, password)) if users.authenticate(&name, &password) => {
+                Ok(Caller { user: Some(name), method: Some(SignInMethod::Password), ..caller })
+            }
             Some(_) => Err(unauthorized("invalid user name or password")),
-            None => Err(unauthorized("authentication is required: curl -u NAME:PASSWORD")),
+            None => Ok(Caller { grants: Vec::new(), ..caller }),
         }
+    }
+
+    /// Checks a route's requirement. A caller who has not signed in gets 401, and any other 403.
+    pub(super) fn authorize(
+        &self,
+        caller: &Caller,
+        requirement: Requirement,
+        connector: Option<&str>,
+    ) -> Result<(), ApiError> {
+        caller.check(requirement, connector).map_err(|forbidden| match caller.user {
+            Some(_) => forbidden.into(),
+            None => unauthorized("authentication is required: curl -u NAME:PASSWORD"),
+        })
     }
 }
 
@@ -99,13 +120,13 @@ mod tests {
         assert_eq!(included_in("/connectors/{connector}"), [true, true, false]);
     }
 
-    #[test]
-    fn empty_user_list_allows_only_inter_worker_paths() {
+    #[tokio::test]
+    async fn empty_user_list_rejects_everyone() {
         let access = AccessPolicy { users: Some(Arc::default()), ..AccessPolicy::default() };
         let basic_credentials = format!("Basic {}", STANDARD.encode("ann:a")).parse().unwrap();
         let headers = HeaderMap::from_iter([(header::AUTHORIZATION, basic_credentials)]);
-        let is_allowed = |path| access.authenticate(path, &headers).is_ok();
-        assert_eq!(["/connectors", "/metrics", "/cluster/self"].map(is_allowed), [false, false, true]);
+        assert!(access.identify(&Client::default(), &headers).await.is_err());
+        assert!(access.identify(&Client::default(), &HeaderMap::new()).await.unwrap().grants.is_empty());
     }
 
     #[test]

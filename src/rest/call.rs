@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use connect_access::Caller;
 use warp::http::HeaderMap;
 
 use super::state::RestState;
@@ -11,6 +12,8 @@ use crate::service::ManagementApi;
 
 pub(super) struct ApiCall {
     pub(super) state: Arc<RestState>,
+    /// Who is calling. The route's requirement has been checked, on the connector in the path if there is one.
+    pub(super) caller: Arc<Caller>,
     /// The decoded path parameters, in order.
     pub(super) params: Vec<String>,
     pub(super) query: Query,

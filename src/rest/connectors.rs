@@ -12,6 +12,7 @@ use super::error::{ApiError, ApiResult};
 use super::responses::{empty, json, ok};
 use super::target;
 use crate::service::{ConnectorChange, DryRun, HerderResult, Precondition, RestartRequest};
+use connect_access::Role;
 use connect_config::warnings;
 use connect_rest_model::{ActiveTopics, ConnectorInfo, DryRunResponse};
 use connect_storage::config_records::TargetState;
@@ -23,12 +24,24 @@ const NAME_SETTING: &str = "name";
 /// details. As in Java, any `expand` parameter selects the map, and unknown values are ignored.
 pub(super) async fn list(call: ApiCall) -> ApiResult {
     if call.query.all("expand").next().is_none() {
-        return ok(&call.service().connectors().await?);
+        let mut names = call.service().connectors().await?;
+        names.retain(|name| call.caller.can(Role::View, name));
+        return ok(&names);
     }
     let [info, status] = ["info", "status"].map(|part| call.query.all("expand").any(|requested| requested == part));
+    // Masking a status requires the configuration.
+    let needs_info = info || (status && call.hides_some_secrets());
     // Use one service call for all connectors: each call reads the internal topics to the end, and waits if the brokers
     // are down.
-    ok(&call.service().expanded_connectors(info, status).await?)
+    let mut connectors = call.service().expanded_connectors(needs_info, status).await?;
+    connectors.retain(|name, _| call.caller.can(Role::View, name));
+    for (name, connector) in &mut connectors {
+        if let (Some(info), Some(status)) = (&connector.info, &mut connector.status) {
+            call.text_mask(name, &info.config).mask_status(status);
+        }
+        connector.info = connector.info.take().filter(|_| info).map(|info| call.masked_info(info));
+    }
+    ok(&connectors)
 }
 
 /// Parses the name, configuration and initial state from the body of a create request.
@@ -36,6 +49,7 @@ fn parse_create(call: &ApiCall) -> Result<(String, ConnectorConfig, Option<Targe
     let request = body::create_request(&call.body)?;
     // Trim the name in the same way as Java's `String.trim`.
     let name = request.name.as_deref().unwrap_or("").trim_matches(|c| c <= ' ').to_owned();
+    call.caller.require(Role::Edit, &name)?;
     let initial_state = match request.initial_state {
         None => None,
         Some(text) => Some(target_state(&text)?),
@@ -123,7 +137,7 @@ pub(super) async fn config(call: ApiCall) -> ApiResult {
 }
 
 async fn connector_info(call: &ApiCall) -> HerderResult<ConnectorInfo> {
-    call.service().connector_info(call.name().into()).await
+    Ok(call.masked_info(call.service().connector_info(call.name().into()).await?))
 }
 
 fn parse_put(call: &ApiCall) -> Result<(ConnectorConfig, Precondition), ApiError> {
@@ -197,7 +211,9 @@ async fn dry_run(call: &ApiCall, name: &str, change: ConnectorChange) -> ApiResu
 
 /// Returns the status of the connector and its tasks.
 pub(super) async fn status(call: ApiCall) -> ApiResult {
-    ok(&call.service().connector_status(call.name().into()).await?)
+    let mut status = call.service().connector_status(call.name().into()).await?;
+    call.secret_texts(call.name()).await?.mask_status(&mut status);
+    ok(&status)
 }
 
 /// Returns the topics that the connector has used. As in Java, the list is empty for an unknown connector.
@@ -243,6 +259,8 @@ pub(super) async fn restart(call: ApiCall) -> ApiResult {
         call.service().restart_connector(call.name().into()).await?;
         return Ok(empty(StatusCode::NO_CONTENT));
     }
-    let status = call.service().restart(call.name().into(), request).await?;
+    let mask = call.secret_texts(call.name()).await?;
+    let mut status = call.service().restart(call.name().into(), request).await?;
+    mask.mask_status(&mut status);
     Ok(json(StatusCode::ACCEPTED, &status))
 }

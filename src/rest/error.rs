@@ -5,6 +5,7 @@ use warp::reply::Response;
 
 use super::responses::json;
 use crate::service::HerderError;
+use connect_access::Forbidden;
 use connect_rest_model::ErrorResponse;
 
 /// An error response (Java: `ErrorMessage`).
@@ -63,6 +64,12 @@ impl ApiError {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         response
+    }
+}
+
+impl From<Forbidden> for ApiError {
+    fn from(Forbidden(message): Forbidden) -> Self {
+        ApiError::new(StatusCode::FORBIDDEN, message)
     }
 }
 

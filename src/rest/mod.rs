@@ -7,10 +7,12 @@
 //! parse a request. `error` maps errors to status codes, and `extra_headers` adds the configured response headers.
 //! `server` manages sockets, timeouts and limits, and `handshake` wraps a connection in TLS. `origin` rejects requests
 //! from third-party web pages, `dry_run` parses the `dryRun` parameter, and `slots` limits the number of connections.
+//! `masking` hides secrets in responses, and `audit` logs writes and refusals.
 //!
 //! Requests are never forwarded, because any worker accepts any write. HTTP/2 is deliberately not supported.
 
 mod access;
+mod audit;
 mod body;
 mod call;
 mod cluster;
@@ -21,6 +23,7 @@ mod error;
 mod extra_headers;
 mod handshake;
 mod loggers;
+mod masking;
 mod media;
 mod offsets;
 mod origin;
@@ -37,6 +40,7 @@ mod write_deadline;
 
 pub use access::{AccessPolicy, Endpoints};
 pub use extra_headers::ExtraHeaders;
+pub use routes::endpoints;
 pub use server::serve;
 pub use state::{
     BODY_BUDGET_BYTES, BODY_BYTES_MAX, BODY_READ_TIMEOUT, CONNECTIONS_MAX, DISCARDED_BYTES_MAX, HANDSHAKE_TIMEOUT,
