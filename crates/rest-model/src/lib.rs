@@ -12,7 +12,9 @@ mod health;
 mod lenient;
 mod offsets;
 mod plugin;
+mod record;
 mod status;
+mod tap;
 mod worker;
 
 pub use cluster::{ClusterView, EvictedWorker, HolderView, MemberView, UnitView, WorkerView, ZombieView};
@@ -30,5 +32,9 @@ pub use offsets::{
     PartitionPreview, SavepointInfo, SavepointList, SavepointSummary,
 };
 pub use plugin::{ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, ValidationResponse};
+pub use record::{HeaderView, RecordData, RecordView};
 pub use status::{ConnectorStatus, RestartView, SkippedView, StallView, TaskStatus, UnitStatus};
+pub use tap::{
+    RecordTrace, StepKind, StepOutcome, StepTrace, TapResponse, TapSample, TrialInput, TrialRequest, TrialResponse,
+};
 pub use worker::{ErrorResponse, HealthResponse, LoggerInfo, MessageResponse, ServerInfo, SetLoggerLevelRequest};
