@@ -185,7 +185,8 @@ pub(super) async fn dry_run_create(call: ApiCall) -> ApiResult {
     dry_run(&call, &name, ConnectorChange::Create(config)).await
 }
 
-/// Handles a dry run of `put_config`.
+/// Handles a dry run of `put_config`. It also has a path of its own, for clients that cannot rule out a worker that
+/// would ignore `?dryRun=true` and write the configuration.
 pub(super) async fn dry_run_put(call: ApiCall) -> ApiResult {
     let (ConnectorConfig(config), precondition) = parse_put(&call)?;
     dry_run(&call, call.name(), ConnectorChange::Put(config, precondition)).await
@@ -204,9 +205,10 @@ pub(super) async fn dry_run_delete(call: ApiCall) -> ApiResult {
 
 /// Responds 200 with what the change would do, or with the error that the real request would get.
 async fn dry_run(call: &ApiCall, name: &str, change: ConnectorChange) -> ApiResult {
-    let DryRun { action, config } = call.service().dry_run(name.into(), change).await?;
+    let DryRun { action, config, warnings } = call.service().dry_run(name.into(), change).await?;
+    let warnings = warnings.into_iter().map(super::plugins::validation_warning).collect();
     let message = "This was a dry run: all checks passed, and nothing was changed";
-    ok(&DryRunResponse { dry_run: true, action, name: name.into(), config, message: message.into() })
+    ok(&DryRunResponse { dry_run: true, action, name: name.into(), config, message: message.into(), warnings })
 }
 
 /// Returns the status of the connector and its tasks.

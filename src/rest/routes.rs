@@ -94,6 +94,8 @@ routes! {
                                                           [dry_run connectors::dry_run_put],
                                                       PATCH(Edit) connectors::patch_config
                                                           [dry_run connectors::dry_run_patch];
+    "/connectors/{connector}/config/validate"      => PUT(Edit) connectors::dry_run_put
+                                                          [dry_run connectors::dry_run_put];
     "/connectors/{connector}/offsets"              => GET(View) offsets::list,
                                                       PATCH(Edit) offsets::alter [dry_run offsets::preview_alter],
                                                       DELETE(Edit) offsets::reset [dry_run offsets::preview_reset];

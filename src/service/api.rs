@@ -181,6 +181,8 @@ pub struct DryRun {
     pub action: DryRunAction,
     /// The configuration that would be stored or deleted.
     pub config: Props,
+    /// Likely mistakes that do not make the configuration invalid.
+    pub warnings: Vec<connect_config::connector::ConfigWarning>,
 }
 
 /// The offsets that a connector should resume from.

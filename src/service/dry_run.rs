@@ -32,14 +32,14 @@ impl RequestContext {
             }
             ConnectorChange::Delete(precondition) => {
                 let config = non_null_settings(&stored_config(&state, &name, &precondition)?);
-                return Ok(DryRun { action: DryRunAction::Delete, config });
+                return Ok(DryRun { action: DryRunAction::Delete, config, warnings: Vec::new() });
             }
         };
-        let config = self.check_config(config).await?;
+        let (config, warnings) = self.check_config_with_warnings(config).await?;
         mode.check(&state, &name)?;
         self.check_record_size(&name, &config)?;
         let action = if require_connector(&state, &name).is_ok() { DryRunAction::Update } else { DryRunAction::Create };
-        Ok(DryRun { action, config: non_null_settings(&config) })
+        Ok(DryRun { action, config: non_null_settings(&config), warnings })
     }
 
     /// Fails if the configuration exceeds the record size limit of the producer that would write it.

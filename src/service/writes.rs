@@ -14,6 +14,7 @@ use crate::plugins::Registry;
 use crate::runtime::exactly_once::transactions_required_message;
 use crate::service::herder_query::query_herder;
 use crate::service::{HerderError, HerderResult, Precondition};
+use connect_config::connector::ConfigWarning;
 use connect_rest_model::{ConnectorInfo, ConnectorType};
 use connect_storage::ClusterState;
 use connect_storage::config_records::{ConfigRecord, TargetState};
@@ -85,7 +86,14 @@ impl RequestContext {
     /// Validates a configuration that is about to be written. Also rejects a source that could not start because
     /// exactly-once delivery is enabled and transactions are unavailable.
     pub(super) async fn check_config(&self, config: RawConfig) -> HerderResult<RawConfig> {
-        let config = validation::check(&self.deps, config).await?;
+        self.check_config_with_warnings(config).await.map(|(config, _)| config)
+    }
+
+    pub(super) async fn check_config_with_warnings(
+        &self,
+        config: RawConfig,
+    ) -> HerderResult<(RawConfig, Vec<ConfigWarning>)> {
+        let (config, warnings) = validation::check(&self.deps, config).await?;
         if self.deps.config.has_exactly_once_sources()
             && let Some(cause) = self.stores.config.no_transactions()
             && connector_type(&self.deps.registry, &non_null_settings(&config)) == ConnectorType::Source
@@ -97,7 +105,7 @@ impl RequestContext {
                 HerderError::BadRequest(message)
             });
         }
-        Ok(config)
+        Ok((config, warnings))
     }
 
     pub(super) async fn delete(&self, name: String, precondition: Precondition) -> HerderResult<()> {

@@ -89,6 +89,9 @@ pub struct DryRunResponse {
     /// The configuration that would be stored or deleted.
     pub config: BTreeMap<String, String>,
     pub message: String,
+    /// Likely mistakes that do not make the configuration invalid. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<crate::ValidationWarning>,
 }
 
 /// What a request would do to a connector if it were not a dry run.

@@ -31,7 +31,7 @@ pub use offsets::{
     AlterOffsetsRequest, ConnectorOffset, ConnectorOffsets, CreateSavepointRequest, OffsetChange, OffsetsPreview,
     PartitionPreview, SavepointInfo, SavepointList, SavepointSummary,
 };
-pub use plugin::{ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, ValidationResponse};
+pub use plugin::{ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, ValidationResponse, ValidationWarning};
 pub use record::{HeaderView, RecordData, RecordView};
 pub use status::{ConnectorStatus, RestartView, SkippedView, StallView, TaskStatus, UnitStatus};
 pub use tap::{

@@ -50,6 +50,22 @@ pub struct ValidationResponse {
     pub error_count: usize,
     pub groups: Vec<String>,
     pub configs: Vec<ValidatedSetting>,
+    /// Likely mistakes that do not make the configuration invalid. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<ValidationWarning>,
+}
+
+/// A likely mistake in a configuration, such as a misspelt setting.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ValidationWarning {
+    /// The setting, as it is written in the configuration.
+    pub setting: String,
+    /// A complete explanation, which names the setting and never quotes its value.
+    pub message: String,
+    /// For a misspelt setting, the name that was probably meant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suggestion: Option<String>,
 }
 
 /// The validation result for one setting.

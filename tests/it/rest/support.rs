@@ -313,7 +313,7 @@ impl ManagementApi for FakeService {
 
     async fn dry_run(&self, name: String, change: ConnectorChange) -> HerderResult<DryRun> {
         self.record_call(format!("dry run {name:?} {change:?}"));
-        result_for(&name, DryRun { action: DryRunAction::Update, config: Default::default() })
+        result_for(&name, DryRun { action: DryRunAction::Update, config: Default::default(), warnings: vec![] })
     }
 
     async fn set_target_state(&self, name: String, target: TargetState) -> HerderResult<()> {
@@ -509,7 +509,7 @@ fn validation_result() -> ConfigInfos {
     let value = ConfigValue { errors: vec!["limit: no".into()], ..ConfigValue::new("limit") };
     let unknown = ConfigInfo { definition: None, value: ConfigValue { visible: false, ..ConfigValue::new("y") } };
     let configs = vec![ConfigInfo { definition: Some(setting()), value }, unknown];
-    ConfigInfos { name: "C".into(), error_count: 1, groups: vec!["G".into()], configs }
+    ConfigInfos { name: "C".into(), error_count: 1, groups: vec!["G".into()], configs, warnings: vec![] }
 }
 
 fn offsets() -> ConnectorOffsets {
