@@ -64,7 +64,7 @@ impl RequestContext {
                 continue;
             }
             let info = info.then(|| self.connector_info(&name)).transpose()?;
-            all.insert(name, ExpandedConnector { info, status: status? });
+            all.insert(name, ExpandedConnector { info, status: status?, change: None });
         }
         Ok(all)
     }

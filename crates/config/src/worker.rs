@@ -25,6 +25,7 @@ use super::providers::Providers;
 
 mod definition;
 mod gossip;
+mod history;
 pub mod java;
 mod listeners;
 pub(crate) mod metrics_listeners;
@@ -33,6 +34,7 @@ pub mod table;
 
 use definition::definition;
 pub use gossip::{GossipConfig, SECRET_MIN_BYTES};
+pub use history::HistoryConfig;
 pub use java::JavaConfig;
 use listeners::parse_listeners;
 pub use listeners::{Listener, RestListener, Scheme};
@@ -140,6 +142,8 @@ pub struct WorkerConfig {
     pub task_stall_report: Duration,
     /// Settings for worker discovery and failure detection.
     pub gossip: GossipConfig,
+    /// Settings for the history of connectors.
+    pub history: HistoryConfig,
     /// Settings for finding and running Java plugins.
     pub java: JavaConfig,
     /// The settings of the worker's own clients, which access the internal topics.
@@ -297,6 +301,7 @@ impl WorkerConfig {
             task_callback_timeout: duration("task.callback.timeout.ms"),
             task_stall_report: duration("task.stall.report.ms"),
             gossip: gossip::parse(&config)?,
+            history: history::parse(&config)?,
             java: java::parse(&config)?,
             client: clients.worker,
             producer: clients.producer,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ConnectorStatus, lenient};
+use crate::{ChangeInfo, ConnectorStatus, lenient};
 
 /// Whether a connector is a source or a sink.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +61,9 @@ pub struct ExpandedConnector {
     pub info: Option<ConnectorInfo>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<ConnectorStatus>,
+    /// Requested with `expand=change`. Java workers and release 0.2.0 never send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub change: Option<ChangeInfo>,
 }
 
 /// One element of the response to `GET /connectors/{name}/tasks`.
@@ -96,6 +99,7 @@ pub struct DryRunResponse {
 
 /// What a request would do to a connector if it were not a dry run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum DryRunAction {
     Create,

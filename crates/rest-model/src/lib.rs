@@ -9,6 +9,7 @@
 mod cluster;
 mod connector;
 mod health;
+mod history;
 mod lenient;
 mod offsets;
 mod plugin;
@@ -26,6 +27,10 @@ pub use health::{
     ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, ConnectorSummary, Health, HealthCounts,
     LatestChange, LogLine, MissingWorker, Overview, PipelineStep, PrecedingChange, Problem, RejectionCause,
     SuggestedAction, TaskCounts, UnitHealth, WorkerSummary,
+};
+pub use history::{
+    APPLY_SET_BYTES_MAX, APPLY_SET_HEADER, ChangeInfo, HistoryEntry, HistoryPage, NOTE_BYTES_MAX, NOTE_HEADER,
+    RollbackRequest, RollbackResponse, SettingChange,
 };
 pub use offsets::{
     AlterOffsetsRequest, ConnectorOffset, ConnectorOffsets, CreateSavepointRequest, OffsetChange, OffsetsPreview,

@@ -3,6 +3,7 @@
 //! contains the offset file, which replaces the offset topic in standalone mode.
 
 mod abort_repair;
+pub mod change;
 pub mod cluster_state;
 mod committer;
 pub mod config_records;

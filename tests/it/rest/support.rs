@@ -412,7 +412,7 @@ impl ManagementApi for FakeService {
 fn expanded(with_info: bool, with_status: bool) -> BTreeMap<String, ExpandedConnector> {
     let info = with_info.then(|| info("a", BTreeMap::new()));
     let status = with_status.then(|| status("a"));
-    [("a".to_owned(), ExpandedConnector { info, status })].into()
+    [("a".to_owned(), ExpandedConnector { info, status, change: None })].into()
 }
 
 fn logger(last_modified: Option<u64>) -> LoggerInfo {

@@ -36,6 +36,7 @@ pub fn definition() -> ConfigDef {
     let definition = define_connector_features(definition);
     let definition = super::rest::define(definition);
     let definition = super::gossip::define(definition);
+    let definition = super::history::define(definition);
     super::java::define(definition)
 }
 
