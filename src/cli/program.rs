@@ -81,6 +81,8 @@ enum Command {
         /// Connector configurations, one per file: a properties file, or JSON in the format of POST /connectors.
         connectors: Vec<PathBuf>,
     },
+    #[command(flatten)]
+    Operate(connect_commands::Command),
     /// List all plugins, including Java plugins, and explain why any cannot run.
     Plugins(plugin_table::Arguments),
     /// Apply a connector's transformations to JSON lines from standard input. No Kafka needed.
@@ -153,8 +155,8 @@ impl Program {
         match self.execute(arguments.command) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
-                eprintln!("{name}: {}", hide(&open_files::with_open_files_hint(&format!("{error:#}"))));
-                ExitCode::FAILURE
+                let message = format!("{name}: {}", hide(&open_files::with_open_files_hint(&format!("{error:#}"))));
+                connect_commands::report(&error, &message)
             }
         }
     }
@@ -215,6 +217,7 @@ impl Program {
                 ignore_broken_pipe(dlq::run(backend, config, self.registry, &arguments))
             }
             Command::Simulate(arguments) => simulation::run(&arguments),
+            Command::Operate(command) => command.run(&|| Arguments::command().name(self.name).version(self.version)),
         }
     }
 

@@ -1,1 +1,19 @@
-//! The subcommands that operate a cluster over REST.
+//! The subcommands that operate a cluster over REST, and the parts that they share.
+//!
+//! A command is a module with an `Arguments` struct and a `run` function, listed in [`Command`]. It gets a client from
+//! its [`Connection`] options, and writes only through a [`Console`], which prints control characters as text. Its
+//! result selects the exit code: see [`report`].
+
+mod command;
+mod completions;
+mod connection;
+mod exit;
+pub mod format;
+pub mod names;
+mod output;
+pub mod wait;
+
+pub use command::Command;
+pub use connection::Connection;
+pub use exit::{ProblemsFound, UsageError, report};
+pub use output::{Console, Line, Progress, Style, Table, escape, escape_json};
