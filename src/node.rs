@@ -191,6 +191,7 @@ impl Node {
             metrics,
             executor,
             tls_client: tls_client.clone(),
+            observer: Default::default(),
             gossip_inbox: Default::default(),
             client_settings: Default::default(),
         });

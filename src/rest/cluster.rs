@@ -5,7 +5,7 @@ use warp::http::StatusCode;
 use super::body;
 use super::call::ApiCall;
 use super::error::{ApiError, ApiResult};
-use super::responses::{empty, ok};
+use super::responses::{empty, ok, with_body};
 use super::target::Query;
 use crate::service::UnitsPage;
 
@@ -31,6 +31,12 @@ pub(super) async fn gossip(call: ApiCall) -> ApiResult {
     let batch = body::parse_object(&call.body, r#"{"from": "IP:PORT", "udp_blocked": true, "frames": [...]}"#)?;
     call.state.gossip_inbox.deliver(&batch).map_err(ApiError::bad_request)?;
     Ok(empty(StatusCode::NO_CONTENT))
+}
+
+/// Answers a query from another worker. The query authenticates itself.
+pub(super) async fn observe(call: ApiCall) -> ApiResult {
+    let query = body::parse_object(&call.body, r#"{"sealed": "BASE64"}"#)?;
+    Ok(with_body(StatusCode::OK, "application/octet-stream", call.service().observe(query).await?.into()))
 }
 
 fn required<'a>(query: &'a Query, name: &'a str) -> Result<&'a str, ApiError> {

@@ -24,6 +24,7 @@ use super::state::RestState;
 use super::target::{self, Query};
 use super::{body, cluster, connectors, dry_run, loggers, media, offsets, origin, plugins, root, tasks};
 use crate::peers::gossip_tunnel::GOSSIP_PATH;
+use crate::peers::observe::OBSERVE_PATH;
 use crate::service::{HerderError, REQUEST_TIMEOUT};
 use connect_failpoints::Failpoint;
 
@@ -125,6 +126,7 @@ routes! {
     "/cluster/self"                                => GET(Peer) cluster::identity;
     "/cluster/reaches"                             => GET(Peer) cluster::can_reach_worker;
     "/cluster/gossip"                              => POST(Peer) cluster::gossip [no_dry_run];
+    "/cluster/observe"                             => POST(Peer) cluster::observe [no_dry_run];
     "/cluster/members/{member}/evict"              => POST(Admin) cluster::evict [no_dry_run];
 }
 
@@ -363,7 +365,7 @@ async fn respond(
     };
     audit.finish(&response);
     let (status, ms) = (response.status().as_u16(), started_at.elapsed().as_millis() as u64);
-    if method.is_safe() || path == GOSSIP_PATH {
+    if method.is_safe() || path == GOSSIP_PATH || path == OBSERVE_PATH {
         tracing::debug!(%method, path, status, ms, "request completed");
     } else {
         let dry_run = response.headers().contains_key(dry_run::HEADER).then_some(true);

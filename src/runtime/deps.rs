@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::peers::gossip_tunnel::GossipInbox;
+use crate::peers::observe::Observer;
 use crate::plugins::Registry;
 use crate::runtime::executor::PluginExecutor;
 use crate::runtime::shared_settings::SharedSettings;
@@ -39,6 +40,8 @@ pub struct Deps {
     pub executor: PluginExecutor,
     /// The TLS client for requests to other workers.
     pub tls_client: TlsClient,
+    /// Sends queries about rates, logs and the like to other workers.
+    pub observer: Observer,
     /// Receives the gossip that other workers send to the REST port.
     pub gossip_inbox: GossipInbox,
     /// Deduplicates the client settings of tasks.

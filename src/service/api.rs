@@ -10,6 +10,7 @@ use connect_api::{ConfigKey, Props};
 
 use super::{HerderResult, Precondition};
 use crate::actors::queries::UnitsPage;
+use crate::peers::observe::SealedQuery;
 use crate::peers::probe::{IndirectProbeResponse, WorkerIdentity};
 use connect_config::connector::ConfigInfos;
 use connect_rest_model::{
@@ -40,6 +41,9 @@ pub trait ManagementApi: Send + Sync {
     /// Probes a member on behalf of a worker that cannot reach it. `nonce` comes from the member's record, and tells
     /// apart processes that have the same worker id.
     async fn can_reach_worker(&self, worker_id: String, nonce: u64) -> HerderResult<IndirectProbeResponse>;
+
+    /// Answers a query from a worker that is gathering rates, logs or the like. The answer is sealed too.
+    async fn observe(&self, query: SealedQuery) -> HerderResult<Vec<u8>>;
 
     /// Lists the members and, if `page` is given, one page of units.
     async fn cluster(&self, page: Option<UnitsPage>) -> HerderResult<ClusterView>;

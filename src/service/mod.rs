@@ -14,6 +14,8 @@ mod errors;
 mod executor;
 mod herder_query;
 pub mod loggers;
+#[allow(dead_code)]
+mod observe;
 mod offset_changes;
 mod offsets;
 mod operations;

@@ -14,6 +14,7 @@ use super::{
     Precondition, RestartRequest, loggers, validation,
 };
 use crate::actors::queries::UnitsPage;
+use crate::peers::observe::SealedQuery;
 use crate::peers::probe::{IndirectProbeResponse, WorkerIdentity};
 use connect_config::connector::ConfigInfos;
 use connect_rest_model::{
@@ -46,6 +47,10 @@ impl ManagementApi for ConnectService {
     async fn can_reach_worker(&self, worker_id: String, nonce: u64) -> HerderResult<IndirectProbeResponse> {
         let service = self.clone();
         self.executor.run(async move { service.probe_member(&worker_id, nonce).await }).await
+    }
+
+    async fn observe(&self, query: SealedQuery) -> HerderResult<Vec<u8>> {
+        self.run(Needs::NOTHING, move |context| async move { context.answer_peer(query).await }).await
     }
 
     async fn cluster(&self, page: Option<UnitsPage>) -> HerderResult<ClusterView> {

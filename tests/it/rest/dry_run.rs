@@ -48,8 +48,8 @@ async fn every_write_route_honours_or_rejects_a_dry_run() {
             assert!(send(query).await.error(400).contains("dryRun"));
             assert!(server.take_seen().is_empty(), "{method} {path}?{query}");
         }
-        // Gossip does not go through the service.
-        if path == "/cluster/gossip" {
+        // Requests between workers have sealed bodies, and change nothing.
+        if path == "/cluster/gossip" || path == "/cluster/observe" {
             continue;
         }
         let real = send("dryRun=false").await;

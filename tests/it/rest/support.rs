@@ -240,6 +240,10 @@ impl ManagementApi for FakeService {
         result_for(&worker_id, IndirectProbeResponse { reaches: true })
     }
 
+    async fn observe(&self, _: connect_node::peers::observe::SealedQuery) -> HerderResult<Vec<u8>> {
+        Ok(Vec::new())
+    }
+
     async fn cluster(&self, page: Option<UnitsPage>) -> HerderResult<ClusterView> {
         self.record_call(format!("cluster {:?}", page.as_ref().map(|page| &page.after)));
         Ok(cluster(page.is_some()))
