@@ -18,7 +18,7 @@ use super::cluster_state::ClusterState;
 use super::delegated_writes::{CheckedBatch, DelegatedWrites, WriteCheck, WriteOutcome};
 use super::lease_appender::LeaseAppender;
 use super::topic_log::{CheckedWriteError, IdleAction, LogError, TopicLog, TransactionBatch, Transactions, WriteLock};
-use super::write_lease::{IdleMark, LeaseLog, WriteLeases, write_under_lease};
+use super::write_lease::{IdleMark, LeaseLog, WriteLeases, needs_transaction, wait_for_open_leases, write_under_lease};
 use connect_backend::{BackendError, ProducerRecord};
 
 /// Capacity of the write queue. When it is full, callers wait.
@@ -46,6 +46,10 @@ impl QueuedWrite {
     fn is_awaited(&self) -> bool {
         !self.reply.is_closed()
     }
+}
+
+fn checks(writes: &mut [QueuedWrite]) -> Vec<&mut WriteCheck> {
+    writes.iter_mut().map(|write| &mut write.check).collect()
 }
 
 /// The queue of checked writes.
@@ -184,14 +188,19 @@ impl Committer {
         writes: &mut Vec<QueuedWrite>,
         accepts_more: bool,
     ) -> Result<Vec<WriteOutcome>, CheckedWriteError<Infallible>> {
-        if !self.transactions.support.is_unavailable()
-            && self.lease_appender.leases().idle_mark().is_some()
-            && let Some(outcomes) = self.commit_transaction(writes, accepts_more).await?
-        {
-            return Ok(outcomes);
+        if !self.transactions.support.is_unavailable() {
+            let is_lease_open = |appender: &LeaseAppender| appender.leases().idle_mark().is_none();
+            if is_lease_open(&self.lease_appender) && needs_transaction(&self.lease_appender, &mut checks(writes)) {
+                wait_for_open_leases(&mut self.lease_appender).await.map_err(CheckedWriteError::NotWritten)?;
+            }
+            if !is_lease_open(&self.lease_appender)
+                && let Some(outcomes) = self.commit_transaction(writes, accepts_more).await?
+            {
+                return Ok(outcomes);
+            }
         }
-        let mut checks: Vec<_> = writes.iter_mut().map(|write| &mut write.check).collect();
-        write_under_lease(&mut self.lease_appender, &mut checks, accepts_more.then_some(&*self.delegated_writes)).await
+        let delegated = accepts_more.then_some(&*self.delegated_writes);
+        write_under_lease(&mut self.lease_appender, &mut checks(writes), delegated).await
     }
 
     /// Returns `None` if nothing was written and the batch needs a lease.

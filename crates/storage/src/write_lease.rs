@@ -28,6 +28,7 @@ use super::delegated_writes::header;
 use connect_backend::{ConsumerRecord, ProducerRecord};
 
 pub use writer::{AppendError, LeaseLog, write_under_lease};
+pub(crate) use writer::{needs_transaction, wait_for_open_leases};
 
 /// How long after sending its request the holder may begin an append.
 pub const SEND_WINDOW: Duration = Duration::from_secs(2);
@@ -126,11 +127,6 @@ impl WriteLeases {
     /// Returns the worker that requested a lease last. It executes the writes that other workers delegate.
     pub fn last_writer(&self) -> Option<Arc<str>> {
         self.0.lock().last_writer.clone()
-    }
-
-    /// Returns the offset of the last request or end record. The published state may not include it yet.
-    fn last_offset(&self) -> i64 {
-        self.0.lock().next_offset - 1
     }
 
     /// Returns the position of a lease whose request has been read.

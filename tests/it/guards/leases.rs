@@ -53,6 +53,20 @@ pub const GUARDS: &[Guard] = &[
         test: "storage::tests::write_lease::older_member_blocks_all_writes_except_evictions",
     },
     Guard {
+        name: "a write that needs a transaction waits for open write leases",
+        file: "crates/storage/src/committer.rs",
+        guard: "&& needs_transaction(",
+        removed: "&& !needs_transaction(",
+        test: "storage::tests::write_lease::abandoned_lease_does_not_block_transactions_beside_an_older_member",
+    },
+    Guard {
+        name: "a change with several appends does not start late in its write lease",
+        file: "crates/storage/src/write_lease/writer.rs",
+        guard: "if appends.len() > 1 &&",
+        removed: "if appends.len() > 100 &&",
+        test: "storage::tests::write_lease::change_with_several_appends_waits_for_a_fresh_lease",
+    },
+    Guard {
         name: "an outage does not end transactions that have worked",
         file: "crates/storage/src/topic_log/transaction_support.rs",
         guard: "!self.has_committed.load(Ordering::Relaxed) && !self.is_unavailable()",

@@ -26,7 +26,8 @@ struct Entry {
 
 struct OpenTransaction {
     epoch: Epoch,
-    offsets: Range<i64>,
+    /// Never empty. Other producers' records can lie in between.
+    offsets: Vec<i64>,
 }
 
 #[derive(Default)]
@@ -48,12 +49,12 @@ impl Broker {
 
     /// Returns the offset up to which readers may read: the start of the first open transaction, or the end of the log.
     pub(super) fn last_stable_offset(&self) -> i64 {
-        self.open.first().map_or(self.high_watermark(), |open| open.offsets.start)
+        self.open.first().map_or(self.high_watermark(), |open| open.offsets[0])
     }
 
     /// The records in `offsets` that have not been aborted or compacted.
-    pub(super) fn fetch(&self, offsets: Range<i64>) -> Vec<ConsumerRecord> {
-        offsets.filter_map(|offset| self.entries[offset as usize].record.clone()).collect()
+    pub(super) fn fetch(&self, offsets: impl IntoIterator<Item = i64>) -> Vec<ConsumerRecord> {
+        offsets.into_iter().filter_map(|offset| self.entries[offset as usize].record.clone()).collect()
     }
 
     pub(super) fn append(&mut self, record: ProducerRecord, now: Micros) -> i64 {
@@ -73,7 +74,7 @@ impl Broker {
         self.epoch
     }
 
-    /// Opens a transaction with these records. Returns `None` if the producer is fenced.
+    /// Adds a batch to the producer's transaction, or opens one. Returns `None` if the producer is fenced.
     pub(super) fn send(&mut self, epoch: Epoch, records: Vec<ProducerRecord>, now: Micros) -> Option<Range<i64>> {
         if epoch != self.epoch && !self.fencing_disabled {
             return None;
@@ -83,8 +84,16 @@ impl Broker {
             self.append(record, now);
         }
         let offsets = first..self.high_watermark();
-        self.open.push(OpenTransaction { epoch, offsets: offsets.clone() });
+        match self.open.iter_mut().find(|open| open.epoch == epoch) {
+            Some(open) => open.offsets.extend(offsets.clone()),
+            None => self.open.push(OpenTransaction { epoch, offsets: offsets.clone().collect() }),
+        }
         Some(offsets)
+    }
+
+    /// Returns whether the producer's transaction is still open.
+    pub(super) fn has_open_transaction(&self, epoch: Epoch) -> bool {
+        self.open.iter().any(|open| open.epoch == epoch)
     }
 
     /// Commits the producer's open transaction. Returns `false` if the transaction was aborted in the meantime.
@@ -94,12 +103,12 @@ impl Broker {
 
     pub(super) fn abort(&mut self, epoch: Epoch, now: Micros) {
         let Some(offsets) = self.end_transaction(epoch, now) else { return };
-        offsets.for_each(|offset| self.entries[offset as usize].record = None);
+        offsets.into_iter().for_each(|offset| self.entries[offset as usize].record = None);
         self.aborted += 1;
     }
 
     /// Appends the marker that ends a producer's open transaction, and returns the offsets of its records.
-    fn end_transaction(&mut self, epoch: Epoch, now: Micros) -> Option<Range<i64>> {
+    fn end_transaction(&mut self, epoch: Epoch, now: Micros) -> Option<Vec<i64>> {
         let index = self.open.iter().position(|open| open.epoch == epoch)?;
         self.entries.push(Entry { record: None, appended_at: now });
         Some(self.open.remove(index).offsets)
@@ -107,7 +116,7 @@ impl Broker {
 
     pub(super) fn abort_expired(&mut self, now: Micros) {
         if let Some(open) = self.open.first()
-            && now - self.entries[open.offsets.start as usize].appended_at >= TRANSACTION_TIMEOUT
+            && now - self.entries[open.offsets[0] as usize].appended_at >= TRANSACTION_TIMEOUT
         {
             self.abort(open.epoch, now);
         }

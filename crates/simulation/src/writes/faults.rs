@@ -83,6 +83,8 @@ pub(crate) enum Defect {
     NoDeliveryTimeout,
     /// A transaction commits without checking for leases that were requested before its records.
     NoLeaseCheckBeforeCommit,
+    /// A new lease holder does not read the records that follow its request.
+    NoCatchUpUnderLease,
     /// A worker that loses transactions after an unconfirmed commit writes the batch again under a lease.
     UnknownCommitIsRewritten,
 }

@@ -96,6 +96,9 @@ impl LeaseLog for Access<'_> {
     }
 
     async fn read_to_end(&self, timeout: Duration) -> Result<(), LogError> {
+        if self.0.world.has_defect(Defect::NoCatchUpUnderLease) {
+            return Ok(());
+        }
         self.0.read_to_end(self.deadline(timeout)).await
     }
 

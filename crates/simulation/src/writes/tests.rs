@@ -129,25 +129,30 @@ fn one_read_error_for_a_whole_batch_confirms_a_rejected_write() {
 
 #[test]
 fn ending_a_lease_early_violates_preconditions() {
-    assert_detected_with(WITHOUT_TRANSACTIONS, Defect::NoTakeoverWait, 16, "precondition was false");
+    assert_detected_with(WITHOUT_TRANSACTIONS, Defect::NoTakeoverWait, 17, "precondition was false");
 }
 
 #[test]
 fn frozen_lease_holder_must_notice_the_expiry() {
-    assert_detected_with(WITHOUT_TRANSACTIONS, Defect::LeaseClockStops, 97, "precondition was false");
+    assert_detected_with(WITHOUT_TRANSACTIONS, Defect::LeaseClockStops, 162, "precondition was false");
 }
 
 #[test]
 fn append_that_outlives_its_lease_violates_preconditions() {
-    assert_detected_with(WITHOUT_TRANSACTIONS, Defect::NoDeliveryTimeout, 91, "precondition was false");
+    assert_detected_with(WITHOUT_TRANSACTIONS, Defect::NoDeliveryTimeout, 154, "precondition was false");
 }
 
 #[test]
 fn transaction_that_ignores_leases_violates_preconditions() {
-    assert_detected_with(CHANGING, Defect::NoLeaseCheckBeforeCommit, 84, "precondition was false");
+    assert_detected_with(CHANGING, Defect::NoLeaseCheckBeforeCommit, 184, "precondition was false");
+}
+
+#[test]
+fn lease_holder_must_read_the_rest_of_a_transaction() {
+    assert_detected_with(CHANGING, Defect::NoCatchUpUnderLease, 1123, "precondition was false");
 }
 
 #[test]
 fn rewriting_an_unconfirmed_commit_under_a_lease_applies_a_request_twice() {
-    assert_detected_with(CHANGING, Defect::UnknownCommitIsRewritten, 911, "took effect twice");
+    assert_detected_with(CHANGING, Defect::UnknownCommitIsRewritten, 4312, "took effect twice");
 }

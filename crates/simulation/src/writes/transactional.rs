@@ -8,7 +8,6 @@
 //! marks the request as finished.
 
 use std::convert::Infallible;
-use std::ops::Range;
 
 use connect_backend::ProducerRecord;
 use connect_storage::delegated_writes::{CheckedBatch, WriteOutcome};
@@ -21,14 +20,14 @@ use super::executor::NEVER;
 use super::faults::Defect;
 use super::worker::{QueuedWrite, Worker, timed_out};
 use super::world::{CONNECTORS, World};
-use super::{TOPIC, leased};
+use super::{TOPIC, Transactions, leased};
 use crate::clock::{MS, Micros};
 
 /// The time limit for one batch, including retries.
 const BATCH_TIMEOUT: Micros = 5_000 * MS;
 
 /// The result of a batch that had nothing to write.
-const NO_OFFSETS: Range<i64> = 0..0;
+const NO_OFFSETS: Vec<i64> = Vec::new();
 
 #[derive(Clone, Copy)]
 struct Lock {
@@ -53,7 +52,7 @@ struct Writer<'a> {
     writes: Vec<QueuedWrite>,
     checked: CheckedBatch,
     /// The offsets of a transaction whose commit was sent but not confirmed.
-    unconfirmed: Option<Range<i64>>,
+    unconfirmed: Option<Vec<i64>>,
     deadline: Micros,
     /// The state of the write leases when the checks last ran.
     idle_mark: Option<IdleMark>,
@@ -81,7 +80,7 @@ pub(super) async fn serve_writes(worker: &Worker) {
         };
         writer.take_queued();
         let outcomes = match writer.commit_batch().await {
-            Ok(offsets) => Ok(writer.checked.outcomes(Ok(offsets.collect()))),
+            Ok(offsets) => Ok(writer.checked.outcomes(Ok(offsets))),
             Err(CheckedWriteError::NotReadBack(error)) if !world.has_defect(Defect::ReadErrorForWholeBatch) => {
                 Ok(writer.checked.outcomes(Err(error)))
             }
@@ -104,7 +103,7 @@ pub(super) async fn serve_writes(worker: &Worker) {
 }
 
 impl Writer<'_> {
-    async fn commit_batch(&mut self) -> Result<Range<i64>, CheckedWriteError<Infallible>> {
+    async fn commit_batch(&mut self) -> Result<Vec<i64>, CheckedWriteError<Infallible>> {
         let (worker, world) = (self.worker, &self.worker.world);
         let offsets = loop {
             if !self.needs_lease
@@ -127,16 +126,17 @@ impl Writer<'_> {
                 });
             }
         };
-        let read = worker.wait_for_position(offsets.end, self.deadline.max(world.now() + 1_000 * MS)).await;
+        let end = offsets.last().map_or(0, |last| last + 1);
+        let read = worker.wait_for_position(end, self.deadline.max(world.now() + 1_000 * MS)).await;
         if let Some(lock) = &mut self.lock {
             lock.caught_up = read.is_ok();
-            lock.expected_offset = (read.is_ok() && !offsets.is_empty()).then_some(offsets.end + 1);
+            lock.expected_offset = (read.is_ok() && !offsets.is_empty()).then_some(end + 1);
         }
         read.map(|()| offsets).map_err(CheckedWriteError::NotReadBack)
     }
 
     /// Returns the offsets of the committed records, or `None` if the batch has to be retried with a new lock.
-    async fn attempt(&mut self) -> Option<Range<i64>> {
+    async fn attempt(&mut self) -> Option<Vec<i64>> {
         let (worker, world, deadline) = (self.worker, &self.worker.world, self.deadline);
         if self.unconfirmed.is_some()
             && worker.read_to_end(deadline).await.is_ok()
@@ -184,8 +184,8 @@ impl Writer<'_> {
     }
 
     /// Returns the offsets of the unconfirmed transaction if the reader has seen it commit.
-    fn resolve_unconfirmed(&mut self) -> Option<Range<i64>> {
-        let was_committed = self.worker.was_committed(self.unconfirmed.as_ref()?.start)?;
+    fn resolve_unconfirmed(&mut self) -> Option<Vec<i64>> {
+        let was_committed = self.worker.was_committed(self.unconfirmed.as_ref()?[0])?;
         self.unconfirmed.take().filter(|_| was_committed)
     }
 
@@ -238,22 +238,43 @@ impl Writer<'_> {
         self.needs_lease
     }
 
-    async fn write(&mut self, lock: Lock, transaction: Transaction) -> Option<Range<i64>> {
+    /// Sends the records of a transaction. While leases are in use too, they may form two batches, so that a lease
+    /// request can land between them.
+    async fn send(&self, epoch: Epoch, mut records: Vec<ProducerRecord>) -> Option<Vec<i64>> {
+        let world = &self.worker.world;
+        let is_split = world.transactions == Transactions::Changing && records.len() > 1 && world.chance(0.5);
+        let rest = is_split.then(|| records.split_off(world.random(1..records.len() as u64) as usize));
+        let mut offsets = Vec::new();
+        for batch in [Some(records), rest].into_iter().flatten() {
+            let is_first = offsets.is_empty();
+            if !is_first {
+                world.executor.sleep(world.write_delay()).await;
+            }
+            let send = move |world: &World| {
+                // The brokers reject further batches once they have aborted the transaction.
+                if !is_first && !world.broker.borrow().has_open_transaction(epoch) {
+                    return None;
+                }
+                let offsets = world.broker.borrow_mut().send(epoch, batch, world.now())?;
+                world.trace_records(&format!("epoch {epoch} sends"), offsets.clone());
+                Some(offsets)
+            };
+            offsets.extend(self.worker.call(self.deadline, send).await.flatten()?);
+        }
+        Some(offsets)
+    }
+
+    async fn write(&mut self, lock: Lock, transaction: Transaction) -> Option<Vec<i64>> {
         let (worker, world, epoch) = (self.worker, &self.worker.world, lock.epoch);
         if self.conflicts_with_lease() {
             return None;
         }
         let Transaction { records, requests } = transaction;
         let own_record_count = self.checked.counts.iter().flatten().sum();
-        let send = move |world: &World| {
-            let offsets = world.broker.borrow_mut().send(epoch, records, world.now())?;
-            world.trace_records(&format!("epoch {epoch} sends"), offsets.clone());
-            Some(offsets)
-        };
-        let offsets = worker.call(self.deadline, send).await.flatten()?;
+        let offsets = self.send(epoch, records).await?;
         if !world.has_defect(Defect::NoLeaseCheckBeforeCommit) {
-            let has_read_earlier_records = lock.expected_offset == Some(offsets.start)
-                || worker.wait_for_position(offsets.start, self.deadline).await.is_ok();
+            let has_read_earlier_records = lock.expected_offset == Some(offsets[0])
+                || worker.wait_for_position(offsets[0], self.deadline).await.is_ok();
             if !has_read_earlier_records || self.conflicts_with_lease() {
                 worker.call(self.deadline, move |world| world.broker.borrow_mut().abort(epoch, world.now())).await;
                 return None;
@@ -269,6 +290,11 @@ impl Writer<'_> {
         // The outcome is unknown. Even an error does not prove an abort, because the error may be the response to a
         // retry of a commit that succeeded.
         world.stats.borrow_mut().unknown_commits += 1;
+        // Whatever made the commit fail may also have ended transactions.
+        if world.transactions == Transactions::Changing && world.chance(0.5) {
+            worker.trace(|| "loses transactions".into());
+            worker.is_denied.set(true);
+        }
         self.unconfirmed = (!world.has_defect(Defect::UnknownCommitIsAbort)).then_some(offsets);
         None
     }
@@ -284,7 +310,7 @@ pub(super) fn request_of_record(record: &ProducerRecord) -> Option<RequestId> {
 fn commit(
     world: &World,
     epoch: Epoch,
-    offsets: Range<i64>,
+    offsets: Vec<i64>,
     requests: &[Option<RequestId>],
     own_record_count: usize,
 ) -> bool {
@@ -297,15 +323,14 @@ fn commit(
     if !is_committed {
         return false;
     }
-    let mut first = offsets.start;
+    let mut offsets = offsets.into_iter();
     for (requests, is_delegated) in [(&requests[..own_record_count], false), (&requests[own_record_count..], true)] {
         for group in requests.chunk_by(|a, b| a == b) {
-            let end = first + group.len() as i64;
+            let records = broker.fetch(offsets.by_ref().take(group.len()));
             if let Some(request) = group[0] {
                 world.stats.borrow_mut().delegated += u64::from(is_delegated);
-                world.enforce(world.checker.borrow_mut().committed(request, &broker.fetch(first..end)));
+                world.enforce(world.checker.borrow_mut().committed(request, &records));
             }
-            first = end;
         }
     }
     true

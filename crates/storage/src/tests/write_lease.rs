@@ -232,6 +232,47 @@ async fn older_member_blocks_all_writes_except_evictions() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn abandoned_lease_does_not_block_transactions_beside_an_older_member() {
+    let cluster = TestCluster::new().await;
+    let store = open_member(cluster.backend.clone(), "w").await;
+    store.append(&config_writes::member_joined("old", member(2)), TIMEOUT).await.unwrap();
+    store.log().append(vec![request_record("configs", 1, "dead")], TIMEOUT).await.unwrap();
+    store.log().read_to_end(TIMEOUT).await.unwrap();
+    store.put(increment).await.unwrap();
+    assert_eq!(final_counter(&cluster).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn fencing_of_exactly_once_tasks_is_never_recorded_under_a_lease() {
+    let record_fencing = |_: &ClusterState| Ok::<_, String>(vec![ConfigRecord::TaskCount("a".into(), 1)]);
+    let cluster = TestCluster::new().await;
+    let error = open_denied(&cluster, "denied").await.put(record_fencing).await.unwrap_err();
+    assert!(matches!(&error, CheckedWriteError::NotWritten(error) if error.is_retriable()), "{error}");
+
+    let store = open_member(cluster.backend.clone(), "w").await;
+    store.log().append(vec![request_record("configs", 1, "dead")], TIMEOUT).await.unwrap();
+    store.log().read_to_end(TIMEOUT).await.unwrap();
+    store.put(record_fencing).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn change_with_several_appends_waits_for_a_fresh_lease() {
+    let cluster = TestCluster::new().await;
+    let (store, other) = (open_denied(&cluster, "w").await, cluster.configs().await);
+    other.log().append(vec![request_record("configs", 1, "other")], TIMEOUT).await.unwrap();
+    // The first lease would have time for only one of the two appends.
+    let end_late = async {
+        sleep(SEND_WINDOW - Duration::from_millis(450)).await;
+        cluster.faults().delay_appends(Duration::from_millis(300));
+        other.log().append(vec![end_record("configs", 1)], TIMEOUT).await.unwrap();
+    };
+    let offset = ProducerRecord { partition: Some(0), ..ProducerRecord::keyed("offsets", "key", Some("value".into())) };
+    let (written, ()) = tokio::join!(store.put_with(vec![offset], increment), end_late);
+    written.unwrap();
+    assert_eq!(final_counter(&cluster).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn oversized_write_fails_alone_and_leaves_no_commit_record() {
     let cluster = TestCluster::new().await;
     let store = open_denied(&cluster, "w").await;

@@ -13,7 +13,7 @@ use super::{
     with_lease_id,
 };
 use crate::cluster_state::ClusterState;
-use crate::config_records::{TASK, is_member_key, is_write_lock_key};
+use crate::config_records::{TASK, TASK_COUNT, is_member_key, is_write_lock_key};
 use crate::delegated_writes::{CheckedBatch, DelegatedWrites, WriteCheck, WriteOutcome};
 use crate::topic_log::{CheckedWriteError, LogError};
 use connect_backend::{BackendError, ProducerRecord};
@@ -147,6 +147,32 @@ pub async fn write_under_lease(
     }
 }
 
+/// Returns whether any of the writes may be made only in a transaction.
+pub(crate) fn needs_transaction(log: &impl LeaseLog, checks: &mut [&mut WriteCheck]) -> bool {
+    let state = log.snapshot();
+    let unsupported = unsupported_member_reason(&state);
+    let checked = CheckedBatch::new(state, log.topic(), checks.iter_mut().map(|check| &mut **check));
+    reason_for_transaction(&checked.records, unsupported.as_deref()).is_some()
+}
+
+/// Waits until all leases that are open now have ended, and ends those that have expired.
+pub(crate) async fn wait_for_open_leases(log: &mut impl LeaseLog) -> Result<(), LogError> {
+    let started_at = log.now();
+    let lease = acquire(log, started_at).await?;
+    end(log, lease, Vec::new()).await;
+    Ok(())
+}
+
+/// Returns why a lease is not enough for these records. `unsupported` describes a member that ignores leases.
+fn reason_for_transaction<'a>(records: &[ProducerRecord], unsupported: Option<&'a str>) -> Option<&'a str> {
+    // If such a record were stored late, it could declare a newer task set fenced when it is not.
+    if records.iter().any(|record| record.value.is_some() && key(record).starts_with(TASK_COUNT.as_bytes())) {
+        return Some("the fencing of exactly-once tasks can be recorded only in a transaction");
+    }
+    // Evictions stay possible, or a dead worker of an older version would block all writes forever.
+    unsupported.filter(|_| !records.iter().all(is_about_members))
+}
+
 impl Plan {
     fn new(
         log: &impl LeaseLog,
@@ -158,14 +184,13 @@ impl Plan {
         let checked = CheckedBatch::new(state, topic, checks.iter_mut().map(|check| &mut **check));
         let (mut records, other_topics): (Vec<_>, Vec<_>) =
             checked.records.iter().cloned().partition(|record| *record.topic == *topic);
-        // Evictions stay possible, or a dead worker of an older version would block all writes forever.
-        let refusal = unsupported.as_ref().filter(|_| !records.iter().all(is_about_members));
+        let refusal = reason_for_transaction(&records, unsupported.as_deref());
         if checks.len() > 1 && (refusal.is_some() || size(&records) > MAX_APPEND_BYTES) {
             let error = BackendError::Rejected("the writes cannot share a write lease".into());
             return Err(CheckedWriteError::NotWritten(LogError::Backend { topic: topic.into(), error }));
         }
         if let Some(reason) = refusal {
-            let error = BackendError::Retriable(format!("transactions are unavailable, but {reason}"));
+            let error = BackendError::Retriable(format!("cannot write under a lease: {reason}"));
             return Err(CheckedWriteError::NotWritten(LogError::Backend { topic: topic.into(), error }));
         }
         let mut closing_records = Vec::new();
@@ -220,7 +245,8 @@ async fn wait_for_turn(log: &impl LeaseLog, id: LeaseId, deadline: Instant) -> b
     loop {
         let (turn, now) = (log.leases().turn(id), log.now());
         let wake_at = match &turn {
-            Turn::Holder => return log.wait_until_read(log.leases().last_offset(), BROKER_TIMEOUT).await.is_ok(),
+            // The request may lie between the records of a transaction, so reading up to it is not enough.
+            Turn::Holder => return log.read_to_end(BROKER_TIMEOUT).await.is_ok(),
             Turn::Waiting { takeover_at, .. } if now < deadline && now < *takeover_at => deadline.min(*takeover_at),
             Turn::Waiting { ahead, .. } if now < deadline => {
                 tracing::info!(topic = log.topic(), "ending a write lease that has expired");
@@ -235,15 +261,20 @@ async fn wait_for_turn(log: &impl LeaseLog, id: LeaseId, deadline: Instant) -> b
     }
 }
 
-/// Appends the planned records and returns the offsets of those in the config topic. Returns `None` if nothing was sent
-/// because too little of the lease was left.
+/// Appends the planned records and returns the offsets of those in the config topic. Returns `None` if nothing has
+/// taken effect because too little of the lease was left.
 ///
 /// After an error the lease has been ended, unless records may still be in flight. It must then run out, so that the
 /// next writer does not overtake them.
 async fn append(log: &mut impl LeaseLog, lease: Lease, plan: &Plan) -> Result<Option<Vec<i64>>, WriteError> {
     let expires_at = lease.requested_at + LEASE_DURATION;
     let (mut offsets, mut has_effect) = (Vec::new(), false);
-    for records in [split(&plan.other_topics), split(&plan.records)].concat() {
+    let appends = [split(&plan.other_topics), split(&plan.records)].concat();
+    // A change that stops between two appends is incomplete, so it starts only with time to spare.
+    if appends.len() > 1 && log.now() >= lease.requested_at + SEND_WINDOW / 2 {
+        return Ok(None);
+    }
+    for records in appends {
         let is_config = records.iter().all(|record| *record.topic == *log.topic());
         let records: Vec<_> = match is_config {
             true => records.iter().map(|record| with_lease_id(record.clone(), lease.id)).collect(),
@@ -251,7 +282,11 @@ async fn append(log: &mut impl LeaseLog, lease: Lease, plan: &Plan) -> Result<Op
         };
         let now = log.now();
         if now >= lease.requested_at + SEND_WINDOW {
-            return if offsets.is_empty() { Ok(None) } else { Err(CheckedWriteError::Unknown(expired(log))) };
+            if !has_effect {
+                return Ok(None);
+            }
+            end(log, lease, Vec::new()).await;
+            return Err(CheckedWriteError::Unknown(expired(log)));
         }
         match log.append_once(&records, expires_at - now).await {
             // The process may have been frozen before it sent the records, and another worker may have written since.
