@@ -21,6 +21,7 @@ pub enum ConnectorType {
 
 /// Identifies a task.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ConnectorTaskId {
     pub connector: String,
     /// The task number, starting at 0.
@@ -29,6 +30,7 @@ pub struct ConnectorTaskId {
 
 /// The body of `POST /connectors`. The worker also accepts numbers and booleans in place of strings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CreateConnectorRequest {
     pub name: String,
@@ -40,6 +42,7 @@ pub struct CreateConnectorRequest {
 
 /// The response to `GET /connectors/{name}` and to requests that write a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ConnectorInfo {
     pub name: String,
     /// The configuration as submitted, including `name`. Config provider references are not resolved.
@@ -56,6 +59,7 @@ pub struct ConnectorInfo {
 
 /// One value of the map that `GET /connectors?expand=info&expand=status` returns. Only requested parts are present.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ExpandedConnector {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub info: Option<ConnectorInfo>,
@@ -68,6 +72,7 @@ pub struct ExpandedConnector {
 
 /// One element of the response to `GET /connectors/{name}/tasks`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TaskInfo {
     pub id: ConnectorTaskId,
     /// The task configuration, including `task.class`.
@@ -78,12 +83,14 @@ pub struct TaskInfo {
 /// The topics that a connector has used. `GET /connectors/{name}/topics` returns a map from the connector name to this
 /// type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ActiveTopics {
     pub topics: Vec<String>,
 }
 
 /// The response to a valid request to change a connector with `?dryRun=true`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DryRunResponse {
     /// Always `true`.
     pub dry_run: bool,

@@ -61,6 +61,7 @@ pub struct RecordData(Box<RawValue>);
 
 /// Data with a schema, in the format of Kafka's JSON converter.
 #[derive(Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 struct Envelope<'a> {
     #[serde(borrow)]
@@ -71,6 +72,7 @@ struct Envelope<'a> {
 
 /// Bytes that are not valid UTF-8.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 struct Binary {
     base64: String,
