@@ -79,6 +79,7 @@ pub struct Overview {
     /// The value of `?since=` for the next request.
     pub cursor: String,
     /// Whether `connectors` holds only the rows that changed since `?since=`. All other fields are always complete.
+    /// It is `false` whenever a connector has been created or deleted.
     pub incremental: bool,
     /// Why the responding worker cannot reach Kafka. Statuses are then out of date, and writes fail.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -95,8 +96,6 @@ pub struct Overview {
     pub problems: Vec<Problem>,
     /// Sorted by name. Empty with `?connectors=false`.
     pub connectors: Vec<ConnectorSummary>,
-    /// The connectors that were deleted since `?since=`.
-    pub removed: Vec<String>,
 }
 
 /// The number of connectors, in total and by health.
@@ -193,7 +192,7 @@ pub struct ConnectorSummary {
     /// The number of dead letters that have not been replayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_letters: Option<u64>,
-    /// The latest change to the configuration. Absent if it was made without history, for example by a Java worker.
+    /// The latest change to the configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub changed: Option<LatestChange>,
 }
@@ -213,6 +212,7 @@ pub struct TaskCounts {
 pub struct LatestChange {
     /// The version in the connector's history.
     pub version: u64,
+    /// The author: `anonymous` without authentication, and `outside` for a change by a worker without history.
     pub user: String,
     pub time_ms: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -342,7 +342,7 @@ pub struct PipelineStep {
 pub struct RejectionCause {
     /// The alias of a transformation, `converter`, `connector` or `topics`.
     pub step: String,
-    /// The error of the first such record.
+    /// The error of the first such record. It may quote the record, so it is withheld without the `records` grant.
     pub cause: String,
     pub records: u64,
     pub first_ms: i64,
