@@ -25,6 +25,7 @@ mod handshake;
 mod loggers;
 mod masking;
 mod media;
+mod metrics;
 mod offsets;
 mod origin;
 mod plugins;

@@ -22,7 +22,7 @@ use super::masking;
 use super::slots::Slot;
 use super::state::RestState;
 use super::target::{self, Query};
-use super::{body, cluster, connectors, dry_run, loggers, media, offsets, origin, plugins, root, tasks};
+use super::{body, cluster, connectors, dry_run, loggers, media, metrics, offsets, origin, plugins, root, tasks};
 use crate::peers::gossip_tunnel::GOSSIP_PATH;
 use crate::peers::observe::OBSERVE_PATH;
 use crate::service::{HerderError, REQUEST_TIMEOUT};
@@ -83,7 +83,7 @@ macro_rules! handler {
 routes! {
     "/"                                            => GET(Monitor) root::info;
     "/health"                                      => GET(Monitor) root::health;
-    "/metrics"                                     => GET(Monitor) root::metrics;
+    "/metrics"                                     => GET(Monitor) metrics::scrape;
     "/connectors"                                  => GET(View) connectors::list,
                                                       POST(Edit) connectors::create
                                                           [dry_run connectors::dry_run_create];

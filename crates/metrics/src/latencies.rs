@@ -1,7 +1,7 @@
 //! Keeps histograms of how long a connector's polls, puts and offset commits take.
 //!
-//! A histogram has ten series, so the tasks of a connector on this worker share one, and it appears only after its
-//! first observation.
+//! A histogram has ten series, so the tasks of a connector on this worker share one, and a connector has none
+//! until it has moved records.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -35,6 +35,10 @@ impl Histogram {
         self.sum_micros.fetch_add(micros, Relaxed);
     }
 
+    fn is_empty(&self) -> bool {
+        self.counts.iter().all(|count| count.load(Relaxed) == 0)
+    }
+
     fn sample(&self, connector: &str) -> Option<Metric> {
         let (mut buckets, mut total) = (Vec::new(), 0);
         for (index, count) in self.counts.iter().enumerate() {
@@ -60,7 +64,10 @@ impl Histogram {
 }
 
 pub(super) fn families(tasks: &Tasks) -> Vec<MetricFamily> {
-    let mut connectors: Vec<_> = tasks.iter().filter(|(_, task)| task.kind != TaskKind::Uninstantiated).collect();
+    let mut connectors: Vec<_> = tasks
+        .iter()
+        .filter(|(_, task)| task.kind != TaskKind::Uninstantiated && !task.latencies.batches.is_empty())
+        .collect();
     connectors.dedup_by(|((one, _), _), ((other, _), _)| one == other);
     let histogram = |name, help, kind: Option<TaskKind>, select: fn(&Latencies) -> &Histogram| {
         let matching = connectors.iter().filter(|(_, task)| kind.is_none_or(|kind| kind == task.kind));
@@ -76,7 +83,7 @@ pub(super) fn families(tasks: &Tasks) -> Vec<MetricFamily> {
         ),
         histogram(
             "kafka_connect_connector_put_duration_seconds",
-            "Duration of the successful puts.",
+            "Duration of the successful puts that had records.",
             Some(TaskKind::Sink),
             |latencies| &latencies.batches,
         ),

@@ -13,7 +13,7 @@ use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use connect_api::TopicPartition;
 use parking_lot::{Mutex, MutexGuard};
@@ -28,17 +28,21 @@ mod errors;
 mod lags;
 mod latencies;
 mod plugins;
+mod process;
 mod record_age;
 mod restarts;
 mod samples;
+mod scrape;
 mod series;
 mod steps;
+mod strimzi;
 mod transactions;
 
 pub use connectors::ConnectorLabels;
 pub use lags::TaskLag;
 pub use record_age::OldestRecord;
 pub use restarts::FailedUnitCounts;
+pub use scrape::{ClientCounts, ReportedConnector, Scrape};
 pub use steps::{Step, StepCounters, StepCounts};
 
 use active::ActiveRecords;
@@ -65,6 +69,7 @@ pub struct Metrics {
 }
 
 struct Shared {
+    started_at: SystemTime,
     worker: WorkerMetrics,
     tasks: Mutex<Tasks>,
     gossip: Mutex<Option<Box<GossipCountsFn>>>,
@@ -225,6 +230,12 @@ impl TaskMetrics {
     pub fn record_batch_duration(&self, duration: Duration) {
         self.batch_durations.add(duration, Instant::now());
         self.latencies.batches.observe(duration);
+    }
+
+    /// Records the duration of a `put` without records. It is left out of the histogram, where the empty calls of an
+    /// idle sink would hide the others.
+    pub fn record_empty_put_duration(&self, duration: Duration) {
+        self.batch_durations.add(duration, Instant::now());
     }
 
     /// Sets how many of the records read so far are active: not yet passed to the producer (source), or not yet
@@ -432,6 +443,7 @@ impl Metrics {
     /// Creates metrics with all counters at 0 and no tasks.
     pub fn new() -> Self {
         let shared = Arc::new(Shared {
+            started_at: SystemTime::now(),
             worker: WorkerMetrics::new(),
             tasks: Mutex::default(),
             gossip: Mutex::default(),

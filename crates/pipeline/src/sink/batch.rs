@@ -196,8 +196,12 @@ impl CurrentBatch {
     /// converted records.
     fn mark_put(&mut self, count: usize, duration: Duration, progress: &mut SinkProgress, control: &Control) {
         control.phase.stall_reasons.end(StallCause::Retries(Phase::Put));
-        self.metrics.count_written((count + self.contents.packed_count()) as u64, 0);
-        self.metrics.record_batch_duration(duration);
+        let records = (count + self.contents.packed_count()) as u64;
+        self.metrics.count_written(records, 0);
+        match records {
+            0 => self.metrics.record_empty_put_duration(duration),
+            _ => self.metrics.record_batch_duration(duration),
+        }
         self.bisector.on_success(&self.contents.records[..count]);
         self.advance_past(count, progress);
     }
