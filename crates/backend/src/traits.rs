@@ -374,6 +374,22 @@ pub struct GroupDescription {
     pub members: usize,
 }
 
+/// The running brokers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BrokersDescription {
+    pub count: usize,
+    /// The settings of one broker. `None` if it does not reveal them.
+    pub settings: Option<BTreeMap<String, String>>,
+}
+
+/// What the client's principal may do with a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TopicRights {
+    pub read: bool,
+    pub write: bool,
+    pub alter_configs: bool,
+}
+
 /// Admin operations on topics, groups and the cluster.
 #[async_trait]
 pub trait TopicAdmin: Send + Sync {
@@ -421,4 +437,20 @@ pub trait TopicAdmin: Send + Sync {
 
     /// Describes a group. Returns `None` if it does not exist.
     async fn describe_group(&self, group: &str) -> Result<Option<GroupDescription>>;
+
+    /// Describes the brokers. Returns `None` if the backend has none.
+    async fn describe_brokers(&self) -> Result<Option<BrokersDescription>> {
+        Ok(None)
+    }
+
+    /// Returns the rights on a topic without using them. Returns `None` if the topic does not exist, or if the backend
+    /// does not report rights.
+    async fn topic_rights(&self, _name: &str) -> Result<Option<TopicRights>> {
+        Ok(None)
+    }
+
+    /// Returns the error that [`TopicAdmin::create_topic`] would return, and creates nothing.
+    async fn dry_run_create_topic(&self, _topic: &NewTopic) -> Result<()> {
+        Ok(())
+    }
 }
