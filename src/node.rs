@@ -7,6 +7,7 @@
 mod address;
 mod certificates;
 mod listeners;
+pub(crate) mod preflight;
 mod signals;
 
 use std::net::SocketAddr;

@@ -16,6 +16,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::allocator;
 use crate::backend;
 use crate::cli::dlq;
+use crate::cli::doctor;
 use crate::cli::evict;
 use crate::cli::hand_back;
 use crate::cli::plugin_table;
@@ -83,6 +84,9 @@ enum Command {
     },
     #[command(flatten)]
     Operate(connect_commands::Command),
+    /// Check a running cluster, a worker configuration before its first start, or a migration from Java workers.
+    /// Changes nothing, and exits with 3 if a check fails.
+    Doctor(doctor::Arguments),
     /// List all plugins, including Java plugins, and explain why any cannot run.
     Plugins(plugin_table::Arguments),
     /// Apply a connector's transformations to JSON lines from standard input. No Kafka needed.
@@ -196,6 +200,11 @@ impl Program {
                 logging::init(filter.as_deref().or(Some("warn")))?;
                 let result = quickstart::run(arguments, self.name, self.registry);
                 ignore_broken_pipe(result).map_err(|error| add_listen_hint(error, "--port"))
+            }
+            Command::Doctor(arguments) => {
+                // The report has the warnings that a starting worker would log.
+                logging::init(filter.as_deref().or(Some("off")))?;
+                doctor::run(self.registry, &arguments)
             }
             Command::Plugins(arguments) => {
                 logging::init(filter.as_deref().or(Some("warn")))?;

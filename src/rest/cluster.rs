@@ -52,6 +52,11 @@ pub(super) async fn view(call: ApiCall) -> ApiResult {
     ok(&call.service().cluster(page).await?)
 }
 
+/// Returns the findings that `connect-node doctor` prints. Failed checks do not fail the request.
+pub(super) async fn checks(call: ApiCall) -> ApiResult {
+    ok(&call.service().cluster_checks().await?)
+}
+
 /// Evicts a worker that cannot leave the group on its own.
 pub(super) async fn evict(call: ApiCall) -> ApiResult {
     ok(&call.service().evict(call.name().into()).await?)

@@ -123,6 +123,7 @@ routes! {
     "/admin/loggers/{logger}"                      => GET(Admin) loggers::info,
                                                       PUT(Admin) loggers::set [no_dry_run];
     "/cluster"                                     => GET(View) cluster::view;
+    "/cluster/checks"                              => GET(View) cluster::checks;
     "/cluster/self"                                => GET(Peer) cluster::identity;
     "/cluster/reaches"                             => GET(Peer) cluster::can_reach_worker;
     "/cluster/gossip"                              => POST(Peer) cluster::gossip [no_dry_run];

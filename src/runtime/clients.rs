@@ -216,7 +216,7 @@ pub fn sink_consumer(config: &WorkerConfig, name: &str, connector: &Props) -> Re
 
 /// Rejects overrides that the worker's policy forbids. Validation also checks this, but the policy may have changed
 /// since then.
-fn check_policy(config: &WorkerConfig, kind: ClientKind, connector: &Props) -> Result<()> {
+pub fn check_policy(config: &WorkerConfig, kind: ClientKind, connector: &Props) -> Result<()> {
     let prefix = format!("{}override.", kind.prefix());
     let policy = &config.client_override_policy;
     let forbidden = with_prefix(connector, &prefix).into_keys().find(|name| !policy.allows(name));

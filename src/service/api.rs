@@ -48,6 +48,9 @@ pub trait ManagementApi: Send + Sync {
     /// Lists the members and, if `page` is given, one page of units.
     async fn cluster(&self, page: Option<UnitsPage>) -> HerderResult<ClusterView>;
 
+    /// Checks the brokers, the internal topics and all workers, without changing anything.
+    async fn cluster_checks(&self) -> HerderResult<connect_rest_model::ClusterChecks>;
+
     /// Removes another worker from the cluster.
     async fn evict(&self, worker_id: String) -> HerderResult<EvictedWorker>;
 

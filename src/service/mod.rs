@@ -7,6 +7,7 @@
 //! as what is running on this worker, is fetched with the messages in `actors/queries.rs`.
 
 mod api;
+pub(crate) mod checks;
 mod cluster;
 mod context;
 mod dry_run;

@@ -21,6 +21,8 @@ use connect_rest_model::MissingWorker;
 /// The queries that this worker answers.
 const QUERIES: &[(&str, AnswerFn)] = &[
     // One `query::<Type>(),` line for each implementation of `Observation`.
+    query::<super::checks::ClockReading>(),
+    query::<super::checks::SelfCheck>(),
 ];
 
 /// A query that each worker answers from its own state. It must be safe to repeat. Workers of different versions

@@ -57,6 +57,10 @@ impl ManagementApi for ConnectService {
         self.run(Needs::NOTHING, move |context| async move { context.cluster(page).await }).await
     }
 
+    async fn cluster_checks(&self) -> HerderResult<connect_rest_model::ClusterChecks> {
+        self.run(Needs::NOTHING, move |context| async move { Ok(context.cluster_checks().await) }).await
+    }
+
     async fn evict(&self, worker_id: String) -> HerderResult<EvictedWorker> {
         self.run(Needs::KAFKA, move |context| async move { context.evict(worker_id).await }).await
     }

@@ -2,6 +2,7 @@
 
 mod acl;
 mod any_worker;
+mod apply;
 mod backend;
 mod bad_input;
 mod bad_records;
@@ -11,6 +12,7 @@ mod callbacks;
 mod compaction;
 mod conditions;
 mod dlq;
+mod doctor;
 mod documentation;
 mod embedded;
 mod environment;

@@ -4,10 +4,13 @@
 //! its [`Connection`] options, and writes only through a [`Console`], which prints control characters as text. Its
 //! result selects the exit code: see [`report`].
 
+mod apply;
 mod command;
 mod completions;
 mod connection;
+pub mod doctor;
 mod exit;
+mod export;
 pub mod format;
 pub mod names;
 mod output;

@@ -6,6 +6,7 @@
 
 mod assess;
 mod cause;
+pub mod checks;
 mod details;
 mod facts;
 pub mod logs;

@@ -6,6 +6,7 @@
 //! Fields are serialized in the order of their declaration. Timestamps are milliseconds since the Unix epoch.
 //! A *unit* is a connector instance or a task: anything that the cluster assigns to a worker.
 
+mod checks;
 mod cluster;
 mod connector;
 mod health;
@@ -18,6 +19,7 @@ mod status;
 mod tap;
 mod worker;
 
+pub use checks::{Check, CheckOutcome, ClusterChecks};
 pub use cluster::{ClusterView, EvictedWorker, HolderView, MemberView, UnitView, WorkerView, ZombieView};
 pub use connector::{
     ActiveTopics, ConnectorInfo, ConnectorTaskId, ConnectorType, CreateConnectorRequest, DryRunAction, DryRunResponse,

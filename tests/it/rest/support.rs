@@ -249,6 +249,10 @@ impl ManagementApi for FakeService {
         Ok(cluster(page.is_some()))
     }
 
+    async fn cluster_checks(&self) -> HerderResult<connect_rest_model::ClusterChecks> {
+        Ok(Default::default())
+    }
+
     async fn evict(&self, worker_id: String) -> HerderResult<EvictedWorker> {
         self.record_call(format!("evict {worker_id:?}"));
         result_for(&worker_id, EvictedWorker { worker_id: worker_id.clone(), incarnation: 7 })

@@ -13,8 +13,8 @@ use super::AdminClient;
 use super::native::Client;
 use super::producers::Producers;
 use crate::{
-    BackendError, BrokersDescription, CommittedOffsets, FoundTopic, GroupDescription, NewTopic, OffsetAndMetadata, Result, TopicAdmin,
-    TopicDescription, TopicRights,
+    BackendError, BrokersDescription, CommittedOffsets, FoundTopic, GroupDescription, NewTopic, OffsetAndMetadata,
+    Result, TopicAdmin, TopicDescription, TopicRights,
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
