@@ -192,6 +192,7 @@ impl Node {
             metrics,
             executor,
             tls_client: tls_client.clone(),
+            health: Default::default(),
             observer: Default::default(),
             gossip_inbox: Default::default(),
             client_settings: Default::default(),
@@ -207,6 +208,7 @@ impl Node {
         let registry = deps.registry.clone();
         rest.spawn(logging::follow_log4j_file(move || sync_jvm_log_levels(&registry)).boxed());
         rest.spawn(service.clone().follow_cluster_log_levels().instrument(worker_span(&identity)).boxed());
+        rest.spawn(service.clone().sample_rates().boxed());
         let (actors, alive) = start_actors(deps, shared, stopped.clone())?;
         if is_distributed {
             check_advertised(&rest, tls_client, &identity);

@@ -22,6 +22,7 @@ mod dry_run;
 mod error;
 mod extra_headers;
 mod handshake;
+mod health;
 mod loggers;
 mod masking;
 mod media;

@@ -18,6 +18,7 @@ use super::audit::AuditLine;
 use super::body::BodyBudget;
 use super::call::ApiCall;
 use super::error::{ApiError, ApiResult};
+use super::health;
 use super::masking;
 use super::slots::Slot;
 use super::state::RestState;
@@ -84,6 +85,8 @@ routes! {
     "/"                                            => GET(Monitor) root::info;
     "/health"                                      => GET(Monitor) root::health;
     "/metrics"                                     => GET(Monitor) metrics::scrape;
+    "/overview"                                    => GET(View) health::overview;
+    "/overview/series"                             => GET(View) health::cluster_series;
     "/connectors"                                  => GET(View) connectors::list,
                                                       POST(Edit) connectors::create
                                                           [dry_run connectors::dry_run_create];
@@ -109,6 +112,9 @@ routes! {
     "/connectors/{connector}/topics"               => GET(View) connectors::topics;
     "/connectors/{connector}/topics/reset"         => PUT(Edit) connectors::reset_topics [no_dry_run];
     "/connectors/{connector}/status"               => GET(View) connectors::status;
+    "/connectors/{connector}/health"               => GET(View) health::connector;
+    "/connectors/{connector}/series"               => GET(View) health::series;
+    "/connectors/{connector}/logs"                 => GET(View) health::logs;
     "/connectors/{connector}/pause"                => PUT(Operate) connectors::pause [no_dry_run];
     "/connectors/{connector}/resume"               => PUT(Operate) connectors::resume [no_dry_run];
     "/connectors/{connector}/stop"                 => PUT(Operate) connectors::stop [no_dry_run];

@@ -7,6 +7,7 @@ use crate::peers::gossip_tunnel::GossipInbox;
 use crate::peers::observe::Observer;
 use crate::plugins::Registry;
 use crate::runtime::executor::PluginExecutor;
+use crate::runtime::health_state::HealthState;
 use crate::runtime::shared_settings::SharedSettings;
 use connect_backend::Backend;
 use connect_config::WorkerConfig;
@@ -40,6 +41,8 @@ pub struct Deps {
     pub executor: PluginExecutor,
     /// The TLS client for requests to other workers.
     pub tls_client: TlsClient,
+    /// The recent rates of tasks, and what else the overview needs between requests.
+    pub health: HealthState,
     /// Sends queries about rates, logs and the like to other workers.
     pub observer: Observer,
     /// Receives the gossip that other workers send to the REST port.

@@ -11,6 +11,7 @@ pub mod deps;
 pub(crate) mod error_handling;
 pub mod exactly_once;
 pub mod executor;
+pub mod health_state;
 pub(crate) mod iceberg;
 pub(crate) mod java_chain;
 pub(crate) mod java_task;

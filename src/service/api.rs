@@ -4,15 +4,21 @@
 //! time-limited permission to run units.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use connect_api::{ConfigKey, Props};
 
+use super::health::OverviewRequest;
 use super::{HerderResult, Precondition};
 use crate::actors::queries::UnitsPage;
 use crate::peers::observe::SealedQuery;
 use crate::peers::probe::{IndirectProbeResponse, WorkerIdentity};
+use connect_access::Caller;
 use connect_config::connector::ConfigInfos;
+use connect_health::logs::LogQuery;
+use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Health, Overview};
 use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffsets, ConnectorStatus, DryRunAction, EvictedWorker, ExpandedConnector,
     LoggerInfo, OffsetChange, OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
@@ -44,6 +50,24 @@ pub trait ManagementApi: Send + Sync {
 
     /// Answers a query from a worker that is gathering rates, logs or the like. The answer is sealed too.
     async fn observe(&self, query: SealedQuery) -> HerderResult<Vec<u8>>;
+
+    /// Summarizes the workers, and the health of the connectors that the caller may view.
+    async fn overview(&self, caller: Arc<Caller>, request: OverviewRequest) -> HerderResult<Overview>;
+
+    /// Returns the recent total rates, and the separate rates of some connectors.
+    async fn cluster_series(&self, caller: Arc<Caller>, connectors: Vec<String>) -> HerderResult<ClusterSeries>;
+
+    /// Returns the health of all connectors without asking other workers. Refresh the metrics first.
+    async fn local_health(&self) -> HerderResult<Vec<(String, Health)>>;
+
+    /// Returns the health of a connector, with its tasks, pipeline and errors.
+    async fn connector_health(&self, caller: Arc<Caller>, name: String) -> HerderResult<ConnectorHealth>;
+
+    /// Returns the recent rates and lag of a connector.
+    async fn connector_series(&self, name: String) -> HerderResult<ConnectorSeries>;
+
+    /// Returns a connector's recent log lines from all workers. If there are none, waits up to `wait` for some.
+    async fn logs(&self, caller: Arc<Caller>, query: LogQuery, wait: Duration) -> HerderResult<ConnectorLogs>;
 
     /// Lists the members and, if `page` is given, one page of units.
     async fn cluster(&self, page: Option<UnitsPage>) -> HerderResult<ClusterView>;

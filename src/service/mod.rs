@@ -13,9 +13,9 @@ mod context;
 mod dry_run;
 mod errors;
 mod executor;
+mod health;
 mod herder_query;
 pub mod loggers;
-#[allow(dead_code)]
 mod observe;
 mod offset_changes;
 mod offsets;
@@ -51,6 +51,7 @@ pub(crate) use cluster::INDIRECT_PROBES_MAX;
 use context::RequestContext;
 use executor::RequestExecutor;
 pub use executor::{REQUEST_QUEUE, REQUEST_TIMEOUT};
+pub use health::OverviewRequest;
 pub use precondition::{Precondition, Versions};
 pub use request_error::{HerderError, HerderResult};
 

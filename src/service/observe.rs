@@ -13,16 +13,20 @@ use futures_util::future::{BoxFuture, join_all};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{HerderError, HerderResult, RequestContext};
+use super::{HerderError, HerderResult, RequestContext, health};
 use crate::peers::observe::{Answer, SealedQuery};
 use connect_gossip::EnvelopeKey;
 use connect_rest_model::MissingWorker;
 
 /// The queries that this worker answers.
 const QUERIES: &[(&str, AnswerFn)] = &[
-    // One `query::<Type>(),` line for each implementation of `Observation`.
     query::<super::checks::ClockReading>(),
     query::<super::checks::SelfCheck>(),
+    query::<health::ReadUsage>(),
+    query::<health::ReadTaskDetails>(),
+    query::<health::ReadConnectorSeries>(),
+    query::<health::ReadClusterSeries>(),
+    query::<connect_health::logs::LogQuery>(),
 ];
 
 /// A query that each worker answers from its own state. It must be safe to repeat. Workers of different versions

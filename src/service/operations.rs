@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use connect_api::ConfigKey;
 
+use super::health::OverviewRequest;
 use super::patch::Patch;
 use super::writes::PutMode;
 use super::{
@@ -16,7 +18,10 @@ use super::{
 use crate::actors::queries::UnitsPage;
 use crate::peers::observe::SealedQuery;
 use crate::peers::probe::{IndirectProbeResponse, WorkerIdentity};
+use connect_access::Caller;
 use connect_config::connector::ConfigInfos;
+use connect_health::logs::LogQuery;
+use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Health, Overview};
 use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffsets, ConnectorStatus, EvictedWorker, ExpandedConnector, LoggerInfo,
     OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
@@ -51,6 +56,32 @@ impl ManagementApi for ConnectService {
 
     async fn observe(&self, query: SealedQuery) -> HerderResult<Vec<u8>> {
         self.run(Needs::NOTHING, move |context| async move { context.answer_peer(query).await }).await
+    }
+
+    async fn overview(&self, caller: Arc<Caller>, request: OverviewRequest) -> HerderResult<Overview> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.overview(&caller, request).await }).await
+    }
+
+    async fn cluster_series(&self, caller: Arc<Caller>, connectors: Vec<String>) -> HerderResult<ClusterSeries> {
+        self.run(Needs::NOTHING, move |context| async move { Ok(context.cluster_series(&caller, connectors).await) })
+            .await
+    }
+
+    async fn local_health(&self) -> HerderResult<Vec<(String, Health)>> {
+        self.run(Needs::NOTHING, move |context| async move { context.local_health().await }).await
+    }
+
+    async fn connector_health(&self, caller: Arc<Caller>, name: String) -> HerderResult<ConnectorHealth> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.connector_health(&caller, &name).await })
+            .await
+    }
+
+    async fn connector_series(&self, name: String) -> HerderResult<ConnectorSeries> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.connector_series(name).await }).await
+    }
+
+    async fn logs(&self, caller: Arc<Caller>, query: LogQuery, wait: Duration) -> HerderResult<ConnectorLogs> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.logs(&caller, query, wait).await }).await
     }
 
     async fn cluster(&self, page: Option<UnitsPage>) -> HerderResult<ClusterView> {

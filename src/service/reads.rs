@@ -148,7 +148,7 @@ pub(super) fn connector_status(
     })
 }
 
-fn state_info(record: &StatusRecord) -> UnitStatus {
+pub(super) fn state_info(record: &StatusRecord) -> UnitStatus {
     UnitStatus {
         state: record.state.as_str().to_owned(),
         worker_id: record.worker_id.clone(),

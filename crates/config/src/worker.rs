@@ -140,6 +140,8 @@ pub struct WorkerConfig {
     pub task_callback_timeout: Duration,
     /// The time without progress after which a task reports in its status what it is waiting for.
     pub task_stall_report: Duration,
+    /// The age of a sink's oldest unwritten record above which the sink is behind.
+    pub health_lag_max: Duration,
     /// Settings for worker discovery and failure detection.
     pub gossip: GossipConfig,
     /// Settings for the history of connectors.
@@ -300,6 +302,7 @@ impl WorkerConfig {
             ),
             task_callback_timeout: duration("task.callback.timeout.ms"),
             task_stall_report: duration("task.stall.report.ms"),
+            health_lag_max: duration("health.lag.max.ms"),
             gossip: gossip::parse(&config)?,
             history: history::parse(&config)?,
             java: java::parse(&config)?,

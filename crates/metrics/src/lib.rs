@@ -30,6 +30,7 @@ mod latencies;
 mod plugins;
 mod process;
 mod record_age;
+mod rejections;
 mod restarts;
 mod samples;
 mod scrape;
@@ -41,6 +42,7 @@ mod transactions;
 pub use connectors::ConnectorLabels;
 pub use lags::TaskLag;
 pub use record_age::OldestRecord;
+pub use rejections::RejectedRecords;
 pub use restarts::FailedUnitCounts;
 pub use scrape::{ClientCounts, ReportedConnector, Scrape};
 pub use steps::{Step, StepCounters, StepCounts};
@@ -53,6 +55,7 @@ use lags::Lags;
 use latencies::Latencies;
 use plugins::PluginMetricSources;
 use record_age::Clocks;
+use rejections::Rejections;
 use restarts::Restarts;
 use samples::{family, integer_sample, label, sample};
 use series::{
@@ -164,6 +167,8 @@ pub struct TaskMetrics {
     /// repeatedly.
     has_failed: AtomicBool,
     lags: Lags,
+    rejections: Rejections,
+    started_at: Instant,
     /// Shared with the connector's other tasks on this worker.
     latencies: Arc<Latencies>,
     steps: OnceLock<Arc<StepCounters>>,
@@ -191,6 +196,8 @@ impl TaskMetrics {
             errors,
             has_failed: AtomicBool::new(false),
             lags: Lags::default(),
+            rejections: Rejections::default(),
+            started_at: Instant::now(),
             latencies,
             steps: OnceLock::new(),
             transactions: TransactionSizes::default(),

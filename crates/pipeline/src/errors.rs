@@ -255,6 +255,7 @@ impl ErrorHandling {
         dead_letter_topic: Option<&str>,
     ) {
         self.metrics.count_skipped_record();
+        self.metrics.count_rejection_cause(record_error.step.name(), &record_error.error);
         self.skipped
             .add(self.failed_step(record_error).stage, dead_letter_topic, || format!("for {}", record.record.topic));
         self.report_source_record(record_error, record);
@@ -267,6 +268,7 @@ impl ErrorHandling {
         partition: &TopicPartition,
         record: &ConsumerRecord,
     ) -> Result<(), Failure> {
+        self.metrics.count_rejection_cause(record_error.step.name(), &record_error.error);
         self.count_skipped(self.failed_step(record_error).stage, partition, record.offset);
         self.report_sink_record(record_error, partition, record)
     }
@@ -315,6 +317,7 @@ impl ErrorHandling {
     pub(super) fn report_errant_record(&self, errant: &ErrantRecord, is_skipped: bool) {
         let failed = failed_in_put(errant);
         if is_skipped {
+            self.metrics.count_rejection_cause("connector", &errant.error);
             self.count_skipped(failed.stage, &errant.partition, errant.offset);
         }
         self.log(&failed, || format!("{} at offset {}", errant.partition, errant.offset));

@@ -190,6 +190,7 @@ impl Fixture {
             metrics: metrics.clone(),
             executor: PluginExecutor::new(plugin_runtime.handle().clone(), metrics.clone()),
             tls_client: Default::default(),
+            health: Default::default(),
             observer: Default::default(),
             gossip_inbox: Default::default(),
             client_settings: Default::default(),

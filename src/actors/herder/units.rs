@@ -627,13 +627,13 @@ impl RunningUnits {
             ) {
                 DueAction::Nothing => continue,
                 DueAction::KeepWaiting => {
-                    tracing::warn!(%unit, abandoned, "restart postponed: too many threads are blocked in hung plugins");
+                    tracing::warn!(%unit, connector = unit.connector(), abandoned, "restart postponed: too many threads are blocked in hung plugins");
                     self.publish(&unit, context);
                     continue;
                 }
                 DueAction::Restart(phase) => self.deps.metrics.count_automatic_restart(unit.connector(), phase.name()),
             }
-            tracing::info!(%unit, "restarting after a failure");
+            tracing::info!(%unit, connector = unit.connector(), "restarting after a failure");
             if self.restart(&unit) {
                 self.set_state(&unit, UnitState::Restarting, None, context);
             }

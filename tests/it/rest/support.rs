@@ -6,16 +6,20 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use connect_access::Caller;
 use connect_api::{ConfigKey, ConfigValue, Importance, Type, Width};
 use connect_config::connector::{ConfigInfo, ConfigInfos};
+use connect_health::logs::LogQuery;
 use connect_node::metrics::Metrics;
 use connect_node::peers::probe::{IndirectProbeResponse, WorkerIdentity};
 use connect_node::plugins::Registry;
 use connect_node::rest::{Limits, RestState, serve};
+use connect_node::service::OverviewRequest;
 use connect_node::service::{
     ConnectorChange, DryRun, HerderError, HerderResult, ManagementApi, OffsetChangeResult, OffsetTarget, Precondition,
     RestartRequest, UnitsPage,
 };
+use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Health, Overview};
 use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffset, ConnectorOffsets, ConnectorStatus, ConnectorTaskId, ConnectorType,
     DryRunAction, EvictedWorker, ExpandedConnector, HolderView, LoggerInfo, MemberView, OffsetsPreview,
@@ -242,6 +246,30 @@ impl ManagementApi for FakeService {
 
     async fn observe(&self, _: connect_node::peers::observe::SealedQuery) -> HerderResult<Vec<u8>> {
         Ok(Vec::new())
+    }
+
+    async fn overview(&self, _: Arc<Caller>, _: OverviewRequest) -> HerderResult<Overview> {
+        Ok(Overview::default())
+    }
+
+    async fn cluster_series(&self, _: Arc<Caller>, _: Vec<String>) -> HerderResult<ClusterSeries> {
+        Ok(ClusterSeries::default())
+    }
+
+    async fn local_health(&self) -> HerderResult<Vec<(String, Health)>> {
+        Ok(Vec::new())
+    }
+
+    async fn connector_health(&self, _: Arc<Caller>, _: String) -> HerderResult<ConnectorHealth> {
+        Err(HerderError::NotFound("no such connector".into()))
+    }
+
+    async fn connector_series(&self, _: String) -> HerderResult<ConnectorSeries> {
+        Ok(ConnectorSeries::default())
+    }
+
+    async fn logs(&self, _: Arc<Caller>, _: LogQuery, _: Duration) -> HerderResult<ConnectorLogs> {
+        Ok(ConnectorLogs::default())
     }
 
     async fn cluster(&self, page: Option<UnitsPage>) -> HerderResult<ClusterView> {

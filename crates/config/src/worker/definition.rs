@@ -159,6 +159,14 @@ fn define_timeouts(definition: ConfigDef) -> ConfigDef {
             )
             .validator(Validator::at_least(STALL_REPORT_MIN_MS)),
         )
+        .define(
+            key(
+                "health.lag.max.ms",
+                60_000,
+                "The age of a sink's oldest unwritten record above which its health is `behind`, in milliseconds.",
+            )
+            .validator(Validator::at_least(1)),
+        )
 }
 
 fn define_listeners(definition: ConfigDef) -> ConfigDef {
