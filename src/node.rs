@@ -188,6 +188,7 @@ impl Node {
             offset_file,
             dedicated_offset_topics: DedicatedTopicCache::default(),
             replay,
+            replay_hosts: Default::default(),
             registry,
             metrics,
             executor,

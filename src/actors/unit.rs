@@ -28,8 +28,9 @@ use crate::runtime::executor::{self, RunnerHandle, RunnerResult};
 use crate::runtime::lease::Lease;
 use crate::runtime::prepared::{PreparedRunner, UnitChannels};
 use crate::runtime::references::{self, ExpiringValues};
+use crate::runtime::replay;
 use crate::runtime::sink_groups::may_be_sink;
-use crate::runtime::task_runner;
+use crate::runtime::task_runner::TaskInputs;
 use crate::runtime::unit_spec::UnitSpec;
 use crate::runtime::unsupported::unsupported_setting;
 use crate::runtime::zombies::Zombie;
@@ -242,10 +243,10 @@ impl UnitActor {
                 connector_runner::prepare(config, &self.deps.registry, &self.deps.config, offsets, control)?
             }
             UnitSpec::Task { id, props, connector_props, task_count, topics, sharing, task_set } => {
-                let inputs =
-                    task_runner::TaskInputs { id, props, connector_props, task_count, topics, sharing, task_set };
+                let replay = self.deps.replay.clone();
+                let inputs = TaskInputs { id, props, connector_props, task_count, topics, sharing, task_set, replay };
                 let offsets = Arc::new(ConnectorOffsets::new(store, &*inputs.id.connector));
-                task_runner::prepare(inputs, &self.deps, offsets, &resources.lease, control)?
+                replay::prepare_task(inputs, &self.deps, (&resources.offsets, offsets), &resources.lease, control)?
             }
         };
         self.registration = registration;

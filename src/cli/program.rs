@@ -1,6 +1,7 @@
 //! Provides the program's entry point, which parses the command line and dispatches to the subcommands. It is used by
 //! `main` and by programs with their own plugins.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -118,7 +119,7 @@ impl Command {
     fn handles_signals(&self) -> bool {
         match self {
             Command::Distributed { .. } | Command::Standalone { .. } | Command::Quickstart(_) => true,
-            Command::Dlq(arguments) => arguments.is_replay(),
+            Command::Dlq(arguments) => arguments.starts_worker(),
             _ => false,
         }
     }
@@ -220,10 +221,7 @@ impl Program {
             }
             Command::Dlq(arguments) => {
                 logging::init(filter.as_deref().or(Some("warn")))?;
-                let config = read_config_or_quickstart(arguments.worker_properties())?;
-                dlq::ensure_store_exists(&config)?;
-                let backend = open_worker_backend(&config)?;
-                ignore_broken_pipe(dlq::run(backend, config, self.registry, &arguments))
+                ignore_broken_pipe(run_dlq(&arguments, self.registry))
             }
             Command::Simulate(arguments) => simulation::run(&arguments),
             Command::Operate(command) => command.run(&|| Arguments::command().name(self.name).version(self.version)),
@@ -323,19 +321,50 @@ fn open_worker_backend(config: &WorkerConfig) -> Result<Arc<dyn backend::Backend
     Ok(backend::open(&config.bootstrap_servers, &clients::connection_settings(config)?)?)
 }
 
+fn run_dlq(arguments: &dlq::Arguments, registry: Registry) -> Result<()> {
+    if dlq::try_run_remote(arguments)? {
+        return Ok(());
+    }
+    let config = read_config_or_quickstart(arguments.worker_properties())?;
+    dlq::ensure_store_exists(&config)?;
+    let backend = open_worker_backend(&config).map_err(add_url_hint)?;
+    dlq::run(backend, config, registry, arguments)
+}
+
+/// Adds a remedy to the error for an embedded store that a worker is using.
+fn add_url_hint(error: anyhow::Error) -> anyhow::Error {
+    match error.to_string().contains("only one process can use it") {
+        true => anyhow::anyhow!("{error}. To work through a running worker, add --url, as in --url localhost:8083"),
+        false => error,
+    }
+}
+
 /// Runs `topics`. The names of a worker's internal topics are taken from both the `--command-config` file and the
 /// environment.
 fn run_topics(mut arguments: topics::Arguments) -> Result<()> {
-    let worker_props = environment::worker_settings(&environment::variables());
+    if arguments.is_remote()? {
+        return topics::run_remote(&arguments.connection.client()?, &arguments);
+    }
+    let worker_props = topics_environment(&environment::variables(), quickstart::existing_worker_config()?.is_some());
     let (settings, props) = topics_client_settings(&mut arguments, &worker_props)?;
     arguments.check()?;
     if settings.contains_key(LOGIN_SETTING) {
         logins::enable(JavaConfig::load(arguments.command_config.as_deref(), &environment::variables())?.0);
     }
-    let backend = backend::open(arguments.servers(), &settings)?;
+    let backend = backend::open(arguments.servers(), &settings).map_err(|error| add_url_hint(error.into()))?;
     let mut internal_topics = topics::internal_topics_in(&props);
     internal_topics.extend(topics::internal_topics_in(&worker_props));
     topics::run(backend, &arguments, &internal_topics)
+}
+
+/// Returns the worker settings in the environment. Other programs use Debezium's variable names too, so they do not
+/// select the brokers where a quickstart has its data.
+fn topics_environment(variables: &BTreeMap<String, String>, has_quickstart: bool) -> Props {
+    let prefixed = environment::worker_settings(variables);
+    if has_quickstart && !prefixed.contains_key("bootstrap.servers") {
+        return prefixed;
+    }
+    environment::settings_without_file(variables)
 }
 
 /// Returns the Kafka client settings for `topics`, and the properties that they came from. Also fills in the brokers,
@@ -457,6 +486,14 @@ mod tests {
             let (settings, _) = topics_client_settings(&mut arguments, &worker_props).unwrap();
             assert_eq!((arguments.servers(), settings.contains_key("security.protocol")), (servers, has_credentials));
         }
+    }
+
+    #[test]
+    fn topics_understands_debezium_variables_unless_there_is_a_quickstart() {
+        let variables = connect_api::testing::props([("BOOTSTRAP_SERVERS", "a:1"), ("CONFIG_STORAGE_TOPIC", "c")]);
+        let settings = topics_environment(&variables, false);
+        assert_eq!((&*settings["bootstrap.servers"], &*settings["config.storage.topic"]), ("a:1", "c"));
+        assert!(topics_environment(&variables, true).is_empty());
     }
 
     #[test]

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use connect_access::Caller;
 use warp::http::HeaderMap;
 
+use super::error::ApiError;
 use super::state::RestState;
 use super::target::Query;
-use crate::service::ManagementApi;
+use crate::service::{ManagementApi, RecordsApi};
 
 pub(super) struct ApiCall {
     pub(super) state: Arc<RestState>,
@@ -30,6 +31,10 @@ impl ApiCall {
     /// Returns the second path parameter: a task id or a savepoint name.
     pub(super) fn subresource(&self) -> &str {
         self.params.get(1).map_or("", String::as_str)
+    }
+
+    pub(super) fn records(&self) -> Result<&dyn RecordsApi, ApiError> {
+        self.service().records().ok_or_else(|| ApiError::not_found("this worker has no access to topics"))
     }
 
     pub(super) fn service(&self) -> &dyn ManagementApi {

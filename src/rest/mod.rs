@@ -18,6 +18,7 @@ mod call;
 mod cluster;
 mod conditions;
 mod connectors;
+mod dead_letters;
 mod dry_run;
 mod error;
 mod extra_headers;
@@ -38,6 +39,7 @@ mod slots;
 mod state;
 mod target;
 mod tasks;
+mod topics;
 mod write_deadline;
 
 pub use access::{AccessPolicy, Endpoints};

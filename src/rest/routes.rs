@@ -24,6 +24,7 @@ use super::slots::Slot;
 use super::state::RestState;
 use super::target::{self, Query};
 use super::{body, cluster, connectors, dry_run, loggers, media, metrics, offsets, origin, plugins, root, tasks};
+use super::{dead_letters, topics};
 use crate::peers::gossip_tunnel::GOSSIP_PATH;
 use crate::peers::observe::OBSERVE_PATH;
 use crate::service::{HerderError, REQUEST_TIMEOUT};
@@ -103,6 +104,14 @@ routes! {
     "/connectors/{connector}/offsets"              => GET(View) offsets::list,
                                                       PATCH(Edit) offsets::alter [dry_run offsets::preview_alter],
                                                       DELETE(Edit) offsets::reset [dry_run offsets::preview_reset];
+    "/connectors/{connector}/offsets/lookup"       => GET(View) dead_letters::look_up_offsets;
+    "/connectors/{connector}/isolate-failure"      => POST(Operate) dead_letters::isolate_failure [no_dry_run];
+    "/connectors/{connector}/dead-letters"         => GET(View) dead_letters::summary;
+    "/connectors/{connector}/dead-letters/records" => GET(View) dead_letters::list;
+    "/connectors/{connector}/dead-letters/replay"  => GET(View) dead_letters::progress,
+                                                      POST(Edit) dead_letters::replay
+                                                          [dry_run dead_letters::dry_run_replay],
+                                                      DELETE(Edit) dead_letters::cancel [no_dry_run];
     "/connectors/{connector}/savepoints"           => GET(View) offsets::savepoints,
                                                       POST(Operate) offsets::create_savepoint [no_dry_run];
     "/connectors/{connector}/savepoints/{name}"    => GET(View) offsets::savepoint,
@@ -125,6 +134,12 @@ routes! {
     "/connector-plugins"                           => GET(View) plugins::list;
     "/connector-plugins/{plugin}/config"           => GET(View) plugins::config;
     "/connector-plugins/{plugin}/config/validate"  => PUT(Edit) plugins::validate [dry_run plugins::validate];
+    "/topics"                                      => GET(Admin) topics::list, POST(Admin) topics::create [no_dry_run];
+    "/topics/{topic}"                              => GET(Admin) topics::info,
+                                                      PATCH(Admin) topics::alter [no_dry_run],
+                                                      DELETE(Admin) topics::delete [no_dry_run];
+    "/topics/{topic}/records"                      => GET(Admin + Records) topics::records,
+                                                      POST(Admin) topics::produce [no_dry_run];
     "/admin/loggers"                               => GET(Admin) loggers::list;
     "/admin/loggers/{logger}"                      => GET(Admin) loggers::info,
                                                       PUT(Admin) loggers::set [no_dry_run];

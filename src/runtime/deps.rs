@@ -8,6 +8,7 @@ use crate::peers::observe::Observer;
 use crate::plugins::Registry;
 use crate::runtime::executor::PluginExecutor;
 use crate::runtime::health_state::HealthState;
+use crate::runtime::replay::ReplayHosts;
 use crate::runtime::shared_settings::SharedSettings;
 use connect_backend::Backend;
 use connect_config::WorkerConfig;
@@ -32,6 +33,8 @@ pub struct Deps {
     pub dedicated_offset_topics: DedicatedTopicCache,
     /// Set if the worker was started to replay a dead letter queue.
     pub replay: Option<Arc<Replay>>,
+    /// Runs the replays that are requested over REST.
+    pub replay_hosts: ReplayHosts,
     /// The installed plugins.
     pub registry: Registry,
     pub metrics: Metrics,

@@ -20,6 +20,7 @@ pub mod panics;
 pub mod plugin_runtime;
 pub(crate) mod prepared;
 pub mod references;
+pub(crate) mod replay;
 pub(crate) mod shared_settings;
 pub mod sink_groups;
 pub(crate) mod status_views;

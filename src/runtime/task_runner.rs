@@ -27,11 +27,12 @@ use connect_backend::{BackendError, NewTopic};
 use connect_config::WorkerConfig;
 use connect_config::connector::{TopicCreationGroups, max_consecutive_put_skips};
 use connect_config::worker::ConverterConfig;
-use connect_metrics::{TaskKind, TaskMetrics, TaskRegistration};
+use connect_metrics::{Metrics, TaskKind, TaskMetrics, TaskRegistration};
 use connect_pipeline::{
-    Chain, CommitSignal, Control, Converters, DeadLetterQueue, Delivery, Failure, GroupSharing, InitTransactions,
-    MonitoredSink, OffsetReset, PartitionSelector, Phase, PutTolerance, SinkConverter, SinkSettings, SinkTaskRunner,
-    SourceConverter, SourceTaskRunner, StepSettings, TopicCreation, TopicSubscription, TopicTracker, TransformChain,
+    Chain, CommitSignal, Control, Converters, DeadLetterQueue, Delivery, ErrorHandling, Failure, GroupSharing,
+    InitTransactions, MonitoredSink, OffsetReset, PartitionSelector, Phase, PutTolerance, Replay, SinkConverter,
+    SinkSettings, SinkTaskRunner, SourceConverter, SourceTaskRunner, StepSettings, TopicCreation, TopicSubscription,
+    TopicTracker, TransformChain,
 };
 use connect_rest_model::ConnectorTaskId;
 use connect_schema_registry::registry::login::{check_connector, is_registry_converter};
@@ -43,7 +44,7 @@ pub const TASK_CLASS: &str = "task.class";
 
 /// The error for a dead letter queue replay to an unsupported connector. A Java task would see the name of the dead
 /// letter topic instead of the original topic, and a source reads no topics at all.
-const REPLAY_UNSUPPORTED: &str = "a dead letter queue can only be replayed to a sink that runs without Java, \
+pub const REPLAY_UNSUPPORTED: &str = "a dead letter queue can only be replayed to a sink that runs without Java, \
                                   including its converters and transformations; other sinks can read the queue as an \
                                   ordinary topic by listing it in `topics`";
 
@@ -68,6 +69,8 @@ pub struct TaskInputs {
     pub sharing: GroupSharing,
     /// The generation of tasks that this task belongs to. An exactly-once source cannot start without it.
     pub task_set: Option<TaskSetRef>,
+    /// Set if the task reads its dead letter queue instead of its topics.
+    pub replay: Option<Arc<Replay>>,
 }
 
 /// Returns the task configurations as stored in the config topic: the generated ones plus the task class and, for
@@ -128,7 +131,7 @@ pub fn prepare(
         .map_err(|error| Failure::new(Phase::Configure, &error))?,
         (None, None) => (Chain::Local(()), None),
     };
-    if deps.replay.is_some()
+    if inputs.replay.is_some()
         && !matches!((&chain_location, &plugin.factory), (Chain::Local(()), PluginFactory::Sink(..)))
     {
         return Err(Failure::from_message(Phase::Configure, REPLAY_UNSUPPORTED));
@@ -309,31 +312,39 @@ fn prepare_sink(
     offset_backups: Arc<ConnectorOffsets>,
     control: Control,
 ) -> Result<PreparedRunner, Failure> {
-    let TaskInputs { id, props, connector_props, task_count, topics: topic_tracker, sharing, .. } = inputs;
+    let TaskInputs { id, props, connector_props, task_count, topics: topic_tracker, sharing, task_set, replay } =
+        inputs;
     let packed_put = java.and_then(JavaTask::packed_put);
     let task_commits_offsets = java.is_some_and(JavaTask::commits_offsets);
     let (blocking, task) = construct(|| make().map(|task| (task.blocking(), task)))?;
-    let registration = register_metrics(deps, &id, TaskKind::Sink, &connector_props);
+    let registration = match replay {
+        // A replay runs beside the connector's own task 0, and must not show up as that task.
+        Some(_) => Metrics::new().register_task(&id.connector, id.task, TaskKind::Sink),
+        None => register_metrics(deps, &id, TaskKind::Sink, &connector_props),
+    };
     let metrics = registration.metrics();
     let config_failure = |error: ConnectError| Failure::new(Phase::Configure, &error);
     let (consumer, subscription) =
-        consumer_and_topics(deps, &id.connector, &connector_props).map_err(config_failure)?;
+        consumer_and_topics(deps, &id.connector, &connector_props, replay.as_deref()).map_err(config_failure)?;
     let selection = Arc::new(PartitionSelector::new(subscription, id.task, task_count));
     let (group, reset) = (consumer.group.clone(), consumer.reset);
     let (backend, isolation) = (deps.backend.clone(), consumer.isolation);
     let settings = deps.client_settings.shared(consumer.settings);
-    deps.lag_monitor.add(MonitoredSink {
-        metrics: Arc::downgrade(&metrics),
-        selection: selection.clone(),
-        group,
-        reset,
-        reader: (settings.clone(), isolation),
-    });
+    if replay.is_none() {
+        deps.lag_monitor.add(MonitoredSink {
+            metrics: Arc::downgrade(&metrics),
+            selection: selection.clone(),
+            group,
+            reset,
+            reader: (settings.clone(), isolation),
+        });
+    }
     let reader_settings = settings.clone();
     let make_reader = Box::new(move || backend.shared_reader(&reader_settings, isolation));
     let skipped_records = control.phase.skipped.clone();
     let errors = error_handling::for_sink(deps, &id, &connector_props, make_reader, metrics.clone(), skipped_records);
-    let errors = errors.map_err(config_failure)?;
+    let search = task_set.and_then(|set| error_handling::isolation(&set, &id.connector));
+    let errors = ErrorHandling { replay, isolation: search, ..errors.map_err(config_failure)? };
     let max_consecutive_skips = max_consecutive_put_skips(&connector_props).map_err(config_failure)?;
     let put_tolerance =
         max_consecutive_skips.map(|max_consecutive_skips| PutTolerance { create_task: make, max_consecutive_skips });
@@ -384,9 +395,10 @@ fn consumer_and_topics(
     deps: &Deps,
     name: &str,
     connector: &Props,
+    replay: Option<&Replay>,
 ) -> connect_api::Result<(SinkConsumer, TopicSubscription)> {
     let client = clients::sink_consumer(&deps.config, name, connector)?;
-    let Some(replay) = &deps.replay else { return Ok((client, TopicSubscription::from_props(connector)?)) };
+    let Some(replay) = replay else { return Ok((client, TopicSubscription::from_props(connector)?)) };
     // Always replay from the first record, even if the connector normally starts at the latest offset.
     let client = SinkConsumer { group: replay.group.clone(), reset: OffsetReset::Earliest, ..client };
     Ok((client, TopicSubscription::Listed(vec![replay.queue.clone()])))

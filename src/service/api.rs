@@ -170,6 +170,11 @@ pub trait ManagementApi: Send + Sync {
     /// Lists the settings of a plugin. Works without Kafka, and while the worker is starting.
     async fn plugin_definition(&self, plugin: String, version: Option<String>) -> HerderResult<Vec<ConfigKey>>;
 
+    /// Returns the operations on dead letters and topics, if the service has access to topics.
+    fn records(&self) -> Option<&dyn super::RecordsApi> {
+        None
+    }
+
     /// Lists all known loggers.
     async fn loggers(&self) -> HerderResult<BTreeMap<String, LoggerInfo>>;
 

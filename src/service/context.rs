@@ -27,6 +27,7 @@ pub(super) struct RequestContext {
     pub(super) stores: OpenStores,
     pub(super) state: ClusterState,
     pub(super) statuses: StatusState,
+    pub(super) dead_letter_counts: Arc<super::dead_letters::DeadLetterCounts>,
 }
 
 impl RequestContext {

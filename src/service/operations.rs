@@ -228,6 +228,10 @@ impl ManagementApi for ConnectService {
         self.executor.run(async move { validation::plugin_definition(&deps, &plugin, version.as_deref()).await }).await
     }
 
+    fn records(&self) -> Option<&dyn super::RecordsApi> {
+        Some(self)
+    }
+
     async fn loggers(&self) -> HerderResult<BTreeMap<String, LoggerInfo>> {
         self.executor.run(async { Ok(loggers::list_loggers()) }).await
     }

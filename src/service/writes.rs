@@ -21,6 +21,7 @@ use connect_storage::config_records::{ConfigRecord, TargetState};
 use connect_storage::config_store::ConfigStore;
 use connect_storage::config_writes;
 use connect_storage::records::{RawConfig, non_null_settings};
+use connect_storage::replays;
 use connect_storage::status_store::StatusState;
 use connect_storage::topic_log::CheckedWriteError;
 use parking_lot::Mutex;
@@ -126,7 +127,7 @@ impl RequestContext {
         // need only a plain append.
         let is_stopped = self.stores.config.snapshot().target_state(&name) == TargetState::Stopped;
         if target != TargetState::Stopped && !is_stopped {
-            let record = ConfigRecord::TargetState(name, Some(target));
+            let record = replays::pause_or_resume(&self.stores.config.snapshot(), &name, target);
             return query_herder(&self.stores.herder, AppendConfigRecord(record))
                 .await?
                 .map(drop)

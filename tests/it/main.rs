@@ -40,6 +40,7 @@ mod plugins;
 mod postgres_cdc;
 mod providers;
 mod quickstart;
+mod records_over_rest;
 mod rest;
 mod rest_queries;
 mod scenarios;

@@ -69,7 +69,7 @@ impl Grant {
         self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(connector))
     }
 
-    pub(crate) fn covers_every_connector(&self) -> bool {
+    pub fn covers_every_connector(&self) -> bool {
         self.pattern.is_none()
     }
 }

@@ -5,7 +5,7 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use connect_api::TopicPartition;
@@ -261,6 +261,35 @@ pub trait RecordReader: Send {
 
     /// Fetches the log start offsets from the leaders.
     async fn beginning_offsets(&self, partitions: &[TopicPartition], timeout: Duration) -> Result<Vec<i64>>;
+
+    /// Returns the offset of each partition's first record with this timestamp or a later one, if there is such a
+    /// record. May replace the assignment: the default implementation, for backends without a time index, reads the
+    /// partitions.
+    async fn offsets_for_time(
+        &mut self,
+        partitions: &[TopicPartition],
+        timestamp: i64,
+        timeout: Duration,
+    ) -> Result<Vec<Option<i64>>> {
+        const RECORDS_PER_READ: usize = 10_000;
+        let deadline = Instant::now() + timeout;
+        let (mut offsets, mut batch) = (Vec::new(), ReadBatch::default());
+        for partition in partitions {
+            self.assign(&[(partition.clone(), StartOffset::Beginning)])?;
+            offsets.push(loop {
+                let time_left = deadline.saturating_duration_since(Instant::now());
+                if time_left.is_zero() {
+                    return Err(BackendError::Retriable(format!("searching {partition} for a timestamp timed out")));
+                }
+                self.read(&mut batch, RECORDS_PER_READ, time_left).await?;
+                let found = batch.records.iter().find(|record| record.timestamp >= timestamp);
+                if found.is_some() || !batch.ends.is_empty() {
+                    break found.map(|record| record.offset);
+                }
+            });
+        }
+        Ok(offsets)
+    }
 }
 
 /// A committed offset and its metadata string.

@@ -4,6 +4,7 @@ use anyhow::Result;
 
 use crate::Console;
 use crate::completions;
+use crate::offsets;
 use crate::{apply, export};
 
 /// The commands of this crate. The program adds them to its own.
@@ -15,6 +16,11 @@ pub enum Command {
     Apply(apply::Arguments),
     /// Write connectors to files for `apply`, with their secrets hidden.
     Export(export::Arguments),
+    /// Show a connector's offsets, move them, or skip the record that made a sink fail.
+    ///
+    /// A change stops the connector, makes a savepoint, changes the offsets, and returns the connector to its former
+    /// state.
+    Offsets(offsets::Arguments),
     /// Print a completion script for a shell.
     Completions(completions::Arguments),
     /// Print the man page, or write the man pages of all commands to a directory.
@@ -29,6 +35,7 @@ impl Command {
             Command::Diff(arguments) => apply::run_diff(&arguments, console),
             Command::Apply(arguments) => apply::run(&arguments, console),
             Command::Export(arguments) => export::run(&arguments, console),
+            Command::Offsets(arguments) => offsets::run(&arguments, console),
             Command::Completions(arguments) => completions::run(&arguments, program(), console),
             Command::Man(arguments) => completions::run_man(&arguments, program(), console),
         }

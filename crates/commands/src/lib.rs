@@ -13,6 +13,7 @@ mod exit;
 mod export;
 pub mod format;
 pub mod names;
+mod offsets;
 mod output;
 pub mod wait;
 

@@ -11,6 +11,7 @@
 mod dead_letter;
 mod failed_step;
 mod fault;
+mod isolation;
 mod oversized;
 mod queue;
 mod skipped;
@@ -27,6 +28,7 @@ use tokio::time::Instant;
 pub use self::dead_letter::DeadLetterHeaders;
 use self::failed_step::FailedStep;
 pub(super) use self::fault::Fault;
+pub use self::isolation::BadRecordIsolation;
 pub(super) use self::oversized::OversizedRecordHandler;
 pub use self::queue::{DeadLetterQueue, ReaderFactory};
 pub use self::skipped::{SkippedRecords, SkippedSummary};
@@ -194,6 +196,8 @@ pub struct ErrorHandling {
     pub queue: Option<Box<DeadLetterQueue>>,
     /// Set when the task is replaying its dead letter queue.
     pub replay: Option<Arc<Replay>>,
+    /// Set when a sink task was restarted to find the record that made it fail.
+    pub isolation: Option<Box<BadRecordIsolation>>,
     pub metrics: Arc<TaskMetrics>,
     /// The records skipped so far, shared with the worker, which shows them in the status.
     pub skipped: Arc<SkippedRecords>,
@@ -203,13 +207,13 @@ impl ErrorHandling {
     /// Returns the error handling of a connector without any `errors.*` settings.
     pub fn disabled(metrics: Arc<TaskMetrics>) -> Self {
         let (settings, skipped) = Default::default();
-        ErrorHandling { settings, classes: None, queue: None, replay: None, metrics, skipped }
+        ErrorHandling { settings, classes: None, queue: None, replay: None, isolation: None, metrics, skipped }
     }
 
     /// Returns whether the first error simply fails the task, so that no per-record handling is needed.
     pub(super) fn is_disabled(&self) -> bool {
         let ErrorSettings { tolerates, log, .. } = self.settings;
-        !(tolerates || log || self.settings.may_retry() || self.queue.is_some())
+        !(tolerates || log || self.settings.may_retry() || self.queue.is_some() || self.isolation.is_some())
     }
 
     /// Returns whether a sink task may report errant records (Java: `SinkConnectorConfig.enableErrantRecordReporter`).
@@ -368,6 +372,7 @@ impl ErrorHandling {
     ) -> Result<(), Failure> {
         let Some(queue) = &self.queue else { return Ok(()) };
         self.metrics.count_dead_letter();
+        self.replay.iter().for_each(|replay| replay.mark_rejected(partition, record.offset));
         // A replayed record that fails again keeps its original topic, partition and offset.
         let restored = self.replay.as_ref().map(|replay| replay.restore(partition, record));
         let (partition, record) =

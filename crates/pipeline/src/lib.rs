@@ -44,8 +44,8 @@ pub use control::{CommitSignal, Control, Directive, Report};
 pub use convert::{Converters, SinkConverter, SourceConverter};
 pub use delivery::Delivery;
 pub use errors::{
-    DeadLetterHeaders, DeadLetterQueue, DeadLetterSettings, ErrorHandling, ErrorSettings, ReaderFactory,
-    SkippedRecords, SkippedSummary, SourceDeadLetterQueue, StepClasses,
+    BadRecordIsolation, DeadLetterHeaders, DeadLetterQueue, DeadLetterSettings, ErrorHandling, ErrorSettings,
+    ReaderFactory, SkippedRecords, SkippedSummary, SourceDeadLetterQueue, StepClasses,
 };
 pub use lag::{LagMonitor, MonitoredSink};
 pub use phase::{Failure, Phase};

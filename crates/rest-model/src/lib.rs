@@ -9,6 +9,7 @@
 mod checks;
 mod cluster;
 mod connector;
+mod dead_letters;
 mod health;
 mod history;
 mod lenient;
@@ -17,6 +18,7 @@ mod plugin;
 mod record;
 mod status;
 mod tap;
+mod topics;
 mod worker;
 
 pub use checks::{Check, CheckOutcome, ClusterChecks};
@@ -24,6 +26,10 @@ pub use cluster::{ClusterView, EvictedWorker, HolderView, MemberView, UnitView, 
 pub use connector::{
     ActiveTopics, ConnectorInfo, ConnectorTaskId, ConnectorType, CreateConnectorRequest, DryRunAction, DryRunResponse,
     ExpandedConnector, TaskInfo,
+};
+pub use dead_letters::{
+    DeadLetter, DeadLetterCause, DeadLetterPage, DeadLetterSummary, ReplayRequest, ReplayResponse, ReplayState,
+    ReplayStatus, SourcePosition, TopicPosition,
 };
 pub use health::{
     ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, ConnectorSummary, Health, HealthCounts,
@@ -43,5 +49,8 @@ pub use record::{HeaderView, RecordData, RecordView};
 pub use status::{ConnectorStatus, RestartView, SkippedView, StallView, TaskStatus, UnitStatus};
 pub use tap::{
     RecordTrace, StepKind, StepOutcome, StepTrace, TapResponse, TapSample, TrialInput, TrialRequest, TrialResponse,
+};
+pub use topics::{
+    AlterTopicRequest, CreateTopicRequest, ProduceRequest, ProducedRecord, TopicInfo, TopicList, TopicRecords,
 };
 pub use worker::{ErrorResponse, HealthResponse, LoggerInfo, MessageResponse, ServerInfo, SetLoggerLevelRequest};

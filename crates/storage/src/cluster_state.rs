@@ -11,6 +11,7 @@ use super::change::Change;
 use super::config_records::{Fingerprint, MemberRecord, RestartRequest, SessionKey, TargetState};
 use super::folded_config::FoldedConfig;
 use super::records::RawConfig;
+use super::replays::ReplayEntry;
 use super::shared_map::SharedMap;
 use super::write_lock_queue::WriteLockQueue;
 use connect_cluster::Incarnation;
@@ -93,6 +94,10 @@ pub(super) struct Inner {
     pub deferred: BTreeMap<Arc<str>, BTreeMap<u32, Arc<FoldedConfig>>>,
     pub task_counts: SharedMap<Arc<str>, WithOffset<u32>>,
     pub restarts: SharedMap<Arc<str>, WithOffset<RestartRequest>>,
+    /// The replay requests that target state records carry.
+    pub replays: SharedMap<Arc<str>, WithOffset<Arc<ReplayEntry>>>,
+    /// The deadlines of the isolation requests that restart records carry.
+    pub isolations: SharedMap<Arc<str>, WithOffset<i64>>,
     pub session_key: Option<Arc<WithOffset<SessionKey>>>,
     pub logger_levels: BTreeMap<Arc<str>, WithOffset<Arc<str>>>,
     pub members: BTreeMap<Arc<str>, Arc<MemberEntry>>,
@@ -190,6 +195,7 @@ impl ClusterState {
             connectors: connectors.only(name),
             deleted_versions: self.inner.deleted_versions.only(name),
             target_states: target_states.only(name),
+            replays: self.inner.replays.only(name),
             task_sets: task_sets.only(name),
             ..Inner::default()
         };

@@ -12,6 +12,7 @@ use super::cluster_state::{ClusterState, ConnectorEntry, Inner, MemberEntry, Tas
 use super::config_records::{Commit, ConfigRecord, Fingerprint, MemberRecord, is_write_lock_key};
 use super::records::RecordError;
 use super::write_lease::is_lease_key;
+use super::{isolation, replays};
 use connect_api::TimestampType;
 use connect_backend::{ConsumerRecord, ProducerRecord};
 
@@ -65,15 +66,22 @@ fn apply(state: &mut Inner, record: ConfigRecord, source: &ConsumerRecord) -> Op
             delete_connector(state, &name);
         }
         ConfigRecord::TargetState(name, Some(value)) => {
+            replays::apply_header(state, &name, source);
             state.target_states.insert(name.into(), WithOffset { value, offset })
         }
-        ConfigRecord::TargetState(name, None) => state.target_states.remove(&*name),
+        ConfigRecord::TargetState(name, None) => {
+            state.replays.remove(&*name);
+            state.target_states.remove(&*name);
+        }
         ConfigRecord::Task(name, task, config) => {
             state.deferred.entry(name.into()).or_default().insert(task, Arc::new(config.into()));
         }
         ConfigRecord::Commit(name, commit) => return apply_commit(state, name, commit, offset),
         ConfigRecord::TaskCount(name, value) => state.task_counts.insert(name.into(), WithOffset { value, offset }),
-        ConfigRecord::Restart(name, value) => state.restarts.insert(name.into(), WithOffset { value, offset }),
+        ConfigRecord::Restart(name, value) => {
+            isolation::apply_header(state, &name, source);
+            state.restarts.insert(name.into(), WithOffset { value, offset });
+        }
         ConfigRecord::SessionKey(value) => state.session_key = Some(Arc::new(WithOffset { value, offset })),
         ConfigRecord::LoggerLevel(namespace, level) => {
             state.logger_levels.insert(namespace.into(), WithOffset { value: level.into(), offset });

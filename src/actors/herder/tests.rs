@@ -185,6 +185,7 @@ impl Fixture {
             offset_file: None,
             dedicated_offset_topics: Default::default(),
             replay: None,
+            replay_hosts: Default::default(),
             config,
             registry: Registry::built_in(),
             metrics: metrics.clone(),

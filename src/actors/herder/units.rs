@@ -362,6 +362,7 @@ impl RunningUnits {
             }
         }
         self.act_on_restart_request(connector, context);
+        self.deps.replay_hosts.notify(connector);
     }
 
     /// Skips the restart requests from before this worker joined, which applied to the units that were running then. An

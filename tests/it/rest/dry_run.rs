@@ -23,7 +23,9 @@ fn valid_body(path: &str) -> &'static str {
     match path.rsplit('/').next() {
         Some("connectors") => r#"{"name": "a", "config": {}}"#,
         Some("offsets") => r#"{"offsets": [{"partition": {}, "offset": {}}]}"#,
-        Some("savepoints") => r#"{"name": "s"}"#,
+        Some("savepoints" | "topics") => r#"{"name": "s"}"#,
+        Some("replay" | "topic") => "{}",
+        Some("records") => r#"{"records": []}"#,
         _ => r#"{"level": "INFO"}"#,
     }
 }

@@ -212,7 +212,7 @@ impl FakeService {
         (FakeService { health_checks: Some(sender), ..FakeService::default() }, checks)
     }
 
-    fn record_call(&self, request: String) {
+    pub fn record_call(&self, request: String) {
         self.seen.lock().unwrap().push(request);
     }
 }
@@ -423,6 +423,10 @@ impl ManagementApi for FakeService {
     async fn plugin_definition(&self, plugin: String, version: Option<String>) -> HerderResult<Vec<ConfigKey>> {
         self.record_call(format!("definition {plugin:?} {version:?}"));
         result_for(&plugin, vec![setting()])
+    }
+
+    fn records(&self) -> Option<&dyn connect_node::service::RecordsApi> {
+        Some(self)
     }
 
     async fn loggers(&self) -> HerderResult<BTreeMap<String, LoggerInfo>> {

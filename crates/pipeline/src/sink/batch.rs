@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::sink::Offsets;
-use connect_api::{ConnectError, TopicPartition};
+use connect_api::{ConnectError, SinkRecord, TopicPartition};
 use tokio::time::Instant;
 
 use super::batch_records::{BatchRecords, PutOutcome};
@@ -142,6 +142,11 @@ impl CurrentBatch {
 
     fn track_topics(&mut self) {
         self.topics.record_usage(self.offsets.keys().map(|partition| &*partition.topic));
+    }
+
+    /// Returns the batch's record, if it has exactly one.
+    pub(super) fn only_record(&self) -> Option<&SinkRecord> {
+        self.contents.records.first().filter(|_| self.contents.records.len() == 1)
     }
 
     /// Returns whether more records must be converted before the batch can be put.

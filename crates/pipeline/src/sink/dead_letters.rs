@@ -93,6 +93,7 @@ impl DeadLetterWriter {
             let is_already_put = current.get(&errant.partition).is_some_and(|next| errant.offset < *next);
             self.blocks_commits |= is_already_put && !is_skipped;
             if !is_skipped && result.is_ok() {
+                self.errors.suspect(&errant.partition, errant.offset, &errant.error);
                 let failure = Failure::new(Phase::Put, &errant.error);
                 let location = format!("the record of {} at offset {}", errant.partition, errant.offset);
                 result = Err(Failure { message: format!("{location}: {}", failure.message), ..failure });
