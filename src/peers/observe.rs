@@ -116,7 +116,7 @@ impl Observer {
                 bail!(UNSUPPORTED)
             }
             (StatusCode::FORBIDDEN, _) => {
-                bail!("it rejected the request: it has restarted, has another gossip.secret, or is not at {url}")
+                bail!("it rejected the request: it has restarted, has another cluster.secret, or is not at {url}")
             }
             (status, _) => bail!("it responded with {status}"),
         }

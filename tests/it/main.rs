@@ -20,6 +20,7 @@ mod exactly_once;
 mod failover;
 mod golden;
 mod guards;
+mod health;
 mod hot_paths;
 mod https;
 mod installed_plugins;
