@@ -2,9 +2,11 @@
 
 use std::io::Write;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use tokio::time::timeout;
 use warp::http::{HeaderMap, HeaderValue, StatusCode, header};
 
 use super::call::ApiCall;
@@ -12,6 +14,9 @@ use super::error::{ApiError, ApiResult};
 use super::responses::with_body;
 use connect_backend::kafka::{ClientTraffic, traffic};
 use connect_metrics::{ClientCounts, Metrics, Scrape};
+
+/// How long a scrape waits for the health of the connectors.
+const CONNECTORS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the metrics in the Prometheus text format, including the JMX metrics of Java plugins. The `Accept` header is
 /// ignored, because scrapers list several formats and accept any of them.
@@ -24,8 +29,11 @@ pub(super) async fn scrape(call: ApiCall) -> ApiResult {
             None => String::new(),
         }
     };
-    let ((), java_samples) = tokio::join!(metrics.refresh(), java_samples);
-    let (scrape, gzip) = (Scrape { java_samples, ..Scrape::default() }, accepts_gzip(&call.headers));
+    let connectors = timeout(CONNECTORS_TIMEOUT, call.service().reported_connectors());
+    let ((), connectors, java_samples) = tokio::join!(metrics.refresh(), connectors, java_samples);
+    // A worker that is starting or overloaded still serves its other metrics, which show what is wrong.
+    let connectors = connectors.ok().and_then(Result::ok).unwrap_or_default();
+    let (scrape, gzip) = (Scrape { connectors, java_samples, ..Scrape::default() }, accepts_gzip(&call.headers));
     // With thousands of connectors, this takes long enough to delay other requests.
     let body = tokio::task::spawn_blocking(move || render(&metrics, scrape, gzip)).await;
     let body = body.map_err(anyhow::Error::from).flatten().map_err(|error| {

@@ -18,7 +18,8 @@ use crate::peers::probe::{IndirectProbeResponse, WorkerIdentity};
 use connect_access::Caller;
 use connect_config::connector::ConfigInfos;
 use connect_health::logs::LogQuery;
-use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Health, Overview};
+use connect_metrics::ReportedConnector;
+use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Overview};
 use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffsets, ConnectorStatus, DryRunAction, EvictedWorker, ExpandedConnector,
     LoggerInfo, OffsetChange, OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
@@ -57,8 +58,8 @@ pub trait ManagementApi: Send + Sync {
     /// Returns the recent total rates, and the separate rates of some connectors.
     async fn cluster_series(&self, caller: Arc<Caller>, connectors: Vec<String>) -> HerderResult<ClusterSeries>;
 
-    /// Returns the health of all connectors without asking other workers. Refresh the metrics first.
-    async fn local_health(&self) -> HerderResult<Vec<(String, Health)>>;
+    /// Returns the connectors whose health and dead letters this worker exposes as metrics. Asks no other worker.
+    async fn reported_connectors(&self) -> HerderResult<Vec<ReportedConnector>>;
 
     /// Returns the health of a connector, with its tasks, pipeline and errors.
     async fn connector_health(&self, caller: Arc<Caller>, name: String) -> HerderResult<ConnectorHealth>;

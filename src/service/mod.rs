@@ -31,6 +31,7 @@ mod records_api;
 mod request_error;
 mod restarts;
 mod savepoints;
+mod scrape;
 mod sink_positions;
 #[cfg(test)]
 mod tests;

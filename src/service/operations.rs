@@ -21,7 +21,8 @@ use crate::peers::probe::{IndirectProbeResponse, WorkerIdentity};
 use connect_access::Caller;
 use connect_config::connector::ConfigInfos;
 use connect_health::logs::LogQuery;
-use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Health, Overview};
+use connect_metrics::ReportedConnector;
+use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Overview};
 use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffsets, ConnectorStatus, EvictedWorker, ExpandedConnector, LoggerInfo,
     OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
@@ -67,8 +68,9 @@ impl ManagementApi for ConnectService {
             .await
     }
 
-    async fn local_health(&self) -> HerderResult<Vec<(String, Health)>> {
-        self.run(Needs::NOTHING, move |context| async move { context.local_health().await }).await
+    async fn reported_connectors(&self) -> HerderResult<Vec<ReportedConnector>> {
+        // A scrape must work while the request queue is full, so it bypasses the queue.
+        self.context()?.reported_connectors().await
     }
 
     async fn connector_health(&self, caller: Arc<Caller>, name: String) -> HerderResult<ConnectorHealth> {

@@ -34,6 +34,7 @@ mod limits;
 mod listeners;
 mod loggers;
 mod logins;
+mod monitoring;
 mod no_transactions;
 mod offset_changes;
 mod own_worker;

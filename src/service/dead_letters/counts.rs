@@ -64,7 +64,6 @@ impl Count {
 impl RequestContext {
     /// Returns the number of dead letters that each of these connectors has not replayed. Outdated counts are refreshed
     /// in the background, for which this waits at most `wait`. Connectors without a queue or a known count are omitted.
-    #[allow(dead_code)]
     pub(in crate::service) async fn unreplayed_dead_letters(
         &self,
         mut connectors: Vec<String>,

@@ -10,6 +10,7 @@ use connect_access::Caller;
 use connect_api::{ConfigKey, ConfigValue, Importance, Type, Width};
 use connect_config::connector::{ConfigInfo, ConfigInfos};
 use connect_health::logs::LogQuery;
+use connect_metrics::ReportedConnector;
 use connect_node::metrics::Metrics;
 use connect_node::peers::probe::{IndirectProbeResponse, WorkerIdentity};
 use connect_node::plugins::Registry;
@@ -19,7 +20,7 @@ use connect_node::service::{
     ConnectorChange, DryRun, HerderError, HerderResult, ManagementApi, OffsetChangeResult, OffsetTarget, Precondition,
     RestartRequest, UnitsPage,
 };
-use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Health, Overview};
+use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Overview};
 use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffset, ConnectorOffsets, ConnectorStatus, ConnectorTaskId, ConnectorType,
     DryRunAction, EvictedWorker, ExpandedConnector, HolderView, LoggerInfo, MemberView, OffsetsPreview,
@@ -256,7 +257,7 @@ impl ManagementApi for FakeService {
         Ok(ClusterSeries::default())
     }
 
-    async fn local_health(&self) -> HerderResult<Vec<(String, Health)>> {
+    async fn reported_connectors(&self) -> HerderResult<Vec<ReportedConnector>> {
         Ok(Vec::new())
     }
 
