@@ -181,6 +181,7 @@ impl Node {
         let graceful_timeout = config.task_shutdown_graceful_timeout;
         let executor = PluginExecutor::new(plugin_runtime.handle().clone(), metrics.clone());
         let deps = Arc::new(Deps {
+            taps: connect_tap::Taps::default(),
             lag_monitor: LagMonitor::new(backend.clone(), &metrics),
             config,
             backend,

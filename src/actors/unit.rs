@@ -243,6 +243,7 @@ impl UnitActor {
                 connector_runner::prepare(config, &self.deps.registry, &self.deps.config, offsets, control)?
             }
             UnitSpec::Task { id, props, connector_props, task_count, topics, sharing, task_set } => {
+                self.phase.set_tap(self.deps.taps.register(&id.connector, id.task));
                 let replay = self.deps.replay.clone();
                 let inputs = TaskInputs { id, props, connector_props, task_count, topics, sharing, task_set, replay };
                 let offsets = Arc::new(ConnectorOffsets::new(store, &*inputs.id.connector));

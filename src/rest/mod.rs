@@ -37,6 +37,7 @@ mod routes;
 mod server;
 mod slots;
 mod state;
+mod tap;
 mod target;
 mod tasks;
 mod topics;

@@ -128,6 +128,9 @@ routes! {
     "/connectors/{connector}/resume"               => PUT(Operate) connectors::resume [no_dry_run];
     "/connectors/{connector}/stop"                 => PUT(Operate) connectors::stop [no_dry_run];
     "/connectors/{connector}/restart"              => POST(Operate) connectors::restart [no_dry_run];
+    "/connectors/{connector}/tap"                  => GET(View + Records) super::tap::poll;
+    "/connectors/{connector}/trial"                => POST(View + Records) super::tap::trial
+                                                          [dry_run super::tap::trial];
     "/connectors/{connector}/tasks"                => GET(View) tasks::list;
     "/connectors/{connector}/tasks/{task}/status"  => GET(View) tasks::status;
     "/connectors/{connector}/tasks/{task}/restart" => POST(Operate) tasks::restart [no_dry_run];

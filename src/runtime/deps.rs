@@ -16,6 +16,7 @@ use connect_metrics::Metrics;
 use connect_pipeline::{LagMonitor, Replay};
 use connect_storage::dedicated_offsets::DedicatedTopicCache;
 use connect_storage::offset_file::FileOffsetStore;
+use connect_tap::Taps;
 use connect_tls::TlsClient;
 
 pub struct Deps {
@@ -40,6 +41,8 @@ pub struct Deps {
     pub metrics: Metrics,
     /// Keeps the lag metric of sink tasks current.
     pub lag_monitor: Arc<LagMonitor>,
+    /// The records that tasks sample for clients, and their last rejected records.
+    pub taps: Taps,
     /// Executes plugin code.
     pub executor: PluginExecutor,
     /// The TLS client for requests to other workers.

@@ -27,6 +27,7 @@ pub(crate) mod status_views;
 pub(crate) mod task_limit;
 pub(crate) mod task_runner;
 pub mod transform_preview;
+pub(crate) mod trial;
 pub(crate) mod unit_spec;
 pub mod unsupported;
 pub(crate) mod wall_clock;

@@ -113,8 +113,9 @@ pub fn prepare(
     selected.check(&inputs.connector_props).map_err(|error| Failure::new(Phase::Configure, &error))?;
     let plugin = selected.plugin;
     let plugin_status = selected.log_and_describe(&deps.registry, &inputs.connector_props);
-    let java =
-        plugin.java.as_ref().map(|java| JavaTask::new(&java.runtime, &java.discovered, &mut inputs, &deps.config));
+    let tap = control.phase.tap();
+    let java = plugin.java.as_ref();
+    let java = java.map(|java| JavaTask::new(&java.runtime, &java.discovered, &mut inputs, &deps.config, tap.cloned()));
     let java = java.transpose().map_err(|error| Failure::new(Phase::Configure, &error))?.map(Arc::new);
     // A chain that runs in the worker is built later, inside the runner. Until then, `Local(())` stands for it.
     let (chain_location, kill_handle) = match (&java, &selected.java_chain) {
@@ -126,6 +127,7 @@ pub fn prepare(
             jvm_choice,
             &deps.registry,
             &deps.config,
+            tap.cloned(),
         )
         .map(|(chain, kill_handle)| (Chain::Remote(chain), Some(kill_handle)))
         .map_err(|error| Failure::new(Phase::Configure, &error))?,
@@ -429,7 +431,7 @@ fn build_chain<T>(
 
 /// Creates and configures the transformations and converters. Converters that the connector does not set use the
 /// worker's class and settings (Java: `Worker.startTask`).
-fn transformations_and_converters(
+pub(super) fn transformations_and_converters(
     registry: &Registry,
     worker: &WorkerConfig,
     connector: &Props,
@@ -504,7 +506,8 @@ pub fn converter(
     Ok(converter)
 }
 
-fn header_converter(
+/// Creates and configures a header converter.
+pub fn header_converter(
     registry: &Registry,
     class: &str,
     settings: &Props,

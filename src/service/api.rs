@@ -165,6 +165,13 @@ pub trait ManagementApi: Send + Sync {
 
     async fn delete_savepoint(&self, connector: String, name: String) -> HerderResult<()>;
 
+    /// Opens a connector's tap on all workers, and returns the records that its tasks have sampled.
+    async fn tap(&self, connector: String, request: super::TapRequest)
+    -> HerderResult<connect_rest_model::TapResponse>;
+
+    /// Runs records through a new instance of a connector's converters and transformations.
+    async fn trial(&self, connector: String, trial: super::Trial) -> HerderResult<connect_rest_model::TrialResponse>;
+
     /// Validates a connector configuration. Works without Kafka, and while the worker is starting.
     async fn validate(&self, plugin: String, config: RawConfig) -> HerderResult<ConfigInfos>;
 

@@ -33,10 +33,13 @@ mod restarts;
 mod savepoints;
 mod scrape;
 mod sink_positions;
+mod sink_records;
+mod tap;
 #[cfg(test)]
 mod tests;
 mod topic_access;
 mod topics;
+mod trial;
 pub mod validation;
 mod writes;
 
@@ -63,7 +66,9 @@ pub use precondition::{Precondition, Versions};
 pub use records_api::RecordsApi;
 pub use request_error::{HerderError, HerderResult};
 pub use sink_positions::LogPosition;
+pub use tap::TapRequest;
 pub use topic_access::{TOPIC_RECORDS_MAX, TOPIC_WAIT_MAX, TopicQuery, TopicStart};
+pub use trial::{Trial, TrialConfig, TrialSource};
 
 /// How long a read waits to catch up with other workers' writes before it falls back to the local state.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);

@@ -27,6 +27,7 @@ const QUERIES: &[(&str, AnswerFn)] = &[
     query::<health::ReadConnectorSeries>(),
     query::<health::ReadClusterSeries>(),
     query::<connect_health::logs::LogQuery>(),
+    query::<super::tap::TapQuery>(),
 ];
 
 /// A query that each worker answers from its own state. It must be safe to repeat. Workers of different versions

@@ -220,6 +220,18 @@ impl ManagementApi for ConnectService {
         self.run(Needs::KAFKA, move |context| async move { context.delete_savepoint(&connector, &name).await }).await
     }
 
+    async fn tap(
+        &self,
+        connector: String,
+        request: super::TapRequest,
+    ) -> HerderResult<connect_rest_model::TapResponse> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.tap(&connector, request).await }).await
+    }
+
+    async fn trial(&self, connector: String, trial: super::Trial) -> HerderResult<connect_rest_model::TrialResponse> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.trial(&connector, trial).await }).await
+    }
+
     async fn validate(&self, plugin: String, config: RawConfig) -> HerderResult<ConfigInfos> {
         let deps = self.deps.clone();
         self.executor.run(async move { validation::validate(&deps, &plugin, config).await }).await

@@ -57,6 +57,7 @@ mod storage;
 mod supervision;
 mod support;
 mod takeover;
+mod tap;
 mod tidy;
 mod topic_creation;
 mod topics;

@@ -41,7 +41,7 @@ mod yielding;
 
 pub use chain_settings::{NamedPlugin, StepSettings};
 pub use control::{CommitSignal, Control, Directive, Report};
-pub use convert::{Converters, SinkConverter, SourceConverter};
+pub use convert::{Converters, SinkConverter, SourceConverter, consumed_record};
 pub use delivery::Delivery;
 pub use errors::{
     BadRecordIsolation, DeadLetterHeaders, DeadLetterQueue, DeadLetterSettings, ErrorHandling, ErrorSettings,

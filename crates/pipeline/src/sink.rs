@@ -161,7 +161,7 @@ impl SinkTaskRunner {
         }
         let task = SinkCallbacks::new(self.task, packed_put, phase.clone());
         let runner = SinkLoop {
-            dead_letters: DeadLetterWriter::new(self.errors, task.context()),
+            dead_letters: DeadLetterWriter::new(self.errors, task.context(), phase.tap().cloned()),
             task,
             discovery: TopicDiscovery::new(self.admin, self.selection, refresh_interval),
             partitions: AssignedPartitions::new(self.reader, start_offsets),

@@ -89,7 +89,7 @@ impl PartitionSelector {
     }
 
     /// Returns whether the connector reads this topic.
-    pub(super) fn selects(&self, topic: &str) -> bool {
+    pub fn selects(&self, topic: &str) -> bool {
         match &self.topics {
             TopicSubscription::Listed(names) => names.iter().any(|name| name == topic),
             TopicSubscription::Matching(pattern) => !INTERNAL_TOPICS.contains(&topic) && pattern.is_match(topic),

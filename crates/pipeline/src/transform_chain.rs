@@ -7,7 +7,9 @@ use std::sync::Arc;
 use connect_api::{ConnectError, Predicate, Props, Record, Result, Transformation};
 
 use super::chain_settings::{NamedPlugin, StepSettings};
+use super::phase::join_causes;
 use connect_metrics::StepCounters;
+use connect_tap::{Outcome, Snapshot, Step, Trace};
 
 /// One configured transformation.
 struct TransformStep {
@@ -112,6 +114,33 @@ impl TransformChain {
         self.apply_from(0, record)
     }
 
+    /// Like `apply_retriable`, but adds what each step does with the record to `trace`.
+    pub fn apply_traced(
+        &mut self,
+        mut record: Record,
+        trace: &mut Trace,
+    ) -> std::result::Result<Option<Record>, ChainError> {
+        for (index, step) in self.steps.iter_mut().enumerate() {
+            let (input, traced) = (record.clone(), Step::Transformation(step.alias.clone()));
+            let is_kept =
+                step.selects(&record).and_then(|selected| selected.then(|| step.transform(&mut record)).transpose());
+            match is_kept {
+                Ok(None) => trace.steps.push((traced, Outcome::Bypassed)),
+                Ok(Some(true)) => trace.pass(traced, Snapshot::of_data(&record)),
+                Ok(Some(false)) => {
+                    trace.steps.push((traced, Outcome::Filtered));
+                    return Ok(None);
+                }
+                Err(source) => {
+                    trace.reject(traced, &join_causes(&source, "\n"));
+                    self.saved = Some(Box::new((index, input)));
+                    return Err(ChainError { index, alias: step.alias.clone(), source });
+                }
+            }
+        }
+        Ok(Some(record))
+    }
+
     /// Resumes the saved record at the step that failed. The outer `None` means that no record is saved, and the rest
     /// is as for `apply`.
     pub(super) fn resume_saved(&mut self) -> Option<std::result::Result<Option<Record>, ChainError>> {
@@ -148,7 +177,13 @@ impl TransformChain {
 impl TransformStep {
     /// Transforms the record in place if the step applies to it. Returns `false` if the record is dropped.
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {
-        let is_kept = !self.selects(record)? || self.transformation.apply_to(record)?;
+        if self.selects(record)? { self.transform(record) } else { Ok(true) }
+    }
+
+    /// Transforms the record in place, regardless of the predicate. Returns `false` if the record is dropped.
+    #[inline]
+    fn transform(&mut self, record: &mut Record) -> Result<bool> {
+        let is_kept = self.transformation.apply_to(record)?;
         if !is_kept && let Some((counters, index)) = &self.counters {
             counters.count_filtered(*index, 1);
         }

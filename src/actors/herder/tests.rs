@@ -179,6 +179,7 @@ impl Fixture {
         let backend = connect_backend::open(&config.bootstrap_servers, &ClientSettings::new()).unwrap();
         let metrics = Metrics::new();
         let deps = Arc::new(Deps {
+            taps: connect_tap::Taps::default(),
             lag_monitor: connect_pipeline::LagMonitor::new(backend.clone(), &metrics),
             backend: backend.clone(),
             internal_backend: backend,

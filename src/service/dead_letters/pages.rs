@@ -72,7 +72,6 @@ impl RequestContext {
     }
 
     /// Returns up to `limit` of a connector's newest dead letters, with their content.
-    #[allow(dead_code)]
     pub(in crate::service) async fn newest_dead_letters(
         &self,
         name: &str,

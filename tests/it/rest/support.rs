@@ -416,6 +416,24 @@ impl ManagementApi for FakeService {
         result_for(&connector, ())
     }
 
+    async fn tap(
+        &self,
+        connector: String,
+        request: connect_node::service::TapRequest,
+    ) -> HerderResult<connect_rest_model::TapResponse> {
+        self.record_call(format!("tap {connector:?} {request:?}"));
+        result_for(&connector, connect_rest_model::TapResponse::default())
+    }
+
+    async fn trial(
+        &self,
+        connector: String,
+        trial: connect_node::service::Trial,
+    ) -> HerderResult<connect_rest_model::TrialResponse> {
+        self.record_call(format!("trial {connector:?} {trial:?}"));
+        result_for(&connector, connect_rest_model::TrialResponse::default())
+    }
+
     async fn validate(&self, plugin: String, config: RawConfig) -> HerderResult<ConfigInfos> {
         self.record_call(format!("validate {plugin:?} {config:?}"));
         result_for(&plugin, validation_result())
