@@ -182,6 +182,8 @@ impl Node {
         let executor = PluginExecutor::new(plugin_runtime.handle().clone(), metrics.clone());
         let deps = Arc::new(Deps {
             taps: connect_tap::Taps::default(),
+            history: clients::history(&config, is_distributed.then_some(&backend))?,
+            recent_views: Default::default(),
             lag_monitor: LagMonitor::new(backend.clone(), &metrics),
             config,
             backend,
@@ -211,6 +213,7 @@ impl Node {
         rest.spawn(logging::follow_log4j_file(move || sync_jvm_log_levels(&registry)).boxed());
         rest.spawn(service.clone().follow_cluster_log_levels().instrument(worker_span(&identity)).boxed());
         rest.spawn(service.clone().sample_rates().boxed());
+        rest.spawn(service.clone().keep_history().instrument(worker_span(&identity)).boxed());
         let (actors, alive) = start_actors(deps, shared, stopped.clone())?;
         if is_distributed {
             check_advertised(&rest, tls_client, &identity);

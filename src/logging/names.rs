@@ -9,7 +9,7 @@ const PROGRAM: &str = "connect_node";
 
 /// The components that are separate crates. Each logs under the target `connect_<name>`, for which
 /// `connect_node::<name>` is an alias.
-const CRATES: [&str; 31] = [
+const CRATES: [&str; 32] = [
     "access",
     "backend",
     "backoff",
@@ -22,6 +22,7 @@ const CRATES: [&str; 31] = [
     "failpoints",
     "gossip",
     "health",
+    "history",
     "http",
     "java_compat",
     "java_host",

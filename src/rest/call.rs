@@ -15,6 +15,8 @@ pub(super) struct ApiCall {
     pub(super) state: Arc<RestState>,
     /// Who is calling. The route's requirement has been checked, on the connector in the path if there is one.
     pub(super) caller: Arc<Caller>,
+    /// The service, acting on behalf of the caller.
+    pub(super) service: Arc<dyn ManagementApi>,
     /// The decoded path parameters, in order.
     pub(super) params: Vec<String>,
     pub(super) query: Query,
@@ -38,6 +40,6 @@ impl ApiCall {
     }
 
     pub(super) fn service(&self) -> &dyn ManagementApi {
-        &*self.state.service
+        &*self.service
     }
 }

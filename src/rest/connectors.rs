@@ -20,7 +20,7 @@ use connect_storage::config_records::TargetState;
 /// The setting that repeats the connector's name.
 const NAME_SETTING: &str = "name";
 
-/// Lists connector names. With `?expand=info` or `?expand=status`, returns a map from each name to the requested
+/// Lists connector names. With `?expand=info`, `status` or `change`, returns a map from each name to the requested
 /// details. As in Java, any `expand` parameter selects the map, and unknown values are ignored.
 pub(super) async fn list(call: ApiCall) -> ApiResult {
     if call.query.all("expand").next().is_none() {
@@ -31,6 +31,9 @@ pub(super) async fn list(call: ApiCall) -> ApiResult {
     let [info, status] = ["info", "status"].map(|part| call.query.all("expand").any(|requested| requested == part));
     // Masking a status requires the configuration.
     let needs_info = info || (status && call.hides_some_secrets());
+    // Fetch the changes first. If a connector is changed in between, its ETag is then outdated and matches nothing.
+    let has_changes = call.query.all("expand").any(|requested| requested == "change");
+    let mut changes = if has_changes { call.service().latest_changes().await? } else { BTreeMap::new() };
     // Use one service call for all connectors: each call reads the internal topics to the end, and waits if the brokers
     // are down.
     let mut connectors = call.service().expanded_connectors(needs_info, status).await?;
@@ -39,6 +42,7 @@ pub(super) async fn list(call: ApiCall) -> ApiResult {
         if let (Some(info), Some(status)) = (&connector.info, &mut connector.status) {
             call.text_mask(name, &info.config).mask_status(status);
         }
+        connector.change = changes.remove(name);
         connector.info = connector.info.take().filter(|_| info).map(|info| call.masked_info(info));
     }
     ok(&connectors)

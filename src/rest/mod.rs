@@ -24,6 +24,7 @@ mod error;
 mod extra_headers;
 mod handshake;
 mod health;
+mod history;
 mod loggers;
 mod masking;
 mod media;

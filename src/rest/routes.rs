@@ -19,12 +19,12 @@ use super::body::BodyBudget;
 use super::call::ApiCall;
 use super::error::{ApiError, ApiResult};
 use super::health;
-use super::masking;
 use super::slots::Slot;
 use super::state::RestState;
 use super::target::{self, Query};
 use super::{body, cluster, connectors, dry_run, loggers, media, metrics, offsets, origin, plugins, root, tasks};
 use super::{dead_letters, topics};
+use super::{history, masking};
 use crate::peers::gossip_tunnel::GOSSIP_PATH;
 use crate::peers::observe::OBSERVE_PATH;
 use crate::service::{HerderError, REQUEST_TIMEOUT};
@@ -101,6 +101,8 @@ routes! {
                                                           [dry_run connectors::dry_run_patch];
     "/connectors/{connector}/config/validate"      => PUT(Edit) connectors::dry_run_put
                                                           [dry_run connectors::dry_run_put];
+    "/connectors/{connector}/history"              => GET(View) history::of_connector;
+    "/connectors/{connector}/rollback"             => POST(Edit) history::rollback [dry_run history::dry_run_rollback];
     "/connectors/{connector}/offsets"              => GET(View) offsets::list,
                                                       PATCH(Edit) offsets::alter [dry_run offsets::preview_alter],
                                                       DELETE(Edit) offsets::reset [dry_run offsets::preview_reset];
@@ -134,6 +136,7 @@ routes! {
     "/connectors/{connector}/tasks"                => GET(View) tasks::list;
     "/connectors/{connector}/tasks/{task}/status"  => GET(View) tasks::status;
     "/connectors/{connector}/tasks/{task}/restart" => POST(Operate) tasks::restart [no_dry_run];
+    "/activity"                                    => GET(View) history::activity;
     "/connector-plugins"                           => GET(View) plugins::list;
     "/connector-plugins/{plugin}/config"           => GET(View) plugins::config;
     "/connector-plugins/{plugin}/config/validate"  => PUT(Edit) plugins::validate [dry_run plugins::validate];
@@ -425,7 +428,8 @@ async fn handle(
     }
     let too_many_connections = || HerderError::Unavailable("the listener has too many connections; retry later".into());
     let _busy = slot.try_mark_busy().ok_or_else(too_many_connections)?;
-    let call = ApiCall { state, caller: audit.caller.clone(), params, query, headers, body };
+    let service = state.service.clone().with_author(history::author(audit.caller.clone(), &headers)?);
+    let call = ApiCall { state, service, caller: audit.caller.clone(), params, query, headers, body };
     let mut response =
         tokio::time::timeout(REQUEST_TIMEOUT, endpoint(call)).await.map_err(|_| HerderError::Timeout)??;
     if is_dry_run {

@@ -12,6 +12,7 @@ use crate::runtime::replay::ReplayHosts;
 use crate::runtime::shared_settings::SharedSettings;
 use connect_backend::Backend;
 use connect_config::WorkerConfig;
+use connect_history::{History, Throttle};
 use connect_metrics::Metrics;
 use connect_pipeline::{LagMonitor, Replay};
 use connect_storage::dedicated_offsets::DedicatedTopicCache;
@@ -36,6 +37,10 @@ pub struct Deps {
     pub replay: Option<Arc<Replay>>,
     /// Runs the replays that are requested over REST.
     pub replay_hosts: ReplayHosts,
+    /// The history of connectors.
+    pub history: History,
+    /// The user, connector and source of the looks at records that have recently been recorded in the history.
+    pub recent_views: parking_lot::Mutex<Throttle<(Option<String>, String, &'static str)>>,
     /// The installed plugins.
     pub registry: Registry,
     pub metrics: Metrics,

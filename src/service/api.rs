@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use connect_api::{ConfigKey, Props};
 
 use super::health::OverviewRequest;
-use super::{HerderResult, Precondition};
+use super::{Author, HerderResult, Precondition};
 use crate::actors::queries::UnitsPage;
 use crate::peers::observe::SealedQuery;
 use crate::peers::probe::{IndirectProbeResponse, WorkerIdentity};
@@ -19,6 +19,7 @@ use connect_access::Caller;
 use connect_config::connector::ConfigInfos;
 use connect_health::logs::LogQuery;
 use connect_metrics::ReportedConnector;
+use connect_rest_model::{ChangeInfo, HistoryPage, RollbackRequest, RollbackResponse};
 use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Overview};
 use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffsets, ConnectorStatus, DryRunAction, EvictedWorker, ExpandedConnector,
@@ -126,6 +127,29 @@ pub trait ManagementApi: Send + Sync {
 
     /// Checks a connector change without applying it.
     async fn dry_run(&self, name: String, change: ConnectorChange) -> HerderResult<DryRun>;
+
+    /// Returns a service that makes its requests on behalf of `author`.
+    fn with_author(self: Arc<Self>, author: Author) -> Arc<dyn ManagementApi>;
+
+    /// Returns a page of the history of one connector, or of all connectors that the author may view.
+    async fn history(&self, query: connect_history::Query) -> HerderResult<HistoryPage>;
+
+    /// Returns the change that wrote each connector's current configuration.
+    async fn latest_changes(&self) -> HerderResult<BTreeMap<String, ChangeInfo>>;
+
+    /// Stores an earlier version of a configuration again. Also returns the offset of the new connector record, unless
+    /// this is a dry run.
+    async fn roll_back(
+        &self,
+        name: String,
+        request: RollbackRequest,
+        precondition: Precondition,
+        is_dry_run: bool,
+    ) -> HerderResult<(RollbackResponse, Option<i64>)>;
+
+    /// Records in the history that the author is about to see record contents from `source`, such as `the tap`. Repeated
+    /// calls yield one entry in ten minutes.
+    async fn record_view(&self, connector: String, source: &'static str) -> HerderResult<()>;
 
     /// Pauses, resumes or stops a connector.
     async fn set_target_state(&self, name: String, target: TargetState) -> HerderResult<()>;

@@ -24,6 +24,7 @@ pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub(super) struct RequestContext {
     pub(super) deps: Arc<Deps>,
+    pub(super) author: Arc<super::Author>,
     pub(super) stores: OpenStores,
     pub(super) state: ClusterState,
     pub(super) statuses: StatusState,

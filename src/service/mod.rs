@@ -16,6 +16,7 @@ mod errors;
 mod executor;
 mod health;
 mod herder_query;
+mod history;
 pub mod loggers;
 mod observe;
 mod offset_changes;
@@ -62,6 +63,7 @@ pub use dead_letters::{DeadLetterQuery, PAGE_RECORDS_MAX, content_of, dead_lette
 use executor::RequestExecutor;
 pub use executor::{REQUEST_QUEUE, REQUEST_TIMEOUT};
 pub use health::OverviewRequest;
+pub use history::Author;
 pub use precondition::{Precondition, Versions};
 pub use records_api::RecordsApi;
 pub use request_error::{HerderError, HerderResult};
@@ -98,6 +100,8 @@ pub struct ConnectService {
     probes: Arc<Semaphore>,
     dead_letter_counts: Arc<dead_letters::DeadLetterCounts>,
     executor: RequestExecutor,
+    /// On whose behalf the requests are made.
+    author: Arc<Author>,
 }
 
 impl ConnectService {
@@ -110,6 +114,7 @@ impl ConnectService {
             herder_state,
             probes,
             dead_letter_counts: Arc::default(),
+            author: Arc::default(),
             executor: RequestExecutor::new(runtime, span),
         }
     }
@@ -121,6 +126,7 @@ impl ConnectService {
         Ok(RequestContext {
             deps: self.deps.clone(),
             dead_letter_counts: self.dead_letter_counts.clone(),
+            author: self.author.clone(),
             stores,
             state,
             statuses,

@@ -12,8 +12,8 @@ use super::health::OverviewRequest;
 use super::patch::Patch;
 use super::writes::PutMode;
 use super::{
-    ConnectService, ConnectorChange, DryRun, HerderResult, ManagementApi, Needs, OffsetChangeResult, OffsetTarget,
-    Precondition, RestartRequest, loggers, validation,
+    Author, ConnectService, ConnectorChange, DryRun, HerderResult, ManagementApi, Needs, OffsetChangeResult,
+    OffsetTarget, Precondition, RestartRequest, loggers, validation,
 };
 use crate::actors::queries::UnitsPage;
 use crate::peers::observe::SealedQuery;
@@ -22,6 +22,7 @@ use connect_access::Caller;
 use connect_config::connector::ConfigInfos;
 use connect_health::logs::LogQuery;
 use connect_metrics::ReportedConnector;
+use connect_rest_model::{ChangeInfo, HistoryPage, RollbackRequest, RollbackResponse};
 use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Overview};
 use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffsets, ConnectorStatus, EvictedWorker, ExpandedConnector, LoggerInfo,
@@ -165,6 +166,35 @@ impl ManagementApi for ConnectService {
 
     async fn dry_run(&self, name: String, change: ConnectorChange) -> HerderResult<DryRun> {
         self.run(Needs::KAFKA, move |context| async move { context.dry_run(name, change).await }).await
+    }
+
+    fn with_author(self: Arc<Self>, author: Author) -> Arc<dyn ManagementApi> {
+        Arc::new(ConnectService { author: Arc::new(author), ..ConnectService::clone(&self) })
+    }
+
+    async fn history(&self, query: connect_history::Query) -> HerderResult<HistoryPage> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.history(query).await }).await
+    }
+
+    async fn latest_changes(&self) -> HerderResult<BTreeMap<String, ChangeInfo>> {
+        self.run(Needs::LATEST_STATE, move |context| async move { Ok(context.latest_changes()) }).await
+    }
+
+    async fn roll_back(
+        &self,
+        name: String,
+        request: RollbackRequest,
+        precondition: Precondition,
+        is_dry_run: bool,
+    ) -> HerderResult<(RollbackResponse, Option<i64>)> {
+        self.run(Needs::KAFKA, move |context| async move {
+            context.roll_back(name, request, precondition, is_dry_run).await
+        })
+        .await
+    }
+
+    async fn record_view(&self, connector: String, source: &'static str) -> HerderResult<()> {
+        self.run(Needs::NOTHING, move |context| async move { context.record_view(connector, source).await }).await
     }
 
     async fn set_target_state(&self, name: String, target: TargetState) -> HerderResult<()> {

@@ -21,6 +21,7 @@ mod failover;
 mod golden;
 mod guards;
 mod health;
+mod history;
 mod hot_paths;
 mod https;
 mod installed_plugins;

@@ -187,6 +187,8 @@ impl Fixture {
             dedicated_offset_topics: Default::default(),
             replay: None,
             replay_hosts: Default::default(),
+            history: connect_history::History::in_memory(),
+            recent_views: Default::default(),
             config,
             registry: Registry::built_in(),
             metrics: metrics.clone(),

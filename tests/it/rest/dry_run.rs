@@ -26,6 +26,7 @@ fn valid_body(path: &str) -> &'static str {
         Some("savepoints" | "topics") => r#"{"name": "s"}"#,
         Some("replay" | "topic") => "{}",
         Some("records") => r#"{"records": []}"#,
+        Some("rollback") => r#"{"version": 1}"#,
         _ => r#"{"level": "INFO"}"#,
     }
 }

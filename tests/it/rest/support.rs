@@ -15,11 +15,13 @@ use connect_node::metrics::Metrics;
 use connect_node::peers::probe::{IndirectProbeResponse, WorkerIdentity};
 use connect_node::plugins::Registry;
 use connect_node::rest::{Limits, RestState, serve};
+use connect_node::service::Author;
 use connect_node::service::OverviewRequest;
 use connect_node::service::{
     ConnectorChange, DryRun, HerderError, HerderResult, ManagementApi, OffsetChangeResult, OffsetTarget, Precondition,
     RestartRequest, UnitsPage,
 };
+use connect_rest_model::{ChangeInfo, HistoryPage, RollbackRequest, RollbackResponse};
 use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Overview};
 use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffset, ConnectorOffsets, ConnectorStatus, ConnectorTaskId, ConnectorType,
@@ -351,6 +353,47 @@ impl ManagementApi for FakeService {
     async fn dry_run(&self, name: String, change: ConnectorChange) -> HerderResult<DryRun> {
         self.record_call(format!("dry run {name:?} {change:?}"));
         result_for(&name, DryRun { action: DryRunAction::Update, config: Default::default(), warnings: vec![] })
+    }
+
+    fn with_author(self: Arc<Self>, _: Author) -> Arc<dyn ManagementApi> {
+        self
+    }
+
+    async fn history(&self, query: connect_history::Query) -> HerderResult<HistoryPage> {
+        self.record_call(format!("history {query:?}"));
+        result_for(query.connector.as_deref().unwrap_or_default(), HistoryPage::default())
+    }
+
+    async fn latest_changes(&self) -> HerderResult<BTreeMap<String, ChangeInfo>> {
+        Ok([("a".to_owned(), ChangeInfo::default())].into())
+    }
+
+    async fn roll_back(
+        &self,
+        name: String,
+        request: RollbackRequest,
+        precondition: Precondition,
+        is_dry_run: bool,
+    ) -> HerderResult<(RollbackResponse, Option<i64>)> {
+        let kind = if is_dry_run { "dry run roll back" } else { "roll back" };
+        self.record_call(format!("{kind} {name:?} {request:?} {precondition:?}"));
+        let response = RollbackResponse {
+            dry_run: is_dry_run,
+            name: name.clone(),
+            action: connect_rest_model::DryRunAction::Update,
+            restored_version: 1,
+            version: 3,
+            replaced_etag: None,
+            changes: Vec::new(),
+            config: BTreeMap::new(),
+            missing_secrets: Vec::new(),
+            message: String::new(),
+        };
+        result_for(&name, (response, (!is_dry_run).then_some(7)))
+    }
+
+    async fn record_view(&self, _: String, _: &'static str) -> HerderResult<()> {
+        Ok(())
     }
 
     async fn set_target_state(&self, name: String, target: TargetState) -> HerderResult<()> {

@@ -56,6 +56,8 @@ const SETTINGS_BY_TEST: &[(&str, &[&str])] = &[
             "status.storage.replication.factor",
         ],
     ),
+    ("history_can_be_moved_or_disabled", &["history.enable", "history.topic"]),
+    ("required_history_refuses_changes_until_it_is_writable", &["history.required"]),
     ("topic_tracking_and_reset_can_be_disabled", &["topic.tracking.enable"]),
     ("worker_returning_within_delay_gets_its_units_back", &["scheduled.rebalance.max.delay.ms"]),
     ("jar_handler_logs_in_and_needs_permission_in_connectors", &["connector.client.config.override.login.handlers"]),
