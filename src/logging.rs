@@ -40,7 +40,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
 
 use bounded::RateLimited;
-use edited::RedactingWriter;
+use edited::RedactedStderr;
 use former_names::current_name;
 use levels::{JAVA_PLUGIN_TARGET, Levels, TooManyLoggers, effective_level};
 pub(crate) use levels::{Logger, LoggerLevel};
@@ -96,7 +96,7 @@ fn install(startup_filter: &Targets) -> Result<(), LoggingError> {
     let verbose_client = Arc::new(AtomicBool::new(is_client_verbose(&targets)));
     let (filter, handle) = reload::Layer::<Targets, Registry>::new(targets);
     let line_layer = fmt::layer()
-        .with_writer(|| RedactingWriter(io::stderr()))
+        .with_writer(RedactedStderr)
         .with_ansi(io::stderr().is_terminal())
         .event_format(event_formatter(verbose_client.clone()));
     tracing_subscriber::registry()
@@ -348,7 +348,7 @@ mod tests {
         let lines = LogBuffer::default();
         let writer = lines.clone();
         let layer = fmt::layer()
-            .with_writer(move || RedactingWriter(writer.clone()))
+            .with_writer(move || edited::RedactingWriter(writer.clone()))
             .with_ansi(false)
             .event_format(event_formatter(verbose_client));
         let subscriber = tracing_subscriber::registry().with(layer.and_then(UnitSpans).with_filter(filter));

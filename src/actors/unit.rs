@@ -237,6 +237,7 @@ impl UnitActor {
                 }
             }),
         );
+        let (deps, settings) = (self.deps.clone(), spec.connector_settings().clone());
         let PreparedRunner { blocking, run, channels, commit, registration, kill_handle, plugin } = match spec {
             UnitSpec::Connector { name, config } => {
                 let offsets = Arc::new(ConnectorOffsets::new(store, name));
@@ -250,6 +251,12 @@ impl UnitActor {
                 replay::prepare_task(inputs, &self.deps, (&resources.offsets, offsets), &resources.lease, control)?
             }
         };
+        // Finding the secrets may call plugin code, so the runner does it, before its first callback.
+        let run = Box::pin(async move {
+            deps.registry.redact_secrets_of(&settings);
+            drop((deps, settings));
+            run.await
+        });
         self.registration = registration;
         if let Some(plugin) = plugin {
             self.report(UnitEvent::PluginLoaded(plugin));

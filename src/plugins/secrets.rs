@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use connect_access::secrets::SecretRules;
 use connect_api::{Props, Type};
+use connect_config::providers::register_literal_secrets;
 
 use super::{InstalledPlugin, PluginCategory, Registry};
 
@@ -24,6 +25,16 @@ impl Registry {
             }
         }
         SecretRules::new(passwords)
+    }
+
+    /// Has a configuration's literal secrets redacted from the log, from statuses and from errors, in case one of its
+    /// plugins quotes them. Actors must not call this either.
+    pub(crate) fn redact_secrets_of(&self, config: &Props) {
+        let rules = self.secret_rules(config);
+        let secrets = rules.texts(config);
+        if !secrets.is_empty() {
+            register_literal_secrets(secrets.distinctive(&rules.mask_config(config)));
+        }
     }
 }
 

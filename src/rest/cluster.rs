@@ -7,6 +7,7 @@ use super::call::ApiCall;
 use super::error::{ApiError, ApiResult};
 use super::responses::{empty, ok, with_body};
 use super::target::Query;
+use super::visibility;
 use crate::service::UnitsPage;
 
 /// Returns the identity of this process. Other workers call this endpoint to check that this worker is alive, and a
@@ -49,7 +50,7 @@ fn required<'a>(query: &'a Query, name: &'a str) -> Result<&'a str, ApiError> {
 pub(super) async fn view(call: ApiCall) -> ApiResult {
     let after = call.query.all("after").next().map(str::to_owned);
     let page = call.query.flag("units", true).then_some(UnitsPage { after });
-    ok(&call.service().cluster(page).await?)
+    ok(&visibility::cluster_view(&call, page).await?)
 }
 
 /// Returns the findings that `connect-node doctor` prints. Failed checks do not fail the request.

@@ -67,7 +67,7 @@ fn parse_create(call: &ApiCall) -> Result<(String, ConnectorConfig, Option<Targe
 pub(super) async fn create(call: ApiCall) -> ApiResult {
     let (name, ConnectorConfig(config), initial_state) = parse_create(&call)?;
     let warnings = warnings::for_connector(&config);
-    let info = call.service().create_connector(name, config, initial_state).await?;
+    let info = call.masked_info(call.service().create_connector(name, config, initial_state).await?);
     log_warnings(&warnings, &info);
     Ok(created_response(&call, &info))
 }
@@ -164,6 +164,7 @@ pub(super) async fn put_config(call: ApiCall) -> ApiResult {
     let warnings = warnings::for_connector(&config);
     let (is_new, info) = call.service().put_config(call.name().into(), config, precondition).await?;
     log_warnings(&warnings, &info);
+    let info = call.masked_info(info);
     if is_new { Ok(created_response(&call, &info)) } else { info_response(&info) }
 }
 
@@ -174,7 +175,7 @@ pub(super) async fn patch_config(call: ApiCall) -> ApiResult {
     let warnings = warnings::for_settings(&changes);
     let info = call.service().patch_config(call.name().into(), changes, precondition).await?;
     log_warnings(&warnings, &info);
-    info_response(&info)
+    info_response(&call.masked_info(info))
 }
 
 pub(super) async fn delete(call: ApiCall) -> ApiResult {
@@ -211,6 +212,7 @@ pub(super) async fn dry_run_delete(call: ApiCall) -> ApiResult {
 async fn dry_run(call: &ApiCall, name: &str, change: ConnectorChange) -> ApiResult {
     let DryRun { action, config, warnings } = call.service().dry_run(name.into(), change).await?;
     let warnings = warnings.into_iter().map(super::plugins::validation_warning).collect();
+    let config = call.masked_config(name, config);
     let message = "This was a dry run: all checks passed, and nothing was changed";
     ok(&DryRunResponse { dry_run: true, action, name: name.into(), config, message: message.into(), warnings })
 }

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use connect_access::Role;
 use connect_access::secrets::SecretTexts;
 use connect_api::Props;
+use connect_config::connector::ConfigInfos;
 use connect_rest_model::{ConnectorInfo, ConnectorStatus, TaskInfo, UnitStatus};
 
 use super::call::ApiCall;
@@ -90,6 +91,19 @@ impl ApiCall {
 
     pub(super) fn masked_info(&self, info: ConnectorInfo) -> ConnectorInfo {
         ConnectorInfo { config: self.masked_config(&info.name, info.config), ..info }
+    }
+
+    /// Masks the result of a validation if the caller asks for that. It holds only the secrets that the caller has sent.
+    pub(super) fn mask_validation(&self, config: &Props, infos: &mut ConfigInfos) {
+        if self.query.all(PARAMETER.0).next().is_none() {
+            return;
+        }
+        let rules = self.state.registry.secret_rules(config);
+        let mask = TextMask(Some(rules.texts(config)));
+        for setting in infos.configs.iter_mut().map(|info| &mut info.value) {
+            setting.value = setting.value.take().map(|value| rules.mask_value(&setting.name, &value).into_owned());
+            mask.mask_all(setting.errors.iter_mut().chain(&mut setting.recommended_values));
+        }
     }
 
     /// Masks task configurations, into which a connector may have copied its secrets under other names.

@@ -12,6 +12,8 @@ use warp::http::{HeaderMap, HeaderValue, StatusCode, header};
 use super::call::ApiCall;
 use super::error::{ApiError, ApiResult};
 use super::responses::with_body;
+use super::visibility;
+use connect_access::Caller;
 use connect_backend::kafka::{ClientTraffic, traffic};
 use connect_metrics::{ClientCounts, Metrics, Scrape};
 
@@ -35,7 +37,7 @@ pub(super) async fn scrape(call: ApiCall) -> ApiResult {
     let connectors = connectors.ok().and_then(Result::ok).unwrap_or_default();
     let (scrape, gzip) = (Scrape { connectors, java_samples, ..Scrape::default() }, accepts_gzip(&call.headers));
     // With thousands of connectors, this takes long enough to delay other requests.
-    let body = tokio::task::spawn_blocking(move || render(&metrics, scrape, gzip)).await;
+    let body = tokio::task::spawn_blocking(move || render(&metrics, scrape, &call.caller, gzip)).await;
     let body = body.map_err(anyhow::Error::from).flatten().map_err(|error| {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("the metrics cannot be rendered: {error}"))
     })?;
@@ -48,7 +50,7 @@ pub(super) async fn scrape(call: ApiCall) -> ApiResult {
 }
 
 /// Adds the values that describe this process, and builds the body.
-fn render(metrics: &Metrics, scrape: Scrape, gzip: bool) -> anyhow::Result<Vec<u8>> {
+fn render(metrics: &Metrics, scrape: Scrape, caller: &Caller, gzip: bool) -> anyhow::Result<Vec<u8>> {
     let counts = |ClientTraffic { connections, sent_bytes, received_bytes }| ClientCounts {
         connections,
         sent_bytes,
@@ -63,6 +65,7 @@ fn render(metrics: &Metrics, scrape: Scrape, gzip: bool) -> anyhow::Result<Vec<u
         admin_clients: counts(traffic.admin_clients),
         ..scrape
     })?;
+    let text = visibility::metrics(caller, text);
     if !gzip {
         return Ok(text.into_bytes());
     }

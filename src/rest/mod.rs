@@ -7,7 +7,7 @@
 //! parse a request. `error` maps errors to status codes, and `extra_headers` adds the configured response headers.
 //! `server` manages sockets, timeouts and limits, and `handshake` wraps a connection in TLS. `origin` rejects requests
 //! from third-party web pages, `dry_run` parses the `dryRun` parameter, and `slots` limits the number of connections.
-//! `masking` hides secrets in responses, and `audit` logs writes and refusals.
+//! `masking` and `visibility` remove what the caller may not see from responses, and `audit` logs writes and refusals.
 //!
 //! Requests are never forwarded, because any worker accepts any write. HTTP/2 is deliberately not supported.
 
@@ -42,6 +42,8 @@ mod tap;
 mod target;
 mod tasks;
 mod topics;
+mod visibility;
+mod whoami;
 mod write_deadline;
 
 pub use access::{AccessPolicy, Endpoints};

@@ -13,6 +13,7 @@ use connect_config::connector::{ConfigInfo, ConfigWarning};
 use connect_rest_model::{
     ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, ValidationResponse, ValidationWarning,
 };
+use connect_storage::records::non_null_settings;
 
 /// Lists the installed connectors, or all plugins with `?connectorsOnly=false` (KIP-769).
 pub(super) async fn list(call: ApiCall) -> ApiResult {
@@ -83,7 +84,8 @@ pub(super) async fn config(call: ApiCall) -> ApiResult {
 /// request. `?choices=true` also recommends values for the settings that have none in Java, such as `errors.tolerance`.
 pub(super) async fn validate(call: ApiCall) -> ApiResult {
     let config = body::connector_config(&call.body)?.0;
-    let mut infos = call.service().validate(call.name().into(), config).await?;
+    let mut infos = call.service().validate(call.name().into(), config.clone()).await?;
+    call.mask_validation(&non_null_settings(&config), &mut infos);
     if call.query.flag("choices", false) {
         infos.recommend_all_choices();
     }

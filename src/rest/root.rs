@@ -30,7 +30,11 @@ pub(super) async fn info(call: ApiCall) -> ApiResult {
 pub(super) async fn health(call: ApiCall) -> ApiResult {
     let result = tokio::time::timeout(HEALTH_TIMEOUT, call.service().health()).await;
     let (code, status, message) = match result {
-        Ok(Ok(message)) => (StatusCode::OK, "healthy", message),
+        Ok(Ok(mut message)) => {
+            // These problems only change the message. A restart would not help: the worker would fail to start.
+            call.state.access.control.problems().iter().for_each(|problem| message += &format!(" Warning: {problem}."));
+            (StatusCode::OK, "healthy", message)
+        }
         Ok(Err(HerderError::Unavailable(message))) => (StatusCode::SERVICE_UNAVAILABLE, "starting", message),
         Ok(Err(error)) => (StatusCode::INTERNAL_SERVER_ERROR, "unhealthy", error.to_string()),
         Err(_) => {

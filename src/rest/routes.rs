@@ -22,6 +22,7 @@ use super::health;
 use super::slots::Slot;
 use super::state::RestState;
 use super::target::{self, Query};
+use super::whoami;
 use super::{body, cluster, connectors, dry_run, loggers, media, metrics, offsets, origin, plugins, root, tasks};
 use super::{dead_letters, topics};
 use super::{history, masking};
@@ -88,6 +89,7 @@ routes! {
     "/metrics"                                     => GET(Monitor) metrics::scrape;
     "/overview"                                    => GET(View) health::overview;
     "/overview/series"                             => GET(View) health::cluster_series;
+    "/whoami"                                      => GET(Anyone) whoami::get;
     "/connectors"                                  => GET(View) connectors::list,
                                                       POST(Edit) connectors::create
                                                           [dry_run connectors::dry_run_create];
@@ -251,7 +253,7 @@ struct Selected {
 /// origin is checked before the credentials, so that a foreign page cannot make the browser prompt for a password.
 /// OPTIONS needs no credentials, because browsers send preflight requests without them.
 async fn dispatch(
-    (access, client): (&AccessPolicy, &Client),
+    (access, client): (&AccessPolicy, &Arc<Client>),
     method: &Method,
     path: &str,
     query: &Query,

@@ -81,8 +81,8 @@ pub async fn serve(listener: TcpListener, state: RestState, shutdown: impl Futur
                     let own_slot = slot.clone();
                     let serve = async move {
                         let address = stream.peer_addr().ok().map(|address| address.ip().to_canonical());
-                        if let Some(stream) = handshake::establish(stream, tls.as_ref(), limits).await {
-                            let client = Arc::new(Client { address });
+                        if let Some((stream, certificate)) = handshake::establish(stream, tls.as_ref(), limits).await {
+                            let client = Arc::new(Client { address, certificate });
                             let service = service_fn(move |request| respond(request, &own_slot, &client));
                             serve_connection(stream, service, limits, stopped).await;
                         }

@@ -58,6 +58,8 @@ pub struct Deps {
     pub observer: Observer,
     /// Receives the gossip that other workers send to the REST port.
     pub gossip_inbox: GossipInbox,
+    /// The users and roles of the REST API.
+    pub access: Arc<connect_access::AccessControl>,
     /// Deduplicates the client settings of tasks.
     pub client_settings: SharedSettings,
 }

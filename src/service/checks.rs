@@ -100,13 +100,23 @@ impl RequestContext {
         }
         checks.extend(self.check_transactions());
         checks.extend(self.check_plugins());
+        checks.extend(self.check_access());
         let members = self.cluster(None).await?.members;
         let unheard = members.iter().filter(|member| member.heard == Some(false)).map(|it| it.worker_id.clone());
         let unheard = members.iter().any(|member| member.heard.is_some()).then(|| unheard.collect());
         let plugins = self.deps.registry.installed().filter(|plugin| plugin.can_run());
         let plugins = plugins.map(|plugin| format!("{} {}", plugin.class, plugin.version)).collect();
-        let access_hash = None;
+        let access_hash = self.deps.access.rules_hash();
         Ok(WorkerReport { checks, unheard, plugins, settings: self.group_wide_settings(), access_hash })
+    }
+
+    fn check_access(&self) -> Vec<Check> {
+        let remedy = "Correct what the worker's log reports; the worker then recovers without a restart";
+        let problems = self.deps.access.problems();
+        if problems.is_empty() {
+            return vec![Check::ok("access files")];
+        }
+        problems.into_iter().map(|problem| Check::failure("access files", problem, remedy)).collect()
     }
 
     async fn check_brokers(&self) -> Vec<Check> {

@@ -24,6 +24,7 @@ mod offsets;
 mod operations;
 mod outage;
 mod patch;
+mod permissions;
 mod plugin_calls;
 mod precondition;
 pub(crate) mod reading;

@@ -13,7 +13,7 @@ use super::patch::Patch;
 use super::writes::PutMode;
 use super::{
     Author, ConnectService, ConnectorChange, DryRun, HerderResult, ManagementApi, Needs, OffsetChangeResult,
-    OffsetTarget, Precondition, RestartRequest, loggers, validation,
+    OffsetTarget, Precondition, RestartRequest, loggers, permissions, validation,
 };
 use crate::actors::queries::UnitsPage;
 use crate::peers::observe::SealedQuery;
@@ -263,8 +263,13 @@ impl ManagementApi for ConnectService {
     }
 
     async fn validate(&self, plugin: String, config: RawConfig) -> HerderResult<ConfigInfos> {
-        let deps = self.deps.clone();
-        self.executor.run(async move { validation::validate(&deps, &plugin, config).await }).await
+        let (deps, caller) = (self.deps.clone(), self.author.caller.clone());
+        let state = self.context().ok().map(|context| context.state);
+        let validate = async move {
+            permissions::check_settings(&deps, &caller, state.as_ref(), &config).await?;
+            validation::validate(&deps, &plugin, config).await
+        };
+        self.executor.run(validate).await
     }
 
     async fn plugin_definition(&self, plugin: String, version: Option<String>) -> HerderResult<Vec<ConfigKey>> {

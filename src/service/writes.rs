@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::context::{BROKER_TIMEOUT, RequestContext};
 use super::errors::{append_error, catch_up_error, checked_write_error, connector_not_found};
 use super::history::PendingChange;
+use super::permissions;
 use super::reads::{connector_type, task_id};
 use super::{CATCH_UP_TIMEOUT, validation};
 use crate::actors::queries::AppendConfigRecord;
@@ -109,6 +110,7 @@ impl RequestContext {
         &self,
         config: RawConfig,
     ) -> HerderResult<(RawConfig, Vec<ConfigWarning>)> {
+        permissions::check_settings(&self.deps, &self.author.caller, Some(&self.state), &config).await?;
         let (config, warnings) = validation::check(&self.deps, config).await?;
         if self.deps.config.has_exactly_once_sources()
             && let Some(cause) = self.stores.config.no_transactions()

@@ -1,5 +1,6 @@
 //! Integration tests, built as a single binary with one module per feature.
 
+mod access;
 mod acl;
 mod any_worker;
 mod apply;

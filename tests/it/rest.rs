@@ -9,5 +9,6 @@ mod https;
 mod origins;
 mod outages;
 mod record_size;
+mod roles;
 mod settings;
 pub mod support;

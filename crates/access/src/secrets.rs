@@ -21,6 +21,9 @@ pub const HIDDEN: &str = "[hidden]";
 /// The minimum length of a secret that is searched for in other text. Shorter ones occur inside too many words.
 const TEXT_BYTES_MIN: usize = 4;
 
+/// The minimum length of a secret that is masked in text about other connectors too.
+const DISTINCTIVE_BYTES_MIN: usize = 6;
+
 /// The maximum length at which only letters or only digits count as a plain word.
 const WORD_BYTES_MAX: usize = 12;
 
@@ -150,11 +153,12 @@ impl SecretTexts {
         SecretTexts::new([&self.0[..], &other.0[..]].concat())
     }
 
-    /// Drops the secrets that are plain words, such as `postgres`, which are likely to be a user or topic name too.
-    #[must_use]
-    pub fn without_plain_words(mut self) -> Self {
-        self.0.retain(|text| !is_plain_word(text));
-        self
+    /// Returns the secrets that can be masked in any text of the process without garbling it. That excludes short ones,
+    /// plain words such as `postgres`, and any that `masked_config` shows anyway, for example as the user name.
+    pub fn distinctive<'a>(&'a self, masked_config: &'a BTreeMap<String, String>) -> impl Iterator<Item = &'a str> {
+        let is_shown = |text: &str| masked_config.values().any(|value| value.contains(text));
+        let texts = self.0.iter().map(String::as_str);
+        texts.filter(move |text| text.len() >= DISTINCTIVE_BYTES_MIN && !is_plain_word(text) && !is_shown(text))
     }
 
     /// Masks these secrets in a trace, an error or a log line, and whatever else [`mask_embedded`] finds there.

@@ -6,6 +6,7 @@ use crate::Console;
 use crate::completions;
 use crate::offsets;
 use crate::{apply, export};
+use crate::token;
 
 /// The commands of this crate. The program adds them to its own.
 #[derive(clap::Subcommand)]
@@ -21,6 +22,8 @@ pub enum Command {
     /// A change stops the connector, makes a savepoint, changes the offsets, and returns the connector to its former
     /// state.
     Offsets(offsets::Arguments),
+    /// Create a token for the REST API, and the line that admits it in the users file.
+    Token(token::Arguments),
     /// Print a completion script for a shell.
     Completions(completions::Arguments),
     /// Print the man page, or write the man pages of all commands to a directory.
@@ -36,6 +39,7 @@ impl Command {
             Command::Apply(arguments) => apply::run(&arguments, console),
             Command::Export(arguments) => export::run(&arguments, console),
             Command::Offsets(arguments) => offsets::run(&arguments, console),
+            Command::Token(arguments) => token::run(&arguments, console),
             Command::Completions(arguments) => completions::run(&arguments, program(), console),
             Command::Man(arguments) => completions::run_man(&arguments, program(), console),
         }

@@ -15,6 +15,7 @@ pub mod format;
 pub mod names;
 mod offsets;
 mod output;
+mod token;
 pub mod wait;
 
 pub use command::Command;

@@ -7,6 +7,7 @@
 //! A *unit* is a connector instance or a task: anything that the cluster assigns to a worker.
 
 mod checks;
+mod access;
 mod cluster;
 mod connector;
 mod dead_letters;
@@ -22,6 +23,7 @@ mod topics;
 mod worker;
 
 pub use checks::{Check, CheckOutcome, ClusterChecks};
+pub use access::{GrantView, OidcView, WhoAmI};
 pub use cluster::{ClusterView, EvictedWorker, HolderView, MemberView, UnitView, WorkerView, ZombieView};
 pub use connector::{
     ActiveTopics, ConnectorInfo, ConnectorTaskId, ConnectorType, CreateConnectorRequest, DryRunAction, DryRunResponse,

@@ -196,6 +196,7 @@ impl Fixture {
             tls_client: Default::default(),
             health: Default::default(),
             observer: Default::default(),
+            access: Default::default(),
             gossip_inbox: Default::default(),
             client_settings: Default::default(),
         });

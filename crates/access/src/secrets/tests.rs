@@ -137,5 +137,12 @@ fn secrets_of_a_configuration_are_masked_in_other_text() {
         "postgresql [hidden] [hidden] x[hidden] [hidden] [hidden] [hidden] abc ann pwd=[hidden]"
     );
     assert!(!format!("{texts:?}").contains("postgres"));
-    assert_eq!(texts.without_plain_words().mask("postgres in-jaas"), "postgres [hidden]");
+}
+
+#[test]
+fn common_strings_are_not_distinctive() {
+    let settings =
+        [("a.pwd", "postgres"), ("b.pwd", "app_user"), ("c.pwd", "a-1."), ("d.pwd", "hunter2"), ("user", "app_user")];
+    let (rules, settings) = (SecretRules::default(), config(&settings));
+    assert_eq!(rules.texts(&settings).distinctive(&rules.mask_config(&settings)).collect::<Vec<_>>(), ["hunter2"]);
 }
