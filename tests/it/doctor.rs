@@ -199,7 +199,9 @@ async fn migration_check_classifies_connectors_and_changes_nothing() {
     let without_jars = worker.new_peer(broker.bootstrap(), &[]);
     check_file(&without_jars, &url).await.expect(3, &["ProbeSourceConnector is neither built in nor in a JAR"]);
     check_file(&without_jars, "").await.expect(0, &["warn  Java workers are using the group"]);
-    check_file(&Worker::new(broker.bootstrap(), &[]), &url).await.expect(3, &["has no Java workers", "does not exist"]);
+    check_file(&Worker::new(broker.bootstrap(), &[]), &url)
+        .await
+        .expect(3, &["no Java workers are visible", "does not exist"]);
     check_logins_and_rights(&broker, worker, &url).await;
 
     assert_eq!(state().await, before);

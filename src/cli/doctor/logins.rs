@@ -19,12 +19,12 @@ pub const LOGINS: &str = "logins";
 /// The prefixes of the client settings that decide where a client connects, and as whom.
 const CONNECTION_PREFIXES: [&str; 5] = ["bootstrap.servers", "client.dns.", "security.", "sasl.", "ssl."];
 
-/// Connects, and tries once more, because the first attempt may have been spent on fetching a token.
+/// Connects. After a mere timeout it tries once more, because the time may have been spent on fetching a token.
 pub async fn cluster_id(admin: &dyn TopicAdmin) -> Result<String, BackendError> {
+    let is_explained =
+        |error: &str| ["Connection refused", "SASL authentication error"].iter().any(|it| error.contains(it));
     match admin.cluster_id().await {
-        Err(error) if error.is_retriable() && !error.to_string().contains("Connection refused") => {
-            admin.cluster_id().await
-        }
+        Err(error) if error.is_retriable() && !is_explained(&error.to_string()) => admin.cluster_id().await,
         result => result,
     }
 }

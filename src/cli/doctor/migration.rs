@@ -76,8 +76,9 @@ pub async fn check_group(
             Some(Check::warning(GROUP, message, "Grant the worker's principal Describe on that group"))
         }
         (Some(SourceCluster { url, kind: ServerKind::Java, .. }), Ok(0)) => {
-            let message = format!("the group {group} has no Java workers, so it is not the group of {url}");
-            Some(Check::failure(GROUP, message, same_file))
+            let message = format!("no Java workers are visible in the group {group}, although {url} is running");
+            // Brokers leave a group out of their list, without an error, if the principal may not describe it.
+            Some(Check::failure(GROUP, message, format!("{same_file}, whose principal may describe their group")))
         }
         (Some(_), Ok(members)) if members > NODES_MAX => {
             let message = format!("the group {group} has {members} workers");

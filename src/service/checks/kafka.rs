@@ -44,7 +44,11 @@ pub async fn within(limit: Duration, name: &str, checks: BoxFuture<'_, Vec<Check
 
 /// Describes why a client could not connect. `settings` names the settings of that client.
 pub fn connection_failure(name: &str, brokers: &str, error: &BackendError, settings: &str) -> Check {
-    let text = error.to_string().to_lowercase();
+    let error = error.to_string();
+    // The request itself only times out. The client's last connection error follows in parentheses.
+    let cause = error.split_once("Timed out (").and_then(|(_, rest)| rest.strip_suffix(')')).unwrap_or(&error);
+    // That error starts with the broker's address, whose scheme says nothing about the cause.
+    let text = cause.split_once("://").map_or(cause, |(_, rest)| rest).to_lowercase();
     let remedy = if ["sasl", "authenticat", "token", "kerberos"].iter().any(|word| text.contains(word)) {
         format!("Check the credentials in {settings}sasl.*, and that the brokers offer this mechanism")
     } else if ["ssl", "certificate"].iter().any(|word| text.contains(word)) {
@@ -52,7 +56,7 @@ pub fn connection_failure(name: &str, brokers: &str, error: &BackendError, setti
     } else {
         format!("Check {settings}bootstrap.servers, and that the brokers are running and reachable from this machine")
     };
-    Check::failure(name, format!("cannot connect to {brokers}: {error}"), remedy)
+    Check::failure(name, format!("cannot connect to {brokers}: {cause}"), remedy)
 }
 
 /// Reports that workers have to do without transactions, which only exactly-once sources cannot.
@@ -167,9 +171,9 @@ pub async fn history(admin: &dyn TopicAdmin, config: &WorkerConfig) -> Vec<Check
     let problem = match admin.describe_topic(name).await {
         Ok(Some(_)) => rights(admin, name).await.0,
         Ok(None) => {
-            let replication_factor = config.config_storage.replication_factor.unwrap_or(-1);
-            let topic = NewTopic { name: name.clone(), partitions: 1, replication_factor, config: BTreeMap::new() };
-            creation_problem(admin, &topic, "config.storage.replication.factor").await
+            // The worker falls back on the brokers' default if there are too few for the config topic's replicas.
+            let topic = NewTopic { name: name.clone(), partitions: 1, replication_factor: -1, config: BTreeMap::new() };
+            creation_problem(admin, &topic, "default.replication.factor on the brokers").await
         }
         Err(error) => Some(request_problem(name, &error)),
     };
@@ -223,4 +227,22 @@ fn request_problem(topic: &str, error: &BackendError) -> Problem {
         _ => NO_ANSWER_REMEDY.into(),
     };
     (format!("topic {topic} cannot be used: {error}"), remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remedy_depends_on_the_cause_and_not_on_the_protocol() {
+        for (cause, remedy) in [
+            ("Connect to ipv4#10.0.0.1:9 failed: Connection refused", "Check consumer.bootstrap.servers"),
+            ("SASL authentication error: Invalid username or password", "Check the credentials in consumer.sasl."),
+            ("SSL handshake failed: certificate verify failed", "Check consumer.security.protocol"),
+        ] {
+            let error = BackendError::Retriable(format!("Local: Timed out (sasl_ssl://b:9/bootstrap: {cause})"));
+            let check = connection_failure(BROKERS, "b:9", &error, "consumer.");
+            assert!(check.remedy.starts_with(remedy) && check.message.ends_with(cause), "{check:?}");
+        }
+    }
 }
