@@ -23,6 +23,9 @@ use connect_pipeline::DeadLetterHeaders;
 /// How long a count is used without asking the brokers again.
 const MAX_AGE: Duration = Duration::from_secs(5);
 
+/// How long a count is used while its refresh has not finished.
+const STALE_AGE_MAX: Duration = Duration::from_secs(300);
+
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The number of queues that are counted concurrently.
@@ -91,7 +94,8 @@ impl RequestContext {
         // The refresh goes on after a timeout, and the next call gets its result.
         _ = timeout(wait, refresh).await;
         let counts = cache.counts.lock();
-        connectors.into_iter().filter_map(|name| counts.get(&name)?.records.map(|records| (name, records))).collect()
+        let count = |name: &str| counts.get(name).filter(|count| count.checked_at.elapsed() < STALE_AGE_MAX)?.records;
+        connectors.into_iter().filter_map(|name| count(&name).map(|records| (name, records))).collect()
     }
 
     async fn refresh_counts(&self, connectors: Vec<String>) {

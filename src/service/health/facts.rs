@@ -27,6 +27,9 @@ use crate::service::{HerderError, HerderResult, RequestContext};
 /// How long a request waits for the herder. Without its answers, a stale status would look healthy.
 const HERDER_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long a request waits for fresh counts of dead letters, before it uses the previous ones.
+const DEAD_LETTER_WAIT: Duration = Duration::from_millis(400);
+
 pub(super) struct KnownFacts {
     pub(super) connectors: Vec<ConnectorFacts>,
     pub(super) cluster: ClusterView,
@@ -87,7 +90,13 @@ impl RequestContext {
     /// Returns the facts of these connectors without measurements, and with their secrets masked.
     pub(super) async fn facts(&self, names: &[&str]) -> HerderResult<KnownFacts> {
         let busy = |_| HerderError::Unavailable("the worker is too busy to check the statuses; try again later".into());
-        tokio::time::timeout(HERDER_TIMEOUT, self.read_facts(names)).await.map_err(busy)?
+        let counts = self.unreplayed_dead_letters(names.iter().map(ToString::to_string).collect(), DEAD_LETTER_WAIT);
+        let (known, counts) = tokio::join!(tokio::time::timeout(HERDER_TIMEOUT, self.read_facts(names)), counts);
+        let mut known = known.map_err(busy)??;
+        for facts in &mut known.connectors {
+            facts.dead_letters = counts.get(&facts.name).copied();
+        }
+        Ok(known)
     }
 
     async fn read_facts(&self, names: &[&str]) -> HerderResult<KnownFacts> {

@@ -63,6 +63,10 @@ async fn dead_letters_are_listed_by_cause_and_in_pages() {
         assert_eq!(node.get(&format!("/connectors/a/dead-letters/records?{query}")).await.status, 400, "{query}");
     }
 
+    let has_count =
+        async || node.get("/connectors/b/health").await.body.json().to_string().contains(r#""dead_letters":3"#);
+    node.until("the health has the count", has_count).await;
+
     let url = &node.url;
     assert_eq!(output(url, "dlq list --json").await.matches(r#""records":3,"not_replayed":3"#).count(), 2);
     assert!(output(url, "dlq causes --connector a").await.contains("VALUE_CONVERTER"));
@@ -175,6 +179,9 @@ async fn replay_survives_a_cancellation_and_a_killed_worker() {
     let status = survivor.get(&path).await.body.json().clone();
     assert_eq!(json!([status["records"], status["written"], status["rejected"]]), json!([remaining, remaining, 0]));
     assert_eq!(survivor.get(&base).await.body.json()["not_replayed"], 0);
+    let health = format!("/connectors/{name}/health");
+    let has_count = async || survivor.get(&health).await.body.json().to_string().contains(r#""dead_letters":0"#);
+    survivor.eventually("the health has the count", has_count).await;
     // The command that reads the topics itself sees the same progress.
     let listed = String::from_utf8(survivor.run_command(&["dlq", "list", "--json"]).await.stdout).unwrap();
     assert!(listed.contains(r#""not_replayed":0"#), "{listed}");
