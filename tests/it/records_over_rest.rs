@@ -50,6 +50,6 @@ async fn assert_fails(url: &str, line: &str, code: i32, text: &str) {
 
 /// Returns a record for partition 0.
 fn record(topic: &str, value: impl ToString, timestamp: Option<i64>) -> ProducerRecord {
-    let record = ProducerRecord::keyed(topic.to_owned(), "k", Some(value.to_string().into()));
+    let record = ProducerRecord::keyed(topic.to_owned(), "0", Some(value.to_string().into()));
     ProducerRecord { partition: Some(0), timestamp, ..record }
 }

@@ -117,7 +117,9 @@ async fn java_worker_takes_over_after_a_replay_and_supports_the_plain_commands()
 
     cluster.start(WorkerKind::Java).await;
     has_states(&cluster, ["RUNNING", "RUNNING"]).await;
-    assert_eq!(cluster.storage_warnings(), [""; 0]);
+    // Java always reports the membership records of connect-node's workers.
+    let unexpected: Vec<_> = cluster.storage_warnings().into_iter().filter(|line| !line.contains("worker-")).collect();
+    assert_eq!(unexpected, [""; 0]);
     assert!(output(&url, &format!("offsets {name}")).await.ends_with(" 3\n"));
     assert_fails(&url, &format!("offsets {name} --to latest --yes"), 1, "Java worker").await;
     assert!(output(&url, &format!("offsets {name} --to earliest --dry-run")).await.contains("3 -> none"));
