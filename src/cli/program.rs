@@ -53,8 +53,12 @@ const LISTENERS_SETTING: &str = "the `listeners` setting";
 /// The PID of a container's init process. Linux does not terminate that process on a signal that it has no handler for.
 const INIT_PID: u32 = 1;
 
+/// The end of the help text and of the man page.
+const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 wrong usage, 3 problems or differences found.";
+
 /// A Kafka Connect worker with no rebalances. It needs no JVM unless you run Java plugins.
 #[derive(Parser)]
+#[command(after_help = EXIT_CODES)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -10,6 +10,7 @@ mod bad_records;
 mod broker_rejections;
 mod brokers;
 mod callbacks;
+mod commands;
 mod compaction;
 mod conditions;
 mod dlq;

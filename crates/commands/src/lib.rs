@@ -5,17 +5,30 @@
 //! result selects the exit code: see [`report`].
 
 mod apply;
+mod cluster;
 mod command;
 mod completions;
 mod connection;
+mod describe;
 pub mod doctor;
 mod exit;
 mod export;
 pub mod format;
+mod history;
+mod lifecycle;
+mod list;
+mod logs;
 pub mod names;
 mod offsets;
 mod output;
 mod token;
+mod rollback;
+#[cfg(test)]
+mod samples;
+mod status;
+mod tap;
+mod top;
+mod view;
 pub mod wait;
 
 pub use command::Command;

@@ -16,6 +16,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// often fails at its first record.
 const STABLE_FOR: Duration = Duration::from_millis(1500);
 
+/// How long to wait at least before reporting a failure, which may be the one that the change is meant to cure.
+const FAILURE_GRACE: Duration = Duration::from_secs(5);
+
 /// Above this number of connectors, one request for all statuses is cheaper than one for each.
 const MAX_SINGLE_REQUESTS: usize = 3;
 
@@ -72,7 +75,7 @@ pub fn until_settled(
     timeout: Duration,
 ) -> Result<Settled, Error> {
     let progress = console.progress(&format!("Waiting for {}", plural(names.len(), "connector")));
-    let stable_for = if matches!(goal, Goal::Started | Goal::Running) { STABLE_FOR } else { Duration::ZERO };
+    let starts_tasks = matches!(goal, Goal::Started | Goal::Running);
     let (started, mut reached_at) = (Instant::now(), None);
     loop {
         let is_late = started.elapsed() >= timeout;
@@ -81,7 +84,12 @@ pub fn until_settled(
                 let is_pending = |name: &&String| !statuses.get(*name).is_some_and(|status| goal.is_reached(status));
                 let pending: Vec<String> = names.iter().filter(is_pending).cloned().collect();
                 reached_at = pending.is_empty().then(|| reached_at.unwrap_or_else(Instant::now));
-                if is_late || names.is_empty() || reached_at.is_some_and(|at| at.elapsed() >= stable_for) {
+                let is_certain = |at: Instant| {
+                    let has_failure = statuses.values().flat_map(units).any(|unit| unit.state == "FAILED");
+                    !starts_tasks
+                        || (at.elapsed() >= STABLE_FOR && (!has_failure || started.elapsed() >= FAILURE_GRACE))
+                };
+                if is_late || names.is_empty() || reached_at.is_some_and(is_certain) {
                     return Ok(Settled { statuses: statuses.into_values().collect(), pending });
                 }
                 if !pending.is_empty() {
@@ -114,15 +122,8 @@ pub fn read_statuses(client: &Client, names: &[String]) -> Result<BTreeMap<Strin
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-
-    fn status(connector: &str, tasks: &[&str]) -> ConnectorStatus {
-        let tasks: Vec<_> = tasks.iter().map(|state| json!({"id": 0, "state": state, "worker_id": "a:1"})).collect();
-        let status = json!({"name": "a", "connector": {"state": connector, "worker_id": "a:1"}, "tasks": tasks});
-        serde_json::from_value(status).unwrap()
-    }
+    use crate::samples::status;
 
     #[test]
     fn a_goal_is_reached_when_every_unit_is_there_or_has_failed() {
