@@ -30,6 +30,7 @@ pub(super) async fn list(call: ApiCall) -> ApiResult {
     let mut page = call.records()?.dead_letters(name.into(), query).await?;
     if with_content {
         connect_access::audit::record(&call.caller, "read dead letters", Some(name));
+        call.service().record_view(name.into(), "the dead letters").await?;
     }
     let mask = call.secret_texts(name).await?;
     for record in &mut page.records {

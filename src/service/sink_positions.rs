@@ -15,6 +15,7 @@ use crate::actors::queries::AppendConfigRecord;
 use crate::runtime::clients::sink_consumer;
 use crate::runtime::sink_groups::may_be_sink;
 use crate::runtime::wall_clock::wall_clock_ms;
+use connect_history::Action;
 use connect_pipeline::TopicSubscription;
 use connect_rest_model::{ConnectorOffset, ConnectorOffsets};
 use connect_storage::isolation;
@@ -69,8 +70,10 @@ impl RequestContext {
     pub(super) async fn isolate_failure(&self, name: &str) -> HerderResult<()> {
         self.find_or_catch_up(|state, _| require_started(state, name)).await?;
         self.sink_config(name)?;
+        let entry = self.begin_entry().await?;
         let record = isolation::request(name, wall_clock_ms() + ISOLATION_START_WINDOW.as_millis() as i64);
         query_herder(&self.stores.herder, AppendConfigRecord(record)).await?.map_err(|error| append_error(&error))?;
+        entry.record(name, Action::Restarted, "restarted the failed tasks to find their bad records").await;
         Ok(())
     }
 

@@ -21,12 +21,12 @@ mod logs;
 pub mod names;
 mod offsets;
 mod output;
-mod token;
 mod rollback;
 #[cfg(test)]
 mod samples;
 mod status;
 mod tap;
+mod token;
 mod top;
 mod view;
 pub mod wait;

@@ -6,8 +6,8 @@
 //! Fields are serialized in the order of their declaration. Timestamps are milliseconds since the Unix epoch.
 //! A *unit* is a connector instance or a task: anything that the cluster assigns to a worker.
 
-mod checks;
 mod access;
+mod checks;
 mod cluster;
 mod connector;
 mod dead_letters;
@@ -22,8 +22,8 @@ mod tap;
 mod topics;
 mod worker;
 
-pub use checks::{Check, CheckOutcome, ClusterChecks};
 pub use access::{GrantView, OidcView, WhoAmI};
+pub use checks::{Check, CheckOutcome, ClusterChecks};
 pub use cluster::{ClusterView, EvictedWorker, HolderView, MemberView, UnitView, WorkerView, ZombieView};
 pub use connector::{
     ActiveTopics, ConnectorInfo, ConnectorTaskId, ConnectorType, CreateConnectorRequest, DryRunAction, DryRunResponse,

@@ -19,6 +19,7 @@ use crate::service::outage::read_from_kafka;
 use crate::service::reading::OffsetRange;
 use crate::service::writes::require_connector;
 use crate::service::{HerderError, HerderResult, RequestContext};
+use connect_history::Action;
 use connect_pipeline::{DeadLetterHeaders, TopicSubscription};
 use connect_rest_model::{ReplayRequest, ReplayResponse, ReplayState, ReplayStatus};
 use connect_storage::ClusterState;
@@ -52,6 +53,7 @@ impl RequestContext {
         if is_dry_run || (response.records == 0 && response.left_out == 0 && !response.estimated) {
             return Ok(response);
         }
+        let entry = self.begin_entry().await?;
         let connector = name.to_owned();
         let check = move |state: &ClusterState| {
             require_started(state, &connector)?;
@@ -59,6 +61,9 @@ impl RequestContext {
             if is_unchanged { Ok(()) } else { Err(already_replaying(&connector)) }
         };
         self.write_request(name, requested.clone(), check).await?;
+        let left_out = Some(response.left_out).filter(|it| *it > 0).map(|it| format!(", leaving out {it}"));
+        let summary = format!("replayed {} dead letters{}", response.records, left_out.unwrap_or_default());
+        entry.record(name, Action::Replayed, &summary).await;
         response.replay = replay_status(Some(&requested), None, self.task_zero(name));
         Ok(response)
     }
@@ -169,12 +174,14 @@ impl RequestContext {
         let Some(requested) = requested.filter(|it| it.id == status.id && !status.state.is_final()) else {
             return Ok(status);
         };
+        let entry = self.begin_entry().await?;
         let (connector, id) = (name.to_owned(), status.id.clone());
         let check = move |state: &ClusterState| match state.replay(&connector) {
             Some(entry) if entry.value.request.id == id => Ok(()),
             _ => Err(HerderError::Conflict(format!("the replay of connector {connector} has changed; try again"))),
         };
         self.write_request(name, RequestedReplay { is_cancelled: true, ..requested }, check).await?;
+        entry.record(name, Action::Replayed, "cancelled the replay of dead letters").await;
         let deadline = Instant::now() + CANCEL_WAIT;
         while status.state == ReplayState::Running
             && Instant::now() < deadline
