@@ -38,6 +38,7 @@ pub(super) async fn poll(call: ApiCall) -> ApiResult {
     let request = tap_request(&call.query)?;
     let mask = call.secret_texts(call.name()).await?;
     let mut response = call.service().tap(call.name().to_owned(), request).await?;
+    call.service().record_view(call.name().to_owned(), "the tap").await?;
     for sample in response.samples.iter_mut().chain(&mut response.last_rejected) {
         redact_trace(&mut sample.trace, &|text| mask.mask(text));
     }
@@ -56,6 +57,7 @@ pub(super) async fn trial(call: ApiCall) -> ApiResult {
         HerderError::BadRequest(message) => HerderError::BadRequest(mask.mask(&message).into_owned()),
         other => other,
     })?;
+    call.service().record_view(call.name().to_owned(), "a dry run").await?;
     response.results.iter_mut().for_each(|trace| redact_trace(trace, &|text| mask.mask(text)));
     ok(&response)
 }

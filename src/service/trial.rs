@@ -7,6 +7,7 @@ use connect_api::{ConnectError, Props, Record, SchemaAndValue};
 
 use super::errors::{connector_not_found, redact_secrets, reference_error};
 use super::patch::merged;
+use super::permissions::check_settings;
 use super::plugin_calls::{PluginCall, call_plugin};
 use super::reads::connector_type;
 use super::tap::{TapRequest, transformation_names};
@@ -80,12 +81,16 @@ impl RequestContext {
     async fn trial_config(&self, name: &str, config: TrialConfig) -> HerderResult<Props> {
         let stored =
             || self.state.connector(name).map(|entry| entry.config.to_raw()).ok_or_else(|| connector_not_found(name));
+        let is_stored = matches!(config, TrialConfig::Stored);
         let mut config = match config {
             TrialConfig::Stored => stored()?,
             TrialConfig::Patched(changes) => merged(stored()?, &changes),
             TrialConfig::Supplied(config) => config,
         };
         config.insert("name".to_owned(), Some(name.to_owned()));
+        if !is_stored {
+            check_settings(&self.deps, &self.author.caller, Some(&self.state), &config).await?;
+        }
         let resolved = references::resolve_config(non_null_settings(&config), &self.deps.config.providers).await;
         Ok(resolved.map_err(|error| reference_error(&error))?.into_settings())
     }

@@ -45,6 +45,10 @@ const EXCEPTIONS: &[(Requirement, &[&str])] = &[
             "POST /topics/{topic}/records",
         ],
     ),
+    (
+        Requirement::RoleAndRecords(Role::View),
+        &["GET /connectors/{connector}/tap", "POST /connectors/{connector}/trial"],
+    ),
     (Requirement::RoleAndRecords(Role::Admin), &["GET /topics/{topic}/records"]),
 ];
 
