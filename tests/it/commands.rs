@@ -94,7 +94,7 @@ async fn connectors_are_paused_resumed_stopped_restarted_and_deleted_by_pattern(
     run(url, &["delete", "web-*"]).await.expect(2, &["--yes"]);
     let deleted = run(url, &["delete", "web-*", "--yes", "--json"]).await.expect(0, &[]).json();
     assert_eq!((&deleted[1]["name"], &deleted[1]["done"]), (&json!("web-b"), &json!(true)));
-    assert_eq!(node.get("/connectors").await.body.json(), json!(["other"]));
+    assert_eq!(*node.get("/connectors").await.body.json(), json!(["other"]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -44,5 +44,5 @@ async fn commands_work_against_a_java_worker_or_say_why_not() {
     run(url, &["resume", "file-*"]).await.expect(0, &["Resumed 2 connectors: 2 tasks running, 0 failed."]);
     run(url, &["status"]).await.expect(0, &["2 connectors: 2 healthy"]);
     run(url, &["delete", "file-*", "--yes"]).await.expect(0, &["Deleted 2 connectors."]);
-    assert_eq!(worker.get("/connectors").await.body.json(), json!([]));
+    assert_eq!(*worker.get("/connectors").await.body.json(), json!([]));
 }

@@ -67,7 +67,7 @@ impl Session {
 #[tokio::test(flavor = "multi_thread")]
 async fn top_follows_the_cluster_and_restores_the_terminal() {
     let node = start_with_sources(&["web-a", "web-b"]).await;
-    let [mut quit, mut killed] = [(); 2].map(|()| Session::start(&node.url, &["top", "--interval", "1s"]));
+    let [mut quit, killed] = [(); 2].map(|()| Session::start(&node.url, &["top", "--interval", "1s"]));
     quit.wait_for("1-2 of 2").await;
     quit.type_keys("/paused\r");
     quit.wait_for("0-0 of 0").await;
@@ -93,6 +93,6 @@ async fn delete_needs_the_answer_yes() {
         session.wait_for("Delete orders? [y/N] ").await;
         session.type_keys(answer);
         assert_eq!(session.exit_code().await, Some(code));
-        assert_eq!(node.get("/connectors").await.body.json(), remaining);
+        assert_eq!(*node.get("/connectors").await.body.json(), remaining);
     }
 }

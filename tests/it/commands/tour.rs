@@ -103,7 +103,8 @@ async fn run_step(shell: &mut Command, step: &Step) {
 
 /// Returns the index of the worker that runs the sink's task.
 async fn sink_worker(group: &WorkerGroup, prefix: &str) -> usize {
-    let status = group.workers[0].get(&format!("/connectors/{prefix}-orders-sink/tasks/0/status")).await.body.json();
+    let status =
+        group.workers[0].get(&format!("/connectors/{prefix}-orders-sink/tasks/0/status")).await.body.json().clone();
     group.workers.iter().position(|worker| status["worker_id"] == worker.id()).unwrap()
 }
 
