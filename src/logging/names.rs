@@ -9,20 +9,15 @@ const PROGRAM: &str = "connect_node";
 
 /// The components that are separate crates. Each logs under the target `connect_<name>`, for which
 /// `connect_node::<name>` is an alias.
-const CRATES: [&str; 32] = [
-    "access",
+const CRATES: [&str; 25] = [
     "backend",
     "backoff",
     "basic",
-    "client",
     "cluster",
-    "commands",
     "config",
     "converters",
     "failpoints",
     "gossip",
-    "health",
-    "history",
     "http",
     "java_compat",
     "java_host",
@@ -34,12 +29,10 @@ const CRATES: [&str; 32] = [
     "metrics",
     "pipeline",
     "postgres_cdc",
-    "record_json",
     "rest_model",
     "schema_registry",
     "simulation",
     "storage",
-    "tap",
     "tls",
     "transforms",
 ];

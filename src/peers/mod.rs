@@ -5,6 +5,5 @@ pub mod advertised;
 pub mod connections;
 pub mod gossip_tunnel;
 pub mod identity;
-pub mod observe;
 pub mod probe;
 pub mod reachability;

@@ -5,7 +5,6 @@ mod config_providers;
 mod installed;
 mod java;
 mod registry;
-mod secrets;
 #[cfg(test)]
 mod tests;
 

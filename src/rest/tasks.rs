@@ -8,17 +8,13 @@ use super::responses::{empty, ok};
 
 /// Lists the ids and configurations of the tasks.
 pub(super) async fn list(call: ApiCall) -> ApiResult {
-    let mut tasks = call.service().tasks(call.name().into()).await?;
-    call.mask_tasks(call.name(), &mut tasks).await?;
-    ok(&tasks)
+    ok(&call.service().tasks(call.name().into()).await?)
 }
 
 /// Returns the status of one task.
 pub(super) async fn status(call: ApiCall) -> ApiResult {
     let task = parse_task_id(&call)?;
-    let mut status = call.service().task_status(call.name().into(), task).await?;
-    call.secret_texts(call.name()).await?.mask_unit(&mut status.state);
-    ok(&status)
+    ok(&call.service().task_status(call.name().into(), task).await?)
 }
 
 /// Restarts one task.

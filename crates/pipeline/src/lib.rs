@@ -15,7 +15,6 @@ mod convert;
 mod delivery;
 mod errors;
 mod lag;
-mod oldest_records;
 mod outbox;
 mod outgoing;
 mod phase;
@@ -41,11 +40,11 @@ mod yielding;
 
 pub use chain_settings::{NamedPlugin, StepSettings};
 pub use control::{CommitSignal, Control, Directive, Report};
-pub use convert::{Converters, SinkConverter, SourceConverter, consumed_record};
+pub use convert::{Converters, SinkConverter, SourceConverter};
 pub use delivery::Delivery;
 pub use errors::{
-    BadRecordIsolation, DeadLetterHeaders, DeadLetterQueue, DeadLetterSettings, ErrorHandling, ErrorSettings,
-    ReaderFactory, SkippedRecords, SkippedSummary, SourceDeadLetterQueue, StepClasses,
+    DeadLetterHeaders, DeadLetterQueue, DeadLetterSettings, ErrorHandling, ErrorSettings, ReaderFactory,
+    SkippedRecords, SkippedSummary, SourceDeadLetterQueue, StepClasses,
 };
 pub use lag::{LagMonitor, MonitoredSink};
 pub use phase::{Failure, Phase};

@@ -61,7 +61,7 @@ pub struct DatagenSourceConnector {
 #[async_trait]
 impl Connector for DatagenSourceConnector {
     fn config(&self) -> ConfigDef {
-        super::in_group("Records", &settings::definition())
+        settings::definition()
     }
 
     /// Validates the defined settings, and also the per-field settings, which are not in the config definition. A

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::sink::Offsets;
-use connect_api::{ConnectError, SinkRecord, TopicPartition};
+use connect_api::{ConnectError, TopicPartition};
 use tokio::time::Instant;
 
 use super::batch_records::{BatchRecords, PutOutcome};
@@ -46,8 +46,6 @@ pub(super) struct CurrentBatch {
     offsets: Offsets,
     /// The positions and end offsets to report when the batch is put.
     ends: PositionsAndEnds,
-    /// The number of records that were read, before any were filtered out or skipped.
-    read_count: usize,
     /// When to continue with this batch: to retry a `put` or a conversion, or to put the rest of a batch that the
     /// bisector has split. `None` if there is nothing left to do.
     retry_at: Option<Instant>,
@@ -76,7 +74,6 @@ impl CurrentBatch {
             contents: BatchRecords::default(),
             offsets: Offsets::new(),
             ends: PositionsAndEnds::new(),
-            read_count: 0,
             retry_at: None,
             is_partial: false,
             conversion: TolerantConversion::default(),
@@ -94,7 +91,7 @@ impl CurrentBatch {
 
     fn begin(&mut self, BatchStats { records, bytes, offsets, ends }: BatchStats) {
         self.metrics.count_read(records as u64, bytes as u64);
-        (self.offsets, self.ends, self.read_count) = (offsets, ends, records);
+        (self.offsets, self.ends) = (offsets, ends);
         self.prefetcher.on_new_batch(records);
     }
 
@@ -142,11 +139,6 @@ impl CurrentBatch {
 
     fn track_topics(&mut self) {
         self.topics.record_usage(self.offsets.keys().map(|partition| &*partition.topic));
-    }
-
-    /// Returns the batch's record, if it has exactly one.
-    pub(super) fn only_record(&self) -> Option<&SinkRecord> {
-        self.contents.records.first().filter(|_| self.contents.records.len() == 1)
     }
 
     /// Returns whether more records must be converted before the batch can be put.
@@ -201,12 +193,8 @@ impl CurrentBatch {
     /// converted records.
     fn mark_put(&mut self, count: usize, duration: Duration, progress: &mut SinkProgress, control: &Control) {
         control.phase.stall_reasons.end(StallCause::Retries(Phase::Put));
-        let records = (count + self.contents.packed_count()) as u64;
-        self.metrics.count_written(records, 0);
-        match records {
-            0 => self.metrics.record_empty_put_duration(duration),
-            _ => self.metrics.record_batch_duration(duration),
-        }
+        self.metrics.count_written((count + self.contents.packed_count()) as u64, 0);
+        self.metrics.record_batch_duration(duration);
         self.bisector.on_success(&self.contents.records[..count]);
         self.advance_past(count, progress);
     }
@@ -225,7 +213,6 @@ impl CurrentBatch {
                 self.prefetcher.drop_spare();
             }
             self.contents.packed.clear();
-            self.metrics.count_finished(std::mem::take(&mut self.read_count) as u64);
             self.report_lag();
             progress.mark_put(std::mem::take(&mut self.offsets));
         }

@@ -6,7 +6,6 @@ mod error_handling;
 mod external_offsets;
 mod fixture;
 mod flushes;
-mod isolation;
 mod lag;
 mod prefetch;
 mod shared_group;

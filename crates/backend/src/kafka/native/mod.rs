@@ -14,7 +14,6 @@
 //! * `partitions`: partition lists.
 //! * `spin`: a workaround for busy-looping producer threads.
 //! * `text`: conversion of strings and timeouts for C.
-//! * `traffic`: the number of connections, and the bytes that they carry.
 //! * `truncation`: recognition of errors that report a truncated log.
 
 mod client;
@@ -34,7 +33,6 @@ pub(super) mod sasl;
 #[cfg(feature = "poll-override")]
 mod spin;
 mod text;
-pub(super) mod traffic;
 mod transactions;
 mod truncation;
 
