@@ -83,6 +83,39 @@ fn tokens_come_from_the_configured_source() {
 }
 
 #[test]
+fn tokens_from_an_identity_provider_are_renewed() {
+    use std::io::{BufRead, Read, Write};
+
+    let issuer = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/token", issuer.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for ((token, seconds), mut stream) in [("first", 1), ("second", 3600)].iter().zip(issuer.incoming().flatten()) {
+            let (mut reader, mut request) = (io::BufReader::new(&stream), String::new());
+            while reader.read_line(&mut request).unwrap() > 2 {}
+            let length = request.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            reader.take(length.unwrap_or(0)).read_to_string(&mut request).unwrap();
+            let body = format!(r#"{{"access_token":"{token}","expires_in":{seconds}}}"#);
+            write!(stream, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+                .unwrap();
+        }
+    });
+    let fake = FakeRegistry::start();
+    fake.require_authorization("Bearer second");
+    let settings = [
+        ("bearer.auth.credentials.source", "OAUTHBEARER"),
+        ("bearer.auth.issuer.endpoint.url", &url),
+        ("bearer.auth.client.id", "converter"),
+        ("bearer.auth.client.secret", "secret"),
+    ];
+    let mut registry = registry(&fake, &settings);
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    while let Err(error) = registry.schema_for_writing("a", &new_schema(SCHEMA)) {
+        assert!(error.kind() == ErrorKind::Retriable && std::time::Instant::now() < deadline, "{error}");
+        std::thread::sleep(std::time::Duration::from_millis(50));
+    }
+}
+
+#[test]
 fn settings_select_the_schema_for_writing() {
     let fake = FakeRegistry::start();
     let mut lookup_only = registry(&fake, &[("auto.register.schemas", "false")]);
