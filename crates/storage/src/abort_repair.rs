@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::cluster_state::ClusterState;
 use super::committer::WriteQueue;
 use super::config_records::{
-    Commit, ConfigRecord, commit_key, connector_key, is_member_key, is_write_lock_key, task_key,
+    Commit, ConfigRecord, TASK_COUNT, commit_key, connector_key, is_member_key, is_write_lock_key, task_key,
 };
 use super::topic_log::{CheckedWriteError, LogError, TopicLog, home_partition};
 use super::write_lease::LEASE_ID_HEADER;
@@ -227,12 +227,14 @@ impl TopicScan {
 
     /// Returns the aborted records that are the last record of their key, in key order. Member and write lock records
     /// are excluded: Java ignores them, and repeating a member record would look as if the worker had joined again.
+    /// So are fencing records: a copy of an older one would declare the current task set fenced.
     pub fn aborted_last_records(&self) -> impl Iterator<Item = (&Bytes, &ConsumerRecord)> {
         let is_aborted = |key: &Bytes, uncommitted_record: &ConsumerRecord| {
             self.committed.get(key).is_none_or(|committed| committed.offset < uncommitted_record.offset)
         };
         self.uncommitted.iter().filter(move |(key, uncommitted_record)| {
-            is_aborted(key, uncommitted_record) && !is_write_lock_key(key) && !is_member_key(key)
+            let is_excluded = is_write_lock_key(key) || is_member_key(key) || key.starts_with(TASK_COUNT.as_bytes());
+            is_aborted(key, uncommitted_record) && !is_excluded
         })
     }
 

@@ -33,6 +33,12 @@ pub const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for checking whether the topic is readable after a transaction has failed.
 const READ_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a write that needs a transaction keeps waiting for write leases to end.
+const LEASE_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The longest random delay before each such wait.
+const LEASE_WAIT_JITTER: Duration = Duration::from_millis(200);
+
 struct QueuedWrite {
     check: WriteCheck,
     /// Whether to acquire the transactional id even if there is nothing to write.
@@ -188,15 +194,23 @@ impl Committer {
         writes: &mut Vec<QueuedWrite>,
         accepts_more: bool,
     ) -> Result<Vec<WriteOutcome>, CheckedWriteError<Infallible>> {
-        if !self.transactions.support.is_unavailable() {
-            let is_lease_open = |appender: &LeaseAppender| appender.leases().idle_mark().is_none();
-            if is_lease_open(&self.lease_appender) && needs_transaction(&self.lease_appender, &mut checks(writes)) {
-                wait_for_open_leases(&mut self.lease_appender).await.map_err(CheckedWriteError::NotWritten)?;
-            }
-            if !is_lease_open(&self.lease_appender)
+        let deadline = Instant::now() + LEASE_WAIT_TIMEOUT;
+        while !self.transactions.support.is_unavailable() {
+            if self.lease_appender.leases().idle_mark().is_some()
                 && let Some(outcomes) = self.commit_transaction(writes, accepts_more).await?
             {
                 return Ok(outcomes);
+            }
+            if self.transactions.support.is_unavailable()
+                || Instant::now() >= deadline
+                || !needs_transaction(&self.lease_appender, &mut checks(writes))
+            {
+                break;
+            }
+            // Waiting takes a lease too. Without a random delay, two waiting workers would keep blocking each other.
+            tokio::time::sleep(LEASE_WAIT_JITTER.mul_f64(fastrand::f64())).await;
+            if self.lease_appender.leases().idle_mark().is_none() {
+                wait_for_open_leases(&mut self.lease_appender).await.map_err(CheckedWriteError::NotWritten)?;
             }
         }
         let delegated = accepts_more.then_some(&*self.delegated_writes);

@@ -55,8 +55,8 @@ pub const GUARDS: &[Guard] = &[
     Guard {
         name: "a write that needs a transaction waits for open write leases",
         file: "crates/storage/src/committer.rs",
-        guard: "&& needs_transaction(",
-        removed: "&& !needs_transaction(",
+        guard: "|| !needs_transaction(",
+        removed: "|| needs_transaction(",
         test: "storage::tests::write_lease::abandoned_lease_does_not_block_transactions_beside_an_older_member",
     },
     Guard {

@@ -235,11 +235,12 @@ async fn older_member_blocks_all_writes_except_evictions() {
 async fn abandoned_lease_does_not_block_transactions_beside_an_older_member() {
     let cluster = TestCluster::new().await;
     let store = open_member(cluster.backend.clone(), "w").await;
+    let other = open_member(cluster.backend.clone(), "other").await;
     store.append(&config_writes::member_joined("old", member(2)), TIMEOUT).await.unwrap();
     store.log().append(vec![request_record("configs", 1, "dead")], TIMEOUT).await.unwrap();
-    store.log().read_to_end(TIMEOUT).await.unwrap();
-    store.put(increment).await.unwrap();
-    assert_eq!(final_counter(&cluster).await, 1);
+    tokio::try_join!(store.log().read_to_end(TIMEOUT), other.log().read_to_end(TIMEOUT)).unwrap();
+    tokio::try_join!(store.put(increment), other.put(increment)).unwrap();
+    assert_eq!(final_counter(&cluster).await, 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -315,4 +316,22 @@ async fn aborted_records_are_repaired_under_a_lease() {
     aborting.abort(TIMEOUT).await.unwrap();
     assert_eq!(store.repair_aborted(TIMEOUT).await.unwrap(), 1);
     assert!(store.aborted_keys(TIMEOUT).await.unwrap().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn repair_does_not_repeat_a_fencing_record() {
+    let cluster = TestCluster::new().await;
+    let store = open_denied(&cluster, "w").await;
+    store.put(increment).await.unwrap();
+    let fencing = |count| ConfigRecord::TaskCount("a".into(), count).encode("configs");
+    store.log().append(vec![fencing(2)], TIMEOUT).await.unwrap();
+    let tasks = |state: &ClusterState| Ok::<_, String>(config_writes::put_tasks(state, "a", vec![config("t"); 5]));
+    store.put(tasks).await.unwrap();
+    let aborting =
+        cluster.backend.transactional_writer(&ClientSettings::new(), TRANSACTIONAL_ID, TIMEOUT).await.unwrap();
+    aborting.begin().unwrap();
+    aborting.send(&[fencing(5)]).await.unwrap();
+    aborting.abort(TIMEOUT).await.unwrap();
+    assert_eq!(store.repair_aborted(TIMEOUT).await.unwrap(), 0);
+    assert!(store.snapshot().is_fencing_pending("a"));
 }

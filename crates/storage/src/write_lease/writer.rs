@@ -224,9 +224,14 @@ async fn acquire(log: &mut impl LeaseLog, started_at: Instant) -> Result<Lease, 
             Err(AppendError::Rejected(error)) => return Err(error),
             Err(AppendError::Unconfirmed(error)) => Err(error),
         };
-        if read.is_ok() && wait_for_turn(log, lease.id, deadline).await {
-            return Ok(lease);
-        }
+        let read = match read {
+            // The request may lie between the records of a transaction, so reading up to it is not enough.
+            Ok(()) if wait_for_turn(log, lease.id, deadline).await => match log.read_to_end(BROKER_TIMEOUT).await {
+                Ok(()) => return Ok(lease),
+                failed => failed,
+            },
+            other => other,
+        };
         end(log, lease, Vec::new()).await;
         if let Err(error) = read {
             if log.now() >= *failing_since.get_or_insert(lease.requested_at) + BROKER_TIMEOUT {
@@ -245,8 +250,7 @@ async fn wait_for_turn(log: &impl LeaseLog, id: LeaseId, deadline: Instant) -> b
     loop {
         let (turn, now) = (log.leases().turn(id), log.now());
         let wake_at = match &turn {
-            // The request may lie between the records of a transaction, so reading up to it is not enough.
-            Turn::Holder => return log.read_to_end(BROKER_TIMEOUT).await.is_ok(),
+            Turn::Holder => return true,
             Turn::Waiting { takeover_at, .. } if now < deadline && now < *takeover_at => deadline.min(*takeover_at),
             Turn::Waiting { ahead, .. } if now < deadline => {
                 tracing::info!(topic = log.topic(), "ending a write lease that has expired");
