@@ -44,7 +44,7 @@ install_build_prerequisites() {
 
 # Installs what the tests and the script linters need.
 install_test_prerequisites() {
-    local packages=(git iproute2 mariadb-server procps python3-venv sqlite3 valgrind)
+    local packages=(git iproute2 mariadb-server procps prometheus python3-venv sqlite3 valgrind)
     packages+=(krb5-admin-server krb5-kdc krb5-user libsasl2-modules-gssapi-mit)
     # Any installed version of these will do.
     command -v javac >/dev/null || packages+=(openjdk-17-jdk-headless)

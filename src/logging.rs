@@ -9,6 +9,8 @@
 //! deduplicated (`outages.rs`). Values resolved by config providers are redacted, and "Too many open files" errors get
 //! a remedy appended (`edited.rs`).
 //!
+//! The lines of connectors and tasks are also kept in memory, for the REST API (`recent.rs`).
+//!
 //! Levels can be changed at runtime ([`loggers`]), as with Kafka Connect's `PUT /admin/loggers/{logger}`.
 //!
 //! JSON output is deliberately not supported, because it would add two dependencies.
@@ -20,6 +22,7 @@ mod levels;
 mod log4j;
 mod names;
 mod outages;
+mod recent;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
@@ -37,13 +40,15 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
 
 use bounded::RateLimited;
-use edited::RedactingWriter;
+use edited::RedactedStderr;
 use former_names::current_name;
 use levels::{JAVA_PLUGIN_TARGET, Levels, TooManyLoggers, effective_level};
 pub(crate) use levels::{Logger, LoggerLevel};
 pub(crate) use log4j::{follow_log4j_file, init_for_worker};
 use names::resolve_targets;
 use outages::{KAFKA_CLIENT_TARGET, OutageFilter};
+pub(crate) use recent::read_recent_lines;
+use recent::{Recorded, UnitSpans};
 
 /// The environment variable that holds the log filter: a level (`info`), or targets with levels
 /// (`warn,connect_node::rest=debug`). Java logger names are mapped to the equivalent modules.
@@ -91,11 +96,11 @@ fn install(startup_filter: &Targets) -> Result<(), LoggingError> {
     let verbose_client = Arc::new(AtomicBool::new(is_client_verbose(&targets)));
     let (filter, handle) = reload::Layer::<Targets, Registry>::new(targets);
     let line_layer = fmt::layer()
-        .with_writer(|| RedactingWriter(io::stderr()))
+        .with_writer(RedactedStderr)
         .with_ansi(io::stderr().is_terminal())
         .event_format(event_formatter(verbose_client.clone()));
     tracing_subscriber::registry()
-        .with(line_layer.with_filter(filter))
+        .with(line_layer.and_then(UnitSpans).with_filter(filter))
         .try_init()
         .map_err(|_| LoggingError::AlreadySet)?;
     loggers().install(levels, FilterHandles { filter: handle, verbose_client });
@@ -181,8 +186,8 @@ impl Loggers {
 }
 
 /// Returns the event formatter, with rate limiting and outage deduplication.
-fn event_formatter(verbose_client: Arc<AtomicBool>) -> OutageFilter<RateLimited<fmt::format::Format>> {
-    OutageFilter::new(RateLimited::new(fmt::format()), verbose_client)
+fn event_formatter(verbose_client: Arc<AtomicBool>) -> OutageFilter<RateLimited<Recorded<fmt::format::Format>>> {
+    OutageFilter::new(RateLimited::new(Recorded(fmt::format())), verbose_client)
 }
 
 /// Returns whether to show the Kafka client's connection errors without deduplication. That is the case if either the
@@ -343,10 +348,10 @@ mod tests {
         let lines = LogBuffer::default();
         let writer = lines.clone();
         let layer = fmt::layer()
-            .with_writer(move || RedactingWriter(writer.clone()))
+            .with_writer(move || edited::RedactingWriter(writer.clone()))
             .with_ansi(false)
             .event_format(event_formatter(verbose_client));
-        let subscriber = tracing_subscriber::registry().with(layer.with_filter(filter));
+        let subscriber = tracing_subscriber::registry().with(layer.and_then(UnitSpans).with_filter(filter));
         tracing::subscriber::with_default(subscriber, code);
         let text = lines.0.lock().clone();
         String::from_utf8(text).unwrap()

@@ -4,9 +4,11 @@
 //! A worker uses one thread for all actors, two for REST, a few for task runners, and additional threads for blocking
 //! plugins. Code that blocks in one of these groups never stalls another.
 
+mod access;
 mod address;
 mod certificates;
 mod listeners;
+pub(crate) mod preflight;
 mod signals;
 
 use std::net::SocketAddr;
@@ -39,14 +41,14 @@ use crate::service::ConnectService;
 use crate::service::loggers::sync_jvm_log_levels;
 use connect_backend::Backend;
 use connect_config::worker::Scheme;
-use connect_config::worker::rest::{Authentication, Users};
-use connect_config::{StandaloneConfig, WorkerConfig, environment};
+use connect_config::{StandaloneConfig, WorkerConfig};
 use connect_metrics::Metrics;
 use connect_pipeline::{LagMonitor, Replay};
 use connect_storage::dedicated_offsets::DedicatedTopicCache;
 use connect_storage::offset_file::FileOffsetStore;
 use connect_tls::TlsClient;
 
+use access::AccessFiles;
 use certificates::ListenerCertificates;
 use listeners::BoundListener;
 pub(crate) use signals::Signals;
@@ -158,6 +160,7 @@ impl Node {
         warn_about_missing_providers(&config.providers, &registry);
         check_converters(&config, &registry)?;
         let certificates = ListenerCertificates::read(&mut config.rest)?;
+        let access_files = AccessFiles::load(&config.rest)?;
         let listeners = listeners::listen_all(&config)?;
         let address = listeners.first().context("`listeners` must not be empty")?.socket.local_addr()?;
         let is_distributed = matches!(mode, StorageMode::Cluster);
@@ -180,6 +183,9 @@ impl Node {
         let graceful_timeout = config.task_shutdown_graceful_timeout;
         let executor = PluginExecutor::new(plugin_runtime.handle().clone(), metrics.clone());
         let deps = Arc::new(Deps {
+            taps: connect_tap::Taps::default(),
+            history: clients::history(&config, is_distributed.then_some(&backend))?,
+            recent_views: Default::default(),
             lag_monitor: LagMonitor::new(backend.clone(), &metrics),
             config,
             backend,
@@ -187,17 +193,23 @@ impl Node {
             offset_file,
             dedicated_offset_topics: DedicatedTopicCache::default(),
             replay,
+            replay_hosts: Default::default(),
             registry,
             metrics,
             executor,
             tls_client: tls_client.clone(),
+            health: Default::default(),
+            observer: Default::default(),
+            access: access_files.control.clone(),
             gossip_inbox: Default::default(),
             client_settings: Default::default(),
         });
         let service = ConnectService::new(deps.clone(), herder_state_rx, rest.handle().clone(), worker_span(&identity));
         let (registry, metrics) = (deps.registry.clone(), deps.metrics.clone());
         let state = RestState::new(Arc::new(service.clone()), registry, &*identity.rest_url, metrics);
-        let state = RestState { gossip_inbox: deps.gossip_inbox.clone(), ..state };
+        let access = AccessPolicy { control: deps.access.clone(), ..AccessPolicy::default() };
+        let state = RestState { gossip_inbox: deps.gossip_inbox.clone(), access, ..state };
+        access_files.reload_on_change(&rest);
         serve_all(&rest, listeners, certificates, &state, &deps.config)?;
         if deps.replay.is_none() {
             serve_metrics(&rest, &state, &deps.config)?;
@@ -205,6 +217,8 @@ impl Node {
         let registry = deps.registry.clone();
         rest.spawn(logging::follow_log4j_file(move || sync_jvm_log_levels(&registry)).boxed());
         rest.spawn(service.clone().follow_cluster_log_levels().instrument(worker_span(&identity)).boxed());
+        rest.spawn(service.clone().sample_rates().boxed());
+        rest.spawn(service.clone().keep_history().instrument(worker_span(&identity)).boxed());
         let (actors, alive) = start_actors(deps, shared, stopped.clone())?;
         if is_distributed {
             check_advertised(&rest, tls_client, &identity);
@@ -318,16 +332,11 @@ fn serve_all(
     worker_config: &WorkerConfig,
 ) -> Result<()> {
     let rest_config = &worker_config.rest;
-    let users = match rest_config.authentication {
-        Authentication::Open => None,
-        Authentication::BasicAuth => Some(Arc::new(Users::load(&environment::variables())?)),
-        // With no users, all credentials are invalid.
-        Authentication::DenyAll => Some(Arc::default()),
-    };
+    access::warn_if_unrestricted(&state.access.control, &listeners);
     for BoundListener { socket, scheme, endpoints } in listeners {
         let access = AccessPolicy {
             endpoints,
-            users: users.clone(),
+            control: state.access.control.clone(),
             ..AccessPolicy::new(rest_config, &own_host_names(worker_config))
         };
         let tls = match scheme {

@@ -28,8 +28,9 @@ use crate::runtime::executor::{self, RunnerHandle, RunnerResult};
 use crate::runtime::lease::Lease;
 use crate::runtime::prepared::{PreparedRunner, UnitChannels};
 use crate::runtime::references::{self, ExpiringValues};
+use crate::runtime::replay;
 use crate::runtime::sink_groups::may_be_sink;
-use crate::runtime::task_runner;
+use crate::runtime::task_runner::TaskInputs;
 use crate::runtime::unit_spec::UnitSpec;
 use crate::runtime::unsupported::unsupported_setting;
 use crate::runtime::zombies::Zombie;
@@ -236,18 +237,26 @@ impl UnitActor {
                 }
             }),
         );
+        let (deps, settings) = (self.deps.clone(), spec.connector_settings().clone());
         let PreparedRunner { blocking, run, channels, commit, registration, kill_handle, plugin } = match spec {
             UnitSpec::Connector { name, config } => {
                 let offsets = Arc::new(ConnectorOffsets::new(store, name));
                 connector_runner::prepare(config, &self.deps.registry, &self.deps.config, offsets, control)?
             }
             UnitSpec::Task { id, props, connector_props, task_count, topics, sharing, task_set } => {
-                let inputs =
-                    task_runner::TaskInputs { id, props, connector_props, task_count, topics, sharing, task_set };
+                self.phase.set_tap(self.deps.taps.register(&id.connector, id.task));
+                let replay = self.deps.replay.clone();
+                let inputs = TaskInputs { id, props, connector_props, task_count, topics, sharing, task_set, replay };
                 let offsets = Arc::new(ConnectorOffsets::new(store, &*inputs.id.connector));
-                task_runner::prepare(inputs, &self.deps, offsets, &resources.lease, control)?
+                replay::prepare_task(inputs, &self.deps, (&resources.offsets, offsets), &resources.lease, control)?
             }
         };
+        // Finding the secrets may call plugin code, so the runner does it, before its first callback.
+        let run = Box::pin(async move {
+            deps.registry.redact_secrets_of(&settings);
+            drop((deps, settings));
+            run.await
+        });
         self.registration = registration;
         if let Some(plugin) = plugin {
             self.report(UnitEvent::PluginLoaded(plugin));

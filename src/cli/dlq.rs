@@ -1,9 +1,10 @@
-//! `connect-node dlq`: inspects a cluster's dead letter queues and replays their records to their connectors. It reads
-//! the cluster's topics directly, so no worker needs to be running.
+//! `connect-node dlq`: inspects a cluster's dead letter queues and replays their records to their connectors. With
+//! `--url`, a worker does the work. Otherwise the command reads the cluster's topics directly, so no worker needs to be
+//! running.
 
 mod cluster;
 mod output;
-mod reading;
+mod remote;
 mod replay;
 
 use std::collections::BTreeMap;
@@ -19,17 +20,23 @@ use tokio::runtime::Runtime;
 
 use crate::cli::table::{Align, format_rows};
 use crate::plugins::Registry;
+use crate::service::dead_letter;
 use cluster::{ClusterReader, DeadLetterQueue};
 use connect_backend::{Backend, ConsumerRecord, TopicPartition};
+use connect_commands::{Connection, UsageError};
 use connect_config::WorkerConfig;
 use connect_pipeline::DeadLetterHeaders;
-use output::{DeadLetterView, escape_for_terminal, format_time, json_line};
+use connect_rest_model::DeadLetter;
+use output::{DeadLetterText, escape_for_terminal, format_time};
+pub(super) use output::{escape_bytes, json_line};
 
 /// Options of `connect-node dlq`.
-#[derive(Debug, clap::Args)]
+#[derive(clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
     command: Command,
+    #[command(flatten)]
+    connection: Connection,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -37,12 +44,15 @@ enum Command {
     /// List the connectors that have a dead letter queue, with record counts.
     #[command(alias = "ls")]
     List(List),
+    /// Count a connector's dead letters by the error that caused them. This needs a running worker.
+    Causes(Causes),
     /// Print the records in a dead letter queue and why they failed, oldest first.
     Show(Show),
     /// Send the records in a dead letter queue to their connector again.
     ///
-    /// Fix the cause first, because records that fail again return to the queue. The connector runs in this process, so
-    /// the systems it writes to must be reachable from here.
+    /// Fix the cause first, because records that fail again return to the queue. With --url, the worker that runs
+    /// task 0 replays them, and goes on if this command is interrupted. Without it, the connector runs in this process,
+    /// so the systems it writes to must be reachable from here.
     Replay(replay::Arguments),
 }
 
@@ -51,6 +61,16 @@ struct List {
     /// Worker configuration file. If omitted, uses the quickstart's data in the current directory.
     worker_properties: Option<PathBuf>,
     /// Print one JSON object per connector.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, clap::Args)]
+struct Causes {
+    /// The connector's name.
+    #[arg(long, value_name = "NAME")]
+    connector: String,
+    /// Print JSON.
     #[arg(long)]
     json: bool,
 }
@@ -86,12 +106,33 @@ impl Arguments {
             Command::List(List { worker_properties, .. })
             | Command::Show(Show { worker_properties, .. })
             | Command::Replay(replay::Arguments { worker_properties, .. }) => worker_properties.as_deref(),
+            Command::Causes(_) => None,
         }
     }
 
-    /// Returns whether the command is `replay`, which starts a worker.
-    pub fn is_replay(&self) -> bool {
-        matches!(self.command, Command::Replay(_))
+    /// Returns whether the command works through a worker. A configuration file overrides `CONNECT_NODE_URL`.
+    fn is_remote(&self) -> bool {
+        self.connection.has_url_option()
+            || matches!(self.command, Command::Causes(_))
+            || self.connection.is_given() && self.worker_properties().is_none()
+    }
+
+    /// Returns whether the command is a `replay` that starts its own worker.
+    pub fn starts_worker(&self) -> bool {
+        matches!(self.command, Command::Replay(_)) && !self.is_remote()
+    }
+}
+
+/// Runs the command through a worker if the options ask for that. Returns `false` if they do not.
+pub fn try_run_remote(arguments: &Arguments) -> Result<bool> {
+    let usage = |message: &str| Err(UsageError(message.to_owned()).into());
+    match (&arguments.command, arguments.is_remote()) {
+        (_, true) if arguments.worker_properties().is_some() => usage("pass either --url or a configuration file"),
+        (command, true) => remote::run(&arguments.connection.client()?, command).map(|()| true),
+        (Command::Replay(replay), false) if replay.remote != Default::default() => {
+            usage("without --url, `dlq replay` takes only the options --connector and --topic")
+        }
+        (_, false) => Ok(false),
     }
 }
 
@@ -108,11 +149,8 @@ pub fn run(backend: Arc<dyn Backend>, config: WorkerConfig, registry: Registry, 
     let cluster = ClusterReader::new(backend, config);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     match &arguments.command {
-        Command::List(List { json, .. }) => {
-            let summaries = block_on(&runtime, list(&cluster))?;
-            let text = if *json { json_lines(&summaries)? } else { table(&summaries) };
-            Ok(io::stdout().write_all(text.as_bytes())?)
-        }
+        Command::List(List { json, .. }) => print_summaries(&block_on(&runtime, list(&cluster))?, *json),
+        Command::Causes(_) => Err(UsageError("`dlq causes` needs --url".into()).into()),
         Command::Show(options) => block_on(&runtime, show(&cluster, options)),
         Command::Replay(arguments) => replay::run(&runtime, &cluster, registry, arguments),
     }
@@ -184,6 +222,11 @@ async fn list(cluster: &ClusterReader) -> Result<Vec<QueueSummary>> {
     Ok(all)
 }
 
+fn print_summaries(summaries: &[QueueSummary], json: bool) -> Result<()> {
+    let text = if json { json_lines(summaries)? } else { table(summaries) };
+    Ok(io::stdout().write_all(text.as_bytes())?)
+}
+
 fn json_lines(summaries: &[QueueSummary]) -> Result<String> {
     summaries.iter().map(json_line).collect()
 }
@@ -211,33 +254,54 @@ async fn show(cluster: &ClusterReader, options: &Show) -> Result<()> {
     };
     let ranges = cluster.offset_ranges(&topic).await?.with_context(|| format!("topic {topic} does not exist"))?;
     let ranges: Vec<_> = ranges.into_iter().map(|range| range.starting_at(options.from)).collect();
-    let mut remaining = options.limit;
-    let mut first_unshown = None;
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut printer = options.printer();
     let write = |partition: &TopicPartition, record: &ConsumerRecord| -> Result<bool> {
         let is_from_connector = |connector: &String| DeadLetterHeaders::parse(&record.headers).may_belong_to(connector);
         if !options.connector.as_ref().is_none_or(is_from_connector) {
             return Ok(true);
         }
-        if remaining == 0 {
-            first_unshown = Some((partition.clone(), record.offset));
-            return Ok(false);
-        }
-        remaining -= 1;
-        let view = DeadLetterView::new(partition, record, options.content);
-        let text = if options.json { json_line(&view)? } else { view.to_string() };
-        out.write_all(text.as_bytes())?;
-        Ok(true)
+        printer.print(&dead_letter(partition, record, options.content))
     };
     cluster.read(&ranges, write).await?;
-    out.flush()?;
-    if let Some((partition, offset)) = first_unshown {
-        writeln!(
-            io::stderr(),
-            "more records follow, starting at offset {offset} of {partition}; use --from or --limit to see them"
-        )?;
+    printer.finish()
+}
+
+/// Prints dead letters up to a limit.
+struct Printer {
+    out: io::BufWriter<io::StdoutLock<'static>>,
+    json: bool,
+    remaining: usize,
+    /// The position of the first record beyond the limit.
+    first_unshown: Option<String>,
+}
+
+impl Show {
+    fn printer(&self) -> Printer {
+        let out = io::BufWriter::new(io::stdout().lock());
+        Printer { out, json: self.json, remaining: self.limit, first_unshown: None }
     }
-    Ok(())
+}
+
+impl Printer {
+    /// Returns `false` if the record is beyond the limit.
+    fn print(&mut self, record: &DeadLetter) -> Result<bool> {
+        if self.remaining == 0 {
+            self.first_unshown = Some(format!("offset {} of {}-{}", record.offset, record.topic, record.partition));
+            return Ok(false);
+        }
+        self.remaining -= 1;
+        let text = if self.json { json_line(record)? } else { DeadLetterText(record).to_string() };
+        self.out.write_all(text.as_bytes())?;
+        Ok(true)
+    }
+
+    fn finish(mut self) -> Result<()> {
+        self.out.flush()?;
+        if let Some(position) = self.first_unshown {
+            writeln!(io::stderr(), "more records follow, starting at {position}; use --from or --limit to see them")?;
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]

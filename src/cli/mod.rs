@@ -1,6 +1,7 @@
 //! Implements the command line: argument parsing, and one module for each subcommand.
 
 pub mod dlq;
+mod doctor;
 pub mod evict;
 pub mod hand_back;
 pub mod plugin_table;

@@ -1,6 +1,7 @@
 //! Provides the program's entry point, which parses the command line and dispatches to the subcommands. It is used by
 //! `main` and by programs with their own plugins.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -16,6 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::allocator;
 use crate::backend;
 use crate::cli::dlq;
+use crate::cli::doctor;
 use crate::cli::evict;
 use crate::cli::hand_back;
 use crate::cli::plugin_table;
@@ -51,8 +53,12 @@ const LISTENERS_SETTING: &str = "the `listeners` setting";
 /// The PID of a container's init process. Linux does not terminate that process on a signal that it has no handler for.
 const INIT_PID: u32 = 1;
 
+/// The end of the help text and of the man page.
+const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 wrong usage, 3 problems or differences found.";
+
 /// A Kafka Connect worker with no rebalances. It needs no JVM unless you run Java plugins.
 #[derive(Parser)]
+#[command(after_help = EXIT_CODES)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -81,6 +87,11 @@ enum Command {
         /// Connector configurations, one per file: a properties file, or JSON in the format of POST /connectors.
         connectors: Vec<PathBuf>,
     },
+    #[command(flatten)]
+    Operate(connect_commands::Command),
+    /// Check a running cluster, a worker configuration before its first start, or a migration from Java workers.
+    /// Changes nothing, and exits with 3 if a check fails.
+    Doctor(doctor::Arguments),
     /// List all plugins, including Java plugins, and explain why any cannot run.
     Plugins(plugin_table::Arguments),
     /// Apply a connector's transformations to JSON lines from standard input. No Kafka needed.
@@ -112,7 +123,7 @@ impl Command {
     fn handles_signals(&self) -> bool {
         match self {
             Command::Distributed { .. } | Command::Standalone { .. } | Command::Quickstart(_) => true,
-            Command::Dlq(arguments) => arguments.is_replay(),
+            Command::Dlq(arguments) => arguments.starts_worker(),
             _ => false,
         }
     }
@@ -153,8 +164,8 @@ impl Program {
         match self.execute(arguments.command) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
-                eprintln!("{name}: {}", hide(&open_files::with_open_files_hint(&format!("{error:#}"))));
-                ExitCode::FAILURE
+                let message = format!("{name}: {}", hide(&open_files::with_open_files_hint(&format!("{error:#}"))));
+                connect_commands::report(&error, &message)
             }
         }
     }
@@ -195,6 +206,11 @@ impl Program {
                 let result = quickstart::run(arguments, self.name, self.registry);
                 ignore_broken_pipe(result).map_err(|error| add_listen_hint(error, "--port"))
             }
+            Command::Doctor(arguments) => {
+                // The report has the warnings that a starting worker would log.
+                logging::init(filter.as_deref().or(Some("off")))?;
+                doctor::run(self.registry, &arguments)
+            }
             Command::Plugins(arguments) => {
                 logging::init(filter.as_deref().or(Some("warn")))?;
                 ignore_broken_pipe(plugin_table::run(&self.registry, &arguments))
@@ -209,12 +225,10 @@ impl Program {
             }
             Command::Dlq(arguments) => {
                 logging::init(filter.as_deref().or(Some("warn")))?;
-                let config = read_config_or_quickstart(arguments.worker_properties())?;
-                dlq::ensure_store_exists(&config)?;
-                let backend = open_worker_backend(&config)?;
-                ignore_broken_pipe(dlq::run(backend, config, self.registry, &arguments))
+                ignore_broken_pipe(run_dlq(&arguments, self.registry))
             }
             Command::Simulate(arguments) => simulation::run(&arguments),
+            Command::Operate(command) => command.run(&|| Arguments::command().name(self.name).version(self.version)),
         }
     }
 
@@ -311,19 +325,50 @@ fn open_worker_backend(config: &WorkerConfig) -> Result<Arc<dyn backend::Backend
     Ok(backend::open(&config.bootstrap_servers, &clients::connection_settings(config)?)?)
 }
 
+fn run_dlq(arguments: &dlq::Arguments, registry: Registry) -> Result<()> {
+    if dlq::try_run_remote(arguments)? {
+        return Ok(());
+    }
+    let config = read_config_or_quickstart(arguments.worker_properties())?;
+    dlq::ensure_store_exists(&config)?;
+    let backend = open_worker_backend(&config).map_err(add_url_hint)?;
+    dlq::run(backend, config, registry, arguments)
+}
+
+/// Adds a remedy to the error for an embedded store that a worker is using.
+fn add_url_hint(error: anyhow::Error) -> anyhow::Error {
+    match error.to_string().contains("only one process can use it") {
+        true => anyhow::anyhow!("{error}. To work through a running worker, add --url, as in --url localhost:8083"),
+        false => error,
+    }
+}
+
 /// Runs `topics`. The names of a worker's internal topics are taken from both the `--command-config` file and the
 /// environment.
 fn run_topics(mut arguments: topics::Arguments) -> Result<()> {
-    let worker_props = environment::worker_settings(&environment::variables());
+    if arguments.is_remote()? {
+        return topics::run_remote(&arguments.connection.client()?, &arguments);
+    }
+    let worker_props = topics_environment(&environment::variables(), quickstart::existing_worker_config()?.is_some());
     let (settings, props) = topics_client_settings(&mut arguments, &worker_props)?;
     arguments.check()?;
     if settings.contains_key(LOGIN_SETTING) {
         logins::enable(JavaConfig::load(arguments.command_config.as_deref(), &environment::variables())?.0);
     }
-    let backend = backend::open(arguments.servers(), &settings)?;
+    let backend = backend::open(arguments.servers(), &settings).map_err(|error| add_url_hint(error.into()))?;
     let mut internal_topics = topics::internal_topics_in(&props);
     internal_topics.extend(topics::internal_topics_in(&worker_props));
     topics::run(backend, &arguments, &internal_topics)
+}
+
+/// Returns the worker settings in the environment. Other programs use Debezium's variable names too, so they do not
+/// select the brokers where a quickstart has its data.
+fn topics_environment(variables: &BTreeMap<String, String>, has_quickstart: bool) -> Props {
+    let prefixed = environment::worker_settings(variables);
+    if has_quickstart && !prefixed.contains_key("bootstrap.servers") {
+        return prefixed;
+    }
+    environment::settings_without_file(variables)
 }
 
 /// Returns the Kafka client settings for `topics`, and the properties that they came from. Also fills in the brokers,
@@ -445,6 +490,14 @@ mod tests {
             let (settings, _) = topics_client_settings(&mut arguments, &worker_props).unwrap();
             assert_eq!((arguments.servers(), settings.contains_key("security.protocol")), (servers, has_credentials));
         }
+    }
+
+    #[test]
+    fn topics_understands_debezium_variables_unless_there_is_a_quickstart() {
+        let variables = connect_api::testing::props([("BOOTSTRAP_SERVERS", "a:1"), ("CONFIG_STORAGE_TOPIC", "c")]);
+        let settings = topics_environment(&variables, false);
+        assert_eq!((&*settings["bootstrap.servers"], &*settings["config.storage.topic"]), ("a:1", "c"));
+        assert!(topics_environment(&variables, true).is_empty());
     }
 
     #[test]

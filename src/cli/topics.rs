@@ -1,8 +1,11 @@
 //! `connect-node topics`: reads, writes and manages topics, like Kafka's console tools. It is the only such tool for an
-//! embedded store (`embedded:DIR`), which keeps topics in a local directory instead of Kafka.
+//! embedded store (`embedded:DIR`), which keeps topics in a local directory instead of Kafka. With `--url`, it
+//! works through a running worker.
 
 mod admin_commands;
 mod internal;
+mod output;
+mod remote;
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read, Write};
@@ -17,9 +20,12 @@ use futures_util::FutureExt;
 use connect_backend::{
     self, Ack, Backend, ClientSettings, Isolation, ProducerRecord, ReadBatch, RecordWriter, StartOffset, TopicPartition,
 };
+use connect_commands::{Connection, UsageError};
 use connect_config::client_settings::brokers;
 use connect_config::text;
 pub use internal::{InternalTopics, internal_topics_in};
+use output::RecordPrinter;
+pub use remote::{read_remote, run_remote};
 
 /// Maximum number of records per read.
 const MAX_RECORDS_PER_READ: usize = 1000;
@@ -37,7 +43,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const READ_WAIT: Duration = Duration::from_secs(1);
 
 /// Options of `connect-node topics`.
-#[derive(Debug, clap::Args)]
+#[derive(clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -46,7 +52,7 @@ pub struct Arguments {
     topic_option: Option<String>,
     /// Kafka brokers as HOST:PORT, or embedded:DIR for an embedded store (a local directory used instead of Kafka)
     /// that no worker is using. Also accepted as --bootstrap-server. Without this option, the value comes from the
-    /// --command-config file or CONNECT_BOOTSTRAP_SERVERS, if either sets it
+    /// --command-config file, CONNECT_BOOTSTRAP_SERVERS or BOOTSTRAP_SERVERS, if one of them sets it
     /// [default: embedded:connect-node-quickstart/data].
     #[arg(long, global = true, alias = "bootstrap-server", value_name = "SERVERS")]
     bootstrap_servers: Option<String>,
@@ -54,6 +60,8 @@ pub struct Arguments {
     /// or a worker configuration file.
     #[arg(long, global = true, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
+    #[command(flatten)]
+    pub connection: Connection,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -65,17 +73,20 @@ enum Command {
     Tail {
         /// Topic name.
         topic: String,
-        /// Start at the oldest record instead of printing only new ones. An embedded store gets no new records while it
-        /// is read, so without this option nothing is printed.
+        /// Start at the oldest record instead of printing only new ones. Without --url, an embedded store gets no new
+        /// records while it is read, so without this option nothing is printed.
         #[arg(long)]
         from_beginning: bool,
         /// Print the key and the value, separated by a tab.
         #[arg(long)]
         keys: bool,
-        /// Stop at the current end of the topic instead of waiting for more records. Always on for an embedded store,
-        /// because no other process can write to it while it is open.
+        /// Stop at the current end of the topic instead of waiting for more records. Always on for an embedded store
+        /// without --url, because no other process can write to it while it is open.
         #[arg(long)]
         once: bool,
+        /// Print one JSON object per record, with its key, headers and position. `transform` reads this format.
+        #[arg(long)]
+        json: bool,
     },
     /// Send each line of standard input as a record without a key.
     Produce {
@@ -100,6 +111,14 @@ enum Command {
 }
 
 impl Arguments {
+    /// Returns whether the command works through a worker. Options that name brokers override `CONNECT_NODE_URL`.
+    pub fn is_remote(&self) -> Result<bool> {
+        let names_brokers = self.has_servers() || self.command_config.is_some();
+        let conflict = || UsageError("--url cannot be combined with --bootstrap-servers or --command-config".into());
+        ensure!(!(names_brokers && self.connection.has_url_option()), conflict());
+        Ok(self.connection.is_given() && !names_brokers)
+    }
+
     /// Returns the bootstrap servers, which default to the quickstart's store.
     pub fn servers(&self) -> &str {
         self.bootstrap_servers.as_deref().unwrap_or(QUICKSTART_SERVERS)
@@ -139,6 +158,14 @@ impl Arguments {
     fn topic<'a>(&'a self, positional: Option<&'a str>) -> Result<&'a str> {
         self.optional_topic(positional)?.context("a topic name is required")
     }
+
+    fn print_topics(&self, topics: BTreeMap<String, i32>) -> Result<()> {
+        let filter = self.optional_topic(None)?;
+        for (name, partitions) in topics.iter().filter(|(name, _)| filter.is_none_or(|filter| filter == *name)) {
+            writeln!(io::stdout(), "{name}\t{partitions}")?;
+        }
+        Ok(())
+    }
 }
 
 /// Runs a `topics` subcommand to completion against the backend for [`Arguments::servers`]. `internal_topics` holds a
@@ -152,19 +179,12 @@ pub fn run(backend: Arc<dyn Backend>, arguments: &Arguments, internal_topics: &I
 async fn execute(backend: &Arc<dyn Backend>, arguments: &Arguments, internal_topics: &InternalTopics) -> Result<()> {
     let admin = backend.admin();
     match &arguments.command {
-        Command::Ls => {
-            let filter = arguments.optional_topic(None)?;
-            for (name, partitions) in admin.list_topics().await? {
-                if filter.is_none_or(|filter| filter == name) {
-                    writeln!(io::stdout(), "{name}\t{partitions}")?;
-                }
-            }
-            Ok(())
-        }
-        Command::Tail { topic, from_beginning, keys, once } => {
+        Command::Ls => arguments.print_topics(admin.list_topics().await?),
+        Command::Tail { topic, from_beginning, keys, once, json } => {
             let topic = arguments.topic(Some(topic))?;
             let start = if *from_beginning { StartOffset::Beginning } else { StartOffset::End };
-            tail(backend, topic, start, *keys, *once || must_stop_at_end(arguments.servers())?).await
+            let once = *once || must_stop_at_end(arguments.servers())?;
+            tail(backend, topic, start, once, RecordPrinter::new(*keys, *json)).await
         }
         Command::Produce { topic } => {
             let topic = arguments.topic(Some(topic))?;
@@ -208,19 +228,18 @@ fn must_stop_at_end(servers: &str) -> Result<bool> {
     Ok(is_exclusive)
 }
 
-async fn tail(backend: &Arc<dyn Backend>, topic: &str, start: StartOffset, keys: bool, once: bool) -> Result<()> {
-    let mut out = io::BufWriter::new(io::stdout().lock());
+async fn tail(
+    backend: &Arc<dyn Backend>,
+    topic: &str,
+    start: StartOffset,
+    once: bool,
+    mut printer: RecordPrinter,
+) -> Result<()> {
     read_topic(backend, topic, start, once, |batch| {
         for record in &batch.records {
-            if keys {
-                out.write_all(record.key.as_deref().unwrap_or(b"null"))?;
-                out.write_all(b"\t")?;
-            }
-            out.write_all(record.value.as_deref().unwrap_or(b"null"))?;
-            out.write_all(b"\n")?;
+            printer.print(batch.partition(record), record)?;
         }
-        out.flush()?;
-        Ok(true)
+        printer.flush().map(|()| true)
     })
     .await
 }
@@ -277,13 +296,7 @@ async fn send_lines(
 ) -> Result<()> {
     for line_number in 1u64.. {
         let not_stored = || format!("line {line_number} was not stored");
-        let Some(mut line) = read_line(input).with_context(not_stored)? else { break };
-        if line_number == 1 {
-            line = strip_bom(line).with_context(not_stored)?;
-        } else if line.starts_with(UTF8_BOM) {
-            // Concatenated files have a byte order mark before each part.
-            line = line.slice(UTF8_BOM.len()..);
-        }
+        let Some(line) = next_line(input, line_number).with_context(not_stored)? else { break };
         let record = ProducerRecord { key: None, ..ProducerRecord::keyed(topic.to_owned(), "", Some(line)) };
         while writer.send(std::slice::from_ref(&record)).with_context(not_stored)? == 0 {
             // The writer is full, so wait for acknowledgements.
@@ -306,6 +319,16 @@ fn take_acks(writer: &dyn RecordWriter, acks: &mut Vec<Ack>) -> Result<()> {
     match failed.min_by_key(|(sequence, _)| **sequence) {
         Some((sequence, error)) => bail!("line {} was not stored: {error}", sequence + 1),
         None => Ok(()),
+    }
+}
+
+/// Reads the line with this number, without any byte order mark.
+fn next_line(input: &mut impl BufRead, line_number: u64) -> Result<Option<Bytes>> {
+    match read_line(input)? {
+        Some(line) if line_number == 1 => strip_bom(line).map(Some),
+        // Concatenated files have a byte order mark before each part.
+        Some(line) if line.starts_with(UTF8_BOM) => Ok(Some(line.slice(UTF8_BOM.len()..))),
+        line => Ok(line),
     }
 }
 

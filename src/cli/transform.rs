@@ -3,25 +3,27 @@
 //!
 //! A *chain* is a connector's transformations, predicates and converters.
 
+mod input;
+
 use std::io::{self, BufRead, Read, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow, ensure};
-use connect_api::{
-    Bytes, ConnectError, Converter, Header, Props, Record, SchemaAndValue, SourcePartition, SourceRecord, Value,
-};
-use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
+use connect_api::{Props, Record, SourcePartition, SourceRecord};
+use serde::Serialize;
+use tokio::runtime::Runtime;
 
 use crate::plugins::{PluginCategory, Registry};
-use crate::runtime::transform_preview::{JSON_SETTINGS, TransformPreview};
+use crate::runtime::transform_preview::TransformPreview;
 use connect_config::connector_file::ConnectorFile;
 use connect_config::environment;
 use connect_config::providers::{Providers, hide};
 use connect_config::worker::JavaConfig;
 use connect_config::{text, typos};
-use connect_converters::json::JsonConverter;
 use connect_pipeline::{ChainStep, RejectedRecord, RemoteError};
+use connect_record_json::{RecordCodec, from_serialized};
+use connect_rest_model::RecordView;
+use input::RecordParser;
 
 /// Maximum line length in bytes, far above the usual `message.max.bytes`.
 const MAX_LINE_BYTES: u64 = 64 << 20;
@@ -29,53 +31,14 @@ const MAX_LINE_BYTES: u64 = 64 << 20;
 /// Options of `connect-node transform`.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Connector configuration, as a properties file or as JSON in the REST API's format. Only the `transforms` and
-    /// `predicates` settings are used.
+    /// Connector configuration, as a properties file or as JSON in the REST API's format. Its transformations and
+    /// predicates are applied. Its converters are used only for raw records, such as those from `topics tail`.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
     /// Worker configuration, needed for Java transformations and config providers. Only the `plugin.*`, `java.*` and
     /// `config.providers` settings are used.
     #[arg(long, value_name = "FILE")]
     worker: Option<PathBuf>,
-}
-
-/// The JSON form of a record.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RecordLine {
-    topic: String,
-    #[serde(default)]
-    key: Option<Box<RawValue>>,
-    #[serde(default)]
-    value: Option<Box<RawValue>>,
-    #[serde(default)]
-    headers: Vec<HeaderLine>,
-    /// Milliseconds since the Unix epoch.
-    #[serde(default)]
-    timestamp: Option<i64>,
-    #[serde(default)]
-    partition: Option<i32>,
-    /// Present only on sink records.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    offset: Option<i64>,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct HeaderLine {
-    key: String,
-    #[serde(default)]
-    value: Option<Box<RawValue>>,
-}
-
-/// Data with a schema, in the format of Kafka's JSON converter. Any other JSON is treated as schemaless data.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Envelope<'a> {
-    #[serde(borrow)]
-    schema: &'a RawValue,
-    #[serde(borrow)]
-    payload: &'a RawValue,
 }
 
 /// The output line for a record that could not be transformed.
@@ -91,7 +54,8 @@ pub fn run(registry: Registry, arguments: &Arguments) -> Result<()> {
     for warning in warnings {
         tracing::warn!("{warning}");
     }
-    let connector = resolve_chain_settings(read_connector(&arguments.config)?, arguments.worker.as_deref())?;
+    let worker = arguments.worker.as_deref();
+    let connector = resolve_settings(read_connector(&arguments.config)?, &["transforms", "predicates"], worker)?;
     if !connector.contains_key("transforms") {
         tracing::warn!(file = %arguments.config.display(), "the connector configuration has no `transforms` setting, \
              so records pass through unchanged");
@@ -101,18 +65,18 @@ pub fn run(registry: Registry, arguments: &Arguments) -> Result<()> {
         tracing::warn!(file = %arguments.config.display(), "{warning}");
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    runtime.block_on(async {
-        let mut chain = TransformPreview::new(&connector, &registry)?;
-        if let TransformPreview::Java(chain, _) = &mut chain {
-            chain.start().await?;
-        }
-        let result = transform_lines(&mut chain, &mut io::stdin().lock(), &mut io::stdout().lock()).await;
-        if let TransformPreview::Java(chain, _) = &mut chain {
-            // Ignore an error from stopping the JVM, so that it does not hide the result of transforming the records.
-            drop(chain.stop().await);
-        }
-        result
-    })
+    let _context = runtime.enter();
+    let mut chain = TransformPreview::new(&connector, &registry)?;
+    if let TransformPreview::Java(chain, _) = &mut chain {
+        runtime.block_on(chain.start())?;
+    }
+    let parser = RecordParser::new(&connector, worker, &registry);
+    let result = transform_lines(&runtime, &mut chain, parser, &mut io::stdin().lock(), &mut io::stdout().lock());
+    if let TransformPreview::Java(chain, _) = &mut chain {
+        // Ignore an error from stopping the JVM, so that it does not hide the result of transforming the records.
+        drop(runtime.block_on(chain.stop()));
+    }
+    result
 }
 
 fn read_connector(path: &Path) -> Result<Props> {
@@ -142,11 +106,11 @@ fn misspelled_settings(connector: &Props, registry: &Registry) -> Vec<String> {
     typos::suggestions(&config, known.iter().map(String::as_str))
 }
 
-/// Resolves config provider references in the transformation and predicate settings. Other settings are left
-/// unresolved, because their values may only be available where the connector runs.
-fn resolve_chain_settings(connector: Props, worker: Option<&Path>) -> Result<Props> {
-    let is_chain_setting = |name: &str| name.starts_with("transforms") || name.starts_with("predicates");
-    let (chain, mut settings): (Props, Props) = connector.into_iter().partition(|(name, _)| is_chain_setting(name));
+/// Resolves config provider references in the settings with these prefixes. Other settings are left unresolved, because
+/// their values may only be available where the connector runs.
+fn resolve_settings(connector: Props, prefixes: &[&str], worker: Option<&Path>) -> Result<Props> {
+    let is_selected = |name: &str| prefixes.iter().any(|prefix| name.starts_with(prefix));
+    let (chain, mut settings): (Props, Props) = connector.into_iter().partition(|(name, _)| is_selected(name));
     let has_references = chain.values().any(|value| value.contains("${"));
     let providers =
         if has_references { Providers::load(worker, &environment::variables())? } else { Providers::default() };
@@ -155,14 +119,14 @@ fn resolve_chain_settings(connector: Props, worker: Option<&Path>) -> Result<Pro
 }
 
 /// Writes one line per input record: the transformed record, `null` if it was dropped, or an error.
-async fn transform_lines(
+fn transform_lines(
+    runtime: &Runtime,
     chain: &mut TransformPreview,
+    mut parser: RecordParser<'_>,
     input: &mut impl BufRead,
     output: &mut impl Write,
 ) -> Result<()> {
-    let mut json = JsonConverter::default();
-    let is_key = false;
-    json.configure(&JSON_SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())).into(), is_key)?;
+    let mut codec = RecordCodec::default();
     let (mut records, mut failed) = (0u64, 0u64);
     let mut is_first = true;
     while let Some(mut line) = read_line(input)? {
@@ -174,7 +138,7 @@ async fn transform_lines(
             continue;
         }
         records += 1;
-        let output_line = match transform_line(chain, &mut json, &line).await {
+        let output_line = match parser.parse(&line).and_then(|record| transform(runtime, chain, &mut codec, record)) {
             Ok(record) => serde_json::to_string(&record)?,
             Err(error) => {
                 failed += 1;
@@ -195,29 +159,24 @@ fn read_line(input: &mut impl BufRead) -> Result<Option<Vec<u8>>> {
     Ok(if length == 0 { None } else { Some(line) })
 }
 
-async fn transform_line(
+fn transform(
+    runtime: &Runtime,
     chain: &mut TransformPreview,
-    json: &mut JsonConverter,
-    line: &[u8],
-) -> Result<Option<RecordLine>> {
-    let line: RecordLine =
-        serde_json::from_slice(line).map_err(|error| anyhow!("the line is not a valid record: {error}"))?;
-    let record = line.into_record(json)?;
-    let record = match chain {
-        TransformPreview::Native(chain) => match chain.apply(record)? {
-            Some(record) => Some(serialize_as_json(record, json)?),
-            None => None,
-        },
+    codec: &mut RecordCodec,
+    record: Record,
+) -> Result<Option<RecordView>> {
+    let transformed = match chain {
+        TransformPreview::Native(chain) => chain.apply(record)?.map(|record| codec.format(&record)),
         TransformPreview::Java(chain, _) => {
             let empty_map = SourcePartition::default();
             let record = SourceRecord { source_partition: empty_map.clone(), source_offset: empty_map, record };
             let mut converted = Vec::new();
             let resume = false;
-            chain.convert(&[record], resume, &mut converted).await.map_err(java_chain_error)?;
-            converted.pop().flatten()
+            runtime.block_on(chain.convert(&[record], resume, &mut converted)).map_err(java_chain_error)?;
+            converted.pop().flatten().map(|record| from_serialized(&record))
         }
     };
-    record.map(RecordLine::from_record).transpose()
+    Ok(transformed.transpose()?)
 }
 
 /// Converts an error from a Java chain, adding the step that failed.
@@ -234,91 +193,6 @@ fn java_chain_error(error: RemoteError) -> anyhow::Error {
     })
 }
 
-impl RecordLine {
-    fn into_record(self, json: &mut JsonConverter) -> Result<Record> {
-        let RecordLine { topic, key, value, headers, timestamp, partition, offset } = self;
-        let mut parsed_headers = Vec::with_capacity(headers.len());
-        for HeaderLine { key, value } in headers {
-            parsed_headers.push(Header { key: key.into(), value: parse_json_data(json, value)? });
-        }
-        Ok(Record {
-            kafka_partition: partition,
-            kafka_offset: offset,
-            key: parse_json_data(json, key)?,
-            timestamp,
-            headers: parsed_headers,
-            ..Record::new(topic, parse_json_data(json, value)?)
-        })
-    }
-
-    /// Builds the output line for a record whose key, value and headers are already serialized as JSON.
-    fn from_record(record: Record) -> Result<RecordLine> {
-        let header = |header: &Header| {
-            Ok(HeaderLine { key: header.key.to_string(), value: to_output_json(&header.value.value)? })
-        };
-        Ok(RecordLine {
-            topic: record.topic.to_string(),
-            key: to_output_json(&record.key.value)?,
-            value: to_output_json(&record.value.value)?,
-            headers: record.headers.iter().map(header).collect::<Result<_>>()?,
-            timestamp: record.timestamp,
-            partition: record.kafka_partition,
-            offset: record.kafka_offset,
-        })
-    }
-}
-
-fn parse_json_data(json: &mut JsonConverter, data: Option<Box<RawValue>>) -> Result<SchemaAndValue> {
-    let Some(data) = data else { return Ok(SchemaAndValue::NULL) };
-    // Check that the JSON is an object, because Serde would also accept a two-element array as an envelope.
-    let text = match serde_json::from_str::<Envelope<'_>>(data.get()) {
-        Ok(_) if data.get().starts_with('{') => data.get().to_owned(),
-        _ => format!("{{\"schema\":null,\"payload\":{}}}", data.get()),
-    };
-    Ok(json.to_connect_data("", &[], Some(&text.into()))?)
-}
-
-/// Returns the JSON to print for serialized data. Schemaless data is printed without the envelope.
-fn to_output_json(data: &Value) -> Result<Option<Box<RawValue>>> {
-    let Value::Bytes(bytes) = data else { return Ok(None) };
-    let text = std::str::from_utf8(bytes)?;
-    let Envelope { schema, payload } = serde_json::from_str(text)?;
-    let json = if schema.get() == "null" { payload.get() } else { text };
-    Ok(Some(RawValue::from_string(json.to_owned())?))
-}
-
-/// Serializes the record's key, value and headers as JSON.
-fn serialize_as_json(record: Record, json: &mut JsonConverter) -> Result<Record, ConnectError> {
-    let mut convert = |data: SchemaAndValue| -> Result<SchemaAndValue, ConnectError> {
-        let SchemaAndValue { schema, value } = data;
-        let value = if schema.is_none() { stringify_logical_values(value) } else { value };
-        let bytes: Option<Bytes> = json.from_connect_data("", &[], schema.as_deref(), &value)?;
-        Ok(SchemaAndValue { schema: None, value: bytes.into() })
-    };
-    let mut headers = Vec::with_capacity(record.headers.len());
-    for Header { key, value } in record.headers {
-        headers.push(Header { key, value: convert(value)? });
-    }
-    Ok(Record { key: convert(record.key)?, value: convert(record.value)?, headers, ..record })
-}
-
-/// Replaces dates and decimals with their string forms. A transformation can produce such values without a schema, but
-/// schemaless JSON cannot represent them. The recursion depth is bounded by the depth of the input JSON.
-fn stringify_logical_values(value: Value) -> Value {
-    match value {
-        Value::Date(_) | Value::Time(_) | Value::Timestamp(_) | Value::Decimal(_) => Value::text(value.to_string()),
-        Value::Array(items) => items.iter().cloned().map(stringify_logical_values).collect::<Vec<_>>().into(),
-        Value::Map(entries) => {
-            let entries = entries
-                .iter()
-                .cloned()
-                .map(|(key, value)| (stringify_logical_values(key), stringify_logical_values(value)));
-            entries.collect::<Vec<_>>().into()
-        }
-        plain => plain,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -328,8 +202,10 @@ mod tests {
         let connector = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let mut output = Vec::new();
-        let mut chain = TransformPreview::new(&connector, &Registry::built_in()).unwrap();
-        let result = runtime.block_on(transform_lines(&mut chain, &mut lines.as_bytes(), &mut output));
+        let registry = Registry::built_in();
+        let mut chain = TransformPreview::new(&connector, &registry).unwrap();
+        let parser = RecordParser::new(&connector, None, &registry);
+        let result = transform_lines(&runtime, &mut chain, parser, &mut lines.as_bytes(), &mut output);
         (String::from_utf8(output).unwrap(), result.is_ok())
     }
 

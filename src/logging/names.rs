@@ -9,15 +9,20 @@ const PROGRAM: &str = "connect_node";
 
 /// The components that are separate crates. Each logs under the target `connect_<name>`, for which
 /// `connect_node::<name>` is an alias.
-const CRATES: [&str; 25] = [
+const CRATES: [&str; 32] = [
+    "access",
     "backend",
     "backoff",
     "basic",
+    "client",
     "cluster",
+    "commands",
     "config",
     "converters",
     "failpoints",
     "gossip",
+    "health",
+    "history",
     "http",
     "java_compat",
     "java_host",
@@ -29,10 +34,12 @@ const CRATES: [&str; 25] = [
     "metrics",
     "pipeline",
     "postgres_cdc",
+    "record_json",
     "rest_model",
     "schema_registry",
     "simulation",
     "storage",
+    "tap",
     "tls",
     "transforms",
 ];

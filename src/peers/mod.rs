@@ -5,5 +5,6 @@ pub mod advertised;
 pub mod connections;
 pub mod gossip_tunnel;
 pub mod identity;
+pub mod observe;
 pub mod probe;
 pub mod reachability;

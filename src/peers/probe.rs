@@ -217,8 +217,17 @@ impl Connection {
 
     /// Sends a JSON body and returns the status of the response. The caller must apply a timeout.
     pub(crate) async fn post_json(&mut self, path: &str, body: Vec<u8>) -> anyhow::Result<StatusCode> {
-        let request = Request::post(path).header("content-type", "application/json");
-        Ok(self.send(request, body.into(), RESPONSE_MAX_BYTES).await?.0)
+        Ok(self.post(path, body.into(), RESPONSE_MAX_BYTES).await?.0)
+    }
+
+    /// Sends a JSON body and returns the response. The caller must apply a timeout.
+    pub(crate) async fn post(
+        &mut self,
+        path: &str,
+        body: Bytes,
+        max_response_bytes: usize,
+    ) -> anyhow::Result<(StatusCode, Bytes)> {
+        self.send(Request::post(path).header("content-type", "application/json"), body, max_response_bytes).await
     }
 
     async fn send(

@@ -1,6 +1,6 @@
 //! Defines the registry entries for plugins, whether they are compiled in or discovered at startup.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use connect_api::{
     ConfigDef, Converter, HeaderConverter, Predicate, Result, SinkConnector, SinkTask, SourceConnector, SourceTask,
@@ -76,6 +76,8 @@ pub struct InstalledPlugin {
     pub(crate) factory: PluginFactory,
     /// The setting definitions, if they are known without creating an instance.
     pub settings: Option<Arc<ConfigDef>>,
+    /// The names of the settings of type `Password`, once they have been looked up.
+    pub(super) password_settings: OnceLock<Vec<String>>,
     /// Whether this is a header converter that the registry derived from a converter.
     pub(super) derived_from_converter: bool,
     /// Whether the plugin comes from a JAR. Native plugins with the same name take precedence.
@@ -147,6 +149,7 @@ impl InstalledPlugin {
             version: NO_VERSION.into(),
             factory,
             settings: None,
+            password_settings: OnceLock::new(),
             derived_from_converter: false,
             in_jar: false,
             java: None,

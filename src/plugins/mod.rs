@@ -5,6 +5,7 @@ mod config_providers;
 mod installed;
 mod java;
 mod registry;
+mod secrets;
 #[cfg(test)]
 mod tests;
 

@@ -1,16 +1,29 @@
 //! Decides which endpoints a listener serves, and who may call them.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use warp::http::{HeaderMap, StatusCode, header};
+use connect_access::{AccessControl, Caller, Credentials, Requirement, SignInError, SignInMethod};
+use tokio::task::spawn_blocking;
+use warp::http::{HeaderMap, header};
 
 use super::error::ApiError;
-use connect_config::worker::rest::{HostPattern, OriginPattern, RestConfig, Users};
+use crate::service::HerderError;
+use connect_config::worker::rest::{HostPattern, OriginPattern, RestConfig};
 
-/// The paths that other workers call. As in Java, they need no credentials. Their responses contain no connector data.
-const INTER_WORKER_PATHS: [&str; 3] = ["/cluster/self", "/cluster/reaches", "/cluster/gossip"];
+/// The values of `WWW-Authenticate`. The first makes browsers prompt for a password.
+const BASIC_CHALLENGE: &str = r#"Basic realm="Kafka Connect", charset="UTF-8""#;
+const BEARER_CHALLENGE: &str = r#"Bearer realm="Kafka Connect""#;
+
+/// What a connection says about its client.
+#[derive(Debug, Default)]
+pub(super) struct Client {
+    pub(super) address: Option<IpAddr>,
+    /// The name in the client's verified certificate.
+    pub(super) certificate: Option<String>,
+}
 
 /// The set of endpoints that a listener serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -42,8 +55,8 @@ impl Endpoints {
 pub struct AccessPolicy {
     /// The endpoints that the listener serves.
     pub endpoints: Endpoints,
-    /// The users for basic authentication. `None` disables authentication.
-    pub users: Option<Arc<Users>>,
+    /// The users and their roles. The default lets everyone do everything.
+    pub control: Arc<AccessControl>,
     /// The origins of other websites that may send write requests.
     pub origins: Vec<OriginPattern>,
     /// The allowed values of the `Host` header. An empty list disables the check.
@@ -61,29 +74,52 @@ impl AccessPolicy {
         AccessPolicy { origins: config.allowed_origins.clone(), hosts, ..AccessPolicy::default() }
     }
 
-    /// Rejects a request without valid credentials with 401.
-    pub(super) fn authenticate(&self, path: &str, headers: &HeaderMap) -> Result<(), ApiError> {
-        let Some(users) = self.users.as_ref().filter(|_| !INTER_WORKER_PATHS.contains(&path)) else { return Ok(()) };
-        match basic_credentials(headers) {
-            Some((name, password)) if users.authenticate(&name, &password) => Ok(()),
-            Some(_) => Err(unauthorized("invalid user name or password")),
-            None => Err(unauthorized("authentication is required: curl -u NAME:PASSWORD")),
-        }
+    /// Finds out who is calling. Rejects invalid credentials with 401.
+    pub(super) async fn identify(&self, client: &Arc<Client>, headers: &HeaderMap) -> Result<Caller, ApiError> {
+        let (control, client, credentials) = (self.control.clone(), client.clone(), credentials(headers));
+        let (may_block, is_bearer) = (control.may_block(&credentials), matches!(credentials, Credentials::Bearer(_)));
+        let identify = move || control.identify(&credentials, client.certificate.as_deref(), client.address);
+        let identified =
+            if may_block { spawn_blocking(identify).await.map_err(|_| HerderError::Lost)? } else { identify() };
+        identified.map_err(|error| match error {
+            SignInError::Invalid(reason) if is_bearer => ApiError::unauthorized(reason, BEARER_CHALLENGE),
+            SignInError::Invalid(reason) => ApiError::unauthorized(reason, BASIC_CHALLENGE),
+            SignInError::Unavailable(reason) => HerderError::Unavailable(reason).into(),
+        })
+    }
+
+    /// Checks a route's requirement. A caller who could still sign in gets 401, and any other 403.
+    pub(super) fn authorize(
+        &self,
+        caller: &Caller,
+        requirement: Requirement,
+        connector: Option<&str>,
+    ) -> Result<(), ApiError> {
+        let Err(forbidden) = caller.check(requirement, connector) else { return Ok(()) };
+        let (methods, has_roles) = (self.control.sign_in_methods(), self.control.has_roles());
+        let (hint, challenge) = match methods.iter().find(|method| **method != SignInMethod::Certificate) {
+            _ if caller.user.is_some() => return Err(forbidden.into()),
+            None if has_roles => return Err(forbidden.into()),
+            None | Some(SignInMethod::Password) => ("curl -u NAME:PASSWORD", BASIC_CHALLENGE),
+            Some(_) => ("curl -H 'Authorization: Bearer TOKEN'", BEARER_CHALLENGE),
+        };
+        let missing = if has_roles { format!(". Without credentials, {forbidden}") } else { String::new() };
+        Err(ApiError::unauthorized(format!("authentication is required: {hint}{missing}"), challenge))
     }
 }
 
-fn unauthorized(message: &str) -> ApiError {
-    ApiError::new(StatusCode::UNAUTHORIZED, message)
-}
-
-/// Returns the user name and password from an `Authorization: Basic` header.
-fn basic_credentials(headers: &HeaderMap) -> Option<(String, String)> {
-    let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    let decoded = STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
-    let (name, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
-    // A stray `=` in the password file defines a user with an empty name and password, which must not be able to log
-    // in.
-    (!name.is_empty()).then(|| (name.to_owned(), password.to_owned()))
+/// Reads the `Authorization` header.
+fn credentials(headers: &HeaderMap) -> Credentials {
+    let Some(value) = headers.get(header::AUTHORIZATION) else { return Credentials::Absent };
+    let parsed = value.to_str().ok().and_then(|value| value.split_once(' ')).and_then(|(scheme, text)| {
+        if scheme.eq_ignore_ascii_case("bearer") {
+            return Some(Credentials::Bearer(text.trim().to_owned()));
+        }
+        let decoded = STANDARD.decode(text.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+        let (name, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
+        Some(Credentials::Basic { name: name.to_owned(), password: password.to_owned() })
+    });
+    parsed.unwrap_or(Credentials::Malformed)
 }
 
 #[cfg(test)]
@@ -99,28 +135,26 @@ mod tests {
         assert_eq!(included_in("/connectors/{connector}"), [true, true, false]);
     }
 
-    #[test]
-    fn empty_user_list_allows_only_inter_worker_paths() {
-        let access = AccessPolicy { users: Some(Arc::default()), ..AccessPolicy::default() };
+    #[tokio::test]
+    async fn empty_user_list_rejects_everyone() {
+        let access = AccessPolicy::default();
+        access.control.set_users("users", connect_access::Users::default());
         let basic_credentials = format!("Basic {}", STANDARD.encode("ann:a")).parse().unwrap();
         let headers = HeaderMap::from_iter([(header::AUTHORIZATION, basic_credentials)]);
-        let is_allowed = |path| access.authenticate(path, &headers).is_ok();
-        assert_eq!(["/connectors", "/metrics", "/cluster/self"].map(is_allowed), [false, false, true]);
+        assert!(access.identify(&Arc::default(), &headers).await.is_err());
+        assert!(access.identify(&Arc::default(), &HeaderMap::new()).await.unwrap().grants.is_empty());
     }
 
     #[test]
-    fn basic_credentials_are_parsed() {
-        let read =
-            |value: &str| basic_credentials(&HeaderMap::from_iter([(header::AUTHORIZATION, value.parse().unwrap())]));
+    fn credentials_are_parsed() {
+        let read = |value: &str| credentials(&HeaderMap::from_iter([(header::AUTHORIZATION, value.parse().unwrap())]));
         let encoded = STANDARD.encode("ann:a:b");
-        let ann = Some(("ann".to_owned(), "a:b".to_owned()));
-        assert_eq!((read(&format!("Basic {encoded}")), read(&format!("bAsIc  {encoded}"))), (ann.clone(), ann));
-        for wrong in ["Basic", "Basic !", &format!("Bearer {encoded}")] {
-            assert_eq!(read(wrong), None, "{wrong}");
+        let ann = Credentials::Basic { name: "ann".into(), password: "a:b".into() };
+        assert!(read(&format!("Basic {encoded}")) == ann && read(&format!("bAsIc  {encoded}")) == ann);
+        assert!(read("bearer cn_a") == Credentials::Bearer("cn_a".into()));
+        for wrong in ["Basic", "Basic !", &format!("Digest {encoded}"), &format!("Basic {}", STANDARD.encode("ann"))] {
+            assert!(read(wrong) == Credentials::Malformed, "{wrong}");
         }
-        for wrong in ["ann", ":", ":a"] {
-            assert_eq!(read(&format!("Basic {}", STANDARD.encode(wrong))), None, "{wrong}");
-        }
-        assert_eq!(basic_credentials(&HeaderMap::new()), None);
+        assert!(credentials(&HeaderMap::new()) == Credentials::Absent);
     }
 }

@@ -3,14 +3,20 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use connect_access::Caller;
 use warp::http::HeaderMap;
 
+use super::error::ApiError;
 use super::state::RestState;
 use super::target::Query;
-use crate::service::ManagementApi;
+use crate::service::{ManagementApi, RecordsApi};
 
 pub(super) struct ApiCall {
     pub(super) state: Arc<RestState>,
+    /// Who is calling. The route's requirement has been checked, on the connector in the path if there is one.
+    pub(super) caller: Arc<Caller>,
+    /// The service, acting on behalf of the caller.
+    pub(super) service: Arc<dyn ManagementApi>,
     /// The decoded path parameters, in order.
     pub(super) params: Vec<String>,
     pub(super) query: Query,
@@ -29,7 +35,11 @@ impl ApiCall {
         self.params.get(1).map_or("", String::as_str)
     }
 
+    pub(super) fn records(&self) -> Result<&dyn RecordsApi, ApiError> {
+        self.service().records().ok_or_else(|| ApiError::not_found("this worker has no access to topics"))
+    }
+
     pub(super) fn service(&self) -> &dyn ManagementApi {
-        &*self.state.service
+        &*self.service
     }
 }

@@ -5,8 +5,9 @@ use warp::http::StatusCode;
 use super::body;
 use super::call::ApiCall;
 use super::error::{ApiError, ApiResult};
-use super::responses::{empty, ok};
+use super::responses::{empty, ok, with_body};
 use super::target::Query;
+use super::visibility;
 use crate::service::UnitsPage;
 
 /// Returns the identity of this process. Other workers call this endpoint to check that this worker is alive, and a
@@ -33,6 +34,12 @@ pub(super) async fn gossip(call: ApiCall) -> ApiResult {
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
+/// Answers a query from another worker. The query authenticates itself.
+pub(super) async fn observe(call: ApiCall) -> ApiResult {
+    let query = body::parse_object(&call.body, r#"{"sealed": "BASE64"}"#)?;
+    Ok(with_body(StatusCode::OK, "application/octet-stream", call.service().observe(query).await?.into()))
+}
+
 fn required<'a>(query: &'a Query, name: &'a str) -> Result<&'a str, ApiError> {
     let value = query.all(name).next().filter(|value| !value.is_empty());
     value.ok_or_else(|| ApiError::bad_request(format!("the query parameter {name} is missing")))
@@ -43,7 +50,12 @@ fn required<'a>(query: &'a Query, name: &'a str) -> Result<&'a str, ApiError> {
 pub(super) async fn view(call: ApiCall) -> ApiResult {
     let after = call.query.all("after").next().map(str::to_owned);
     let page = call.query.flag("units", true).then_some(UnitsPage { after });
-    ok(&call.service().cluster(page).await?)
+    ok(&visibility::cluster_view(&call, page).await?)
+}
+
+/// Returns the findings that `connect-node doctor` prints. Failed checks do not fail the request.
+pub(super) async fn checks(call: ApiCall) -> ApiResult {
+    ok(&call.service().cluster_checks().await?)
 }
 
 /// Evicts a worker that cannot leave the group on its own.

@@ -12,6 +12,7 @@ use super::error::{ApiError, ApiResult};
 use super::responses::{empty, json, ok};
 use super::target;
 use crate::service::{ConnectorChange, DryRun, HerderResult, Precondition, RestartRequest};
+use connect_access::Role;
 use connect_config::warnings;
 use connect_rest_model::{ActiveTopics, ConnectorInfo, DryRunResponse};
 use connect_storage::config_records::TargetState;
@@ -19,16 +20,32 @@ use connect_storage::config_records::TargetState;
 /// The setting that repeats the connector's name.
 const NAME_SETTING: &str = "name";
 
-/// Lists connector names. With `?expand=info` or `?expand=status`, returns a map from each name to the requested
+/// Lists connector names. With `?expand=info`, `status` or `change`, returns a map from each name to the requested
 /// details. As in Java, any `expand` parameter selects the map, and unknown values are ignored.
 pub(super) async fn list(call: ApiCall) -> ApiResult {
     if call.query.all("expand").next().is_none() {
-        return ok(&call.service().connectors().await?);
+        let mut names = call.service().connectors().await?;
+        names.retain(|name| call.caller.can(Role::View, name));
+        return ok(&names);
     }
     let [info, status] = ["info", "status"].map(|part| call.query.all("expand").any(|requested| requested == part));
+    // Masking a status requires the configuration.
+    let needs_info = info || (status && call.hides_some_secrets());
+    // Fetch the changes first. If a connector is changed in between, its ETag is then outdated and matches nothing.
+    let has_changes = call.query.all("expand").any(|requested| requested == "change");
+    let mut changes = if has_changes { call.service().latest_changes().await? } else { BTreeMap::new() };
     // Use one service call for all connectors: each call reads the internal topics to the end, and waits if the brokers
     // are down.
-    ok(&call.service().expanded_connectors(info, status).await?)
+    let mut connectors = call.service().expanded_connectors(needs_info, status).await?;
+    connectors.retain(|name, _| call.caller.can(Role::View, name));
+    for (name, connector) in &mut connectors {
+        if let (Some(info), Some(status)) = (&connector.info, &mut connector.status) {
+            call.text_mask(name, &info.config).mask_status(status);
+        }
+        connector.change = changes.remove(name);
+        connector.info = connector.info.take().filter(|_| info).map(|info| call.masked_info(info));
+    }
+    ok(&connectors)
 }
 
 /// Parses the name, configuration and initial state from the body of a create request.
@@ -36,6 +53,7 @@ fn parse_create(call: &ApiCall) -> Result<(String, ConnectorConfig, Option<Targe
     let request = body::create_request(&call.body)?;
     // Trim the name in the same way as Java's `String.trim`.
     let name = request.name.as_deref().unwrap_or("").trim_matches(|c| c <= ' ').to_owned();
+    call.caller.require(Role::Edit, &name)?;
     let initial_state = match request.initial_state {
         None => None,
         Some(text) => Some(target_state(&text)?),
@@ -49,7 +67,7 @@ fn parse_create(call: &ApiCall) -> Result<(String, ConnectorConfig, Option<Targe
 pub(super) async fn create(call: ApiCall) -> ApiResult {
     let (name, ConnectorConfig(config), initial_state) = parse_create(&call)?;
     let warnings = warnings::for_connector(&config);
-    let info = call.service().create_connector(name, config, initial_state).await?;
+    let info = call.masked_info(call.service().create_connector(name, config, initial_state).await?);
     log_warnings(&warnings, &info);
     Ok(created_response(&call, &info))
 }
@@ -123,7 +141,7 @@ pub(super) async fn config(call: ApiCall) -> ApiResult {
 }
 
 async fn connector_info(call: &ApiCall) -> HerderResult<ConnectorInfo> {
-    call.service().connector_info(call.name().into()).await
+    Ok(call.masked_info(call.service().connector_info(call.name().into()).await?))
 }
 
 fn parse_put(call: &ApiCall) -> Result<(ConnectorConfig, Precondition), ApiError> {
@@ -146,6 +164,7 @@ pub(super) async fn put_config(call: ApiCall) -> ApiResult {
     let warnings = warnings::for_connector(&config);
     let (is_new, info) = call.service().put_config(call.name().into(), config, precondition).await?;
     log_warnings(&warnings, &info);
+    let info = call.masked_info(info);
     if is_new { Ok(created_response(&call, &info)) } else { info_response(&info) }
 }
 
@@ -156,7 +175,7 @@ pub(super) async fn patch_config(call: ApiCall) -> ApiResult {
     let warnings = warnings::for_settings(&changes);
     let info = call.service().patch_config(call.name().into(), changes, precondition).await?;
     log_warnings(&warnings, &info);
-    info_response(&info)
+    info_response(&call.masked_info(info))
 }
 
 pub(super) async fn delete(call: ApiCall) -> ApiResult {
@@ -171,7 +190,8 @@ pub(super) async fn dry_run_create(call: ApiCall) -> ApiResult {
     dry_run(&call, &name, ConnectorChange::Create(config)).await
 }
 
-/// Handles a dry run of `put_config`.
+/// Handles a dry run of `put_config`. It also has a path of its own, for clients that cannot rule out a worker that
+/// would ignore `?dryRun=true` and write the configuration.
 pub(super) async fn dry_run_put(call: ApiCall) -> ApiResult {
     let (ConnectorConfig(config), precondition) = parse_put(&call)?;
     dry_run(&call, call.name(), ConnectorChange::Put(config, precondition)).await
@@ -190,14 +210,18 @@ pub(super) async fn dry_run_delete(call: ApiCall) -> ApiResult {
 
 /// Responds 200 with what the change would do, or with the error that the real request would get.
 async fn dry_run(call: &ApiCall, name: &str, change: ConnectorChange) -> ApiResult {
-    let DryRun { action, config } = call.service().dry_run(name.into(), change).await?;
+    let DryRun { action, config, warnings } = call.service().dry_run(name.into(), change).await?;
+    let warnings = warnings.into_iter().map(super::plugins::validation_warning).collect();
+    let config = call.masked_config(name, config);
     let message = "This was a dry run: all checks passed, and nothing was changed";
-    ok(&DryRunResponse { dry_run: true, action, name: name.into(), config, message: message.into() })
+    ok(&DryRunResponse { dry_run: true, action, name: name.into(), config, message: message.into(), warnings })
 }
 
 /// Returns the status of the connector and its tasks.
 pub(super) async fn status(call: ApiCall) -> ApiResult {
-    ok(&call.service().connector_status(call.name().into()).await?)
+    let mut status = call.service().connector_status(call.name().into()).await?;
+    call.secret_texts(call.name()).await?.mask_status(&mut status);
+    ok(&status)
 }
 
 /// Returns the topics that the connector has used. As in Java, the list is empty for an unknown connector.
@@ -243,6 +267,8 @@ pub(super) async fn restart(call: ApiCall) -> ApiResult {
         call.service().restart_connector(call.name().into()).await?;
         return Ok(empty(StatusCode::NO_CONTENT));
     }
-    let status = call.service().restart(call.name().into(), request).await?;
+    let mask = call.secret_texts(call.name()).await?;
+    let mut status = call.service().restart(call.name().into(), request).await?;
+    mask.mask_status(&mut status);
     Ok(json(StatusCode::ACCEPTED, &status))
 }

@@ -5,6 +5,7 @@ use warp::reply::Response;
 
 use super::responses::json;
 use crate::service::HerderError;
+use connect_access::Forbidden;
 use connect_rest_model::ErrorResponse;
 
 /// An error response (Java: `ErrorMessage`).
@@ -14,6 +15,8 @@ pub(super) struct ApiError {
     pub(super) message: String,
     /// The value of the `Allow` header of a 405 response.
     allow: Option<String>,
+    /// The value of the `WWW-Authenticate` header of a 401 response.
+    challenge: Option<&'static str>,
     /// Whether to close the connection, because the rest of the request was not read.
     pub(super) close: bool,
 }
@@ -23,11 +26,15 @@ pub(super) type ApiResult = Result<Response, ApiError>;
 
 impl ApiError {
     pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        ApiError { status, message: message.into(), allow: None, close: false }
+        ApiError { status, message: message.into(), allow: None, challenge: None, close: false }
     }
 
     pub(super) fn bad_request(message: impl Into<String>) -> Self {
         ApiError::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub(super) fn unauthorized(message: impl Into<String>, challenge: &'static str) -> Self {
+        ApiError { challenge: Some(challenge), ..ApiError::new(StatusCode::UNAUTHORIZED, message) }
     }
 
     pub(super) fn not_found(message: impl Into<String>) -> Self {
@@ -54,15 +61,19 @@ impl ApiError {
         if let Some(allow) = self.allow.and_then(|allow| HeaderValue::try_from(allow).ok()) {
             response.headers_mut().insert(header::ALLOW, allow);
         }
-        if self.status == StatusCode::UNAUTHORIZED {
-            // This header makes browsers prompt for credentials.
-            let challenge = HeaderValue::from_static(r#"Basic realm="Kafka Connect", charset="UTF-8""#);
-            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+        if let Some(challenge) = self.challenge {
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
         }
         if self.close {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         response
+    }
+}
+
+impl From<Forbidden> for ApiError {
+    fn from(Forbidden(message): Forbidden) -> Self {
+        ApiError::new(StatusCode::FORBIDDEN, message)
     }
 }
 

@@ -80,7 +80,7 @@ impl ExtraHeaders {
             return headers;
         }
         // Caches must not serve one origin's response to another origin.
-        headers.insert(header::VARY, HeaderValue::from_static("Origin"));
+        headers.append(header::VARY, HeaderValue::from_static("Origin"));
         let Some(origin) = request.get(header::ORIGIN).filter(|origin| self.allows_origin(origin)) else {
             return headers;
         };

@@ -19,10 +19,13 @@ const HTTPS_REQUIRED: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: applicat
 /// The maximum number of request bytes to read before sending [`HTTPS_REQUIRED`].
 const REQUEST_BYTES: usize = 4096;
 
-/// Returns the stream to serve HTTP on, or `None` if the client disconnected, timed out, presented no trusted
+/// The stream to serve HTTP on, and the name in the client's certificate.
+type Established = (Box<dyn Stream>, Option<String>);
+
+/// Returns `None` if the client disconnected, timed out, presented no trusted
 /// certificate or did not use TLS.
-pub(super) async fn establish(stream: TcpStream, tls: Option<&TlsServer>, limits: Limits) -> Option<Box<dyn Stream>> {
-    let Some(tls) = tls else { return Some(Box::new(WriteDeadline::new(stream, limits.write_timeout))) };
+pub(super) async fn establish(stream: TcpStream, tls: Option<&TlsServer>, limits: Limits) -> Option<Established> {
+    let Some(tls) = tls else { return Some((Box::new(WriteDeadline::new(stream, limits.write_timeout)), None)) };
     match timeout(limits.handshake_timeout, accept_tls(stream, tls, limits)).await {
         Ok(Ok(stream)) => Some(stream),
         Ok(Err(error)) => {
@@ -36,7 +39,7 @@ pub(super) async fn establish(stream: TcpStream, tls: Option<&TlsServer>, limits
     }
 }
 
-async fn accept_tls(mut stream: TcpStream, tls: &TlsServer, limits: Limits) -> anyhow::Result<Box<dyn Stream>> {
+async fn accept_tls(mut stream: TcpStream, tls: &TlsServer, limits: Limits) -> anyhow::Result<Established> {
     let mut first_byte = [0];
     if stream.peek(&mut first_byte).await? > 0 && first_byte != [TLS_HANDSHAKE] {
         // Read the request before responding, because closing a socket with unread data resets the connection, which

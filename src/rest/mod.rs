@@ -7,21 +7,28 @@
 //! parse a request. `error` maps errors to status codes, and `extra_headers` adds the configured response headers.
 //! `server` manages sockets, timeouts and limits, and `handshake` wraps a connection in TLS. `origin` rejects requests
 //! from third-party web pages, `dry_run` parses the `dryRun` parameter, and `slots` limits the number of connections.
+//! `masking` and `visibility` remove what the caller may not see from responses, and `audit` logs writes and refusals.
 //!
 //! Requests are never forwarded, because any worker accepts any write. HTTP/2 is deliberately not supported.
 
 mod access;
+mod audit;
 mod body;
 mod call;
 mod cluster;
 mod conditions;
 mod connectors;
+mod dead_letters;
 mod dry_run;
 mod error;
 mod extra_headers;
 mod handshake;
+mod health;
+mod history;
 mod loggers;
+mod masking;
 mod media;
+mod metrics;
 mod offsets;
 mod origin;
 mod plugins;
@@ -31,12 +38,17 @@ mod routes;
 mod server;
 mod slots;
 mod state;
+mod tap;
 mod target;
 mod tasks;
+mod topics;
+mod visibility;
+mod whoami;
 mod write_deadline;
 
 pub use access::{AccessPolicy, Endpoints};
 pub use extra_headers::ExtraHeaders;
+pub use routes::endpoints;
 pub use server::serve;
 pub use state::{
     BODY_BUDGET_BYTES, BODY_BYTES_MAX, BODY_READ_TIMEOUT, CONNECTIONS_MAX, DISCARDED_BYTES_MAX, HANDSHAKE_TIMEOUT,

@@ -9,8 +9,11 @@ use super::call::ApiCall;
 use super::error::ApiResult;
 use super::responses::ok;
 use crate::plugins::{InstalledPlugin, PluginFactory};
-use connect_config::connector::ConfigInfo;
-use connect_rest_model::{ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, ValidationResponse};
+use connect_config::connector::{ConfigInfo, ConfigWarning};
+use connect_rest_model::{
+    ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, ValidationResponse, ValidationWarning,
+};
+use connect_storage::records::non_null_settings;
 
 /// Lists the installed connectors, or all plugins with `?connectorsOnly=false` (KIP-769).
 pub(super) async fn list(call: ApiCall) -> ApiResult {
@@ -78,12 +81,28 @@ pub(super) async fn config(call: ApiCall) -> ApiResult {
 }
 
 /// Validates a configuration and returns every setting with its errors. An invalid configuration does not fail the
-/// request.
+/// request. `?choices=true` also recommends values for the settings that have none in Java, such as `errors.tolerance`.
 pub(super) async fn validate(call: ApiCall) -> ApiResult {
     let config = body::connector_config(&call.body)?.0;
-    let infos = call.service().validate(call.name().into(), config).await?;
+    let mut infos = call.service().validate(call.name().into(), config.clone()).await?;
+    call.mask_validation(&non_null_settings(&config), &mut infos);
+    if call.query.flag("choices", false) {
+        infos.recommend_all_choices();
+    }
+    let warnings = infos.warnings.into_iter().map(validation_warning).collect();
     let configs = infos.configs.into_iter().map(validated_setting).collect();
-    ok(&ValidationResponse { name: infos.name, error_count: infos.error_count, groups: infos.groups, configs })
+    ok(&ValidationResponse {
+        name: infos.name,
+        error_count: infos.error_count,
+        groups: infos.groups,
+        configs,
+        warnings,
+    })
+}
+
+pub(super) fn validation_warning(warning: ConfigWarning) -> ValidationWarning {
+    let ConfigWarning { setting, message, suggestion } = warning;
+    ValidationWarning { setting, message, suggestion }
 }
 
 #[cfg(test)]

@@ -1,15 +1,14 @@
-//! Handles the endpoints that describe the worker itself: `/`, `/health` and `/metrics`.
+//! Handles the endpoints that describe the worker itself: `/` and `/health`.
 //!
 //! The *herder* is the actor that follows the internal topics and starts and stops this worker's connectors and tasks.
 
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use warp::http::{HeaderValue, StatusCode, header};
 
 use super::call::ApiCall;
-use super::error::{ApiError, ApiResult};
-use super::responses::{json, ok, with_body};
+use super::error::ApiResult;
+use super::responses::{json, ok};
 use crate::service::HerderError;
 use connect_rest_model::HealthResponse;
 
@@ -31,7 +30,11 @@ pub(super) async fn info(call: ApiCall) -> ApiResult {
 pub(super) async fn health(call: ApiCall) -> ApiResult {
     let result = tokio::time::timeout(HEALTH_TIMEOUT, call.service().health()).await;
     let (code, status, message) = match result {
-        Ok(Ok(message)) => (StatusCode::OK, "healthy", message),
+        Ok(Ok(mut message)) => {
+            // These problems only change the message. A restart would not help: the worker would fail to start.
+            call.state.access.control.problems().iter().for_each(|problem| message += &format!(" Warning: {problem}."));
+            (StatusCode::OK, "healthy", message)
+        }
         Ok(Err(HerderError::Unavailable(message))) => (StatusCode::SERVICE_UNAVAILABLE, "starting", message),
         Ok(Err(error)) => (StatusCode::INTERNAL_SERVER_ERROR, "unhealthy", error.to_string()),
         Err(_) => {
@@ -40,19 +43,4 @@ pub(super) async fn health(call: ApiCall) -> ApiResult {
         }
     };
     Ok(json(code, &HealthResponse { status: status.into(), message }))
-}
-
-/// Returns the metrics in the Prometheus text format, followed by the JMX metrics of Java plugins. The `Accept` header
-/// is ignored, because scrapers list several formats and accept any of them.
-pub(super) async fn metrics(call: ApiCall) -> ApiResult {
-    let (metrics, queue_length) = (&call.state.metrics, call.service().queue_length() as u64);
-    metrics.worker().herder_queue_length.store(queue_length, Relaxed);
-    metrics.refresh().await;
-    let mut text = metrics.render().map_err(|error| {
-        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("the metrics cannot be rendered: {error}"))
-    })?;
-    if let Some(java) = call.state.registry.java() {
-        text.push_str(&java.metrics().await);
-    }
-    Ok(with_body(StatusCode::OK, prometheus::TEXT_FORMAT, text.into()))
 }

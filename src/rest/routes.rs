@@ -6,32 +6,60 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Buf;
+use connect_access::{Requirement, Role};
 use futures_util::{FutureExt, Stream};
 use warp::filters::path::FullPath;
 use warp::http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 use warp::reply::Response;
 use warp::{Filter, Rejection, Reply};
 
-use super::access::AccessPolicy;
+use super::access::{AccessPolicy, Client};
+use super::audit::AuditLine;
 use super::body::BodyBudget;
 use super::call::ApiCall;
 use super::error::{ApiError, ApiResult};
+use super::health;
 use super::slots::Slot;
 use super::state::RestState;
 use super::target::{self, Query};
-use super::{body, cluster, connectors, dry_run, loggers, media, offsets, origin, plugins, root, tasks};
+use super::whoami;
+use super::{body, cluster, connectors, dry_run, loggers, media, metrics, offsets, origin, plugins, root, tasks};
+use super::{dead_letters, topics};
+use super::{history, masking};
 use crate::peers::gossip_tunnel::GOSSIP_PATH;
+use crate::peers::observe::OBSERVE_PATH;
 use crate::service::{HerderError, REQUEST_TIMEOUT};
 use connect_failpoints::Failpoint;
 
-/// Defines [`ROUTES`] from one `"path" => METHOD endpoint, ..;` entry per resource. See [`handler`] for the extra
-/// syntax of writes.
+/// Defines [`ROUTES`] from one `"path" => METHOD(Role) endpoint, ..;` entry per resource. See [`requirement`] for the
+/// roles, and [`handler`] for the extra syntax of writes.
 macro_rules! routes {
-    ($($path:literal => $($method:ident $endpoint:path $([$($dry_run:tt)+])?),+;)+) => {
+    ($($path:literal => $($method:ident($($role:tt)+) $endpoint:path $([$($dry_run:tt)+])?),+;)+) => {
         static ROUTES: &[Route] = &[$(Route {
             path: $path,
-            endpoints: &[$((Method::$method, handler!($method $endpoint $([$($dry_run)+])?))),+],
+            endpoints: &[$(
+                (Method::$method, requirement!($($role)+), handler!($method $endpoint $([$($dry_run)+])?))
+            ),+],
         }),+];
+    };
+}
+
+/// Builds the [`Requirement`] of one method: `Peer`, `Anyone`, a [`Role`], or a role followed by `+ Records`.
+///
+/// If the path has a `{connector}`, the caller needs the role on that connector. Otherwise the role on any name pattern
+/// is enough, and the endpoint must limit what it returns or changes.
+macro_rules! requirement {
+    (Peer) => {
+        Requirement::Peer
+    };
+    (Anyone) => {
+        Requirement::Anyone
+    };
+    ($role:ident) => {
+        Requirement::Role(Role::$role)
+    };
+    ($role:ident + Records) => {
+        Requirement::RoleAndRecords(Role::$role)
     };
 }
 
@@ -56,44 +84,80 @@ macro_rules! handler {
 }
 
 routes! {
-    "/"                                            => GET root::info;
-    "/health"                                      => GET root::health;
-    "/metrics"                                     => GET root::metrics;
-    "/connectors"                                  => GET connectors::list,
-                                                      POST connectors::create [dry_run connectors::dry_run_create];
-    "/connectors/{connector}"                      => GET connectors::info,
-                                                      DELETE connectors::delete [dry_run connectors::dry_run_delete];
-    "/connectors/{connector}/config"               => GET connectors::config,
-                                                      PUT connectors::put_config [dry_run connectors::dry_run_put],
-                                                      PATCH connectors::patch_config [dry_run connectors::dry_run_patch];
-    "/connectors/{connector}/offsets"              => GET offsets::list,
-                                                      PATCH offsets::alter [dry_run offsets::preview_alter],
-                                                      DELETE offsets::reset [dry_run offsets::preview_reset];
-    "/connectors/{connector}/savepoints"           => GET offsets::savepoints,
-                                                      POST offsets::create_savepoint [no_dry_run];
-    "/connectors/{connector}/savepoints/{name}"    => GET offsets::savepoint,
-                                                      DELETE offsets::delete_savepoint [no_dry_run];
-    "/connectors/{connector}/savepoints/{name}/restore" => POST offsets::restore [dry_run offsets::preview_restore];
-    "/connectors/{connector}/topics"               => GET connectors::topics;
-    "/connectors/{connector}/topics/reset"         => PUT connectors::reset_topics [no_dry_run];
-    "/connectors/{connector}/status"               => GET connectors::status;
-    "/connectors/{connector}/pause"                => PUT connectors::pause [no_dry_run];
-    "/connectors/{connector}/resume"               => PUT connectors::resume [no_dry_run];
-    "/connectors/{connector}/stop"                 => PUT connectors::stop [no_dry_run];
-    "/connectors/{connector}/restart"              => POST connectors::restart [no_dry_run];
-    "/connectors/{connector}/tasks"                => GET tasks::list;
-    "/connectors/{connector}/tasks/{task}/status"  => GET tasks::status;
-    "/connectors/{connector}/tasks/{task}/restart" => POST tasks::restart [no_dry_run];
-    "/connector-plugins"                           => GET plugins::list;
-    "/connector-plugins/{plugin}/config"           => GET plugins::config;
-    "/connector-plugins/{plugin}/config/validate"  => PUT plugins::validate [dry_run plugins::validate];
-    "/admin/loggers"                               => GET loggers::list;
-    "/admin/loggers/{logger}"                      => GET loggers::info, PUT loggers::set [no_dry_run];
-    "/cluster"                                     => GET cluster::view;
-    "/cluster/self"                                => GET cluster::identity;
-    "/cluster/reaches"                             => GET cluster::can_reach_worker;
-    "/cluster/gossip"                              => POST cluster::gossip [no_dry_run];
-    "/cluster/members/{member}/evict"              => POST cluster::evict [no_dry_run];
+    "/"                                            => GET(Monitor) root::info;
+    "/health"                                      => GET(Monitor) root::health;
+    "/metrics"                                     => GET(Monitor) metrics::scrape;
+    "/overview"                                    => GET(View) health::overview;
+    "/overview/series"                             => GET(View) health::cluster_series;
+    "/whoami"                                      => GET(Anyone) whoami::get;
+    "/connectors"                                  => GET(View) connectors::list,
+                                                      POST(Edit) connectors::create
+                                                          [dry_run connectors::dry_run_create];
+    "/connectors/{connector}"                      => GET(View) connectors::info,
+                                                      DELETE(Edit) connectors::delete
+                                                          [dry_run connectors::dry_run_delete];
+    "/connectors/{connector}/config"               => GET(View) connectors::config,
+                                                      PUT(Edit) connectors::put_config
+                                                          [dry_run connectors::dry_run_put],
+                                                      PATCH(Edit) connectors::patch_config
+                                                          [dry_run connectors::dry_run_patch];
+    "/connectors/{connector}/config/validate"      => PUT(Edit) connectors::dry_run_put
+                                                          [dry_run connectors::dry_run_put];
+    "/connectors/{connector}/history"              => GET(View) history::of_connector;
+    "/connectors/{connector}/rollback"             => POST(Edit) history::rollback [dry_run history::dry_run_rollback];
+    "/connectors/{connector}/offsets"              => GET(View) offsets::list,
+                                                      PATCH(Edit) offsets::alter [dry_run offsets::preview_alter],
+                                                      DELETE(Edit) offsets::reset [dry_run offsets::preview_reset];
+    "/connectors/{connector}/offsets/lookup"       => GET(View) dead_letters::look_up_offsets;
+    "/connectors/{connector}/isolate-failure"      => POST(Operate) dead_letters::isolate_failure [no_dry_run];
+    "/connectors/{connector}/dead-letters"         => GET(View) dead_letters::summary;
+    "/connectors/{connector}/dead-letters/records" => GET(View) dead_letters::list;
+    "/connectors/{connector}/dead-letters/replay"  => GET(View) dead_letters::progress,
+                                                      POST(Edit) dead_letters::replay
+                                                          [dry_run dead_letters::dry_run_replay],
+                                                      DELETE(Edit) dead_letters::cancel [no_dry_run];
+    "/connectors/{connector}/savepoints"           => GET(View) offsets::savepoints,
+                                                      POST(Operate) offsets::create_savepoint [no_dry_run];
+    "/connectors/{connector}/savepoints/{name}"    => GET(View) offsets::savepoint,
+                                                      DELETE(Edit) offsets::delete_savepoint [no_dry_run];
+    "/connectors/{connector}/savepoints/{name}/restore" => POST(Edit) offsets::restore
+                                                          [dry_run offsets::preview_restore];
+    "/connectors/{connector}/topics"               => GET(View) connectors::topics;
+    "/connectors/{connector}/topics/reset"         => PUT(Edit) connectors::reset_topics [no_dry_run];
+    "/connectors/{connector}/status"               => GET(View) connectors::status;
+    "/connectors/{connector}/health"               => GET(View) health::connector;
+    "/connectors/{connector}/series"               => GET(View) health::series;
+    "/connectors/{connector}/logs"                 => GET(View) health::logs;
+    "/connectors/{connector}/pause"                => PUT(Operate) connectors::pause [no_dry_run];
+    "/connectors/{connector}/resume"               => PUT(Operate) connectors::resume [no_dry_run];
+    "/connectors/{connector}/stop"                 => PUT(Operate) connectors::stop [no_dry_run];
+    "/connectors/{connector}/restart"              => POST(Operate) connectors::restart [no_dry_run];
+    "/connectors/{connector}/tap"                  => GET(View + Records) super::tap::poll;
+    "/connectors/{connector}/trial"                => POST(View + Records) super::tap::trial
+                                                          [dry_run super::tap::trial];
+    "/connectors/{connector}/tasks"                => GET(View) tasks::list;
+    "/connectors/{connector}/tasks/{task}/status"  => GET(View) tasks::status;
+    "/connectors/{connector}/tasks/{task}/restart" => POST(Operate) tasks::restart [no_dry_run];
+    "/activity"                                    => GET(View) history::activity;
+    "/connector-plugins"                           => GET(View) plugins::list;
+    "/connector-plugins/{plugin}/config"           => GET(View) plugins::config;
+    "/connector-plugins/{plugin}/config/validate"  => PUT(Edit) plugins::validate [dry_run plugins::validate];
+    "/topics"                                      => GET(Admin) topics::list, POST(Admin) topics::create [no_dry_run];
+    "/topics/{topic}"                              => GET(Admin) topics::info,
+                                                      PATCH(Admin) topics::alter [no_dry_run],
+                                                      DELETE(Admin) topics::delete [no_dry_run];
+    "/topics/{topic}/records"                      => GET(Admin + Records) topics::records,
+                                                      POST(Admin) topics::produce [no_dry_run];
+    "/admin/loggers"                               => GET(Admin) loggers::list;
+    "/admin/loggers/{logger}"                      => GET(Admin) loggers::info,
+                                                      PUT(Admin) loggers::set [no_dry_run];
+    "/cluster"                                     => GET(View) cluster::view;
+    "/cluster/checks"                              => GET(View) cluster::checks;
+    "/cluster/self"                                => GET(Peer) cluster::identity;
+    "/cluster/reaches"                             => GET(Peer) cluster::can_reach_worker;
+    "/cluster/gossip"                              => POST(Peer) cluster::gossip [no_dry_run];
+    "/cluster/observe"                             => POST(Peer) cluster::observe [no_dry_run];
+    "/cluster/members/{member}/evict"              => POST(Admin) cluster::evict [no_dry_run];
 }
 
 /// The paths that ignore the request's `Content-Type`, as in Java. This tolerates scripts that send the same header
@@ -104,7 +168,7 @@ const ANY_CONTENT_TYPE_PATHS: [&str; 3] = ["/", "/health", "/metrics"];
 struct Route {
     /// The path pattern. A segment in braces matches any single segment.
     path: &'static str,
-    endpoints: &'static [(Method, Handler)],
+    endpoints: &'static [(Method, Requirement, Handler)],
 }
 
 /// The endpoints for one method of a resource.
@@ -133,7 +197,7 @@ impl Route {
 
     /// Returns the `Allow` header value: the route's methods, plus OPTIONS, plus HEAD if GET is supported.
     fn allow(&self) -> String {
-        let mut methods: Vec<&str> = self.endpoints.iter().map(|(method, _)| method.as_str()).collect();
+        let mut methods: Vec<&str> = self.endpoints.iter().map(|(method, ..)| method.as_str()).collect();
         if methods.contains(&"GET") {
             methods.push("HEAD");
         }
@@ -143,27 +207,78 @@ impl Route {
     }
 }
 
+/// Lists the path, method and requirement of every endpoint.
+pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static str, Requirement)> {
+    ROUTES.iter().flat_map(|route| {
+        route.endpoints.iter().map(|(method, requirement, _)| (route.path, method.as_str(), *requirement))
+    })
+}
+
 /// How to handle a request, decided before its body is read.
-enum Dispatch {
+enum Dispatch<T> {
     /// Respond with the allowed methods.
     Options(String),
     /// Read the body and call the endpoint.
-    Call { endpoint: Endpoint, params: Vec<String>, has_content_type: bool, is_dry_run: bool },
+    Call(T),
 }
 
-/// Checks the request head and selects the endpoint.
+/// The entry of the route table that a request is for.
+struct Matched {
+    route: &'static Route,
+    requirement: Requirement,
+    handler: &'static Handler,
+    params: Vec<String>,
+}
+
+impl Matched {
+    /// Returns the connector that the path names.
+    fn connector(&self) -> Option<&str> {
+        let mut names = self.route.path.split('/').filter(|part| part.starts_with('{'));
+        names.position(|name| name == "{connector}").map(|index| self.params[index].as_str())
+    }
+}
+
+/// The endpoint to call for a request that has passed all checks of its head.
+struct Selected {
+    endpoint: Endpoint,
+    params: Vec<String>,
+    has_content_type: bool,
+    is_dry_run: bool,
+}
+
+/// Checks the request head and selects the endpoint. Sets the caller in `audit`.
 ///
 /// The checks run in this order: host (403), path (400, 404), method (405), origin of a write (403), credentials (401),
-/// content type (415), accepted types (406). The order of path, method and media types matches Java. The origin is
-/// checked before the credentials, so that a foreign page cannot make the browser prompt for a password. OPTIONS needs
-/// no credentials, because browsers send preflight requests without them.
-fn dispatch(
-    access: &AccessPolicy,
+/// role (403), content type (415), accepted types (406). The order of path, method and media types matches Java. The
+/// origin is checked before the credentials, so that a foreign page cannot make the browser prompt for a password.
+/// OPTIONS needs no credentials, because browsers send preflight requests without them.
+async fn dispatch(
+    (access, client): (&AccessPolicy, &Arc<Client>),
     method: &Method,
     path: &str,
     query: &Query,
     headers: &HeaderMap,
-) -> Result<Dispatch, ApiError> {
+    audit: &mut AuditLine,
+) -> Result<Dispatch<Selected>, ApiError> {
+    let matched = match find_route(access, method, path, headers)? {
+        Dispatch::Options(allow) => return Ok(Dispatch::Options(allow)),
+        Dispatch::Call(matched) => matched,
+    };
+    audit.routed(matched.requirement, !method.is_safe(), matched.connector());
+    if matched.requirement != Requirement::Peer {
+        audit.caller = Arc::new(access.identify(client, headers).await?);
+        access.authorize(&audit.caller, matched.requirement, matched.connector())?;
+    }
+    select(matched, path, query, headers).map(Dispatch::Call)
+}
+
+/// Performs the checks that precede authentication.
+fn find_route(
+    access: &AccessPolicy,
+    method: &Method,
+    path: &str,
+    headers: &HeaderMap,
+) -> Result<Dispatch<Matched>, ApiError> {
     origin::check_host(headers, &access.hosts)?;
     let segments = target::segments(path)?;
     let (route, params) = ROUTES
@@ -175,7 +290,7 @@ fn dispatch(
         return Ok(Dispatch::Options(route.allow()));
     }
     let effective_method = if method == Method::HEAD { &Method::GET } else { method };
-    let Some((_, handler)) = route.endpoints.iter().find(|(method, _)| method == effective_method) else {
+    let Some((_, requirement, handler)) = route.endpoints.iter().find(|(method, ..)| method == effective_method) else {
         let allow = route.allow();
         let message = format!("{path} does not support the method {method}; allowed methods: {allow}");
         return Err(ApiError::method_not_allowed(message, allow));
@@ -183,18 +298,24 @@ fn dispatch(
     if matches!(handler, Handler::Write { .. }) {
         origin::check_write(method, headers, &access.origins)?;
     }
-    access.authenticate(route.path, headers)?;
+    Ok(Dispatch::Call(Matched { route, requirement: *requirement, handler, params }))
+}
+
+/// Performs the checks that follow authorization.
+fn select(matched: Matched, path: &str, query: &Query, headers: &HeaderMap) -> Result<Selected, ApiError> {
+    let Matched { route, handler, params, .. } = matched;
     let has_content_type = ANY_CONTENT_TYPE_PATHS.contains(&route.path) || media::check_content_type(headers)?;
     if route.path != "/metrics" {
         media::check_accept(headers)?;
     }
+    masking::check_parameter(query)?;
     let (endpoint, is_dry_run) = match *handler {
         Handler::Write { dry_run: endpoint, .. } if dry_run::is_requested(path, query)? => {
             (endpoint.ok_or_else(dry_run::unsupported)?, true)
         }
         Handler::Read(endpoint) | Handler::Write { real: endpoint, .. } => (endpoint, false),
     };
-    Ok(Dispatch::Call { endpoint, params, has_content_type, is_dry_run })
+    Ok(Selected { endpoint, params, has_content_type, is_dry_run })
 }
 
 /// Returns a hint for an unknown path that a proxy may have rewritten.
@@ -229,8 +350,9 @@ pub(super) fn api(
         .and(warp::header::headers_cloned())
         .and(warp::body::stream())
         .and(warp::ext::get::<Arc<Slot>>())
-        .then(move |method, path, query, headers, body, slot| {
-            let context = ConnectionContext { state: state.clone(), budget: budget.clone(), slot };
+        .and(warp::ext::get::<Arc<Client>>())
+        .then(move |method, path, query, headers, body, slot, client| {
+            let context = ConnectionContext { state: state.clone(), budget: budget.clone(), slot, client };
             async move { respond(context, method, path, query, headers, body).await }
         })
 }
@@ -240,6 +362,7 @@ struct ConnectionContext {
     state: Arc<RestState>,
     budget: BodyBudget,
     slot: Arc<Slot>,
+    client: Arc<Client>,
 }
 
 /// Handles and logs a request. Always produces a response, even if the endpoint panics.
@@ -254,11 +377,14 @@ async fn respond(
     let started_at = Instant::now();
     let path = path.as_str();
     let extra_headers = context.state.extra_headers.for_request(&method, &headers);
-    let handled = AssertUnwindSafe(handle(context, &method, path, &query, headers, body)).catch_unwind().await;
+    let mut audit = AuditLine::new(&context.client, &method, path, &headers);
+    let handled = handle(context, &method, path, &query, headers, body, &mut audit);
+    let handled = AssertUnwindSafe(handled).catch_unwind().await;
     let mut response = match handled {
         Ok(Ok(response)) => response,
         Ok(Err(error)) => {
             tracing::debug!(%method, path, status = error.status.as_u16(), error = error.message, "request failed");
+            audit.failed(&error);
             error.into_response()
         }
         Err(_) => {
@@ -267,8 +393,9 @@ async fn respond(
             ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message).into_response()
         }
     };
+    audit.finish(&response);
     let (status, ms) = (response.status().as_u16(), started_at.elapsed().as_millis() as u64);
-    if method.is_safe() || path == GOSSIP_PATH {
+    if method.is_safe() || path == GOSSIP_PATH || path == OBSERVE_PATH {
         tracing::debug!(%method, path, status, ms, "request completed");
     } else {
         let dry_run = response.headers().contains_key(dry_run::HEADER).then_some(true);
@@ -281,20 +408,19 @@ async fn respond(
 }
 
 async fn handle(
-    ConnectionContext { state, budget, slot }: ConnectionContext,
+    ConnectionContext { state, budget, slot, client }: ConnectionContext,
     method: &Method,
     path: &str,
     query: &str,
     headers: HeaderMap,
     body: impl Stream<Item = Result<impl Buf, warp::Error>> + Send,
+    audit: &mut AuditLine,
 ) -> ApiResult {
     Failpoint::RestHandler.hit();
     let query = Query::parse(query);
-    let (endpoint, params, has_content_type, is_dry_run) = match dispatch(&state.access, method, path, &query, &headers)
-    {
-        Ok(Dispatch::Call { endpoint, params, has_content_type, is_dry_run }) => {
-            (endpoint, params, has_content_type, is_dry_run)
-        }
+    let dispatched = dispatch((&state.access, &client), method, path, &query, &headers, audit).await;
+    let Selected { endpoint, params, has_content_type, is_dry_run } = match dispatched {
+        Ok(Dispatch::Call(selected)) => selected,
         Ok(Dispatch::Options(allow)) => return Ok(options_response(allow)),
         Err(rejection) => return Err(body::discard(body, &headers, &state.limits, rejection).await),
     };
@@ -304,7 +430,8 @@ async fn handle(
     }
     let too_many_connections = || HerderError::Unavailable("the listener has too many connections; retry later".into());
     let _busy = slot.try_mark_busy().ok_or_else(too_many_connections)?;
-    let call = ApiCall { state, params, query, headers, body };
+    let service = state.service.clone().with_author(history::author(audit.caller.clone(), &headers)?);
+    let call = ApiCall { state, service, caller: audit.caller.clone(), params, query, headers, body };
     let mut response =
         tokio::time::timeout(REQUEST_TIMEOUT, endpoint(call)).await.map_err(|_| HerderError::Timeout)??;
     if is_dry_run {
@@ -327,8 +454,8 @@ mod tests {
     use super::*;
 
     fn status(method: Method, path: &str) -> Result<Vec<String>, u16> {
-        match dispatch(&AccessPolicy::default(), &method, path, &Query::default(), &HeaderMap::new()) {
-            Ok(Dispatch::Call { params, .. }) => Ok(params),
+        match find_route(&AccessPolicy::default(), &method, path, &HeaderMap::new()) {
+            Ok(Dispatch::Call(Matched { params, .. })) => Ok(params),
             Ok(Dispatch::Options(allow)) => Ok(vec![allow]),
             Err(error) => Err(error.status.as_u16()),
         }
@@ -362,9 +489,7 @@ mod tests {
             ("/connect/connectors", "before /connectors"),
             ("/nope", "no resource /nope"),
         ] {
-            let error = dispatch(&AccessPolicy::default(), &Method::GET, path, &Query::default(), &HeaderMap::new())
-                .err()
-                .unwrap();
+            let error = find_route(&AccessPolicy::default(), &Method::GET, path, &HeaderMap::new()).err().unwrap();
             assert!(error.status == StatusCode::NOT_FOUND && error.message.ends_with(end), "{}", error.message);
         }
         assert_eq!(status(Method::GET, "/connectors/orders%2F2024/config"), Ok(vec!["orders/2024".to_owned()]));
@@ -378,7 +503,7 @@ mod tests {
         });
         let routes = ROUTES
             .iter()
-            .flat_map(|route| route.endpoints.iter().map(move |(method, _)| format!("{} {method}", route.path)));
+            .flat_map(|route| route.endpoints.iter().map(move |(method, ..)| format!("{} {method}", route.path)));
         assert_eq!(rows.collect::<Vec<_>>(), routes.collect::<Vec<_>>());
     }
 
@@ -387,8 +512,11 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert(header::ACCEPT, HeaderValue::from_static("text/html"));
         let status = |headers: &HeaderMap, path| {
-            dispatch(&AccessPolicy::default(), &Method::GET, path, &Query::default(), headers)
-                .map(|_| ())
+            find_route(&AccessPolicy::default(), &Method::GET, path, headers)
+                .and_then(|found| match found {
+                    Dispatch::Call(matched) => select(matched, path, &Query::default(), headers).map(drop),
+                    Dispatch::Options(_) => unreachable!("the method is GET"),
+                })
                 .map_err(|e| e.status.as_u16())
         };
         assert_eq!(status(&headers, "/"), Err(406));

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::access::Client;
 use super::slots::{Slot, Slots};
 use super::state::{Limits, RestState};
 use super::{handshake, routes, target};
@@ -41,9 +42,10 @@ pub async fn serve(listener: TcpListener, state: RestState, shutdown: impl Futur
     let (limits, tls) = (state.limits, state.tls.clone());
     let mut slots = Slots::new(limits.connections);
     let api = TowerToHyperService::new(warp::service(routes::api(state)));
-    let respond = move |mut request: Request<Incoming>, slot: &Arc<Slot>| {
+    let respond = move |mut request: Request<Incoming>, slot: &Arc<Slot>, client: &Arc<Client>| {
         slot.touch();
         request.extensions_mut().insert(slot.clone());
+        request.extensions_mut().insert(client.clone());
         target::apply_target_host(&mut request);
         let api = api.clone();
         async move {
@@ -77,9 +79,11 @@ pub async fn serve(listener: TcpListener, state: RestState, shutdown: impl Futur
                 let (respond, tls, stopped) = (respond.clone(), tls.clone(), stopped.clone());
                 let connection_task = async move {
                     let own_slot = slot.clone();
-                    let service = service_fn(move |request| respond(request, &own_slot));
                     let serve = async move {
-                        if let Some(stream) = handshake::establish(stream, tls.as_ref(), limits).await {
+                        let address = stream.peer_addr().ok().map(|address| address.ip().to_canonical());
+                        if let Some((stream, certificate)) = handshake::establish(stream, tls.as_ref(), limits).await {
+                            let client = Arc::new(Client { address, certificate });
+                            let service = service_fn(move |request| respond(request, &own_slot, &client));
                             serve_connection(stream, service, limits, stopped).await;
                         }
                     };

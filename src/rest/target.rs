@@ -118,6 +118,17 @@ impl Query {
         }
     }
 
+    /// Parses the first value of a parameter. `expected` describes the values that `parse` accepts.
+    pub(super) fn parsed<T>(
+        &self,
+        key: &str,
+        expected: &str,
+        parse: impl Fn(&str) -> Option<T>,
+    ) -> Result<Option<T>, ApiError> {
+        let invalid = |value: &str| ApiError::bad_request(format!("invalid {key}={value:.100}; expected {expected}"));
+        self.all(key).next().map(|value| parse(value).ok_or_else(|| invalid(value))).transpose()
+    }
+
     pub(super) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }

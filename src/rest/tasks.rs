@@ -8,13 +8,17 @@ use super::responses::{empty, ok};
 
 /// Lists the ids and configurations of the tasks.
 pub(super) async fn list(call: ApiCall) -> ApiResult {
-    ok(&call.service().tasks(call.name().into()).await?)
+    let mut tasks = call.service().tasks(call.name().into()).await?;
+    call.mask_tasks(call.name(), &mut tasks).await?;
+    ok(&tasks)
 }
 
 /// Returns the status of one task.
 pub(super) async fn status(call: ApiCall) -> ApiResult {
     let task = parse_task_id(&call)?;
-    ok(&call.service().task_status(call.name().into(), task).await?)
+    let mut status = call.service().task_status(call.name().into(), task).await?;
+    call.secret_texts(call.name()).await?.mask_unit(&mut status.state);
+    ok(&status)
 }
 
 /// Restarts one task.

@@ -13,6 +13,7 @@ use connect_backend::{Backend, ClientSettings, Isolation, TopicAdmin};
 use connect_config::WorkerConfig;
 use connect_config::client_settings::{self, ClientKind};
 use connect_config::worker::{brokers, with_prefix};
+use connect_history::{History, TopicSettings};
 use connect_login::ConfigError;
 use connect_pipeline::OffsetReset;
 use connect_storage::config_store::ConfigStoreSettings;
@@ -106,6 +107,27 @@ pub fn config_store(config: &WorkerConfig, writer: Option<String>) -> Result<Con
     let log = internal_topic_log_settings(config, Isolation::ReadCommitted)?;
     let transactional_id = format!("connect-cluster-{}", config.group_id);
     Ok(ConfigStoreSettings { transactional_writer: log.writer.clone(), log, transactional_id, writer })
+}
+
+/// Returns the history of connectors. It is kept in a topic of `cluster`, or else in memory. The topic is created like
+/// the config topic.
+pub fn history(
+    config: &WorkerConfig,
+    cluster: Option<&std::sync::Arc<dyn connect_backend::Backend>>,
+) -> Result<History> {
+    let backend = match cluster {
+        _ if !config.history.is_enabled => return Ok(History::disabled()),
+        None => return Ok(History::in_memory()),
+        Some(backend) => backend.clone(),
+    };
+    let settings = TopicSettings {
+        name: config.history.topic.clone(),
+        replication_factor: config.config_storage.replication_factor.unwrap_or(-1),
+        config: config.config_storage.settings.clone(),
+        reader: internal_client_settings(config, ClientKind::Consumer)?,
+        writer: internal_client_settings(config, ClientKind::Producer)?,
+    };
+    Ok(History::in_topic(backend, settings))
 }
 
 /// Returns the prefix of the worker's client ids (Java: `ConnectUtils.clientIdBase`).
@@ -216,7 +238,7 @@ pub fn sink_consumer(config: &WorkerConfig, name: &str, connector: &Props) -> Re
 
 /// Rejects overrides that the worker's policy forbids. Validation also checks this, but the policy may have changed
 /// since then.
-fn check_policy(config: &WorkerConfig, kind: ClientKind, connector: &Props) -> Result<()> {
+pub fn check_policy(config: &WorkerConfig, kind: ClientKind, connector: &Props) -> Result<()> {
     let prefix = format!("{}override.", kind.prefix());
     let policy = &config.client_override_policy;
     let forbidden = with_prefix(connector, &prefix).into_keys().find(|name| !policy.allows(name));

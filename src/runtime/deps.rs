@@ -4,15 +4,20 @@
 use std::sync::Arc;
 
 use crate::peers::gossip_tunnel::GossipInbox;
+use crate::peers::observe::Observer;
 use crate::plugins::Registry;
 use crate::runtime::executor::PluginExecutor;
+use crate::runtime::health_state::HealthState;
+use crate::runtime::replay::ReplayHosts;
 use crate::runtime::shared_settings::SharedSettings;
 use connect_backend::Backend;
 use connect_config::WorkerConfig;
+use connect_history::{History, Throttle};
 use connect_metrics::Metrics;
 use connect_pipeline::{LagMonitor, Replay};
 use connect_storage::dedicated_offsets::DedicatedTopicCache;
 use connect_storage::offset_file::FileOffsetStore;
+use connect_tap::Taps;
 use connect_tls::TlsClient;
 
 pub struct Deps {
@@ -30,17 +35,31 @@ pub struct Deps {
     pub dedicated_offset_topics: DedicatedTopicCache,
     /// Set if the worker was started to replay a dead letter queue.
     pub replay: Option<Arc<Replay>>,
+    /// Runs the replays that are requested over REST.
+    pub replay_hosts: ReplayHosts,
+    /// The history of connectors.
+    pub history: History,
+    /// The user, connector and source of the looks at records that have recently been recorded in the history.
+    pub recent_views: parking_lot::Mutex<Throttle<(Option<String>, String, &'static str)>>,
     /// The installed plugins.
     pub registry: Registry,
     pub metrics: Metrics,
     /// Keeps the lag metric of sink tasks current.
     pub lag_monitor: Arc<LagMonitor>,
+    /// The records that tasks sample for clients, and their last rejected records.
+    pub taps: Taps,
     /// Executes plugin code.
     pub executor: PluginExecutor,
     /// The TLS client for requests to other workers.
     pub tls_client: TlsClient,
+    /// The recent rates of tasks, and what else the overview needs between requests.
+    pub health: HealthState,
+    /// Sends queries about rates, logs and the like to other workers.
+    pub observer: Observer,
     /// Receives the gossip that other workers send to the REST port.
     pub gossip_inbox: GossipInbox,
+    /// The users and roles of the REST API.
+    pub access: Arc<connect_access::AccessControl>,
     /// Deduplicates the client settings of tasks.
     pub client_settings: SharedSettings,
 }

@@ -9,19 +9,24 @@ use crate::plugins::PluginCategory;
 use crate::runtime::chain_plugins::{ChainPlugin, chain_plugins};
 use crate::runtime::clients;
 use crate::runtime::deps::Deps;
+use crate::runtime::exactly_once::TaskSetRef;
 use crate::runtime::task_runner;
+use crate::runtime::wall_clock::wall_clock_ms;
 use connect_config::ConnectorKind;
 use connect_config::connector::{retriable_errors_definition, shared_definition};
 use connect_config::providers::hide;
 use connect_metrics::TaskMetrics;
 use connect_pipeline::{
-    DeadLetterQueue, DeadLetterSettings, Delivery, ErrorHandling, ErrorSettings, ReaderFactory, SkippedRecords,
-    SourceDeadLetterQueue, StepClasses,
+    BadRecordIsolation, DeadLetterQueue, DeadLetterSettings, Delivery, ErrorHandling, ErrorSettings, ReaderFactory,
+    SkippedRecords, SourceDeadLetterQueue, StepClasses,
 };
 use connect_rest_model::ConnectorTaskId;
 
 /// The setting that names the dead letter queue.
 const DLQ_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
+/// For how long a task that looks for its bad record writes one record at a time.
+const ISOLATION_DURATION: Duration = Duration::from_secs(60);
 
 /// The converter that serializes dead letter records for source records that failed before they were converted to
 /// bytes.
@@ -41,7 +46,7 @@ pub fn for_source(
     let queue = dead_letter_settings(&parsed, id).filter(|_| settings.tolerates);
     let queue = queue.map(|settings| source_queue(deps, settings, connector)).transpose()?;
     let classes = reported_classes(&settings, queue.is_some(), deps, connector);
-    Ok((ErrorHandling { settings, classes, queue: None, replay: None, metrics, skipped }, queue))
+    Ok((ErrorHandling { settings, classes, queue: None, replay: None, isolation: None, metrics, skipped }, queue))
 }
 
 /// Builds the error handling of a sink task. `make_reader` opens a reader for the sink's topics.
@@ -57,7 +62,13 @@ pub fn for_sink(
     let queue = dead_letter_settings(&parsed, id).map(|settings| sink_queue(deps, settings, connector, make_reader));
     let (settings, queue) = (error_settings(&parsed), queue.transpose()?.map(Box::new));
     let classes = reported_classes(&settings, queue.is_some(), deps, connector);
-    Ok(ErrorHandling { settings, classes, queue, replay: deps.replay.clone(), metrics, skipped })
+    Ok(ErrorHandling { settings, classes, queue, replay: None, isolation: None, metrics, skipped })
+}
+
+/// Returns the search for a bad record, if the task is being restarted for one.
+pub fn isolation(task_set: &TaskSetRef, connector: &str) -> Option<Box<BadRecordIsolation>> {
+    let is_requested = wall_clock_ms() < task_set.state().isolate_until_ms(connector)?;
+    is_requested.then(|| Box::new(BadRecordIsolation::new(ISOLATION_DURATION)))
 }
 
 /// Returns whether a connector has non-default error handling, which requires processing its records individually.

@@ -16,6 +16,7 @@ use connect_config::WorkerConfig;
 use connect_config::connector::JAVA_SETTINGS;
 use connect_pipeline::{ChainStep, RejectedRecord, RemoteChain, RemoteError};
 use connect_rest_model::ConnectorTaskId;
+use connect_tap::TaskTap;
 
 /// Creates the JVM chain for a task of the connector class `class`, and the kill handle for its JVM. Errors name the
 /// offending setting.
@@ -26,6 +27,7 @@ pub fn for_task(
     (reason, java): &(ChainReason, &Arc<JavaRuntime>),
     registry: &Registry,
     worker: &WorkerConfig,
+    tap: Option<TaskTap>,
 ) -> Result<(Box<dyn RemoteChain>, KillHandle)> {
     let chain_entries = chain_plugins(connector, default_converters(worker).map(|converter| Some(converter?.0)));
     for chain_plugin in &chain_entries {
@@ -57,7 +59,7 @@ pub fn for_task(
     let jvm_settings = connector.iter().filter(|(name, _)| JAVA_SETTINGS.contains(&name.as_str()));
     let jvm_settings = jvm_settings.map(|(name, value)| (name.clone(), value.clone())).collect();
     let (task, kill_handle) = (TaskName { connector: id.connector.clone(), task: id.task }, KillHandle::default());
-    let jvm_chain = java.chain(class, task, &chain, jvm_settings, &kill_handle)?;
+    let jvm_chain = java.chain(class, task, &chain, jvm_settings, &kill_handle)?.with_tap(tap);
     Ok((remote(jvm_chain, &chain), kill_handle))
 }
 
@@ -160,8 +162,8 @@ mod tests {
             let connector = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
             let id = ConnectorTaskId { connector: "orders".to_owned(), task: 0 };
             let jvm_choice = select_chain(&registry, &connector, default_converters(&worker));
-            let chain =
-                jvm_choice.map(|jvm_choice| for_task(&id, "a.Source", &connector, &jvm_choice, &registry, &worker));
+            let chain = jvm_choice
+                .map(|jvm_choice| for_task(&id, "a.Source", &connector, &jvm_choice, &registry, &worker, None));
             chain.transpose().map(|chain| chain.is_some())
         };
         let own = [("transforms", "t"), ("transforms.t.type", "Own")];

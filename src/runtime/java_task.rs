@@ -23,6 +23,7 @@ use connect_config::WorkerConfig;
 use connect_config::connector::JAVA_SETTINGS;
 use connect_pipeline::{Chain, NamedPlugin, PackedPut, PutOutcome, StepSettings};
 use connect_rest_model::ConnectorTaskId;
+use connect_tap::TaskTap;
 
 /// The settings that name the converters of a connector.
 pub const CONVERTERS: [&str; 3] = ["key.converter", "value.converter", "header.converter"];
@@ -45,6 +46,7 @@ pub struct JavaTask {
     stop_timeout: Duration,
     /// Set for a sink that commits its own offsets as a member of its consumer group.
     membership: Option<GroupMembership>,
+    tap: Option<TaskTap>,
     /// Kills the task's JVM.
     pub kill_handle: KillHandle,
 }
@@ -56,6 +58,7 @@ impl JavaTask {
         plugin: &DiscoveredPlugin,
         inputs: &mut TaskInputs,
         worker: &WorkerConfig,
+        tap: Option<TaskTap>,
     ) -> Result<Self> {
         let is_chain_separate = error_handling::is_configured(&inputs.connector_props);
         let dead_letters_skipped_records = error_handling::dead_letters_skipped_records(&inputs.connector_props);
@@ -91,6 +94,7 @@ impl JavaTask {
             dead_letters_skipped_records,
             stop_timeout,
             membership,
+            tap,
             kill_handle,
         })
     }
@@ -122,7 +126,7 @@ impl JavaTask {
     /// Creates a source task.
     pub fn source(&self) -> Result<Box<dyn SourceTask>> {
         let task = self.java.source_task(&self.plugin, self.name(), &self.chain, &self.kill_handle)?;
-        let task = task.with_stop_timeout(self.stop_timeout);
+        let task = task.with_stop_timeout(self.stop_timeout).with_tap(self.tap.clone());
         Ok(Box::new(if self.is_chain_separate {
             task.with_shared_state(&self.shared_task, self.dead_letters_skipped_records)
         } else {
@@ -137,7 +141,9 @@ impl JavaTask {
         if let Some(membership) = &self.membership {
             task = task.with_group_membership(membership);
         }
-        Ok(Box::new(task.with_shared_state(&self.shared_task).with_shared_buffer(&self.buffer)))
+        Ok(Box::new(
+            task.with_shared_state(&self.shared_task).with_shared_buffer(&self.buffer).with_tap(self.tap.clone()),
+        ))
     }
 }
 

@@ -73,7 +73,7 @@ impl fmt::Display for ChainReason {
 pub struct PluginSelection<'a> {
     pub plugin: &'a InstalledPlugin,
     /// Why the built-in connector rejects the configuration, if that rejection is why the jar was selected.
-    rejection: Option<String>,
+    pub rejection: Option<String>,
     /// Set if the connector is built in and its chain runs in a JVM.
     pub java_chain: Option<(ChainReason, &'a Arc<JavaRuntime>)>,
 }

@@ -27,11 +27,12 @@ use connect_backend::{BackendError, NewTopic};
 use connect_config::WorkerConfig;
 use connect_config::connector::{TopicCreationGroups, max_consecutive_put_skips};
 use connect_config::worker::ConverterConfig;
-use connect_metrics::{TaskKind, TaskMetrics};
+use connect_metrics::{Metrics, TaskKind, TaskMetrics, TaskRegistration};
 use connect_pipeline::{
-    Chain, CommitSignal, Control, Converters, DeadLetterQueue, Delivery, Failure, GroupSharing, InitTransactions,
-    MonitoredSink, OffsetReset, PartitionSelector, Phase, PutTolerance, SinkConverter, SinkSettings, SinkTaskRunner,
-    SourceConverter, SourceTaskRunner, TopicCreation, TopicSubscription, TopicTracker, TransformChain,
+    Chain, CommitSignal, Control, Converters, DeadLetterQueue, Delivery, ErrorHandling, Failure, GroupSharing,
+    InitTransactions, MonitoredSink, OffsetReset, PartitionSelector, Phase, PutTolerance, Replay, SinkConverter,
+    SinkSettings, SinkTaskRunner, SourceConverter, SourceTaskRunner, StepSettings, TopicCreation, TopicSubscription,
+    TopicTracker, TransformChain,
 };
 use connect_rest_model::ConnectorTaskId;
 use connect_schema_registry::registry::login::{check_connector, is_registry_converter};
@@ -43,7 +44,7 @@ pub const TASK_CLASS: &str = "task.class";
 
 /// The error for a dead letter queue replay to an unsupported connector. A Java task would see the name of the dead
 /// letter topic instead of the original topic, and a source reads no topics at all.
-const REPLAY_UNSUPPORTED: &str = "a dead letter queue can only be replayed to a sink that runs without Java, \
+pub const REPLAY_UNSUPPORTED: &str = "a dead letter queue can only be replayed to a sink that runs without Java, \
                                   including its converters and transformations; other sinks can read the queue as an \
                                   ordinary topic by listing it in `topics`";
 
@@ -68,6 +69,8 @@ pub struct TaskInputs {
     pub sharing: GroupSharing,
     /// The generation of tasks that this task belongs to. An exactly-once source cannot start without it.
     pub task_set: Option<TaskSetRef>,
+    /// Set if the task reads its dead letter queue instead of its topics.
+    pub replay: Option<Arc<Replay>>,
 }
 
 /// Returns the task configurations as stored in the config topic: the generated ones plus the task class and, for
@@ -110,8 +113,9 @@ pub fn prepare(
     selected.check(&inputs.connector_props).map_err(|error| Failure::new(Phase::Configure, &error))?;
     let plugin = selected.plugin;
     let plugin_status = selected.log_and_describe(&deps.registry, &inputs.connector_props);
-    let java =
-        plugin.java.as_ref().map(|java| JavaTask::new(&java.runtime, &java.discovered, &mut inputs, &deps.config));
+    let tap = control.phase.tap();
+    let java = plugin.java.as_ref();
+    let java = java.map(|java| JavaTask::new(&java.runtime, &java.discovered, &mut inputs, &deps.config, tap.cloned()));
     let java = java.transpose().map_err(|error| Failure::new(Phase::Configure, &error))?.map(Arc::new);
     // A chain that runs in the worker is built later, inside the runner. Until then, `Local(())` stands for it.
     let (chain_location, kill_handle) = match (&java, &selected.java_chain) {
@@ -123,12 +127,13 @@ pub fn prepare(
             jvm_choice,
             &deps.registry,
             &deps.config,
+            tap.cloned(),
         )
         .map(|(chain, kill_handle)| (Chain::Remote(chain), Some(kill_handle)))
         .map_err(|error| Failure::new(Phase::Configure, &error))?,
         (None, None) => (Chain::Local(()), None),
     };
-    if deps.replay.is_some()
+    if inputs.replay.is_some()
         && !matches!((&chain_location, &plugin.factory), (Chain::Local(()), PluginFactory::Sink(..)))
     {
         return Err(Failure::from_message(Phase::Configure, REPLAY_UNSUPPORTED));
@@ -164,6 +169,14 @@ fn construct<T>(make: impl FnOnce() -> connect_api::Result<T>) -> Result<T, Fail
     result.map_err(|error| Failure::new(Phase::Configure, &error))
 }
 
+fn register_metrics(deps: &Deps, id: &ConnectorTaskId, kind: TaskKind, connector: &Props) -> TaskRegistration {
+    let registration = deps.metrics.register_task(&id.connector, id.task, kind);
+    // Invalid settings are reported when the chain is built.
+    let steps = StepSettings::parse_all(connector).unwrap_or_default();
+    registration.set_transformations(steps.into_iter().map(|step| step.alias).collect());
+    registration
+}
+
 fn prepare_source(
     (blocking, task): (bool, Box<dyn SourceTask>),
     inputs: TaskInputs,
@@ -174,7 +187,7 @@ fn prepare_source(
     control: Control,
 ) -> Result<PreparedRunner, Failure> {
     let TaskInputs { id, props, connector_props, topics, task_set, .. } = inputs;
-    let registration = deps.metrics.register_task(&id.connector, id.task, TaskKind::Source);
+    let registration = register_metrics(deps, &id, TaskKind::Source, &connector_props);
     let metrics = registration.metrics();
     let (delivery, transactions) = source_delivery(deps, &id, &connector_props, task_set, metrics.clone())?;
     let creation = topic_creation(deps, &connector_props).map_err(|error| Failure::new(Phase::Configure, &error))?;
@@ -301,30 +314,39 @@ fn prepare_sink(
     offset_backups: Arc<ConnectorOffsets>,
     control: Control,
 ) -> Result<PreparedRunner, Failure> {
-    let TaskInputs { id, props, connector_props, task_count, topics: topic_tracker, sharing, .. } = inputs;
+    let TaskInputs { id, props, connector_props, task_count, topics: topic_tracker, sharing, task_set, replay } =
+        inputs;
     let packed_put = java.and_then(JavaTask::packed_put);
     let task_commits_offsets = java.is_some_and(JavaTask::commits_offsets);
     let (blocking, task) = construct(|| make().map(|task| (task.blocking(), task)))?;
-    let registration = deps.metrics.register_task(&id.connector, id.task, TaskKind::Sink);
+    let registration = match replay {
+        // A replay runs beside the connector's own task 0, and must not show up as that task.
+        Some(_) => Metrics::new().register_task(&id.connector, id.task, TaskKind::Sink),
+        None => register_metrics(deps, &id, TaskKind::Sink, &connector_props),
+    };
     let metrics = registration.metrics();
     let config_failure = |error: ConnectError| Failure::new(Phase::Configure, &error);
     let (consumer, subscription) =
-        consumer_and_topics(deps, &id.connector, &connector_props).map_err(config_failure)?;
+        consumer_and_topics(deps, &id.connector, &connector_props, replay.as_deref()).map_err(config_failure)?;
     let selection = Arc::new(PartitionSelector::new(subscription, id.task, task_count));
     let (group, reset) = (consumer.group.clone(), consumer.reset);
-    deps.lag_monitor.add(MonitoredSink {
-        metrics: Arc::downgrade(&metrics),
-        selection: selection.clone(),
-        group,
-        reset,
-    });
     let (backend, isolation) = (deps.backend.clone(), consumer.isolation);
     let settings = deps.client_settings.shared(consumer.settings);
+    if replay.is_none() {
+        deps.lag_monitor.add(MonitoredSink {
+            metrics: Arc::downgrade(&metrics),
+            selection: selection.clone(),
+            group,
+            reset,
+            reader: (settings.clone(), isolation),
+        });
+    }
     let reader_settings = settings.clone();
     let make_reader = Box::new(move || backend.shared_reader(&reader_settings, isolation));
     let skipped_records = control.phase.skipped.clone();
     let errors = error_handling::for_sink(deps, &id, &connector_props, make_reader, metrics.clone(), skipped_records);
-    let errors = errors.map_err(config_failure)?;
+    let search = task_set.and_then(|set| error_handling::isolation(&set, &id.connector));
+    let errors = ErrorHandling { replay, isolation: search, ..errors.map_err(config_failure)? };
     let max_consecutive_skips = max_consecutive_put_skips(&connector_props).map_err(config_failure)?;
     let put_tolerance =
         max_consecutive_skips.map(|max_consecutive_skips| PutTolerance { create_task: make, max_consecutive_skips });
@@ -375,9 +397,10 @@ fn consumer_and_topics(
     deps: &Deps,
     name: &str,
     connector: &Props,
+    replay: Option<&Replay>,
 ) -> connect_api::Result<(SinkConsumer, TopicSubscription)> {
     let client = clients::sink_consumer(&deps.config, name, connector)?;
-    let Some(replay) = &deps.replay else { return Ok((client, TopicSubscription::from_props(connector)?)) };
+    let Some(replay) = replay else { return Ok((client, TopicSubscription::from_props(connector)?)) };
     // Always replay from the first record, even if the connector normally starts at the latest offset.
     let client = SinkConsumer { group: replay.group.clone(), reset: OffsetReset::Earliest, ..client };
     Ok((client, TopicSubscription::Listed(vec![replay.queue.clone()])))
@@ -399,7 +422,7 @@ fn build_chain<T>(
                     metrics.publish_converter(is_key, plugin_metrics);
                 }
             }
-            Ok(Chain::Local(make(transforms, converters)))
+            Ok(Chain::Local(make(transforms.with_counters(metrics.step_counters()), converters)))
         }
         Chain::Remote(remote) => Ok(Chain::Remote(remote)),
         Chain::InTask => Ok(Chain::InTask),
@@ -408,7 +431,7 @@ fn build_chain<T>(
 
 /// Creates and configures the transformations and converters. Converters that the connector does not set use the
 /// worker's class and settings (Java: `Worker.startTask`).
-fn transformations_and_converters(
+pub(super) fn transformations_and_converters(
     registry: &Registry,
     worker: &WorkerConfig,
     connector: &Props,
@@ -483,7 +506,8 @@ pub fn converter(
     Ok(converter)
 }
 
-fn header_converter(
+/// Creates and configures a header converter.
+pub fn header_converter(
     registry: &Registry,
     class: &str,
     settings: &Props,

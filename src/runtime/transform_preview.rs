@@ -10,12 +10,11 @@ use crate::runtime::plugin_runtime::{default_converters, select_chain};
 use crate::runtime::task_runner;
 use connect_config::WorkerConfig;
 use connect_pipeline::{RemoteChain, TransformChain};
+use connect_record_json::JSON_SETTINGS;
 use connect_rest_model::ConnectorTaskId;
 
 /// The converter used to display records.
 const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
-/// Converter settings that show decimals as numbers and preserve nulls.
-pub const JSON_SETTINGS: [(&str, &str); 2] = [("decimal.format", "NUMERIC"), ("replace.null.with.default", "false")];
 
 /// A configured transformation chain.
 pub enum TransformPreview {
@@ -28,15 +27,13 @@ pub enum TransformPreview {
 impl TransformPreview {
     /// Builds the transformations from a connector's settings. Its converters are ignored.
     pub fn new(connector: &Props, registry: &Registry) -> Result<TransformPreview> {
-        let mut connector = connector.clone();
-        connector.retain(|name, _| !CONVERTERS.iter().any(|setting| name.starts_with(setting)));
+        let (connector, worker) = with_json_converters(connector)?;
         let id = ConnectorTaskId { connector: connector.get("name").cloned().unwrap_or_default(), task: 0 };
         let class = connector.get("connector.class").map(String::as_str).unwrap_or_default();
-        let worker = json_worker()?;
         match select_chain(registry, &connector, default_converters(&worker)) {
             Some(jvm_choice) => {
                 let (chain, kill_handle) =
-                    java_chain::for_task(&id, class, &connector, &jvm_choice, registry, &worker)?;
+                    java_chain::for_task(&id, class, &connector, &jvm_choice, registry, &worker, None)?;
                 Ok(TransformPreview::Java(chain, kill_handle))
             }
             None => task_runner::transformations(registry, &connector).map(TransformPreview::Native),
@@ -44,13 +41,15 @@ impl TransformPreview {
     }
 }
 
-/// Returns a placeholder worker configuration with JSON converters. No worker runs with it, and its broker is never
-/// contacted.
-fn json_worker() -> Result<WorkerConfig> {
+/// Returns a connector's settings without its converters, and a placeholder worker configuration that supplies JSON
+/// converters instead. No worker runs with it, and its broker is never contacted.
+pub(super) fn with_json_converters(connector: &Props) -> Result<(Props, WorkerConfig)> {
+    let mut connector = connector.clone();
+    connector.retain(|name, _| !CONVERTERS.iter().any(|setting| name.starts_with(setting)));
     let mut worker = Props::from([("bootstrap.servers".to_owned(), "localhost:9092".to_owned())]);
     for converter in CONVERTERS {
         worker.insert(converter.to_owned(), JSON.to_owned());
         worker.extend(JSON_SETTINGS.map(|(name, value)| (format!("{converter}.{name}"), value.to_owned())));
     }
-    WorkerConfig::from_props(worker)
+    Ok((connector, WorkerConfig::from_props(worker)?))
 }

@@ -4,14 +4,23 @@
 //! time-limited permission to run units.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use connect_api::{ConfigKey, Props};
 
-use super::{HerderResult, Precondition};
+use super::health::OverviewRequest;
+use super::{Author, HerderResult, Precondition};
 use crate::actors::queries::UnitsPage;
+use crate::peers::observe::SealedQuery;
 use crate::peers::probe::{IndirectProbeResponse, WorkerIdentity};
+use connect_access::Caller;
 use connect_config::connector::ConfigInfos;
+use connect_health::logs::LogQuery;
+use connect_metrics::ReportedConnector;
+use connect_rest_model::{ChangeInfo, HistoryPage, RollbackRequest, RollbackResponse};
+use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Overview};
 use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffsets, ConnectorStatus, DryRunAction, EvictedWorker, ExpandedConnector,
     LoggerInfo, OffsetChange, OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
@@ -41,8 +50,32 @@ pub trait ManagementApi: Send + Sync {
     /// apart processes that have the same worker id.
     async fn can_reach_worker(&self, worker_id: String, nonce: u64) -> HerderResult<IndirectProbeResponse>;
 
+    /// Answers a query from a worker that is gathering rates, logs or the like. The answer is sealed too.
+    async fn observe(&self, query: SealedQuery) -> HerderResult<Vec<u8>>;
+
+    /// Summarizes the workers, and the health of the connectors that the caller may view.
+    async fn overview(&self, caller: Arc<Caller>, request: OverviewRequest) -> HerderResult<Overview>;
+
+    /// Returns the recent total rates, and the separate rates of some connectors.
+    async fn cluster_series(&self, caller: Arc<Caller>, connectors: Vec<String>) -> HerderResult<ClusterSeries>;
+
+    /// Returns the connectors whose health and dead letters this worker exposes as metrics. Asks no other worker.
+    async fn reported_connectors(&self) -> HerderResult<Vec<ReportedConnector>>;
+
+    /// Returns the health of a connector, with its tasks, pipeline and errors.
+    async fn connector_health(&self, caller: Arc<Caller>, name: String) -> HerderResult<ConnectorHealth>;
+
+    /// Returns the recent rates and lag of a connector.
+    async fn connector_series(&self, name: String) -> HerderResult<ConnectorSeries>;
+
+    /// Returns a connector's recent log lines from all workers. If there are none, waits up to `wait` for some.
+    async fn logs(&self, caller: Arc<Caller>, query: LogQuery, wait: Duration) -> HerderResult<ConnectorLogs>;
+
     /// Lists the members and, if `page` is given, one page of units.
     async fn cluster(&self, page: Option<UnitsPage>) -> HerderResult<ClusterView>;
+
+    /// Checks the brokers, the internal topics and all workers, without changing anything.
+    async fn cluster_checks(&self) -> HerderResult<connect_rest_model::ClusterChecks>;
 
     /// Removes another worker from the cluster.
     async fn evict(&self, worker_id: String) -> HerderResult<EvictedWorker>;
@@ -95,6 +128,29 @@ pub trait ManagementApi: Send + Sync {
     /// Checks a connector change without applying it.
     async fn dry_run(&self, name: String, change: ConnectorChange) -> HerderResult<DryRun>;
 
+    /// Returns a service that makes its requests on behalf of `author`.
+    fn with_author(self: Arc<Self>, author: Author) -> Arc<dyn ManagementApi>;
+
+    /// Returns a page of the history of one connector, or of all connectors that the author may view.
+    async fn history(&self, query: connect_history::Query) -> HerderResult<HistoryPage>;
+
+    /// Returns the change that wrote each connector's current configuration.
+    async fn latest_changes(&self) -> HerderResult<BTreeMap<String, ChangeInfo>>;
+
+    /// Stores an earlier version of a configuration again. Also returns the offset of the new connector record, unless
+    /// this is a dry run.
+    async fn roll_back(
+        &self,
+        name: String,
+        request: RollbackRequest,
+        precondition: Precondition,
+        is_dry_run: bool,
+    ) -> HerderResult<(RollbackResponse, Option<i64>)>;
+
+    /// Records in the history that the author is about to see record contents from `source`, such as `the tap`. Repeated
+    /// calls yield one entry in ten minutes.
+    async fn record_view(&self, connector: String, source: &'static str) -> HerderResult<()>;
+
     /// Pauses, resumes or stops a connector.
     async fn set_target_state(&self, name: String, target: TargetState) -> HerderResult<()>;
 
@@ -133,11 +189,23 @@ pub trait ManagementApi: Send + Sync {
 
     async fn delete_savepoint(&self, connector: String, name: String) -> HerderResult<()>;
 
+    /// Opens a connector's tap on all workers, and returns the records that its tasks have sampled.
+    async fn tap(&self, connector: String, request: super::TapRequest)
+    -> HerderResult<connect_rest_model::TapResponse>;
+
+    /// Runs records through a new instance of a connector's converters and transformations.
+    async fn trial(&self, connector: String, trial: super::Trial) -> HerderResult<connect_rest_model::TrialResponse>;
+
     /// Validates a connector configuration. Works without Kafka, and while the worker is starting.
     async fn validate(&self, plugin: String, config: RawConfig) -> HerderResult<ConfigInfos>;
 
     /// Lists the settings of a plugin. Works without Kafka, and while the worker is starting.
     async fn plugin_definition(&self, plugin: String, version: Option<String>) -> HerderResult<Vec<ConfigKey>>;
+
+    /// Returns the operations on dead letters and topics, if the service has access to topics.
+    fn records(&self) -> Option<&dyn super::RecordsApi> {
+        None
+    }
 
     /// Lists all known loggers.
     async fn loggers(&self) -> HerderResult<BTreeMap<String, LoggerInfo>>;
@@ -181,6 +249,8 @@ pub struct DryRun {
     pub action: DryRunAction,
     /// The configuration that would be stored or deleted.
     pub config: Props,
+    /// Likely mistakes that do not make the configuration invalid.
+    pub warnings: Vec<connect_config::connector::ConfigWarning>,
 }
 
 /// The offsets that a connector should resume from.

@@ -28,7 +28,8 @@ impl ConnectService {
     /// Checks the herder's health. Until the internal topics have been read, returns `Unavailable` with the reason.
     pub(super) async fn check_health(&self) -> HerderResult<String> {
         let context = self.context()?;
-        query_herder(&context.stores.herder, GetHealth).await?.map_err(HerderError::Unavailable)
+        let message = query_herder(&context.stores.herder, GetHealth).await?.map_err(HerderError::Unavailable)?;
+        Ok(context.with_history_warning(message))
     }
 
     /// Returns this process's identity, which is available even before it joins the cluster. While the herder is

@@ -21,11 +21,14 @@ pub(super) const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The internal topics, with a snapshot of their state from when the request started.
+#[derive(Clone)]
 pub(super) struct RequestContext {
     pub(super) deps: Arc<Deps>,
+    pub(super) author: Arc<super::Author>,
     pub(super) stores: OpenStores,
     pub(super) state: ClusterState,
     pub(super) statuses: StatusState,
+    pub(super) dead_letter_counts: Arc<super::dead_letters::DeadLetterCounts>,
 }
 
 impl RequestContext {

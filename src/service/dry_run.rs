@@ -9,6 +9,7 @@ use crate::service::{ConnectorChange, DryRun, HerderError, HerderResult, Precond
 use connect_config::client_settings::ClientKind;
 use connect_rest_model::DryRunAction;
 use connect_storage::ClusterState;
+use connect_storage::change::Change;
 use connect_storage::config_records::ConfigRecord;
 use connect_storage::records::{RawConfig, non_null_settings};
 
@@ -23,6 +24,7 @@ impl RequestContext {
         // Read to the end first, because the real request checks against the whole topic, including what other workers
         // have just written.
         self.stores.config.log().read_to_end(BROKER_TIMEOUT).await.map_err(|error| catch_up_error(&error))?;
+        self.check_history_for_dry_run()?;
         let state = self.stores.config.snapshot();
         let (config, mode) = match change {
             ConnectorChange::Create(config) => (config, PutMode::Create(None)),
@@ -32,23 +34,24 @@ impl RequestContext {
             }
             ConnectorChange::Delete(precondition) => {
                 let config = non_null_settings(&stored_config(&state, &name, &precondition)?);
-                return Ok(DryRun { action: DryRunAction::Delete, config });
+                return Ok(DryRun { action: DryRunAction::Delete, config, warnings: Vec::new() });
             }
         };
-        let config = self.check_config(config).await?;
+        let (config, warnings) = self.check_config_with_warnings(config).await?;
         mode.check(&state, &name)?;
-        self.check_record_size(&name, &config)?;
+        let header = self.draft_change(&name, &config).await.plan(&state).header;
+        self.check_record_size(&name, &config, &header)?;
         let action = if require_connector(&state, &name).is_ok() { DryRunAction::Update } else { DryRunAction::Create };
-        Ok(DryRun { action, config: non_null_settings(&config) })
+        Ok(DryRun { action, config: non_null_settings(&config), warnings })
     }
 
     /// Fails if the configuration exceeds the record size limit of the producer that would write it.
-    fn check_record_size(&self, name: &str, config: &RawConfig) -> HerderResult<()> {
+    fn check_record_size(&self, name: &str, config: &RawConfig, header: &Change) -> HerderResult<()> {
         let producer = clients::internal_client_settings(&self.deps.config, ClientKind::Producer);
         let producer = producer.map_err(|error| HerderError::Internal(error.to_string()))?;
         let limit = producer.get("message.max.bytes").and_then(|limit| limit.parse().ok());
         let limit = limit.unwrap_or(DEFAULT_RECORD_BYTES_MAX);
-        let record = ConfigRecord::Connector(name.to_owned(), Some(config.clone()));
+        let record = header.attach_to(vec![ConfigRecord::Connector(name.to_owned(), Some(config.clone()))]).remove(0);
         let size = record.encode(self.stores.config.log().topic()).size() + RECORD_OVERHEAD_BYTES;
         if size > limit {
             return Err(too_large(format!("the configuration takes {size} bytes, and the limit is {limit}")));

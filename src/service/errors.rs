@@ -25,6 +25,19 @@ pub(super) fn broker_error(error: &BackendError, summary: &str) -> HerderError {
     execution_error(format!("{summary}: {error}"), error.is_retriable())
 }
 
+/// Converts the error of an operation on a topic that the client chose. The brokers' refusal is then the client's error.
+pub(super) fn topic_error(error: &BackendError, summary: &str) -> HerderError {
+    use BackendError::{BatchTooLarge, LogTruncated, OffsetOutOfRange, RecordTooLarge, Rejected, TooFewBrokers};
+    match error {
+        Rejected(_) | RecordTooLarge(_) | BatchTooLarge(_) | TooFewBrokers(_) => {
+            HerderError::BadRequest(format!("{summary}: {error}"))
+        }
+        // Retention has removed records since the request began.
+        OffsetOutOfRange(_) | LogTruncated { .. } => HerderError::Unavailable(format!("{summary}: {error}; try again")),
+        _ => broker_error(error, summary),
+    }
+}
+
 /// Converts a failure to read source offsets or savepoints.
 pub(super) fn offset_read_error(error: &OffsetError) -> HerderError {
     execution_error(format!("the source offsets could not be read: {error}"), error.is_retriable())

@@ -7,27 +7,41 @@
 //! as what is running on this worker, is fetched with the messages in `actors/queries.rs`.
 
 mod api;
+pub(crate) mod checks;
 mod cluster;
 mod context;
+mod dead_letters;
 mod dry_run;
 mod errors;
 mod executor;
+mod health;
 mod herder_query;
+mod history;
 pub mod loggers;
+mod observe;
 mod offset_changes;
 mod offsets;
 mod operations;
 mod outage;
 mod patch;
+mod permissions;
 mod plugin_calls;
 mod precondition;
+pub(crate) mod reading;
 mod reads;
+mod records_api;
 mod request_error;
 mod restarts;
 mod savepoints;
+mod scrape;
+mod sink_positions;
+mod sink_records;
+mod tap;
 #[cfg(test)]
 mod tests;
+mod topic_access;
 mod topics;
+mod trial;
 pub mod validation;
 mod writes;
 
@@ -46,10 +60,18 @@ pub use api::{ConnectorChange, DryRun, ManagementApi, OffsetChangeResult, Offset
 #[cfg(test)]
 pub(crate) use cluster::INDIRECT_PROBES_MAX;
 use context::RequestContext;
+pub use dead_letters::{DeadLetterQuery, PAGE_RECORDS_MAX, content_of, dead_letter};
 use executor::RequestExecutor;
 pub use executor::{REQUEST_QUEUE, REQUEST_TIMEOUT};
+pub use health::OverviewRequest;
+pub use history::Author;
 pub use precondition::{Precondition, Versions};
+pub use records_api::RecordsApi;
 pub use request_error::{HerderError, HerderResult};
+pub use sink_positions::LogPosition;
+pub use tap::TapRequest;
+pub use topic_access::{TOPIC_RECORDS_MAX, TOPIC_WAIT_MAX, TopicQuery, TopicStart};
+pub use trial::{Trial, TrialConfig, TrialSource};
 
 /// How long a read waits to catch up with other workers' writes before it falls back to the local state.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -77,7 +99,10 @@ pub struct ConnectService {
     herder_state: watch::Receiver<HerderState>,
     /// Limits concurrent probes on behalf of other workers.
     probes: Arc<Semaphore>,
+    dead_letter_counts: Arc<dead_letters::DeadLetterCounts>,
     executor: RequestExecutor,
+    /// On whose behalf the requests are made.
+    author: Arc<Author>,
 }
 
 impl ConnectService {
@@ -85,14 +110,28 @@ impl ConnectService {
     /// log inside `span`.
     pub fn new(deps: Arc<Deps>, herder_state: watch::Receiver<HerderState>, runtime: Handle, span: Span) -> Self {
         let probes = Arc::new(Semaphore::new(cluster::INDIRECT_PROBES_MAX));
-        ConnectService { deps, herder_state, probes, executor: RequestExecutor::new(runtime, span) }
+        ConnectService {
+            deps,
+            herder_state,
+            probes,
+            dead_letter_counts: Arc::default(),
+            author: Arc::default(),
+            executor: RequestExecutor::new(runtime, span),
+        }
     }
 
     /// Returns a context with the current local state, or an error if the internal topics are not open yet.
     fn context(&self) -> HerderResult<RequestContext> {
         let stores = self.herder_state.borrow().stores.clone().map_err(HerderError::Unavailable)?;
         let (state, statuses) = (stores.config.snapshot(), stores.status.snapshot());
-        Ok(RequestContext { deps: self.deps.clone(), stores, state, statuses })
+        Ok(RequestContext {
+            deps: self.deps.clone(),
+            dead_letter_counts: self.dead_letter_counts.clone(),
+            author: self.author.clone(),
+            stores,
+            state,
+            statuses,
+        })
     }
 
     /// Returns a context that includes everything other workers wrote before this call, unless the brokers are too

@@ -50,6 +50,7 @@ use crate::runtime::sink_groups::{consumer_group, other_sinks};
 use crate::service::herder_query::query_herder;
 use crate::service::{HerderError, HerderResult, OffsetChangeResult, OffsetTarget};
 use connect_backend::ProducerRecord;
+use connect_history::Action;
 use connect_pipeline::InitTransactionsError;
 use connect_storage::ClusterState;
 use connect_storage::config_records::{ConfigRecord, TargetState};
@@ -111,8 +112,10 @@ struct TargetStateChanged;
 
 impl RequestContext {
     pub(super) async fn change_offsets(&self, connector: &str, to: &OffsetTarget) -> HerderResult<OffsetChangeResult> {
+        let entry = self.begin_entry().await?;
         for _ in 0..ATTEMPTS_MAX {
             if let Some(result) = self.try_change_offsets(connector, to).await? {
+                entry.record(connector, Action::OffsetsChanged, &change_summary(to)).await;
                 return Ok(result);
             }
         }
@@ -290,6 +293,15 @@ impl RequestContext {
         }
         read_back(target, entries).await?;
         Ok(true)
+    }
+}
+
+/// Describes an offset change for the history.
+fn change_summary(to: &OffsetTarget) -> String {
+    match to {
+        OffsetTarget::Offsets(changes) => format!("changed offsets: {}", serde_json::json!(changes)),
+        OffsetTarget::Beginning => "removed all offsets".to_owned(),
+        OffsetTarget::Savepoint(name) => format!("restored the offsets of savepoint {name}"),
     }
 }
 

@@ -3,19 +3,27 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use connect_api::ConfigKey;
 
+use super::health::OverviewRequest;
 use super::patch::Patch;
 use super::writes::PutMode;
 use super::{
-    ConnectService, ConnectorChange, DryRun, HerderResult, ManagementApi, Needs, OffsetChangeResult, OffsetTarget,
-    Precondition, RestartRequest, loggers, validation,
+    Author, ConnectService, ConnectorChange, DryRun, HerderResult, ManagementApi, Needs, OffsetChangeResult,
+    OffsetTarget, Precondition, RestartRequest, loggers, permissions, validation,
 };
 use crate::actors::queries::UnitsPage;
+use crate::peers::observe::SealedQuery;
 use crate::peers::probe::{IndirectProbeResponse, WorkerIdentity};
+use connect_access::Caller;
 use connect_config::connector::ConfigInfos;
+use connect_health::logs::LogQuery;
+use connect_metrics::ReportedConnector;
+use connect_rest_model::{ChangeInfo, HistoryPage, RollbackRequest, RollbackResponse};
+use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Overview};
 use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffsets, ConnectorStatus, EvictedWorker, ExpandedConnector, LoggerInfo,
     OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
@@ -48,8 +56,43 @@ impl ManagementApi for ConnectService {
         self.executor.run(async move { service.probe_member(&worker_id, nonce).await }).await
     }
 
+    async fn observe(&self, query: SealedQuery) -> HerderResult<Vec<u8>> {
+        self.run(Needs::NOTHING, move |context| async move { context.answer_peer(query).await }).await
+    }
+
+    async fn overview(&self, caller: Arc<Caller>, request: OverviewRequest) -> HerderResult<Overview> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.overview(&caller, request).await }).await
+    }
+
+    async fn cluster_series(&self, caller: Arc<Caller>, connectors: Vec<String>) -> HerderResult<ClusterSeries> {
+        self.run(Needs::NOTHING, move |context| async move { Ok(context.cluster_series(&caller, connectors).await) })
+            .await
+    }
+
+    async fn reported_connectors(&self) -> HerderResult<Vec<ReportedConnector>> {
+        // A scrape must work while the request queue is full, so it bypasses the queue.
+        self.context()?.reported_connectors().await
+    }
+
+    async fn connector_health(&self, caller: Arc<Caller>, name: String) -> HerderResult<ConnectorHealth> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.connector_health(&caller, &name).await })
+            .await
+    }
+
+    async fn connector_series(&self, name: String) -> HerderResult<ConnectorSeries> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.connector_series(name).await }).await
+    }
+
+    async fn logs(&self, caller: Arc<Caller>, query: LogQuery, wait: Duration) -> HerderResult<ConnectorLogs> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.logs(&caller, query, wait).await }).await
+    }
+
     async fn cluster(&self, page: Option<UnitsPage>) -> HerderResult<ClusterView> {
         self.run(Needs::NOTHING, move |context| async move { context.cluster(page).await }).await
+    }
+
+    async fn cluster_checks(&self) -> HerderResult<connect_rest_model::ClusterChecks> {
+        self.run(Needs::NOTHING, move |context| async move { Ok(context.cluster_checks().await) }).await
     }
 
     async fn evict(&self, worker_id: String) -> HerderResult<EvictedWorker> {
@@ -125,6 +168,35 @@ impl ManagementApi for ConnectService {
         self.run(Needs::KAFKA, move |context| async move { context.dry_run(name, change).await }).await
     }
 
+    fn with_author(self: Arc<Self>, author: Author) -> Arc<dyn ManagementApi> {
+        Arc::new(ConnectService { author: Arc::new(author), ..ConnectService::clone(&self) })
+    }
+
+    async fn history(&self, query: connect_history::Query) -> HerderResult<HistoryPage> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.history(query).await }).await
+    }
+
+    async fn latest_changes(&self) -> HerderResult<BTreeMap<String, ChangeInfo>> {
+        self.run(Needs::LATEST_STATE, move |context| async move { Ok(context.latest_changes()) }).await
+    }
+
+    async fn roll_back(
+        &self,
+        name: String,
+        request: RollbackRequest,
+        precondition: Precondition,
+        is_dry_run: bool,
+    ) -> HerderResult<(RollbackResponse, Option<i64>)> {
+        self.run(Needs::KAFKA, move |context| async move {
+            context.roll_back(name, request, precondition, is_dry_run).await
+        })
+        .await
+    }
+
+    async fn record_view(&self, connector: String, source: &'static str) -> HerderResult<()> {
+        self.run(Needs::NOTHING, move |context| async move { context.record_view(connector, source).await }).await
+    }
+
     async fn set_target_state(&self, name: String, target: TargetState) -> HerderResult<()> {
         self.run(Needs::KAFKA, move |context| async move { context.set_target_state(name, target).await }).await
     }
@@ -178,14 +250,35 @@ impl ManagementApi for ConnectService {
         self.run(Needs::KAFKA, move |context| async move { context.delete_savepoint(&connector, &name).await }).await
     }
 
+    async fn tap(
+        &self,
+        connector: String,
+        request: super::TapRequest,
+    ) -> HerderResult<connect_rest_model::TapResponse> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.tap(&connector, request).await }).await
+    }
+
+    async fn trial(&self, connector: String, trial: super::Trial) -> HerderResult<connect_rest_model::TrialResponse> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.trial(&connector, trial).await }).await
+    }
+
     async fn validate(&self, plugin: String, config: RawConfig) -> HerderResult<ConfigInfos> {
-        let deps = self.deps.clone();
-        self.executor.run(async move { validation::validate(&deps, &plugin, config).await }).await
+        let (deps, caller) = (self.deps.clone(), self.author.caller.clone());
+        let state = self.context().ok().map(|context| context.state);
+        let validate = async move {
+            permissions::check_settings(&deps, &caller, state.as_ref(), &config).await?;
+            validation::validate(&deps, &plugin, config).await
+        };
+        self.executor.run(validate).await
     }
 
     async fn plugin_definition(&self, plugin: String, version: Option<String>) -> HerderResult<Vec<ConfigKey>> {
         let deps = self.deps.clone();
         self.executor.run(async move { validation::plugin_definition(&deps, &plugin, version.as_deref()).await }).await
+    }
+
+    fn records(&self) -> Option<&dyn super::RecordsApi> {
+        Some(self)
     }
 
     async fn loggers(&self) -> HerderResult<BTreeMap<String, LoggerInfo>> {

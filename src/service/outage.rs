@@ -54,16 +54,28 @@ pub(super) async fn read_from_kafka<T>(deps: &Deps, read: BoxFuture<'_, HerderRe
 }
 
 async fn wait_for_outage(deps: &Deps) -> HerderError {
-    let servers = &deps.config.bootstrap_servers;
     loop {
         sleep(PROBE_INTERVAL).await;
-        let cause = match timeout(PROBE_TIMEOUT, deps.backend.admin().cluster_id()).await {
-            Err(_) => format!("no response within {} s", PROBE_TIMEOUT.as_secs()),
-            Ok(Err(error)) if error.is_retriable() => error.to_string(),
-            Ok(_) => continue,
-        };
-        return HerderError::Unavailable(format!("Kafka at {servers} is unreachable: {cause}; retry later"));
+        if let Some(outage) = probe_brokers(deps).await {
+            return HerderError::Unavailable(format!("{outage}; retry later"));
+        }
     }
+}
+
+/// Describes the outage that a standalone worker is in, if any. Its herder cannot tell, because its internal topics are
+/// in memory.
+pub(super) async fn standalone_outage(deps: &Deps) -> Option<String> {
+    deps.offset_file.as_ref()?;
+    probe_brokers(deps).await
+}
+
+async fn probe_brokers(deps: &Deps) -> Option<String> {
+    let cause = match timeout(PROBE_TIMEOUT, deps.backend.admin().cluster_id()).await {
+        Err(_) => format!("no response within {} s", PROBE_TIMEOUT.as_secs()),
+        Ok(Err(error)) if error.is_retriable() => error.to_string(),
+        Ok(_) => return None,
+    };
+    Some(format!("Kafka at {} is unreachable: {cause}", deps.config.bootstrap_servers))
 }
 
 #[cfg(test)]

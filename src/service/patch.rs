@@ -2,6 +2,7 @@
 
 use super::RequestContext;
 use super::errors::{connector_not_found, write_error};
+use super::history::PendingChange;
 use super::writes::write_config;
 use crate::service::{HerderError, HerderResult, Precondition};
 use connect_rest_model::ConnectorInfo;
@@ -75,7 +76,8 @@ impl Patch {
                 }
                 self.validate(context, config).await?;
             }
-            match self.write(context).await {
+            let change = context.begin_change(&self.name, &self.changes).await?;
+            match self.write(context, change).await {
                 Err(CheckedWriteError::Rejected(PatchError::NotValidated(config))) => unvalidated = Some(config),
                 Err(CheckedWriteError::Rejected(PatchError::Rejected(error))) => return Err(error),
                 written => return written.map_err(write_error),
@@ -97,10 +99,14 @@ impl Patch {
         Ok(())
     }
 
-    async fn write(&self, context: &RequestContext) -> Result<ConnectorInfo, CheckedWriteError<PatchError>> {
+    async fn write(
+        &self,
+        context: &RequestContext,
+        change: PendingChange,
+    ) -> Result<ConnectorInfo, CheckedWriteError<PatchError>> {
         let (patch, store) = (self.clone(), &context.stores.config);
         let build_config = move |state: &ClusterState| patch.merge_if_validated(state).map(|config| (config, None));
-        let written = write_config(store, &self.name, build_config).await?;
+        let written = write_config(context, &self.name, change, build_config).await?;
         Ok(written.info(&context.deps.registry, &store.snapshot(), &self.name))
     }
 

@@ -64,7 +64,7 @@ impl RequestContext {
                 continue;
             }
             let info = info.then(|| self.connector_info(&name)).transpose()?;
-            all.insert(name, ExpandedConnector { info, status: status? });
+            all.insert(name, ExpandedConnector { info, status: status?, change: None });
         }
         Ok(all)
     }
@@ -148,7 +148,7 @@ pub(super) fn connector_status(
     })
 }
 
-fn state_info(record: &StatusRecord) -> UnitStatus {
+pub(super) fn state_info(record: &StatusRecord) -> UnitStatus {
     UnitStatus {
         state: record.state.as_str().to_owned(),
         worker_id: record.worker_id.clone(),

@@ -16,6 +16,7 @@ use crate::actors::queries::AppendConfigRecord;
 use crate::service::herder_query::query_herder;
 use crate::service::{HerderError, HerderResult, REQUEST_TIMEOUT};
 use connect_cluster::OwnershipRecord;
+use connect_history::Action;
 use connect_pipeline::Phase;
 use connect_rest_model::{ConnectorStatus, UnitStatus};
 use connect_storage::ClusterState;
@@ -53,9 +54,11 @@ impl RequestContext {
             }
         };
         self.find_or_catch_up(|state, _| exists(state)).await?;
+        let entry = self.begin_entry().await?.for_task(task);
         let request_offset = self
             .append_restart_request(&name, RestartRequest { include_tasks: false, only_failed: false, task })
             .await?;
+        entry.record(&name, Action::Restarted, &restart_summary(std::slice::from_ref(&unit))).await;
         let progress = |statuses: &StatusState| match exists(&self.stores.config.snapshot()) {
             Ok(()) => progress_of(&unit, statuses, request_offset),
             // The connector or task was deleted in the meantime.
@@ -96,7 +99,12 @@ impl RequestContext {
             Ok((units, status))
         };
         let (units, planned) = self.find_or_catch_up(plan_restart).await?;
+        let entry = self.begin_entry().await?;
         let request_offset = self.append_restart_request(&name, request).await?;
+        // Scripts that restart failed tasks every minute must not fill the history.
+        if !units.is_empty() {
+            entry.record(&name, Action::Restarted, &restart_summary(&units)).await;
+        }
         let has_started = |unit: &UnitId, statuses: &StatusState| {
             statuses.unit(unit).is_none_or(|status| holder_has_read(&status.ownership, request_offset))
         };
@@ -144,6 +152,15 @@ impl RequestContext {
         };
         timeout_at(deadline, wait).await.unwrap_or_else(|_| self.stores.status.snapshot())
     }
+}
+
+/// Describes a restart of these units for the history.
+fn restart_summary(units: &[UnitId]) -> String {
+    let name = |unit: &UnitId| match unit {
+        UnitId::Connector(_) => "the connector".to_owned(),
+        UnitId::Task(_, task) => format!("task {task}"),
+    };
+    format!("restarted {}", units.iter().map(name).collect::<Vec<_>>().join(", "))
 }
 
 /// The progress of a unit's restart.

@@ -13,6 +13,7 @@ use connect_api::{ConfigDef, ConfigKey, ConfigValue, ConnectError, ExactlyOnceSu
 use connect_java_host::{DiscoveredPlugin, JavaRuntime, KillHandle};
 
 use super::errors::reference_error;
+use super::permissions::reject_placeholders;
 use super::plugin_calls::{PluginCall, call_plugin, plugin_failure};
 use crate::plugins::{InstalledPlugin, LookupError, PluginCategory, PluginFactory, Registry};
 use crate::runtime::chain_plugins::{self, not_in_jar_message};
@@ -26,13 +27,13 @@ use crate::runtime::sink_groups::may_be_sink;
 use crate::runtime::unsupported::unsupported_setting;
 use crate::service::{HerderError, HerderResult};
 use connect_config::connector::{
-    CONNECTOR_VERSION, ConfigInfos, ConnectorKind, ConnectorPlugin, NestedKind, NestedPlugin, PluginLookup,
-    TopicCreationGroups, WorkerDefaults, invalid_topic_errors, java_definition, reject_missing_version,
-    shared_definition, used_clients, validate_connector,
+    CONNECTOR_VERSION, ConfigInfos, ConfigWarning, ConnectorKind, ConnectorPlugin, NestedKind, NestedPlugin,
+    PluginLookup, TopicCreationGroups, WorkerDefaults, invalid_topic_errors, java_definition, reject_missing_version,
+    shared_definition, suspicious_values, unused_settings, used_clients, validate_connector, with_choices, with_labels,
 };
 use connect_config::providers::{ResolvedConfig, hide};
 use connect_config::runtime::{PLUGIN_RUNTIME, PluginRuntime};
-use connect_config::{typos, warnings};
+use connect_config::warnings;
 use connect_pipeline::{Failure, Phase, TopicSubscription};
 use connect_storage::records::{RawConfig, non_null_settings};
 use connect_storage::status_records::UnitId;
@@ -42,21 +43,25 @@ const CONNECTOR_CLASS: &str = "connector.class";
 /// The plugin call for validating a configuration or listing settings.
 const VALIDATE: PluginCall = PluginCall { activity: "validating its configuration", timeout: Duration::from_secs(60) };
 
-/// Validates a configuration that is about to be written, and returns it if it has no errors.
-pub async fn check(deps: &Arc<Deps>, config: RawConfig) -> HerderResult<RawConfig> {
+/// Validates a configuration that is about to be written, and returns it with its warnings if it has no errors.
+pub async fn check(deps: &Arc<Deps>, config: RawConfig) -> HerderResult<(RawConfig, Vec<ConfigWarning>)> {
     // Resolve outside the plugin call, so that a slow provider does not delay the validation of other connectors.
     let values = references::resolve_config(non_null_settings(&config), &deps.config.providers).await;
     let checked = call_plugin(deps, responsible_unit(&config, ""), VALIDATE, move |deps| {
+        let settings = non_null_settings(&config);
+        reject_placeholders(deps, &settings)?;
+        deps.registry.redact_secrets_of(&settings);
         let values = values.map_err(|error| reference_error(&error));
         let mut warnings = warnings::for_settings(&config);
-        let error_message = match values.and_then(|values| errors_and_suggestions(deps, &config, &values)) {
-            Ok((errors, suggestions)) if errors.is_empty() => {
+        let error_message = match values.and_then(|values| errors_and_unused_settings(deps, &config, &values)) {
+            Ok((errors, mut unused)) if errors.is_empty() => {
                 let connector = config.get("name").and_then(Option::as_deref);
-                suggestions.iter().for_each(|suggestion| tracing::warn!(connector, "{suggestion}"));
-                return Ok(config);
+                unused.iter().for_each(|warning| tracing::warn!(connector, "{}", warning.message));
+                unused.extend(suspicious_values(&config));
+                return Ok((config, unused));
             }
-            Ok((errors, suggestions)) => {
-                warnings.extend(suggestions);
+            Ok((errors, unused)) => {
+                warnings.extend(unused.into_iter().map(|warning| warning.message));
                 format_errors(&errors)
             }
             Err(HerderError::BadRequest(message)) => message,
@@ -86,7 +91,11 @@ pub async fn validate(deps: &Arc<Deps>, plugin: &str, config: RawConfig) -> Herd
         if let Some(reasons) = problems.get(CONNECTOR_CLASS) {
             return Err(HerderError::BadRequest(reasons.join("; ")));
         }
-        let mut checked = validate_blocking(&deps.registry, &worker_defaults(deps), &with_resolved(&config, &values))?;
+        let resolved = with_resolved(&config, &values);
+        let mut checked = validate_blocking(&deps.registry, &worker_defaults(deps), &resolved)?;
+        checked.remove_follow_up_errors();
+        checked.warnings = unused_settings(&resolved, checked.configs.iter().map(|info| info.value.name.as_str()));
+        checked.warnings.extend(suspicious_values(&config));
         check_logins(deps, values.settings(), &mut checked);
         checked.configs.iter_mut().for_each(|info| restore_references(&mut info.value, &values));
         checked.replace_errors_in_bulk(problems);
@@ -160,16 +169,17 @@ fn responsible_unit(config: &RawConfig, plugin: &str) -> UnitId {
     UnitId::Connector(name.to_owned())
 }
 
-/// Returns the errors in a configuration that is about to be written, one sentence each, and typo suggestions for its
-/// setting names.
-fn errors_and_suggestions(
+/// Returns the errors in a configuration that is about to be written, one sentence each, and warnings about the
+/// settings that nothing reads.
+fn errors_and_unused_settings(
     deps: &Deps,
     config: &RawConfig,
     values: &ResolvedConfig,
-) -> HerderResult<(Vec<String>, Vec<String>)> {
+) -> HerderResult<(Vec<String>, Vec<ConfigWarning>)> {
     let config = with_resolved(config, values);
     let mut checked = validate_blocking(&deps.registry, &worker_defaults(deps), &config)?;
-    let suggestions = typos::suggestions(&config, checked.configs.iter().map(|info| info.value.name.as_str()));
+    checked.remove_follow_up_errors();
+    let unused = unused_settings(&config, checked.configs.iter().map(|info| info.value.name.as_str()));
     check_logins(deps, values.settings(), &mut checked);
     let mut errors: Vec<String> = checked.errors().map(str::to_owned).collect();
     // A plugin's validation may accept a null setting, but a connector cannot be started with one.
@@ -193,7 +203,7 @@ fn errors_and_suggestions(
         }
         _ => {}
     }
-    Ok((errors, suggestions))
+    Ok((errors, unused))
 }
 
 /// Adds an error for each of a connector's clients whose login is invalid or not allowed.
@@ -292,7 +302,25 @@ fn run_connector_validation(plugin: &InstalledPlugin, props: &Props) -> HerderRe
         }
         _ => (ExactlyOnceSupport::Unknown, false),
     };
-    Ok((connector.config(), connector.validate(props), exactly_once_support, can_define_transaction_boundaries))
+    let (definition, mut values) = (with_form_hints(plugin, connector.config()), connector.validate(props));
+    // The connector validated with its own definition, which lacks the recommenders that were just added.
+    let recommended = definition.validate(props).into_iter().filter(|value| !value.recommended_values.is_empty());
+    for ConfigValue { name, recommended_values, .. } in recommended {
+        if let Some(value) = values.iter_mut().find(|value| value.name == name && value.recommended_values.is_empty()) {
+            value.recommended_values = recommended_values;
+        }
+    }
+    Ok((definition, values, exactly_once_support, can_define_transaction_boundaries))
+}
+
+/// Adds labels and recommended values to the settings of a Rust plugin. Kafka's own plugins recommend what they do in
+/// Java.
+fn with_form_hints(plugin: &InstalledPlugin, definition: ConfigDef) -> ConfigDef {
+    match plugin.java {
+        Some(_) => definition,
+        None if plugin.class.starts_with("org.apache.kafka.") => with_labels(&definition),
+        None => with_choices(&with_labels(&definition)),
+    }
 }
 
 /// Logs the JVM stack trace and returns an error with only the message.
@@ -306,7 +334,7 @@ fn validation_failure(subject: &str, error: &ConnectError) -> HerderError {
 
 /// Returns the settings that the plugin itself defines.
 fn definition(plugin: &InstalledPlugin) -> HerderResult<ConfigDef> {
-    plugin.config().map_err(|error| unusable(&error))
+    plugin.config().map(|definition| with_form_hints(plugin, definition)).map_err(|error| unusable(&error))
 }
 
 fn unusable(error: &ConnectError) -> HerderError {

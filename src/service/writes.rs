@@ -7,19 +7,23 @@ use std::sync::Arc;
 
 use super::context::{BROKER_TIMEOUT, RequestContext};
 use super::errors::{append_error, catch_up_error, checked_write_error, connector_not_found};
+use super::history::PendingChange;
+use super::permissions;
 use super::reads::{connector_type, task_id};
-use super::validation;
+use super::{CATCH_UP_TIMEOUT, validation};
 use crate::actors::queries::AppendConfigRecord;
 use crate::plugins::Registry;
 use crate::runtime::exactly_once::transactions_required_message;
 use crate::service::herder_query::query_herder;
 use crate::service::{HerderError, HerderResult, Precondition};
+use connect_config::connector::ConfigWarning;
+use connect_history::Action;
 use connect_rest_model::{ConnectorInfo, ConnectorType};
 use connect_storage::ClusterState;
 use connect_storage::config_records::{ConfigRecord, TargetState};
-use connect_storage::config_store::ConfigStore;
 use connect_storage::config_writes;
 use connect_storage::records::{RawConfig, non_null_settings};
+use connect_storage::replays;
 use connect_storage::status_store::StatusState;
 use connect_storage::topic_log::CheckedWriteError;
 use parking_lot::Mutex;
@@ -65,27 +69,49 @@ impl RequestContext {
         config: RawConfig,
         mode: PutMode,
     ) -> HerderResult<(bool, ConnectorInfo)> {
+        let written = self.put_version(&name, config, mode, None).await?;
+        Ok((written.is_new, written.info(&self.deps.registry, &self.stores.config.snapshot(), &name)))
+    }
+
+    /// Like [`Self::put`]. `restored_version` is the version that the configuration comes from, if this is a rollback.
+    pub(super) async fn put_version(
+        &self,
+        name: &str,
+        config: RawConfig,
+        mode: PutMode,
+        restored_version: Option<u64>,
+    ) -> HerderResult<WrittenConfig> {
         let config = self.check_config(config).await?;
         if matches!(mode, PutMode::Create(_)) {
             // Avoid a transaction if the name is already taken.
-            self.find_or_catch_up(|state, _| require_free_name(state, &name)).await?;
+            self.find_or_catch_up(|state, _| require_free_name(state, name)).await?;
         }
+        let mut change = self.begin_change(name, &config).await?;
+        change.restored_version = restored_version;
         let build_config = {
-            let name = name.clone();
+            let name = name.to_owned();
             move |state: &ClusterState| Ok((config.clone(), mode.check(state, &name)?))
         };
-        let written = write_config(&self.stores.config, &name, build_config).await.map_err(checked_write_error)?;
+        let written = write_config(self, name, change, build_config).await.map_err(checked_write_error)?;
         let is_standalone = self.deps.offset_file.is_some();
         if written.is_new && is_standalone {
-            self.await_start(&name, written.offset).await;
+            self.await_start(name, written.offset).await;
         }
-        Ok((written.is_new, written.info(&self.deps.registry, &self.stores.config.snapshot(), &name)))
+        Ok(written)
     }
 
     /// Validates a configuration that is about to be written. Also rejects a source that could not start because
     /// exactly-once delivery is enabled and transactions are unavailable.
     pub(super) async fn check_config(&self, config: RawConfig) -> HerderResult<RawConfig> {
-        let config = validation::check(&self.deps, config).await?;
+        self.check_config_with_warnings(config).await.map(|(config, _)| config)
+    }
+
+    pub(super) async fn check_config_with_warnings(
+        &self,
+        config: RawConfig,
+    ) -> HerderResult<(RawConfig, Vec<ConfigWarning>)> {
+        permissions::check_settings(&self.deps, &self.author.caller, Some(&self.state), &config).await?;
+        let (config, warnings) = validation::check(&self.deps, config).await?;
         if self.deps.config.has_exactly_once_sources()
             && let Some(cause) = self.stores.config.no_transactions()
             && connector_type(&self.deps.registry, &non_null_settings(&config)) == ConnectorType::Source
@@ -97,28 +123,59 @@ impl RequestContext {
                 HerderError::BadRequest(message)
             });
         }
-        Ok(config)
+        Ok((config, warnings))
     }
 
     pub(super) async fn delete(&self, name: String, precondition: Precondition) -> HerderResult<()> {
-        let connector = name.clone();
+        let (connector, change) = (name.clone(), self.begin_change(&name, &RawConfig::new()).await?);
+        let planned = Arc::new(Mutex::new(None));
+        let last_plan = planned.clone();
         let check = move |state: &ClusterState| {
             let present = state.connector(&name);
             precondition.check(&name, present.map(|entry| entry.offset))?;
             require_connector(state, &name)?;
-            Ok(config_writes::delete_connector(&name))
+            let deletion = change.plan_deletion(state);
+            let records = deletion.header.attach_to(config_writes::delete_connector(&name));
+            *last_plan.lock() = Some(deletion);
+            Ok(records)
         };
-        self.stores.config.put_for_connector(&connector, check).await.map(drop).map_err(checked_write_error)
+        self.stores.config.put_for_connector(&connector, check).await.map_err(checked_write_error)?;
+        let deletion = planned.lock().take().expect("the check runs before the commit");
+        self.record_change(&connector, deletion, None).await;
+        Ok(())
     }
 
     pub(super) async fn set_target_state(&self, name: String, target: TargetState) -> HerderResult<()> {
         self.find_or_catch_up(|state, _| require_connector(state, &name)).await?;
+        let entry = self.begin_entry().await?;
+        let is_repeated = self.has_target_state(&name, target).await;
+        self.write_target_state(name.clone(), target).await?;
+        if !is_repeated {
+            let action = match target {
+                TargetState::Started => Action::Resumed,
+                TargetState::Paused => Action::Paused,
+                TargetState::Stopped => Action::Stopped,
+            };
+            entry.record(&name, action, action.as_str()).await;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the connector is known to have this target state, even after other workers' latest writes.
+    async fn has_target_state(&self, name: &str, target: TargetState) -> bool {
+        let (store, has_state) = (&self.stores.config, |state: ClusterState| state.target_state(name) == target);
+        has_state(store.snapshot())
+            && store.log().read_to_end(CATCH_UP_TIMEOUT).await.is_ok()
+            && has_state(store.snapshot())
+    }
+
+    async fn write_target_state(&self, name: String, target: TargetState) -> HerderResult<()> {
         // Changing a stopped connector's offsets rewrites its STOPPED target state in a transaction. Resuming such a
         // connector therefore uses a transaction too, so that it cannot interleave with an offset change. Other changes
         // need only a plain append.
         let is_stopped = self.stores.config.snapshot().target_state(&name) == TargetState::Stopped;
         if target != TargetState::Stopped && !is_stopped {
-            let record = ConfigRecord::TargetState(name, Some(target));
+            let record = replays::pause_or_resume(&self.stores.config.snapshot(), &name, target);
             return query_herder(&self.stores.herder, AppendConfigRecord(record))
                 .await?
                 .map(drop)
@@ -153,15 +210,18 @@ pub(super) struct WrittenConfig {
     /// Whether this write created the connector.
     is_new: bool,
     /// The offset of the connector record.
-    offset: i64,
+    pub(super) offset: i64,
+    /// The number of the configuration in the history.
+    pub(super) version: u64,
     config: RawConfig,
 }
 
 /// Writes the configuration that `build_config` derives from the state, with an initial state for a new connector.
-/// `build_config` may run several times; its last result is the one committed.
+/// `build_config` may run several times; its last result is the one committed. Then records the change.
 pub(super) async fn write_config<E: Send + 'static>(
-    store: &ConfigStore,
+    context: &RequestContext,
     name: &str,
+    change: PendingChange,
     mut build_config: impl FnMut(&ClusterState) -> Result<(RawConfig, Option<TargetState>), E> + Send + 'static,
 ) -> Result<WrittenConfig, CheckedWriteError<E>> {
     let planned = Arc::new(Mutex::new(None));
@@ -172,15 +232,19 @@ pub(super) async fn write_config<E: Send + 'static>(
             let is_new = state.connector(&name).is_none();
             let records = config_writes::put_connector(state, &name, config.clone(), initial);
             let index = records.iter().take_while(|record| !matches!(record, ConfigRecord::Connector(..))).count();
-            *planned.lock() = Some((is_new, index, config));
+            let change = change.plan(state);
+            let records = change.header.attach_to(records);
+            *planned.lock() = Some((is_new, index, config, change));
             Ok(records)
         }
     };
-    let offsets = store.put_for_connector(name, check).await?;
+    let offsets = context.stores.config.put_for_connector(name, check).await?;
     let planned = planned.lock().take();
-    let (is_new, index, config) = planned.expect("the check runs before the commit");
+    let (is_new, index, config, change) = planned.expect("the check runs before the commit");
     // `index` is the position of the connector record among the planned records, which were all written in order.
-    Ok(WrittenConfig { is_new, offset: offsets.get(index).copied().unwrap_or(-1), config })
+    let (offset, version) = (offsets.get(index).copied().unwrap_or(-1), change.header.version);
+    context.record_change(name, change, Some((offset, &config))).await;
+    Ok(WrittenConfig { is_new, offset, version, config })
 }
 
 impl WrittenConfig {

@@ -14,7 +14,7 @@ use crate::support::unique;
 
 const USER: &str = "bob";
 /// The users that can authenticate with the broker.
-const USERS: [&str; 3] = [USER, "carol", "nobody"];
+const USERS: [&str; 4] = [USER, "carol", "dave", "nobody"];
 const PASSWORD: &str = "secret";
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 

@@ -48,6 +48,7 @@ async fn hot_path_instruction_counts_stay_near_baseline() {
     let counts = HOT_PATHS.map(|(label, function, item_count)| (label, profile.instructions(function) / item_count));
     let text: String = counts.iter().map(|(label, count)| format!("{count} {label}\n")).collect();
     println!("{text}");
+    assert_closed_tap_is_checked_once_per_batch(&profile);
     let baseline = Path::new(env!("CARGO_MANIFEST_DIR")).join(BASELINE_FILE);
     if std::env::var_os(REGENERATE_VARIABLE).is_some() {
         return std::fs::write(baseline, format!("{BASELINE_HEADER}{text}")).unwrap();
@@ -60,6 +61,19 @@ async fn hot_path_instruction_counts_stay_near_baseline() {
          {REGENERATE_VARIABLE}=1 cargo test --features failpoints --test it hot_path_instruction_counts -- --ignored",
         regressions.join("\n")
     );
+}
+
+fn assert_closed_tap_is_checked_once_per_batch(profile: &Profile) {
+    let converters = profile.calls("connect_pipeline::convert::");
+    let batches: u64 = ["SourceConverter", "SinkConverter"]
+        .map(|converter| converters[&*format!("connect_pipeline::convert::{converter}::convert")])
+        .iter()
+        .sum();
+    let calls = profile.calls("connect_tap::");
+    println!("calls to the tap for {} records in {batches} batches: {calls:#?}", 2 * RECORDS);
+    assert!(batches < RECORDS / 10 && calls.values().all(|count| *count <= batches));
+    assert_eq!(calls["connect_tap::taps::TaskTap::wants_sample"], batches);
+    assert_eq!(profile.calls("connect_tap::snapshot").len(), 0);
 }
 
 /// Describes each path whose count exceeds the allowed increase or has no baseline.

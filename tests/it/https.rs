@@ -101,6 +101,27 @@ async fn client_certificates_are_required_per_listener() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_certificate_identifies_its_holder() {
+    let tls = TlsFixture::new();
+    tls.write("access", "client=view *\nanonymous=monitor\n");
+    let mut worker = tls.worker();
+    let optional_certificates = CLIENT_AUTH_SETTINGS.replace("required", "requested");
+    let url =
+        tls.add_https_listener(&worker, &format!("{KEYSTORE_SETTINGS}{optional_certificates}access.file=DIR/access"));
+    worker.start();
+    worker.ready().await;
+    let (client, connectors) = (tls.path("client.pem"), format!("{url}/connectors"));
+    let whoami = tls.curl(&format!("{url}/whoami"), &["--cert", &client]).await.unwrap();
+    assert!(whoami.contains(r#""user":"client","method":"certificate""#), "{whoami}");
+    assert_eq!(tls.curl(&connectors, &["--cert", &client]).await, Ok("[]".to_owned()));
+    let other = tls.curl(&connectors, &["--cert", &tls.path("worker.pem")]).await.unwrap();
+    assert!(other.contains("needs the role view, but worker has only"), "{other}");
+    assert!(tls.curl(&connectors, &[]).await.unwrap().contains("but anonymous has only"));
+    // This certificate has the same name, but another issuer.
+    assert!(tls.curl(&connectors, &["--cert", &tls.path("stranger.pem")]).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn workers_probe_each_other_over_advertised_protocol() {
     let (tls, broker) = (TlsFixture::new(), broker().await);
     let advertised = [("rest.advertised.listener", "https")];

@@ -32,7 +32,7 @@ const REPLICATION_FACTOR: &str = "transaction.state.log.replication.factor";
 const SHARED: &str = "shared";
 
 /// A backend that does not implement transactions.
-struct WithoutTransactions(Arc<dyn Backend>);
+pub struct WithoutTransactions(pub Arc<dyn Backend>);
 
 #[async_trait]
 impl Backend for WithoutTransactions {
@@ -105,7 +105,7 @@ async fn single_worker_manages_connectors_and_rejects_exactly_once() {
 }
 
 /// Starts a single broker that cannot create the transaction state log, as with Kafka's default settings.
-async fn start_broker() -> Broker {
+pub async fn start_broker() -> Broker {
     let properties = vec![format!("{REPLICATION_FACTOR}=3")];
     Broker::start_with(BrokerOptions { properties, ..BrokerOptions::default() }).await
 }

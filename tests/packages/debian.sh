@@ -22,6 +22,10 @@ unit=$root/lib/systemd/system/connect-node.service
 logged apt as_root apt-get update
 expect "the package installs" logged apt as_root apt-get install -y --no-install-recommends "$package"
 expect "it has the licence notices" has_notices "$root/usr/share/doc/connect-node"
+expect "it has a man page" grep -qx /usr/share/man/man1/connect-node.1.gz "$root/var/lib/dpkg/info/connect-node.list"
+expect "it has shell completions" test -s "$root/usr/share/bash-completion/completions/connect-node"
+expect "it has the alert rules" test -s "$root/usr/share/connect-node/monitoring/alerts.yml"
+expect "it has the dashboard" test -s "$root/usr/share/connect-node/monitoring/dashboard.json"
 expect "only root and the service can read the settings" \
     test "$(as_root stat -c '%U:%G %a' /etc/connect-node)" = "root:connect-node 750"
 expect "systemd accepts the unit" test -z "$(systemd-analyze verify --root "$root" --recursive-errors no "$unit" 2>&1)"

@@ -28,8 +28,9 @@ pub use in_transactions::pipelined_writer;
 pub use packed::{BlockAllocator, PackedRecords};
 pub use record::{Ack, ConsumerRecord, Header, ProducerRecord, ReadBatch};
 pub use traits::{
-    Backend, ClientSettings, CommittedOffsets, FoundTopic, GroupDescription, Isolation, NewTopic, OffsetAndMetadata,
-    RecordReader, RecordWriter, StartOffset, TopicAdmin, TopicDescription, TransactionalWriter,
+    Backend, BrokersDescription, ClientSettings, CommittedOffsets, FoundTopic, GroupDescription, Isolation, NewTopic,
+    OffsetAndMetadata, RecordReader, RecordWriter, StartOffset, TopicAdmin, TopicDescription, TopicRights,
+    TransactionalWriter,
 };
 
 /// Returns `false` if `bootstrap_servers` names an embedded store that does not exist yet, and which [`open`] would

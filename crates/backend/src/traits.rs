@@ -5,7 +5,7 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use connect_api::TopicPartition;
@@ -261,6 +261,35 @@ pub trait RecordReader: Send {
 
     /// Fetches the log start offsets from the leaders.
     async fn beginning_offsets(&self, partitions: &[TopicPartition], timeout: Duration) -> Result<Vec<i64>>;
+
+    /// Returns the offset of each partition's first record with this timestamp or a later one, if there is such a
+    /// record. May replace the assignment: the default implementation, for backends without a time index, reads the
+    /// partitions.
+    async fn offsets_for_time(
+        &mut self,
+        partitions: &[TopicPartition],
+        timestamp: i64,
+        timeout: Duration,
+    ) -> Result<Vec<Option<i64>>> {
+        const RECORDS_PER_READ: usize = 10_000;
+        let deadline = Instant::now() + timeout;
+        let (mut offsets, mut batch) = (Vec::new(), ReadBatch::default());
+        for partition in partitions {
+            self.assign(&[(partition.clone(), StartOffset::Beginning)])?;
+            offsets.push(loop {
+                let time_left = deadline.saturating_duration_since(Instant::now());
+                if time_left.is_zero() {
+                    return Err(BackendError::Retriable(format!("searching {partition} for a timestamp timed out")));
+                }
+                self.read(&mut batch, RECORDS_PER_READ, time_left).await?;
+                let found = batch.records.iter().find(|record| record.timestamp >= timestamp);
+                if found.is_some() || !batch.ends.is_empty() {
+                    break found.map(|record| record.offset);
+                }
+            });
+        }
+        Ok(offsets)
+    }
 }
 
 /// A committed offset and its metadata string.
@@ -374,6 +403,22 @@ pub struct GroupDescription {
     pub members: usize,
 }
 
+/// The running brokers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BrokersDescription {
+    pub count: usize,
+    /// The settings of one broker. `None` if it does not reveal them.
+    pub settings: Option<BTreeMap<String, String>>,
+}
+
+/// What the client's principal may do with a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TopicRights {
+    pub read: bool,
+    pub write: bool,
+    pub alter_configs: bool,
+}
+
 /// Admin operations on topics, groups and the cluster.
 #[async_trait]
 pub trait TopicAdmin: Send + Sync {
@@ -421,4 +466,20 @@ pub trait TopicAdmin: Send + Sync {
 
     /// Describes a group. Returns `None` if it does not exist.
     async fn describe_group(&self, group: &str) -> Result<Option<GroupDescription>>;
+
+    /// Describes the brokers. Returns `None` if the backend has none.
+    async fn describe_brokers(&self) -> Result<Option<BrokersDescription>> {
+        Ok(None)
+    }
+
+    /// Returns the rights on a topic without using them. Returns `None` if the topic does not exist, or if the backend
+    /// does not report rights.
+    async fn topic_rights(&self, _name: &str) -> Result<Option<TopicRights>> {
+        Ok(None)
+    }
+
+    /// Returns the error that [`TopicAdmin::create_topic`] would return, and creates nothing.
+    async fn dry_run_create_topic(&self, _topic: &NewTopic) -> Result<()> {
+        Ok(())
+    }
 }

@@ -4,9 +4,11 @@
 //! Installed plugins are looked up through [`PluginLookup`].
 
 mod definitions;
+mod hints;
 mod java;
 mod java_options;
 mod limits;
+mod mistakes;
 mod nested;
 mod plugins;
 mod put_errors;
@@ -22,9 +24,11 @@ mod worker_defaults;
 use connect_api::{ConfigDef, Props};
 
 pub use definitions::shared_definition;
+pub use hints::{with_choices, with_labels};
 pub use java::{NAMES as JAVA_SETTINGS, definition as java_definition, prefers_java_plugin};
 pub use java_options::connector_options;
 pub use limits::{TASK_CONFIGS_BYTES_MAX, TASKS_MAX, allowed_tasks, config_bytes, explain_allowed_tasks};
+pub use mistakes::{ConfigWarning, suspicious_values, unused_settings};
 pub use nested::aliases;
 pub use plugins::{CONNECTOR_VERSION, ConnectorKind, ConnectorPlugin, NestedKind, NestedPlugin, PluginLookup};
 pub use put_errors::{definition as put_errors_definition, max_consecutive_put_skips};

@@ -72,10 +72,18 @@ impl ConnectorFile {
 
     /// Like [`ConnectorFile::read`], but also accepts settings without a name, as `PUT /connectors/{name}/config` does.
     pub fn read_with_optional_name(path: &Path) -> Result<ConnectorFile, String> {
-        let content = text::read(path)?;
-        let (file, warnings) = ConnectorFile::parse_with_warnings(&content).or_else(|cause| {
+        let (file, warnings) = ConnectorFile::parse_with_optional_name(&text::read(path)?)?;
+        for warning in warnings {
+            tracing::warn!(file = %path.display(), "{warning}");
+        }
+        Ok(file)
+    }
+
+    /// Parses the contents of a file and returns warnings about likely mistakes. A missing name is returned as empty.
+    pub fn parse_with_optional_name(content: &[u8]) -> Result<(ConnectorFile, Vec<String>), String> {
+        ConnectorFile::parse_with_warnings(content).or_else(|cause| {
             // Retry with an empty name added. If that fails too, report the original error.
-            let (settings, is_latin1) = text::decode_or_latin1(&content).unwrap_or_default();
+            let (settings, is_latin1) = text::decode_or_latin1(content).unwrap_or_default();
             let with_empty_name = match settings.trim_start() {
                 "" => return Err(cause),
                 json if json.starts_with('{') && !is_latin1 => format!("{{\"name\":\"\",\"config\":{json}}}"),
@@ -84,11 +92,7 @@ impl ConnectorFile {
                 _ => format!("{settings}\n\n{NAME}="),
             };
             ConnectorFile::parse_with_warnings(with_empty_name.as_bytes()).map_err(|_| cause)
-        })?;
-        for warning in warnings {
-            tracing::warn!(file = %path.display(), "{warning}");
-        }
-        Ok(file)
+        })
     }
 
     /// Parses the contents of a file.

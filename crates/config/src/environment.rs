@@ -84,6 +84,12 @@ pub fn worker_settings(variables: &BTreeMap<String, String>) -> Props {
     settings.collect()
 }
 
+/// Like [`worker_settings`], for a worker without a configuration file, which also understands Debezium's names.
+pub fn settings_without_file(variables: &BTreeMap<String, String>) -> Props {
+    let translated = debezium::translate(variables).map(|(translated, _)| translated);
+    worker_settings(translated.as_ref().unwrap_or(variables))
+}
+
 /// Returns the name of the setting that a variable holds, if any.
 pub(crate) fn setting_for_variable(variable: &str) -> Option<String> {
     let name = variable.strip_prefix(PREFIX).filter(|_| !variable.starts_with(OWN_PREFIX))?;

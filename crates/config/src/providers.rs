@@ -35,8 +35,8 @@ use super::{loader, names, warnings};
 use files::{AllowedPaths, DirectoryProvider, FileProvider};
 use java::LazyJavaProvider;
 pub use java::{JavaProviderFactory, JavaProviderSpec, set_java_provider_factory};
-pub use redaction::hide;
 use redaction::register_secret;
+pub use redaction::{hide, register_literal_secrets};
 use reference::{Reference, references, replace_references};
 pub use remote::{ConfigData, RemoteProvider};
 use resolved::forbidden_reason;
@@ -193,6 +193,20 @@ impl Providers {
     /// Returns whether `settings` reference any of these providers.
     pub fn are_referenced_by(&self, settings: &Props) -> bool {
         settings.values().any(|value| references(value).any(|reference| self.by_name.contains_key(reference.provider)))
+    }
+
+    /// Returns the path in each of a value's references to a file or directory provider, and whether that provider has
+    /// `allowed.paths`.
+    pub fn referenced_files<'a>(&self, value: &'a str) -> Vec<(&'a str, bool)> {
+        let file = |reference: Reference<'a>| {
+            let setting = |suffix: &str| {
+                let name = format!("{PROVIDERS_SETTING}.{}.{suffix}", reference.provider);
+                self.settings.get(&name).map_or("", |text| text.trim())
+            };
+            let reads_files = [FILE_CLASS, DIRECTORY_CLASS].contains(&setting("class"));
+            reads_files.then(|| (reference.path, !setting(&format!("param.{PATHS_PARAM}")).is_empty()))
+        };
+        references(value).filter_map(file).collect()
     }
 
     fn is_referenced(name: &str, settings: &Props) -> bool {

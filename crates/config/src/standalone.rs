@@ -18,8 +18,14 @@ const OFFSET_FILE: &str = "offset.storage.file.filename";
 const PLACEHOLDER_GROUP_ID: &str = "connect-standalone";
 
 /// Distributed-mode settings. They are accepted and ignored, because many users keep one file for both modes.
-const DISTRIBUTED_SETTINGS: &[&str] =
-    &["group.id", "exactly.once.source.support", "worker.fence.timeout.ms", "scheduled.rebalance.max.delay.ms"];
+const DISTRIBUTED_SETTINGS: &[&str] = &[
+    "group.id",
+    "exactly.once.source.support",
+    "worker.fence.timeout.ms",
+    "scheduled.rebalance.max.delay.ms",
+    "history.required",
+    "history.topic",
+];
 const DISTRIBUTED_PREFIXES: &[&str] = &["config.storage.", "offset.storage.", "status.storage.", "cluster."];
 
 /// The configuration of a standalone worker.

@@ -11,13 +11,30 @@ const SUGGESTIONS_MAX: usize = 20;
 
 /// Returns a suggestion for each likely typo of a `known` setting in a connector config.
 pub fn suggestions<'a>(config: &BTreeMap<String, Option<String>>, known: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let known: BTreeSet<&str> = known.collect();
-    let suggestion = |name: &String| {
-        let intended = known.iter().find(|known| is_typo(name, known) && !config.contains_key(**known))?;
-        Some(format!("unknown setting `{}`; did you mean `{intended}`?", names::printable(name, None)))
+    find(config, &known.collect()).into_iter().map(|(name, intended)| message(name, intended)).collect()
+}
+
+/// Returns each likely typo with the setting that was probably meant.
+pub(crate) fn find<'c, 'k>(
+    config: &'c BTreeMap<String, Option<String>>,
+    known: &BTreeSet<&'k str>,
+) -> Vec<(&'c str, &'k str)> {
+    let with_intended = |name: &'c String| {
+        let is_similar = |known: &str| is_typo(name, known) || letters(name).eq(letters(known));
+        let intended = known.iter().find(|known| is_similar(known) && !config.contains_key(**known))?;
+        Some((name.as_str(), *intended))
     };
     let unknown = config.keys().take(NAMES_MAX).filter(|name| !known.contains(name.as_str()));
-    unknown.filter_map(suggestion).take(SUGGESTIONS_MAX).collect()
+    unknown.filter_map(with_intended).take(SUGGESTIONS_MAX).collect()
+}
+
+pub(crate) fn message(name: &str, intended: &str) -> String {
+    format!("unknown setting `{}`; did you mean `{intended}`?", names::printable(name, None))
+}
+
+/// Returns a name without its case and separators, so that `insertMode` and `INSERT_MODE` match `insert.mode`.
+fn letters(name: &str) -> impl Iterator<Item = u8> {
+    name.bytes().filter(|byte| !b"._-".contains(byte)).map(|byte| byte.to_ascii_lowercase())
 }
 
 /// Returns whether the names differ by one inserted, deleted or replaced character, or by two swapped adjacent

@@ -25,6 +25,7 @@ use super::providers::Providers;
 
 mod definition;
 mod gossip;
+mod history;
 pub mod java;
 mod listeners;
 pub(crate) mod metrics_listeners;
@@ -33,6 +34,7 @@ pub mod table;
 
 use definition::definition;
 pub use gossip::{GossipConfig, SECRET_MIN_BYTES};
+pub use history::HistoryConfig;
 pub use java::JavaConfig;
 use listeners::parse_listeners;
 pub use listeners::{Listener, RestListener, Scheme};
@@ -138,8 +140,12 @@ pub struct WorkerConfig {
     pub task_callback_timeout: Duration,
     /// The time without progress after which a task reports in its status what it is waiting for.
     pub task_stall_report: Duration,
+    /// The age of a sink's oldest unwritten record above which the sink is behind.
+    pub health_lag_max: Duration,
     /// Settings for worker discovery and failure detection.
     pub gossip: GossipConfig,
+    /// Settings for the history of connectors.
+    pub history: HistoryConfig,
     /// Settings for finding and running Java plugins.
     pub java: JavaConfig,
     /// The settings of the worker's own clients, which access the internal topics.
@@ -296,7 +302,9 @@ impl WorkerConfig {
             ),
             task_callback_timeout: duration("task.callback.timeout.ms"),
             task_stall_report: duration("task.stall.report.ms"),
+            health_lag_max: duration("health.lag.max.ms"),
             gossip: gossip::parse(&config)?,
+            history: history::parse(&config)?,
             java: java::parse(&config)?,
             client: clients.worker,
             producer: clients.producer,

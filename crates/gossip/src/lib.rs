@@ -36,6 +36,7 @@ use tokio::time::{Instant, timeout};
 
 mod counters;
 mod driver;
+mod envelope;
 mod heartbeats;
 mod loopback;
 mod metadata;
@@ -51,6 +52,7 @@ mod watchdog;
 mod wire;
 
 pub use counters::GossipCounters;
+pub use envelope::{EnvelopeKey, RequestId};
 pub use metadata::{NodeMetadata, VALUE_MAX_BYTES, ValueTooLarge};
 pub use routes::TunnelReason;
 pub use seal::{GossipKeys, random_secret};

@@ -84,13 +84,13 @@ impl GossipKeys {
 }
 
 /// HKDF-Expand. Outputs for different purposes or groups are independent.
-fn expand(hkdf: &Hkdf<Sha256>, purpose: &[u8], group_id: &str, out: &mut [u8]) {
+pub(super) fn expand(hkdf: &Hkdf<Sha256>, purpose: &[u8], group_id: &str, out: &mut [u8]) {
     hkdf.expand_multi_info(&[purpose, b"\0", group_id.as_bytes()], out)
         .expect("the output is far below HKDF's limit of 8160 bytes");
 }
 
 /// Zeroes a key buffer on a best-effort basis. The cipher zeroes its own copy.
-fn wipe(bytes: &mut [u8]) {
+pub(super) fn wipe(bytes: &mut [u8]) {
     bytes.fill(0);
     std::hint::black_box(bytes);
 }
@@ -200,7 +200,7 @@ pub fn random_secret() -> anyhow::Result<String> {
     Ok(BASE64.encode(random::<32>()?))
 }
 
-fn random<const N: usize>() -> anyhow::Result<[u8; N]> {
+pub(super) fn random<const N: usize>() -> anyhow::Result<[u8; N]> {
     let mut bytes = [0; N];
     let mut filled = 0;
     while filled < N {

@@ -1,6 +1,6 @@
-//! A blocking HTTP client for token endpoints, cloud metadata services and the Kubernetes API.
+//! A blocking HTTP client for token endpoints, cloud metadata services, the Kubernetes API and the command line.
 //!
-//! These requests are rare, small and carry credentials. So every request has a time limit, every response has a size
+//! These requests are rare and carry credentials. So every request has a time limit, every response has a size
 //! limit, redirects are returned instead of followed, and errors contain no headers, bodies, queries or user info.
 //!
 //! A [`Client`] owns no threads or connections between requests. It can be created, used and dropped on any thread,
@@ -17,9 +17,9 @@ use std::time::Duration;
 use std::{fmt, iter, thread};
 
 use reqwest::header::HeaderValue;
-use reqwest::{Method, Proxy, redirect};
+use reqwest::{Proxy, redirect};
 
-pub use reqwest::Url;
+pub use reqwest::{Method, Url};
 pub use tls::Tls;
 
 /// The limits and TLS settings of a [`Client`].
@@ -55,6 +55,9 @@ pub enum Error {
     /// The URL, a header or the TLS material is unusable, so a retry will not help.
     #[error("{0}")]
     Invalid(String),
+    /// No connection could be established, so the server has not seen the request.
+    #[error("the request to {url} failed: {cause}")]
+    Connect { url: String, cause: String },
     #[error("the request to {url} failed: {cause}")]
     Transport { url: String, cause: String },
     #[error("the request to {url} timed out")]
@@ -66,7 +69,7 @@ pub enum Error {
 impl Error {
     /// Returns whether the same request might succeed later.
     pub fn is_retriable(&self) -> bool {
-        matches!(self, Error::Transport { .. } | Error::Timeout { .. })
+        matches!(self, Error::Connect { .. } | Error::Transport { .. } | Error::Timeout { .. })
     }
 }
 
@@ -77,11 +80,12 @@ pub struct Request {
     url: String,
     headers: Vec<(String, String)>,
     body: Option<Vec<u8>>,
+    timeout: Option<Duration>,
 }
 
 impl Request {
-    fn new(method: Method, url: &str, body: Option<Vec<u8>>) -> Self {
-        Request { method, url: url.to_owned(), headers: Vec::new(), body }
+    pub fn new(method: Method, url: &str, body: Option<Vec<u8>>) -> Self {
+        Request { method, url: url.to_owned(), headers: Vec::new(), body, timeout: None }
     }
 
     pub fn get(url: &str) -> Self {
@@ -102,6 +106,11 @@ impl Request {
         self
     }
 
+    /// Replaces [`Options::timeout`] for this request.
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Request { timeout: Some(timeout), ..self }
+    }
+
     pub fn bearer(self, token: &str) -> Self {
         self.header("Authorization", &format!("Bearer {token}"))
     }
@@ -111,6 +120,8 @@ impl Request {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Response {
     pub status: u16,
+    /// The names are in lower case.
+    pub headers: Vec<(String, String)>,
     pub body: Vec<u8>,
 }
 
@@ -163,6 +174,9 @@ impl Client {
         if let Some(body) = request.body {
             builder = builder.body(body);
         }
+        if let Some(timeout) = request.timeout {
+            builder = builder.timeout(timeout);
+        }
         let failed = |cause: String| Error::Transport { url: shown.clone(), cause };
         // A runtime cannot be started on a thread that already belongs to one.
         let run = || {
@@ -205,9 +219,11 @@ impl fmt::Debug for Client {
 }
 
 async fn exchange(request: reqwest::RequestBuilder, url: &str, limit: usize) -> Result<Response, Error> {
-    let failed = |error: reqwest::Error| match error.is_timeout() {
-        true => Error::Timeout { url: url.to_owned() },
-        false => Error::Transport { url: url.to_owned(), cause: root_cause(error) },
+    let failed = |error: reqwest::Error| match (error.is_connect(), error.is_timeout()) {
+        (true, true) => Error::Connect { url: url.to_owned(), cause: "the connection attempt timed out".into() },
+        (true, false) => Error::Connect { url: url.to_owned(), cause: root_cause(error) },
+        (false, true) => Error::Timeout { url: url.to_owned() },
+        (false, false) => Error::Transport { url: url.to_owned(), cause: root_cause(error) },
     };
     let mut response = request.send().await.map_err(failed)?;
     let mut body = Vec::new();
@@ -217,7 +233,9 @@ async fn exchange(request: reqwest::RequestBuilder, url: &str, limit: usize) -> 
         }
         body.extend_from_slice(&chunk);
     }
-    Ok(Response { status: response.status().as_u16(), body })
+    let headers = response.headers().iter();
+    let headers = headers.map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into()));
+    Ok(Response { status: response.status().as_u16(), headers: headers.collect(), body })
 }
 
 /// Returns the most specific message of an error. The outer ones only name the layer that failed.

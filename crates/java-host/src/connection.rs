@@ -15,6 +15,7 @@ use bytes::Bytes;
 use connect_api::{
     ConnectError, ConnectorContext, ErrantRecordReporter, OffsetStorageReader, Result, SourceOffset, SourcePartition,
 };
+use connect_tap::TaskTap;
 use futures_util::FutureExt;
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -25,6 +26,7 @@ use tokio::time::{sleep, timeout};
 use super::acks::AckQueue;
 use super::error::JvmError;
 use super::frame_writer::FrameWriter;
+use super::tap;
 use super::wire::{Frame, FrameBuilder, FrameChunks, FrameReader, FromHost, Payload, ToHost, unexpected};
 
 /// Capacity of the queue of received frames that no callback has consumed yet.
@@ -81,6 +83,8 @@ pub struct EventHandlers {
     pub context: Option<ConnectorContext>,
     /// Receives the errant records that a sink task reports.
     pub reports: Option<ErrantRecordReporter>,
+    /// Receives the records that a task's chain samples or rejects.
+    pub tap: Option<TaskTap>,
 }
 
 pub struct UnitConnection {
@@ -127,6 +131,11 @@ impl UnitConnection {
     pub async fn send(&self, frame: Bytes) {
         // If the connection has closed, the next read reports the error.
         _ = self.out.send(frame).await;
+    }
+
+    /// Keeps the JVM informed of the tap's sampling rate, which it knows as `rate`, until the handle is dropped.
+    pub fn spawn_tap_notifier(&self, tap: TaskTap, rate: u32) -> AbortOnDrop {
+        AbortOnDrop::spawn(tap::forward_rate(tap, rate, self.out.clone()))
     }
 
     /// Sends a request without waiting for the response. Use [`UnitConnection::next_response`] to receive it.
@@ -305,6 +314,11 @@ impl BackgroundTask {
                     _ = reports.report_at(partition, offset, error);
                 }
             }
+            FromHost::Traced => match (&self.handlers.tap, tap::read_trace(frame.payload)?) {
+                (Some(tap), (trace, true)) => tap.add_sample(trace),
+                (Some(tap), (trace, false)) => tap.add_rejection(trace),
+                (None, _) => {}
+            },
             FromHost::AwaitingErrantRecords => self.handlers.reports.iter().for_each(ErrantRecordReporter::hurry),
             // If the receiver was dropped, this task is about to be aborted.
             _ => _ = self.incoming.send(Ok(frame)).await,

@@ -10,6 +10,7 @@ use super::connector::ALTER_FAILED;
 use super::data::DataDecoder;
 use super::rejection::{ChainFailure, ChainResult, read_entries, record_failure};
 use super::sink::{CallResult, read_requests};
+use super::tap;
 use super::validator;
 use super::wire::{BadFrame, FromHost, Payload};
 
@@ -70,6 +71,7 @@ fn read(kind: FromHost, mut payload: Payload) -> Result<()> {
                 data.record(record).map(drop).map_err(|(part, error)| record_failure(index, part, error))
             })?;
         }
+        FromHost::Traced => drop(tap::read_trace(payload)?),
         FromHost::Prepared => read_records(payload, |_, _| Ok(()))?,
         FromHost::Stopped | FromHost::Polled | FromHost::Reconfigure | FromHost::AwaitingErrantRecords => {}
     }

@@ -17,6 +17,7 @@
 //! * `unit` starts a connector or task over a `connection`. `wire` defines the frame format.
 //! * `task_chain` runs a task's chain, `shared_task` holds the state that a Java task shares with its chain, and
 //!   `rejection` describes records that the chain rejects.
+//! * `tap` receives the records that a chain samples for the tap.
 //! * `login_handler` gets OAUTHBEARER tokens from a login callback handler.
 //! * `validator` validates configurations with plugins that are not running.
 //! * `config_provider` runs a config provider, with a runtime and a JVM of its own.
@@ -54,6 +55,7 @@ mod shared_buffer;
 mod shared_task;
 mod sink;
 mod source;
+mod tap;
 mod task_chain;
 mod unit;
 mod validator;

@@ -78,6 +78,12 @@ impl JavaSinkTask {
         self
     }
 
+    /// Connects the task's converters and transformations to a tap.
+    pub fn with_tap(mut self, tap: Option<connect_tap::TaskTap>) -> Self {
+        self.spec.tap = tap;
+        self
+    }
+
     /// Lets the JVM read blocks directly from this shared buffer.
     pub fn with_shared_buffer(mut self, buffer: &SharedBuffer) -> Self {
         self.spec.host_props.extend(buffer.host_props());

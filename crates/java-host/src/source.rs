@@ -63,6 +63,12 @@ impl JavaSourceTask {
         JavaSourceTask { final_poll_timeout: stop_timeout / 3, ..self }
     }
 
+    /// Connects the task's converters and transformations to a tap.
+    pub fn with_tap(mut self, tap: Option<connect_tap::TaskTap>) -> Self {
+        self.spec.tap = tap;
+        self
+    }
+
     /// Defers conversion until the [`JavaChain`](super::JavaChain) for `shared` requests it. With
     /// `has_dead_letter_queue`, a skipped record is acknowledged to the task once it has been written to that queue.
     pub fn with_shared_state(mut self, shared: &SharedTask, has_dead_letter_queue: bool) -> Self {

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use connect_api::{ConnectError, Header, Props, Record, Result, SinkRecord, SourcePartition, SourceRecord};
+use connect_tap::TaskTap;
 
 use super::JavaRuntime;
 use super::batches;
@@ -60,6 +61,14 @@ impl JavaChain {
     /// with `JavaSourceTask::with_shared_state` or `JavaSinkTask::with_shared_state`.
     pub fn for_java_task(task: &SharedTask) -> Self {
         JavaChain(ChainKind::JavaTask(task.clone()))
+    }
+
+    /// Connects the chain of a native task to a tap. The chain of a Java task uses the tap of that task.
+    pub fn with_tap(mut self, tap: Option<TaskTap>) -> Self {
+        if let ChainKind::Native(chain) = &mut self.0 {
+            chain.spec.tap = tap;
+        }
+        self
     }
 
     /// Returns whether the chain's task runs in the same JVM.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use connect_api::{ConnectError, ErrantRecordReporter, Props, Result};
 use connect_config::connector::connector_options;
 use connect_config::worker::java::JavaProcess;
+use connect_tap::TaskTap;
 
 use super::connection::{AbortOnDrop, EventHandlers, ExitFuture, UnitConnection, exit_error};
 use super::error::{JvmError, TransientCause};
@@ -15,6 +16,7 @@ use super::jvm_pool::{JvmKey, JvmOwner};
 use super::kill_handle::KillHandle;
 use super::log::UnitLogGuard;
 use super::process::Process;
+use super::tap;
 use super::wire::{FrameBuilder, FromHost, Payload, ToHost};
 use super::{ChainSettings, DiscoveredPlugin, JavaRuntime, PluginLocation};
 
@@ -51,6 +53,8 @@ pub struct StartSpec {
     /// The properties sent to the host at startup, excluding the settings.
     pub host_props: Props,
     pub kill_handle: KillHandle,
+    /// The tap of a task's chain.
+    pub tap: Option<TaskTap>,
 }
 
 impl StartSpec {
@@ -68,6 +72,7 @@ impl StartSpec {
             location,
             host_props,
             kill_handle: kill_handle.clone(),
+            tap: None,
         }
     }
 
@@ -91,6 +96,7 @@ impl StartSpec {
 pub struct StartedUnit {
     pub connection: UnitConnection,
     kill_handle: KillHandle,
+    tap_notifier: Option<AbortOnDrop>,
     _log: UnitLogGuard,
     /// The unit's JVM. Dropping the last reference stops the JVM, so this field is declared last to be dropped after
     /// the connection.
@@ -206,16 +212,22 @@ impl JavaRuntime {
             opened => opened?,
         };
         spec.kill_handle.attach(&jvm.process)?;
+        let handlers = EventHandlers { tap: spec.tap.clone(), ..handlers };
         let mut connection = UnitConnection::new(socket, handlers, spec.watch_exit(&jvm.process, tenant));
         let mut out = FrameBuilder::new(kind);
-        out.props(&with_settings(spec.host_props.clone(), settings));
+        let (mut props, rate) =
+            (with_settings(spec.host_props.clone(), settings), spec.tap.as_ref().map(TaskTap::rate));
+        props.extend(rate.map(|rate| (tap::RATE_PROPERTY.to_owned(), tap::java_rate(rate).to_string())));
+        out.props(&props);
         connection.send_request(out.try_finish()?).await;
         let started = connection.expect_response(FromHost::Started).await;
         if started.is_err() && !connection.is_closed() {
             // The host has stopped the unit that failed to start, and other units may still need the JVM.
             spec.kill_handle.detach();
         }
-        Ok((StartedUnit { connection, kill_handle: spec.kill_handle.clone(), _log: log, jvm }, started?))
+        let started = started?;
+        let tap_notifier = spec.tap.clone().zip(rate).map(|(tap, rate)| connection.spawn_tap_notifier(tap, rate));
+        Ok((StartedUnit { connection, kill_handle: spec.kill_handle.clone(), tap_notifier, _log: log, jvm }, started))
     }
 }
 
@@ -260,6 +272,7 @@ pub fn jvm_options(settings: &Props) -> Result<Vec<String>> {
 impl StartedUnit {
     pub async fn stop(&mut self) -> Result<()> {
         self.kill_handle.mark_stopping();
+        self.tap_notifier = None;
         let stopped = self.connection.stop().await;
         if self.connection.has_stopped() {
             self.kill_handle.detach();

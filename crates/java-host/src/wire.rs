@@ -60,6 +60,8 @@
 //!   one failed permanently).
 //! * `Plugins`: props from plugin class to location, props from alias to class: the plugins that can be loaded from
 //!   other locations.
+//! * `SetTapRate`: i32 number of records per second that the task's chain samples (0: none). The prop `tap` of
+//!   StartSource, StartSink and StartChain has the initial value.
 //!
 //! # Host to worker
 //!
@@ -93,6 +95,7 @@
 //! * `ConvertedForSink`: i32 number of schemas that the worker must have cached, then entries with text topic, i32
 //!   partition, i64 timestamp, data key, data value, list of headers as (text, data).
 //! * `Prepared`: entries without records.
+//! * `Traced`: see `tap.rs`. It may precede any response.
 //!
 //! Record keys and values are slices of their frame. Source partitions and offsets are copied, because they outlive the
 //! records and a slice would keep a whole batch in memory.
@@ -166,6 +169,7 @@ pub enum ToHost {
     /// Reports how many of a task's errant records are in the dead letter queue.
     ErrantRecordsStored = 26,
     Plugins = 27,
+    SetTapRate = 45,
 }
 
 /// Kinds of frames that the host sends.
@@ -204,10 +208,12 @@ pub enum FromHost {
     AwaitingErrantRecords = 86,
     /// The number of `put` calls that succeeded before the one that the next response refers to.
     PutsSucceeded = 87,
+    /// The path of a sampled or rejected record through the chain.
+    Traced = 105,
 }
 
 impl FromHost {
-    const ALL: [FromHost; 25] = [
+    const ALL: [FromHost; 26] = [
         FromHost::Hello,
         FromHost::Validated,
         FromHost::Started,
@@ -233,6 +239,7 @@ impl FromHost {
         FromHost::ErrantRecord,
         FromHost::AwaitingErrantRecords,
         FromHost::PutsSucceeded,
+        FromHost::Traced,
     ];
 
     pub fn from_u8(number: u8) -> Option<FromHost> {

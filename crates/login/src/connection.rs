@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn omits_explanations_that_repeat_a_secret() {
-        let response = Response { status: 401, body: Vec::new() };
+        let response = Response { status: 401, headers: Vec::new(), body: Vec::new() };
         let explanations = ["invalid_client", "bad: correct-ho...", "got a%2Fb", "try\nagain."];
         let error = rejection("https://u:p@host/t?key=k", &response, &explanations, &["correct-horse", "a/b", ""]);
         assert_eq!(error.message, "https://host/t responded with status 401: invalid_client: try again");

@@ -1,12 +1,25 @@
-//! Tracks the lag of a sink task in each of its partitions.
+//! Tracks the lag of a sink task in each of its partitions, in records and in time.
 //!
 //! The task reports its positions. End offsets come from fetch responses. A slow, paused or failed task does not fetch,
-//! so end offsets are also requested from the brokers before each scrape (a "refresh").
+//! so end offsets are also requested from the brokers before each scrape (a "refresh"). The refresh then reads the
+//! timestamp of the oldest unwritten record, in the partitions where it may be old.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use connect_api::TopicPartition;
 use parking_lot::{Mutex, MutexGuard};
+
+use super::record_age::{Clocks, OldestRecord, RecordAge};
+
+/// How far a sink task is behind, over all of its partitions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TaskLag {
+    /// The number of offsets between the task's positions and the ends of the partitions.
+    pub records: u64,
+    /// The age of the oldest unwritten record. Zero if there is none, and `None` if it is not known yet.
+    pub age: Option<Duration>,
+}
 
 #[derive(Debug, Default, Clone, Copy)]
 struct Offsets {
@@ -15,6 +28,15 @@ struct Offsets {
     /// The offset at which the task would resume. Set only if the task was not running at the last refresh.
     resume_at: Option<i64>,
     end: Option<i64>,
+    age: RecordAge,
+}
+
+impl Offsets {
+    /// Returns the first unwritten offset and the end offset, if both are known.
+    fn unwritten(&self, is_running: bool) -> Option<(i64, i64)> {
+        let from = if is_running { self.position.or(self.resume_at) } else { self.resume_at.or(self.position) };
+        from.zip(self.end)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -27,18 +49,36 @@ impl Lags {
 
     /// Returns the lag of each partition for which both the task's position and the end offset are known.
     pub(super) fn list(&self, is_running: bool) -> Vec<(TopicPartition, u64)> {
-        let lag = |Offsets { position, resume_at, end }| {
-            let from = if is_running { position.or(resume_at) } else { resume_at.or(position) };
-            Some(u64::try_from(end? - from?).unwrap_or(0))
-        };
-        self.lock().iter().filter_map(|(partition, offsets)| Some((partition.clone(), lag(*offsets)?))).collect()
+        let lag = |offsets: &Offsets| offsets.unwritten(is_running).map(count_offsets);
+        self.lock().iter().filter_map(|(partition, offsets)| Some((partition.clone(), lag(offsets)?))).collect()
     }
 
-    pub(super) fn set_position(&self, partition: &TopicPartition, position: i64, end: Option<i64>) {
+    /// Combines the partitions of [`Lags::list`]. Returns `None` if there are none.
+    pub(super) fn total(&self, is_running: bool, now: Clocks) -> Option<TaskLag> {
+        let lag = |offsets: &Offsets| {
+            let (from, end) = offsets.unwritten(is_running)?;
+            Some(TaskLag { records: count_offsets((from, end)), age: offsets.age.get(from, end, now) })
+        };
+        self.lock().values().filter_map(lag).reduce(|one, other| TaskLag {
+            records: one.records.saturating_add(other.records),
+            // A partition that has caught up says nothing about one whose age is unknown.
+            age: match (one.age, other.age) {
+                (None, known) | (known, None) => known.filter(|age| !age.is_zero()),
+                (one, other) => one.max(other),
+            },
+        })
+    }
+
+    /// `end` is an end offset and the time at which the task learned of it.
+    pub(super) fn set_position(&self, partition: &TopicPartition, position: i64, end: Option<(i64, Instant)>) {
         let mut lags = self.lock();
         let offsets = lags.entry(partition.clone()).or_default();
+        (offsets.position, offsets.resume_at) = (Some(position), None);
         // Keep the higher end offset, because a prefetched batch may carry an older one than the last refresh found.
-        *offsets = Offsets { position: Some(position), resume_at: None, end: offsets.end.max(end) };
+        if let Some((end, seen_at)) = end.filter(|(end, _)| Some(*end) >= offsets.end) {
+            offsets.end = Some(end);
+            offsets.age.observe_end(position, end, seen_at);
+        }
     }
 
     pub(super) fn forget(&self, partition: &TopicPartition) {
@@ -56,9 +96,9 @@ impl Lags {
         is_running: bool,
         ends: &[(TopicPartition, Option<i64>)],
         resume_at: &[(TopicPartition, i64)],
+        now: Instant,
     ) {
         let mut lags = self.lock();
-        lags.retain(|_, offsets| offsets.position.is_some());
         for offsets in lags.values_mut() {
             // Keep the end offsets of a running task. It may have opened a partition since the refresh started, and
             // `ends` would not include that partition.
@@ -67,10 +107,34 @@ impl Lags {
         for (partition, offset) in resume_at {
             lags.entry(partition.clone()).or_default().resume_at = Some(*offset);
         }
+        lags.retain(|_, offsets| offsets.position.or(offsets.resume_at).is_some());
         for (partition, end) in ends {
-            if let Some(offsets) = lags.get_mut(partition) {
-                offsets.end = *end;
+            let Some(offsets) = lags.get_mut(partition) else { continue };
+            offsets.end = *end;
+            if let Some((from, end)) = offsets.unwritten(is_running) {
+                offsets.age.forget_beyond(end);
+                offsets.age.observe_end(from, end, now);
             }
         }
     }
+
+    /// Returns the first unwritten offset of each partition whose oldest record has to be read to know its age.
+    pub(super) fn undated(&self, is_running: bool, now: Instant) -> Vec<(TopicPartition, i64)> {
+        let lags = self.lock();
+        let undated = lags.iter().filter_map(|(partition, offsets)| {
+            let (from, end) = offsets.unwritten(is_running)?;
+            offsets.age.needs_reading(from, end, now).then(|| (partition.clone(), from))
+        });
+        undated.collect()
+    }
+
+    pub(super) fn set_oldest(&self, partition: &TopicPartition, oldest: OldestRecord) {
+        if let Some(offsets) = self.lock().get_mut(partition) {
+            offsets.age.set_oldest(oldest);
+        }
+    }
+}
+
+fn count_offsets((from, end): (i64, i64)) -> u64 {
+    u64::try_from(end.saturating_sub(from)).unwrap_or(0)
 }

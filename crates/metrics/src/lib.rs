@@ -8,12 +8,12 @@
 //! Each task updates its own atomics ([`TaskMetrics`]), so there is no lock or label lookup per record. Labels are
 //! attached at scrape time. A task's series exist until its [`TaskRegistration`] is dropped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use connect_api::TopicPartition;
 use parking_lot::{Mutex, MutexGuard};
@@ -26,21 +26,36 @@ mod connectors;
 mod durations;
 mod errors;
 mod lags;
+mod latencies;
 mod plugins;
+mod process;
+mod record_age;
+mod rejections;
 mod restarts;
 mod samples;
+mod scrape;
 mod series;
+mod steps;
+mod strimzi;
 mod transactions;
 
 pub use connectors::ConnectorLabels;
+pub use lags::TaskLag;
+pub use record_age::OldestRecord;
+pub use rejections::RejectedRecords;
 pub use restarts::FailedUnitCounts;
+pub use scrape::{ClientCounts, ReportedConnector, Scrape};
+pub use steps::{Step, StepCounters, StepCounts};
 
 use active::ActiveRecords;
 use connectors::{CONNECTOR_SERIES, Connectors};
 use durations::RecentDurations;
 use errors::{ErrorsByTask, RecordErrors};
 use lags::Lags;
+use latencies::Latencies;
 use plugins::PluginMetricSources;
+use record_age::Clocks;
+use rejections::Rejections;
 use restarts::Restarts;
 use samples::{family, integer_sample, label, sample};
 use series::{
@@ -57,8 +72,9 @@ pub struct Metrics {
 }
 
 struct Shared {
+    started_at: SystemTime,
     worker: WorkerMetrics,
-    tasks: Mutex<BTreeMap<TaskKey, Arc<TaskMetrics>>>,
+    tasks: Mutex<Tasks>,
     gossip: Mutex<Option<Box<GossipCountsFn>>>,
     refresh: OnceLock<Box<RefreshFn>>,
     connectors: Connectors,
@@ -68,6 +84,8 @@ struct Shared {
 
 /// Connector name and task number.
 type TaskKey = (String, u32);
+
+type Tasks = BTreeMap<TaskKey, Arc<TaskMetrics>>;
 
 /// The kind of a task, which determines the names of its metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -149,6 +167,11 @@ pub struct TaskMetrics {
     /// repeatedly.
     has_failed: AtomicBool,
     lags: Lags,
+    rejections: Rejections,
+    started_at: Instant,
+    /// Shared with the connector's other tasks on this worker.
+    latencies: Arc<Latencies>,
+    steps: OnceLock<Arc<StepCounters>>,
     transactions: TransactionSizes,
     plugin_metrics: PluginMetricSources,
     /// The reason and start time of the current stall, if the task is making no progress.
@@ -156,7 +179,7 @@ pub struct TaskMetrics {
 }
 
 impl TaskMetrics {
-    fn new(kind: TaskKind, errors: Arc<RecordErrors>) -> Self {
+    fn new(kind: TaskKind, errors: Arc<RecordErrors>, latencies: Arc<Latencies>) -> Self {
         TaskMetrics {
             kind,
             state: AtomicU8::new(TaskState::Unassigned as u8),
@@ -173,6 +196,10 @@ impl TaskMetrics {
             errors,
             has_failed: AtomicBool::new(false),
             lags: Lags::default(),
+            rejections: Rejections::default(),
+            started_at: Instant::now(),
+            latencies,
+            steps: OnceLock::new(),
             transactions: TransactionSizes::default(),
             plugin_metrics: PluginMetricSources::default(),
             stall: Mutex::default(),
@@ -191,8 +218,30 @@ impl TaskMetrics {
         self.bytes_written.fetch_add(bytes, Relaxed);
     }
 
+    /// Returns the records that a source has polled or a sink has consumed since the task started.
+    pub fn records_read(&self) -> u64 {
+        self.records_read.load(Relaxed)
+    }
+
+    /// Returns the records that Kafka has acknowledged (source) or `put` has accepted (sink) since the task started.
+    pub fn records_written(&self) -> u64 {
+        self.records_written.load(Relaxed)
+    }
+
+    /// Returns the records that were skipped after an error, including in the task's earlier runs on this worker.
+    pub fn records_skipped(&self) -> u64 {
+        self.errors.skipped.load(Relaxed)
+    }
+
     /// Records the duration of a `poll` (source) or `put` (sink) call.
     pub fn record_batch_duration(&self, duration: Duration) {
+        self.batch_durations.add(duration, Instant::now());
+        self.latencies.batches.observe(duration);
+    }
+
+    /// Records the duration of a `put` without records. It is left out of the histogram, where the empty calls of an
+    /// idle sink would hide the others.
+    pub fn record_empty_put_duration(&self, duration: Duration) {
         self.batch_durations.add(duration, Instant::now());
     }
 
@@ -225,6 +274,7 @@ impl TaskMetrics {
         self.offset_commit_last_ms.store(millis(duration), Relaxed);
         if success {
             self.offset_commit_durations.add(duration, Instant::now());
+            self.latencies.commits.observe(duration);
         }
     }
 
@@ -239,8 +289,8 @@ impl TaskMetrics {
         stall.filter(|_| self.state() != TaskState::Paused)
     }
 
-    /// Records the position of a sink, and the end offset returned by its last fetch.
-    pub fn set_position(&self, partition: &TopicPartition, position: i64, end: Option<i64>) {
+    /// Records the position of a sink, and the end offset returned by its last fetch with the time of that fetch.
+    pub fn set_position(&self, partition: &TopicPartition, position: i64, end: Option<(i64, Instant)>) {
         self.lags.set_position(partition, position, end);
     }
 
@@ -258,7 +308,22 @@ impl TaskMetrics {
     /// Updates the lag with offsets from the brokers. `resume_at` is where a task that is not running would resume. An
     /// end offset is `None` if the partition's leader did not respond. Its lag is then omitted rather than outdated.
     pub fn refresh_lag(&self, ends: &[(TopicPartition, Option<i64>)], resume_at: &[(TopicPartition, i64)]) {
-        self.lags.refresh(self.is_running(), ends, resume_at);
+        self.lags.refresh(self.is_running(), ends, resume_at, Instant::now());
+    }
+
+    /// Returns the first unwritten offset of each partition that has to be read to find the age of its oldest record.
+    pub fn undated_records(&self) -> Vec<(TopicPartition, i64)> {
+        self.lags.undated(self.is_running(), Instant::now())
+    }
+
+    /// Reports the result of reading from an offset that [`TaskMetrics::undated_records`] returned.
+    pub fn set_oldest_record(&self, partition: &TopicPartition, oldest: OldestRecord) {
+        self.lags.set_oldest(partition, oldest);
+    }
+
+    /// Returns the lag of a sink, or `None` if it is not known for any partition. Call [`Metrics::refresh`] first.
+    pub fn lag(&self) -> Option<TaskLag> {
+        self.lags.total(self.is_running(), Clocks::now())
     }
 
     fn is_running(&self) -> bool {
@@ -385,6 +450,7 @@ impl Metrics {
     /// Creates metrics with all counters at 0 and no tasks.
     pub fn new() -> Self {
         let shared = Arc::new(Shared {
+            started_at: SystemTime::now(),
             worker: WorkerMetrics::new(),
             tasks: Mutex::default(),
             gossip: Mutex::default(),
@@ -424,9 +490,26 @@ impl Metrics {
     /// Registers the series of a task. If an earlier run is still registered, its series are replaced.
     pub fn register_task(&self, connector: &str, task: u32, kind: TaskKind) -> TaskRegistration {
         let key = (connector.to_owned(), task);
-        let metrics = Arc::new(TaskMetrics::new(kind, self.shared.errors.for_task(&key)));
-        self.shared.tasks().insert(key.clone(), metrics.clone());
+        let errors = self.shared.errors.for_task(&key);
+        let mut tasks = self.shared.tasks();
+        let latencies = tasks_of(&tasks, connector).next().map(|(_, other)| other.latencies.clone());
+        let metrics = Arc::new(TaskMetrics::new(kind, errors, latencies.unwrap_or_default()));
+        tasks.insert(key.clone(), metrics.clone());
         TaskRegistration { key, metrics, shared: self.shared.clone() }
+    }
+
+    /// Returns the connector name, task number and metrics of each task on this worker, in that order.
+    pub fn tasks(&self) -> Vec<(String, u32, Arc<TaskMetrics>)> {
+        self.shared
+            .tasks()
+            .iter()
+            .map(|((connector, task), metrics)| (connector.clone(), *task, metrics.clone()))
+            .collect()
+    }
+
+    /// Returns the number and metrics of each of a connector's tasks on this worker.
+    pub fn tasks_of(&self, connector: &str) -> Vec<(u32, Arc<TaskMetrics>)> {
+        tasks_of(&self.shared.tasks(), connector).map(|((_, task), metrics)| (*task, metrics.clone())).collect()
     }
 
     /// Publishes the state and plugin details of a connector that runs on this worker.
@@ -457,7 +540,7 @@ impl Shared {
         self.gossip.lock().as_ref().map(|counts| counts()).unwrap_or_default()
     }
 
-    fn tasks(&self) -> MutexGuard<'_, BTreeMap<TaskKey, Arc<TaskMetrics>>> {
+    fn tasks(&self) -> MutexGuard<'_, Tasks> {
         self.tasks.lock()
     }
 }
@@ -486,6 +569,8 @@ impl Collector for WorkerCollector {
         families.push(family(GOSSIP_DATAGRAMS.0, GOSSIP_DATAGRAMS.1, MetricType::COUNTER, gossip.collect()));
         families.extend(self.shared.connectors.families());
         families.extend(self.shared.restarts.families());
+        families.extend(latencies::families(&tasks));
+        families.extend(steps::families(&tasks));
         families.extend(plugins::families(&tasks));
         families
     }
@@ -522,7 +607,7 @@ fn descriptions() -> Vec<Desc> {
 }
 
 /// Builds the metric families from the current values. Has no side effects.
-fn families(worker: &WorkerMetrics, tasks: &BTreeMap<TaskKey, Arc<TaskMetrics>>, now: Instant) -> Vec<MetricFamily> {
+fn families(worker: &WorkerMetrics, tasks: &Tasks, now: Instant) -> Vec<MetricFamily> {
     let mut families = Vec::new();
     for WorkerSeries { name, help, kind, value } in WORKER_SERIES {
         let metrics = value(worker, tasks.len(), now).map(|value| integer_sample(*kind, vec![], value));
@@ -563,7 +648,7 @@ fn families(worker: &WorkerMetrics, tasks: &BTreeMap<TaskKey, Arc<TaskMetrics>>,
 }
 
 /// Counts each connector's tasks by state, both with a `state` label and under Kafka Connect's per-state metric names.
-fn task_counts(tasks: &BTreeMap<TaskKey, Arc<TaskMetrics>>) -> Vec<MetricFamily> {
+fn task_counts(tasks: &Tasks) -> Vec<MetricFamily> {
     let mut counts: BTreeMap<&str, BTreeMap<TaskState, u64>> = BTreeMap::new();
     for ((connector, _), task) in tasks {
         let states = counts.entry(connector).or_insert_with(|| BTreeMap::from(TaskState::ALL.map(|state| (state, 0))));
@@ -587,6 +672,10 @@ fn task_counts(tasks: &BTreeMap<TaskKey, Arc<TaskMetrics>>) -> Vec<MetricFamily>
         family(name, help, MetricType::GAUGE, sums.collect())
     });
     std::iter::once(by_state).chain(per_state_families).collect()
+}
+
+fn tasks_of<'a>(tasks: &'a Tasks, connector: &str) -> btree_map::Range<'a, TaskKey, Arc<TaskMetrics>> {
+    tasks.range((connector.to_owned(), 0)..=(connector.to_owned(), u32::MAX))
 }
 
 fn task_labels((connector, task): &TaskKey) -> Vec<LabelPair> {

@@ -130,6 +130,8 @@ pub(super) const COMPUTED_SERIES: &[ComputedSeries] = computed_series! {
         "Records polled and not yet acknowledged.";
     Some(Sink), "sink_task_sink_record_active_count", |task, _| Some(task.active() as f64),
         "Records consumed and not yet covered by a commit.";
+    Some(Sink), "sink_task_lag_seconds", |task, _| Some(task.lag()?.age?.as_millis() as f64 / 1000.0),
+        "Age of the oldest record that the sink task has not written, or 0 if there is none.";
     Some(Source), "source_task_poll_batch_avg_time_ms", |task, now| task.batch_durations.average(now),
         "Average duration in ms of the polls that returned records in the last 2 to 4 minutes.";
     Some(Source), "source_task_poll_batch_max_time_ms", |task, now| task.batch_durations.longest(now),

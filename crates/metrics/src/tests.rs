@@ -201,17 +201,17 @@ fn lag_is_the_newest_known_end_minus_the_position() {
     };
     task.set_position(&orders, 3, None);
     assert_eq!(lag(), None, "an unknown lag is not 0");
-    task.set_position(&orders, 3, Some(10));
+    task.set_position(&orders, 3, Some((10, Instant::now())));
     assert_eq!(lag(), Some(7));
     task.refresh_lag(&[(orders.clone(), Some(100))], &[]);
-    task.set_position(&orders, 5, Some(10));
+    task.set_position(&orders, 5, Some((10, Instant::now())));
     assert_eq!(lag(), Some(95), "the end offset of a prefetched batch is older");
     task.set_state(TaskState::Failed);
     task.refresh_lag(&[(orders.clone(), Some(100))], &[(orders.clone(), 2)]);
     assert_eq!(lag(), Some(98), "a failed task resumes at its committed offset");
     task.refresh_lag(&[(orders.clone(), None)], &[]);
     assert_eq!(lag(), None, "the brokers did not respond");
-    task.set_position(&orders, 6, Some(100));
+    task.set_position(&orders, 6, Some((100, Instant::now())));
     task.forget_position(&orders);
     assert_eq!(lag(), None);
 }
@@ -281,6 +281,8 @@ fn names_are_unique_and_counters_end_in_total() {
     let source = metrics.register_task("c", 0, TaskKind::Source);
     let sink = metrics.register_task("d", 0, TaskKind::Sink);
     source.record_transaction_size(1);
+    source.set_transformations(vec!["a".into()]);
+    sink.set_position(&TopicPartition::new("t", 0), 1, Some((1, Instant::now())));
     source.record_offset_commit(true, Duration::ZERO);
     for task in [&source, &sink] {
         task.record_batch_duration(Duration::ZERO);
@@ -289,7 +291,8 @@ fn names_are_unique_and_counters_end_in_total() {
     metrics.worker().record_lease_renewal();
     let families = metrics.registry().gather();
     let task_series_count = TASK_SERIES.len() + COMPUTED_SERIES.len() + TASK_COUNTS.len();
-    assert_eq!(families.len(), WORKER_SERIES.len() + task_series_count + CONNECTOR_SERIES.len() + 2);
+    // The others are two for task states, one for the lag in records, two for steps and three histograms.
+    assert_eq!(families.len(), WORKER_SERIES.len() + task_series_count + CONNECTOR_SERIES.len() + 8);
     for family in families {
         assert_eq!(
             family.name().ends_with("_total"),

@@ -129,6 +129,11 @@ impl Control {
         }
     }
 
+    /// Returns the actor's directives, for work that must pause and stop with this runner. They ignore the lease.
+    pub fn directives(&self) -> watch::Receiver<Directive> {
+        self.directive.clone()
+    }
+
     fn has_lease(&self) -> bool {
         !(self.lease_left)().is_zero()
     }

@@ -5,6 +5,8 @@
 //! error fails the task. `convert_until_error` stops at the failing record so that the caller can skip or retry it; see
 //! [`errors`](super::errors).
 
+mod sampling;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,6 +24,8 @@ use super::record_error::{ChainStep, RecordError};
 use super::replay::Replay;
 use super::transform_chain::TransformChain;
 use connect_backend::{ConsumerRecord, ProducerRecord, ReadBatch};
+use connect_tap::Snapshot;
+pub use sampling::consumed_record;
 
 /// The converters of one task.
 pub struct Converters {
@@ -58,27 +62,41 @@ impl SourceConverter {
         records: Vec<SourceRecord>,
         phase: &PhaseCell,
     ) -> Result<Vec<Option<OutgoingRecord>>, Failure> {
+        if phase.sampling_tap().is_some() {
+            return self.convert_tapped(&records, phase);
+        }
         if self.chain.is_empty() {
             phase.enter(Phase::Convert);
-            return records.into_iter().map(|record| self.encode(record).map(Some)).collect();
+            return records.into_iter().map(|record| self.encode(record, phase).map(Some)).collect();
         }
         phase.enter(Phase::Transform);
-        let records = records.into_iter().map(|record| self.transform(record)).collect::<Result<Vec<_>, _>>()?;
+        let records = records.into_iter().map(|record| self.transform(record, phase)).collect::<Result<Vec<_>, _>>()?;
         phase.enter(Phase::Convert);
-        records.into_iter().map(|record| record.map(|record| self.encode(record)).transpose()).collect()
+        records.into_iter().map(|record| record.map(|record| self.encode(record, phase)).transpose()).collect()
     }
 
     /// Returns the transformed record, or `None` if it was dropped.
-    fn transform(&mut self, source: SourceRecord) -> Result<Option<SourceRecord>, Failure> {
+    fn transform(&mut self, source: SourceRecord, phase: &PhaseCell) -> Result<Option<SourceRecord>, Failure> {
         let SourceRecord { source_partition, source_offset, record } = source;
-        let record = self.chain.apply(record).map_err(|error| Failure::new(Phase::Transform, &error))?;
+        let record = self.chain.apply(record).map_err(|error| {
+            // The transformation has consumed the record. Keeping a copy in case of an error would slow down all others.
+            let record_error = RecordError::from(error);
+            record_error.report_to_tap(phase, || Snapshot::without_content(""));
+            record_error.into_source_failure("")
+        })?;
         Ok(record.map(|record| SourceRecord { source_partition, source_offset, record }))
     }
 
-    fn encode(&mut self, source: SourceRecord) -> Result<OutgoingRecord, Failure> {
+    fn encode(&mut self, source: SourceRecord, phase: &PhaseCell) -> Result<OutgoingRecord, Failure> {
         match self.serialize(&source.record) {
             Ok(bytes) => Ok(bytes.into_outgoing(source)),
-            Err(record_error) => Err(record_error.into_source_failure(&source.record.topic)),
+            Err(record_error) => {
+                record_error.report_to_tap(phase, || match self.chain.is_empty() {
+                    true => Snapshot::of_data(&source.record),
+                    false => Snapshot::without_content(&source.record.topic),
+                });
+                Err(record_error.into_source_failure(&source.record.topic))
+            }
         }
     }
 
@@ -95,8 +113,18 @@ impl SourceConverter {
             self.chain.clear_saved();
         }
         phase.enter(Phase::Convert);
-        for source in records {
-            converted.push(self.convert_one(source, phase, retry.save_for_retry)?);
+        let unsampled = match phase.sampling_tap() {
+            Some(tap) if !retry.resume => self.convert_samples(records, converted, phase, tap)?,
+            _ => records,
+        };
+        for source in unsampled {
+            match self.convert_one(source, phase, retry.save_for_retry) {
+                Ok(outgoing) => converted.push(outgoing),
+                Err(record_error) => {
+                    record_error.report_to_tap(phase, || Snapshot::of_data(&source.record));
+                    return Err(record_error);
+                }
+            }
         }
         Ok(())
     }
@@ -220,6 +248,9 @@ impl SinkConverter {
     ) -> Result<(), Failure> {
         phase.enter(Phase::Convert);
         self.recycle(records);
+        if phase.sampling_tap().is_some() {
+            return self.convert_tapped(read, records, phase);
+        }
         // Records are reused only without transformations, which may change any part of a record.
         if self.chain.is_empty() {
             std::mem::swap(records, self.spare.get_or_insert_default());
@@ -237,6 +268,9 @@ impl SinkConverter {
                 )),
             }
             if let Err(record_error) = self.decode_into(record, origin, &mut records[index].record) {
+                // The converters have consumed the bytes, but a client can read them from the topic.
+                record_error
+                    .report_to_tap(phase, || Snapshot::at_position(&origin.topic, origin.partition, record.offset));
                 records.truncate(index);
                 let failure = record_error.into_sink_failure(origin, record.offset, records);
                 read.records.clear();
@@ -249,7 +283,7 @@ impl SinkConverter {
             let decoded = std::mem::take(records);
             records.reserve(decoded.len());
             for record in decoded {
-                let transformed = self.transform(record, records)?;
+                let transformed = self.transform(record, records, phase)?;
                 records.extend(transformed);
             }
         }
@@ -262,12 +296,17 @@ impl SinkConverter {
         &mut self,
         sink: SinkRecord,
         transformed_records: &[SinkRecord],
+        phase: &PhaseCell,
     ) -> Result<Option<SinkRecord>, Failure> {
         let SinkRecord { record, timestamp_type, original, original_offset } = sink;
         match self.chain.apply(record) {
             Ok(record) => Ok(record.map(|record| SinkRecord { record, timestamp_type, original, original_offset })),
             Err(error) => {
-                Err(RecordError::from(error).into_sink_failure(&original, original_offset, transformed_records))
+                let record_error = RecordError::from(error);
+                record_error.report_to_tap(phase, || {
+                    Snapshot::at_position(&original.topic, original.partition, original_offset)
+                });
+                Err(record_error.into_sink_failure(&original, original_offset, transformed_records))
             }
         }
     }
@@ -286,6 +325,9 @@ impl SinkConverter {
             self.chain.clear_saved();
         }
         phase.enter(Phase::Convert);
+        if let Some(tap) = phase.sampling_tap().filter(|_| !retry.resume) {
+            self.convert_samples(read, records, phase, tap)?;
+        }
         let (mut converted_count, mut result) = (0, Ok(()));
         let mut topic = TopicNameCache::default();
         for record in &read.records {
@@ -293,6 +335,7 @@ impl SinkConverter {
             match self.convert_one(record, origin, topic.name_of(origin), phase, retry.save_for_retry) {
                 Ok(converted) => records.extend(converted.map(|converted| to_sink_record(converted, record, origin))),
                 Err(record_error) => {
+                    record_error.report_to_tap(phase, || Snapshot::of_raw(&consumed_record(origin, record)));
                     result = Err(record_error);
                     break;
                 }

@@ -11,6 +11,7 @@
 mod dead_letter;
 mod failed_step;
 mod fault;
+mod isolation;
 mod oversized;
 mod queue;
 mod skipped;
@@ -27,6 +28,7 @@ use tokio::time::Instant;
 pub use self::dead_letter::DeadLetterHeaders;
 use self::failed_step::FailedStep;
 pub(super) use self::fault::Fault;
+pub use self::isolation::BadRecordIsolation;
 pub(super) use self::oversized::OversizedRecordHandler;
 pub use self::queue::{DeadLetterQueue, ReaderFactory};
 pub use self::skipped::{SkippedRecords, SkippedSummary};
@@ -194,6 +196,8 @@ pub struct ErrorHandling {
     pub queue: Option<Box<DeadLetterQueue>>,
     /// Set when the task is replaying its dead letter queue.
     pub replay: Option<Arc<Replay>>,
+    /// Set when a sink task was restarted to find the record that made it fail.
+    pub isolation: Option<Box<BadRecordIsolation>>,
     pub metrics: Arc<TaskMetrics>,
     /// The records skipped so far, shared with the worker, which shows them in the status.
     pub skipped: Arc<SkippedRecords>,
@@ -203,13 +207,13 @@ impl ErrorHandling {
     /// Returns the error handling of a connector without any `errors.*` settings.
     pub fn disabled(metrics: Arc<TaskMetrics>) -> Self {
         let (settings, skipped) = Default::default();
-        ErrorHandling { settings, classes: None, queue: None, replay: None, metrics, skipped }
+        ErrorHandling { settings, classes: None, queue: None, replay: None, isolation: None, metrics, skipped }
     }
 
     /// Returns whether the first error simply fails the task, so that no per-record handling is needed.
     pub(super) fn is_disabled(&self) -> bool {
         let ErrorSettings { tolerates, log, .. } = self.settings;
-        !(tolerates || log || self.settings.may_retry() || self.queue.is_some())
+        !(tolerates || log || self.settings.may_retry() || self.queue.is_some() || self.isolation.is_some())
     }
 
     /// Returns whether a sink task may report errant records (Java: `SinkConnectorConfig.enableErrantRecordReporter`).
@@ -237,8 +241,11 @@ impl ErrorHandling {
                 fastrand::f64(),
             ),
         };
-        if let ErrorAction::Retry(_) = decision {
-            self.metrics.count_retry();
+        match (decision, &record_error.step) {
+            (ErrorAction::Retry(_), _) => self.metrics.count_retry(),
+            (ErrorAction::Skip, ChainStep::Converter(_)) => self.metrics.count_rejected(None),
+            (ErrorAction::Skip, ChainStep::Transformation(index, _)) => self.metrics.count_rejected(Some(*index)),
+            (ErrorAction::Fail, _) => {}
         }
         decision
     }
@@ -252,6 +259,7 @@ impl ErrorHandling {
         dead_letter_topic: Option<&str>,
     ) {
         self.metrics.count_skipped_record();
+        self.metrics.count_rejection_cause(record_error.step.name(), &record_error.error);
         self.skipped
             .add(self.failed_step(record_error).stage, dead_letter_topic, || format!("for {}", record.record.topic));
         self.report_source_record(record_error, record);
@@ -264,6 +272,7 @@ impl ErrorHandling {
         partition: &TopicPartition,
         record: &ConsumerRecord,
     ) -> Result<(), Failure> {
+        self.metrics.count_rejection_cause(record_error.step.name(), &record_error.error);
         self.count_skipped(self.failed_step(record_error).stage, partition, record.offset);
         self.report_sink_record(record_error, partition, record)
     }
@@ -312,6 +321,7 @@ impl ErrorHandling {
     pub(super) fn report_errant_record(&self, errant: &ErrantRecord, is_skipped: bool) {
         let failed = failed_in_put(errant);
         if is_skipped {
+            self.metrics.count_rejection_cause("connector", &errant.error);
             self.count_skipped(failed.stage, &errant.partition, errant.offset);
         }
         self.log(&failed, || format!("{} at offset {}", errant.partition, errant.offset));
@@ -362,6 +372,7 @@ impl ErrorHandling {
     ) -> Result<(), Failure> {
         let Some(queue) = &self.queue else { return Ok(()) };
         self.metrics.count_dead_letter();
+        self.replay.iter().for_each(|replay| replay.mark_rejected(partition, record.offset));
         // A replayed record that fails again keeps its original topic, partition and offset.
         let restored = self.replay.as_ref().map(|replay| replay.restore(partition, record));
         let (partition, record) =

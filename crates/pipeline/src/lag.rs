@@ -18,6 +18,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
 
 use crate::delivery::with_deadline;
+use crate::oldest_records::{SinkReaderSettings, date_unwritten_records};
 use crate::sink::{LogBound, OffsetReset};
 use crate::task_partitions::PartitionSelector;
 use connect_backend::{Backend, BackendError, ClientSettings, FoundTopic, Isolation, RecordReader};
@@ -51,6 +52,8 @@ pub struct MonitoredSink {
     pub group: String,
     /// Where the task starts in a partition without a committed offset.
     pub reset: OffsetReset,
+    /// The settings and isolation level of the task's consumer.
+    pub reader: SinkReaderSettings,
 }
 
 /// Keeps the lag metric of a worker's sink tasks current.
@@ -119,9 +122,10 @@ struct TaskLagInput {
 }
 
 async fn refresh(backend: Arc<dyn Backend>, sinks: Vec<MonitoredSink>) {
-    let (mut tasks, mut inactive) = (Vec::new(), Vec::new());
+    let (mut tasks, mut inactive, mut readers) = (Vec::new(), Vec::new(), Vec::new());
     for sink in sinks {
         let Some(metrics) = sink.metrics.upgrade() else { continue };
+        readers.push((sink.reader.clone(), metrics.clone()));
         match metrics.consumed_partitions() {
             Some(partitions) => {
                 tasks.push(TaskLagInput { metrics, partitions, resume_at: Vec::new(), from_beginning: Vec::new() });
@@ -146,6 +150,7 @@ async fn refresh(backend: Arc<dyn Backend>, sinks: Vec<MonitoredSink>) {
             partitions.iter().map(|partition| (partition.clone(), ends.get(partition).copied())).collect();
         metrics.refresh_lag(&ends, &resume_at);
     }
+    date_unwritten_records(&*backend, readers).await;
 }
 
 /// Finds the partitions and committed offsets of tasks that are not running. These are requested from the brokers,

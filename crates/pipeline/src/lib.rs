@@ -15,6 +15,7 @@ mod convert;
 mod delivery;
 mod errors;
 mod lag;
+mod oldest_records;
 mod outbox;
 mod outgoing;
 mod phase;
@@ -40,11 +41,11 @@ mod yielding;
 
 pub use chain_settings::{NamedPlugin, StepSettings};
 pub use control::{CommitSignal, Control, Directive, Report};
-pub use convert::{Converters, SinkConverter, SourceConverter};
+pub use convert::{Converters, SinkConverter, SourceConverter, consumed_record};
 pub use delivery::Delivery;
 pub use errors::{
-    DeadLetterHeaders, DeadLetterQueue, DeadLetterSettings, ErrorHandling, ErrorSettings, ReaderFactory,
-    SkippedRecords, SkippedSummary, SourceDeadLetterQueue, StepClasses,
+    BadRecordIsolation, DeadLetterHeaders, DeadLetterQueue, DeadLetterSettings, ErrorHandling, ErrorSettings,
+    ReaderFactory, SkippedRecords, SkippedSummary, SourceDeadLetterQueue, StepClasses,
 };
 pub use lag::{LagMonitor, MonitoredSink};
 pub use phase::{Failure, Phase};

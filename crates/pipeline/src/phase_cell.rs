@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::errors::SkippedRecords;
 use super::phase::{Failure, Phase};
 use super::stall::StallReasons;
+use connect_tap::TaskTap;
 
 /// Publishes a runner's current phase so that hangs can be detected. Updated once per callback, not once per record.
 /// Also stores the first failure, because a failed runner still has to shut down, which may hang or panic.
@@ -25,6 +26,8 @@ pub struct PhaseCell {
     pub stall_reasons: StallReasons,
     /// The records that the task has skipped.
     pub skipped: Arc<SkippedRecords>,
+    /// The task's tap. It is kept here so that the last rejected record outlives a runner that fails.
+    tap: OnceLock<TaskTap>,
 }
 
 impl Default for PhaseCell {
@@ -36,6 +39,7 @@ impl Default for PhaseCell {
             chain_is_remote: AtomicBool::new(false),
             stall_reasons: StallReasons::default(),
             skipped: Arc::default(),
+            tap: OnceLock::new(),
         }
     }
 }
@@ -70,6 +74,22 @@ impl PhaseCell {
     pub fn is_outside_remote_chain(&self) -> bool {
         let in_chain = matches!(self.current().0, Phase::Configure | Phase::Convert);
         self.chain_is_remote.load(Ordering::Acquire) && !in_chain
+    }
+
+    /// Sets the task's tap. Only the first call has an effect.
+    pub fn set_tap(&self, tap: TaskTap) {
+        _ = self.tap.set(tap);
+    }
+
+    /// Returns the task's tap, if it has one.
+    pub fn tap(&self) -> Option<&TaskTap> {
+        self.tap.get()
+    }
+
+    /// Returns the tap if it wants to sample the next record. Called once per batch.
+    #[inline]
+    pub(super) fn sampling_tap(&self) -> Option<&TaskTap> {
+        self.tap().filter(|tap| tap.wants_sample())
     }
 
     /// Records the runner's failure before cleanup starts. Only the first failure is kept.

@@ -16,6 +16,16 @@ pub enum ChainStep {
     Transformation(usize, String),
 }
 
+impl ChainStep {
+    /// Returns the name under which operators see the step.
+    pub(super) fn name(&self) -> &str {
+        match self {
+            ChainStep::Converter(_) => "converter",
+            ChainStep::Transformation(_, alias) => alias,
+        }
+    }
+}
+
 /// The error of a record that failed in the chain.
 #[derive(Debug)]
 pub(super) struct RecordError {

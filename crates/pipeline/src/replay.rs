@@ -5,7 +5,7 @@
 //! queue, because that is where it was read. The same holds for any record whose topic a transformation has changed.
 
 use std::collections::hash_map::DefaultHasher;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{Hash, Hasher};
 
 use connect_api::TopicPartition;
@@ -14,10 +14,15 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::errors::DeadLetterHeaders;
+use super::phase::{Failure, Phase};
 use connect_backend::{ConsumerRecord, ReadBatch};
+use connect_storage::replays::ReplayCounts;
 
 /// The maximum number of records remembered for deduplication (about 40 MB).
 const SEEN_MAX: usize = 1_000_000;
+
+/// The maximum number of uncommitted records whose outcome is remembered. Beyond that, the oldest are counted early.
+const UNCOMMITTED_MAX: usize = 1_000_000;
 
 /// The state of one dead letter queue replay.
 pub struct Replay {
@@ -30,12 +35,52 @@ pub struct Replay {
     /// The topic to use for records whose headers do not name their origin. Such records keep the partition and offset
     /// they have in the queue.
     pub topic: Option<String>,
+    /// Records with an earlier timestamp are left out.
+    since: Option<i64>,
     bounds: Mutex<ReplayBounds>,
     /// The partitions that still have records for the task's `put`.
     remaining: watch::Sender<BTreeSet<TopicPartition>>,
     /// Maps a record's hash to the partition number and offset of its first copy in the queue. A killed worker may
     /// leave duplicates in the queue, and only the first is replayed.
     seen: Mutex<HashMap<u64, (i32, i64)>>,
+    outcomes: Mutex<Outcomes>,
+}
+
+/// What happened to a record that was selected for the replay.
+#[derive(Clone, Copy)]
+enum Outcome {
+    Delivered,
+    Rejected,
+    Duplicate,
+}
+
+/// Counts records once their offsets are committed, so that a record that is read twice counts once.
+#[derive(Default)]
+struct Outcomes {
+    /// Keyed by the partition number and offset in the queue.
+    uncommitted: BTreeMap<(i32, i64), Outcome>,
+    counts: ReplayCounts,
+}
+
+impl Outcomes {
+    fn add(&mut self, position: (i32, i64), outcome: Outcome) {
+        if self.uncommitted.len() >= UNCOMMITTED_MAX
+            && let Some((_, oldest)) = self.uncommitted.pop_first()
+        {
+            oldest.count_in(&mut self.counts);
+        }
+        self.uncommitted.entry(position).or_insert(outcome);
+    }
+}
+
+impl Outcome {
+    fn count_in(self, counts: &mut ReplayCounts) {
+        match self {
+            Outcome::Delivered => counts.written += 1,
+            Outcome::Rejected => counts.rejected += 1,
+            Outcome::Duplicate => counts.duplicates += 1,
+        }
+    }
 }
 
 /// The offset range of a replay.
@@ -76,7 +121,31 @@ impl Replay {
     pub fn new(queue: String, connector: String, group: String, topic: Option<String>, ends: Offsets) -> Self {
         let remaining = watch::channel(ends.keys().cloned().collect()).0;
         let bounds = Mutex::new(ReplayBounds { ends, read: Offsets::new() });
-        Replay { queue, connector, group, topic, bounds, remaining, seen: Mutex::default() }
+        let (seen, outcomes) = Default::default();
+        Replay { queue, connector, group, topic, since: None, bounds, remaining, seen, outcomes }
+    }
+
+    /// Leaves out the records whose timestamp is before `since`.
+    #[must_use]
+    pub fn since(self, since: Option<i64>) -> Self {
+        Replay { since, ..self }
+    }
+
+    /// Returns the outcomes of all records before the `committed` offsets.
+    pub fn counts(&self, committed: &Offsets) -> ReplayCounts {
+        let Outcomes { uncommitted, counts } = &mut *self.outcomes.lock();
+        for (TopicPartition { partition, .. }, offset) in committed {
+            let settled = uncommitted.extract_if((*partition, i64::MIN)..(*partition, *offset), |_, _| true);
+            settled.for_each(|(_, outcome)| outcome.count_in(counts));
+        }
+        *counts
+    }
+
+    /// Records that the record at this position in the queue has failed again.
+    pub(super) fn mark_rejected(&self, partition: &TopicPartition, offset: i64) {
+        if let Some(outcome) = self.outcomes.lock().uncommitted.get_mut(&(partition.partition, offset)) {
+            *outcome = Outcome::Rejected;
+        }
     }
 
     /// Returns the end offset (exclusive) of each partition to replay. These are lower than the offsets passed to
@@ -126,15 +195,32 @@ impl Replay {
         }
     }
 
-    /// Removes duplicates and records of other connectors.
-    pub(super) fn filter_records(&self, read: &mut ReadBatch) {
+    /// Removes duplicates, records of other connectors and records before [`Replay::since`]. Fails if the original
+    /// topic of a record is unknown, because many sinks choose their table or file by the topic.
+    pub(super) fn filter_records(&self, read: &mut ReadBatch) -> Result<(), Failure> {
         let ReadBatch { partitions, records, .. } = read;
-        let mut seen = self.seen.lock();
+        let (mut seen, mut outcomes) = (self.seen.lock(), self.outcomes.lock());
+        let mut without_origin = None;
         records.retain(|record| {
             let dead_letter = DeadLetterHeaders::parse(&record.headers);
+            if !dead_letter.may_belong_to(&self.connector) || self.since.is_some_and(|since| record.timestamp < since) {
+                return false;
+            }
             let position = (partitions[record.partition_index as usize].partition, record.offset);
-            dead_letter.may_belong_to(&self.connector) && is_first_copy(&mut seen, &dead_letter, record, position)
+            if self.topic.is_none() && dead_letter.origin().is_none() {
+                without_origin.get_or_insert(position);
+            }
+            let is_first = is_first_copy(&mut seen, &dead_letter, record, position);
+            outcomes.add(position, if is_first { Outcome::Delivered } else { Outcome::Duplicate });
+            is_first
         });
+        let Some((partition, offset)) = without_origin else { return Ok(()) };
+        let message = format!(
+            "the record at offset {offset} of {}-{partition} has no header with its original topic; if all such \
+             records came from one topic, specify it for the replay",
+            self.queue
+        );
+        Err(Failure::from_message(Phase::Consume, message))
     }
 
     /// Returns the original partition and the original record.
@@ -249,9 +335,25 @@ mod tests {
                 ReadBatch { partitions: vec![dlq_partition(0)], records: records.clone(), ..ReadBatch::default() };
             replay.truncate_to_ends(&mut read);
             assert_eq!(read.records.len(), 5);
-            replay.filter_records(&mut read);
+            replay.filter_records(&mut read).unwrap();
             assert_eq!(read.records.iter().map(|record| record.offset).collect::<Vec<_>>(), [3, 5, 6]);
+            replay.mark_rejected(&dlq_partition(0), 5);
         }
+        let counts = |committed| replay.counts(&Offsets::from([(dlq_partition(0), committed)]));
+        assert_eq!(counts(5), ReplayCounts { written: 1, rejected: 0, duplicates: 0 });
+        assert_eq!(counts(9), ReplayCounts { written: 2, rejected: 1, duplicates: 1 });
+    }
+
+    #[test]
+    fn older_records_are_left_out_and_an_unknown_origin_is_an_error() {
+        let filter = |replay: &Replay| {
+            let old = ConsumerRecord { timestamp: 98, ..dead_letter(3, 40, "sink") };
+            let records = vec![old, ConsumerRecord { headers: Vec::new(), ..dead_letter(4, 41, "sink") }];
+            let mut read = ReadBatch { partitions: vec![dlq_partition(0)], records, ..ReadBatch::default() };
+            replay.filter_records(&mut read).map(|()| read.records.iter().map(|it| it.offset).collect::<Vec<_>>())
+        };
+        assert_eq!(filter(&replay(Some("orders")).since(Some(99))), Ok(vec![4]));
+        assert!(filter(&replay(None)).unwrap_err().message.contains("offset 4 of dlq-0"));
     }
 
     #[tokio::test]

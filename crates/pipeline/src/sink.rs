@@ -161,7 +161,7 @@ impl SinkTaskRunner {
         }
         let task = SinkCallbacks::new(self.task, packed_put, phase.clone());
         let runner = SinkLoop {
-            dead_letters: DeadLetterWriter::new(self.errors, task.context()),
+            dead_letters: DeadLetterWriter::new(self.errors, task.context(), phase.tap().cloned()),
             task,
             discovery: TopicDiscovery::new(self.admin, self.selection, refresh_interval),
             partitions: AssignedPartitions::new(self.reader, start_offsets),
@@ -199,8 +199,9 @@ struct SinkLoop {
 
 impl SinkLoop {
     async fn run(mut self, props: Props) -> Result<(), Failure> {
-        let outcome = self.start_and_process(props).await;
-        if let Err(failure) = &outcome {
+        let mut outcome = self.start_and_process(props).await;
+        if let Err(failure) = &mut outcome {
+            self.dead_letters.errors.add_isolation_result(failure, self.partitions.progress.current());
             self.control.phase.fail(failure);
         }
         let stopped = self.finish().await;
@@ -341,7 +342,7 @@ impl SinkLoop {
         self.batch.track_read(fetched, |partition| self.partitions.known_end(partition));
         if let Some(replay) = &self.dead_letters.errors.replay {
             // Records that the replay filters out still count as read.
-            replay.filter_records(fetched);
+            replay.filter_records(fetched)?;
         }
         self.batch.remove_skipped(fetched, &self.partitions.progress);
         self.convert(fetched).await
@@ -431,8 +432,9 @@ impl SinkLoop {
         let idle_put_at = self.batch.idle_put_at();
         let due = self.next_wakeup(idle_put_at);
         let wait = due.saturating_duration_since(Instant::now());
+        let max_records = self.dead_letters.errors.records_per_read(self.max_poll_records);
         let blocker = tokio::select! {
-            blocker = self.partitions.read(batch, self.max_poll_records, wait) => blocker?,
+            blocker = self.partitions.read(batch, max_records, wait) => blocker?,
             _ = self.commit_signal.wait() => return Ok(false),
             () = self.commits.changed() => return Ok(false),
             result = self.discovery.wait_for_response() => {

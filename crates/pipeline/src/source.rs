@@ -408,6 +408,7 @@ impl SourceTaskRunner {
             self.delivery.mark_batch_discarded();
             return Ok(());
         };
+        self.metrics.count_finished(batch.len() as u64);
         let queue = self.queue.as_ref().map(|queue| queue.topic().clone());
         let new_topics = self.creation.new_topics(data_topics(&batch, queue.as_deref()));
         if !new_topics.is_empty() && !Box::pin(self.create_topics(&new_topics)).await? {

@@ -34,6 +34,14 @@ impl TopicSubscription {
             (false, _) => Err(ConnectError::config("only one of topics and topics.regex may be set")),
         }
     }
+
+    /// Returns whether the sink reads this topic.
+    pub fn includes(&self, topic: &str) -> bool {
+        match self {
+            TopicSubscription::Listed(names) => names.iter().any(|name| name == topic),
+            TopicSubscription::Matching(pattern) => pattern.is_match(topic) && !INTERNAL_TOPICS.contains(&topic),
+        }
+    }
 }
 
 /// Compiles a pattern that must match the whole name. Matching takes linear time for any pattern.
@@ -81,7 +89,7 @@ impl PartitionSelector {
     }
 
     /// Returns whether the connector reads this topic.
-    pub(super) fn selects(&self, topic: &str) -> bool {
+    pub fn selects(&self, topic: &str) -> bool {
         match &self.topics {
             TopicSubscription::Listed(names) => names.iter().any(|name| name == topic),
             TopicSubscription::Matching(pattern) => !INTERNAL_TOPICS.contains(&topic) && pattern.is_match(topic),

@@ -2,10 +2,14 @@
 //! KIP-585).
 
 use std::fmt;
+use std::sync::Arc;
 
 use connect_api::{ConnectError, Predicate, Props, Record, Result, Transformation};
 
 use super::chain_settings::{NamedPlugin, StepSettings};
+use super::phase::join_causes;
+use connect_metrics::StepCounters;
+use connect_tap::{Outcome, Snapshot, Step, Trace};
 
 /// One configured transformation.
 struct TransformStep {
@@ -16,6 +20,8 @@ struct TransformStep {
     predicate: Option<Box<dyn Predicate>>,
     /// Whether the predicate's result is inverted.
     negate: bool,
+    /// Where to count the records that the step drops, and the step's index there.
+    counters: Option<(Arc<StepCounters>, usize)>,
 }
 
 /// The failure of a step.
@@ -71,10 +77,18 @@ impl TransformChain {
                     .map_err(|error| settings_error(&plugin_settings, error))?;
                 Ok(predicate)
             });
-            Ok(TransformStep { alias, transformation, predicate: predicate.transpose()?, negate })
+            Ok(TransformStep { alias, transformation, predicate: predicate.transpose()?, negate, counters: None })
         };
         let steps = StepSettings::parse_all(props)?.into_iter().map(make_step);
         Ok(TransformChain { steps: steps.collect::<Result<_>>()?, saved: None })
+    }
+
+    /// Counts the records that each transformation drops.
+    pub fn with_counters(mut self, counters: Option<Arc<StepCounters>>) -> Self {
+        for (index, step) in self.steps.iter_mut().enumerate() {
+            step.counters = counters.clone().map(|counters| (counters, index));
+        }
+        self
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -98,6 +112,33 @@ impl TransformChain {
     /// twice, because a transformation that deduplicates would drop it.
     pub(super) fn apply_retriable(&mut self, record: Record) -> std::result::Result<Option<Record>, ChainError> {
         self.apply_from(0, record)
+    }
+
+    /// Like `apply_retriable`, but adds what each step does with the record to `trace`.
+    pub fn apply_traced(
+        &mut self,
+        mut record: Record,
+        trace: &mut Trace,
+    ) -> std::result::Result<Option<Record>, ChainError> {
+        for (index, step) in self.steps.iter_mut().enumerate() {
+            let (input, traced) = (record.clone(), Step::Transformation(step.alias.clone()));
+            let is_kept =
+                step.selects(&record).and_then(|selected| selected.then(|| step.transform(&mut record)).transpose());
+            match is_kept {
+                Ok(None) => trace.steps.push((traced, Outcome::Bypassed)),
+                Ok(Some(true)) => trace.pass(traced, Snapshot::of_data(&record)),
+                Ok(Some(false)) => {
+                    trace.steps.push((traced, Outcome::Filtered));
+                    return Ok(None);
+                }
+                Err(source) => {
+                    trace.reject(traced, &join_causes(&source, "\n"));
+                    self.saved = Some(Box::new((index, input)));
+                    return Err(ChainError { index, alias: step.alias.clone(), source });
+                }
+            }
+        }
+        Ok(Some(record))
     }
 
     /// Resumes the saved record at the step that failed. The outer `None` means that no record is saved, and the rest
@@ -136,7 +177,17 @@ impl TransformChain {
 impl TransformStep {
     /// Transforms the record in place if the step applies to it. Returns `false` if the record is dropped.
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {
-        if self.selects(record)? { self.transformation.apply_to(record) } else { Ok(true) }
+        if self.selects(record)? { self.transform(record) } else { Ok(true) }
+    }
+
+    /// Transforms the record in place, regardless of the predicate. Returns `false` if the record is dropped.
+    #[inline]
+    fn transform(&mut self, record: &mut Record) -> Result<bool> {
+        let is_kept = self.transformation.apply_to(record)?;
+        if !is_kept && let Some((counters, index)) = &self.counters {
+            counters.count_filtered(*index, 1);
+        }
+        Ok(is_kept)
     }
 
     /// Returns whether the transformation applies to this record.

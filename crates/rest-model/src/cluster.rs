@@ -10,6 +10,7 @@ use crate::{RestartView, StallView};
 
 /// The response to `GET /cluster`: the cluster as the responding worker sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ClusterView {
     pub worker: WorkerView,
     pub members: Vec<MemberView>,
@@ -23,6 +24,7 @@ pub struct ClusterView {
 
 /// The responding worker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct WorkerView {
     /// The advertised `host:port`.
     pub worker_id: String,
@@ -41,6 +43,7 @@ pub struct WorkerView {
 
 /// A thread that is stuck in a plugin callback that timed out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ZombieView {
     /// The connector name, or the plugin class if the call did not belong to a connector.
     pub connector: String,
@@ -54,6 +57,7 @@ pub struct ZombieView {
 
 /// A worker that has a membership record in the config topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MemberView {
     /// The advertised `host:port`.
     pub worker_id: String,
@@ -76,6 +80,7 @@ pub struct MemberView {
 
 /// The assignment and state of a connector instance or task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UnitView {
     /// The unit's key in the status topic.
     pub name: String,
@@ -95,6 +100,7 @@ pub struct UnitView {
 
 /// The worker incarnation that has claimed a unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct HolderView {
     /// The advertised `host:port`, or `None` if the incarnation is no longer a member.
     pub worker_id: Option<String>,
@@ -103,6 +109,7 @@ pub struct HolderView {
 
 /// The response to `POST /cluster/members/{worker}/evict`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct EvictedWorker {
     pub worker_id: String,
     pub incarnation: i64,

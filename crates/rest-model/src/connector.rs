@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ConnectorStatus, lenient};
+use crate::{ChangeInfo, ConnectorStatus, lenient};
 
 /// Whether a connector is a source or a sink.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum ConnectorType {
     Source,
@@ -20,6 +21,7 @@ pub enum ConnectorType {
 
 /// Identifies a task.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ConnectorTaskId {
     pub connector: String,
     /// The task number, starting at 0.
@@ -28,6 +30,7 @@ pub struct ConnectorTaskId {
 
 /// The body of `POST /connectors`. The worker also accepts numbers and booleans in place of strings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CreateConnectorRequest {
     pub name: String,
@@ -39,6 +42,7 @@ pub struct CreateConnectorRequest {
 
 /// The response to `GET /connectors/{name}` and to requests that write a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ConnectorInfo {
     pub name: String,
     /// The configuration as submitted, including `name`. Config provider references are not resolved.
@@ -55,15 +59,20 @@ pub struct ConnectorInfo {
 
 /// One value of the map that `GET /connectors?expand=info&expand=status` returns. Only requested parts are present.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ExpandedConnector {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub info: Option<ConnectorInfo>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<ConnectorStatus>,
+    /// Requested with `expand=change`. Java workers and release 0.2.0 never send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub change: Option<ChangeInfo>,
 }
 
 /// One element of the response to `GET /connectors/{name}/tasks`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TaskInfo {
     pub id: ConnectorTaskId,
     /// The task configuration, including `task.class`.
@@ -74,12 +83,14 @@ pub struct TaskInfo {
 /// The topics that a connector has used. `GET /connectors/{name}/topics` returns a map from the connector name to this
 /// type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ActiveTopics {
     pub topics: Vec<String>,
 }
 
 /// The response to a valid request to change a connector with `?dryRun=true`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DryRunResponse {
     /// Always `true`.
     pub dry_run: bool,
@@ -88,10 +99,14 @@ pub struct DryRunResponse {
     /// The configuration that would be stored or deleted.
     pub config: BTreeMap<String, String>,
     pub message: String,
+    /// Likely mistakes that do not make the configuration invalid. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<crate::ValidationWarning>,
 }
 
 /// What a request would do to a connector if it were not a dry run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum DryRunAction {
     Create,

@@ -6,23 +6,53 @@
 //! Fields are serialized in the order of their declaration. Timestamps are milliseconds since the Unix epoch.
 //! A *unit* is a connector instance or a task: anything that the cluster assigns to a worker.
 
+mod access;
+mod checks;
 mod cluster;
 mod connector;
+mod dead_letters;
+mod health;
+mod history;
 mod lenient;
 mod offsets;
 mod plugin;
+mod record;
 mod status;
+mod tap;
+mod topics;
 mod worker;
 
+pub use access::{GrantView, OidcView, WhoAmI};
+pub use checks::{Check, CheckOutcome, ClusterChecks};
 pub use cluster::{ClusterView, EvictedWorker, HolderView, MemberView, UnitView, WorkerView, ZombieView};
 pub use connector::{
     ActiveTopics, ConnectorInfo, ConnectorTaskId, ConnectorType, CreateConnectorRequest, DryRunAction, DryRunResponse,
     ExpandedConnector, TaskInfo,
 };
+pub use dead_letters::{
+    DeadLetter, DeadLetterCause, DeadLetterPage, DeadLetterSummary, ReplayRequest, ReplayResponse, ReplayState,
+    ReplayStatus, SourcePosition, TopicPosition,
+};
+pub use health::{
+    ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, ConnectorSummary, Health, HealthCounts,
+    LatestChange, LogLine, MissingWorker, Overview, PipelineStep, PrecedingChange, Problem, RejectionCause,
+    SuggestedAction, TaskCounts, UnitHealth, WorkerSummary,
+};
+pub use history::{
+    APPLY_SET_BYTES_MAX, APPLY_SET_HEADER, ChangeInfo, HistoryEntry, HistoryPage, NOTE_BYTES_MAX, NOTE_HEADER,
+    RollbackRequest, RollbackResponse, SettingChange,
+};
 pub use offsets::{
     AlterOffsetsRequest, ConnectorOffset, ConnectorOffsets, CreateSavepointRequest, OffsetChange, OffsetsPreview,
     PartitionPreview, SavepointInfo, SavepointList, SavepointSummary,
 };
-pub use plugin::{ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, ValidationResponse};
+pub use plugin::{ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, ValidationResponse, ValidationWarning};
+pub use record::{HeaderView, RecordData, RecordView};
 pub use status::{ConnectorStatus, RestartView, SkippedView, StallView, TaskStatus, UnitStatus};
+pub use tap::{
+    RecordTrace, StepKind, StepOutcome, StepTrace, TapResponse, TapSample, TrialInput, TrialRequest, TrialResponse,
+};
+pub use topics::{
+    AlterTopicRequest, CreateTopicRequest, ProduceRequest, ProducedRecord, TopicInfo, TopicList, TopicRecords,
+};
 pub use worker::{ErrorResponse, HealthResponse, LoggerInfo, MessageResponse, ServerInfo, SetLoggerLevelRequest};

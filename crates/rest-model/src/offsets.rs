@@ -9,12 +9,14 @@ use serde_json::value::RawValue;
 
 /// The response to `GET /connectors/{name}/offsets`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ConnectorOffsets {
     pub offsets: Vec<ConnectorOffset>,
 }
 
 /// The offset of a source partition, or the committed offset of a sink in a Kafka partition.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ConnectorOffset {
     pub partition: Box<RawValue>,
     pub offset: Box<RawValue>,
@@ -22,6 +24,7 @@ pub struct ConnectorOffset {
 
 /// The body of `PATCH /connectors/{name}/offsets`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AlterOffsetsRequest {
     /// The changes to make. The worker rejects a missing or empty list.
@@ -30,6 +33,7 @@ pub struct AlterOffsetsRequest {
 
 /// A new offset for one partition, in the format of [`ConnectorOffset`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct OffsetChange {
     pub partition: Option<Box<RawValue>>,
@@ -39,12 +43,14 @@ pub struct OffsetChange {
 
 /// The response to an offset change with `?dryRun=true`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct OffsetsPreview {
     pub offsets: Vec<PartitionPreview>,
 }
 
 /// How an offset change would affect one partition.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PartitionPreview {
     pub partition: Box<RawValue>,
     /// The current offset.
@@ -61,6 +67,7 @@ pub struct PartitionPreview {
 
 /// The body of `POST /connectors/{name}/savepoints`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CreateSavepointRequest {
     pub name: String,
@@ -68,12 +75,14 @@ pub struct CreateSavepointRequest {
 
 /// The response to `GET /connectors/{name}/savepoints`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SavepointList {
     pub savepoints: Vec<SavepointSummary>,
 }
 
 /// A savepoint without its offsets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SavepointSummary {
     pub name: String,
     /// The creation time.
@@ -82,6 +91,7 @@ pub struct SavepointSummary {
 
 /// A named snapshot of a connector's offsets.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SavepointInfo {
     pub name: String,
     /// The creation time.

@@ -6,6 +6,7 @@ use crate::lenient;
 
 /// One element of the response to `GET /connector-plugins`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PluginInfo {
     pub class: String,
     /// `source`, `sink`, `transformation`, `predicate`, `converter` or `header_converter`.
@@ -18,6 +19,7 @@ pub struct PluginInfo {
 
 /// The definition of a setting. `GET /connector-plugins/{plugin}/config` returns a list of these.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ConfigKeyInfo {
     pub name: String,
     /// The `ConfigDef` type, such as `STRING` or `INT`.
@@ -44,16 +46,34 @@ pub struct ConfigKeyInfo {
 
 /// The response to `PUT /connector-plugins/{plugin}/config/validate`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ValidationResponse {
     /// The connector class.
     pub name: String,
     pub error_count: usize,
     pub groups: Vec<String>,
     pub configs: Vec<ValidatedSetting>,
+    /// Likely mistakes that do not make the configuration invalid. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<ValidationWarning>,
+}
+
+/// A likely mistake in a configuration, such as a misspelt setting.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ValidationWarning {
+    /// The setting, as it is written in the configuration.
+    pub setting: String,
+    /// A complete explanation, which names the setting and never quotes its value.
+    pub message: String,
+    /// For a misspelt setting, the name that was probably meant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suggestion: Option<String>,
 }
 
 /// The validation result for one setting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ValidatedSetting {
     /// `None` if the plugin does not define the setting.
     pub definition: Option<ConfigKeyInfo>,
@@ -63,6 +83,7 @@ pub struct ValidatedSetting {
 
 /// The value of a setting and its validation errors.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ConfigValueInfo {
     pub name: String,
     pub value: Option<String>,

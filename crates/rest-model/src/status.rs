@@ -9,6 +9,7 @@ const UNDEFINED_VERSION: &str = "undefined";
 
 /// The response to `GET /connectors/{name}/status`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ConnectorStatus {
     pub name: String,
     pub connector: UnitStatus,
@@ -20,6 +21,7 @@ pub struct ConnectorStatus {
 
 /// The response to `GET /connectors/{name}/tasks/{id}/status`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TaskStatus {
     pub id: u32,
     /// The whole status, whose fields appear next to `id` in JSON. The state itself is `state.state`.
@@ -29,6 +31,7 @@ pub struct TaskStatus {
 
 /// The status of a connector instance or a task. Java workers do not send the fields after `trace`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UnitStatus {
     /// `RUNNING`, `PAUSED`, `STOPPED`, `FAILED`, `UNASSIGNED` or `RESTARTING`.
     pub state: String,
@@ -64,6 +67,7 @@ fn is_undefined(version: &Option<String>) -> bool {
 
 /// How the restart policy is handling a unit that failed recently.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct RestartView {
     /// The circuit breaker: `open` if the unit failed too often to be restarted automatically, otherwise `closed`.
     pub breaker: String,
@@ -80,6 +84,7 @@ pub struct RestartView {
 
 /// Why a unit is not making progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct StallView {
     /// The time at which the stall began.
     pub since_ms: i64,
@@ -89,6 +94,7 @@ pub struct StallView {
 
 /// The records that a task has skipped since it started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SkippedView {
     pub count: i64,
     /// The time at which the latest record was skipped.

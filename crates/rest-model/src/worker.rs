@@ -6,6 +6,7 @@ use crate::lenient;
 
 /// The response to `GET /`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ServerInfo {
     /// The Kafka Connect version whose API the worker implements.
     pub version: String,
@@ -16,6 +17,7 @@ pub struct ServerInfo {
 
 /// The response to `GET /health`, whatever the HTTP status code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct HealthResponse {
     /// `healthy`, `starting` or `unhealthy`.
     pub status: String,
@@ -24,6 +26,7 @@ pub struct HealthResponse {
 
 /// The response to `GET /admin/loggers/{name}`. `GET /admin/loggers` returns a map from logger names to this type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct LoggerInfo {
     /// A Log4j level, such as `INFO`.
     pub level: String,
@@ -33,18 +36,21 @@ pub struct LoggerInfo {
 
 /// The body of `PUT /admin/loggers/{name}`. Unlike in other requests, unknown fields are ignored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SetLoggerLevelRequest {
     pub level: String,
 }
 
 /// A confirmation, such as the response to an offset change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MessageResponse {
     pub message: String,
 }
 
 /// The body of an error response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ErrorResponse {
     /// The HTTP status code.
     pub error_code: u16,

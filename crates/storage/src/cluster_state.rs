@@ -7,9 +7,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::change::Change;
 use super::config_records::{Fingerprint, MemberRecord, RestartRequest, SessionKey, TargetState};
 use super::folded_config::FoldedConfig;
 use super::records::RawConfig;
+use super::replays::ReplayEntry;
 use super::shared_map::SharedMap;
 use super::write_lock_queue::WriteLockQueue;
 use connect_cluster::Incarnation;
@@ -22,6 +24,8 @@ pub struct ConnectorEntry {
     pub fingerprint: Fingerprint,
     /// The offset of the connector record, which is also the configuration's ETag.
     pub offset: i64,
+    /// The configuration's version number, and who wrote it.
+    pub change: Change,
 }
 
 /// The task configs applied by a connector's last commit record.
@@ -80,6 +84,8 @@ pub struct ClusterState {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Inner {
     pub connectors: SharedMap<Arc<str>, Arc<ConnectorEntry>>,
+    /// The last version number of each deleted connector.
+    pub deleted_versions: SharedMap<Arc<str>, u64>,
     pub target_states: SharedMap<Arc<str>, WithOffset<TargetState>>,
     /// Includes names that have no connector: a commit may precede its connector record, or be left over from a deleted
     /// connector.
@@ -88,6 +94,10 @@ pub(super) struct Inner {
     pub deferred: BTreeMap<Arc<str>, BTreeMap<u32, Arc<FoldedConfig>>>,
     pub task_counts: SharedMap<Arc<str>, WithOffset<u32>>,
     pub restarts: SharedMap<Arc<str>, WithOffset<RestartRequest>>,
+    /// The replay requests that target state records carry.
+    pub replays: SharedMap<Arc<str>, WithOffset<Arc<ReplayEntry>>>,
+    /// The deadlines of the isolation requests that restart records carry.
+    pub isolations: SharedMap<Arc<str>, WithOffset<i64>>,
     pub session_key: Option<Arc<WithOffset<SessionKey>>>,
     pub logger_levels: BTreeMap<Arc<str>, WithOffset<Arc<str>>>,
     pub members: BTreeMap<Arc<str>, Arc<MemberEntry>>,
@@ -95,6 +105,13 @@ pub(super) struct Inner {
     pub next_offset: i64,
     /// See [`ClusterState::last_change_end`].
     pub last_change_end: i64,
+}
+
+impl Inner {
+    pub fn last_version(&self, name: &str) -> u64 {
+        let current = self.connectors.get(name).map(|entry| entry.change.version);
+        current.or_else(|| self.deleted_versions.get(name).copied()).unwrap_or(0)
+    }
 }
 
 impl ClusterState {
@@ -116,6 +133,11 @@ impl ClusterState {
 
     pub fn connector(&self, name: &str) -> Option<&Arc<ConnectorEntry>> {
         self.inner.connectors.get(name)
+    }
+
+    /// Returns the last version number that is known for this name, whether or not the connector still exists, or 0.
+    pub fn last_version(&self, name: &str) -> u64 {
+        self.inner.last_version(name)
     }
 
     /// Returns the connector's target state, which defaults to STARTED.
@@ -171,7 +193,9 @@ impl ClusterState {
         let Inner { connectors, target_states, task_sets, .. } = &*self.inner;
         let inner = Inner {
             connectors: connectors.only(name),
+            deleted_versions: self.inner.deleted_versions.only(name),
             target_states: target_states.only(name),
+            replays: self.inner.replays.only(name),
             task_sets: task_sets.only(name),
             ..Inner::default()
         };

@@ -13,7 +13,7 @@ use super::records::{
     FORMAT_VERSION, RawConfig, Reason, RecordError, count_field, int_field, optional_int, optional_string, parse_value,
     properties, properties_value, split_task, string_field, to_bytes,
 };
-use connect_backend::ProducerRecord;
+use connect_backend::{Header, ProducerRecord};
 use connect_cluster::{Incarnation, MemberState, Nonce};
 use connect_json::{Json, Object};
 
@@ -170,10 +170,10 @@ pub struct MemberRecord {
 }
 
 impl MemberRecord {
-    /// Returns whether this worker executes writes on behalf of other workers. Support was added in the same version as
-    /// the advertised lease duration, so the presence of `lease_ms` indicates support.
+    /// Returns whether this worker executes writes on behalf of other workers, including the headers of their records.
+    /// Support was added in the same versions as the advertised lease duration and write leases, respectively.
     pub(super) fn supports_delegated_writes(&self) -> bool {
-        self.lease_ms.is_some()
+        self.lease_ms.is_some() && self.respects_write_leases
     }
 }
 
@@ -200,6 +200,8 @@ pub enum ConfigRecord {
     Member(String, Option<MemberRecord>),
     /// `turn-ID`: whether the worker is waiting in the write lock queue. `false` is stored as a tombstone.
     WriteLock(String, bool),
+    /// A record to be written with a header, whose value must be UTF-8. Decoding never returns this variant.
+    WithHeader(Box<ConfigRecord>, &'static str, Bytes),
 }
 
 impl ConfigRecord {
@@ -254,6 +256,7 @@ impl ConfigRecord {
             ConfigRecord::LoggerLevel(namespace, _) => format!("{LOGGER}{namespace}"),
             ConfigRecord::Member(id, _) => format!("{WORKER}{id}"),
             ConfigRecord::WriteLock(id, _) => format!("{WRITE_LOCK}{id}"),
+            ConfigRecord::WithHeader(record, ..) => return record.key(),
         };
         Bytes::from(key)
     }
@@ -271,12 +274,25 @@ impl ConfigRecord {
             ConfigRecord::LoggerLevel(_, level) => Object::new().with("level", level.as_str()),
             ConfigRecord::Member(_, member) => member_value(member.as_ref()?),
             ConfigRecord::WriteLock(_, is_waiting) => is_waiting.then(|| Object::new().with("v", FORMAT_VERSION))?,
+            ConfigRecord::WithHeader(record, ..) => return record.value(),
         };
         Some(to_bytes(value))
     }
 
     pub fn encode(&self, topic: &str) -> ProducerRecord {
-        ProducerRecord::keyed(topic, self.key(), self.value())
+        ProducerRecord { headers: self.headers(), ..ProducerRecord::keyed(topic, self.key(), self.value()) }
+    }
+
+    /// Adds a header with a UTF-8 value. Unlike a record with a new key, a header does not disturb Java workers.
+    pub fn with_header(self, name: &'static str, value: Bytes) -> ConfigRecord {
+        ConfigRecord::WithHeader(Box::new(self), name, value)
+    }
+
+    pub(super) fn headers(&self) -> Vec<Header> {
+        let ConfigRecord::WithHeader(record, name, value) = self else { return Vec::new() };
+        let mut headers = record.headers();
+        headers.push(((*name).into(), Some(value.clone())));
+        headers
     }
 }
 

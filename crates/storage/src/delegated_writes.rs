@@ -51,6 +51,13 @@ const REQUEST_ID_HEADER: &str = "errand-of";
 /// The JSON fields that hold the connector version.
 const VERSION_FIELDS: [&str; 3] = ["config", "target_state", "commit"];
 
+/// The JSON field that holds the records, if none of them has headers.
+const RECORDS_FIELD: &str = "records";
+
+/// The JSON field that holds the records otherwise. Release 0.2.0 would write them without their headers, but it ignores
+/// a request that lacks [`RECORDS_FIELD`].
+const RECORDS_WITH_HEADERS_FIELD: &str = "records_with_headers";
+
 /// Maximum number of pending requests. Additional requests are ignored, and their senders write directly.
 const MAX_PENDING: usize = 1024;
 
@@ -73,8 +80,55 @@ struct DelegatedWrite {
     worker: String,
     connector: String,
     version: ConnectorVersion,
-    /// The key and value of each record to write.
-    records: Vec<(String, Option<String>)>,
+    records: Vec<RequestedRecord>,
+}
+
+/// A record that a request asks to be written.
+#[derive(PartialEq)]
+struct RequestedRecord {
+    key: String,
+    value: Option<String>,
+    headers: Vec<(String, String)>,
+}
+
+impl RequestedRecord {
+    fn new(record: &ConfigRecord) -> RequestedRecord {
+        let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+        let headers = record.headers().into_iter().filter_map(|(name, value)| Some((name.into(), text(&value?))));
+        RequestedRecord {
+            key: text(&record.key()),
+            value: record.value().as_ref().map(text),
+            headers: headers.collect(),
+        }
+    }
+
+    fn to_json(&self) -> Json {
+        let mut record = Object::new().with("key", self.key.as_str()).with("value", self.value.clone());
+        if !self.headers.is_empty() {
+            let add = |headers: Object, (name, value): &(String, String)| headers.with(name.as_str(), value.as_str());
+            record.insert("headers", self.headers.iter().fold(Object::new(), add));
+        }
+        record.into()
+    }
+
+    fn from_json(record: &Json) -> Option<RequestedRecord> {
+        let record = record.as_object()?;
+        let mut headers = Vec::new();
+        if let Some(fields) = record.get("headers") {
+            let fields = fields.as_object()?;
+            for (name, _) in fields.iter() {
+                headers.push((name.to_string(), string_field(fields, name).ok()?));
+            }
+        }
+        let (key, value) = (string_field(record, "key").ok()?, optional_string(record, "value").ok()?);
+        Some(RequestedRecord { key, value, headers })
+    }
+
+    fn encode(&self, topic: &str) -> ProducerRecord {
+        let header = |(name, value): &(String, String)| (name.as_str().into(), Some(Bytes::from(value.clone())));
+        let record = ProducerRecord::keyed(topic, self.key.clone(), self.value.clone().map(Bytes::from));
+        ProducerRecord { headers: self.headers.iter().map(header).collect(), ..record }
+    }
 }
 
 /// Tracks the delegated writes that a worker has read from the topic, including its own.
@@ -121,9 +175,7 @@ impl DelegatedWrite {
         connector: &str,
         records: &[ConfigRecord],
     ) -> Option<DelegatedWrite> {
-        let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-        let record = |record: &ConfigRecord| (text(&record.key()), record.value().as_ref().map(text));
-        let records = records.iter().map(record).collect();
+        let records = records.iter().map(RequestedRecord::new).collect();
         let version = state.connector_version(connector);
         DelegatedWrite { id, worker: worker.to_owned(), connector: connector.to_owned(), version, records }.validated()
     }
@@ -132,21 +184,20 @@ impl DelegatedWrite {
     fn validated(self) -> Option<DelegatedWrite> {
         let belongs_to_connector =
             |key: &str| affected_connector(key.as_bytes()).is_some_and(|connector| connector == self.connector);
-        let is_valid = !self.records.is_empty() && self.records.iter().all(|(key, _)| belongs_to_connector(key));
+        let is_valid = !self.records.is_empty() && self.records.iter().all(|record| belongs_to_connector(&record.key));
         is_valid.then_some(self)
     }
 
     /// Returns the record that publishes the request.
     fn request_record(&self, topic: &str) -> ProducerRecord {
-        let record = |(key, value): &(String, Option<String>)| {
-            Json::from(Object::new().with("key", key.as_str()).with("value", value.clone()))
-        };
         let mut request =
             Object::new().with("v", FORMAT_VERSION).with("number", self.id).with("connector", self.connector.as_str());
         for (name, offset) in VERSION_FIELDS.into_iter().zip(self.version) {
             request.insert(name, offset);
         }
-        let request = request.with("records", self.records.iter().map(record).collect::<Vec<_>>());
+        let has_headers = self.records.iter().any(|record| !record.headers.is_empty());
+        let field = if has_headers { RECORDS_WITH_HEADERS_FIELD } else { RECORDS_FIELD };
+        let request = request.with(field, self.records.iter().map(RequestedRecord::to_json).collect::<Vec<_>>());
         self.tombstone(topic, REQUEST_HEADER, to_bytes(request))
     }
 
@@ -170,11 +221,8 @@ impl DelegatedWrite {
         for (name, offset) in VERSION_FIELDS.into_iter().zip(&mut version) {
             *offset = optional_int(&request, name).ok()?;
         }
-        let record = |record: &Json| {
-            let record = record.as_object()?;
-            Some((string_field(record, "key").ok()?, optional_string(record, "value").ok()?))
-        };
-        let records = request.get("records")?.as_array()?.iter().map(record).collect::<Option<_>>()?;
+        let records = request.get(RECORDS_FIELD).or_else(|| request.get(RECORDS_WITH_HEADERS_FIELD))?;
+        let records = records.as_array()?.iter().map(RequestedRecord::from_json).collect::<Option<_>>()?;
         let (id, connector) = (int_field(&request, "number").ok()?, string_field(&request, "connector").ok()?);
         DelegatedWrite { id, worker, connector, version, records }.validated()
     }
@@ -182,9 +230,9 @@ impl DelegatedWrite {
     /// Returns the requested records, followed by the closing record.
     fn records_to_write(&self, topic: &str) -> Vec<ProducerRecord> {
         let id = Bytes::from(self.id.to_string());
-        let record = |(key, value): &(String, Option<String>)| {
-            let mut record = ProducerRecord::keyed(topic, key.clone(), value.clone().map(Bytes::from));
-            record.headers = vec![(ByteString::from_static(REQUEST_ID_HEADER), Some(id.clone()))];
+        let record = |requested: &RequestedRecord| {
+            let mut record = requested.encode(topic);
+            record.headers.push((ByteString::from_static(REQUEST_ID_HEADER), Some(id.clone())));
             record
         };
         self.records.iter().map(record).chain([self.closing_record(topic)]).collect()
@@ -427,6 +475,18 @@ mod tests {
             (&key, &None),
             "the closing record must share the request's key so that compaction removes the request"
         );
+    }
+
+    #[test]
+    fn headers_are_delegated_in_a_field_that_older_workers_ignore() {
+        let records = [ConfigRecord::Connector("a".into(), None).with_header("h", "x".into())];
+        let request = DelegatedWrite::new(7, "w", &ClusterState::default(), "a", &records).unwrap();
+        let published = read(request.request_record(TOPIC), 0);
+        let expected =
+            r#""commit":null,"records_with_headers":[{"key":"connector-a","value":null,"headers":{"h":"x"}}]}"#;
+        assert!(header(&published, REQUEST_HEADER).unwrap().ends_with(expected.as_bytes()));
+        let written = DelegatedWrite::decode(&published).unwrap().records_to_write(TOPIC).remove(0);
+        assert_eq!(written.headers, [("h".into(), Some("x".into())), ("errand-of".into(), Some("7".into()))]);
     }
 
     #[test]

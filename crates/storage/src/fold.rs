@@ -7,10 +7,12 @@
 
 use std::sync::Arc;
 
+use super::change::Change;
 use super::cluster_state::{ClusterState, ConnectorEntry, Inner, MemberEntry, TaskSet, WithOffset};
 use super::config_records::{Commit, ConfigRecord, Fingerprint, MemberRecord, is_write_lock_key};
 use super::records::RecordError;
 use super::write_lease::is_lease_key;
+use super::{isolation, replays};
 use connect_api::TimestampType;
 use connect_backend::{ConsumerRecord, ProducerRecord};
 
@@ -25,7 +27,7 @@ pub fn fold(mut state: ClusterState, record: &ConsumerRecord) -> (ClusterState, 
         inner.last_change_end = inner.next_offset;
     }
     let issues = match ConfigRecord::decode(record.offset, record.key.as_ref(), record.value.as_ref()) {
-        Ok(decoded) => apply(inner, decoded, record.offset).into_iter().collect(),
+        Ok(decoded) => apply(inner, decoded, record).into_iter().collect(),
         Err(error) => vec![error],
     };
     (state, issues)
@@ -41,29 +43,45 @@ pub(super) fn fold_pending(state: ClusterState, record: &ProducerRecord) -> Clus
         timestamp_type: TimestampType::CreateTime,
         key: record.key.clone(),
         value: record.value.clone(),
-        headers: Vec::new(),
+        headers: record.headers.clone(),
     };
     fold(state, &as_read).0
 }
 
-fn apply(state: &mut Inner, record: ConfigRecord, offset: i64) -> Option<FoldIssue> {
+fn apply(state: &mut Inner, record: ConfigRecord, source: &ConsumerRecord) -> Option<FoldIssue> {
+    let offset = source.offset;
     match record {
         ConfigRecord::Connector(name, Some(config)) => {
             let fingerprint = Fingerprint::from_config(&config);
-            let config = config.into();
-            state.connectors.insert(name.into(), Arc::new(ConnectorEntry { config, fingerprint, offset }));
+            let (config, change) = (config.into(), change_of(state, &name, fingerprint, source));
+            state.deleted_versions.remove(&*name);
+            state.connectors.insert(name.into(), Arc::new(ConnectorEntry { config, fingerprint, offset, change }));
         }
-        ConfigRecord::Connector(name, None) => delete_connector(state, &name),
+        ConfigRecord::Connector(name, None) => {
+            let version =
+                Change::from_record(source).map_or_else(|| state.last_version(&name), |change| change.version);
+            if version > 0 {
+                state.deleted_versions.insert(name.as_str().into(), version);
+            }
+            delete_connector(state, &name);
+        }
         ConfigRecord::TargetState(name, Some(value)) => {
+            replays::apply_header(state, &name, source);
             state.target_states.insert(name.into(), WithOffset { value, offset })
         }
-        ConfigRecord::TargetState(name, None) => state.target_states.remove(&*name),
+        ConfigRecord::TargetState(name, None) => {
+            state.replays.remove(&*name);
+            state.target_states.remove(&*name);
+        }
         ConfigRecord::Task(name, task, config) => {
             state.deferred.entry(name.into()).or_default().insert(task, Arc::new(config.into()));
         }
         ConfigRecord::Commit(name, commit) => return apply_commit(state, name, commit, offset),
         ConfigRecord::TaskCount(name, value) => state.task_counts.insert(name.into(), WithOffset { value, offset }),
-        ConfigRecord::Restart(name, value) => state.restarts.insert(name.into(), WithOffset { value, offset }),
+        ConfigRecord::Restart(name, value) => {
+            isolation::apply_header(state, &name, source);
+            state.restarts.insert(name.into(), WithOffset { value, offset });
+        }
         ConfigRecord::SessionKey(value) => state.session_key = Some(Arc::new(WithOffset { value, offset })),
         ConfigRecord::LoggerLevel(namespace, level) => {
             state.logger_levels.insert(namespace.into(), WithOffset { value: level.into(), offset });
@@ -75,8 +93,18 @@ fn apply(state: &mut Inner, record: ConfigRecord, offset: i64) -> Option<FoldIss
         ConfigRecord::Member(id, None) => _ = state.members.remove(&*id),
         ConfigRecord::WriteLock(worker, true) => state.write_lock_queue.enqueue(&worker),
         ConfigRecord::WriteLock(worker, false) => state.write_lock_queue.dequeue(&worker),
+        ConfigRecord::WithHeader(record, ..) => return apply(state, *record, source),
     }
     None
+}
+
+/// Returns the change that wrote a connector record. The repair of an aborted transaction may repeat a record without a
+/// header, which is not a new change.
+fn change_of(state: &Inner, name: &str, fingerprint: Fingerprint, record: &ConsumerRecord) -> Change {
+    Change::from_record(record).unwrap_or_else(|| match state.connectors.get(name) {
+        Some(current) if current.change.is_outside && current.fingerprint == fingerprint => current.change.clone(),
+        _ => Change::outside(record, state.last_version(name)),
+    })
 }
 
 /// Makes members with the same plugins share one set of names. These sets are compared whenever work is assigned, and

@@ -3,6 +3,7 @@
 //! contains the offset file, which replaces the offset topic in standalone mode.
 
 mod abort_repair;
+pub mod change;
 pub mod cluster_state;
 mod committer;
 pub mod config_records;
@@ -14,6 +15,7 @@ pub mod fencing;
 mod float_keys;
 pub mod fold;
 mod folded_config;
+pub mod isolation;
 mod lease_appender;
 pub mod liveness;
 mod misplaced;
@@ -21,6 +23,7 @@ pub mod offset_file;
 pub mod offset_records;
 pub mod offset_store;
 pub mod records;
+pub mod replays;
 pub mod savepoints;
 mod shared_map;
 pub mod sink_positions;

@@ -39,11 +39,43 @@ pub struct UnitStatus {
     /// The offset of the unit's last record in its home partition, or in another partition if the home partition has no
     /// record for the unit yet.
     pub offset: i64,
+    times: StateTimes,
 }
 
 impl UnitStatus {
+    /// Returns the time at which the unit entered its reported state, as far as the uncompacted records show. For a
+    /// failed unit, this is the first of the failures that only automatic restarts separate.
+    pub fn since_ms(&self) -> Option<i64> {
+        let StateTimes { entered_ms, first_failure_ms } = self.times;
+        Some(if self.reported.state == UnitState::Failed { first_failure_ms } else { entered_ms }).filter(|ms| *ms > 0)
+    }
+
     fn home_ownership(&self) -> OwnershipRecord {
         self.home_ownership.as_deref().copied().unwrap_or(self.ownership)
+    }
+}
+
+/// The timestamps of the records that changed a unit's state. They are not positive if unknown.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct StateTimes {
+    entered_ms: i64,
+    first_failure_ms: i64,
+}
+
+impl StateTimes {
+    fn after(previous: Option<&UnitStatus>, record: &StatusRecord, timestamp: i64) -> StateTimes {
+        let run = |record: &StatusRecord| (record.state, record.ownership.map(|it| (it.incarnation, it.claim)));
+        let times = previous.map(|previous| previous.times).unwrap_or_default();
+        if previous.is_some_and(|previous| run(&previous.reported) == run(record)) {
+            return times;
+        }
+        let is_repeated =
+            record.restart.as_ref().is_some_and(|restart| restart.attempt > 1) && times.first_failure_ms > 0;
+        let is_first_failure = record.state == UnitState::Failed && !is_repeated;
+        StateTimes {
+            entered_ms: timestamp,
+            first_failure_ms: if is_first_failure { timestamp } else { times.first_failure_ms },
+        }
     }
 }
 
@@ -54,12 +86,14 @@ pub struct RecordLocation {
     pub offset: i64,
     /// The partition that the key hashes to, given the number of partitions being read.
     pub home_partition: i32,
+    /// The record's timestamp, or -1.
+    pub timestamp: i64,
 }
 
 impl RecordLocation {
     /// Returns the location of a record that is in its key's home partition.
     pub fn in_home_partition(partition: i32, offset: i64) -> Self {
-        RecordLocation { partition, offset, home_partition: partition }
+        RecordLocation { partition, offset, home_partition: partition, timestamp: -1 }
     }
 
     fn is_home(&self) -> bool {
@@ -214,8 +248,9 @@ impl Inner {
         let partition = location.home_partition;
         let offset = previous.as_ref().filter(|_| !is_reported).map_or(location.offset, |previous| previous.offset);
         let home_ownership = (home_record != ownership).then(|| Box::new(home_record));
+        let times = StateTimes::after(previous.as_deref(), &reported, location.timestamp);
         let status = (ownership != OwnershipRecord::Empty)
-            .then(|| Arc::new(UnitStatus { reported, ownership, home_ownership, partition, offset }));
+            .then(|| Arc::new(UnitStatus { reported, ownership, home_ownership, partition, offset, times }));
         match &status {
             Some(status) => self.units.insert(unit.clone(), status.clone()),
             None => self.units.remove(&unit),
@@ -291,7 +326,12 @@ impl StatusFold {
         for record in &batch.records {
             let source = batch.partition(record);
             let home = record.key.as_ref().map_or(source.partition, |key| home_partition(key, positions.len()));
-            let location = RecordLocation { partition: source.partition, offset: record.offset, home_partition: home };
+            let location = RecordLocation {
+                partition: source.partition,
+                offset: record.offset,
+                home_partition: home,
+                timestamp: record.timestamp,
+            };
             match StatusTopicRecord::decode(record.offset, record.key.as_ref(), record.value.as_ref()) {
                 Ok(decoded) => {
                     if matches!(decoded, StatusTopicRecord::TopicUse { value: None, .. }) {

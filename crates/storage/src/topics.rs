@@ -221,7 +221,8 @@ async fn ensure_compaction_lag(admin: &dyn TopicAdmin, topic: &InternalTopic, de
     }
 }
 
-fn new_topic(topic: &InternalTopic) -> NewTopic {
+/// Returns the request that creates the topic.
+pub fn new_topic(topic: &InternalTopic) -> NewTopic {
     let mut config = topic.config.clone();
     if topic.purpose.determines_ownership() {
         config.entry(MIN_COMPACTION_LAG.to_owned()).or_insert_with(|| COMPACTION_LAG_MS.to_string());
@@ -245,7 +246,8 @@ fn new_topic(topic: &InternalTopic) -> NewTopic {
     NewTopic { name: topic.name.clone(), partitions, replication_factor: topic.replication_factor, config }
 }
 
-fn check(topic: &InternalTopic, found: TopicDescription) -> Result<TopicDescription, TopicError> {
+/// Fails if an existing topic is unusable.
+pub fn check(topic: &InternalTopic, found: TopicDescription) -> Result<TopicDescription, TopicError> {
     let (name, setting) = (topic.name.clone(), topic.purpose.setting());
     match found.setting(CLEANUP_POLICY) {
         Some(COMPACT) => {}

@@ -61,7 +61,7 @@ pub struct DatagenSourceConnector {
 #[async_trait]
 impl Connector for DatagenSourceConnector {
     fn config(&self) -> ConfigDef {
-        settings::definition()
+        super::in_group("Records", &settings::definition())
     }
 
     /// Validates the defined settings, and also the per-field settings, which are not in the config definition. A

@@ -108,7 +108,7 @@ fn definition() -> ConfigDef {
             .default_value(DEFAULT_SCAN_INTERVAL_MS)
             .validator(Validator::at_least(MIN_SCAN_INTERVAL_MS)),
         );
-    with_text_settings(definition)
+    super::in_group("Files", &with_text_settings(definition))
 }
 
 /// Watches the directory and divides its files among tasks.

@@ -9,7 +9,7 @@ mod verifiable_json;
 pub mod verifiable_sink;
 pub mod verifiable_source;
 
-use connect_api::{Plugin, Props};
+use connect_api::{ConfigDef, Plugin, Props, Width};
 
 /// All plugins in this crate.
 pub const PLUGINS: &[Plugin] = &[
@@ -20,6 +20,13 @@ pub const PLUGINS: &[Plugin] = &[
     verifiable_source::PLUGIN,
     verifiable_sink::PLUGIN,
 ];
+
+/// Puts all settings in one group, in which a form shows them.
+fn in_group(group: &str, definition: &ConfigDef) -> ConfigDef {
+    let keys =
+        (1..).zip(definition.keys()).map(|(order, key)| key.clone().group(group, order, Width::Medium, &key.name));
+    keys.fold(ConfigDef::new(), ConfigDef::define)
+}
 
 /// Returns one copy of `props` per task, with the setting named `id_setting` set to the zero-based task number.
 fn numbered_props(props: &Props, id_setting: &str, task_count: usize) -> Vec<Props> {

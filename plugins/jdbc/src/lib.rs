@@ -73,7 +73,7 @@ pub use postgres::decode_postgres;
 #[cfg(feature = "postgres")]
 pub use postgres::{connect_postgres, tls_configuration, to_sql_error};
 pub use rows::{Param, Row, Rows, Select};
-pub use settings::Settings;
+pub use settings::{Settings, grouped};
 #[cfg(feature = "sqlite")]
 #[doc(hidden)]
 pub use sqlite::decode_sqlite;

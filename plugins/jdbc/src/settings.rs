@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use connect_api::{ConfigKey, Importance, Type, Validator};
+use connect_api::{ConfigDef, ConfigKey, Importance, Type, Validator, Width};
 
 use crate::connect_type::{ConnectType, NumericMapping};
 use crate::dialect::{Dialect, Product};
@@ -84,6 +84,18 @@ impl Settings {
         };
         Dialect { product, quote_identifiers: self.quote_identifiers }
     }
+}
+
+/// Defines settings in the named groups, in which a form shows them.
+pub fn grouped(groups: impl IntoIterator<Item = (&'static str, Vec<ConfigKey>)>) -> ConfigDef {
+    let mut definition = ConfigDef::new();
+    for (group, keys) in groups {
+        for (order, key) in (1..).zip(keys) {
+            let name = key.name.clone();
+            definition = definition.define(key.group(group, order, Width::Medium, &name));
+        }
+    }
+    definition
 }
 
 /// Defines Confluent's setting for a Java credentials provider. Custom classes are rejected because this connector

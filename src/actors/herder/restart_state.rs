@@ -128,7 +128,7 @@ impl RestartState {
         let now = lease::now();
         if let Some(cause) = failed.lost_jvm.as_ref().filter(|_| failed.is_restart_exempt) {
             let (reason, since_ms) = (format!("was restarted because {cause}"), wall_clock_ms());
-            tracing::warn!(%unit, reason, "restarting immediately");
+            tracing::warn!(%unit, connector = unit.connector(), reason, "restarting immediately");
             let status = RestartStatus { breaker_open: false, attempt: 0, since_ms, next_at_ms: None, reason };
             self.status = Some(Box::new(status));
             return self.schedule_restart(now, 0, unit, schedule);
@@ -144,12 +144,12 @@ impl RestartState {
             RestartDecision::Wait { wait_ms, .. } => {
                 let wait_ms = wait_ms.max(min_wait_ms);
                 let when = if wait_ms == 0 { "immediately" } else { "after a backoff" };
-                tracing::warn!(%unit, wait_ms, reason = restart_status.reason, "restarting {when}");
+                tracing::warn!(%unit, connector = unit.connector(), wait_ms, reason = restart_status.reason, "restarting {when}");
                 self.status = Some(Box::new(restart_status));
                 self.schedule_restart(now, wait_ms, unit, schedule);
             }
             RestartDecision::GiveUp { .. } => {
-                tracing::error!(%unit, reason = restart_status.reason, "too many failures; not restarting");
+                tracing::error!(%unit, connector = unit.connector(), reason = restart_status.reason, "too many failures; not restarting");
                 self.status = Some(Box::new(restart_status));
             }
         }
@@ -242,7 +242,7 @@ pub(super) fn restart_settings(state: &ClusterState, unit: &UnitId) -> RestartSe
     }
     let policy = RestartOnFailure::from_props(&non_null_settings(&connector.config)).unwrap_or_else(|error| {
         // This worker's validation rejects an invalid policy, so another program must have written this configuration.
-        tracing::warn!(%unit, %error, "ignoring the connector's invalid restart policy");
+        tracing::warn!(%unit, connector = unit.connector(), %error, "ignoring the connector's invalid restart policy");
         None
     });
     RestartSettings { should_run: true, is_paused: false, policy }

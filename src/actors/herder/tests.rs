@@ -179,17 +179,24 @@ impl Fixture {
         let backend = connect_backend::open(&config.bootstrap_servers, &ClientSettings::new()).unwrap();
         let metrics = Metrics::new();
         let deps = Arc::new(Deps {
+            taps: connect_tap::Taps::default(),
             lag_monitor: connect_pipeline::LagMonitor::new(backend.clone(), &metrics),
             backend: backend.clone(),
             internal_backend: backend,
             offset_file: None,
             dedicated_offset_topics: Default::default(),
             replay: None,
+            replay_hosts: Default::default(),
+            history: connect_history::History::in_memory(),
+            recent_views: Default::default(),
             config,
             registry: Registry::built_in(),
             metrics: metrics.clone(),
             executor: PluginExecutor::new(plugin_runtime.handle().clone(), metrics.clone()),
             tls_client: Default::default(),
+            health: Default::default(),
+            observer: Default::default(),
+            access: Default::default(),
             gossip_inbox: Default::default(),
             client_settings: Default::default(),
         });

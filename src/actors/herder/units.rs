@@ -362,6 +362,7 @@ impl RunningUnits {
             }
         }
         self.act_on_restart_request(connector, context);
+        self.deps.replay_hosts.notify(connector);
     }
 
     /// Skips the restart requests from before this worker joined, which applied to the units that were running then. An
@@ -627,13 +628,13 @@ impl RunningUnits {
             ) {
                 DueAction::Nothing => continue,
                 DueAction::KeepWaiting => {
-                    tracing::warn!(%unit, abandoned, "restart postponed: too many threads are blocked in hung plugins");
+                    tracing::warn!(%unit, connector = unit.connector(), abandoned, "restart postponed: too many threads are blocked in hung plugins");
                     self.publish(&unit, context);
                     continue;
                 }
                 DueAction::Restart(phase) => self.deps.metrics.count_automatic_restart(unit.connector(), phase.name()),
             }
-            tracing::info!(%unit, "restarting after a failure");
+            tracing::info!(%unit, connector = unit.connector(), "restarting after a failure");
             if self.restart(&unit) {
                 self.set_state(&unit, UnitState::Restarting, None, context);
             }

@@ -7,9 +7,10 @@ use connect_api::Props;
 use connect_api::sink::Offsets;
 use tokio::sync::OnceCell;
 
-use super::reading::{self, OffsetRange};
 use crate::runtime::clients;
 use crate::runtime::connector_offsets;
+use crate::runtime::replay::DLQ_TOPIC_SETTING;
+use crate::service::reading::{self, OffsetRange};
 use connect_backend::{Backend, ConsumerRecord, Isolation, RecordReader, TopicPartition};
 use connect_config::WorkerConfig;
 use connect_config::client_settings::ClientKind;
@@ -18,10 +19,7 @@ use connect_storage::ClusterState;
 use connect_storage::fold::fold;
 use connect_storage::offset_store::TopicOffsetStore;
 use connect_storage::records::{RawConfig, non_null_settings};
-use connect_storage::sink_positions::SinkOffsets;
-
-/// The setting that enables a connector's dead letter queue.
-const DLQ_TOPIC_SETTING: &str = "errors.deadletterqueue.topic.name";
+use connect_storage::replays::{backed_up_positions, replay_group};
 
 /// The connector settings that this command needs and resolves: the location of the queue and the input topics. The
 /// other settings are not resolved, because their config provider references may only work on the workers.
@@ -61,12 +59,6 @@ impl DeadLetterQueue {
     }
 }
 
-/// Returns the consumer group that stores a connector's replay progress. The name only collides with a sink's own group
-/// if a user deliberately chooses it.
-pub fn replay_group(connector: &str) -> String {
-    format!("connect-{connector}-dlq-replay")
-}
-
 /// A view of a cluster through its topics.
 pub struct ClusterReader {
     backend: Arc<dyn Backend>,
@@ -87,7 +79,7 @@ impl ClusterReader {
         let ranges = ranges.with_context(|| {
             format!(
                 "the config topic {topic} (config.storage.topic) does not exist; check that these are the settings \
-                 of the cluster's workers. A standalone worker has no config topic, so use `dlq show --topic QUEUE` \
+                 of the cluster's workers. A standalone worker has no config topic, so use --url, or `dlq show --topic QUEUE` \
                  for its queues"
             )
         })?;
@@ -146,7 +138,7 @@ impl ClusterReader {
 
     /// Returns the current offset range of each partition, or `None` if the topic does not exist.
     pub async fn offset_ranges(&self, topic: &str) -> Result<Option<Vec<OffsetRange>>> {
-        reading::topic_ranges(&*self.backend.admin(), &*self.reader()?, topic).await
+        Ok(reading::topic_ranges(&*self.backend.admin(), &mut *self.reader()?, topic).await?)
     }
 
     /// Passes the records in `ranges` to `visit` until it returns `false`.
@@ -175,9 +167,8 @@ impl ClusterReader {
         // The brokers may have expired the group's offsets, so fall back to their backups in the offset topic.
         if known.len() < partitions.len() && group_offsets.can_change_externally() {
             let store = self.offset_store().await?;
-            let mut expired =
-                SinkOffsets { backend: &*self.backend, store, connector, group: &group }.expired().await?;
-            expired.retain(|partition, _| partitions.contains(partition));
+            let mut expired = backed_up_positions(&*self.backend, store, connector, &partitions[0].topic).await?;
+            expired.retain(|partition, _| partitions.contains(partition) && !known.contains_key(partition));
             known.extend(expired);
         }
         Ok(known)

@@ -1,145 +1,23 @@
 //! Formats dead letter records as text or JSON. Record content is untrusted and terminals interpret control characters,
 //! so both formats escape them.
 
-use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
 use anyhow::Result;
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
-use bytes::Bytes;
 use connect_api::Value;
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
-use connect_backend::{ConsumerRecord, Header, TopicPartition};
-use connect_pipeline::DeadLetterHeaders;
+use connect_rest_model::{DeadLetter, RecordData, SourcePosition, TopicPosition};
 
-/// A dead letter record and the reason it failed.
-#[derive(Debug, Serialize)]
-pub struct DeadLetterView {
-    topic: String,
-    partition: i32,
-    offset: i64,
-    /// Milliseconds since the Unix epoch.
-    timestamp: Option<i64>,
-    /// The original position of a sink record.
-    original: Option<TopicPosition>,
-    /// The original position of a source record.
-    source: Option<SourcePosition>,
-    connector: Option<String>,
-    task: Option<String>,
-    stage: Option<String>,
-    class: Option<String>,
-    exception: Option<String>,
-    message: Option<String>,
-    trace: Option<String>,
-    #[serde(flatten)]
-    content: Option<Content>,
-}
-
-/// A position in a topic.
-#[derive(Debug, Serialize)]
-struct TopicPosition {
-    topic: String,
-    partition: i32,
-    offset: i64,
-}
-
-/// A source partition and offset, in the connector's own format, and the record's target topic.
-#[derive(Debug, Serialize)]
-struct SourcePosition {
-    partition: String,
-    offset: String,
-    topic: String,
-}
-
-/// The record's key, value and headers.
-#[derive(Debug, Serialize)]
-struct Content {
-    key: Option<RawBytes>,
-    value: Option<RawBytes>,
-    headers: Vec<OriginalHeader>,
-}
-
-/// One of the record's original headers.
-#[derive(Debug, Serialize)]
-struct OriginalHeader {
-    key: String,
-    value: Option<RawBytes>,
-}
-
-/// Raw record bytes. Serialized as a JSON string if they are valid UTF-8, otherwise as an object with a `base64` field.
-#[derive(Debug)]
-struct RawBytes(Bytes);
-
-impl DeadLetterView {
-    /// Builds the view of a record. The key, value and headers are included only if `with_content` is set.
-    pub fn new(partition: &TopicPartition, record: &ConsumerRecord, with_content: bool) -> DeadLetterView {
-        let dead_letter = DeadLetterHeaders::parse(&record.headers);
-        let data = |bytes: &Option<Bytes>| bytes.clone().map(RawBytes);
-        let header = |(key, value): &Header| OriginalHeader { key: key.to_string(), value: data(value) };
-        let content = || Content {
-            key: data(&record.key),
-            value: data(&record.value),
-            headers: dead_letter.original_headers().iter().map(header).collect(),
-        };
-        let position = |(partition, offset): (TopicPartition, i64)| TopicPosition {
-            topic: partition.topic.to_string(),
-            partition: partition.partition,
-            offset,
-        };
-        DeadLetterView {
-            topic: partition.topic.to_string(),
-            partition: partition.partition,
-            offset: record.offset,
-            timestamp: Some(record.timestamp).filter(|time| *time >= 0),
-            original: dead_letter.origin().map(position),
-            source: SourcePosition::from_headers(&dead_letter),
-            connector: dead_letter.context_value("connector.name"),
-            task: dead_letter.context_value("task.id"),
-            stage: dead_letter.context_value("stage"),
-            class: dead_letter.context_value("class.name"),
-            exception: dead_letter.context_value("exception.class.name"),
-            message: dead_letter.context_value("exception.message"),
-            trace: dead_letter.context_value("exception.stacktrace"),
-            content: with_content.then(content),
-        }
-    }
-}
-
-impl SourcePosition {
-    fn from_headers(dead_letter: &DeadLetterHeaders<'_>) -> Option<SourcePosition> {
-        let (partition, offset) =
-            (dead_letter.context_value("source.partition")?, dead_letter.context_value("source.offset")?);
-        Some(SourcePosition { partition, offset, topic: dead_letter.context_value("topic")? })
-    }
-}
-
-impl Serialize for RawBytes {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match std::str::from_utf8(&self.0) {
-            Ok(text) => serializer.serialize_str(text),
-            Err(_) => BTreeMap::from([("base64", BASE64_STANDARD.encode(&self.0))]).serialize(serializer),
-        }
-    }
-}
-
-/// Writes valid UTF-8 as text and any other bytes as hex escapes.
-impl fmt::Display for RawBytes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for chunk in self.0.utf8_chunks() {
-            f.write_str(&escape_for_terminal(chunk.valid()))?;
-            chunk.invalid().iter().try_for_each(|byte| write!(f, "\\x{byte:02x}"))?;
-        }
-        Ok(())
-    }
-}
+/// The text form of a dead letter.
+pub struct DeadLetterText<'a>(pub &'a DeadLetter);
 
 /// Writes the record's position in the queue, followed by one indented line per known detail.
-impl fmt::Display for DeadLetterView {
+impl fmt::Display for DeadLetterText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let time = self.timestamp.map(|ms| format!(", {}", format_time(ms))).unwrap_or_default();
-        writeln!(f, "{}-{} at offset {}{time}", escape_for_terminal(&self.topic), self.partition, self.offset)?;
+        let record = self.0;
+        let time = record.timestamp.map(|ms| format!(", {}", format_time(ms))).unwrap_or_default();
+        writeln!(f, "{}-{} at offset {}{time}", escape_for_terminal(&record.topic), record.partition, record.offset)?;
         let mut write_detail = |name: &str, parts: &[&Option<String>], separator: &str| {
             let known: Vec<String> = parts.iter().copied().flatten().map(|part| escape_for_terminal(part)).collect();
             if known.is_empty() { Ok(()) } else { writeln!(f, "    {name}: {}", known.join(separator)) }
@@ -147,18 +25,26 @@ impl fmt::Display for DeadLetterView {
         let position = |at: &TopicPosition| format!("{}-{} at offset {}", at.topic, at.partition, at.offset);
         let source_position =
             |at: &SourcePosition| format!("read from {} up to {}, for {}", at.partition, at.offset, at.topic);
-        write_detail("was", &[&self.original.as_ref().map(position), &self.source.as_ref().map(source_position)], "")?;
-        write_detail("connector", &[&self.connector, &self.task], ", task ")?;
-        write_detail("failed", &[&self.stage, &self.class], ", ")?;
-        write_detail("error", &[&self.exception, &self.message], ": ")?;
+        write_detail(
+            "was",
+            &[&record.original.as_ref().map(position), &record.source.as_ref().map(source_position)],
+            "",
+        )?;
+        write_detail("connector", &[&record.connector, &record.task], ", task ")?;
+        write_detail("failed", &[&record.stage, &record.class], ", ")?;
+        write_detail("error", &[&record.exception, &record.message], ": ")?;
         // Show only the causes from the trace. They are usually more informative than the top-level error, whereas
         // stack frames do not help users.
-        let trace = self.trace.as_deref().unwrap_or_default();
+        let trace = record.trace.as_deref().unwrap_or_default();
         for cause in trace.lines().filter_map(|line| line.strip_prefix("Caused by: ")) {
             write_detail("caused by", &[&Some(cause.to_owned())], "")?;
         }
-        let Some(Content { key, value, headers }) = &self.content else { return Ok(()) };
-        let text = |data: &Option<RawBytes>| data.as_ref().map_or_else(|| "null".to_owned(), RawBytes::to_string);
+        let DeadLetter { key: Some(key), value: Some(value), headers: Some(headers), .. } = record else {
+            return Ok(());
+        };
+        let text = |data: &Option<RecordData>| {
+            data.as_ref().and_then(RecordData::to_bytes).map_or_else(|| "null".to_owned(), |bytes| escape_bytes(&bytes))
+        };
         writeln!(f, "    key: {}\n    value: {}", text(key), text(value))?;
         headers
             .iter()
@@ -186,6 +72,16 @@ pub fn escape_for_terminal(text: &str) -> String {
     escaped
 }
 
+/// Writes valid UTF-8 as escaped text, and any other bytes as hex escapes.
+pub fn escape_bytes(bytes: &[u8]) -> String {
+    let mut escaped = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        escaped.push_str(&escape_for_terminal(chunk.valid()));
+        escaped.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    escaped
+}
+
 /// Serializes a value as one JSON line, with the characters that a terminal would interpret written as `\u` escapes.
 pub fn json_line(value: &impl Serialize) -> Result<String> {
     let json = serde_json::to_string(value)?;
@@ -200,9 +96,12 @@ pub fn json_line(value: &impl Serialize) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use connect_api::TimestampType;
 
     use super::*;
+    use crate::service::dead_letter;
+    use connect_backend::{ConsumerRecord, Header, TopicPartition};
 
     fn record(value: &'static [u8]) -> ConsumerRecord {
         let context = [
@@ -234,7 +133,7 @@ mod tests {
     #[test]
     fn text_output_shows_cause_and_escapes_control_characters() {
         let at = TopicPartition::new("dlq", 0);
-        let text = DeadLetterView::new(&at, &record(b"{broken\x1b[2J\xc2\x9b"), true).to_string();
+        let text = DeadLetterText(&dead_letter(&at, &record(b"{broken\x1b[2J\xc2\x9b"), true)).to_string();
         let expected = "dlq-0 at offset 7, 2017-01-03T06:30:01.864Z\n    was: orders-3 at offset 41\n    \
              connector: sink, task 0\n    failed: VALUE_CONVERTER, a.JsonConverter\n    \
              error: a.DataException: no JSON\\nat \
@@ -242,7 +141,7 @@ mod tests {
              h: null\n";
         assert_eq!(text, expected);
         let without = ConsumerRecord { headers: Vec::new(), timestamp: -1, ..record(b"") };
-        assert_eq!(DeadLetterView::new(&at, &without, false).to_string(), "dlq-0 at offset 7\n");
+        assert_eq!(DeadLetterText(&dead_letter(&at, &without, false)).to_string(), "dlq-0 at offset 7\n");
     }
 
     #[test]
@@ -253,21 +152,21 @@ mod tests {
             (format!("__connect.errors.{name}").into(), Some(Bytes::from_static(value.as_bytes())))
         };
         let record = ConsumerRecord { headers: context.map(header).to_vec(), timestamp: -1, ..record(b"") };
-        let text = DeadLetterView::new(&TopicPartition::new("dlq", 0), &record, false).to_string();
+        let text = DeadLetterText(&dead_letter(&TopicPartition::new("dlq", 0), &record, false)).to_string();
         let origin = r#"read from {"file":"/a"} up to {"position":7}, for orders"#;
         assert_eq!(text, format!("dlq-0 at offset 7\n    was: {origin}\n"));
     }
 
     #[test]
     fn invalid_utf8_is_shown_as_hex_escapes() {
-        assert_eq!(RawBytes(Bytes::from_static(b"\x00\xffabc\xfe")).to_string(), "\\u{0}\\xffabc\\xfe");
+        assert_eq!(escape_bytes(b"\x00\xffabc\xfe"), "\\u{0}\\xffabc\\xfe");
     }
 
     #[test]
     fn json_output_preserves_record_content() {
         let at = TopicPartition::new("dlq", 0);
         let parsed = |value: &'static [u8]| {
-            let line = json_line(&DeadLetterView::new(&at, &record(value), true)).unwrap();
+            let line = json_line(&dead_letter(&at, &record(value), true)).unwrap();
             assert!(line.ends_with('\n') && !line.trim_end().contains(is_terminal_control), "{line}");
             serde_json::from_str::<serde_json::Value>(&line).unwrap()
         };
@@ -279,7 +178,7 @@ mod tests {
             (&"no JSON\nat all".into(), &serde_json::json!([{"key": "h", "value": null}]))
         );
         assert_eq!(parsed(b"\x00\xff")["value"], serde_json::json!({"base64": "AP8="}));
-        let without = json_line(&DeadLetterView::new(&at, &record(b""), false)).unwrap();
+        let without = json_line(&dead_letter(&at, &record(b""), false)).unwrap();
         assert!(!without.contains("\"value\""), "{without}");
     }
 }

@@ -11,13 +11,14 @@ use connect_api::sink::Offsets;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::cluster::{ClusterReader, DeadLetterQueue, replay_group};
+use super::cluster::{ClusterReader, DeadLetterQueue};
 use super::output::escape_for_terminal;
-use super::reading::OffsetRange;
 use super::{block_on, print_line};
 use crate::cli::standalone;
 use crate::node::Node;
 use crate::plugins::Registry;
+use crate::runtime::replay::REPLAY_OVERRIDES;
+use crate::service::reading::OffsetRange;
 use crate::service::{ConnectService, ManagementApi};
 use connect_backend::{ConsumerRecord, TopicPartition};
 use connect_config::WorkerConfig;
@@ -26,6 +27,7 @@ use connect_config::worker::rest::{Authentication, RestConfig};
 use connect_config::worker::{Listener, RestListener, Scheme};
 use connect_pipeline::{DeadLetterHeaders, Replay, TopicSubscription};
 use connect_storage::records::RawConfig;
+use connect_storage::replays::replay_group;
 
 /// Minimum time that the connector gets at shutdown to flush buffered records. If `task.shutdown.graceful.timeout.ms`
 /// is longer, it applies instead.
@@ -36,25 +38,52 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const FAILED: &str = "FAILED";
 
-/// Connector settings that are overridden during a replay. One task is enough because a queue has one partition. A
-/// record that fails again does not block the others, and returns to the queue with its original position in the
-/// headers.
-const REPLAY_OVERRIDES: [(&str, &str); 3] =
-    [("tasks.max", "1"), ("errors.tolerance", "all"), ("errors.deadletterqueue.context.headers.enable", "true")];
-
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     /// Worker configuration file. If omitted, uses the quickstart's data in the current directory.
     pub worker_properties: Option<PathBuf>,
     /// The connector to replay the records to.
     #[arg(long, value_name = "NAME")]
-    connector: String,
+    pub connector: String,
     /// The original topic of records whose headers do not name one. Unlike in `dlq show`, this is not the queue.
     ///
     /// Records lack these headers if the connector ran without errors.deadletterqueue.context.headers.enable. They are
     /// replayed with the partition and offset that they have in the queue.
     #[arg(long)]
-    topic: Option<String>,
+    pub topic: Option<String>,
+    #[command(flatten)]
+    pub remote: RemoteOptions,
+}
+
+// The options that need a worker. A doc comment would become the help text of the command.
+#[derive(Debug, Default, PartialEq, clap::Args)]
+#[command(next_help_heading = "With --url")]
+pub struct RemoteOptions {
+    /// Leave out the records whose timestamp is before this time, such as 10m (ago) or 14:02. They then count as
+    /// replayed.
+    #[arg(long, value_name = "TIME", value_parser = connect_commands::format::parse_time)]
+    pub since: Option<i64>,
+    /// Start at this offset of the queue, even if the records have been replayed before.
+    #[arg(long, value_name = "OFFSET")]
+    pub from: Option<i64>,
+    /// Only count the records that would be replayed.
+    #[arg(long, group = "action")]
+    pub dry_run: bool,
+    /// Return as soon as the replay has been requested.
+    #[arg(long, group = "action")]
+    pub no_wait: bool,
+    /// Print the progress of the latest replay instead of starting one.
+    #[arg(long, group = "action")]
+    pub status: bool,
+    /// Cancel the replay that is in progress.
+    #[arg(long, group = "action")]
+    pub cancel: bool,
+    /// Do not ask for confirmation if records are left out.
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// A connector's records that have not been replayed yet.
@@ -117,7 +146,7 @@ pub fn run(runtime: &Runtime, cluster: &ClusterReader, registry: Registry, argum
     match (&arguments.topic, first_without_origin) {
         (Some(original_topic), _) => {
             ensure!(
-                subscribes_to(&topics, original_topic),
+                topics.includes(original_topic),
                 "--topic is {original_topic}, but connector {connector} does not read that topic"
             );
         }
@@ -156,13 +185,6 @@ pub fn run(runtime: &Runtime, cluster: &ClusterReader, registry: Registry, argum
     match block_on(runtime, PendingRecords::in_queue(cluster, &queue))?.records {
         0 => Ok(()),
         new_records => print_line(&format!("new records in the queue, including any that failed again: {new_records}")),
-    }
-}
-
-fn subscribes_to(topics: &TopicSubscription, topic: &str) -> bool {
-    match topics {
-        TopicSubscription::Listed(names) => names.iter().any(|name| name == topic),
-        TopicSubscription::Matching(pattern) => pattern.is_match(topic),
     }
 }
 
@@ -305,6 +327,6 @@ mod tests {
         assert_eq!((&*config["errors.tolerance"], &*config["tasks.max"], &*config["topics"]), ("all", "1", "t, u"));
         assert!(!config.contains_key("restart.policy"));
         let topics = TopicSubscription::from_props(&config).unwrap();
-        assert_eq!(["t", "u", "v"].map(|topic| subscribes_to(&topics, topic)), [true, true, false]);
+        assert_eq!(["t", "u", "v"].map(|topic| topics.includes(topic)), [true, true, false]);
     }
 }

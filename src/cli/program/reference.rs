@@ -4,7 +4,7 @@ use std::path::Path;
 
 use clap::{Arg, Command, CommandFactory};
 
-use super::Arguments;
+use super::{Arguments, EXIT_CODES};
 
 const INTRODUCTION: &str = "\
 # CLI reference
@@ -12,22 +12,38 @@ const INTRODUCTION: &str = "\
 <!-- Generated from the --help text. To update, run: CONNECT_NODE_WRITE_DOCS=1 cargo test --lib cli_reference -->
 
 Run `connect-node help COMMAND` to see the same information in a terminal, and `connect-node --version` to print the
-version.
+version. [Operate a cluster](../guides/operate.md) shows the commands at work.
+";
+
+const CONNECTION_SECTION: &str = "
+## Connection options
+
+These options select the cluster for every command that refers to this section.
+
+| Argument | Description |
+| --- | --- |
 ";
 
 fn page() -> String {
     let mut program = Arguments::command().name("connect-node").disable_help_subcommand(true);
     program.build();
-    let mut page = format!("{INTRODUCTION}\n| Command | Description |\n| --- | --- |\n");
+    let mut page = format!("{INTRODUCTION}\n{EXIT_CODES}\n\n| Command | Description |\n| --- | --- |\n");
     for command in visible_subcommands(&program) {
         let name = command.get_name();
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();
         page.push_str(&format!("| [`{name}`](#{name}) | {} |\n", table_cell(&about)));
     }
+    page.push_str(CONNECTION_SECTION);
+    let status = program.find_subcommand("status").unwrap();
+    page.extend(status.get_arguments().filter(|argument| is_connection_option(argument)).map(table_row));
     for command in visible_subcommands(&program) {
         push_section(&mut page, command, &[]);
     }
     page
+}
+
+fn is_connection_option(argument: &Arg) -> bool {
+    argument.get_help_heading() == Some("Connection")
 }
 
 fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
@@ -48,10 +64,14 @@ fn push_section(page: &mut String, command: &Command, parents: &[&str]) {
     let rows: String = command
         .get_arguments()
         .filter(|argument| !argument.is_hide_set() && argument.get_long() != Some("help") && !is_inherited(argument))
+        .filter(|argument| !is_connection_option(argument))
         .map(table_row)
         .collect();
     if !rows.is_empty() {
         page.push_str(&format!("\n| Argument | Description |\n| --- | --- |\n{rows}"));
+    }
+    if command.get_arguments().any(is_connection_option) {
+        page.push_str("\nIt also takes the [connection options](#connection-options).\n");
     }
     for subcommand in visible_subcommands(command) {
         push_section(page, subcommand, &names);

@@ -13,16 +13,16 @@ pub(super) struct Create {
     pub topic: Option<String>,
     /// Number of partitions. Defaults to the broker setting, or to 1 in an embedded store.
     #[arg(long)]
-    partitions: Option<i32>,
+    pub partitions: Option<i32>,
     /// Number of replicas in Kafka. Defaults to the broker setting.
     #[arg(long)]
-    replication_factor: Option<i16>,
+    pub replication_factor: Option<i16>,
     /// A topic setting, such as retention.ms=86400000. Can be repeated.
     #[arg(long, value_name = "SETTING=VALUE", value_parser = parse_setting)]
-    config: Vec<(String, String)>,
+    pub config: Vec<(String, String)>,
     /// Succeed without changes if the topic already exists.
     #[arg(long)]
-    if_not_exists: bool,
+    pub if_not_exists: bool,
 }
 
 /// The options of `alter`.
@@ -33,19 +33,27 @@ pub(super) struct Alter {
     /// New number of partitions (embedded store only). It can only be increased, and keys may then map to different
     /// partitions.
     #[arg(long)]
-    partitions: Option<i32>,
+    pub partitions: Option<i32>,
     /// A topic setting to change, such as retention.ms=86400000. Can be repeated.
     #[arg(long, alias = "add-config", value_name = "SETTING=VALUE", value_parser = parse_setting)]
-    config: Vec<(String, String)>,
+    pub config: Vec<(String, String)>,
     /// Succeed without changes if the topic does not exist.
     #[arg(long)]
-    if_exists: bool,
-    /// Allow changing a worker's config, offset or status topic, even though this can lose data.
+    pub if_exists: bool,
+    /// Allow changing a worker's config, offset or status topic, even though this can lose data. It has no effect with
+    /// --url.
     #[arg(long)]
     pub internal: bool,
 }
 
 impl Alter {
+    /// Returns the settings to change. Fails if the command would change nothing.
+    pub fn settings(&self) -> Result<BTreeMap<String, String>> {
+        let is_empty = self.partitions.is_none() && self.config.is_empty();
+        ensure!(!is_empty, "nothing to change; specify --config or --partitions");
+        Ok(self.config.iter().cloned().collect())
+    }
+
     /// Returns whether the change could make an internal topic lose records, or reorder the records of a key.
     pub fn may_lose_data(&self) -> bool {
         let enables_deletion = |(setting, value): &(String, String)| setting == "cleanup.policy" && value != "compact";
@@ -60,8 +68,8 @@ pub(super) struct Delete {
     pub topic: Option<String>,
     /// Succeed without changes if the topic does not exist.
     #[arg(long)]
-    if_exists: bool,
-    /// Allow deleting a worker's config, offset or status topic.
+    pub if_exists: bool,
+    /// Allow deleting a worker's config, offset or status topic. It has no effect with --url.
     #[arg(long)]
     pub internal: bool,
 }
@@ -95,8 +103,7 @@ pub(super) async fn create(admin: &dyn TopicAdmin, name: &str, options: &Create)
 }
 
 pub(super) async fn alter(admin: &dyn TopicAdmin, name: &str, change: &Alter) -> Result<()> {
-    let config: BTreeMap<_, _> = change.config.iter().cloned().collect();
-    ensure!(change.partitions.is_some() || !config.is_empty(), "nothing to change; specify --config or --partitions");
+    let config = change.settings()?;
     if !exists(admin, name).await? {
         ensure!(change.if_exists, "topic {name} does not exist");
         return Ok(());
@@ -118,7 +125,7 @@ pub(super) async fn describe(admin: &dyn TopicAdmin, name: Option<&str>, out: &m
 }
 
 /// Formats a topic with the same labels as kafka-topics.sh, for scripts that search for them.
-fn format_topic(topic: &TopicDescription) -> String {
+pub(super) fn format_topic(topic: &TopicDescription) -> String {
     let TopicDescription { name, partitions, settings } = topic;
     let settings = settings.as_ref().map_or_else(
         || "they may not be read".to_owned(),

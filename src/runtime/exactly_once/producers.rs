@@ -47,6 +47,15 @@ impl TaskSetRef {
     pub fn new(config: Arc<ConfigStore>, commit_offset: i64) -> Self {
         TaskSetRef { config, commit_offset }
     }
+
+    pub fn commit_offset(&self) -> i64 {
+        self.commit_offset
+    }
+
+    /// Returns the latest state of the config topic, in which this set may have been replaced.
+    pub fn state(&self) -> connect_storage::ClusterState {
+        self.config.snapshot()
+    }
 }
 
 impl fmt::Debug for TaskSetRef {

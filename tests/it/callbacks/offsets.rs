@@ -52,6 +52,8 @@ fn set_fault(setup: &Setup, component: Component, kind: FaultKind, enabled: bool
 /// all offsets.
 pub async fn check_commit_recovers(component: Component, kind: FaultKind) {
     let setup = Setup::memory()
+        // The fault must hit an offset write, not a history entry.
+        .with("history.enable", false)
         .with("offset.flush.interval.ms", FLUSH_INTERVAL_MS)
         .with("offset.flush.timeout.ms", FLUSH_TIMEOUT_MS);
     let node = setup.start().await;

@@ -1,6 +1,6 @@
 //! Measures the instruction count of each function with valgrind's callgrind tool.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -9,8 +9,15 @@ use tokio::process::Command;
 /// The timeout for `strip` and `valgrind`. A run takes a few seconds on an idle machine.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Instruction counts by function name. Each count includes the function's callees.
-pub struct Profile(HashMap<String, u64>);
+/// Instruction and call counts by function name.
+pub struct Profile(HashMap<String, Cost>);
+
+#[derive(Default)]
+struct Cost {
+    /// Includes the function's callees.
+    instructions: u64,
+    calls: u64,
+}
 
 impl Profile {
     /// Profiles an ignored helper test of this binary, with `variable` set in its environment.
@@ -30,12 +37,17 @@ impl Profile {
         valgrind.args(["--exact", test, "--ignored", "--nocapture", "--test-threads=1"]).env(variable, "yes");
         let printed = run_and_capture(valgrind).await;
         assert!(printed.contains("1 passed"), "{printed}");
-        Profile(instructions_by_function(&std::fs::read_to_string(profile).unwrap()))
+        Profile(costs_by_function(&std::fs::read_to_string(profile).unwrap()))
     }
 
     /// Returns the instruction count of a function. Panics if the function was never called.
     pub fn instructions(&self, function: &str) -> u64 {
-        *self.0.get(function).unwrap_or_else(|| panic!("{function} was not called; has it been renamed?"))
+        self.0.get(function).unwrap_or_else(|| panic!("{function} was not called; has it been renamed?")).instructions
+    }
+
+    /// Returns how often each function whose name starts with `prefix` was called.
+    pub fn calls(&self, prefix: &str) -> BTreeMap<&str, u64> {
+        self.0.iter().filter(|(name, _)| name.starts_with(prefix)).map(|(name, cost)| (&**name, cost.calls)).collect()
     }
 }
 
@@ -51,13 +63,15 @@ async fn run_and_capture(mut command: Command) -> String {
 
 /// Sums the cost of all calls to each function. Each call site has three lines: `cfn=FUNCTION`, `calls=COUNT LINE` and
 /// `LINE INSTRUCTIONS`.
-fn instructions_by_function(profile: &str) -> HashMap<String, u64> {
-    let (mut functions, mut lines) = (HashMap::new(), profile.lines());
+fn costs_by_function(profile: &str) -> HashMap<String, Cost> {
+    let (mut functions, mut lines) = (HashMap::<_, Cost>::new(), profile.lines());
     while let Some(line) = lines.next() {
         let Some(function) = line.strip_prefix("cfn=") else { continue };
-        let instructions = lines.nth(1).and_then(|line| line.split(' ').next_back()?.parse::<u64>().ok());
-        *functions.entry(normalized_name(function)).or_default() +=
-            instructions.expect("every call should be followed by a cost line");
+        let calls = lines.next().and_then(|line| line.strip_prefix("calls=")?.split(' ').next()?.parse::<u64>().ok());
+        let instructions = lines.next().and_then(|line| line.split(' ').next_back()?.parse::<u64>().ok());
+        let cost = functions.entry(normalized_name(function)).or_default();
+        cost.calls += calls.expect("every call should have a count");
+        cost.instructions += instructions.expect("every call should be followed by a cost line");
     }
     functions
 }
@@ -78,6 +92,7 @@ fn sums_calls_across_function_name_formats() {
     let profile = "fn=main\n7 30\ncfn=app::Queue::take\ncalls=2 0 \n0 500\n\
          cob=libc\ncfn=<app::Queue>::take::<u8>\ncalls=1 0 \
          \n0 40\ncfn=<app::Queue>::take::<u8>::{closure#0}\ncalls=1 0 \n0 3\n";
-    let functions = instructions_by_function(profile);
-    assert_eq!((functions.len(), functions["app::Queue::take"]), (2, 540));
+    let functions = costs_by_function(profile);
+    let Cost { instructions, calls } = functions["app::Queue::take"];
+    assert_eq!((functions.len(), instructions, calls), (2, 540, 3));
 }

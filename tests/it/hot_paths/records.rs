@@ -141,6 +141,13 @@ impl RecordWriter for InstantAckWriter {
     fn revoke(&self) {}
 }
 
+/// Returns the state of a new task whose tap is closed.
+pub fn with_closed_tap() -> Arc<PhaseCell> {
+    let phase = PhaseCell::default();
+    phase.set_tap(connect_tap::Taps::default().register("orders", 0));
+    Arc::new(phase)
+}
+
 /// Runs a source task, which converts, submits and acknowledges records and writes its offset.
 pub async fn run_source(offsets: FileOffsetStore) {
     let offsets = Arc::new(ConnectorOffsets::new(Arc::new(offsets), "orders"));
@@ -159,7 +166,7 @@ pub async fn run_source(offsets: FileOffsetStore) {
         queue: None,
         offsets: offsets.clone(),
         flush_timeout: WORKLOAD_TIMEOUT,
-        control: Control::new(directives, Arc::<PhaseCell>::default(), Box::new(|| WORKLOAD_TIMEOUT), Box::new(|_| ())),
+        control: Control::new(directives, with_closed_tap(), Box::new(|| WORKLOAD_TIMEOUT), Box::new(|_| ())),
         metrics,
     };
     let result = runner.run().await;

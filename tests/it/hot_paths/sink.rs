@@ -19,7 +19,7 @@ use connect_node::storage::offset_store::ConnectorOffsets;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::records::{RECORDS, WORKLOAD_TIMEOUT};
+use super::records::{RECORDS, WORKLOAD_TIMEOUT, with_closed_tap};
 
 const TOPIC: &str = "lines";
 /// The maximum number of records per poll. It is small enough that most records are not in the first batch, as in any
@@ -97,7 +97,7 @@ pub async fn run_sink(directory: &Path) {
         errors: ErrorHandling::disabled(metrics.clone()),
         put_tolerance: None,
         commit: Arc::default(),
-        control: Control::new(directives, Arc::default(), Box::new(|| WORKLOAD_TIMEOUT), Box::new(|_| ())),
+        control: Control::new(directives, with_closed_tap(), Box::new(|| WORKLOAD_TIMEOUT), Box::new(|_| ())),
         metrics,
     };
     runner.run().await.unwrap();

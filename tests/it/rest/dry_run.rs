@@ -23,7 +23,10 @@ fn valid_body(path: &str) -> &'static str {
     match path.rsplit('/').next() {
         Some("connectors") => r#"{"name": "a", "config": {}}"#,
         Some("offsets") => r#"{"offsets": [{"partition": {}, "offset": {}}]}"#,
-        Some("savepoints") => r#"{"name": "s"}"#,
+        Some("savepoints" | "topics") => r#"{"name": "s"}"#,
+        Some("replay" | "topic") => "{}",
+        Some("records") => r#"{"records": []}"#,
+        Some("rollback") => r#"{"version": 1}"#,
         _ => r#"{"level": "INFO"}"#,
     }
 }
@@ -48,8 +51,8 @@ async fn every_write_route_honours_or_rejects_a_dry_run() {
             assert!(send(query).await.error(400).contains("dryRun"));
             assert!(server.take_seen().is_empty(), "{method} {path}?{query}");
         }
-        // Gossip does not go through the service.
-        if path == "/cluster/gossip" {
+        // Requests between workers have sealed bodies, and change nothing.
+        if path == "/cluster/gossip" || path == "/cluster/observe" {
             continue;
         }
         let real = send("dryRun=false").await;

@@ -1,11 +1,8 @@
 //! Tests for the settings of a REST listener: which endpoints it serves, authentication and response headers.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
+use connect_access::Users;
 use connect_api::testing::props;
 use connect_node::config::WorkerConfig;
-use connect_node::config::worker::rest::Users;
 use connect_node::rest::{AccessPolicy, Endpoints, ExtraHeaders};
 use tokio::process::Command;
 
@@ -27,21 +24,18 @@ async fn admin_endpoints_can_have_separate_listener() {
 }
 
 /// Returns a user list with the single user `ann`, whose password is `hunter2`.
-fn test_users() -> Users {
-    let directory = tempfile::tempdir().unwrap();
-    let path = |name: &str| directory.path().join(name).display().to_string();
-    let module = "org.apache.kafka.connect.rest.basic.auth.extension.PropertyFileLoginModule";
-    std::fs::write(path("jaas"), format!("KafkaConnect {{ {module} required file=\"{}\"; }};", path("users"))).unwrap();
-    std::fs::write(path("users"), "ann=hunter2\n").unwrap();
-    let options = format!("-Djava.security.auth.login.config={}", path("jaas"));
-    Users::load(&BTreeMap::from([("KAFKA_OPTS".to_owned(), options)])).unwrap()
+/// Returns a policy with one user and no roles.
+fn password_policy() -> AccessPolicy {
+    let access = AccessPolicy::default();
+    access.control.set_users("users", Users::parse(&props([("ann", "hunter2")])).unwrap());
+    access
 }
 
 #[tokio::test]
 async fn authentication_is_required() {
     const VALID_CREDENTIALS: &str = "Authorization: Basic YW5uOmh1bnRlcjI=\r\n";
     const WRONG_CREDENTIALS: &str = "Authorization: Basic YW5uOmh1bnRlcjE=\r\n";
-    let access = AccessPolicy { users: Some(Arc::new(test_users())), ..AccessPolicy::default() };
+    let access = password_policy();
     let server = server_with_state(|state| state.access = access).await;
     for (method, path) in [("GET", "/"), ("GET", "/connectors/a"), ("PUT", "/connectors/a/pause"), ("GET", "/metrics")]
     {
@@ -61,7 +55,7 @@ async fn authentication_is_required() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn evict_command_uses_credentials_in_url() {
-    let access = AccessPolicy { users: Some(Arc::new(test_users())), ..AccessPolicy::default() };
+    let access = password_policy();
     let server = server_with_state(|state| state.access = access).await;
     let evict = async |credentials: &str| {
         let url = format!("http://{credentials}{}", server.address);

@@ -6,16 +6,23 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use connect_access::Caller;
 use connect_api::{ConfigKey, ConfigValue, Importance, Type, Width};
 use connect_config::connector::{ConfigInfo, ConfigInfos};
+use connect_health::logs::LogQuery;
+use connect_metrics::ReportedConnector;
 use connect_node::metrics::Metrics;
 use connect_node::peers::probe::{IndirectProbeResponse, WorkerIdentity};
 use connect_node::plugins::Registry;
 use connect_node::rest::{Limits, RestState, serve};
+use connect_node::service::Author;
+use connect_node::service::OverviewRequest;
 use connect_node::service::{
     ConnectorChange, DryRun, HerderError, HerderResult, ManagementApi, OffsetChangeResult, OffsetTarget, Precondition,
     RestartRequest, UnitsPage,
 };
+use connect_rest_model::{ChangeInfo, HistoryPage, RollbackRequest, RollbackResponse};
+use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Overview};
 use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffset, ConnectorOffsets, ConnectorStatus, ConnectorTaskId, ConnectorType,
     DryRunAction, EvictedWorker, ExpandedConnector, HolderView, LoggerInfo, MemberView, OffsetsPreview,
@@ -208,7 +215,7 @@ impl FakeService {
         (FakeService { health_checks: Some(sender), ..FakeService::default() }, checks)
     }
 
-    fn record_call(&self, request: String) {
+    pub fn record_call(&self, request: String) {
         self.seen.lock().unwrap().push(request);
     }
 }
@@ -240,9 +247,41 @@ impl ManagementApi for FakeService {
         result_for(&worker_id, IndirectProbeResponse { reaches: true })
     }
 
+    async fn observe(&self, _: connect_node::peers::observe::SealedQuery) -> HerderResult<Vec<u8>> {
+        Ok(Vec::new())
+    }
+
+    async fn overview(&self, _: Arc<Caller>, _: OverviewRequest) -> HerderResult<Overview> {
+        Ok(Overview::default())
+    }
+
+    async fn cluster_series(&self, _: Arc<Caller>, _: Vec<String>) -> HerderResult<ClusterSeries> {
+        Ok(ClusterSeries::default())
+    }
+
+    async fn reported_connectors(&self) -> HerderResult<Vec<ReportedConnector>> {
+        Ok(Vec::new())
+    }
+
+    async fn connector_health(&self, _: Arc<Caller>, _: String) -> HerderResult<ConnectorHealth> {
+        Err(HerderError::NotFound("no such connector".into()))
+    }
+
+    async fn connector_series(&self, _: String) -> HerderResult<ConnectorSeries> {
+        Ok(ConnectorSeries::default())
+    }
+
+    async fn logs(&self, _: Arc<Caller>, _: LogQuery, _: Duration) -> HerderResult<ConnectorLogs> {
+        Ok(ConnectorLogs::default())
+    }
+
     async fn cluster(&self, page: Option<UnitsPage>) -> HerderResult<ClusterView> {
         self.record_call(format!("cluster {:?}", page.as_ref().map(|page| &page.after)));
         Ok(cluster(page.is_some()))
+    }
+
+    async fn cluster_checks(&self) -> HerderResult<connect_rest_model::ClusterChecks> {
+        Ok(Default::default())
     }
 
     async fn evict(&self, worker_id: String) -> HerderResult<EvictedWorker> {
@@ -313,7 +352,48 @@ impl ManagementApi for FakeService {
 
     async fn dry_run(&self, name: String, change: ConnectorChange) -> HerderResult<DryRun> {
         self.record_call(format!("dry run {name:?} {change:?}"));
-        result_for(&name, DryRun { action: DryRunAction::Update, config: Default::default() })
+        result_for(&name, DryRun { action: DryRunAction::Update, config: Default::default(), warnings: vec![] })
+    }
+
+    fn with_author(self: Arc<Self>, _: Author) -> Arc<dyn ManagementApi> {
+        self
+    }
+
+    async fn history(&self, query: connect_history::Query) -> HerderResult<HistoryPage> {
+        self.record_call(format!("history {query:?}"));
+        result_for(query.connector.as_deref().unwrap_or_default(), HistoryPage::default())
+    }
+
+    async fn latest_changes(&self) -> HerderResult<BTreeMap<String, ChangeInfo>> {
+        Ok([("a".to_owned(), ChangeInfo::default())].into())
+    }
+
+    async fn roll_back(
+        &self,
+        name: String,
+        request: RollbackRequest,
+        precondition: Precondition,
+        is_dry_run: bool,
+    ) -> HerderResult<(RollbackResponse, Option<i64>)> {
+        let kind = if is_dry_run { "dry run roll back" } else { "roll back" };
+        self.record_call(format!("{kind} {name:?} {request:?} {precondition:?}"));
+        let response = RollbackResponse {
+            dry_run: is_dry_run,
+            name: name.clone(),
+            action: connect_rest_model::DryRunAction::Update,
+            restored_version: 1,
+            version: 3,
+            replaced_etag: None,
+            changes: Vec::new(),
+            config: BTreeMap::new(),
+            missing_secrets: Vec::new(),
+            message: String::new(),
+        };
+        result_for(&name, (response, (!is_dry_run).then_some(7)))
+    }
+
+    async fn record_view(&self, _: String, _: &'static str) -> HerderResult<()> {
+        Ok(())
     }
 
     async fn set_target_state(&self, name: String, target: TargetState) -> HerderResult<()> {
@@ -379,6 +459,24 @@ impl ManagementApi for FakeService {
         result_for(&connector, ())
     }
 
+    async fn tap(
+        &self,
+        connector: String,
+        request: connect_node::service::TapRequest,
+    ) -> HerderResult<connect_rest_model::TapResponse> {
+        self.record_call(format!("tap {connector:?} {request:?}"));
+        result_for(&connector, connect_rest_model::TapResponse::default())
+    }
+
+    async fn trial(
+        &self,
+        connector: String,
+        trial: connect_node::service::Trial,
+    ) -> HerderResult<connect_rest_model::TrialResponse> {
+        self.record_call(format!("trial {connector:?} {trial:?}"));
+        result_for(&connector, connect_rest_model::TrialResponse::default())
+    }
+
     async fn validate(&self, plugin: String, config: RawConfig) -> HerderResult<ConfigInfos> {
         self.record_call(format!("validate {plugin:?} {config:?}"));
         result_for(&plugin, validation_result())
@@ -387,6 +485,10 @@ impl ManagementApi for FakeService {
     async fn plugin_definition(&self, plugin: String, version: Option<String>) -> HerderResult<Vec<ConfigKey>> {
         self.record_call(format!("definition {plugin:?} {version:?}"));
         result_for(&plugin, vec![setting()])
+    }
+
+    fn records(&self) -> Option<&dyn connect_node::service::RecordsApi> {
+        Some(self)
     }
 
     async fn loggers(&self) -> HerderResult<BTreeMap<String, LoggerInfo>> {
@@ -412,7 +514,7 @@ impl ManagementApi for FakeService {
 fn expanded(with_info: bool, with_status: bool) -> BTreeMap<String, ExpandedConnector> {
     let info = with_info.then(|| info("a", BTreeMap::new()));
     let status = with_status.then(|| status("a"));
-    [("a".to_owned(), ExpandedConnector { info, status })].into()
+    [("a".to_owned(), ExpandedConnector { info, status, change: None })].into()
 }
 
 fn logger(last_modified: Option<u64>) -> LoggerInfo {
@@ -509,7 +611,7 @@ fn validation_result() -> ConfigInfos {
     let value = ConfigValue { errors: vec!["limit: no".into()], ..ConfigValue::new("limit") };
     let unknown = ConfigInfo { definition: None, value: ConfigValue { visible: false, ..ConfigValue::new("y") } };
     let configs = vec![ConfigInfo { definition: Some(setting()), value }, unknown];
-    ConfigInfos { name: "C".into(), error_count: 1, groups: vec!["G".into()], configs }
+    ConfigInfos { name: "C".into(), error_count: 1, groups: vec!["G".into()], configs, warnings: vec![] }
 }
 
 fn offsets() -> ConnectorOffsets {

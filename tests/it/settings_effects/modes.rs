@@ -186,7 +186,7 @@ impl Fixture {
         assert_eq!(status.code(), Some(0), "{}", self.worker.log_tail());
         let setup = Setup::on(&self.worker.setting("bootstrap.servers"));
         let topics = setup.backend().admin().list_topics().await.unwrap();
-        let internal = [("own-configs", 1), ("own-offsets", 2), ("own-status", 3)];
+        let internal = [("own-configs", 1), ("own-configs-history", 1), ("own-offsets", 2), ("own-status", 3)];
         let internal = internal.into_iter().filter(|_| !self.is_standalone);
         let expected = internal.chain([("lines", 1)]).map(|(name, partitions)| (name.to_owned(), partitions));
         assert_eq!(topics, expected.collect::<BTreeMap<_, _>>());

@@ -1,5 +1,5 @@
-//! Runs database servers that are installed from Debian packages. Each server has its own data directory and runs under
-//! a watchdog, a shell script that stops the server when its stdin closes.
+//! Runs servers that are installed from Debian packages. Each server has its own data directory and runs under a
+//! watchdog, a shell script that stops the server when its stdin closes.
 
 use std::fs::{self, File, Permissions};
 use std::io;

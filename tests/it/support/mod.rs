@@ -17,6 +17,7 @@ pub mod mariadb;
 pub mod node;
 pub mod postgres;
 pub mod process;
+pub mod prometheus;
 #[path = "../../../plugins/schema-registry/src/registry/fake.rs"]
 #[allow(dead_code, reason = "the remaining items are used by the converter tests")]
 pub mod registry;

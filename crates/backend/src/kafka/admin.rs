@@ -13,8 +13,8 @@ use super::AdminClient;
 use super::native::Client;
 use super::producers::Producers;
 use crate::{
-    BackendError, CommittedOffsets, FoundTopic, GroupDescription, NewTopic, OffsetAndMetadata, Result, TopicAdmin,
-    TopicDescription,
+    BackendError, BrokersDescription, CommittedOffsets, FoundTopic, GroupDescription, NewTopic, OffsetAndMetadata,
+    Result, TopicAdmin, TopicDescription, TopicRights,
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -256,6 +256,23 @@ impl TopicAdmin for KafkaAdmin {
     async fn describe_group(&self, group: &str) -> Result<Option<GroupDescription>> {
         let group = group.to_owned();
         self.client.blocking(move |client| client.describe_group_blocking(&group, REQUEST_TIMEOUT)).await
+    }
+
+    async fn describe_brokers(&self) -> Result<Option<BrokersDescription>> {
+        let brokers = self.client.blocking(|client| client.broker_ids_blocking(INITIAL_REQUEST_TIMEOUT)).await?;
+        let settings = match brokers.first() {
+            Some(broker) => self.client.get()?.broker_settings(*broker, INITIAL_REQUEST_TIMEOUT).await.ok(),
+            None => None,
+        };
+        Ok(Some(BrokersDescription { count: brokers.len(), settings }))
+    }
+
+    async fn topic_rights(&self, name: &str) -> Result<Option<TopicRights>> {
+        self.client.get()?.topic_rights(name, REQUEST_TIMEOUT).await
+    }
+
+    async fn dry_run_create_topic(&self, topic: &NewTopic) -> Result<()> {
+        self.client.get()?.dry_run_create_topic(topic, REQUEST_TIMEOUT).await
     }
 }
 

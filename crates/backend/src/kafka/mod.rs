@@ -66,6 +66,7 @@ use tokio::sync::Semaphore;
 
 use self::admin::KafkaAdmin;
 use self::background_drop::BackgroundDrop;
+pub use self::native::traffic::{ClientTraffic, Traffic, traffic};
 use self::native::{Client, ClientKind};
 use self::offset_fetcher::{MAX_CONCURRENT_OFFSET_REQUESTS, OffsetFetcher};
 use self::pool::ConsumerPool;
@@ -136,7 +137,7 @@ impl AdminClient {
         if let Some(client) = current.as_ref().filter(|client| !client.is_stuck()) {
             return Ok(client.clone());
         }
-        let client = Client::new(ClientKind::Consumer, &self.settings)?;
+        let client = Client::new(ClientKind::Admin, &self.settings)?;
         drop(current.replace(client.clone()).map(BackgroundDrop::new));
         Ok(client)
     }

@@ -445,6 +445,16 @@ impl RecordReader for KafkaReader {
     async fn beginning_offsets(&self, partitions: &[TopicPartition], timeout: Duration) -> Result<Vec<i64>> {
         self.offset_fetcher.fetch(partitions, OffsetSpec::Beginning, timeout).await
     }
+
+    async fn offsets_for_time(
+        &mut self,
+        partitions: &[TopicPartition],
+        timestamp: i64,
+        timeout: Duration,
+    ) -> Result<Vec<Option<i64>>> {
+        let offsets = self.offset_fetcher.fetch(partitions, OffsetSpec::Time(timestamp), timeout).await?;
+        Ok(offsets.into_iter().map(|offset| Some(offset).filter(|offset| *offset != OffsetSpec::NO_RECORD)).collect())
+    }
 }
 
 impl Drop for KafkaReader {

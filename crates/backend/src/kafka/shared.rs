@@ -212,4 +212,13 @@ impl RecordReader for SharedReader {
     async fn beginning_offsets(&self, partitions: &[TopicPartition], timeout: Duration) -> Result<Vec<i64>> {
         self.own_reader.beginning_offsets(partitions, timeout).await
     }
+
+    async fn offsets_for_time(
+        &mut self,
+        partitions: &[TopicPartition],
+        timestamp: i64,
+        timeout: Duration,
+    ) -> Result<Vec<Option<i64>>> {
+        self.own_reader.offsets_for_time(partitions, timestamp, timeout).await
+    }
 }

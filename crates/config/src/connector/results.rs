@@ -4,8 +4,13 @@ use std::collections::{BTreeMap, HashSet};
 
 use connect_api::{ConfigDef, ConfigKey, ConfigValue, Props};
 
+use super::hints::choices;
+use super::mistakes::ConfigWarning;
 use super::plugins::CONNECTOR_VERSION;
 use super::rules::null_error;
+
+/// How the errors of Java's validators start if the value is absent.
+const JAVA_NULL_ERROR: &str = "Invalid value null for configuration ";
 
 /// The validation result for one setting.
 #[derive(Debug, Clone)]
@@ -27,12 +32,41 @@ pub struct ConfigInfos {
     pub groups: Vec<String>,
     /// All settings: common settings, the plugin's own settings and the settings of nested plugins.
     pub configs: Vec<ConfigInfo>,
+    /// Likely mistakes that do not make the config invalid.
+    pub warnings: Vec<ConfigWarning>,
 }
 
 impl ConfigInfos {
     /// Returns all error messages. The connector may be created only if there are none.
     pub fn errors(&self) -> impl Iterator<Item = &str> {
         self.configs.iter().flat_map(|info| &info.value.errors).map(String::as_str)
+    }
+
+    /// Leaves one error for a setting that is missing or cannot be parsed. `ConfigDef`, here and in Java, passes such a
+    /// setting to its validator as absent, which adds a second error for the same mistake.
+    pub fn remove_follow_up_errors(&mut self) {
+        for ConfigInfo { definition, value } in &mut self.configs {
+            if value.value.is_some() || value.errors.len() < 2 {
+                continue;
+            }
+            let validator = definition.as_ref().and_then(|key| key.validator.as_ref());
+            let if_absent = validator.and_then(|validator| validator.ensure_valid(&value.name, None).err());
+            let is_follow_up = |error: &String| {
+                error.contains(JAVA_NULL_ERROR) || if_absent.as_ref().is_some_and(|message| error.ends_with(message))
+            };
+            let later = value.errors.split_off(1);
+            value.errors.extend(later.into_iter().filter(|error| !is_follow_up(error)));
+        }
+        self.error_count = self.errors().count();
+    }
+
+    /// Recommends the allowed values of every setting that has a fixed set of them and no recommendation yet.
+    pub fn recommend_all_choices(&mut self) {
+        for ConfigInfo { definition, value } in &mut self.configs {
+            if let Some(key) = definition.as_ref().filter(|_| value.recommended_values.is_empty()) {
+                value.recommended_values = choices(key);
+            }
+        }
     }
 
     /// Merges the results of the plugins' own validation. If a setting already has errors, the plugin's errors for it
@@ -164,6 +198,6 @@ impl ValidationResults {
         let names = self.order.iter().chain(&self.converter_order);
         let configs: Vec<ConfigInfo> = names.filter_map(|name| self.infos.remove(name)).collect();
         let error_count = configs.iter().map(|info| info.value.errors.len()).sum();
-        ConfigInfos { name: connector_class, error_count, groups: self.groups, configs }
+        ConfigInfos { name: connector_class, error_count, groups: self.groups, configs, warnings: Vec::new() }
     }
 }

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
+use connect_api::config_def::HIDDEN;
 use parking_lot::RwLock;
 
 use super::reference::Reference;
@@ -53,7 +54,15 @@ pub fn register_secret(value: &str, setting: &str, reference: Reference<'_>) -> 
     registry.current.count() != count_before
 }
 
-/// Replaces every secret resolved in this process with its reference.
+/// Registers secrets that a configuration contains literally, so that [`hide`] replaces them with `[hidden]`.
+pub fn register_literal_secrets<'a>(secrets: impl Iterator<Item = &'a str>) {
+    // A value that contains a resolved secret is better shown with that secret's reference.
+    for secret in secrets.filter(|secret| !matches!(hide(secret), Cow::Owned(hidden) if hidden.contains("${"))) {
+        REGISTRY.write().insert(secret, HIDDEN);
+    }
+}
+
+/// Replaces every secret resolved in this process with its reference, and every literal one with `[hidden]`.
 pub fn hide(text: &str) -> Cow<'_, str> {
     let registry = REGISTRY.read();
     match registry.current.hide(text) {

@@ -36,6 +36,7 @@ pub fn definition() -> ConfigDef {
     let definition = define_connector_features(definition);
     let definition = super::rest::define(definition);
     let definition = super::gossip::define(definition);
+    let definition = super::history::define(definition);
     super::java::define(definition)
 }
 
@@ -157,6 +158,14 @@ fn define_timeouts(definition: ConfigDef) -> ConfigDef {
                 "The time without progress after which a task's status shows what it is waiting for, in milliseconds.",
             )
             .validator(Validator::at_least(STALL_REPORT_MIN_MS)),
+        )
+        .define(
+            key(
+                "health.lag.max.ms",
+                60_000,
+                "The age of a sink's oldest unwritten record above which its health is `behind`, in milliseconds.",
+            )
+            .validator(Validator::at_least(1)),
         )
 }
 

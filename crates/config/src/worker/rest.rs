@@ -1,6 +1,7 @@
 //! Parses the REST server settings other than the main listeners: TLS, the `/admin` listeners, authentication and
 //! response headers.
 
+mod access;
 mod headers;
 mod hosts;
 mod tls;
@@ -12,11 +13,12 @@ use fancy_regex::Regex;
 use super::listeners::{RestListener, parse_listeners};
 use super::table;
 use crate::list::{elements, without_empty};
+pub use access::{AccessConfig, OidcConfig};
 pub use headers::{HeaderContent, ResponseHeader};
 use hosts::ALLOWED_HOSTS;
 pub use hosts::HostPattern;
 pub use tls::{ClientAuth, StoreSource, TlsConfig, TlsVersion};
-pub use users::Users;
+pub use users::password_file;
 
 /// The prefixes of the TLS settings for `listeners` and `admin.listeners`.
 const HTTPS_PREFIX: &str = "listeners.https.";
@@ -56,6 +58,8 @@ pub struct RestConfig {
     pub response_headers: Vec<ResponseHeader>,
     /// Which clients may call the API.
     pub authentication: Authentication,
+    /// What each client may do.
+    pub access: AccessConfig,
 }
 
 /// Which clients may call the REST API.
@@ -98,7 +102,7 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
     let key = |name: &str, setting_type, documentation: &str| {
         ConfigKey::new(name, setting_type, Importance::Low, documentation)
     };
-    definition
+    access::define(definition)
         .define(
             key(
                 "admin.listeners",
@@ -164,6 +168,7 @@ pub(super) fn parse(config: &ParsedConfig, props: &Props, listeners: &[RestListe
             .collect::<Result<_>>()?,
         response_headers: headers::parse(config.string(HEADERS)).unwrap_or_default(),
         authentication: if uses_basic_auth { Authentication::BasicAuth } else { Authentication::Open },
+        access: access::parse(config)?,
     })
 }
 
@@ -224,7 +229,7 @@ pub(super) fn collect_warnings(
     ];
     let classes =
         without_empty(config.list("rest.extension.classes")).into_iter().filter(|class| is_harmless_extension(class));
-    unusable.into_iter().flatten().chain(tls_warnings).chain(classes.map(|class| {
+    unusable.into_iter().flatten().chain(tls_warnings).chain(access::warnings(config)).chain(classes.map(|class| {
         format!(
             "rest.extension.classes: {class} has no effect: it adds endpoints to a Java worker's REST server. Use \
              GET /health, /metrics and /connectors?expand=status to monitor the worker and its connectors"

@@ -35,6 +35,7 @@ impl OversizedRecordHandler {
     ) -> Option<ProducerRecord> {
         self.metrics.count_skipped_record();
         let error = ConnectError::data(error.to_string());
+        self.metrics.count_rejection_cause("topics", &error);
         let failed = FailedStep { stage: KAFKA_PRODUCE, class: SOURCE_TASK_CLASS, error: &error };
         let describe = || format!("a record of {} bytes for topic {}", record.size(), record.topic);
         self.skipped.add(KAFKA_PRODUCE, self.queue.as_ref().map(|queue| &*queue.topic), describe);

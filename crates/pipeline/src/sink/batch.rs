@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::sink::Offsets;
-use connect_api::{ConnectError, TopicPartition};
+use connect_api::{ConnectError, SinkRecord, TopicPartition};
 use tokio::time::Instant;
 
 use super::batch_records::{BatchRecords, PutOutcome};
@@ -46,6 +46,8 @@ pub(super) struct CurrentBatch {
     offsets: Offsets,
     /// The positions and end offsets to report when the batch is put.
     ends: PositionsAndEnds,
+    /// The number of records that were read, before any were filtered out or skipped.
+    read_count: usize,
     /// When to continue with this batch: to retry a `put` or a conversion, or to put the rest of a batch that the
     /// bisector has split. `None` if there is nothing left to do.
     retry_at: Option<Instant>,
@@ -74,6 +76,7 @@ impl CurrentBatch {
             contents: BatchRecords::default(),
             offsets: Offsets::new(),
             ends: PositionsAndEnds::new(),
+            read_count: 0,
             retry_at: None,
             is_partial: false,
             conversion: TolerantConversion::default(),
@@ -91,7 +94,7 @@ impl CurrentBatch {
 
     fn begin(&mut self, BatchStats { records, bytes, offsets, ends }: BatchStats) {
         self.metrics.count_read(records as u64, bytes as u64);
-        (self.offsets, self.ends) = (offsets, ends);
+        (self.offsets, self.ends, self.read_count) = (offsets, ends, records);
         self.prefetcher.on_new_batch(records);
     }
 
@@ -139,6 +142,11 @@ impl CurrentBatch {
 
     fn track_topics(&mut self) {
         self.topics.record_usage(self.offsets.keys().map(|partition| &*partition.topic));
+    }
+
+    /// Returns the batch's record, if it has exactly one.
+    pub(super) fn only_record(&self) -> Option<&SinkRecord> {
+        self.contents.records.first().filter(|_| self.contents.records.len() == 1)
     }
 
     /// Returns whether more records must be converted before the batch can be put.
@@ -193,8 +201,12 @@ impl CurrentBatch {
     /// converted records.
     fn mark_put(&mut self, count: usize, duration: Duration, progress: &mut SinkProgress, control: &Control) {
         control.phase.stall_reasons.end(StallCause::Retries(Phase::Put));
-        self.metrics.count_written((count + self.contents.packed_count()) as u64, 0);
-        self.metrics.record_batch_duration(duration);
+        let records = (count + self.contents.packed_count()) as u64;
+        self.metrics.count_written(records, 0);
+        match records {
+            0 => self.metrics.record_empty_put_duration(duration),
+            _ => self.metrics.record_batch_duration(duration),
+        }
         self.bisector.on_success(&self.contents.records[..count]);
         self.advance_past(count, progress);
     }
@@ -213,6 +225,7 @@ impl CurrentBatch {
                 self.prefetcher.drop_spare();
             }
             self.contents.packed.clear();
+            self.metrics.count_finished(std::mem::take(&mut self.read_count) as u64);
             self.report_lag();
             progress.mark_put(std::mem::take(&mut self.offsets));
         }

@@ -1,14 +1,15 @@
 //! Computes the size and offsets of a batch that a sink has fetched.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use connect_api::TopicPartition;
 use connect_api::sink::Offsets;
 
 use connect_backend::ReadBatch;
 
-/// A position and an end offset for each partition.
-pub(super) type PositionsAndEnds = BTreeMap<TopicPartition, (i64, Option<i64>)>;
+/// For each partition, a position, and an end offset with the time at which it was read.
+pub(super) type PositionsAndEnds = BTreeMap<TopicPartition, (i64, Option<(i64, Instant)>)>;
 
 #[derive(Debug, Default)]
 pub(super) struct BatchStats {
@@ -26,11 +27,13 @@ impl BatchStats {
     /// Measures a batch. `known_end` returns a partition's end offset, if known.
     pub(super) fn from_batch(read: &ReadBatch, known_end: impl Fn(&TopicPartition) -> Option<i64>) -> Self {
         let offsets = next_offsets(read);
+        let now = Instant::now();
+        let dated = |end: Option<i64>| end.map(|end| (end, now));
         let mut ends: PositionsAndEnds =
-            offsets.iter().map(|(partition, next)| (partition.clone(), (*next, known_end(partition)))).collect();
+            offsets.iter().map(|(partition, next)| (partition.clone(), (*next, dated(known_end(partition))))).collect();
         for (partition, reached) in &read.ends {
             let position = offsets.get(partition).map_or(*reached, |next| *next.max(reached));
-            ends.insert(partition.clone(), (position, known_end(partition).max(Some(position))));
+            ends.insert(partition.clone(), (position, dated(known_end(partition).max(Some(position)))));
         }
         BatchStats { records: read.count(), bytes: read.size(), offsets, ends }
     }

@@ -59,6 +59,7 @@ impl TolerantConversion {
                     read.records.remove(0);
                 }
                 ErrorAction::Fail => {
+                    errors.suspect(partition, record.offset, &record_error.error);
                     errors.report_sink_record(&record_error, partition, record)?;
                     return Err(record_error.into_sink_failure(partition, record.offset, records));
                 }

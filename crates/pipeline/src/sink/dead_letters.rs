@@ -28,8 +28,9 @@ use tokio::time::{Instant, sleep};
 use crate::control::Control;
 use crate::delivery::with_deadline;
 use crate::errors::{DeadLetterQueue, ErrorHandling};
-use crate::phase::{Failure, Phase};
+use crate::phase::{Failure, Phase, join_causes};
 use crate::phase_cell::PhaseCell;
+use connect_tap::{Snapshot, Step, TaskTap, Trace};
 
 /// How often to recheck dead letters that are waiting for capacity.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -58,16 +59,17 @@ pub(super) struct DeadLetterWriter {
     /// Set if a record that counts as put has reached neither the target system nor the queue. No offset may be
     /// committed after that.
     blocks_commits: bool,
+    tap: Option<TaskTap>,
 }
 
 impl DeadLetterWriter {
     /// Creates the writer for the task with this context. Must be called before the task starts.
-    pub(super) fn new(errors: ErrorHandling, context: SinkTaskContext) -> Self {
+    pub(super) fn new(errors: ErrorHandling, context: SinkTaskContext, tap: Option<TaskTap>) -> Self {
         if errors.accepts_errant_records() {
             context.accept_errant_records(errors.settings.tolerates);
         }
         let (reported, deleted_partitions) = (ErrantRecords::new(), Vec::new());
-        DeadLetterWriter { errors, context, reported, deleted_partitions, failure: None, blocks_commits: false }
+        DeadLetterWriter { errors, context, reported, deleted_partitions, failure: None, blocks_commits: false, tap }
     }
 
     /// Returns an error if the queue has rejected a record or the task has reported a record that must not be skipped.
@@ -89,10 +91,12 @@ impl DeadLetterWriter {
             // A retried `put` reports the same records again.
             if !self.reported.contains_key(&(errant.partition.clone(), errant.offset)) {
                 self.errors.report_errant_record(&errant, is_skipped);
+                self.report_to_tap(&errant);
             }
             let is_already_put = current.get(&errant.partition).is_some_and(|next| errant.offset < *next);
             self.blocks_commits |= is_already_put && !is_skipped;
             if !is_skipped && result.is_ok() {
+                self.errors.suspect(&errant.partition, errant.offset, &errant.error);
                 let failure = Failure::new(Phase::Put, &errant.error);
                 let location = format!("the record of {} at offset {}", errant.partition, errant.offset);
                 result = Err(Failure { message: format!("{location}: {}", failure.message), ..failure });
@@ -106,7 +110,17 @@ impl DeadLetterWriter {
     pub(super) fn skip_record(&mut self, record: &SinkRecord, error: ConnectError) {
         let errant = ErrantRecord::new(record.original.clone(), record.original_offset, error);
         self.errors.report_errant_record(&errant, true);
+        self.report_to_tap(&errant);
         self.enqueue(errant);
+    }
+
+    /// Makes an errant record the task's last rejected record.
+    fn report_to_tap(&self, ErrantRecord { partition, offset, error, .. }: &ErrantRecord) {
+        if let Some(tap) = &self.tap {
+            let mut trace = Trace::new(Snapshot::at_position(&partition.topic, partition.partition, *offset));
+            trace.reject(Step::Task, &join_causes(error, "\n"));
+            tap.add_rejection(trace);
+        }
     }
 
     /// Holds an errant record until its dead letter is sent.

@@ -64,6 +64,9 @@ impl SinkLoop {
         let is_in_java = self.batch.converter.is_colocated_with_task();
         let restarter = self.restarter.as_ref().filter(|_| may_be_record_fault(&error, is_in_java));
         let Some(max_consecutive_skips) = restarter.map(|restarter| restarter.tolerance.max_consecutive_skips) else {
+            if let Some(record) = self.batch.only_record().filter(|_| may_be_record_fault(&error, is_in_java)) {
+                self.dead_letters.errors.suspect(&record.original, record.original_offset, &error);
+            }
             return Err(Failure::new(Phase::Put, &error));
         };
         Failpoint::SinkPutFailed.hit();

@@ -349,11 +349,16 @@ fn compact(records: &[ConsumerRecord], choices: &[bool]) -> Vec<ConsumerRecord> 
     kept
 }
 
-/// Returns the part of the state that must not depend on compaction. It excludes the end offset, and for names without
-/// a connector it keeps only the commit offset.
+/// Returns the part of the state that must not depend on compaction. It excludes the end offset and the version numbers
+/// of records without a `change` header, and for names without a connector it keeps only the commit offset.
 fn comparable_state(state: &ClusterState) -> Inner {
     let mut inner = Inner::clone(&state.inner);
     (inner.next_offset, inner.last_change_end) = (0, 0);
+    inner.deleted_versions = Default::default();
+    for (name, entry) in state.inner.connectors.iter() {
+        let entry = ConnectorEntry { change: Change::default(), ..ConnectorEntry::clone(entry) };
+        inner.connectors.insert(name.clone(), Arc::new(entry));
+    }
     for (name, set) in state.inner.task_sets.iter() {
         if inner.connectors.get(name).is_none() {
             let commit_offset = set.commit_offset;

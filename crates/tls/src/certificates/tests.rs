@@ -46,7 +46,7 @@ fn write_key_store(directory: &TempDir, content: impl AsRef<[u8]>) -> StoreSourc
 async fn gets_response(server: &TlsServer, client: &TlsClient) -> bool {
     let (client_io, server_io) = duplex(BUFFER_BYTES);
     let serve = async {
-        let mut stream = server.accept(server_io).await?;
+        let (mut stream, _) = server.accept(server_io).await?;
         stream.write_all(b"well").await?;
         stream.shutdown().await?;
         anyhow::Ok(())

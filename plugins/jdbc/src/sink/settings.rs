@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use connect_api::{
     ConfigDef, ConfigKey, ConfigValue, ConnectError, Importance, ParsedConfig, ParsedValue, Props, Type, Validator,
-    Width,
 };
 
 use super::layout::{KeyMode, RecordMapping};
 use super::names::TableNameMapper;
 use super::tables::DdlPolicy;
-use crate::settings::credentials_provider;
+use crate::settings::{credentials_provider, grouped};
 use crate::url::with_parameters;
 use crate::{JdbcUrl, Settings, WriteAction, Zone};
 
@@ -175,14 +174,7 @@ pub(super) fn definition() -> ConfigDef {
         ("DDL Support", table_keys()),
         ("Retries", retry_keys()),
     ];
-    let mut definition = ConfigDef::new();
-    for (group, keys) in groups {
-        for (order, key) in (1..).zip(keys) {
-            let name = key.name.clone();
-            definition = definition.define(key.group(group, order, Width::Medium, &name));
-        }
-    }
-    definition
+    grouped(groups)
 }
 
 fn string_key(name: &str, importance: Importance, documentation: &str) -> ConfigKey {

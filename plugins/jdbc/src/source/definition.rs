@@ -1,9 +1,10 @@
 //! Defines the source settings, with the names used by both Confluent's and Aiven's connectors.
 
-use connect_api::{ConfigDef, ConfigKey, Importance, Type, Validator};
+use connect_api::config_def::ParsedValues;
+use connect_api::{ConfigDef, ConfigKey, Importance, Recommender, Type, Validator};
 
 use crate::Granularity;
-use crate::settings::credentials_provider;
+use crate::settings::{credentials_provider, grouped};
 
 /// The class name of Aiven's connector.
 pub(super) const AIVEN_CLASS: &str = "io.aiven.connect.jdbc.JdbcSourceConnector";
@@ -66,8 +67,16 @@ const DEFAULT_TRANSACTION_WAIT_MAX_MS: i64 = 60_000;
 
 /// Returns the definitions of all source settings.
 pub(super) fn definition() -> ConfigDef {
-    let groups = [database_keys(), table_keys(), mode_keys(), output_keys()];
-    groups.into_iter().flatten().fold(ConfigDef::new(), ConfigDef::define)
+    grouped([("Database", database_keys()), ("Tables", table_keys()), ("Mode", mode_keys()), ("Output", output_keys())])
+}
+
+/// Recommends the values of a setting that is checked after parsing, and so has no validator to list them.
+struct Choices(&'static [&'static str]);
+
+impl Recommender for Choices {
+    fn valid_values(&self, _name: &str, _parsed: &ParsedValues) -> Vec<String> {
+        self.0.iter().map(|&value| value.to_owned()).collect()
+    }
 }
 
 fn key(name: &str, setting_type: Type, importance: Importance, documentation: &str) -> ConfigKey {
@@ -109,7 +118,8 @@ fn database_keys() -> Vec<ConfigKey> {
             "How NUMERIC columns are mapped to Connect types: none, text, precision_only, best_fit or \
              best_fit_eager_double.",
         )
-        .optional(),
+        .optional()
+        .recommender(Choices(&["none", "text", "precision_only", "best_fit", "best_fit_eager_double"])),
         key(
             NUMERIC_PRECISION_MAPPING,
             Type::Boolean,
@@ -195,7 +205,8 @@ fn mode_keys() -> Vec<ConfigKey> {
             Type::String,
             High,
             "How new rows are detected: bulk, incrementing, timestamp or timestamp+incrementing.",
-        ),
+        )
+        .recommender(Choices(&["bulk", "incrementing", "timestamp", "timestamp+incrementing"])),
         key(
             INCREMENTING_COLUMN_NAME,
             Type::String,

@@ -69,17 +69,16 @@ const NAME_BYTES_MAX: usize = 63;
 
 /// Returns the definitions of all settings.
 pub(super) fn definition() -> ConfigDef {
-    let groups = [
-        connection(),
-        slot(),
-        snapshot(),
-        tables(),
-        signals(),
-        heartbeats_and_batching(),
-        config_keys(),
-        unsupported_keys(),
-    ];
-    groups.into_iter().flatten().fold(ConfigDef::new(), ConfigDef::define)
+    connect_jdbc::grouped([
+        ("Connection", connection()),
+        ("Replication", slot()),
+        ("Snapshot", snapshot()),
+        ("Tables", tables()),
+        ("Signals", signals()),
+        ("Heartbeats and Batching", heartbeats_and_batching()),
+        ("Records", config_keys()),
+        ("Not Supported", unsupported_keys()),
+    ])
 }
 
 fn list(name: &str, importance: Importance, documentation: &str) -> ConfigKey {
@@ -224,7 +223,7 @@ fn slot() -> Vec<ConfigKey> {
             "Controls LSN flushing. With manual, the connector never reports a flushed LSN to the server.",
         )
         .optional()
-        .validator(Validator::text("connector, connector_and_driver or manual", |text| {
+        .validator(Validator::text("one of connector, connector_and_driver, manual", |text| {
             ["connector", "connector_and_driver", "manual"].iter().any(|word| text.eq_ignore_ascii_case(word))
         })),
         key(FLUSH_LSN_SOURCE, Type::Boolean, Low, "Setting this to false is equivalent to lsn.flush.mode=manual.")

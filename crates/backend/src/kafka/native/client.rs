@@ -79,6 +79,8 @@ fn unreadable_file(settings: &ClientSettings) -> Option<String> {
 pub(in crate::kafka) enum ClientKind {
     Producer,
     Consumer,
+    /// A consumer that is used only for admin and offset requests.
+    Admin,
 }
 
 /// Errors that librdkafka reports through callbacks on its own threads.
@@ -246,6 +248,7 @@ impl Config {
         // thread.
         unsafe {
             rd::rd_kafka_conf_set_log_cb(config.0.as_ptr(), Some(log));
+            super::traffic::track(config.0.as_ptr(), kind);
             match kind {
                 ClientKind::Producer => {
                     let events = rd::RD_KAFKA_EVENT_DR | rd::RD_KAFKA_EVENT_ERROR;
@@ -253,7 +256,9 @@ impl Config {
                     #[cfg(feature = "poll-override")]
                     super::spin::prevent_busy_loop(config.0.as_ptr());
                 }
-                ClientKind::Consumer => rd::rd_kafka_conf_set_error_cb(config.0.as_ptr(), Some(on_error)),
+                ClientKind::Consumer | ClientKind::Admin => {
+                    rd::rd_kafka_conf_set_error_cb(config.0.as_ptr(), Some(on_error))
+                }
             }
         }
         Ok(config)
@@ -306,7 +311,7 @@ impl Client {
         let mut text: [c_char; ERROR_TEXT_BYTES] = [0; ERROR_TEXT_BYTES];
         let c_kind = match kind {
             ClientKind::Producer => rd::rd_kafka_type_t::RD_KAFKA_PRODUCER,
-            ClientKind::Consumer => rd::rd_kafka_type_t::RD_KAFKA_CONSUMER,
+            ClientKind::Consumer | ClientKind::Admin => rd::rd_kafka_type_t::RD_KAFKA_CONSUMER,
         };
         // SAFETY: the configuration is valid, and the buffer has the given length.
         let client = unsafe { rd::rd_kafka_new(c_kind, config.0.as_ptr(), text.as_mut_ptr(), ERROR_TEXT_BYTES) };

@@ -14,6 +14,7 @@
 //! * `partitions`: partition lists.
 //! * `spin`: a workaround for busy-looping producer threads.
 //! * `text`: conversion of strings and timeouts for C.
+//! * `traffic`: the number of connections, and the bytes that they carry.
 //! * `truncation`: recognition of errors that report a truncated log.
 
 mod client;
@@ -33,6 +34,7 @@ pub(super) mod sasl;
 #[cfg(feature = "poll-override")]
 mod spin;
 mod text;
+pub(super) mod traffic;
 mod transactions;
 mod truncation;
 

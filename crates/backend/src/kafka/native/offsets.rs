@@ -20,11 +20,38 @@ use super::partitions::PartitionList;
 use super::text::milliseconds;
 use crate::{BackendError, Result};
 
-/// The start or end of a log. The value is the special timestamp that requests it.
+/// The offset that is requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::kafka) enum OffsetSpec {
-    End = -1,
-    Beginning = -2,
+    End,
+    Beginning,
+    /// The first record with this timestamp or a later one. The result is [`OffsetSpec::NO_RECORD`] if there is none.
+    Time(i64),
+}
+
+impl OffsetSpec {
+    pub(in crate::kafka) const NO_RECORD: i64 = i64::MAX;
+
+    /// The lowest timestamp that cannot be mistaken for an offset. It is a day in 1973.
+    const DISTINCT_TIMESTAMP_MIN: i64 = 100_000_000_000;
+
+    /// Returns the timestamp to request. The start and the end of the log have special ones.
+    fn timestamp(self) -> i64 {
+        match self {
+            OffsetSpec::End => -1,
+            OffsetSpec::Beginning => -2,
+            OffsetSpec::Time(timestamp) => timestamp.max(0),
+        }
+    }
+
+    /// Converts an element of the response, so that it is negative if and only if it has no answer.
+    fn normalize(self, offset: i64) -> i64 {
+        match self {
+            OffsetSpec::Time(_) if offset == -1 => OffsetSpec::NO_RECORD,
+            OffsetSpec::Time(timestamp) if offset == timestamp && offset >= OffsetSpec::DISTINCT_TIMESTAMP_MIN => -1,
+            _ => offset,
+        }
+    }
 }
 
 /// The result of an offset request.
@@ -46,10 +73,12 @@ impl Client {
         timeout: Duration,
     ) -> Result<ListOffsetsOutcome> {
         self.drain_main_queue();
-        let list = PartitionList::new(partitions.iter().map(|partition| (partition, spec as i64)))?;
+        let list = PartitionList::new(partitions.iter().map(|partition| (partition, spec.timestamp())))?;
         // SAFETY: the client and list are valid, and the list is not shared. The call keeps no reference to it.
         let code = unsafe { ffi::rd_kafka_offsets_for_times(self.ptr(), list.ptr(), milliseconds(timeout)) };
-        parse_response(code, list.elements())
+        let normalize =
+            |(partition, offset): (_, Result<i64, AnyCode>)| (partition, offset.map(|it| spec.normalize(it)));
+        parse_response(code, list.elements().into_iter().map(normalize).collect())
     }
 }
 

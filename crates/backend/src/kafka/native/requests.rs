@@ -1,6 +1,8 @@
 //! Sends admin requests through librdkafka. Each request gets its own response queue, so that the response can be
 //! awaited without blocking a thread.
 
+mod inspect;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CStr, CString, c_char};
 use std::ptr::{self, NonNull};

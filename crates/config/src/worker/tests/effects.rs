@@ -56,6 +56,9 @@ const VALUES: &[&str] = &[
     concat!("cluster.secret.file=", env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"),
     "plugin.discovery=service_load\njava.process=plugin",
     "rest.advertised.listener=https",
+    "access.allowed.paths=/data",
+    "access.file=a\naccess.oidc.audience=a",
+    "access.oidc.issuer=https://id.invalid\naccess.file=a\naccess.oidc.audience=a",
     "exactly.once.source.support=enabled",
 ];
 

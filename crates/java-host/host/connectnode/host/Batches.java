@@ -54,6 +54,7 @@ final class Batches {
 
     private final Line line;
     private final Chain<SourceRecord> chain;
+    private final Tap tap;
     private final SourceRecords converted;
     /** Null: the task does not want to hear of single records. */
     private final Confirmations confirmations;
@@ -69,10 +70,13 @@ final class Batches {
     private Reached last;
     private int count;
     private long next;
+    /** Whether the tap was open when the current batch began. */
+    private boolean isTapOpen;
 
     Batches(Line line, Chain<SourceRecord> chain, Confirmations confirmations, Transactions transactions) {
         this.line = line;
         this.chain = chain;
+        tap = chain.tap();
         converted = new SourceRecords(chain);
         this.confirmations = confirmations;
         this.transactions = transactions;
@@ -81,6 +85,7 @@ final class Batches {
 
     /** Sends all records, or those before the one that fails. */
     void send(List<SourceRecord> polled) {
+        isTapOpen = tap.isOpen();
         try {
             polled.forEach(this::add);
             if (transactions != null) {
@@ -98,11 +103,21 @@ final class Batches {
     }
 
     private void add(SourceRecord polled) {
-        SourceRecord record = chain.transform(polled);
-        if (record != null) {
-            write(polled, record);
-        } else if (confirmations != null) {
-            confirmations.dropped(polled);
+        if (isTapOpen && tap.takeSample()) {
+            tap.begin(true, polled);
+        }
+        try {
+            SourceRecord record = chain.transform(polled);
+            if (record != null) {
+                write(polled, record);
+            } else if (confirmations != null) {
+                confirmations.dropped(polled);
+            }
+        } catch (ChainError error) {
+            tap.rejected(polled, error);
+            throw error;
+        } finally {
+            tap.finish();
         }
         if (transactions != null) {
             end(transactions.behind(polled));

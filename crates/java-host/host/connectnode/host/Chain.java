@@ -25,6 +25,7 @@ final class Chain<R extends ConnectRecord<R>> implements AutoCloseable {
     private final Loaders loaders;
     private final Settings settings;
     private final Meters meters;
+    private final Tap tap;
     /** All that was made, to be closed. */
     private final List<Plugin<?>> made = new ArrayList<>();
     private final List<Stage<R>> stages = new ArrayList<>();
@@ -39,7 +40,8 @@ final class Chain<R extends ConnectRecord<R>> implements AutoCloseable {
     private R stopped;
     private int passed;
 
-    Chain(Loaders loaders, Settings settings, Meters meters) {
+    Chain(Line line, Loaders loaders, Settings settings, Meters meters) {
+        tap = new Tap(line, settings);
         this.loaders = loaders;
         this.settings = settings;
         this.meters = meters;
@@ -106,6 +108,10 @@ final class Chain<R extends ConnectRecord<R>> implements AutoCloseable {
         }
     }
 
+    Tap tap() {
+        return tap;
+    }
+
     /** Null: a transformation has dropped the record. */
     R transform(R record) {
         return transform(record, 0);
@@ -114,11 +120,17 @@ final class Chain<R extends ConnectRecord<R>> implements AutoCloseable {
     private R transform(R record, int first) {
         R changed = record;
         int i = first;
+        boolean isTraced = tap.isTracing();
         try {
             for (; i < stages.size() && changed != null; i++) {
                 Stage<R> stage = stages.get(i);
                 if (stage.predicate == null || stage.negate ^ test(stage.predicate, i, changed)) {
                     changed = apply(stage.transformation, i, changed);
+                    if (isTraced) {
+                        tap.transformed(i, changed);
+                    }
+                } else if (isTraced) {
+                    tap.bypassed(i);
                 }
             }
         } catch (ChainError error) {

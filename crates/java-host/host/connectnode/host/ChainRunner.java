@@ -33,7 +33,7 @@ final class ChainRunner {
     @SuppressWarnings("unchecked")
     ChainRunner(Line line, Loaders loaders, Settings settings, Meters meters) {
         this.line = line;
-        chain = new Chain<>(loaders, settings, meters);
+        chain = new Chain<>(line, loaders, settings, meters);
         sources = new SourceRecords(chain);
         sinks = new SinkRecords((Chain<SinkRecord>) (Chain<?>) chain, null);
     }
@@ -43,7 +43,11 @@ final class ChainRunner {
         try {
             line.send(out.begin(Kind.STARTED));
             for (In in = line.receive(); in != null && in.kind() != Kind.STOP; in = line.receive()) {
-                answer(in);
+                if (in.kind() == Kind.SET_TAP_RATE) {
+                    chain.tap().setRate(in.i32());
+                } else {
+                    answer(in);
+                }
             }
         } finally {
             chain.close();

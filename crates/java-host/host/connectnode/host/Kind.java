@@ -30,6 +30,7 @@ final class Kind {
     static final int CONVERT_POLLED = 25;
     static final int STORED = 26;
     static final int PLUGINS = 27;
+    static final int SET_TAP_RATE = 45;
 
     static final int HELLO = 64;
     static final int VALIDATED = 65;
@@ -56,6 +57,7 @@ final class Kind {
     static final int REPORTED = 85;
     static final int AWAITED = 86;
     static final int PASSED = 87;
+    static final int TRACED = 105;
 
     private Kind() { }
 }

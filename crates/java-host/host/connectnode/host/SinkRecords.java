@@ -17,6 +17,7 @@ final class SinkRecords {
     private static final int LEAST_GROUP_BYTES = 20;
 
     private final Chain<SinkRecord> chain;
+    private final Tap tap;
     /** See {@link Window}. Null: there is none. */
     private final In window;
     /** Texts are made straight from the array of {@link Packed}: one of their own would double the garbage. */
@@ -24,10 +25,13 @@ final class SinkRecords {
     private final boolean hasTextValues;
     /** Null until there are records. */
     private Packed packed;
+    /** Whether the tap was open when the current batch began. */
+    private boolean isTapOpen;
 
     SinkRecords(Chain<SinkRecord> chain, In window) {
         this.window = window;
         this.chain = chain;
+        tap = chain.tap();
         hasTextKeys = chain.hasTextKeys();
         hasTextValues = chain.hasTextValues();
     }
@@ -51,6 +55,7 @@ final class SinkRecords {
         if (!goesOn) {
             chain.forget();
         }
+        isTapOpen = tap.isOpen();
         int groups = in.count(LEAST_GROUP_BYTES);
         for (int group = 0; group < groups; group++) {
             String topic = in.text();
@@ -82,20 +87,35 @@ final class SinkRecords {
         Object keyData = hasTextKeys ? in.stringOrBytes() : in.bytes();
         Object valueData = hasTextValues ? in.stringOrBytes() : in.bytes();
         RecordHeaders headers = headers(in);
-        SinkRecord transformed;
-        if (chain.hasStopped()) {
-            transformed = chain.goOn();
-        } else {
-            SchemaAndValue key = hasTextKeys ? text(keyData) : chain.readKey(topic, headers, (byte[]) keyData);
-            SchemaAndValue value = hasTextValues ? text(valueData)
-                : chain.readValue(topic, headers, (byte[]) valueData);
-            // The converters may have added or removed headers.
-            ConnectHeaders read = headers.toArray().length == 0 ? null : chain.readHeaders(topic, headers);
-            transformed = chain.transform(new SinkRecord(topic, partition, key.schema(), key.value(), value.schema(),
-                value.value(), offset, timestamp < 0 ? null : timestamp, type, read));
+        ConsumedRecord consumed =
+            new ConsumedRecord(topic, partition, offset, timestamp, type, keyData, valueData, headers);
+        if (isTapOpen && !chain.hasStopped() && tap.takeSample()) {
+            tap.begin(true, consumed);
         }
-        return transformed == null ? null : InternalRecords.wrap(
-            new ConsumedRecord(topic, partition, offset, timestamp, type, keyData, valueData, headers), transformed);
+        SinkRecord transformed;
+        try {
+            if (chain.hasStopped()) {
+                transformed = chain.goOn();
+            } else {
+                SchemaAndValue key = hasTextKeys ? text(keyData) : chain.readKey(topic, headers, (byte[]) keyData);
+                SchemaAndValue value = hasTextValues ? text(valueData)
+                    : chain.readValue(topic, headers, (byte[]) valueData);
+                // The converters may have added or removed headers.
+                ConnectHeaders read = headers.toArray().length == 0 ? null : chain.readHeaders(topic, headers);
+                SinkRecord converted = new SinkRecord(topic, partition, key.schema(), key.value(), value.schema(),
+                    value.value(), offset, timestamp < 0 ? null : timestamp, type, read);
+                if (tap.isTracing()) {
+                    tap.deserialized(converted);
+                }
+                transformed = chain.transform(converted);
+            }
+        } catch (ChainError error) {
+            tap.rejected(consumed, error);
+            throw error;
+        } finally {
+            tap.finish();
+        }
+        return transformed == null ? null : InternalRecords.wrap(consumed, transformed);
     }
 
     /** Takes the result of {@link Packed#stringOrBytes}. */

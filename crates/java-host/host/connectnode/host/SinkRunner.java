@@ -44,7 +44,7 @@ final class SinkRunner {
         config = settings.below("config.");
         Supplier<SinkTask> factory = () -> loaders.make(settings, "task.", SinkTask.class).get();
         task = settings.has("member.group") ? new GroupMemberTask(factory, settings) : factory.get();
-        chain = new Chain<>(loaders, settings, meters);
+        chain = new Chain<>(line, loaders, settings, meters);
         In window = Window.open(settings);
         hasWindow = window != null;
         records = new SinkRecords(chain, window);
@@ -91,6 +91,7 @@ final class SinkRunner {
                 done(put(count < 0 ? batch.size() : count));
             }
             case Kind.PRE_COMMIT -> preCommit(in);
+            case Kind.SET_TAP_RATE -> chain.tap().setRate(in.i32());
             default -> throw WireError.unexpected("A sink task", in.kind());
         }
     }

@@ -14,12 +14,16 @@ final class SourceRecords {
     private static final int MAX_KNOWN_TOPICS = 1_000;
 
     private final Chain<SourceRecord> chain;
+    private final Tap tap;
     private final Map<String, byte[]> topics = new HashMap<>();
     /** Used for all records that have none. */
     private RecordHeaders noHeaders = new RecordHeaders();
+    /** Whether the tap was open when the current batch began. */
+    private boolean isTapOpen;
 
     SourceRecords(Chain<SourceRecord> chain) {
         this.chain = chain;
+        tap = chain.tap();
     }
 
     /** In front of records of which one may be refused. The first one may then go on where it has stopped. */
@@ -27,12 +31,27 @@ final class SourceRecords {
         if (!goesOn) {
             chain.forget();
         }
+        isTapOpen = tap.isOpen();
         // A converter that has failed may have left some.
         noHeaders = new RecordHeaders();
     }
 
     /** Transforms and writes the next one of these. Null: a transformation has dropped it, which is written as well. */
     SourceRecord convert(Out out, SourceRecord read) {
+        if (isTapOpen && !chain.hasStopped() && tap.takeSample()) {
+            tap.begin(true, read);
+        }
+        try {
+            return transformAndWrite(out, read);
+        } catch (ChainError error) {
+            tap.rejected(read, error);
+            throw error;
+        } finally {
+            tap.finish();
+        }
+    }
+
+    private SourceRecord transformAndWrite(Out out, SourceRecord read) {
         SourceRecord record = chain.hasStopped() ? chain.goOn() : chain.transform(read);
         if (record == null) {
             out.u8(Refusal.DROPPED);
@@ -59,6 +78,9 @@ final class SourceRecords {
         out.i32(all.length);
         for (Header header : all) {
             out.text(header.key()).bytes(header.value());
+        }
+        if (tap.isTracing()) {
+            tap.serialized(record, key, value, headers);
         }
         if (!hasHeaders && all.length > 0) {
             noHeaders = new RecordHeaders();

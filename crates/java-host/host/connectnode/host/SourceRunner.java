@@ -79,7 +79,7 @@ final class SourceRunner {
         this.meters = meters;
         config = settings.below("config.");
         task = loaders.make(settings, "task.", SourceTask.class).get();
-        chain = new Chain<>(loaders, settings, meters);
+        chain = new Chain<>(line, loaders, settings, meters);
         offsets = new Offsets(line);
         confirmations = Confirmations.isWanted(task) ? new Confirmations(task) : null;
         transactions = settings.has("transactions") ? new Transactions() : null;
@@ -214,6 +214,7 @@ final class SourceRunner {
             case Kind.OFFSETS -> offsets.answered(in);
             case Kind.POLL -> orders.add(new Order(Kind.POLL));
             case Kind.CONVERT_POLLED -> orders.add(new Order(Kind.CONVERT_POLLED, in.i32(), in.u8() == 1));
+            case Kind.SET_TAP_RATE -> chain.tap().setRate(in.i32());
             case Kind.COMMIT -> commits.execute(this::commit);
             case Kind.ACK -> {
                 if (confirmations != null) {

@@ -384,6 +384,8 @@ pub struct SinkFixture {
     /// The name of another sink that commits to the same group.
     pub other_sink: Arc<Mutex<Option<String>>>,
     replay: Option<Arc<Replay>>,
+    /// For how long the next run reads one record at a time.
+    pub isolation: Option<Duration>,
     directive: watch::Sender<Directive>,
     /// Whether the worker has a lease.
     pub leased: Arc<AtomicBool>,
@@ -419,6 +421,7 @@ impl SinkFixture {
             reset: OffsetReset::Earliest,
             other_sink: Arc::default(),
             replay: None,
+            isolation: None,
             directive: watch::channel(Directive::Run).0,
             leased: Arc::new(AtomicBool::new(true)),
             topics: topics.iter().map(ToString::to_string).collect(),
@@ -494,7 +497,8 @@ impl SinkFixture {
             Box::new(DeadLetterQueue::new(settings, self.backend.admin(), delivery, make_reader))
         });
         let (settings, replay) = (self.errors.clone(), self.replay.clone());
-        ErrorHandling { settings, queue, replay, ..ErrorHandling::disabled(metrics) }
+        let isolation = self.isolation.map(|duration| Box::new(crate::BadRecordIsolation::new(duration)));
+        ErrorHandling { settings, queue, replay, isolation, ..ErrorHandling::disabled(metrics) }
     }
 
     /// Returns the end offset of a partition.
@@ -549,7 +553,14 @@ impl SinkFixture {
         let selection = Arc::new(PartitionSelector::new(TopicSubscription::Listed(topics), 0, 1));
         let (group, reset) = (GROUP.to_owned(), self.reset);
         let monitor = self.lag.get_or_insert_with(|| LagMonitor::new(self.backend.clone(), &self.metrics));
-        monitor.add(MonitoredSink { metrics: Arc::downgrade(&metrics), selection: selection.clone(), group, reset });
+        let reader = (Arc::default(), Isolation::ReadUncommitted);
+        monitor.add(MonitoredSink {
+            metrics: Arc::downgrade(&metrics),
+            selection: selection.clone(),
+            group,
+            reset,
+            reader,
+        });
         let other_sink = self.other_sink.clone();
         let script = self.script.clone();
         let make = move || -> Box<dyn SinkTask> {

@@ -1,12 +1,13 @@
 //! Tests for the lag metric for sinks that fetch nothing while their topic grows.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use connect_api::ConnectError;
 
 use super::SECOND;
 use super::fixture::{SinkFixture, at};
 use crate::control::Directive;
+use connect_backend::{ClientSettings, ProducerRecord};
 use connect_metrics::TaskState;
 
 /// A running sink that has put and committed three records of partition 0.
@@ -66,4 +67,27 @@ async fn sink_that_never_opened_a_partition_reports_lag() {
     fixture.set_directive(Directive::Pause);
     assert_eq!(fixture.scraped_lags(TaskState::Paused).await, [3, 4]);
     assert!(fixture.script().events.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn lag_in_seconds_is_the_age_of_the_oldest_unwritten_record_of_any_partition() {
+    let mut fixture = SinkFixture::new(&["t"]);
+    fixture.create_topic("t", 2).await;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
+    let record = |(partition, hours): (i32, i64)| ProducerRecord {
+        partition: Some(partition),
+        timestamp: Some(now - hours * 3_600_000),
+        ..ProducerRecord::keyed("t".to_owned(), vec![0], None)
+    };
+    let writer = fixture.backend.writer(&ClientSettings::new(), usize::MAX).unwrap();
+    writer.send(&[(0, 9), (0, 5), (0, 1), (1, 3)].map(record)).unwrap();
+    fixture.start();
+    fixture.set_directive(Directive::Pause);
+    for (committed, expected_hours) in [(0, 9), (1, 5), (2, 3), (3, 3), (0, 9)] {
+        fixture.set_offset("t", 0, Some(committed)).await;
+        fixture.scraped_lags(TaskState::Paused).await;
+        let series = fixture.series("sink_task_lag_seconds");
+        let seconds: f64 = series[0].rsplit(' ').next().unwrap().parse().unwrap();
+        assert_eq!(seconds as u64 / 3600, expected_hours, "at offset {committed}");
+    }
 }

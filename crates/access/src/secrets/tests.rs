@@ -1,0 +1,148 @@
+use super::*;
+
+fn config(settings: &[(&str, &str)]) -> BTreeMap<String, String> {
+    settings.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+}
+
+#[test]
+fn names_decide_which_values_are_secret() {
+    let is_secret = |name: &str| SecretRules::default().mask_value(name, "x") == HIDDEN;
+    let secret = "connection.password database.sslpassword producer.override.sasl.jaas.config aws.secret.access.key \
+         value.converter.basic.auth.user.info snowflake.private.key azblob.account.key splunk.hec.token api.key apiKey \
+         gcs.credentials.json camel.kamelet.s3.secretKey DB_PASS ssl.keystore.key transforms.a.api_token keyfile";
+    for name in secret.split(' ') {
+        assert!(is_secret(name), "{name}");
+    }
+    let public = "name key.converter key.converter.schemas.enable pk.fields message.key.columns aws.access.key.id \
+         basic.auth.credentials.source sasl.oauthbearer.token.endpoint.url ssl.keystore.location tokenizer passthrough \
+         transforms.dropPassword.exclude transforms.token.replacement connection.user aws.credentials.provider.class";
+    for name in public.split(' ') {
+        assert!(!is_secret(name), "{name}");
+    }
+}
+
+#[test]
+fn declared_passwords_are_secret_whatever_their_name() {
+    let rules = SecretRules::new(["query.masked".to_owned()].into());
+    let masked = rules.mask_config(&config(&[("query.masked", "true"), ("use.token", "true"), ("password", "")]));
+    assert_eq!(masked, config(&[("query.masked", HIDDEN), ("use.token", "true"), ("password", "")]));
+}
+
+#[test]
+fn references_stay_visible() {
+    for (name, value, masked) in [
+        ("password", "${file:/run/db:password}", None),
+        ("user.info", "${env:USER}:${env:PASSWORD}", None),
+        ("sasl.jaas.config", "Plain required username=\"a\" password=\"${env:P}\";", None),
+        ("url", "db://ann:${file:/run/db:password}@h:${env:PORT}/d?password=${env:P}", None),
+        ("password", "abc${env:P}", Some("[hidden]${env:P}")),
+        ("password", "${P:-hunter2}", Some(HIDDEN)),
+        ("password", "${hunter2}", Some(HIDDEN)),
+        ("sasl.jaas.config", "Plain required username=\"a\" password=\"x\";", Some(HIDDEN)),
+        (
+            "sasl.jaas.config",
+            "P username=\"${env:U}\" password=\"x\";",
+            Some("P username=\"${env:U}\" password=\"[hidden]\";"),
+        ),
+    ] {
+        assert_eq!(SecretRules::default().mask_value(name, value), masked.unwrap_or(value));
+    }
+}
+
+/// Each `<...>` marks a secret.
+const EMBEDDED: [&str; 22] = [
+    "postgres://ann:<hunter2>@db:5432/shop",
+    "mongodb://ann:<p@s/s>@a:1,b:2/shop?appName=x@y",
+    "redis://:<a/b,c>@cache, amqp://bob:<\u{fc}>@queue",
+    "https://<ghp_abc>@git.example/repo",
+    "https://host:8080/users?mail=ann@example.com",
+    "abfss://container@account.example/path",
+    "http://[::1]:80/a@b",
+    "jdbc:postgresql://db/shop?user=ann&password=<a;b>&ssl=true",
+    "jdbc:sqlserver://db:1433;user=ann@corp;password=<a b&c>;encrypt=true",
+    "jdbc:sqlserver://db;password={<a;b}}c>};encrypt=true",
+    "jdbc:oracle:thin:ann/<hunter2>@//db:1521/shop",
+    "jdbc:oracle:thin:@//db:1521/shop",
+    "host=db password=<hunter2> dbname=shop",
+    "Endpoint=sb://x/;SharedAccessKeyName=a;SharedAccessKey=<abc=>",
+    "https://blob.example/c?sv=1&sig=<abc%3D>",
+    r#"{"private_key": "<a\"b>", "token_uri": "https://x", "token": 5}"#,
+    r#"error="required password=\"<a b>\"; failed" url="x?pwd=<abc>""#,
+    "Accept:text/plain|Authorization: <Bearer abc>|X-Api-Key:<def>",
+    "values:\n\tdb.password = <a b>\n\tssl.key.password = null\n",
+    "select * from a join b on a.token = b.token where secret = '<it''s>'",
+    "invalid token: expired; password authentication failed for user \"ann\"; key=1",
+    "password= was empty",
+];
+
+#[test]
+fn embedded_secrets_are_masked_and_restored() {
+    for marked in EMBEDDED {
+        let text = marked.replace(['<', '>'], "");
+        let pieces = marked.split(['<', '>']).enumerate();
+        let expected: String = pieces.map(|(index, piece)| if index % 2 == 1 { HIDDEN } else { piece }).collect();
+        assert_eq!(mask_embedded(&text), expected);
+        assert_eq!(mask_embedded(&expected), expected);
+        assert_eq!(SecretRules::default().is_placeholder("url", &expected), expected != text, "{expected}");
+        assert_eq!(restore(&expected, &text), Some(text));
+    }
+}
+
+#[test]
+fn truncated_and_repetitive_text_is_handled() {
+    for text in EMBEDDED.map(|marked| marked.replace(['<', '>'], "\u{20ac}")) {
+        for (cut, _) in text.char_indices() {
+            for part in [&text[..cut], &text[cut..]] {
+                assert_eq!(restore(&mask_embedded(part), part).as_deref(), Some(part));
+            }
+        }
+    }
+    // Quadratic time would make these time out.
+    for unit in ["://", "=", " ", "${", "${a:b}", "a:", "jdbc:oracle:"] {
+        let text = unit.repeat(100_000 / unit.len());
+        assert_eq!(mask_embedded(&text), text);
+    }
+}
+
+#[test]
+fn secrets_are_restored_only_into_the_same_places() {
+    let stored = "db://ann:one@old/d?token=two";
+    assert_eq!(restore("db://ann:[hidden]@new/d?token=[hidden]", stored).unwrap(), "db://ann:one@new/d?token=two");
+    assert_eq!(restore(HIDDEN, "${env:P}").unwrap(), "${env:P}");
+    assert_eq!(restore("[hidden]${env:P}", "abc${env:P}").unwrap(), "abc${env:P}");
+    for masked in ["db://bob:[hidden]@old/d?token=[hidden]", "db://ann:[hidden]@old/d"] {
+        assert_eq!(restore(masked, stored), None, "{masked}");
+    }
+}
+
+#[test]
+fn placeholder_is_allowed_where_it_hides_nothing() {
+    let is_placeholder = |name, value| SecretRules::default().is_placeholder(name, value);
+    assert!(is_placeholder("password", HIDDEN) && is_placeholder("anything", HIDDEN));
+    assert!(!is_placeholder("transforms.mask.replacement", HIDDEN) && !is_placeholder("query", "select [hidden]"));
+}
+
+#[test]
+fn secrets_of_a_configuration_are_masked_in_other_text() {
+    let texts = SecretRules::default().texts(&config(&[
+        ("password", "postgres"),
+        ("url", "db://ann:in-\u{fc}rl@db"),
+        ("sasl.jaas.config", "Plain required password=\"in-jaas\";"),
+        ("basic.auth.user.info", "ann:in\"info"),
+        ("private.key", "line-one\nline-two"),
+        ("token", "abc"),
+    ]));
+    assert_eq!(
+        texts.mask(r#"postgresql postgres in-ürl xin-jaas in"info in\"info line-two abc ann pwd=other"#),
+        "postgresql [hidden] [hidden] x[hidden] [hidden] [hidden] [hidden] abc ann pwd=[hidden]"
+    );
+    assert!(!format!("{texts:?}").contains("postgres"));
+}
+
+#[test]
+fn common_strings_are_not_distinctive() {
+    let settings =
+        [("a.pwd", "postgres"), ("b.pwd", "app_user"), ("c.pwd", "a-1."), ("d.pwd", "hunter2"), ("user", "app_user")];
+    let (rules, settings) = (SecretRules::default(), config(&settings));
+    assert_eq!(rules.texts(&settings).distinctive(&rules.mask_config(&settings)).collect::<Vec<_>>(), ["hunter2"]);
+}

@@ -1,0 +1,193 @@
+//! Limits the connector settings that a caller below `admin` may use.
+//!
+//! A name pattern is not a sandbox. Without these limits, an editor could read the worker's password file with a file
+//! source, or add a line to the access file with a file sink.
+
+mod paths;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use crate::Forbidden;
+pub use paths::AllowedPaths;
+
+type Config = BTreeMap<String, String>;
+
+const CONNECTOR_CLASS: &str = "connector.class";
+
+const OVERRIDE_PREFIXES: [&str; 3] = ["producer.override.", "consumer.override.", "admin.override."];
+
+/// The endings of the Kafka client settings that name files or classes.
+const FILE_AND_CLASS_ENDINGS: [&str; 9] = [
+    ".location",
+    ".file",
+    ".path",
+    ".class",
+    ".classes",
+    "serializer",
+    ".reporters",
+    ".providers",
+    "partition.assignment.strategy",
+];
+
+/// JDBC drivers that run a database inside the worker, with SQL that can reach any file.
+const EMBEDDED_DATABASES: [&str; 4] = ["jdbc:h2:", "jdbc:hsqldb:", "jdbc:derby:", "jdbc:duckdb:"];
+
+const SQLITE_PREFIX: &str = "jdbc:sqlite:";
+
+/// The SQLite statements that open another file.
+const SQLITE_FILE_STATEMENTS: [&str; 2] = ["attach", "vacuum"];
+
+/// A config provider reference that reads a file.
+#[derive(Debug, Clone, Copy)]
+pub struct FileReference<'a> {
+    pub setting: &'a str,
+    pub path: &'a str,
+    /// Whether the provider has its own `allowed.paths`.
+    pub is_restricted: bool,
+}
+
+/// A configuration that a caller below `admin` wants to write, validate or try.
+#[derive(Clone, Copy)]
+pub struct Submission<'a> {
+    /// The configuration with its references unresolved.
+    pub config: &'a Config,
+    /// The connector's current configuration. An editor may keep what an administrator has put there.
+    pub stored: Option<&'a Config>,
+    /// The fully qualified connector class.
+    pub class: &'a str,
+    pub allowed_paths: &'a AllowedPaths,
+}
+
+impl Submission<'_> {
+    /// Checks what must not even be resolved: settings for administrators, and references to files.
+    pub fn check_unresolved(&self, references: &[FileReference<'_>]) -> Result<(), Forbidden> {
+        for name in self.config.keys().filter(|name| !self.is_unchanged(name)) {
+            if let Some(reason) = admin_only_reason(name) {
+                return Err(needs_admin(name, reason));
+            }
+        }
+        for FileReference { setting, path, is_restricted } in references {
+            let is_in_allowed_paths = self.allowed_paths.contains(path);
+            if self.is_unchanged(setting) {
+                continue;
+            }
+            if !is_restricted && !is_in_allowed_paths {
+                let reason = format!(
+                    "it refers to {path:?}, which is neither in access.allowed.paths nor in the config provider's \
+                     allowed.paths"
+                );
+                return Err(needs_admin(setting, &reason));
+            }
+            // References are resolved again at every start, and by then an editor could have rewritten the file.
+            if is_in_allowed_paths && self.may_hold_location(setting) {
+                return Err(needs_admin(setting, "it takes a location from a file in access.allowed.paths"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the files that the connector would open, given its configuration with all references resolved.
+    pub fn check_resolved(&self, resolved: &Config) -> Result<(), Forbidden> {
+        let outside = |name: &str| {
+            let reason = format!("{:?} is not an absolute path in access.allowed.paths", self.config[name]);
+            needs_admin(name, &reason)
+        };
+        let mut settings = resolved.iter().filter(|(name, _)| self.config.contains_key(*name));
+        settings.try_for_each(|(name, value)| {
+            // Trim in the same way as a `ConfigDef`.
+            let value = value.trim_matches(|c| c <= ' ');
+            if self.file_setting() == Some(name) {
+                // The pattern decides which files of a directory are read.
+                let is_kept = self.is_unchanged(name) && self.is_unchanged("file.pattern");
+                return if is_kept || value.is_empty() || self.allowed_paths.contains(value) {
+                    Ok(())
+                } else {
+                    Err(outside(name))
+                };
+            }
+            if let Some(location) = strip_prefix_ignoring_case(value, SQLITE_PREFIX) {
+                self.check_sqlite_queries(name, resolved)?;
+                let is_allowed = sqlite_path(location).is_some_and(|path| self.allowed_paths.contains(path));
+                return if is_allowed || self.is_unchanged(name) { Ok(()) } else { Err(outside(name)) };
+            }
+            let is_embedded =
+                EMBEDDED_DATABASES.iter().any(|prefix| strip_prefix_ignoring_case(value, prefix).is_some());
+            if is_embedded && !self.is_unchanged(name) {
+                return Err(needs_admin(name, "this database runs inside the worker"));
+            }
+            Ok(())
+        })
+    }
+
+    fn check_sqlite_queries(&self, url_setting: &str, resolved: &Config) -> Result<(), Forbidden> {
+        let opens_file = |sql: &str| {
+            let mut words = sql.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+            words.any(|word| SQLITE_FILE_STATEMENTS.iter().any(|statement| word.eq_ignore_ascii_case(statement)))
+        };
+        let mut queries = resolved.iter().filter(|(name, _)| name.starts_with("query"));
+        match queries
+            .find(|(name, sql)| opens_file(sql) && !(self.is_unchanged(name) && self.is_unchanged(url_setting)))
+        {
+            Some((name, _)) => Err(needs_admin(name, "ATTACH and VACUUM can open any file")),
+            None => Ok(()),
+        }
+    }
+
+    fn may_hold_location(&self, setting: &str) -> bool {
+        self.file_setting() == Some(setting) || setting.ends_with("url") || setting.starts_with("query")
+    }
+
+    /// Returns the setting that holds the path, if the connector is a file connector.
+    fn file_setting(&self) -> Option<&str> {
+        match self.class {
+            "org.apache.kafka.connect.file.FileStreamSourceConnector"
+            | "org.apache.kafka.connect.file.FileStreamSinkConnector" => Some("file"),
+            "connect.node.DirectorySourceConnector" => Some("directory"),
+            _ => None,
+        }
+    }
+
+    /// Returns whether a setting is the same as in the stored configuration. A different connector class gives it a
+    /// different meaning: it could write the file that was read before.
+    fn is_unchanged(&self, name: &str) -> bool {
+        let is_same = |stored: &Config, name: &str| stored.get(name) == self.config.get(name);
+        self.stored.is_some_and(|stored| is_same(stored, name) && is_same(stored, CONNECTOR_CLASS))
+    }
+}
+
+fn admin_only_reason(name: &str) -> Option<&'static str> {
+    let client_setting = OVERRIDE_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix));
+    // Some plugins create Kafka clients of their own, from settings with other prefixes.
+    let is_login = client_setting.is_some_and(|setting| setting.starts_with("sasl."))
+        || name.ends_with("sasl.jaas.config")
+        || name.ends_with("ssl.keystore.location")
+        || (name.contains("sasl.") && name.ends_with(".class"));
+    if name.starts_with("java.") {
+        Some("it configures the worker's JVMs")
+    } else if is_login {
+        Some("it selects a login")
+    } else if client_setting.is_some_and(|setting| FILE_AND_CLASS_ENDINGS.iter().any(|end| setting.ends_with(end))) {
+        Some("it names a file or a class on the worker")
+    } else {
+        None
+    }
+}
+
+/// Returns the file of a SQLite URL, unless it is written in a way that SQLite would decode first.
+fn sqlite_path(location: &str) -> Option<&str> {
+    let path = location.split('?').next()?;
+    let Some(uri) = path.strip_prefix("file:") else { return Some(path) };
+    Some(uri.strip_prefix("//").unwrap_or(uri)).filter(|path| !path.contains(['%', '#']))
+}
+
+fn strip_prefix_ignoring_case<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
+    let (head, rest) = text.trim_start().split_at_checked(prefix.len())?;
+    head.eq_ignore_ascii_case(prefix).then_some(rest)
+}
+
+fn needs_admin(setting: &str, reason: &str) -> Forbidden {
+    let message = format!("the setting {setting:?} needs the role admin, because {reason}");
+    Forbidden(crate::secrets::mask_embedded(&message).into_owned())
+}

@@ -1,0 +1,126 @@
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use super::*;
+
+const SOURCE: &str = "org.apache.kafka.connect.file.FileStreamSourceConnector";
+const SINK: &str = "org.apache.kafka.connect.file.FileStreamSinkConnector";
+const DIRECTORY: &str = "connect.node.DirectorySourceConnector";
+
+/// A directory in which `open` is allowed and `shut` is not.
+struct Fixture {
+    root: tempfile::TempDir,
+    allowed_paths: AllowedPaths,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let root = tempfile::tempdir().unwrap();
+        let path = |name: &str| root.path().join(name);
+        ["open", "shut"].iter().for_each(|name| fs::create_dir(path(name)).unwrap());
+        symlink(path("shut"), path("open/out")).unwrap();
+        symlink(path("shut/new"), path("open/dangling")).unwrap();
+        symlink(path("open"), path("alias")).unwrap();
+        Fixture { allowed_paths: AllowedPaths(vec![path("alias")]), root }
+    }
+
+    /// Parses `a=b|c=d`, in which `~` stands for the directory.
+    fn config(&self, class: &str, settings: &str) -> Config {
+        let settings = format!("connector.class={class}|{settings}").replace('~', self.root.path().to_str().unwrap());
+        settings.split('|').filter_map(|setting| setting.split_once('=')).map(|(k, v)| (k.into(), v.into())).collect()
+    }
+
+    fn check(&self, class: &str, settings: &str, stored: Option<&Config>) -> Result<(), Forbidden> {
+        let config = &self.config(class, settings);
+        let submission = Submission { config, stored, class, allowed_paths: &self.allowed_paths };
+        submission.check_unresolved(&[]).and_then(|()| submission.check_resolved(config))
+    }
+}
+
+#[test]
+fn jvm_settings_logins_files_and_classes_need_admin() {
+    let fixture = Fixture::new();
+    let restricted = "java.options java.process producer.override.sasl.jaas.config consumer.override.sasl.mechanism \
+        admin.override.ssl.truststore.location consumer.override.interceptor.classes producer.override.metric.reporters \
+        consumer.override.value.deserializer schema.history.internal.producer.sasl.jaas.config \
+        iceberg.kafka.sasl.login.callback.handler.class value.converter.schema.registry.ssl.keystore.location";
+    for name in restricted.split(' ') {
+        let error = fixture.check("x", &format!("{name}=a"), None).unwrap_err().0;
+        assert!(error.contains(name) && error.contains("the role admin"), "{error}");
+    }
+    let free = "producer.override.linger.ms consumer.override.max.poll.records partitioner.class file directory";
+    for name in free.split(' ') {
+        assert_eq!(fixture.check("x", &format!("{name}=/a"), None), Ok(()));
+    }
+}
+
+#[test]
+fn files_must_be_in_the_allowed_paths() {
+    let fixture = Fixture::new();
+    let users = [
+        (SOURCE, "file="),
+        (SINK, "file= "),
+        (DIRECTORY, "directory="),
+        ("x", "url=jdbc:sqlite:"),
+        ("x", "url=JDBC:SQLite:file://"),
+    ];
+    for (class, setting) in users {
+        for path in ["~/open", "~/open/new/a.txt", "~/alias/./a"] {
+            assert_eq!(fixture.check(class, &format!("{setting}{path}"), None), Ok(()), "{setting}{path}");
+        }
+        let outside =
+            ["~/shut/a", "~/open-not", "~/open/../shut", "~/open/..\u{1}", "~/open/out/a", "~/open/dangling", "a"];
+        for path in outside {
+            let error = fixture.check(class, &format!("{setting}{path}"), None).unwrap_err().0;
+            assert!(error.contains("access.allowed.paths"), "{error}");
+        }
+    }
+    assert!(!AllowedPaths::default().contains("/"));
+}
+
+#[test]
+fn embedded_databases_cannot_open_other_files() {
+    let fixture = Fixture::new();
+    assert_eq!(
+        fixture.check("x", "url=jdbc:sqlite:~/open/a?journal_mode=wal|query=select attach_id from a", None),
+        Ok(())
+    );
+    for settings in [
+        "url=jdbc:sqlite:file:~/open/%2E%2E/shut/a",
+        "url=jdbc:sqlite:~/open/a|query=/**/VACUUM into 'a'",
+        "url=jdbc:sqlite:~/open/a|query.masked=attach'a' as a",
+        "url=jdbc:h2:mem:a",
+    ] {
+        assert!(fixture.check("x", settings, None).is_err(), "{settings}");
+    }
+}
+
+#[test]
+fn settings_of_an_administrator_can_be_kept_but_not_reused() {
+    let fixture = Fixture::new();
+    let stored = fixture.config(SOURCE, "file=~/shut/a|java.options=-Xmx1g");
+    let check = |class, settings| fixture.check(class, settings, Some(&stored)).is_ok();
+    assert!(check(SOURCE, "file=~/shut/a|java.options=-Xmx1g|topic=b") && check(SOURCE, "file=~/shut/a"));
+    assert!(!check(SOURCE, "file=~/shut/b") && !check(SOURCE, "java.options=-Xmx2g") && !check(SINK, "file=~/shut/a"));
+    let stored = fixture.config(DIRECTORY, "directory=~/shut|file.pattern=*.log");
+    assert!(fixture.check(DIRECTORY, "directory=~/shut|file.pattern=*.log|topic=b", Some(&stored)).is_ok());
+    assert!(fixture.check(DIRECTORY, "directory=~/shut", Some(&stored)).is_err());
+}
+
+#[test]
+fn references_are_checked_before_and_after_resolution() {
+    let fixture = Fixture::new();
+    let config = &fixture.config(SOURCE, "file=${env:FILE}");
+    let submission = Submission { config, stored: None, class: SOURCE, allowed_paths: &fixture.allowed_paths };
+    let is_allowed = |setting, path: &str, is_restricted| {
+        let path = fixture.root.path().join(path);
+        submission.check_unresolved(&[FileReference { setting, path: path.to_str().unwrap(), is_restricted }]).is_ok()
+    };
+    assert!(is_allowed("password", "open/a", false) && is_allowed("connection.url", "shut/a", true));
+    assert!(!is_allowed("password", "shut/a", false));
+    assert!(!is_allowed("file", "open/a", true) && !is_allowed("connection.url", "open/a", false));
+
+    assert!(submission.check_resolved(&fixture.config(SOURCE, "file=~/open/a")).is_ok());
+    let error = submission.check_resolved(&fixture.config(SOURCE, "file=~/shut/a")).unwrap_err().0;
+    assert!(error.contains("${env:FILE}") && !error.contains("shut"), "{error}");
+}

@@ -1,0 +1,142 @@
+//! Counts the broker connections of this process and the bytes that they carry.
+//!
+//! The kernel already counts the bytes of each socket, so librdkafka only has to report when it opens and closes one.
+//! Its own statistics would render a JSON document with every partition of every client at a fixed interval.
+
+use std::collections::BTreeMap;
+use std::ffi::{c_char, c_int, c_void};
+
+use parking_lot::Mutex;
+use rdkafka::bindings as rd;
+
+use super::client::ClientKind;
+
+/// The value of `tcpi_state` for a connection that is open.
+const TCP_ESTABLISHED: u8 = 1;
+
+/// The connections of all clients of one kind. Bytes include protocol and TLS overhead, after compression.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ClientTraffic {
+    /// The connections that are open now.
+    pub connections: u64,
+    /// The bytes sent since the process started.
+    pub sent_bytes: u64,
+    /// The bytes received since the process started.
+    pub received_bytes: u64,
+}
+
+impl ClientTraffic {
+    const ZERO: ClientTraffic = ClientTraffic { connections: 0, sent_bytes: 0, received_bytes: 0 };
+
+    /// Adds the bytes of a socket, and returns whether it is connected.
+    fn add_socket(&mut self, socket: c_int) -> bool {
+        // SAFETY: the structure consists of integers. Fields that the kernel does not know stay 0.
+        let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+        let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
+        // SAFETY: the buffer has the given length. It is left unchanged if the call fails.
+        unsafe { libc::getsockopt(socket, libc::IPPROTO_TCP, libc::TCP_INFO, (&raw mut info).cast(), &mut length) };
+        self.sent_bytes += info.tcpi_bytes_acked;
+        self.received_bytes += info.tcpi_bytes_received;
+        info.tcpi_state == TCP_ESTABLISHED
+    }
+}
+
+/// The traffic of this process with Kafka brokers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Traffic {
+    pub producers: ClientTraffic,
+    pub consumers: ClientTraffic,
+    pub admin_clients: ClientTraffic,
+}
+
+struct Sockets {
+    /// The open sockets, each with the index of its [`ClientKind`]. A socket is removed before it is closed.
+    open: BTreeMap<c_int, usize>,
+    /// The bytes of closed sockets, by the same index.
+    closed: [ClientTraffic; 3],
+}
+
+static SOCKETS: Mutex<Sockets> = Mutex::new(Sockets { open: BTreeMap::new(), closed: [ClientTraffic::ZERO; 3] });
+
+/// Returns the current traffic figures of all Kafka clients in this process.
+pub fn traffic() -> Traffic {
+    let sockets = SOCKETS.lock();
+    let mut totals = sockets.closed;
+    for (socket, kind) in &sockets.open {
+        let is_connected = totals[*kind].add_socket(*socket);
+        totals[*kind].connections += u64::from(is_connected);
+    }
+    Traffic {
+        producers: totals[ClientKind::Producer as usize],
+        consumers: totals[ClientKind::Consumer as usize],
+        admin_clients: totals[ClientKind::Admin as usize],
+    }
+}
+
+/// Makes the client with this configuration report its sockets.
+///
+/// # Safety
+///
+/// `config` must be valid.
+pub(super) unsafe fn track(config: *mut rd::rd_kafka_conf_t, kind: ClientKind) {
+    let connect = match kind {
+        ClientKind::Producer => connect::<{ ClientKind::Producer as usize }>,
+        ClientKind::Consumer => connect::<{ ClientKind::Consumer as usize }>,
+        ClientKind::Admin => connect::<{ ClientKind::Admin as usize }>,
+    };
+    // SAFETY: the caller guarantees the configuration, and the callbacks may be called from any thread.
+    unsafe {
+        rd::rd_kafka_conf_set_connect_cb(config, Some(connect));
+        rd::rd_kafka_conf_set_closesocket_cb(config, Some(close));
+    }
+}
+
+/// Starts connecting a non-blocking socket. Returns 0 or an error number.
+unsafe extern "C" fn connect<const KIND: usize>(
+    socket: c_int,
+    address: *const libc::sockaddr,
+    length: c_int,
+    _broker: *const c_char,
+    _opaque: *mut c_void,
+) -> c_int {
+    SOCKETS.lock().open.insert(socket, KIND);
+    // SAFETY: librdkafka passes an address of the given length.
+    if unsafe { libc::connect(socket, address, length as libc::socklen_t) } == 0 {
+        return 0;
+    }
+    std::io::Error::last_os_error().raw_os_error().filter(|error| *error != libc::EINPROGRESS).unwrap_or(0)
+}
+
+unsafe extern "C" fn close(socket: c_int, _opaque: *mut c_void) -> c_int {
+    let mut sockets = SOCKETS.lock();
+    if let Some(kind) = sockets.open.remove(&socket) {
+        sockets.closed[kind].add_socket(socket);
+    }
+    drop(sockets);
+    // SAFETY: librdkafka owns the socket and does not use it again.
+    unsafe { libc::close(socket) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::net::TcpListener;
+
+    use super::super::Client;
+    use super::*;
+
+    #[test]
+    fn bytes_of_a_closed_connection_stay_counted() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let settings = [("bootstrap.servers", &*address), ("enable.sparse.connections", "false")];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let client = Client::new(ClientKind::Admin, &settings).unwrap();
+        let (mut connection, _) = listener.accept().unwrap();
+        connection.read_exact(&mut [0; 4]).unwrap();
+        let open = traffic().admin_clients;
+        assert!(open.connections >= 1 && open.sent_bytes >= 1, "{open:?}");
+        drop(client);
+        assert!(traffic().admin_clients.sent_bytes >= open.sent_bytes);
+    }
+}

@@ -1,0 +1,114 @@
+//! Reads from a cluster, and falls back on Kafka Connect's own API where the workers offer nothing else.
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use connect_access::secrets::SecretRules;
+use connect_client::{Client, Error, Request};
+use connect_rest_model::{ConnectorHealth, ConnectorInfo, ConnectorStatus, ExpandedConnector, Overview};
+use serde::de::DeserializeOwned;
+
+use crate::format::{now_ms, plural};
+use crate::{Console, UsageError, names};
+
+/// How long a command that follows a stream keeps trying while no worker answers.
+const MAX_OUTAGE: Duration = Duration::from_secs(300);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The start of the message with which a worker answers a path that it does not know, as opposed to a missing connector.
+const UNKNOWN_PATH: &str = "there is no resource ";
+
+/// Returns the overview. Without `with_connectors`, it may have no rows.
+pub(crate) fn overview(client: &Client, with_connectors: bool) -> Result<Overview, Error> {
+    match client.fetch(&Request::get(&["overview"]).optional_query("connectors", (!with_connectors).then_some(false))) {
+        Err(error) if error.status() == Some(404) => {
+            let request = Request::get(&["connectors"]).query("expand", "info").query("expand", "status");
+            let mut connectors: BTreeMap<String, ExpandedConnector> = client.fetch(&request)?;
+            connectors.values_mut().for_each(hide_secrets_in_traces);
+            Ok(connect_health::overview_from_statuses(&connectors, now_ms()))
+        }
+        result => result,
+    }
+}
+
+/// Returns the health of a connector and its configuration, both without secrets.
+pub(crate) fn connector(client: &Client, name: &str) -> Result<(ConnectorHealth, BTreeMap<String, String>)> {
+    let info: ConnectorInfo = client.fetch(&Request::get(&["connectors", name]).query("secrets", "hidden"))?;
+    // A Java worker ignores the parameter.
+    let config = SecretRules::default().mask_config(&info.config);
+    match client.fetch(&Request::get(&["connectors", name, "health"]).query("secrets", "hidden")) {
+        Err(error) if error.status() == Some(404) => {
+            let status: ConnectorStatus = client.get(&["connectors", name, "status"])?;
+            let mut expanded = ExpandedConnector { info: Some(info), status: Some(status), change: None };
+            hide_secrets_in_traces(&mut expanded);
+            match connect_health::health_from_status(&expanded, now_ms()) {
+                Some(health) => Ok((health, config)),
+                None => bail!("{name} has no status yet; try again in a moment"),
+            }
+        }
+        health => Ok((health?, config)),
+    }
+}
+
+/// Database drivers repeat their URLs in errors, and a Java worker passes these on.
+fn hide_secrets_in_traces(connector: &mut ExpandedConnector) {
+    let (Some(info), Some(status)) = (&connector.info, &mut connector.status) else { return };
+    let units = std::iter::once(&mut status.connector).chain(status.tasks.iter_mut().map(|task| &mut task.state));
+    for trace in units.filter_map(|unit| unit.trace.as_mut()) {
+        *trace = SecretRules::default().texts(&info.config).mask(trace).into_owned();
+    }
+}
+
+/// Returns the connectors that match the patterns.
+pub(crate) fn select(client: &Client, patterns: &[String]) -> Result<Vec<String>> {
+    names::select(patterns, &client.get::<Vec<String>>(&["connectors"])?)
+}
+
+/// Returns the only connector that matches `pattern`. A plain name is not looked up, so it may be a deleted connector.
+pub(crate) fn select_one(client: &Client, pattern: &str) -> Result<String> {
+    if !names::is_pattern(pattern) {
+        return Ok(pattern.to_owned());
+    }
+    match &select(client, &[pattern.to_owned()])?[..] {
+        [name] => Ok(name.clone()),
+        several => {
+            let count = plural(several.len(), "connector");
+            bail!(UsageError(format!("{pattern} matches {count}, but this command takes only one")))
+        }
+    }
+}
+
+/// Sends a request that Kafka Connect's own API lacks. If the workers do not know it, the error says why `command`
+/// cannot work.
+pub(crate) fn fetch_extension<T: DeserializeOwned>(client: &Client, command: &str, request: &Request) -> Result<T> {
+    let error = match client.fetch(request) {
+        Ok(value) => return Ok(value),
+        Err(error) => error,
+    };
+    if let Error::Status { status: 404, message, url } = &error {
+        client.require_connect_node(&format!("`{command}`"))?;
+        if message.starts_with(UNKNOWN_PATH) {
+            bail!("`{command}` needs a later release of connect-node than the worker at {url} runs; upgrade it");
+        }
+    }
+    Err(error.into())
+}
+
+/// Repeats a read until a worker answers, so that a command that follows a stream survives a restart of the workers.
+pub(crate) fn fetch_patiently<T: DeserializeOwned>(client: &Client, console: &Console, request: &Request) -> Result<T> {
+    let mut failing_since = None;
+    loop {
+        match client.fetch(request) {
+            Err(error) if error.is_temporary() && failing_since.is_none_or(|at: Instant| at.elapsed() < MAX_OUTAGE) => {
+                failing_since.get_or_insert_with(|| {
+                    console.warn(format!("{error}; retrying for {} minutes", MAX_OUTAGE.as_secs() / 60));
+                    Instant::now()
+                });
+                thread::sleep(RETRY_DELAY);
+            }
+            result => return Ok(result?),
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! The list of commands.
+
+use anyhow::Result;
+
+use crate::Console;
+use crate::lifecycle::{self, Action};
+use crate::{apply, completions, describe, export, history, list, logs, offsets, rollback, status, tap, token, top};
+
+/// The commands of this crate. The program adds them to its own.
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Show what is wrong in a cluster, grouped by cause. Exits with 3 if there is a problem.
+    Status(status::Arguments),
+    /// List connectors with their health, rate and lag.
+    Ls(list::Arguments),
+    /// Show a live table of the connectors and workers.
+    ///
+    /// Keys: q quits, s changes the order, r reverses it, / filters by name or health, Esc clears the filter, w hides
+    /// or shows the workers, and the arrow and page keys scroll.
+    Top(top::Arguments),
+    /// Show a connector's health, pipeline, tasks, errors and settings, with secrets hidden.
+    Describe(describe::Arguments),
+    /// Print a connector's log lines from all workers.
+    Logs(logs::Arguments),
+    /// Watch samples of a connector's records before and after each step.
+    Tap(tap::Arguments),
+    /// Show who changed what and when, and when tasks failed and recovered.
+    History(history::Arguments),
+    /// Restore an earlier configuration of a connector. It keeps its offsets and secrets.
+    Rollback(rollback::Arguments),
+    /// Pause connectors. Their tasks stay assigned, but process no records.
+    Pause(lifecycle::Arguments),
+    /// Resume paused or stopped connectors.
+    Resume(lifecycle::Arguments),
+    /// Stop connectors and shut down their tasks. Their configurations and offsets are kept.
+    Stop(lifecycle::Arguments),
+    /// Restart connectors and their tasks.
+    Restart(lifecycle::RestartArguments),
+    /// Delete connectors. Their offsets are kept.
+    Delete(lifecycle::Selection),
+    /// Show how connector files differ from the cluster, and validate them. Exits with 3 if they differ.
+    Diff(apply::DiffArguments),
+    /// Create and change connectors to match files. Writes nothing unless all changes are valid.
+    Apply(apply::Arguments),
+    /// Write connectors to files for `apply`, with their secrets hidden.
+    Export(export::Arguments),
+    /// Show a connector's offsets, move them, or skip the record that made a sink fail.
+    ///
+    /// A change stops the connector, makes a savepoint, changes the offsets, and returns the connector to its former
+    /// state.
+    Offsets(offsets::Arguments),
+    /// Create a token for the REST API, and the line that admits it in the users file.
+    Token(token::Arguments),
+    /// Print a completion script for a shell.
+    Completions(completions::Arguments),
+    /// Print the man page, or write the man pages of all commands to a directory.
+    Man(completions::ManArguments),
+}
+
+impl Command {
+    /// Runs the command. `program` returns the definition of the whole command line.
+    pub fn run(self, program: &dyn Fn() -> clap::Command) -> Result<()> {
+        let console = &Console::stdio();
+        match self {
+            Command::Status(arguments) => status::run(&arguments, console),
+            Command::Ls(arguments) => list::run(&arguments, console),
+            Command::Top(arguments) => top::run(&arguments, console),
+            Command::Describe(arguments) => describe::run(&arguments, console),
+            Command::Logs(arguments) => logs::run(&arguments, console),
+            Command::Tap(arguments) => tap::run(&arguments, console),
+            Command::History(arguments) => history::run(&arguments, console),
+            Command::Rollback(arguments) => rollback::run(&arguments, console),
+            Command::Pause(arguments) => lifecycle::run(Action::Pause, &arguments, console),
+            Command::Resume(arguments) => lifecycle::run(Action::Resume, &arguments, console),
+            Command::Stop(arguments) => lifecycle::run(Action::Stop, &arguments, console),
+            Command::Restart(arguments) => lifecycle::run_restart(&arguments, console),
+            Command::Delete(selection) => lifecycle::run_delete(&selection, console),
+            Command::Diff(arguments) => apply::run_diff(&arguments, console),
+            Command::Apply(arguments) => apply::run(&arguments, console),
+            Command::Export(arguments) => export::run(&arguments, console),
+            Command::Offsets(arguments) => offsets::run(&arguments, console),
+            Command::Token(arguments) => token::run(&arguments, console),
+            Command::Completions(arguments) => completions::run(&arguments, program(), console),
+            Command::Man(arguments) => completions::run_man(&arguments, program(), console),
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! The options and environment variables that say how to reach a cluster.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use connect_client::{Client, Settings, Tls};
+
+use crate::UsageError;
+
+const DEFAULT_URL: &str = "http://localhost:8083";
+const URL_VARIABLE: &str = "CONNECT_NODE_URL";
+const MAX_PEM_BYTES: u64 = 4 << 20;
+
+// The options of every command that uses the REST API. A doc comment would become the help text of those commands.
+#[derive(Clone, Default, clap::Args)]
+#[group(skip)]
+pub struct Connection {
+    /// REST URL of a worker. Defaults to CONNECT_NODE_URL, or else http://localhost:8083.
+    ///
+    /// Repeat the option, or separate URLs with commas, to fall back on other workers. To log in, set
+    /// CONNECT_NODE_TOKEN or write http://USER:PASSWORD@HOST:PORT. Other users of this machine can see options, so put
+    /// a URL with a password in CONNECT_NODE_URL.
+    #[arg(long = "url", value_name = "URL", global = true, help_heading = "Connection")]
+    urls: Vec<String>,
+    /// PEM file of the certificates to trust instead of the system's. Defaults to CONNECT_NODE_CA_CERT.
+    #[arg(long, value_name = "FILE", global = true, help_heading = "Connection")]
+    ca_cert: Option<PathBuf>,
+    /// PEM file of a client certificate. Defaults to CONNECT_NODE_CLIENT_CERT.
+    #[arg(long, value_name = "FILE", global = true, help_heading = "Connection")]
+    client_cert: Option<PathBuf>,
+    /// PEM file of the client certificate's unencrypted key, if that is a separate file. Defaults to
+    /// CONNECT_NODE_CLIENT_KEY.
+    #[arg(long, value_name = "FILE", global = true, help_heading = "Connection")]
+    client_key: Option<PathBuf>,
+}
+
+impl Connection {
+    /// Returns whether `--url` was passed.
+    pub fn has_url_option(&self) -> bool {
+        !self.urls.is_empty()
+    }
+
+    /// Returns whether the user named a worker, with `--url` or `CONNECT_NODE_URL`.
+    pub fn is_given(&self) -> bool {
+        self.has_url_option() || variable(URL_VARIABLE).is_some()
+    }
+
+    /// Creates a client from the options and the environment. It sends nothing yet.
+    pub fn client(&self) -> Result<Client> {
+        self.client_or(DEFAULT_URL)
+    }
+
+    /// Like [`Connection::client`], with another URL for the case that the user named no worker.
+    pub fn client_or(&self, default_url: &str) -> Result<Client> {
+        Client::new(self.settings(default_url, &variable)?).map_err(|error| UsageError(error.to_string()).into())
+    }
+
+    fn settings(&self, default_url: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Settings> {
+        let read = |option: &Option<PathBuf>, name: &str| {
+            option.clone().or_else(|| variable(name).map(PathBuf::from)).as_deref().map(read_pem).transpose()
+        };
+        let certificate = read(&self.client_cert, "CONNECT_NODE_CLIENT_CERT")?;
+        let identity_pem = match (certificate, read(&self.client_key, "CONNECT_NODE_CLIENT_KEY")?) {
+            (None, Some(_)) => return Err(UsageError("a client key needs --client-cert as well".into()).into()),
+            (certificate, key) => certificate.map(|pem| format!("{pem}\n{}", key.unwrap_or_default())),
+        };
+        let urls = match self.has_url_option() {
+            true => self.urls.clone(),
+            false => vec![variable(URL_VARIABLE).unwrap_or_else(|| default_url.into())],
+        };
+        let tls = Tls { trusted_pem: read(&self.ca_cert, "CONNECT_NODE_CA_CERT")?, identity_pem, ..Tls::default() };
+        Ok(Settings { urls, token: variable("CONNECT_NODE_TOKEN"), tls })
+    }
+}
+
+/// Reads an environment variable. An empty one counts as unset.
+fn variable(name: &str) -> Option<String> {
+    let value = std::env::var_os(name)?.to_string_lossy().trim().to_owned();
+    (!value.is_empty()).then_some(value)
+}
+
+fn read_pem(path: &Path) -> Result<String> {
+    let mut pem = String::new();
+    let read = File::open(path).and_then(|file| file.take(MAX_PEM_BYTES).read_to_string(&mut pem));
+    read.with_context(|| format!("cannot read the PEM file {}", path.display()))?;
+    Ok(pem)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_option_overrides_the_variable_which_overrides_the_default() {
+        let set = |name: &str| (name == URL_VARIABLE).then(|| "b:1".to_owned());
+        let with_option = Connection { urls: vec!["a:1".into()], ..Connection::default() };
+        assert_eq!(with_option.settings("c:1", &set).unwrap().urls, ["a:1"]);
+        assert_eq!(Connection::default().settings("c:1", &set).unwrap().urls, ["b:1"]);
+        assert_eq!(Connection::default().settings("c:1", &|_| None).unwrap().urls, ["c:1"]);
+    }
+}

@@ -1,0 +1,37 @@
+//! The subcommands that operate a cluster over REST, and the parts that they share.
+//!
+//! A command is a module with an `Arguments` struct and a `run` function, listed in [`Command`]. It gets a client from
+//! its [`Connection`] options, and writes only through a [`Console`], which prints control characters as text. Its
+//! result selects the exit code: see [`report`].
+
+mod apply;
+mod cluster;
+mod command;
+mod completions;
+mod connection;
+mod describe;
+pub mod doctor;
+mod exit;
+mod export;
+pub mod format;
+mod history;
+mod lifecycle;
+mod list;
+mod logs;
+pub mod names;
+mod offsets;
+mod output;
+mod rollback;
+#[cfg(test)]
+mod samples;
+mod status;
+mod tap;
+mod token;
+mod top;
+mod view;
+pub mod wait;
+
+pub use command::Command;
+pub use connection::Connection;
+pub use exit::{ProblemsFound, UsageError, report};
+pub use output::{Console, Line, Progress, Style, Table, escape, escape_json};

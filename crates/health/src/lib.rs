@@ -1,0 +1,31 @@
+//! Derives the health of connectors, and groups their problems by cause. It also holds the recent rates and log lines
+//! that a worker reports to its peers. This crate performs no I/O and reads no clock.
+//!
+//! [`assess`] is the only place that decides a connector's health, for the REST API, the metrics and the command line.
+//! A *unit* is a connector instance or a task.
+
+mod assess;
+mod cause;
+pub mod checks;
+mod details;
+mod facts;
+pub mod logs;
+mod overview;
+mod problems;
+pub mod rates;
+mod statuses;
+#[cfg(test)]
+mod tests;
+
+pub use assess::{Assessment, Criteria, DEFAULT_LAG_MAX_MS, REJECTIONS_RECENT_MS, assess};
+pub use cause::{root_cause, shorten};
+pub use details::{StepRates, TaskDetails, describe_connector};
+pub use facts::{ConnectorFacts, LatestRejections, TaskUsage, UnitFacts};
+pub use overview::{RowTracker, summarize};
+pub use statuses::{TOPICS_MAX, health_from_status, overview_from_statuses, subscribed_topics};
+
+/// Rounds a rate to two decimal places, which still shows one record in 20 seconds.
+pub fn round_rate(rate: f64) -> f64 {
+    // The sum of no rates is -0.0, which adding 0.0 turns into 0.0.
+    (rate * 100.0).round() / 100.0 + 0.0
+}

@@ -1,0 +1,201 @@
+use connect_rest_model::{Health, LatestChange, RejectionCause, SuggestedAction};
+use serde_json::{Value, json};
+
+use super::*;
+
+const NOW_MS: i64 = 10_000_000;
+const CRITERIA: Criteria = Criteria { now_ms: NOW_MS, lag_max_ms: 60_000 };
+
+/// Returns a running unit, with these fields added to or replaced in its status.
+fn unit(task: Option<u32>, fields: &Value) -> UnitFacts {
+    let mut status = json!({"state": "RUNNING", "worker_id": "w:1"});
+    status.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    let usage = Some(TaskUsage { rate: 49.0, lag_records: Some(5), lag_ms: Some(0), ..TaskUsage::default() });
+    UnitFacts { task, status: Some(serde_json::from_value(status).unwrap()), since_ms: Some(NOW_MS - 1000), usage }
+}
+
+fn connector(name: &str, tasks: &[Value]) -> ConnectorFacts {
+    let tasks = (0..).zip(tasks).map(|(task, fields)| unit(Some(task), fields)).collect();
+    ConnectorFacts { name: name.into(), instance: unit(None, &json!({})), tasks, ..ConnectorFacts::default() }
+}
+
+fn failed(trace: &str) -> Value {
+    json!({"state": "FAILED", "trace": trace})
+}
+
+fn skipped(age_ms: i64) -> Value {
+    let reason = "records were sent to the dead letter queue dlq, most recently 3 s ago";
+    json!({"skipped": {"count": 1, "last_ms": NOW_MS - age_ms, "reason": reason}})
+}
+
+fn with_lag(mut facts: ConnectorFacts, lag_ms: u64) -> ConnectorFacts {
+    facts.tasks[0].usage.as_mut().unwrap().lag_ms = Some(lag_ms);
+    facts
+}
+
+fn verdict(facts: &ConnectorFacts) -> (Health, String) {
+    let summary = assess(facts, CRITERIA).summary;
+    (summary.health, summary.reason.unwrap_or_default())
+}
+
+#[test]
+fn first_matching_health_wins() {
+    let stall = "the task has waited for the worker's lease for 41 s: detail for 2 s";
+    let cases = [
+        (failed("failed in put: the disk is full"), Health::Failed, "the disk is full"),
+        (json!({"stale": "worker w:1 is silent"}), Health::Unknown, "worker w:1 is silent"),
+        (json!({"state": "PAUSED"}), Health::Paused, ""),
+        (json!({"state": "STOPPED"}), Health::Stopped, ""),
+        (
+            json!({"stall": {"since_ms": 1, "reason": stall}}),
+            Health::Stalled,
+            "the task has waited for the worker's lease: detail for 2 s",
+        ),
+        (json!({"state": "UNASSIGNED", "waiting": "not assigned yet"}), Health::Stalled, "not assigned yet"),
+        (json!({"state": "UNASSIGNED"}), Health::Stalled, "not running on any worker"),
+        (skipped(599_999), Health::DeadLetters, "records were sent to the dead letter queue dlq"),
+        (skipped(600_000), Health::Behind, "the oldest unwritten record is 14 minutes old"),
+    ];
+    for (index, (_, health, reason)) in cases.iter().enumerate() {
+        let tasks: Vec<Value> = cases[index..].iter().map(|(fields, ..)| fields.clone()).collect();
+        assert_eq!(verdict(&with_lag(connector("c", &tasks), 840_000)), (*health, (*reason).to_owned()));
+    }
+    assert_eq!(verdict(&with_lag(connector("c", &[json!({})]), 60_000)), (Health::Healthy, String::new()));
+}
+
+#[test]
+fn connector_without_tasks_is_stalled_only_until_it_has_configured_them() {
+    let facts = connector("c", &[]);
+    assert_eq!(verdict(&facts), (Health::Healthy, "it has no tasks".into()));
+    let starting = ConnectorFacts { awaits_tasks: true, ..facts };
+    assert_eq!(verdict(&starting).0, Health::Stalled);
+    assert_eq!(verdict(&ConnectorFacts { requested: Some(Health::Stopped), ..starting }).0, Health::Stopped);
+}
+
+#[test]
+fn missing_measurement_is_a_gap() {
+    let mut facts = connector("c", &[json!({}), json!({}), json!({"state": "PAUSED"})]);
+    let figures = |facts: &ConnectorFacts| {
+        let summary = assess(facts, CRITERIA).summary;
+        (summary.rate, summary.lag_records)
+    };
+    assert_eq!(figures(&facts), (Some(98.0), Some(15)));
+    facts.tasks[1].usage = None;
+    assert_eq!(figures(&facts), (None, None));
+}
+
+#[test]
+fn problems_are_grouped_by_root_cause() {
+    let denied = |name: &str| {
+        failed(&format!("failed in start: {name}-0 cannot connect\nCaused by: {name} has the wrong password"))
+    };
+    let all = [
+        with_lag(connector("slow", &[json!({})]), 120_000),
+        connector("fine", &[json!({})]),
+        connector("disk", &[failed("failed in put: the disk is full")]),
+        connector("taxes", &[denied("taxes"), denied("taxes"), json!({})]),
+        connector("invoices", &[denied("invoices")]),
+        with_lag(connector("slower", &[json!({})]), 840_000),
+        connector("paused", &[json!({"state": "PAUSED"})]),
+    ];
+    let overview = summarize(all.iter().map(|facts| assess(facts, CRITERIA)).collect(), NOW_MS);
+    let problems = overview.problems.iter().map(|it| (&*it.cause, it.connectors.join(" "), it.tasks, it.action));
+    assert_eq!(
+        problems.collect::<Vec<_>>(),
+        [
+            ("invoices has the wrong password", "invoices taxes".to_owned(), 3, SuggestedAction::RestartFailed),
+            ("the disk is full", "disk".to_owned(), 1, SuggestedAction::RestartFailed),
+            ("2 sinks are up to 14 minutes behind", "slow slower".to_owned(), 2, SuggestedAction::ShowConnectors),
+        ]
+    );
+    assert_eq!((overview.counts.total, overview.counts.failed, overview.counts.degraded()), (7, 3, 2));
+}
+
+#[test]
+fn change_is_named_if_it_preceded_the_problem_by_up_to_five_minutes() {
+    for (version, before_ms, is_named, action) in [
+        (14, 4000, true, SuggestedAction::ShowChange),
+        (14, 300_000, true, SuggestedAction::ShowChange),
+        (14, 300_001, false, SuggestedAction::RestartFailed),
+        (14, -60_000, false, SuggestedAction::RestartFailed),
+        (1, 4000, true, SuggestedAction::RestartFailed),
+    ] {
+        let change = LatestChange { version, user: "ci".into(), time_ms: NOW_MS - 1000 - before_ms, note: None };
+        let facts = ConnectorFacts { change: Some(change), ..connector("c", &[failed("broken")]) };
+        let problem = summarize(vec![assess(&facts, CRITERIA)], NOW_MS).problems.remove(0);
+        assert_eq!((problem.change.is_some(), problem.action), (is_named, action), "{version} {before_ms}");
+    }
+}
+
+#[test]
+fn details_add_up_the_tasks() {
+    let mut facts = connector("c", &[json!({}), json!({})]);
+    facts.connector_type = connect_rest_model::ConnectorType::Sink;
+    (facts.class, facts.topics) = ("a.JdbcSink".into(), vec!["orders".into()]);
+    let latest = LatestRejections { step: "cast".into(), fingerprint: 1, since_ms: 7, last_ms: NOW_MS, rate: 2.0 };
+    facts.tasks[1].usage.as_mut().unwrap().rejections = Some(Box::new(latest));
+    let config = [("transforms", "cast, cast"), ("transforms.cast.type", "a.Cast"), ("value.converter", "a.Json")];
+    let config = config.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    let task = |offset: i64| {
+        let cause = format!("bad number at position {offset}");
+        let error = RejectionCause { step: "cast".into(), cause, records: 3, first_ms: offset, last_ms: offset };
+        let steps = [(51.0, 0.0), (50.0, 1.0)].map(|(passed, rejected)| StepRates { passed, filtered: 0.0, rejected });
+        TaskDetails {
+            read_rate: 51.0,
+            written_rate: 49.0,
+            rejected_rate: 2.0,
+            steps: steps.into(),
+            errors: vec![error],
+        }
+    };
+    let health = describe_connector(&facts, &config, &[task(5), task(9)], CRITERIA);
+    assert_eq!(health.summary.reason.as_deref(), Some("cast rejects 2% of the records"));
+    assert_eq!(health.problem.unwrap().since_ms, Some(7));
+    assert_eq!(
+        Vec::from_iter(health.pipeline.iter().map(|step| (&*step.name, step.rate.unwrap(), step.rejected_rate))),
+        [
+            ("orders", 102.0, None),
+            ("Json", 102.0, Some(0.0)),
+            ("cast", 100.0, Some(2.0)),
+            ("JdbcSink", 98.0, Some(2.0))
+        ]
+    );
+    assert_eq!(Vec::from_iter(health.errors.iter().map(|it| (it.records, it.first_ms, it.last_ms))), [(6, 5, 9)]);
+}
+
+#[test]
+fn java_statuses_are_enough() {
+    let trace = "a.ConnectException: Exiting\n\tat a.B.c(B.java:1)\nCaused by: a.SQLException: the table is missing";
+    let status = json!({"name": "c", "type": "sink", "connector": {"state": "RUNNING", "worker_id": "a:1"}, "tasks": [
+        {"id": 0, "state": "FAILED", "worker_id": "b:1", "trace": trace},
+        {"id": 1, "state": "RUNNING", "worker_id": "b:1"},
+    ]});
+    let connectors = serde_json::from_value(json!({"c": {"status": status}})).unwrap();
+    let overview = overview_from_statuses(&connectors, NOW_MS);
+    assert_eq!((&*overview.problems[0].cause, overview.problems[0].since_ms), ("the table is missing", None));
+    assert_eq!((overview.sink_rate, overview.connectors[0].rate), (None, None));
+    assert_eq!(Vec::from_iter(overview.workers.iter().map(|it| (&*it.worker_id, it.tasks))), [("a:1", 0), ("b:1", 2)]);
+    let health = health_from_status(&connectors["c"], NOW_MS).unwrap();
+    assert_eq!(Vec::from_iter(health.tasks.iter().map(|task| task.health)), [Health::Failed, Health::Healthy]);
+}
+
+#[test]
+fn cursor_selects_the_rows_that_changed() {
+    let mut tracker = RowTracker::new(1);
+    let mut poll = |all: &[ConnectorFacts], since: Option<&str>| {
+        let mut overview = summarize(all.iter().map(|facts| assess(facts, CRITERIA)).collect(), NOW_MS);
+        tracker.keep_changed_rows(&mut overview, since);
+        let names: String = overview.connectors.iter().map(|row| &*row.name).collect();
+        ((names, overview.incremental), overview.cursor)
+    };
+    let mut all = [connector("a", &[json!({})]), connector("b", &[json!({})])];
+    let (rows, first) = poll(&all, None);
+    assert_eq!(rows, ("ab".into(), false));
+    assert_eq!(poll(&all, Some(&first)).0, (String::new(), true));
+    all[1] = connector("b", &[failed("broken")]);
+    let (_, second) = poll(&all, None);
+    assert_eq!(poll(&all, Some(&first)).0, ("b".into(), true), "another client saw the change first");
+    assert_eq!(poll(&all, Some(&second)).0, (String::new(), true));
+    assert_eq!(poll(&all[..1], Some(&second)).0, ("a".into(), false), "a connector was deleted");
+    assert_eq!(poll(&all, Some("from another worker")).0, ("ab".into(), false));
+}

@@ -1,0 +1,189 @@
+//! Follows records through a chain for the tap. The loops in [`convert`](super) check once per batch whether the tap
+//! wants samples, and then let this module convert the first records of the batch.
+
+use bytes::Bytes;
+use connect_api::converter::RawHeader;
+use connect_api::{Header, Record, SchemaAndValue, SinkRecord, SourceRecord, TopicPartition, Value};
+
+use super::{RetryOptions, SinkConverter, SourceConverter, metadata_only_record, to_sink_record};
+use crate::outgoing::OutgoingRecord;
+use crate::phase::{Failure, Phase, join_causes};
+use crate::phase_cell::PhaseCell;
+use crate::record_error::{ChainStep, RecordError};
+use connect_backend::{ConsumerRecord, ReadBatch};
+use connect_tap::{Snapshot, Step, TaskTap, Trace};
+
+const NO_RETRY: RetryOptions = RetryOptions { resume: false, save_for_retry: false };
+
+impl SourceConverter {
+    /// Like [`SourceConverter::convert`], for a batch from which the tap takes samples.
+    #[cold]
+    pub(super) fn convert_tapped(
+        &mut self,
+        records: &[SourceRecord],
+        phase: &PhaseCell,
+    ) -> Result<Vec<Option<OutgoingRecord>>, Failure> {
+        let mut converted = Vec::with_capacity(records.len());
+        match self.convert_until_error(records, &mut converted, phase, NO_RETRY) {
+            Ok(()) => Ok(converted),
+            Err(error) => Err(error.into_source_failure(&records[converted.len()].record.topic)),
+        }
+    }
+
+    /// Converts as many leading records as the tap wants, and returns the others.
+    #[cold]
+    pub(super) fn convert_samples<'a>(
+        &mut self,
+        mut records: &'a [SourceRecord],
+        converted: &mut Vec<Option<OutgoingRecord>>,
+        phase: &PhaseCell,
+        tap: &TaskTap,
+    ) -> Result<&'a [SourceRecord], RecordError> {
+        while let [source, rest @ ..] = records
+            && tap.begin_sample()
+        {
+            let mut trace = Trace::new(Snapshot::of_data(&source.record));
+            let result = self.convert_traced(source, phase, &mut trace);
+            tap.add_sample(trace);
+            converted.push(result?);
+            records = rest;
+        }
+        Ok(records)
+    }
+
+    fn convert_traced(
+        &mut self,
+        source: &SourceRecord,
+        phase: &PhaseCell,
+        trace: &mut Trace,
+    ) -> Result<Option<OutgoingRecord>, RecordError> {
+        phase.enter(Phase::Transform);
+        let transformed = self.chain.apply_traced(source.record.clone(), trace);
+        phase.enter(Phase::Convert);
+        let Some(record) = transformed? else { return Ok(None) };
+        match self.serialize(&record) {
+            Ok(bytes) => {
+                let serialized = with_bytes(record.clone(), &bytes.key, &bytes.value, &bytes.headers);
+                trace.pass(Step::Converter, Snapshot::of_raw(&serialized));
+                let (source_partition, source_offset) = (source.source_partition.clone(), source.source_offset.clone());
+                Ok(Some(bytes.into_outgoing(SourceRecord { source_partition, source_offset, record })))
+            }
+            Err(error) => {
+                error.add_to(trace);
+                self.chain.save_transformed(record);
+                Err(error)
+            }
+        }
+    }
+}
+
+impl SinkConverter {
+    /// Deserializes and transforms one record for a dry run. Its key, value and header values must be bytes or null.
+    pub fn trace(&mut self, raw: &Record) -> Trace {
+        let bytes =
+            |data: &SchemaAndValue| if let Value::Bytes(bytes) = &data.value { Some(bytes.clone()) } else { None };
+        let headers: Vec<_> = raw.headers.iter().map(|header| (header.key.clone(), bytes(&header.value))).collect();
+        let (mut trace, mut record) =
+            (Trace::new(Snapshot::of_raw(raw)), Record { headers: Vec::new(), ..raw.clone() });
+        match self.decode_parts(bytes(&raw.key), bytes(&raw.value), &headers, &mut record) {
+            Ok(()) => {
+                trace.pass(Step::Converter, Snapshot::of_data(&record));
+                // The trace includes the result and the error.
+                _ = self.chain.apply_traced(record, &mut trace);
+            }
+            Err(error) => error.add_to(&mut trace),
+        }
+        trace
+    }
+
+    /// Like [`SinkConverter::convert`], for a batch from which the tap takes samples. `records` must be empty.
+    #[cold]
+    pub(super) fn convert_tapped(
+        &mut self,
+        read: &mut ReadBatch,
+        records: &mut Vec<SinkRecord>,
+        phase: &PhaseCell,
+    ) -> Result<(), Failure> {
+        self.convert_until_error(read, records, phase, NO_RETRY).map_err(|error| {
+            let failed = &read.records[0];
+            let failure = error.into_sink_failure(read.partition(failed), failed.offset, records);
+            read.records.clear();
+            failure
+        })
+    }
+
+    /// Converts as many leading records as the tap wants, and removes them from `read`. A record that fails stays there.
+    #[cold]
+    pub(super) fn convert_samples(
+        &mut self,
+        read: &mut ReadBatch,
+        records: &mut Vec<SinkRecord>,
+        phase: &PhaseCell,
+        tap: &TaskTap,
+    ) -> Result<(), RecordError> {
+        while let Some(record) = read.records.first()
+            && tap.begin_sample()
+        {
+            let origin = read.partition(record);
+            let mut trace = Trace::new(Snapshot::of_raw(&consumed_record(origin, record)));
+            let result = self.convert_traced(origin, record, phase, &mut trace);
+            tap.add_sample(trace);
+            records.extend(result?.map(|converted| to_sink_record(converted, record, origin)));
+            read.records.remove(0);
+        }
+        Ok(())
+    }
+
+    fn convert_traced(
+        &mut self,
+        origin: &TopicPartition,
+        record: &ConsumerRecord,
+        phase: &PhaseCell,
+        trace: &mut Trace,
+    ) -> Result<Option<Record>, RecordError> {
+        let decoded = self.decode(record, origin, &(*origin.topic).into()).inspect_err(|error| error.add_to(trace))?;
+        trace.pass(Step::Converter, Snapshot::of_data(&decoded));
+        phase.enter(Phase::Transform);
+        let transformed = self.chain.apply_traced(decoded, trace);
+        phase.enter(Phase::Convert);
+        Ok(transformed?)
+    }
+}
+
+impl RecordError {
+    /// Makes a record that failed without being sampled the task's last rejected record.
+    #[cold]
+    pub(super) fn report_to_tap(&self, phase: &PhaseCell, input: impl FnOnce() -> Snapshot) {
+        if let Some(tap) = phase.tap() {
+            let mut trace = Trace::new(input());
+            self.add_to(&mut trace);
+            tap.add_rejection(trace);
+        }
+    }
+
+    fn add_to(&self, trace: &mut Trace) {
+        let causes = join_causes(&self.error, "\n");
+        match &self.step {
+            ChainStep::Converter(part) => {
+                trace.reject(Step::Converter, &format!("cannot convert the {part}: {causes}"))
+            }
+            ChainStep::Transformation(_, alias) => trace.reject(Step::Transformation(alias.clone()), &causes),
+        }
+    }
+}
+
+/// Returns a record as it was read from Kafka, with bytes as its key, value and header values.
+pub fn consumed_record(origin: &TopicPartition, record: &ConsumerRecord) -> Record {
+    let metadata = metadata_only_record(record, origin, &(*origin.topic).into());
+    with_bytes(metadata, &record.key, &record.value, &record.headers)
+}
+
+/// Replaces a record's key, value and headers.
+fn with_bytes(record: Record, key: &Option<Bytes>, value: &Option<Bytes>, headers: &[RawHeader]) -> Record {
+    let data = |bytes: &Option<Bytes>| SchemaAndValue::new(None, bytes.clone());
+    let headers = headers.iter().map(|(key, value)| Header { key: key.clone(), value: data(value) }).collect();
+    Record { key: data(key), value: data(value), headers, ..record }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,330 @@
+//! Holds the taps of one worker, with their samples and their limits.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, SystemTime};
+
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
+
+use crate::Trace;
+
+/// The number of records per second that each task samples.
+const SAMPLES_PER_SECOND: u32 = 5;
+
+/// How long a tap stays open after the last poll.
+const EXPIRY: Duration = Duration::from_secs(10);
+
+/// The number of samples that a connector's tap holds on one worker. Older ones are dropped.
+const SAMPLES_MAX: usize = 100;
+
+/// The taps of all connectors on a worker. A tap exists as long as it is open or has a task.
+#[derive(Debug, Default)]
+pub struct Taps(Mutex<HashMap<String, Weak<ConnectorTap>>>);
+
+/// The tap of one connector on this worker. It stays open when the tasks restart.
+#[derive(Debug, Default)]
+pub struct ConnectorTap {
+    /// The records per second that each task samples. It is 0 while the tap is closed, and changes only under the lock.
+    rate: AtomicU32,
+    rate_changed: Notify,
+    state: Mutex<ConnectorState>,
+}
+
+#[derive(Debug, Default)]
+struct ConnectorState {
+    expires_at: Option<Instant>,
+    samples: VecDeque<Arc<Sample>>,
+    tasks: Vec<Weak<Task>>,
+}
+
+/// The trace of a record that a task processed.
+#[derive(Debug)]
+pub struct Sample {
+    /// Microseconds since the Unix epoch, adjusted so that each sample in a tap's buffer has a greater value than the
+    /// one before. Unlike a counter, it remains a valid cursor after the worker restarts.
+    pub sequence: u64,
+    pub task: u32,
+    pub trace: Trace,
+}
+
+/// The side of a tap that one run of a task uses. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct TaskTap(Arc<Task>);
+
+#[derive(Debug)]
+struct Task {
+    connector: Arc<ConnectorTap>,
+    number: u32,
+    /// Boxed because most tasks are never tapped and reject nothing.
+    state: Mutex<Option<Box<TaskState>>>,
+}
+
+#[derive(Debug, Default)]
+struct TaskState {
+    samples: Quota,
+    /// Limits the rejected records that are shown although they were not sampled.
+    rejections: Quota,
+    last_rejected: Option<Arc<Sample>>,
+}
+
+/// Counts events within one second.
+#[derive(Debug, Default)]
+struct Quota {
+    ends_at: Option<Instant>,
+    used: u32,
+}
+
+impl Quota {
+    fn is_available(&mut self, per_second: u32) -> bool {
+        let now = Instant::now();
+        if self.ends_at.is_none_or(|ends_at| ends_at <= now) {
+            *self = Quota { ends_at: Some(now + Duration::from_secs(1)), used: 0 };
+        }
+        self.used < per_second
+    }
+
+    fn take(&mut self, per_second: u32) -> bool {
+        let is_available = self.is_available(per_second);
+        self.used += u32::from(is_available);
+        is_available
+    }
+}
+
+impl Taps {
+    /// Adds a task to its connector's tap. Its last rejected record is kept until the handle and its clones are dropped.
+    pub fn register(&self, connector: &str, task: u32) -> TaskTap {
+        self.connector(connector).add_task(task)
+    }
+
+    /// Opens a connector's tap, or keeps it open for another ten seconds. Must be called on a tokio runtime.
+    pub fn poll(&self, connector: &str) -> Arc<ConnectorTap> {
+        let tap = self.connector(connector);
+        let mut state = tap.state.lock();
+        if state.expires_at.replace(Instant::now() + EXPIRY).is_none() {
+            tap.set_rate(SAMPLES_PER_SECOND);
+            tokio::spawn(tap.clone().close_when_expired().boxed());
+        }
+        drop(state);
+        tap
+    }
+
+    fn connector(&self, name: &str) -> Arc<ConnectorTap> {
+        let mut taps = self.0.lock();
+        if let Some(tap) = taps.get(name).and_then(Weak::upgrade) {
+            return tap;
+        }
+        // Remove unused entries only before the map would grow, so that starting a task does not scan all connectors.
+        if taps.len() == taps.capacity() {
+            taps.retain(|_, tap| tap.strong_count() > 0);
+        }
+        let tap = Arc::<ConnectorTap>::default();
+        taps.insert(name.to_owned(), Arc::downgrade(&tap));
+        tap
+    }
+}
+
+impl ConnectorTap {
+    /// Returns the samples with a sequence greater than `cursor`, oldest first.
+    pub fn samples_after(&self, cursor: u64) -> Vec<Arc<Sample>> {
+        self.state.lock().samples.iter().filter(|sample| sample.sequence > cursor).cloned().collect()
+    }
+
+    /// Returns the last rejected record of each task that has one.
+    pub fn last_rejected(&self) -> Vec<Arc<Sample>> {
+        let tasks: Vec<_> = self.state.lock().tasks.iter().filter_map(Weak::upgrade).collect();
+        tasks.iter().filter_map(|task| task.state.lock().as_ref()?.last_rejected.clone()).collect()
+    }
+
+    fn add_task(self: Arc<Self>, number: u32) -> TaskTap {
+        let task = Arc::new(Task { connector: self.clone(), number, state: Mutex::default() });
+        let tasks = &mut self.state.lock().tasks;
+        tasks.retain(|task| task.strong_count() > 0);
+        tasks.push(Arc::downgrade(&task));
+        TaskTap(task)
+    }
+
+    fn set_rate(&self, rate: u32) {
+        self.rate.store(rate, Ordering::Release);
+        self.rate_changed.notify_waiters();
+    }
+
+    async fn close_when_expired(self: Arc<Self>) {
+        while let Some(expires_at) = self.close_if_expired() {
+            sleep_until(expires_at).await;
+        }
+    }
+
+    /// Returns when the tap expires, or `None` if it is closed now.
+    fn close_if_expired(&self) -> Option<Instant> {
+        let mut state = self.state.lock();
+        if state.expires_at.take_if(|expires_at| *expires_at <= Instant::now()).is_some() {
+            self.set_rate(0);
+            state.samples = VecDeque::new();
+        }
+        state.expires_at
+    }
+
+    /// Creates a sample. It is added to the buffer if `is_shown` is set and the tap is open.
+    fn add(&self, task: u32, trace: Trace, is_shown: bool) -> Arc<Sample> {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+        let samples = &mut self.state.lock().samples;
+        let sequence = samples.back().map_or(now, |last| now.max(last.sequence + 1));
+        let sample = Arc::new(Sample { sequence, task, trace });
+        if is_shown && self.rate.load(Ordering::Relaxed) > 0 {
+            if samples.len() == SAMPLES_MAX {
+                samples.pop_front();
+            }
+            samples.push_back(sample.clone());
+        }
+        sample
+    }
+}
+
+impl TaskTap {
+    /// Returns a tap for a dry run. It belongs to no worker, is always open, and samples every record.
+    pub fn for_every_record() -> TaskTap {
+        Arc::new(ConnectorTap { rate: u32::MAX.into(), ..ConnectorTap::default() }).add_task(0)
+    }
+
+    /// Returns the number of records per second to sample, which is 0 while the tap is closed.
+    #[inline]
+    pub fn rate(&self) -> u32 {
+        self.0.connector.rate.load(Ordering::Acquire)
+    }
+
+    /// Waits until the rate differs from `known`, and returns it. This is for a chain in another process.
+    pub async fn wait_for_rate_change(&self, known: u32) -> u32 {
+        loop {
+            let changed = self.0.connector.rate_changed.notified();
+            match self.rate() {
+                rate if rate == known => changed.await,
+                rate => return rate,
+            }
+        }
+    }
+
+    /// Returns whether the next record would be sampled. While the tap is closed, this only reads a flag.
+    #[inline]
+    pub fn wants_sample(&self) -> bool {
+        let rate = self.rate();
+        rate > 0 && self.0.state.lock().get_or_insert_default().samples.is_available(rate)
+    }
+
+    /// Like [`TaskTap::wants_sample`], but counts the record against the rate.
+    #[inline]
+    pub fn begin_sample(&self) -> bool {
+        let rate = self.rate();
+        rate > 0 && self.0.state.lock().get_or_insert_default().samples.take(rate)
+    }
+
+    /// Adds the trace of a sampled record.
+    pub fn add_sample(&self, trace: Trace) {
+        let sample = self.0.connector.add(self.0.number, trace, true);
+        if sample.trace.is_rejected() {
+            self.0.state.lock().get_or_insert_default().last_rejected = Some(sample);
+        }
+    }
+
+    /// Adds a record that was rejected without being sampled. An open tap shows these at the same rate as samples.
+    pub fn add_rejection(&self, trace: Trace) {
+        let (rate, mut state) = (self.rate(), self.0.state.lock());
+        let state = state.get_or_insert_default();
+        let is_shown = rate > 0 && state.rejections.take(rate);
+        state.last_rejected = Some(self.0.connector.add(self.0.number, trace, is_shown));
+    }
+
+    /// Removes and returns the newest trace. This is for a dry run.
+    pub fn take_trace(&self) -> Option<Trace> {
+        let sample = self.0.connector.state.lock().samples.pop_back()?;
+        Some(sample.trace.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::{Snapshot, Step};
+
+    fn passed(offset: i64) -> Trace {
+        Trace::new(Snapshot::at_position("orders", 0, offset))
+    }
+
+    fn rejected(offset: i64) -> Trace {
+        let mut trace = passed(offset);
+        trace.reject(Step::Converter, "not JSON");
+        trace
+    }
+
+    fn offsets(samples: &[Arc<Sample>]) -> Vec<i64> {
+        samples.iter().filter_map(|sample| sample.trace.input.record.kafka_offset).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_task_samples_five_records_per_second_while_the_tap_is_open() {
+        let taps = Taps::default();
+        let [first, second, other] = [("a", 0), ("a", 1), ("b", 0)].map(|(name, task)| taps.register(name, task));
+        let sampled = |task: &TaskTap| (0..100).filter(|_| task.begin_sample()).count();
+        assert_eq!(sampled(&first), 0);
+        taps.poll("a");
+        assert!(first.wants_sample());
+        assert_eq!([&first, &second, &other].map(sampled), [5, 5, 0]);
+        sleep(Duration::from_millis(999)).await;
+        assert!(!first.wants_sample());
+        sleep(Duration::from_millis(1)).await;
+        assert_eq!(sampled(&first), 5);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn tap_closes_and_forgets_its_samples_ten_seconds_after_the_last_poll() {
+        let taps = Taps::default();
+        taps.poll("a");
+        let task = taps.register("a", 0);
+        task.add_sample(passed(1));
+        sleep(Duration::from_secs(9)).await;
+        let (tap, polled_at) = (taps.poll("a"), Instant::now());
+        assert_eq!(offsets(&tap.samples_after(0)), [1]);
+        assert_eq!(task.wait_for_rate_change(SAMPLES_PER_SECOND).await, 0);
+        assert_eq!(polled_at.elapsed(), EXPIRY);
+        task.add_sample(passed(2));
+        assert!(taps.poll("a").samples_after(0).is_empty() && task.wants_sample());
+    }
+
+    #[tokio::test]
+    async fn oldest_samples_are_dropped_and_cursor_skips_those_already_read() {
+        let taps = Taps::default();
+        let (tap, task) = (taps.poll("a"), taps.register("a", 0));
+        (0..150).for_each(|offset| task.add_sample(passed(offset)));
+        let samples = tap.samples_after(0);
+        assert_eq!(offsets(&samples), Vec::from_iter(50..150));
+        assert_eq!(offsets(&tap.samples_after(samples[97].sequence)), [148, 149]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn last_rejected_record_is_kept_while_the_tap_is_closed() {
+        let taps = Taps::default();
+        let task = taps.register("a", 0);
+        (0..3).for_each(|offset| task.add_rejection(rejected(offset)));
+        let tap = taps.poll("a");
+        assert_eq!((offsets(&tap.last_rejected()), offsets(&tap.samples_after(0))), (vec![2], vec![]));
+        (10..20).for_each(|offset| task.add_rejection(rejected(offset)));
+        assert_eq!((offsets(&tap.last_rejected()), offsets(&tap.samples_after(0))), (vec![19], (10..15).collect()));
+        task.add_sample(rejected(20));
+        task.add_sample(passed(21));
+        assert_eq!(offsets(&tap.last_rejected()), [20]);
+        drop(task);
+        assert!(tap.last_rejected().is_empty());
+    }
+
+    #[test]
+    fn taps_of_deleted_connectors_are_removed() {
+        let taps = Taps::default();
+        (0..1000).for_each(|number| drop(taps.register(&number.to_string(), 0)));
+        assert!(taps.0.lock().len() < 10);
+    }
+}

@@ -1,0 +1,156 @@
+//! Checks whether a worker can take over the connectors of another cluster. That cluster only gets GET requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use connect_api::Props;
+use connect_backend::{Backend, TopicAdmin};
+use connect_client::{Client, Request, ServerKind};
+use connect_commands::Progress;
+use connect_commands::doctor::memory::{self, Load};
+use connect_commands::doctor::{ConnectorVerdict, Report, Runs};
+use connect_commands::wait::units;
+use connect_config::WorkerConfig;
+use connect_config::connector::ConnectorKind;
+use connect_config::providers::hide;
+use connect_gossip::NODES_MAX;
+use connect_rest_model::{Check, ExpandedConnector, ServerInfo};
+use futures_util::FutureExt;
+use tokio::runtime::Runtime;
+
+use super::Worker;
+use super::connectors::{self, Blocked, Runnable};
+use super::logins::Logins;
+use crate::runtime::references;
+
+pub const GROUP: &str = "group";
+
+/// The maximum number of topics of one connector whose rights are looked up.
+const TOPICS_MAX: usize = 20;
+
+/// The cluster to migrate from.
+pub struct SourceCluster {
+    url: String,
+    kind: ServerKind,
+    kafka_cluster_id: String,
+    connectors: BTreeMap<String, ExpandedConnector>,
+}
+
+impl SourceCluster {
+    pub fn read(client: &Client) -> Result<SourceCluster> {
+        let kafka_cluster_id = client.get::<ServerInfo>(&[])?.kafka_cluster_id;
+        let list = |part| Request::get(&["connectors"]).query("expand", part);
+        // Two requests, because a list with statuses omits the connectors that have none yet.
+        let mut connectors: BTreeMap<String, ExpandedConnector> = client.fetch(&list("info"))?;
+        let mut statuses: BTreeMap<String, ExpandedConnector> = client.fetch(&list("status"))?;
+        for (name, connector) in &mut connectors {
+            connector.status = statuses.remove(name).and_then(|it| it.status);
+        }
+        Ok(SourceCluster { url: client.url().to_owned(), kind: client.server_kind()?, kafka_cluster_id, connectors })
+    }
+
+    /// Returns the number of workers that run something. Kafka Connect's API does not list the others.
+    fn worker_count(&self) -> usize {
+        let units = self.connectors.values().filter_map(|connector| connector.status.as_ref()).flat_map(units);
+        units.filter(|unit| unit.state != "UNASSIGNED").map(|unit| &unit.worker_id).collect::<BTreeSet<_>>().len()
+    }
+}
+
+/// Checks that the configuration describes the group to migrate, or else that no Java workers are in its way.
+pub async fn check_group(
+    admin: &dyn TopicAdmin,
+    config: &WorkerConfig,
+    cluster_id: &str,
+    source: Option<&SourceCluster>,
+) -> Vec<Check> {
+    let group = &config.group_id;
+    let same_file = "Use the properties file of that cluster's workers";
+    let members = admin.describe_group(group).await.map(|found| found.map_or(0, |group| group.members));
+    let finding = match (source, members) {
+        (Some(SourceCluster { url, kafka_cluster_id: other, .. }), _) if other != cluster_id => {
+            let message = format!("{url} uses the Kafka cluster {other}, but bootstrap.servers leads to {cluster_id}");
+            Some(Check::failure(GROUP, message, same_file))
+        }
+        (_, Err(error)) => {
+            let message = format!("Java workers in the group {group} cannot be detected: {error}");
+            Some(Check::warning(GROUP, message, "Grant the worker's principal Describe on that group"))
+        }
+        (Some(SourceCluster { url, kind: ServerKind::Java, .. }), Ok(0)) => {
+            let message = format!("no Java workers are visible in the group {group}, although {url} is running");
+            // Brokers leave a group out of their list, without an error, if the principal may not describe it.
+            Some(Check::failure(GROUP, message, format!("{same_file}, whose principal may describe their group")))
+        }
+        (Some(_), Ok(members)) if members > NODES_MAX => {
+            let message = format!("the group {group} has {members} workers");
+            Some(Check::failure(GROUP, message, format!("Reduce it to at most {NODES_MAX}")))
+        }
+        (None, Ok(1..)) => {
+            let message = format!("Java workers are using the group {group}, and connect-node will wait for them");
+            Some(Check::warning(GROUP, message, "Stop them first, or choose another group.id and other topics"))
+        }
+        _ => None,
+    };
+    Check::or_ok(GROUP, finding)
+}
+
+/// Adds a verdict for each connector and the memory estimate to the report. Without a `backend`, logins and rights are
+/// not checked.
+pub fn check_connectors(
+    worker: &Worker,
+    source: &SourceCluster,
+    backend: Option<&dyn Backend>,
+    runtime: &Runtime,
+    progress: &Progress,
+    report: &mut Report,
+) {
+    let mut logins = backend.map(|backend| Logins::new(backend, &worker.config));
+    let (mut verdicts, mut loads) = (Vec::new(), Vec::new());
+    for (number, (name, connector)) in (1..).zip(&source.connectors) {
+        progress.set(format!("Checking connector {number} of {}", source.connectors.len()));
+        let mut settings = connector.info.as_ref().map(|info| info.config.clone()).unwrap_or_default();
+        settings.entry("name".into()).or_insert_with(|| name.clone());
+        let (runs, reasons, remedy) = match check_connector(worker, name, &settings, logins.as_mut(), runtime) {
+            Ok(Runnable { runs, reason, jvm, .. }) => {
+                if connector.status.as_ref().is_none_or(|status| status.connector.state != "STOPPED") {
+                    loads.push(Load { tasks: connector.info.as_ref().map_or(0, |info| info.tasks.len()), jvm });
+                }
+                (runs, Vec::from_iter(reason), None)
+            }
+            Err(Blocked { reasons, remedy }) => (Runs::Blocked, reasons, Some(remedy)),
+        };
+        let secrets = worker.registry.secret_rules(&settings).texts(&settings);
+        let reasons = reasons.iter().map(|reason| secrets.mask(&hide(reason)).into_owned()).collect();
+        let class = settings.remove("connector.class").unwrap_or_default();
+        verdicts.push(ConnectorVerdict { name: name.clone(), class, runs, reasons, remedy });
+    }
+    report.connectors = Some(verdicts);
+    report.memory = Some(memory::estimate(&loads, source.worker_count()));
+}
+
+fn check_connector(
+    worker: &Worker,
+    name: &str,
+    settings: &Props,
+    logins: Option<&mut Logins>,
+    runtime: &Runtime,
+) -> Result<Runnable, Blocked> {
+    let resolved = references::resolve_config(settings.clone(), &worker.config.providers);
+    let resolved = runtime.block_on(resolved.boxed_local()).map_err(|error| Blocked {
+        reasons: vec![error.to_string()],
+        remedy: "Run doctor on a worker's machine, with the worker's environment and config.providers".into(),
+    })?;
+    let settings = resolved.settings();
+    let runnable = connectors::examine(worker, name, settings)?;
+    let Some(logins) = logins else { return Ok(runnable) };
+    // Most sources derive their topics from their data, so only those that name one are checked.
+    let topics = settings.get(if runnable.kind == ConnectorKind::Sink { "topics" } else { "topic" });
+    let is_renamed = runnable.kind == ConnectorKind::Source && settings.contains_key("transforms");
+    let topics = topics.filter(|_| !is_renamed).into_iter().flat_map(|list| list.split(',')).map(str::trim);
+    let is_name =
+        |topic: &&str| !topic.is_empty() && topic.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    let topics: Vec<String> = topics.filter(is_name).take(TOPICS_MAX).map(str::to_owned).collect();
+    match runtime.block_on(logins.check_connector(runnable.kind, settings, &topics).boxed_local()) {
+        Some(Check { message, remedy, .. }) => Err(Blocked { reasons: vec![message], remedy }),
+        None => Ok(runnable),
+    }
+}

@@ -1,0 +1,240 @@
+//! Loads the access file and the users files, and reloads them when they change.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+use connect_access::oidc::{self, Issuer};
+use connect_access::settings::AllowedPaths;
+use connect_access::{AccessControl, InvalidEntry, Rules, Users};
+use connect_config::worker::rest::{Authentication, ClientAuth, OidcConfig, RestConfig, password_file};
+use connect_config::{environment, settings_file, text};
+use futures_util::FutureExt;
+use tokio::runtime::Runtime;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::listeners::BoundListener;
+
+/// The interval between reads of the files. A change takes effect after two of them.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A worker's access control, and the files that it comes from.
+pub(super) struct AccessFiles {
+    pub(super) control: Arc<AccessControl>,
+    files: Vec<WatchedFile>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum FileKind {
+    Access,
+    Users,
+    /// The users file that a JAAS file names.
+    Passwords,
+}
+
+impl FileKind {
+    fn description(self) -> &'static str {
+        match self {
+            FileKind::Access => "the access file",
+            FileKind::Users => "the users file",
+            FileKind::Passwords => "the password file",
+        }
+    }
+}
+
+/// The content of a file, or the reason why it cannot be read. Timestamps are not compared, because a replaced file may
+/// keep its old one.
+type Content = Result<Vec<u8>, String>;
+
+struct WatchedFile {
+    kind: FileKind,
+    path: PathBuf,
+    /// The content that was last applied or reported as invalid.
+    handled: Content,
+    /// The content at the last read.
+    seen: Content,
+}
+
+impl AccessFiles {
+    /// Reads the files. Fails if one is invalid, because there are no previous rules to fall back on.
+    pub(super) fn load(config: &RestConfig) -> Result<Self> {
+        let has_certificates =
+            [&config.tls, &config.admin_tls].into_iter().flatten().any(|tls| tls.client_auth != ClientAuth::None);
+        let control = Arc::new(AccessControl::new(issuer(&config.access.oidc)?, has_certificates));
+        let passwords = match config.authentication {
+            Authentication::Open => None,
+            Authentication::BasicAuth => Some(password_file(&environment::variables())?),
+            Authentication::DenyAll => {
+                // With no users, all credentials are invalid.
+                control.set_users(FileKind::Passwords.description(), Users::default());
+                None
+            }
+        };
+        let paths = [
+            (FileKind::Access, config.access.file.clone()),
+            (FileKind::Users, config.access.users_file.clone()),
+            (FileKind::Passwords, passwords),
+        ];
+        let allowed_paths = AllowedPaths(config.access.allowed_paths.clone());
+        let mut files = Vec::new();
+        for (kind, path) in paths.into_iter().filter_map(|(kind, path)| Some((kind, path?))) {
+            let name = format!("{} {}", kind.description(), path.display());
+            if path.canonicalize().is_ok_and(|path| allowed_paths.contains_path(&path)) {
+                bail!("{name} is in access.allowed.paths, where editors could read and change it; move it elsewhere");
+            }
+            let content = text::read(&path);
+            let file = WatchedFile { kind, path, handled: content.clone(), seen: content };
+            file.apply(&control, true).with_context(|| format!("{name} cannot be used"))?;
+            // A pipe can be read only once.
+            if file.path.is_file() {
+                files.push(file);
+            }
+        }
+        Ok(AccessFiles { control, files })
+    }
+
+    /// Keeps the files and the OIDC issuer's keys up to date, until the runtime stops. They have separate tasks, so
+    /// that a slow issuer cannot delay the removal of a user.
+    pub(super) fn reload_on_change(self, runtime: &Runtime) {
+        let AccessFiles { control, files } = self;
+        if control.issuer().is_some() {
+            let refresh = |control: &mut Arc<AccessControl>| {
+                if let Some(issuer) = control.issuer() {
+                    issuer.refresh(Instant::now());
+                }
+            };
+            runtime.spawn(repeat(control.clone(), refresh).boxed());
+        }
+        if !files.is_empty() {
+            let poll = |(control, files): &mut (Arc<AccessControl>, Vec<WatchedFile>)| {
+                files.iter_mut().for_each(|file| file.poll(control));
+            };
+            runtime.spawn(repeat((control, files), poll).boxed());
+        }
+    }
+}
+
+/// Runs a blocking step once per [`POLL_INTERVAL`].
+async fn repeat<T: Send + 'static>(mut state: T, step: fn(&mut T)) {
+    loop {
+        let run = move || {
+            step(&mut state);
+            state
+        };
+        let Ok(next) = spawn_blocking(run).await else { return };
+        state = next;
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn issuer(config: &OidcConfig) -> Result<Option<Issuer>> {
+    let OidcConfig { issuer, audiences, algorithms, user_claim, groups_claim, client_id } = config.clone();
+    let Some(issuer) = issuer else { return Ok(None) };
+    let settings = oidc::Settings { issuer, audiences, algorithms, user_claim, groups_claim, client_id };
+    Issuer::new(settings).map(Some).map_err(anyhow::Error::msg)
+}
+
+impl WatchedFile {
+    /// Applies a change once the file has had the same content twice in a row. A file that is still being written may
+    /// be valid and yet grant too much: `ci=edit shop-*` starts with `ci=edit`.
+    fn poll(&mut self, control: &AccessControl) {
+        let previous = std::mem::replace(&mut self.seen, text::read(&self.path));
+        if self.seen != previous || self.seen == self.handled {
+            return;
+        }
+        self.handled = previous;
+        let (name, file) = (self.kind.description(), self.path.display());
+        let problem = match self.apply(control, false) {
+            Ok(()) => {
+                tracing::info!(target: connect_access::audit::TARGET, %file, "reloaded {name}");
+                None
+            }
+            Err(error) => {
+                tracing::error!(%file, "{name} cannot be used: {error}. Its previous content remains in effect");
+                Some(format!("{name} is invalid, so its previous content remains in effect; see the worker's log"))
+            }
+        };
+        control.set_file_problem(name, problem);
+    }
+
+    /// Parses the content and puts it into effect.
+    fn apply(&self, control: &AccessControl, is_startup: bool) -> Result<()> {
+        let content = self.handled.as_ref().map_err(|reason| anyhow!("{reason}"))?;
+        let entries = settings_file::parse(content).map_err(anyhow::Error::msg)?;
+        let locate = |InvalidEntry { name, reason }: InvalidEntry| match entries.lines.get(&name) {
+            Some(line) => anyhow!("line {line}: {reason}"),
+            None => anyhow!(reason),
+        };
+        match self.kind {
+            FileKind::Access => control.set_rules(Rules::parse(&entries.props).map_err(locate)?),
+            // Java accepts an empty password file, and then admits any credentials.
+            FileKind::Passwords if is_startup && entries.props.is_empty() => {
+                bail!("the file is empty; add a NAME=PASSWORD line for each user")
+            }
+            kind => control.set_users(kind.description(), Users::parse(&entries.props).map_err(locate)?),
+        }
+        for warning in &entries.warnings {
+            tracing::warn!(file = %self.path.display(), "{warning}");
+        }
+        Ok(())
+    }
+}
+
+/// Warns if other machines can reach a REST API that has no roles.
+pub(super) fn warn_if_unrestricted(control: &AccessControl, listeners: &[BoundListener]) {
+    let mut addresses = listeners.iter().filter_map(|listener| listener.socket.local_addr().ok());
+    if !control.has_roles()
+        && let Some(address) = addresses.find(|address| !address.ip().to_canonical().is_loopback())
+    {
+        tracing::warn!(
+            %address,
+            "access.file is not set, so every client of the REST API can read the connectors' secrets and change or \
+             delete any connector; set it to assign roles (docs/guides/access.md)"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use connect_access::{Credentials, Role};
+
+    use super::*;
+
+    fn config(directory: &tempfile::TempDir, content: &str) -> RestConfig {
+        let (mut config, path) = (RestConfig::default(), directory.path().join("access"));
+        fs::write(&path, content).unwrap();
+        config.access.file = Some(path);
+        config
+    }
+
+    #[test]
+    fn only_complete_and_valid_changes_take_effect() {
+        let directory = tempfile::tempdir().unwrap();
+        let AccessFiles { control, mut files } = AccessFiles::load(&config(&directory, "anonymous=view")).unwrap();
+        let mut poll = |content| {
+            config(&directory, content);
+            files[0].poll(&control);
+            let caller = control.identify(&Credentials::Absent, None, None).unwrap();
+            (caller.can(Role::View, "a"), caller.can(Role::Edit, "b"), control.problems().len())
+        };
+        assert_eq!(poll("anonymous=edit"), (true, false, 0));
+        assert_eq!(poll("anonymous=edit b"), (true, false, 0));
+        assert_eq!(poll("anonymous=edit b"), (false, true, 0));
+        assert_eq!([poll("anonymous=root"), poll("anonymous=root")], [(false, true, 0), (false, true, 1)]);
+        assert_eq!([poll(""), poll("")], [(false, true, 1), (false, false, 0)]);
+    }
+
+    #[test]
+    fn unusable_file_prevents_the_start() {
+        let directory = tempfile::tempdir().unwrap();
+        let error = |config: &RestConfig| format!("{:#}", AccessFiles::load(config).err().unwrap());
+        assert!(error(&config(&directory, "a=view\nb=root")).contains("line 2: unknown role"));
+        let mut exposed = config(&directory, "a=view");
+        exposed.access.allowed_paths = vec![directory.path().to_owned()];
+        assert!(error(&exposed).contains("is in access.allowed.paths"));
+    }
+}

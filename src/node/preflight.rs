@@ -1,0 +1,38 @@
+//! Tries the steps of a worker's start that involve only its own machine, for `connect-node doctor`.
+
+use std::io;
+
+use connect_config::WorkerConfig;
+use connect_rest_model::Check;
+
+use super::certificates::ListenerCertificates;
+use super::{check_converters, listeners};
+use crate::plugins::Registry;
+use crate::service::checks::plugins::PLUGINS;
+
+const LISTENERS: &str = "listeners";
+
+pub(crate) fn check_default_converters(config: &WorkerConfig, registry: &Registry) -> Option<Check> {
+    let error = check_converters(config, registry).err()?;
+    Some(Check::failure(PLUGINS, format!("{error:#}"), "Put the converter's JAR in plugin.path, or choose another one"))
+}
+
+/// Reads the certificates, and binds the REST ports for a moment. `may_be_in_use` accepts a port that is taken, as it
+/// is by the worker that is about to be replaced.
+pub(crate) fn check_listeners(config: &WorkerConfig, may_be_in_use: bool) -> Vec<Check> {
+    let certificates = ListenerCertificates::read(&mut config.rest.clone()).err();
+    let certificates = certificates
+        .map(|error| Check::failure(LISTENERS, format!("{error:#}"), "Correct the listeners.https.ssl.* settings"));
+    let ports = listeners::listen_all(config).err().and_then(|error| {
+        let cause = error.chain().find_map(|cause| cause.downcast_ref::<io::Error>()).map(io::Error::kind);
+        let message = format!("{error:#}");
+        match cause {
+            Some(io::ErrorKind::AddrInUse) if may_be_in_use => None,
+            Some(io::ErrorKind::AddrInUse) => {
+                Some(Check::warning(LISTENERS, message, "Stop the process that uses the port, or change `listeners`"))
+            }
+            _ => Some(Check::failure(LISTENERS, message, "Set `listeners` to an address and port of this machine")),
+        }
+    });
+    Check::or_ok(LISTENERS, certificates.into_iter().chain(ports))
+}

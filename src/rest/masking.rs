@@ -1,0 +1,128 @@
+//! Masks secrets in responses, for callers who may not edit the connector and for those who ask for it.
+
+use std::borrow::Cow;
+
+use connect_access::Role;
+use connect_access::secrets::SecretTexts;
+use connect_api::Props;
+use connect_config::connector::ConfigInfos;
+use connect_rest_model::{ConnectorInfo, ConnectorStatus, TaskInfo, UnitStatus};
+
+use super::call::ApiCall;
+use super::error::ApiError;
+use super::target::Query;
+use crate::service::{HerderError, HerderResult};
+
+/// The query parameter and value with which an editor asks for masked responses.
+const PARAMETER: (&str, &str) = ("secrets", "hidden");
+
+/// Rejects a mistyped `?secrets=`, because ignoring it would reveal what the client wanted hidden.
+pub(super) fn check_parameter(query: &Query) -> Result<(), ApiError> {
+    match query.all(PARAMETER.0).find(|value| *value != PARAMETER.1) {
+        Some(value) => Err(ApiError::bad_request(format!("unknown value secrets={value:?}; use secrets=hidden"))),
+        None => Ok(()),
+    }
+}
+
+/// Masks the secrets of one connector in traces, reasons and log lines. Does nothing if the caller may see them.
+pub(super) struct TextMask(Option<SecretTexts>);
+
+impl TextMask {
+    pub(super) fn mask<'a>(&self, text: &'a str) -> Cow<'a, str> {
+        self.0.as_ref().map_or(Cow::Borrowed(text), |secrets| secrets.mask(text))
+    }
+
+    pub(super) fn mask_all<'a>(&self, texts: impl IntoIterator<Item = &'a mut String>) {
+        for text in texts {
+            if let Cow::Owned(masked) = self.mask(text) {
+                *text = masked;
+            }
+        }
+    }
+
+    pub(super) fn mask_unit(&self, status: &mut UnitStatus) {
+        self.mask_all([&mut status.trace, &mut status.waiting].into_iter().flatten());
+        self.mask_all(status.restart.as_mut().map(|restart| &mut restart.reason));
+        self.mask_all(status.stall.as_mut().map(|stall| &mut stall.reason));
+        self.mask_all(status.skipped.as_mut().map(|skipped| &mut skipped.reason));
+    }
+
+    pub(super) fn mask_status(&self, status: &mut ConnectorStatus) {
+        self.mask_unit(&mut status.connector);
+        status.tasks.iter_mut().for_each(|task| self.mask_unit(&mut task.state));
+    }
+}
+
+impl ApiCall {
+    /// Returns whether the response must not show the secrets of a connector.
+    pub(super) fn hides_secrets(&self, connector: &str) -> bool {
+        !self.caller.can(Role::Edit, connector) || self.query.all(PARAMETER.0).next().is_some()
+    }
+
+    /// Returns whether the response must not show the secrets of some connectors.
+    pub(super) fn hides_some_secrets(&self) -> bool {
+        !self.caller.can_everywhere(Role::Edit) || self.query.all(PARAMETER.0).next().is_some()
+    }
+
+    /// Returns the mask for text about a connector. It reads the connector's configuration if necessary.
+    pub(super) async fn secret_texts(&self, connector: &str) -> HerderResult<TextMask> {
+        if !self.hides_secrets(connector) {
+            return Ok(TextMask(None));
+        }
+        match self.service().connector_info(connector.to_owned()).await {
+            Ok(info) => Ok(self.text_mask(connector, &info.config)),
+            Err(HerderError::NotFound(_)) => Ok(self.text_mask(connector, &Props::new())),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the mask for text about a connector with this configuration.
+    pub(super) fn text_mask(&self, connector: &str, config: &Props) -> TextMask {
+        TextMask(self.hides_secrets(connector).then(|| self.state.registry.secret_rules(config).texts(config)))
+    }
+
+    pub(super) fn masked_config(&self, connector: &str, config: Props) -> Props {
+        if self.hides_secrets(connector) {
+            self.state.registry.secret_rules(&config).mask_config(&config)
+        } else {
+            config
+        }
+    }
+
+    pub(super) fn masked_info(&self, info: ConnectorInfo) -> ConnectorInfo {
+        ConnectorInfo { config: self.masked_config(&info.name, info.config), ..info }
+    }
+
+    /// Masks the result of a validation if the caller asks for that. It holds only the secrets that the caller has sent.
+    pub(super) fn mask_validation(&self, config: &Props, infos: &mut ConfigInfos) {
+        if self.query.all(PARAMETER.0).next().is_none() {
+            return;
+        }
+        let rules = self.state.registry.secret_rules(config);
+        let mask = TextMask(Some(rules.texts(config)));
+        for setting in infos.configs.iter_mut().map(|info| &mut info.value) {
+            setting.value = setting.value.take().map(|value| rules.mask_value(&setting.name, &value).into_owned());
+            mask.mask_all(setting.errors.iter_mut().chain(&mut setting.recommended_values));
+        }
+    }
+
+    /// Masks task configurations, into which a connector may have copied its secrets under other names.
+    pub(super) async fn mask_tasks(&self, connector: &str, tasks: &mut [TaskInfo]) -> HerderResult<()> {
+        if !self.hides_secrets(connector) {
+            return Ok(());
+        }
+        let config = self.service().connector_info(connector.to_owned()).await?.config;
+        let rules = self.state.registry.secret_rules(&config);
+        let secrets = rules.texts(&config);
+        for task in tasks {
+            // The task may still have the class, and the secrets, of the previous configuration.
+            task.config = self.state.registry.secret_rules(&task.config).mask_config(&task.config);
+            for (name, value) in &mut task.config {
+                let is_copy = config.get(name) == Some(value);
+                let masked = rules.mask_value(name, value).into_owned();
+                *value = if is_copy { masked } else { secrets.mask_known(&masked).into_owned() };
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,30 @@
+//! Handles `GET /whoami`, which tells a client who it is, what it may do, and how it can sign in.
+
+use connect_access::Grant;
+use connect_rest_model::{GrantView, OidcView, WhoAmI};
+use warp::http::{HeaderValue, header};
+
+use super::call::ApiCall;
+use super::error::ApiResult;
+use super::responses::ok;
+
+pub(super) async fn get(call: ApiCall) -> ApiResult {
+    let (caller, control) = (&call.caller, &call.state.access.control);
+    let grant_view = |grant: &Grant| GrantView {
+        role: grant.role.to_string(),
+        pattern: grant.pattern().to_owned(),
+        records: grant.records,
+    };
+    let oidc = control.issuer().map(|issuer| issuer.settings().clone());
+    let mut response = ok(&WhoAmI {
+        user: caller.user.clone(),
+        method: caller.method.map(|method| method.as_str().to_owned()),
+        groups: caller.groups.clone(),
+        grants: caller.grants.iter().map(grant_view).collect(),
+        has_roles: control.has_roles(),
+        sign_in_methods: control.sign_in_methods().into_iter().map(|method| method.as_str().to_owned()).collect(),
+        oidc: oidc.map(|oidc| OidcView { issuer: oidc.issuer, audiences: oidc.audiences, client_id: oidc.client_id }),
+    })?;
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}

@@ -1,0 +1,160 @@
+//! Reads the dead letter queues of connectors. Any worker can do so, with the consumer settings of the connector.
+
+mod causes;
+mod counts;
+mod pages;
+mod replays;
+mod sample;
+mod view;
+
+use connect_api::sink::Offsets;
+use connect_api::{Props, TopicPartition};
+
+use super::context::RequestContext;
+use super::errors::{connector_not_found, group_read_error, topic_error};
+use super::outage::read_from_kafka;
+use super::reading::{OffsetRange, partition_ranges, partitions_of};
+use super::{HerderError, HerderResult};
+use crate::runtime::clients;
+use crate::runtime::replay::DLQ_TOPIC_SETTING;
+use causes::Causes;
+use connect_backend::{Isolation, RecordReader};
+use connect_pipeline::DeadLetterHeaders;
+use connect_rest_model::DeadLetterSummary;
+use connect_storage::records::non_null_settings;
+use connect_storage::replays::{backed_up_positions, replay_group};
+use connect_storage::sink_positions::PositionError;
+pub use counts::DeadLetterCounts;
+pub use pages::{DeadLetterQuery, PAGE_RECORDS_MAX};
+pub(super) use replays::require_started;
+use sample::{Counter, SAMPLE_OFFSETS_MAX};
+pub use view::{content_of, dead_letter};
+
+/// Where a connector's dead letters are.
+struct Queue {
+    connector: String,
+    topic: String,
+    /// The resolved settings that select the queue and the client that reads it.
+    settings: Props,
+}
+
+/// A queue with its present offsets.
+struct OpenQueue {
+    connector: String,
+    topic: String,
+    topic_id: u128,
+    reader: Box<dyn RecordReader>,
+    /// Empty if the topic does not exist yet.
+    ranges: Vec<OffsetRange>,
+    /// The parts of `ranges` that have not been replayed.
+    pending: Vec<OffsetRange>,
+}
+
+impl RequestContext {
+    /// Summarizes the queue. Without `with_messages`, causes are told apart only by their stage and classes.
+    pub(super) async fn dead_letter_summary(&self, name: &str, with_messages: bool) -> HerderResult<DeadLetterSummary> {
+        let OpenQueue { connector, topic, mut reader, ranges, pending, .. } = self.open_queue(name).await?;
+        let (mut all, mut not_replayed) = (Counter::new(&ranges), Counter::new(&pending));
+        let mut causes = Causes::new(with_messages);
+        let read = sample::read(&mut *reader, &ranges, SAMPLE_OFFSETS_MAX, |partition, record| {
+            let headers = DeadLetterHeaders::parse(&record.headers);
+            if headers.may_belong_to(name) {
+                all.add(partition, record.offset);
+                causes.add(&headers, record.timestamp, not_replayed.add(partition, record.offset));
+            }
+        });
+        let sample = self.read_topic(&topic, Box::pin(read)).await?;
+        let causes = causes.into_sorted();
+        Ok(DeadLetterSummary {
+            connector,
+            topic,
+            records: all.total(&sample),
+            not_replayed: not_replayed.total(&sample),
+            newest: causes.iter().filter_map(|cause| cause.newest).max(),
+            estimated: !all.is_exact(&sample),
+            causes,
+            replay: self.latest_replay(name).await?,
+        })
+    }
+
+    async fn find_queue(&self, connector: &str) -> HerderResult<Queue> {
+        let state = self.stores.config.snapshot();
+        let mut settings =
+            non_null_settings(&state.connector(connector).ok_or_else(|| connector_not_found(connector))?.config);
+        // The other settings are not resolved, because their secrets may only be available where the tasks run.
+        settings.retain(|name, _| {
+            [DLQ_TOPIC_SETTING, "producer.override.bootstrap.servers"].contains(&name.as_str())
+                || name.starts_with("consumer.override.")
+        });
+        if settings.contains_key(DLQ_TOPIC_SETTING) && settings.values().any(|value| value.contains("${")) {
+            settings = self.resolve_references(settings).await?;
+        }
+        let topic = settings.get(DLQ_TOPIC_SETTING).map_or("", |topic| topic.trim()).to_owned();
+        if topic.is_empty() {
+            let message = format!("Connector {connector} has no dead letter queue; set {DLQ_TOPIC_SETTING} to add one");
+            return Err(HerderError::NotFound(message));
+        }
+        if clients::writes_to_other_cluster(&self.deps.config, &settings) {
+            return Err(HerderError::BadRequest(format!(
+                "the dead letter queue of connector {connector} is on other brokers than the worker uses \
+                 (producer.override.bootstrap.servers); read it there with `connect-node topics tail`"
+            )));
+        }
+        self.check_topic_name(&topic)?;
+        Ok(Queue { connector: connector.to_owned(), topic, settings })
+    }
+
+    async fn open_queue(&self, connector: &str) -> HerderResult<OpenQueue> {
+        let Queue { connector, topic, settings } = self.find_queue(connector).await?;
+        let mut reader = self.reader(&settings)?;
+        let found = self
+            .read_topic(&topic, self.deps.backend.admin().find_topics(std::slice::from_ref(&topic)))
+            .await?
+            .remove(&topic);
+        let partitions = partitions_of(&topic, found.map_or(0, |found| found.partitions)).collect();
+        let ranges = self.read_topic(&topic, Box::pin(partition_ranges(&mut *reader, partitions))).await?;
+        let pending = read_from_kafka(&self.deps, Box::pin(self.not_replayed(&connector, &ranges))).await?;
+        Ok(OpenQueue { connector, topic, topic_id: found.map_or(0, |found| found.id), reader, ranges, pending })
+    }
+
+    /// Opens a reader with the credentials that a sink with these settings would have.
+    pub(super) fn reader(&self, settings: &Props) -> HerderResult<Box<dyn RecordReader>> {
+        let consumer = clients::sink_consumer(&self.deps.config, "", settings);
+        let consumer = consumer.map_err(|error| HerderError::BadRequest(error.to_string()))?;
+        let reader = self.deps.backend.shared_reader(&consumer.settings, Isolation::ReadCommitted);
+        reader.map_err(|error| topic_error(&error, "cannot create a consumer"))
+    }
+
+    /// Returns the part of each range of a queue that the connector has not replayed.
+    async fn not_replayed(&self, connector: &str, ranges: &[OffsetRange]) -> HerderResult<Vec<OffsetRange>> {
+        let filled = ranges.iter().filter(|range| range.from < range.to).map(|range| range.partition.clone());
+        let filled: Vec<_> = filled.collect();
+        let positions = match self.replay_positions(connector, filled).await {
+            // A worker that may not read the group cannot have replayed anything.
+            Err(error) if !error.is_retriable() => Offsets::new(),
+            positions => positions.map_err(|error| group_read_error(&error, &replay_group(connector)))?,
+        };
+        let skip_replayed = |range: &OffsetRange| {
+            // A position beyond the end belongs to a deleted topic of the same name.
+            let position = positions.get(&range.partition).filter(|position| **position <= range.to);
+            range.clone().starting_at(position.copied().unwrap_or(0))
+        };
+        Ok(ranges.iter().map(skip_replayed).collect())
+    }
+
+    async fn replay_positions(
+        &self,
+        connector: &str,
+        partitions: Vec<TopicPartition>,
+    ) -> Result<Offsets, PositionError> {
+        let Some(first) = partitions.first() else { return Ok(Offsets::new()) };
+        let group = self.deps.backend.committed_offsets();
+        let committed = group.committed(&replay_group(connector), &partitions).await?;
+        let mut positions = match committed.contains(&None) && group.can_change_externally() {
+            true => backed_up_positions(&*self.deps.backend, &*self.stores.offsets, connector, &first.topic).await?,
+            false => Offsets::new(),
+        };
+        positions.extend(partitions.into_iter().zip(committed).filter_map(|(partition, it)| Some((partition, it?))));
+        Ok(positions)
+    }
+}

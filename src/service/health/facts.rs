@@ -1,0 +1,192 @@
+//! Collects what this worker knows about connectors without asking its peers.
+//!
+//! A *unit* is a connector or a task. The *herder* is the actor that follows the internal topics and starts and stops
+//! this worker's units. An *incarnation* is one period of a worker's membership.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use connect_access::secrets::SecretTexts;
+use connect_api::Props;
+use connect_health::{ConnectorFacts, TOPICS_MAX, UnitFacts, root_cause, subscribed_topics};
+use connect_rest_model::{ClusterView, ConnectorType, Health, LatestChange};
+use connect_storage::change::Change;
+use connect_storage::cluster_state::ConnectorEntry;
+use connect_storage::config_records::TargetState;
+use connect_storage::records::non_null_settings;
+use connect_storage::status_records::UnitState;
+use connect_storage::status_store::UnitStatus;
+
+use super::unit_id;
+use crate::actors::queries::{GetClusterView, GetOutage, GetUnitDetails};
+use crate::service::herder_query::query_herder;
+use crate::service::reads::{connector_type, state_info};
+use crate::service::{HerderError, HerderResult, RequestContext};
+
+/// How long a request waits for the herder. Without its answers, a stale status would look healthy.
+const HERDER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a request waits for fresh counts of dead letters, before it uses the previous ones.
+const DEAD_LETTER_WAIT: Duration = Duration::from_millis(400);
+
+pub(super) struct KnownFacts {
+    pub(super) connectors: Vec<ConnectorFacts>,
+    pub(super) cluster: ClusterView,
+    /// Why this worker cannot read the internal topics.
+    pub(super) outage: Option<String>,
+}
+
+/// The connector types by class name, which are slow to look up.
+#[derive(Default)]
+pub(super) struct ConnectorTypes<'a>(BTreeMap<&'a str, ConnectorType>);
+
+impl<'a> ConnectorTypes<'a> {
+    pub(super) fn get(&mut self, context: &RequestContext, connector: &'a ConnectorEntry) -> ConnectorType {
+        let class = setting(connector, "connector.class").unwrap_or_default();
+        let config = || Props::from([("connector.class".to_owned(), class.to_owned())]);
+        *self.0.entry(class).or_insert_with(|| connector_type(&context.deps.registry, &config()))
+    }
+}
+
+fn setting<'a>(connector: &'a ConnectorEntry, name: &str) -> Option<&'a str> {
+    connector.config.get(name)?.as_deref()
+}
+
+/// Builds the facts of units, and notes which of them the herder has to explain.
+struct UnitReader<'a> {
+    context: &'a RequestContext,
+    /// The incarnations whose statuses are known to be current.
+    trusted: BTreeSet<i64>,
+    /// The position in the list of connectors, the task number and the state of each unit to explain.
+    unexplained: Vec<(usize, Option<u32>, Option<UnitState>)>,
+}
+
+impl UnitReader<'_> {
+    fn read(&mut self, (index, name): (usize, &str), task: Option<u32>, status: Option<&Arc<UnitStatus>>) -> UnitFacts {
+        let record = status.map(|status| &status.reported);
+        let is_trusted = record.and_then(|it| it.ownership).is_some_and(|it| self.trusted.contains(&it.incarnation.0));
+        let state = record.map(|record| record.state);
+        if !is_trusted || matches!(state, Some(UnitState::Unassigned | UnitState::Restarting)) {
+            self.unexplained.push((index, task, state));
+        }
+        let mut view = record.map(state_info);
+        if let Some(view) = view.as_mut().filter(|view| view.trace.is_some() || view.stall.is_some()) {
+            let secrets = self.context.secrets_of(name);
+            // Masking whole traces would be slow when thousands of tasks have failed.
+            view.trace = view.trace.as_deref().map(root_cause);
+            let reasons = view.stall.iter_mut().map(|stall| &mut stall.reason);
+            for text in reasons.chain(&mut view.trace).chain(view.restart.iter_mut().map(|it| &mut it.reason)) {
+                *text = secrets.mask(text).into_owned();
+            }
+        } else if let Some(restart) = view.as_mut().and_then(|view| view.restart.as_mut()) {
+            restart.reason = self.context.secrets_of(name).mask(&restart.reason).into_owned();
+        }
+        UnitFacts { task, status: view, since_ms: status.and_then(|status| status.since_ms()), usage: None }
+    }
+}
+
+impl RequestContext {
+    /// Returns the facts of these connectors without measurements, and with their secrets masked.
+    pub(super) async fn facts(&self, names: &[&str]) -> HerderResult<KnownFacts> {
+        let busy = |_| HerderError::Unavailable("the worker is too busy to check the statuses; try again later".into());
+        let counts = self.unreplayed_dead_letters(names.iter().map(ToString::to_string).collect(), DEAD_LETTER_WAIT);
+        let (known, counts) = tokio::join!(tokio::time::timeout(HERDER_TIMEOUT, self.read_facts(names)), counts);
+        let mut known = known.map_err(busy)??;
+        for facts in &mut known.connectors {
+            facts.dead_letters = counts.get(&facts.name).copied();
+        }
+        Ok(known)
+    }
+
+    async fn read_facts(&self, names: &[&str]) -> HerderResult<KnownFacts> {
+        let herder = &self.stores.herder;
+        let (cluster, outage) =
+            tokio::try_join!(query_herder(herder, GetClusterView(None)), query_herder(herder, GetOutage))?;
+        let members =
+            cluster.members.iter().filter(|member| member.heard != Some(false) && member.leased != Some(false));
+        let trusted = members.filter(|_| outage.is_none()).map(|member| member.incarnation).collect();
+        let mut units = UnitReader { context: self, trusted, unexplained: Vec::new() };
+        let (mut types, mut connectors) = (ConnectorTypes::default(), Vec::with_capacity(names.len()));
+        for name in names {
+            if let Some(entry) = self.state.connector(name) {
+                connectors.push(self.connector_facts(
+                    (connectors.len(), name),
+                    entry,
+                    types.get(self, entry),
+                    &mut units,
+                ));
+            }
+        }
+        // The herder also runs this worker's units, so it is not asked about those that are plainly running.
+        let query =
+            units.unexplained.iter().map(|(index, task, state)| (unit_id(&connectors[*index].name, *task), *state));
+        let details = match units.unexplained.is_empty() {
+            true => Vec::new(),
+            false => query_herder(herder, GetUnitDetails(query.collect())).await?,
+        };
+        for ((index, task, _), details) in units.unexplained.into_iter().zip(details) {
+            let ConnectorFacts { instance, tasks, .. } = &mut connectors[index];
+            let unit = tasks.binary_search_by_key(&task, |unit| unit.task).map_or(instance, |found| &mut tasks[found]);
+            if let Some(status) = &mut unit.status {
+                (status.waiting, status.stale) = (details.waiting, details.stale);
+            }
+        }
+        Ok(KnownFacts { connectors, cluster, outage: outage.map(|outage| outage.reason) })
+    }
+
+    fn connector_facts(
+        &self,
+        connector: (usize, &str),
+        entry: &ConnectorEntry,
+        connector_type: ConnectorType,
+        units: &mut UnitReader<'_>,
+    ) -> ConnectorFacts {
+        let (name, task_set) = (connector.1, self.state.task_set(connector.1));
+        // A configured task may have no status yet, and an old task keeps its status until it has stopped.
+        let configured = 0..task_set.map_or(0, |set| set.configs.len() as u32);
+        let mut tasks: BTreeMap<u32, Option<&Arc<UnitStatus>>> = configured.map(|task| (task, None)).collect();
+        tasks.extend(self.statuses.tasks(name).map(|(task, status)| (task, Some(status))));
+        let topics = if connector_type == ConnectorType::Source {
+            let used = self.statuses.topics(name);
+            let current = used.filter(|(_, used)| self.state.belongs_to_current_connector(name, used.task_set));
+            current.take(TOPICS_MAX).map(|(topic, _)| topic.to_owned()).collect()
+        } else {
+            subscribed_topics(|name| setting(entry, name))
+        };
+        ConnectorFacts {
+            name: name.to_owned(),
+            connector_type,
+            class: setting(entry, "connector.class").unwrap_or_default().to_owned(),
+            topics,
+            requested: match self.state.target_state(name) {
+                TargetState::Started => None,
+                TargetState::Paused => Some(Health::Paused),
+                TargetState::Stopped => Some(Health::Stopped),
+            },
+            awaits_tasks: task_set.is_none_or(|set| set.inconsistent),
+            instance: units.read(connector, None, self.statuses.unit(&unit_id(name, None))),
+            tasks: tasks.into_iter().map(|(task, status)| units.read(connector, Some(task), status)).collect(),
+            change: Some(latest_change(&entry.change)),
+            dead_letters: None,
+        }
+    }
+
+    /// Returns the literal secrets in a connector's configuration.
+    pub(super) fn secrets_of(&self, name: &str) -> Arc<SecretTexts> {
+        let Some(entry) = self.state.connector(name) else { return Arc::default() };
+        if let Some((_, secrets)) = self.deps.health.secrets.lock().get(name).filter(|(at, _)| *at == entry.offset) {
+            return secrets.clone();
+        }
+        let config = non_null_settings(&entry.config);
+        let secrets = Arc::new(self.deps.registry.secret_rules(&config).texts(&config));
+        self.deps.health.secrets.lock().insert(name.to_owned(), (entry.offset, secrets.clone()));
+        secrets
+    }
+}
+
+fn latest_change(change: &Change) -> LatestChange {
+    let unnamed = if change.is_outside { "outside" } else { "anonymous" };
+    let user = change.user.as_deref().unwrap_or(unnamed).to_owned();
+    LatestChange { version: change.version, user, time_ms: change.time, note: change.note.clone() }
+}

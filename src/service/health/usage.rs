@@ -1,0 +1,137 @@
+//! Measures the tasks that run on this worker, for itself and for the workers that gather from it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use connect_config::providers::hide;
+use connect_health::rates::Reading;
+use connect_health::{LatestRejections, TaskDetails, TaskUsage, round_rate};
+use connect_metrics::{RejectedRecords, TaskMetrics};
+use connect_rest_model::RejectionCause;
+use serde::{Deserialize, Serialize};
+
+use super::millis;
+use crate::service::observe::Observation;
+use crate::service::{HerderResult, RequestContext};
+
+/// How long an answer waits for the brokers' end offsets. A slower refresh continues, and the next answer has its
+/// result.
+const LAG_WAIT: Duration = Duration::from_millis(250);
+
+/// Asks for the rate and lag of all tasks.
+#[derive(Clone, Serialize, Deserialize)]
+pub(in crate::service) struct ReadUsage {}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::service) struct WorkerUsage {
+    pub(super) memory_bytes: Option<u64>,
+    /// The task numbers and measurements by connector.
+    pub(super) tasks: BTreeMap<String, Vec<(u32, TaskUsage)>>,
+}
+
+impl Observation for ReadUsage {
+    const KIND: &'static str = "usage";
+    type Answer = WorkerUsage;
+
+    async fn answer(self, context: RequestContext) -> HerderResult<WorkerUsage> {
+        _ = tokio::time::timeout(LAG_WAIT, context.deps.metrics.refresh()).await;
+        Ok(WorkerUsage { memory_bytes: resident_memory(), ..context.local_usage() })
+    }
+}
+
+/// Asks for all measurements of one connector's tasks.
+#[derive(Serialize, Deserialize)]
+pub(in crate::service) struct ReadTaskDetails {
+    pub(super) connector: String,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(in crate::service) struct TaskReport {
+    pub(super) task: u32,
+    pub(super) usage: TaskUsage,
+    pub(super) details: TaskDetails,
+}
+
+impl Observation for ReadTaskDetails {
+    const KIND: &'static str = "task-details";
+    type Answer = Vec<TaskReport>;
+
+    async fn answer(self, context: RequestContext) -> HerderResult<Vec<TaskReport>> {
+        _ = tokio::time::timeout(LAG_WAIT, context.deps.metrics.refresh()).await;
+        *context.deps.health.lag_requested_at.lock() = Some(Instant::now());
+        let report = |(task, metrics): (u32, Arc<TaskMetrics>)| {
+            let (usage, details) = context.measure(&self.connector, task, &metrics, reading_with_steps(&metrics));
+            let errors = metrics.rejection_causes().into_iter().map(rejection_cause).collect();
+            TaskReport { task, usage, details: TaskDetails { errors, ..details } }
+        };
+        Ok(context.deps.metrics.tasks_of(&self.connector).into_iter().map(report).collect())
+    }
+}
+
+impl RequestContext {
+    /// Measures all local tasks. The caller must have asked for the lag to be refreshed.
+    pub(super) fn local_usage(&self) -> WorkerUsage {
+        *self.deps.health.lag_requested_at.lock() = Some(Instant::now());
+        let mut worker = WorkerUsage::default();
+        for (connector, task, metrics) in self.deps.metrics.tasks() {
+            let (usage, _) = self.measure(&connector, task, &metrics, reading(&metrics));
+            worker.tasks.entry(connector).or_default().push((task, usage));
+        }
+        worker
+    }
+
+    fn measure(&self, connector: &str, task: u32, metrics: &TaskMetrics, reading: Reading) -> (TaskUsage, TaskDetails) {
+        let (lag, criteria) = (metrics.lag(), self.criteria());
+        let lag_ms = lag.as_ref().and_then(|lag| lag.age).map(millis);
+        let latest = metrics.rejection_causes().into_iter().max_by_key(|cause| cause.last_ms);
+        let mut log = self.deps.health.rates.lock();
+        let rates = log.current_rates(connector, task, &reading);
+        let excess_ms = lag_ms.map(|lag_ms| lag_ms.saturating_sub(criteria.lag_max_ms));
+        let usage = TaskUsage {
+            rate: round_rate(rates.written_rate),
+            lag_records: lag.map(|lag| lag.records),
+            lag_ms,
+            behind_since_ms: excess_ms.and_then(|excess| log.behind_since(connector, task, excess, criteria.now_ms)),
+            rejections: latest.map(|cause| {
+                Box::new(LatestRejections {
+                    step: cause.step,
+                    fingerprint: cause.fingerprint,
+                    since_ms: cause.series_started_ms,
+                    last_ms: cause.last_ms,
+                    rate: round_rate(rates.rejected_rate),
+                })
+            }),
+        };
+        (usage, rates)
+    }
+}
+
+fn reading(metrics: &TaskMetrics) -> Reading {
+    Reading {
+        started_at: metrics.started_at(),
+        taken_at: Instant::now(),
+        read: metrics.records_read(),
+        written: metrics.records_written(),
+        rejected: metrics.records_rejected(),
+        steps: Vec::new(),
+    }
+}
+
+pub(super) fn reading_with_steps(metrics: &TaskMetrics) -> Reading {
+    let steps = metrics.steps().iter().map(|step| [step.records_out, step.filtered, step.rejected]).collect();
+    Reading { steps, ..reading(metrics) }
+}
+
+fn rejection_cause(RejectedRecords { step, error, count, first_ms, last_ms, .. }: RejectedRecords) -> RejectionCause {
+    // Only this worker knows the secrets that config providers have resolved for its tasks.
+    RejectionCause { step, cause: hide(&error).into_owned(), records: count, first_ms, last_ms }
+}
+
+/// Returns the resident memory of this process, or `None` without `/proc`.
+fn resident_memory() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let kibibytes = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?;
+    kibibytes.parse::<u64>().ok()?.checked_mul(1024)
+}

@@ -1,0 +1,37 @@
+//! Gathers the per-connector values of a metrics scrape. Every worker could compute them, so the workers divide the
+//! connectors among themselves, using only the internal topics.
+
+use std::time::Duration;
+
+use super::{HerderResult, RequestContext};
+use connect_metrics::ReportedConnector;
+use connect_storage::status_records::UnitId;
+
+/// How long a scrape waits for the number of dead letters. After that, it shows the previous count.
+const DEAD_LETTER_WAIT: Duration = Duration::from_secs(2);
+
+impl RequestContext {
+    /// Returns the connectors that this worker reports, with their values. It sends no request to other workers.
+    pub(super) async fn reported_connectors(&self) -> HerderResult<Vec<ReportedConnector>> {
+        let names = self.state.connectors().map(|(name, _)| name).filter(|name| self.is_reporter_of(name));
+        let dead_letters = self.unreplayed_dead_letters(names.map(str::to_owned).collect(), DEAD_LETTER_WAIT);
+        // The health depends on the lag.
+        let (dead_letters, ()) = tokio::join!(dead_letters, self.deps.metrics.refresh());
+        let reported = self.local_health().await?.into_iter().filter(|(name, _)| self.is_reporter_of(name));
+        let with_values = reported.map(|(name, health)| ReportedConnector {
+            unreplayed_dead_letters: dead_letters.get(&name).copied(),
+            health: health.as_str(),
+            name,
+        });
+        Ok(with_values.collect())
+    }
+
+    /// The worker of task 0 comes first because it knows that task's lag, and most connectors have only one task. If no
+    /// member runs the connector, it still needs a health, so the first member reports it.
+    fn is_reporter_of(&self, connector: &str) -> bool {
+        let units = [UnitId::Task(connector.to_owned(), 0), UnitId::Connector(connector.to_owned())];
+        let mut workers = units.iter().filter_map(|unit| self.statuses.unit(unit)).map(|it| &*it.reported.worker_id);
+        let reporter = workers.find(|worker| self.state.member(worker).is_some());
+        reporter.or_else(|| self.state.members().map(|(worker, _)| worker).min()) == Some(&*self.stores.worker_id)
+    }
+}

@@ -1,0 +1,116 @@
+//! Reads a few records from a sink's topics with the sink's own client settings, for the tap and for dry runs. No offset
+//! is committed.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use connect_api::{Props, Record, TopicPartition};
+use tokio::time::{Instant, timeout};
+
+use super::context::BROKER_TIMEOUT;
+use super::errors::{broker_error, redact_secrets};
+use super::{HerderError, HerderResult, RequestContext};
+use crate::runtime::clients;
+use connect_backend::{BackendError, ReadBatch, RecordReader, StartOffset};
+use connect_pipeline::{PartitionSelector, TopicSubscription, consumed_record};
+
+/// The number of partitions that are searched for records.
+const PARTITIONS_MAX: usize = 1000;
+
+/// The number of records per read.
+const RECORDS_PER_READ: usize = 100;
+
+/// The time limit for finding and reading the newest records.
+const NEWEST_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The offsets to read from each partition.
+pub(super) type OffsetRanges = BTreeMap<TopicPartition, Range<i64>>;
+
+impl RequestContext {
+    /// Opens a reader like that of a sink's tasks. References in `connector` must be resolved.
+    pub(super) fn sink_reader(&self, name: &str, connector: &Props) -> HerderResult<Box<dyn RecordReader>> {
+        let invalid = |error: String| redact_secrets(HerderError::BadRequest(error));
+        let consumer = clients::sink_consumer(&self.deps.config, name, connector);
+        let consumer = consumer.map_err(|error| invalid(error.to_string()))?;
+        let reader = self.deps.backend.shared_reader(&consumer.settings, consumer.isolation);
+        reader.map_err(|error| invalid(format!("cannot create a consumer: {error}")))
+    }
+
+    /// Returns up to `limit` raw records from the ends of a sink's partitions, oldest first.
+    pub(super) async fn newest_records(
+        &self,
+        name: &str,
+        connector: &Props,
+        limit: usize,
+    ) -> HerderResult<Vec<Record>> {
+        let topics = TopicSubscription::from_props(connector);
+        let topics = topics.map_err(|error| redact_secrets(HerderError::BadRequest(error.to_string())))?;
+        let (selector, mut reader) = (PartitionSelector::new(topics, 0, 1), self.sink_reader(name, connector)?);
+        let mut records = Vec::new();
+        let read = async {
+            let mut topics = self.deps.backend.admin().list_topics().await?;
+            topics.retain(|topic, _| selector.selects(topic));
+            let partitions =
+                topics.iter().flat_map(|(topic, count)| (0..*count).map(|at| TopicPartition::new(&**topic, at)));
+            let partitions: Vec<_> = partitions.take(PARTITIONS_MAX).collect();
+            if partitions.is_empty() {
+                return Ok(());
+            }
+            let beginnings = reader.beginning_offsets(&partitions, BROKER_TIMEOUT).await?;
+            let ends = reader.end_offsets(&partitions, BROKER_TIMEOUT).await?;
+            let logs = partitions.into_iter().zip(beginnings.into_iter().zip(ends).map(|(first, end)| first..end));
+            read_ranges(&mut *reader, newest_ranges(logs.collect(), limit), BROKER_TIMEOUT, &mut records).await
+        };
+        match timeout(NEWEST_TIMEOUT, read).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => {
+                return Err(redact_secrets(match broker_error(&error, "cannot read the connector's topics") {
+                    // For example, the connector's login may not read them.
+                    HerderError::Internal(message) => HerderError::BadRequest(message),
+                    transient => transient,
+                }));
+            }
+            Err(_) => return Err(HerderError::Unavailable("timed out reading the connector's topics".to_owned())),
+        }
+        records.sort_by_key(|record| record.timestamp);
+        Ok(records.split_off(records.len().saturating_sub(limit)))
+    }
+}
+
+/// Spreads `limit` records over the ends of the partitions that have any.
+fn newest_ranges(mut logs: OffsetRanges, limit: usize) -> OffsetRanges {
+    logs.retain(|_, offsets| !offsets.is_empty());
+    // Read twice as many offsets, because every other one may be a transaction marker.
+    let share = 2 * limit.div_ceil(logs.len().max(1)) as i64;
+    logs.into_iter().take(limit).map(|(partition, log)| (partition, log.start.max(log.end - share)..log.end)).collect()
+}
+
+/// Appends the raw records in these ranges to `records`, as far as they arrive within `wait`.
+pub(super) async fn read_ranges(
+    reader: &mut dyn RecordReader,
+    mut ranges: OffsetRanges,
+    wait: Duration,
+    records: &mut Vec<Record>,
+) -> Result<(), BackendError> {
+    let starts = ranges.iter().map(|(partition, offsets)| (partition.clone(), StartOffset::At(offsets.start)));
+    reader.assign(&starts.collect::<Vec<_>>())?;
+    let (deadline, mut batch) = (Instant::now() + wait, ReadBatch::default());
+    while !ranges.is_empty() && Instant::now() < deadline {
+        reader.read(&mut batch, RECORDS_PER_READ, deadline.saturating_duration_since(Instant::now())).await?;
+        for record in &batch.records {
+            let partition = batch.partition(record);
+            if ranges.get(partition).is_some_and(|offsets| offsets.contains(&record.offset)) {
+                records.push(consumed_record(partition, record));
+            }
+        }
+        let is_done = |partition: &TopicPartition, offsets: &mut Range<i64>| {
+            reader.position(partition).is_some_and(|position| position >= offsets.end)
+        };
+        let done: Vec<_> = ranges.extract_if(.., is_done).map(|(partition, _)| partition).collect();
+        if !done.is_empty() {
+            reader.remove(&done)?;
+        }
+    }
+    Ok(())
+}

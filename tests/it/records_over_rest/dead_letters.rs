@@ -1,0 +1,188 @@
+//! Tests for reading dead letters, and for replays that are requested over REST.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::{JSON_CONVERTER, STRING_CONVERTER, assert_fails, output, record, run};
+use crate::support::node::{Setup, TestNode, lines};
+use crate::support::process::Worker;
+use crate::support::unique;
+
+/// 2020-01-01T00:00:00Z.
+const NEW_YEAR_MS: i64 = 1_577_836_800_000;
+
+fn sink<'a>(topic: &'a str, queue: &'a str, file: &'a Path, converter: &'a str) -> Vec<(&'a str, &'a str)> {
+    vec![
+        ("connector.class", "FileStreamSink"),
+        ("file", file.to_str().unwrap()),
+        ("topics", topic),
+        ("value.converter", converter),
+        ("value.converter.schemas.enable", "false"),
+        ("errors.tolerance", "all"),
+        ("errors.deadletterqueue.topic.name", queue),
+        ("errors.deadletterqueue.topic.replication.factor", "1"),
+        ("errors.deadletterqueue.context.headers.enable", "true"),
+    ]
+}
+
+async fn counts(node: &TestNode, connector: &str) -> Value {
+    let summary = node.get(&format!("/connectors/{connector}/dead-letters")).await.body.json().clone();
+    json!([summary["records"], summary["not_replayed"]])
+}
+
+/// Starts two sinks that share a queue and reject the three records `bad0` to `bad2`, which are one day apart.
+async fn reject_records(setup: &Setup, node: &TestNode, directory: &Path) {
+    setup.create_topic("t", 1).await;
+    let bad = (0..3).map(|day| record("t", format!("bad{day}"), Some(NEW_YEAR_MS + day * 86_400_000)));
+    setup.write(&bad.chain([record("t", 7, None)]).collect::<Vec<_>>()).await;
+    for name in ["a", "b"] {
+        node.create(name, &sink("t", "q", &directory.join(name), JSON_CONVERTER)).await;
+        node.until("the records are rejected", async || counts(node, name).await == json!([3, 3])).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letters_are_listed_by_cause_and_in_pages() {
+    let (setup, directory) = (Setup::memory(), tempfile::tempdir().unwrap());
+    let node = setup.start().await;
+    reject_records(&setup, &node, directory.path()).await;
+    let causes = node.get("/connectors/b/dead-letters").await.body.json()["causes"].clone();
+    assert_eq!(json!([causes[0]["stage"], causes[0]["records"], causes[1]]), json!(["VALUE_CONVERTER", 3, null]));
+    for (order, expected) in [("oldest", ["bad0", "bad1", "bad2"]), ("newest", ["bad2", "bad1", "bad0"])] {
+        let path = format!("/connectors/a/dead-letters/records?content=true&limit=2&order={order}");
+        let first = node.get(&path).await.body.json().clone();
+        let second = node.get(&format!("{path}&cursor={}", first["next"].as_str().unwrap())).await.body.json().clone();
+        let records = [&first, &second].into_iter().flat_map(|page| page["records"].as_array().unwrap());
+        assert_eq!(records.map(|record| record["value"].as_str().unwrap()).collect::<Vec<_>>(), expected);
+        assert_eq!(second["next"], Value::Null);
+    }
+    assert_eq!(node.get("/connectors/a/dead-letters/records").await.body.json()["records"][0].get("value"), None);
+    for query in ["limit=0", "from=-1", "cursor=x", "order=up", "content=1"] {
+        assert_eq!(node.get(&format!("/connectors/a/dead-letters/records?{query}")).await.status, 400, "{query}");
+    }
+
+    let has_count =
+        async || node.get("/connectors/b/health").await.body.json().to_string().contains(r#""dead_letters":3"#);
+    node.until("the health has the count", has_count).await;
+
+    let url = &node.url;
+    assert_eq!(output(url, "dlq list --json").await.matches(r#""records":3,"not_replayed":3"#).count(), 2);
+    assert!(output(url, "dlq causes --connector a").await.contains("VALUE_CONVERTER"));
+    let (_, shown, note) = run(url, "dlq show --connector b --content --limit 1").await;
+    assert!(shown.contains("was: t-0 at offset 0") && shown.ends_with("value: bad0\n"), "{shown}");
+    assert!(note.contains("starting at offset 4 of q-0"), "{note}");
+    assert_eq!(output(url, "dlq show --topic q --from 2 --json").await.lines().count(), 4);
+    assert_fails(url, "dlq show --connector c", 1, "not found").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replay_is_requested_on_a_worker_that_does_not_run_the_task() {
+    let (setup, directory) = (Setup::memory(), tempfile::tempdir().unwrap());
+    let nodes = [setup.start().await, setup.start().await];
+    reject_records(&setup, &nodes[0], directory.path()).await;
+    let holder = nodes[0].wait_for_state("a", Some(0), "RUNNING").await["worker_id"].take();
+    let node = nodes.iter().find(|node| !node.url.contains(holder.as_str().unwrap())).unwrap();
+    let (url, file) = (&node.url, directory.path().join("a"));
+    assert_eq!(node.get("/connectors/a/dead-letters/replay").await.status, 404);
+    assert_eq!(output(url, "dlq replay --connector a --dry-run").await, "Would replay 3 records from q.\n");
+
+    // The cause is not fixed yet, so the records return to the queue.
+    assert_eq!(output(url, "dlq replay --connector a").await, "Replayed 3 records: 0 written, 3 rejected again.\n");
+    assert_eq!(counts(node, "a").await, json!([6, 3]));
+
+    node.put_config("a", &sink("t", "q", &file, STRING_CONVERTER)).await;
+    let since = "dlq replay --connector a --since 2020-01-02T00:00:00Z";
+    assert_fails(url, since, 2, "count 1 earlier record as replayed").await;
+    assert_eq!(output(url, &format!("{since} --yes")).await, "Replayed 2 records: 2 written, 0 rejected again.\n");
+    assert_eq!(lines(&file), ["7", "bad1", "bad2"]);
+    assert!(output(url, "dlq replay --connector a").await.starts_with("nothing to do"));
+    assert_eq!(json!([counts(node, "a").await, counts(node, "b").await]), json!([[6, 0], [3, 3]]));
+
+    let again = output(url, "dlq replay --connector a --from 0").await;
+    assert_eq!(again, "Replayed 6 records: 3 written, 0 rejected again, 3 duplicates.\n");
+    node.change_state("b", "pause").await;
+    assert_fails(url, "dlq replay --connector b", 1, "is PAUSED; resume it first").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiting_replay_excludes_others_and_can_be_cancelled() {
+    let (setup, directory) = (Setup::memory(), tempfile::tempdir().unwrap());
+    let node = setup.start().await;
+    reject_records(&setup, &node, directory.path()).await;
+    let (url, missing) = (&node.url, directory.path().join("missing"));
+    node.put_config("a", &sink("t", "q", &missing.join("a"), STRING_CONVERTER)).await;
+    node.wait_for_state("a", Some(0), "FAILED").await;
+    output(url, "dlq replay --connector a --no-wait").await;
+    assert!(output(url, "dlq replay --connector a --status").await.contains("task 0 is FAILED"));
+    assert_fails(url, "dlq replay --connector a", 1, "already replaying").await;
+    assert!(output(url, "dlq replay --connector a --cancel").await.contains("was cancelled"));
+    assert_eq!(counts(&node, "a").await, json!([3, 3]));
+
+    // A request outlasts a pause, and runs once the task does.
+    output(url, "dlq replay --connector a --no-wait").await;
+    node.change_state("a", "pause").await;
+    node.change_state("a", "resume").await;
+    std::fs::create_dir(&missing).unwrap();
+    node.restart_task("a", 0).await;
+    let is_complete = async || node.get("/connectors/a/dead-letters/replay").await.body.json()["state"] == "completed";
+    node.until("the replay is complete", is_complete).await;
+    assert_eq!(lines(&missing.join("a")), ["bad0", "bad1", "bad2"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replay_survives_a_cancellation_and_a_killed_worker() {
+    const RECORDS: u64 = 2000;
+    let (setup, topic, queue, name) = (Setup::kafka().await, unique("t"), unique("q"), unique("sink"));
+    setup.create_topic(&topic, 1).await;
+    setup.write(&(0..RECORDS).map(|number| record(&topic, format!("bad{number}"), None)).collect::<Vec<_>>()).await;
+    let mut doomed = Worker::new(&setup.bootstrap, &[]);
+    // This worker takes minutes for all records, so it is always killed in the middle of the replay.
+    doomed.environment.push(("FAILPOINTS", "sink.put=sleep(100)".into()));
+    let mut survivor = doomed.new_peer(&setup.bootstrap, &[]);
+    let (file, base) = (survivor.directory().join("output"), format!("/connectors/{name}/dead-letters"));
+    doomed.start();
+    doomed.ready().await;
+    doomed.put_config(&name, &sink(&topic, &queue, &file, JSON_CONVERTER)).await;
+    doomed
+        .eventually("all records are rejected", async || doomed.get(&base).await.body.json()["records"] == RECORDS)
+        .await;
+    let mut fixed = sink(&topic, &queue, &file, STRING_CONVERTER);
+    fixed.push(("consumer.override.max.poll.records", "2"));
+    doomed.put_config(&name, &fixed).await;
+
+    let (path, replay) = (format!("{base}/replay"), format!("dlq replay --connector {name}"));
+    let has_progress = async || doomed.get(&path).await.body.json()["written"].as_u64() > Some(0);
+    output(doomed.url(), &format!("{replay} --no-wait")).await;
+    doomed.eventually("the first replay makes progress", has_progress).await;
+    output(doomed.url(), &format!("{replay} --cancel")).await;
+    let is_settled = async || doomed.get(&path).await.body.json()["written"] == lines(&file).len();
+    doomed.eventually("the cancelled replay has counted what it wrote", is_settled).await;
+    let remaining = RECORDS - lines(&file).len() as u64;
+    assert_eq!(doomed.get(&base).await.body.json()["not_replayed"], remaining);
+
+    output(doomed.url(), &format!("{replay} --no-wait")).await;
+    doomed.eventually("the second replay makes progress", has_progress).await;
+    assert_eq!(doomed.get(&path).await.body.json()["worker_id"], doomed.id());
+    // The task stays where it is, because this worker is still starting when the other one is killed.
+    survivor.start();
+    doomed.kill().await;
+    assert!((lines(&file).len() as u64) < RECORDS, "the replay ended before the kill");
+    survivor.ready().await;
+    survivor
+        .eventually("the replay is complete", async || survivor.get(&path).await.body.json()["state"] == "completed")
+        .await;
+
+    let written: BTreeSet<_> = lines(&file).into_iter().collect();
+    assert_eq!(written, (0..RECORDS).map(|number| format!("bad{number}")).collect());
+    let status = survivor.get(&path).await.body.json().clone();
+    assert_eq!(json!([status["records"], status["written"], status["rejected"]]), json!([remaining, remaining, 0]));
+    assert_eq!(survivor.get(&base).await.body.json()["not_replayed"], 0);
+    let health = format!("/connectors/{name}/health");
+    let has_count = async || survivor.get(&health).await.body.json().to_string().contains(r#""dead_letters":0"#);
+    survivor.eventually("the health has the count", has_count).await;
+    // The command that reads the topics itself sees the same progress.
+    let listed = String::from_utf8(survivor.run_command(&["dlq", "list", "--json"]).await.stdout).unwrap();
+    assert!(listed.contains(r#""not_replayed":0"#), "{listed}");
+}
