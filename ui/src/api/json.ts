@@ -35,16 +35,16 @@ export function parseJson(text: string): JsonNode {
   const tokens = text.match(/"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}]|[^\s,:[\]{}"]+/g) ?? [];
   let position = 0;
   const read = (): JsonNode => {
-    const token = tokens[position++] ?? "null";
-    if (token === "[") {
+    const token = tokens[position++] ?? 'null';
+    if (token === '[') {
       const items: JsonNode[] = [];
-      while (tokens[position] !== "]") items.push(read());
+      while (tokens[position] !== ']') items.push(read());
       position++;
       return new JsonArray(items);
     }
-    if (token === "{") {
+    if (token === '{') {
       const entries: [string, JsonNode][] = [];
-      while (tokens[position] !== "}") entries.push([stringOf(read()) ?? "", read()]);
+      while (tokens[position] !== '}') entries.push([stringOf(read()) ?? '', read()]);
       position++;
       return new JsonObject(entries);
     }
@@ -57,11 +57,11 @@ export function parseJson(text: string): JsonNode {
 export function stringifyJson(value: unknown): string {
   if (value instanceof JsonLiteral) return value.text;
   if (value instanceof JsonArray) return stringifyJson(value.items);
-  if (Array.isArray(value)) return `[${value.map(stringifyJson).join(",")}]`;
-  if (typeof value !== "object" || value === null) return JSON.stringify(value ?? null);
+  if (Array.isArray(value)) return `[${value.map(stringifyJson).join(',')}]`;
+  if (typeof value !== 'object' || value === null) return JSON.stringify(value ?? null);
   const entries: [string, unknown][] = value instanceof JsonObject ? value.entries : Object.entries(value);
   const present = entries.filter(([, member]) => member !== undefined);
-  return `{${present.map(([name, member]) => `${JSON.stringify(name)}:${stringifyJson(member)}`).join(",")}}`;
+  return `{${present.map(([name, member]) => `${JSON.stringify(name)}:${stringifyJson(member)}`).join(',')}}`;
 }
 
 /** Returns the value of a string, or `undefined` for any other node. */
@@ -82,7 +82,7 @@ function toPlain(node: JsonNode, isExact: IsExact, parent: string): unknown {
   if (node instanceof JsonArray) return node.items.map((item) => toPlain(item, isExact, parent));
   return Object.fromEntries(
     node.entries.map(([name, member]) => {
-      const isNull = member instanceof JsonLiteral && member.text === "null";
+      const isNull = member instanceof JsonLiteral && member.text === 'null';
       return [name, !isNull && isExact(name, parent) ? member : toPlain(member, isExact, name)];
     }),
   );
@@ -91,11 +91,11 @@ function toPlain(node: JsonNode, isExact: IsExact, parent: string): unknown {
 /** Parses a response that contains records: a `TapResponse`, `TrialResponse` or `DeadLetterPage`. */
 export function parseRecordsBody<T>(text: string): T {
   const isExact: IsExact = (name, parent) =>
-    name === "value" || (name === "key" && parent !== "headers") || (name === "offset" && parent !== "source");
-  return toPlain(parseJson(text), isExact, "") as T;
+    name === 'value' || (name === 'key' && parent !== 'headers') || (name === 'offset' && parent !== 'source');
+  return toPlain(parseJson(text), isExact, '') as T;
 }
 
 /** Parses a response that contains offsets: `ConnectorOffsets`, an `OffsetsPreview` or a `SavepointInfo`. */
 export function parseOffsetsBody<T>(text: string): T {
-  return toPlain(parseJson(text), (_, parent) => parent === "offsets", "") as T;
+  return toPlain(parseJson(text), (_, parent) => parent === 'offsets', '') as T;
 }

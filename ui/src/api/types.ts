@@ -3,14 +3,14 @@
 // Times are milliseconds since the Unix epoch, and rates are records per second. A figure that could not be measured is
 // null or absent, never 0. Bodies that contain a `JsonNode` must be read and written with the functions in json.ts.
 
-import type { JsonNode } from "./json";
+import type { JsonNode } from './json';
 
 export type Config = Record<string, string>;
 
 // Access
 
-export type Role = "monitor" | "view" | "operate" | "edit" | "admin";
-export type SignInMethod = "password" | "token" | "certificate" | "oidc";
+export type Role = 'monitor' | 'view' | 'operate' | 'edit' | 'admin';
+export type SignInMethod = 'password' | 'token' | 'certificate' | 'oidc';
 
 export interface WhoAmI {
   user: string | null;
@@ -61,7 +61,7 @@ export interface ErrorResponse {
   message: string;
 }
 
-export type CheckOutcome = "ok" | "skipped" | "warning" | "failure";
+export type CheckOutcome = 'ok' | 'skipped' | 'warning' | 'failure';
 
 export interface ClusterChecks {
   checks: Check[];
@@ -136,7 +136,7 @@ export interface TopicList {
 
 // Connectors
 
-export type ConnectorType = "source" | "sink" | "unknown";
+export type ConnectorType = 'source' | 'sink' | 'unknown';
 
 export interface ConnectorTaskId {
   connector: string;
@@ -146,7 +146,7 @@ export interface ConnectorTaskId {
 export interface CreateConnectorRequest {
   name: string;
   config: Config;
-  initial_state?: "RUNNING" | "PAUSED" | "STOPPED";
+  initial_state?: 'RUNNING' | 'PAUSED' | 'STOPPED';
 }
 
 export interface ConnectorInfo {
@@ -171,7 +171,7 @@ export interface ActiveTopics {
   topics: string[];
 }
 
-export type DryRunAction = "create" | "update" | "delete";
+export type DryRunAction = 'create' | 'update' | 'delete';
 
 export interface DryRunResponse {
   dry_run: boolean;
@@ -207,7 +207,7 @@ export interface UnitStatus {
 }
 
 export interface RestartView {
-  breaker: "open" | "closed";
+  breaker: 'open' | 'closed';
   attempt: number;
   since_ms: number;
   next_at_ms?: number;
@@ -240,11 +240,11 @@ export interface ConfigKeyInfo {
   type: string;
   required: boolean;
   default_value: string | null;
-  importance: "HIGH" | "MEDIUM" | "LOW";
+  importance: 'HIGH' | 'MEDIUM' | 'LOW';
   documentation: string;
   group: string | null;
   order_in_group: number;
-  width: "NONE" | "SHORT" | "MEDIUM" | "LONG";
+  width: 'NONE' | 'SHORT' | 'MEDIUM' | 'LONG';
   display_name: string;
   dependents: string[];
 }
@@ -278,9 +278,9 @@ export interface ConfigValueInfo {
 
 // Health, rates and logs
 
-export type Health = "failed" | "unknown" | "paused" | "stopped" | "stalled" | "dead_letters" | "behind" | "healthy";
+export type Health = 'failed' | 'unknown' | 'paused' | 'stopped' | 'stalled' | 'dead_letters' | 'behind' | 'healthy';
 
-export type HealthCounts = Record<Health | "total", number>;
+export type HealthCounts = Record<Health | 'total', number>;
 
 export interface Overview {
   cluster: string;
@@ -346,12 +346,7 @@ export interface PrecedingChange extends LatestChange {
 }
 
 export type SuggestedAction =
-  | "show_change"
-  | "restart_failed"
-  | "show_logs"
-  | "show_dead_letters"
-  | "show_workers"
-  | "show_connectors";
+  'show_change' | 'restart_failed' | 'show_logs' | 'show_dead_letters' | 'show_workers' | 'show_connectors';
 
 export interface Problem {
   health: Health;
@@ -391,7 +386,7 @@ export interface UnitHealth {
 }
 
 export interface PipelineStep {
-  kind: "topics" | "converter" | "transformation" | "connector";
+  kind: 'topics' | 'converter' | 'transformation' | 'connector';
   name: string;
   class?: string;
   rate: number | null;
@@ -602,8 +597,8 @@ export interface RecordTrace {
   steps: StepTrace[];
 }
 
-export type StepKind = "converter" | "transformation" | "task";
-export type StepOutcome = "passed" | "bypassed" | "filtered" | "rejected";
+export type StepKind = 'converter' | 'transformation' | 'task';
+export type StepOutcome = 'passed' | 'bypassed' | 'filtered' | 'rejected';
 
 export interface StepTrace {
   kind: StepKind;
@@ -613,7 +608,7 @@ export interface StepTrace {
   error?: string;
 }
 
-export type TrialInput = "topic" | "tap" | "dead-letters";
+export type TrialInput = 'topic' | 'tap' | 'dead-letters';
 
 export interface TrialRequest {
   config?: Config;
@@ -708,7 +703,7 @@ export interface ReplayResponse {
   replay: ReplayStatus | null;
 }
 
-export type ReplayState = "waiting" | "running" | "completed" | "failed" | "cancelled";
+export type ReplayState = 'waiting' | 'running' | 'completed' | 'failed' | 'cancelled';
 
 export interface ReplayStatus {
   id: string;
