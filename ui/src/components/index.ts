@@ -1,0 +1,16 @@
+export { Ago } from './Ago';
+export { Button } from './Button';
+export { ConfirmDialog } from './ConfirmDialog';
+export { CopyButton } from './CopyButton';
+export { classes } from './classes';
+export { Dialog, useModal } from './Dialog';
+export { download } from './download';
+export { type Effect, Effects } from './Effects';
+export { Icon, type IconName } from './Icon';
+export { SearchInput, Segmented, Select } from './Inputs';
+export { Banner, Card, PageHeader, Tabs } from './Layout';
+export { Menu, type MenuItem } from './Menu';
+export { Empty, ErrorMessage, ErrorState, Loaded, Loading } from './States';
+export { type Column, Table } from './Table';
+export { HEALTH, HealthBadge, Status, Tag, type Tone } from './Tag';
+export { Toasts, toast } from './Toasts';

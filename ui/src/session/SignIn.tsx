@@ -1,0 +1,140 @@
+import './sign-in.css';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { ApiError, errorMessage } from '../api/client';
+import type { WhoAmI } from '../api/types';
+import { Button, ErrorMessage, Segmented } from '../components';
+import { passwordCredentials, tokenCredentials } from './credentials';
+import { startOidcSignIn } from './oidc';
+import { type Session, showSignIn, signIn, signOut, useSession } from './session';
+
+type FormMethod = 'password' | 'token';
+
+const FORM_METHODS = [
+  { value: 'password', label: 'Password' },
+  { value: 'token', label: 'Token' },
+] as const;
+
+const REJECTIONS: Record<FormMethod, string> = {
+  password: 'The user name or password is wrong.',
+  token: 'The worker does not accept this token.',
+};
+
+function Field({ label, name, autocomplete }: { label: string; name: string; autocomplete: string }) {
+  const type = name === 'user' ? { type: 'text' as const } : { type: 'password' as const };
+  return (
+    <label>
+      <span class="label">{label}</span>
+      <span class="input">
+        <input {...type} name={name} autocomplete={autocomplete} autocapitalize="off" spellcheck={false} required />
+      </span>
+    </label>
+  );
+}
+
+function CredentialsForm({
+  method,
+  primary,
+  onFailure,
+}: {
+  method: FormMethod;
+  primary: boolean;
+  onFailure(message: string | null): void;
+}) {
+  const form = useRef<HTMLFormElement>(null);
+  const [busy, setBusy] = useState(false);
+  useLayoutEffect(() => form.current?.querySelector('input')?.focus(), []);
+
+  async function submit(event: SubmitEvent) {
+    event.preventDefault();
+    const values = new FormData(event.currentTarget as HTMLFormElement);
+    const value = (name: string) => String(values.get(name));
+    setBusy(true);
+    onFailure(null);
+    try {
+      await signIn(
+        method === 'token'
+          ? tokenCredentials(value('token').trim())
+          : passwordCredentials(value('user'), value('password')),
+      );
+    } catch (error) {
+      onFailure(error instanceof ApiError && error.status === 401 ? REJECTIONS[method] : errorMessage(error));
+    }
+    setBusy(false);
+  }
+
+  return (
+    <form ref={form} class="stack" method="post" onSubmit={submit}>
+      {method === 'password' && <Field label="User name" name="user" autocomplete="username" />}
+      {method === 'password' && <Field label="Password" name="password" autocomplete="current-password" />}
+      {method === 'token' && <Field label="Token" name="token" autocomplete="off" />}
+      <Button type="submit" variant={primary ? 'primary' : undefined} busy={busy}>
+        Sign in
+      </Button>
+    </form>
+  );
+}
+
+function Methods({ identity }: { identity: WhoAmI }) {
+  const [failure, setFailure] = useState(useSession().failure);
+  const [chosen, setChosen] = useState<FormMethod>();
+  const provider = identity.oidc?.client_id ? identity.oidc : undefined;
+  const accepts = (method: FormMethod) =>
+    // Without a client ID, the user can still paste a token that was obtained elsewhere.
+    identity.sign_in_methods.includes(method) || (method === 'token' && identity.oidc !== undefined && !provider);
+  const options = FORM_METHODS.filter((option) => accepts(option.value));
+  const method = chosen ?? options[0]?.value;
+  return (
+    <>
+      {provider && (
+        <Button
+          variant="primary"
+          icon="lock"
+          onClick={() => startOidcSignIn(provider).catch((error) => setFailure(errorMessage(error)))}
+        >
+          Continue with single sign-on
+        </Button>
+      )}
+      {provider && method && <p class="sign-in-or">or</p>}
+      {method && options.length > 1 && (
+        <Segmented label="Sign-in method" value={method} options={options} onChange={setChosen} />
+      )}
+      {method && <CredentialsForm key={method} method={method} primary={!provider} onFailure={setFailure} />}
+      {!provider && !method && (
+        <p class="muted">
+          This worker accepts only client certificates. Install one in your browser, and reload the page.
+        </p>
+      )}
+      <ErrorMessage message={failure} />
+    </>
+  );
+}
+
+function wording({ user, prompt }: Session): [title: string, text: string] {
+  if (prompt === 'expired') return ['Your session has expired', 'Sign in again to continue where you were.'];
+  if (prompt === 'requested' || !user) return ['Sign in to connect-node', location.host];
+  return [
+    'You have no access',
+    `${user} needs at least the role view. An administrator can grant it in the access file.`,
+  ];
+}
+
+export function SignIn({ identity }: { identity: WhoAmI }) {
+  const session = useSession();
+  const [title, text] = wording(session);
+  const lacksRole = session.user !== null && session.prompt === null;
+  return (
+    <main class="sign-in">
+      <img src="icon.svg" width={40} height={40} alt="" />
+      <h1>{title}</h1>
+      <p class="muted">{text}</p>
+      <div class="card stack">
+        {lacksRole ? <Button onClick={signOut}>Sign out</Button> : <Methods identity={identity} />}
+      </div>
+      {session.prompt === 'requested' && session.can('view') && (
+        <Button variant="quiet" onClick={() => showSignIn(false)}>
+          Continue without signing in
+        </Button>
+      )}
+    </main>
+  );
+}

@@ -1,0 +1,120 @@
+// Obtains access tokens from an OpenID Connect provider, with the authorization code flow and PKCE.
+
+import * as oauth from 'oauth4webapi';
+import { errorMessage } from '../api/client';
+import type { OidcView } from '../api/types';
+import { readStored, writeStored } from '../storage';
+import type { Credentials } from './credentials';
+
+const PENDING_KEY = 'connect-node.sign-in';
+const TIMEOUT_MS = 15_000;
+
+/** What the page has to remember while the browser is at the provider. */
+interface PendingSignIn {
+  provider: OidcView;
+  state: string;
+  verifier: string;
+  fragment: string;
+}
+
+const redirectUri = () => location.origin + location.pathname;
+
+async function discover(provider: OidcView) {
+  const issuer = new URL(provider.issuer);
+  // The worker accepts an http issuer only on its own machine.
+  const options = {
+    [oauth.allowInsecureRequests]: issuer.protocol === 'http:',
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  };
+  try {
+    const server = await oauth.processDiscoveryResponse(issuer, await oauth.discoveryRequest(issuer, options));
+    return { server, client: { client_id: provider.client_id ?? '' }, options };
+  } catch (error) {
+    throw new Error(
+      `Cannot read the configuration of ${provider.issuer}: ${errorMessage(error)}. ` +
+        `Check that the provider is reachable and allows requests from ${location.origin}.`,
+    );
+  }
+}
+
+function credentialsFrom(
+  provider: OidcView,
+  tokens: oauth.TokenEndpointResponse,
+  previousRefreshToken?: string,
+): Credentials {
+  const refreshToken = tokens.refresh_token ?? previousRefreshToken;
+  return { header: `Bearer ${tokens.access_token}`, renewal: refreshToken ? { provider, refreshToken } : undefined };
+}
+
+/** Sends the browser to the provider's sign-in page. */
+export async function startOidcSignIn(provider: OidcView): Promise<void> {
+  if (!isSecureContext) throw new Error('Single sign-on needs HTTPS. Open this page with an https:// address.');
+  const { server, client } = await discover(provider);
+  const url = new URL(server.authorization_endpoint ?? 'about:blank');
+  if (url.protocol !== 'https:' && url.protocol !== new URL(provider.issuer).protocol) {
+    throw new Error(`${provider.issuer} has no valid authorization endpoint.`);
+  }
+  const state = oauth.generateRandomState();
+  const verifier = oauth.generateRandomCodeVerifier();
+  // Providers put the user name and the groups into a token only for these scopes.
+  const scopes = ['profile', 'email', 'groups'].filter((scope) => server.scopes_supported?.includes(scope));
+  const parameters = {
+    response_type: 'code',
+    client_id: client.client_id,
+    redirect_uri: redirectUri(),
+    scope: ['openid', ...scopes].join(' '),
+    state,
+    code_challenge: await oauth.calculatePKCECodeChallenge(verifier),
+    code_challenge_method: 'S256',
+  };
+  for (const [name, value] of Object.entries(parameters)) url.searchParams.set(name, value);
+  writeStored('sessionStorage', PENDING_KEY, {
+    provider,
+    state,
+    verifier,
+    fragment: location.hash,
+  } satisfies PendingSignIn);
+  location.assign(url);
+}
+
+/**
+ * Completes a sign-in if the provider has just sent the browser back, and returns null otherwise. Before it first
+ * waits, it replaces the URL with the one at which the sign-in began.
+ */
+export async function finishOidcSignIn(): Promise<Credentials | null> {
+  const answer = new URLSearchParams(location.search);
+  if (!answer.has('code') && !answer.has('error')) return null;
+  const pending = readStored<PendingSignIn>('sessionStorage', PENDING_KEY);
+  writeStored('sessionStorage', PENDING_KEY, null);
+  history.replaceState(null, '', location.pathname + (pending?.fragment ?? ''));
+  if (!pending) throw new Error('This sign-in was not started in this tab. Try again.');
+
+  const { server, client, options } = await discover(pending.provider);
+  try {
+    const code = oauth.validateAuthResponse(server, client, answer, pending.state);
+    const response = await oauth.authorizationCodeGrantRequest(
+      server,
+      client,
+      oauth.None(),
+      code,
+      redirectUri(),
+      pending.verifier,
+      options,
+    );
+    return credentialsFrom(pending.provider, await oauth.processAuthorizationCodeResponse(server, client, response));
+  } catch (error) {
+    const refused = error instanceof oauth.AuthorizationResponseError || error instanceof oauth.ResponseBodyError;
+    throw new Error(
+      `Single sign-on failed: ${refused ? (error.error_description ?? error.error) : errorMessage(error)}`,
+    );
+  }
+}
+
+export async function renewOidcToken({
+  provider,
+  refreshToken,
+}: NonNullable<Credentials['renewal']>): Promise<Credentials> {
+  const { server, client, options } = await discover(provider);
+  const response = await oauth.refreshTokenGrantRequest(server, client, oauth.None(), refreshToken, options);
+  return credentialsFrom(provider, await oauth.processRefreshTokenResponse(server, client, response), refreshToken);
+}
