@@ -1,5 +1,10 @@
+import { ActivityView } from '../activity/ActivityView';
 import { Button, Card, Empty, PageHeader } from '../components';
+import { OverviewView } from '../overview/OverviewView';
+import { PluginsView } from '../plugins/PluginsView';
+import { PluginView } from '../plugins/PluginView';
 import { href, type Route, useTitle } from '../router';
+import { WorkersView } from '../workers/WorkersView';
 
 function NotFound() {
   useTitle('Page not found');
@@ -19,6 +24,14 @@ function NotFound() {
 
 export function CurrentView({ route }: { route: Route }) {
   switch (route.view) {
+    case 'overview':
+      return <OverviewView />;
+    case 'workers':
+      return <WorkersView />;
+    case 'activity':
+      return <ActivityView />;
+    case 'plugins':
+      return route.plugin === null ? <PluginsView /> : <PluginView className={route.plugin} />;
     default:
       return <NotFound />;
   }

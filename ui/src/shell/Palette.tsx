@@ -3,8 +3,8 @@ import { useCluster } from '../cluster/cluster';
 import { HealthBadge, Icon, Loading, useModal } from '../components';
 import { formatCount } from '../format';
 import { href } from '../router';
+import { searchByName } from '../search';
 import { visible } from '../visible';
-import { searchByName } from './palette-search';
 
 const RESULTS_MAX = 9;
 

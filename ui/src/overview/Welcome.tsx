@@ -1,0 +1,65 @@
+import { api } from '../api/client';
+import { useLoad } from '../api/hooks';
+import type { Overview, PluginInfo } from '../api/types';
+import { Button, Card, CopyButton, Empty, Icon } from '../components';
+import { listNames, pluginLabel, plural } from '../format';
+import { href } from '../router';
+import { useSession } from '../session/session';
+
+function Starts() {
+  const { data: plugins = [] } = useLoad((signal) => api.get<PluginInfo[]>('connector-plugins', { signal }), []);
+  const generator = plugins.find((plugin) => pluginLabel(plugin.class) === 'Datagen');
+  const systems = [...new Set(plugins.map((plugin) => pluginLabel(plugin.class)))].filter((name) => name !== 'Datagen');
+  const command = `connect-node apply connectors/ --url ${new URL('..', location.href).href.replace(/\/$/, '')}`;
+  return (
+    <div class="panels starts">
+      <section>
+        <h3 class="row">
+          <Icon name="plug" class="accent" /> Connect a system
+        </h3>
+        <p class="muted">
+          Choose a plugin and fill in its form.{systems.length > 0 && ` This cluster has ${listNames(systems, 5)}.`}
+        </p>
+        <Button href={href.plugins()}>Browse the plugins</Button>
+      </section>
+      {generator && (
+        <section>
+          <h3 class="row">
+            <Icon name="play" class="accent" /> Try it with sample data
+          </h3>
+          <p class="muted">
+            The data generator needs no other system. Watch its records pass through your transformations.
+          </p>
+          <Button write href={href.create({ class: generator.class })}>
+            Generate records
+          </Button>
+        </section>
+      )}
+      <section>
+        <h3 class="row">
+          <Icon name="copy" class="accent" /> Bring your configurations
+        </h3>
+        <p class="muted">JSON and properties files from Kafka Connect work as they are.</p>
+        <div class="row command">
+          <code class="clip">{command}</code>
+          <CopyButton text={command} label="Copy the command" />
+        </div>
+      </section>
+    </div>
+  );
+}
+
+/** The overview of a cluster without connectors. */
+export function Welcome({ overview }: { overview: Overview }) {
+  const { can, identity } = useSession();
+  const seesAll = identity?.grants.some((grant) => grant.pattern === '*' && grant.role !== 'monitor');
+  return (
+    <Card>
+      <Empty icon="plug" title={seesAll ? 'No connectors yet' : 'No connectors that you may view'}>
+        A connector moves records between Kafka and another system. The cluster {overview.cluster} has{' '}
+        {plural(overview.workers.length, 'worker')} to run them.
+      </Empty>
+      {can('edit') && <Starts />}
+    </Card>
+  );
+}

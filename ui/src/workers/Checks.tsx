@@ -1,0 +1,76 @@
+import { useState } from 'preact/hooks';
+import { api } from '../api/client';
+import { useLoad } from '../api/hooks';
+import type { Check, CheckOutcome, ClusterChecks } from '../api/types';
+import { Button, Card, type IconName, Loaded, Tag, type Tone } from '../components';
+import { listNames, sentence } from '../format';
+import { visible } from '../visible';
+
+/** From the worst to the best. */
+const OUTCOMES: Record<CheckOutcome, { label: string; tone: Tone; icon: IconName }> = {
+  failure: { label: 'Failed', tone: 'bad', icon: 'cross' },
+  warning: { label: 'Warning', tone: 'warn', icon: 'alert' },
+  skipped: { label: 'Skipped', tone: 'muted', icon: 'stall' },
+  ok: { label: 'Passed', tone: 'ok', icon: 'check' },
+};
+
+function Finding({ check }: { check: Check }) {
+  const { label, tone, icon } = OUTCOMES[check.outcome];
+  return (
+    <li>
+      <Tag tone={tone} icon={icon}>
+        {label}
+      </Tag>
+      <div>
+        <p>
+          <b>{sentence(check.name)}</b>
+          {check.workers.length > 0 && <span class="muted"> on {listNames(check.workers)}</span>}
+        </p>
+        <p>{visible(sentence(check.message))}</p>
+        <p class="muted">{visible(check.remedy)}</p>
+      </div>
+    </li>
+  );
+}
+
+function Results({ checks }: ClusterChecks) {
+  const order = Object.keys(OUTCOMES);
+  const findings = checks
+    .filter((check) => check.outcome !== 'ok')
+    .sort((a, b) => order.indexOf(a.outcome) - order.indexOf(b.outcome));
+  const passed = [...new Set(checks.map((check) => check.name))].filter((name) =>
+    findings.every((check) => check.name !== name),
+  );
+  const { label, tone, icon } = OUTCOMES.ok;
+  return (
+    <ul class="checks">
+      {findings.map((check, index) => (
+        <Finding key={index} check={check} />
+      ))}
+      {passed.length > 0 && (
+        <li>
+          <Tag tone={tone} icon={icon}>
+            {label}
+          </Tag>
+          <p>{sentence(passed.join(', '))}</p>
+        </li>
+      )}
+    </ul>
+  );
+}
+
+/** The checks of `connect-node doctor`. They take seconds, so they run once and then on request. */
+export function Checks() {
+  const [run, setRun] = useState(0);
+  const checks = useLoad((signal) => api.get<ClusterChecks>('cluster/checks', { signal }), [run]);
+  const again = (
+    <Button small icon="restart" busy={!checks.data && !checks.error} onClick={() => setRun(run + 1)}>
+      Check again
+    </Button>
+  );
+  return (
+    <Card title="Cluster checks" subtitle="run on every worker" actions={again}>
+      <Loaded resource={checks}>{(data) => <Results checks={data.checks} />}</Loaded>
+    </Card>
+  );
+}
