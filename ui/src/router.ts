@@ -12,7 +12,8 @@ let unsavedViews = 0;
 export function startRouter(): void {
   fragment.set(location.hash);
   addEventListener('hashchange', () => {
-    const leaves = splitFragment(location.hash)[0] !== splitFragment(fragment.get())[0];
+    // The query counts too: it selects the plugin of a new connector.
+    const leaves = location.hash !== fragment.get();
     if (leaves && unsavedViews > 0 && !confirm('Discard your unsaved changes?')) {
       history.pushState(null, '', fragment.get());
       return;

@@ -1,5 +1,6 @@
 import { ActivityView } from '../activity/ActivityView';
 import { Button, Card, Empty, PageHeader } from '../components';
+import { ConnectorForm } from '../form/ConnectorForm';
 import { OverviewView } from '../overview/OverviewView';
 import { PluginsView } from '../plugins/PluginsView';
 import { PluginView } from '../plugins/PluginView';
@@ -32,6 +33,10 @@ export function CurrentView({ route }: { route: Route }) {
       return <ActivityView />;
     case 'plugins':
       return route.plugin === null ? <PluginsView /> : <PluginView className={route.plugin} />;
+    case 'create':
+      return <ConnectorForm />;
+    case 'edit':
+      return <ConnectorForm name={route.name} />;
     default:
       return <NotFound />;
   }

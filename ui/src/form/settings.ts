@@ -1,0 +1,154 @@
+// Combines a plugin's definitions, the latest validation and the user's edits into the settings that the form shows.
+
+import type { ConfigKeyInfo, ConnectorType, SettingChange, ValidationResponse } from '../api/types';
+import { aliasesOf } from './chain';
+import { type Draft, HIDDEN } from './draft';
+import { type Definition, EXTRA_DEPENDENTS, extraDefinitions } from './extra-definitions';
+
+export interface Setting {
+  name: string;
+  label: string;
+  /** Absent if no plugin defines the setting. It may still be read. */
+  definition: Definition | undefined;
+  value: string | undefined;
+  stored: string | undefined;
+  choices: string[];
+  errors: string[];
+  warnings: string[];
+  isSecret: boolean;
+  /** Whether the setting applies, given the values of the others. */
+  isRelevant: boolean;
+  /** Whether it is shown before the user asks for more settings. */
+  isPrimary: boolean;
+  /** Whether it needs a value that the user has had no chance to enter, so that an error would be premature. */
+  isAwaited: boolean;
+}
+
+export interface SettingsInput {
+  type: ConnectorType;
+  /** The plugin's definitions, which serve until the first validation has returned. */
+  definitions: ConfigKeyInfo[];
+  validation: ValidationResponse | undefined;
+  /** Errors that the page has found itself. They replace those of the validation. */
+  localErrors: ReadonlyMap<string, string>;
+  stored: Draft;
+  draft: Draft;
+  /** The settings that the user has edited. They stay on the screen, even if they are empty again. */
+  touched: ReadonlySet<string>;
+}
+
+/** Settings that most users look for, although Kafka Connect does not rate them as important. */
+const POPULAR = /^((key|value)\.converter|errors\.tolerance|errors\.deadletterqueue\.topic\.name|restart\.policy)$/;
+
+/** Settings that few users need, although Kafka Connect rates them as important or required. */
+const OBSCURE = /\.plugin\.version$|\.converter\.(converter\.type|schemas\.cache\.size|schema\.content)$/;
+
+/** Many plugins declare their secrets as plain strings. */
+const SECRET_NAME = /(password|passphrase|secret|token|(secret|api|private)\.(access\.)?key|user\.info)$/i;
+
+export function buildSettings(input: SettingsInput): Setting[] {
+  const { validation, localErrors, stored, draft, touched } = input;
+  const definitions = definitionsByName(input);
+  const results = new Map(validation?.configs.flatMap(({ value }) => (value ? [[value.name, value] as const] : [])));
+  const dependents = new Set(
+    [...draft.keys()].flatMap((name) => [
+      ...(definitions.get(name)?.dependents ?? []),
+      ...(EXTRA_DEPENDENTS.get(name) ?? []),
+    ]),
+  );
+  const invalid = [...results.values()].filter(({ errors }) => errors.length > 0).map(({ name }) => name);
+  const names = new Set([...definitions.keys(), ...[...draft.keys(), ...invalid, ...localErrors.keys()].sort()]);
+  const predicates = aliasesOf(draft, 'predicates');
+
+  return [...names].map((name) => {
+    const [definition, result, localError] = [definitions.get(name), results.get(name), localErrors.get(name)];
+    const errors = localError ? [localError] : (result?.errors ?? []).map((error) => asSentence(name, error));
+    const isInUse = draft.has(name) || stored.has(name) || touched.has(name);
+    const isRelevant = isInUse || errors.length > 0 || (result?.visible ?? true);
+    const isPredicate = /^transforms\..+\.predicate$/.test(name);
+    const isImportant =
+      ((definition?.required || definition?.importance === 'HIGH') && !OBSCURE.test(name)) ||
+      POPULAR.test(name) ||
+      dependents.has(name) ||
+      (isPredicate && predicates.length > 0) ||
+      (name.endsWith('.negate') && draft.has(name.replace(/negate$/, 'predicate')));
+    const recommended = result?.recommended_values.length ? result.recommended_values : definition?.choices;
+    return {
+      name,
+      label: labelOf(name, definition),
+      definition,
+      value: draft.get(name),
+      stored: stored.get(name),
+      choices: isPredicate ? predicates : (recommended ?? []),
+      errors,
+      warnings: (validation?.warnings ?? []).filter(({ setting }) => setting === name).map(({ message }) => message),
+      isSecret:
+        definition?.type === 'PASSWORD' ||
+        [stored.get(name), draft.get(name)].includes(HIDDEN) ||
+        (SECRET_NAME.test(name) && (definition?.type ?? 'STRING') === 'STRING'),
+      isRelevant,
+      isPrimary: isInUse || errors.length > 0 || (isRelevant && isImportant),
+      isAwaited: !isInUse && errors.length > 0,
+    };
+  });
+}
+
+function definitionsByName({ type, definitions, validation }: SettingsInput): Map<string, Definition> {
+  const listed = validation?.configs.flatMap(({ definition }) => definition ?? []) ?? definitions;
+  const byName = new Map<string, Definition>(listed.map((definition) => [definition.name, definition]));
+  for (const extra of extraDefinitions(type)) {
+    if (!byName.has(extra.name)) byName.set(extra.name, extra);
+  }
+  return byName;
+}
+
+function labelOf(name: string, definition: Definition | undefined): string {
+  const label = definition?.display_name || name;
+  return /^[a-z]+$/.test(label) && label !== name ? capitalize(label) : label;
+}
+
+function capitalize(text: string): string {
+  return text.replace(/^[a-z]+(?= |$)/, (word) => word.charAt(0).toUpperCase() + word.slice(1));
+}
+
+/** Removes the setting's name from the start of an error, because the error is shown below that name. */
+function asSentence(name: string, error: string): string {
+  return error.startsWith(`${name}: `) ? capitalize(error.slice(name.length + 2)) : error;
+}
+
+export function isChanged(setting: Setting): boolean {
+  return setting.value !== setting.stored;
+}
+
+/** Whether a value consists of references to config providers, which are not secret. */
+export function isReference(value: string | null | undefined): boolean {
+  return /^(\$\{[^}]*\})+$/.test(value ?? '');
+}
+
+/** Hides the secrets that the user has typed, for the list of changes. */
+export function maskChanges(changes: SettingChange[], settings: Setting[]): SettingChange[] {
+  const secrets = new Set(settings.filter((setting) => setting.isSecret).map((setting) => setting.name));
+  return changes.map((change) =>
+    secrets.has(change.name) && change.after && !isReference(change.after) ? { ...change, after: HIDDEN } : change,
+  );
+}
+
+/** Whether every word of the query occurs in the setting's name, label or documentation. */
+export function matches(setting: Setting, query: string): boolean {
+  const text = `${setting.name} ${setting.label} ${setting.definition?.documentation ?? ''}`.toLowerCase();
+  return query
+    .toLowerCase()
+    .split(/\s+/)
+    .every((word) => text.includes(word));
+}
+
+/** Returns the documentation without the HTML tags that Java plugins use, as its first sentence and the rest. */
+export function splitDocumentation(documentation: string): [string, string] {
+  const text = documentation
+    .replace(/<\/?(code|b|i|em|strong|a)( [^>]*)?>|``/g, '')
+    .replace(/<\/?(p|br|ul|ol|li) ?\/?>/g, ' ')
+    .replace(/\s+/g, ' ')
+    .trim();
+  const end = /(?<!\b(e\.g|i\.e))[.!?] (?=[A-Z'"`])/.exec(text);
+  return end ? [text.slice(0, end.index + 1), text.slice(end.index + 2)] : [text, ''];
+}
