@@ -1,5 +1,6 @@
 import { ActivityView } from '../activity/ActivityView';
 import { Button, Card, Empty, PageHeader } from '../components';
+import { ConnectorView } from '../connector/ConnectorView';
 import { ConnectorForm } from '../form/ConnectorForm';
 import { OverviewView } from '../overview/OverviewView';
 import { PluginsView } from '../plugins/PluginsView';
@@ -37,6 +38,8 @@ export function CurrentView({ route }: { route: Route }) {
       return <ConnectorForm />;
     case 'edit':
       return <ConnectorForm name={route.name} />;
+    case 'connector':
+      return <ConnectorView name={route.name} tab={route.tab} />;
     default:
       return <NotFound />;
   }

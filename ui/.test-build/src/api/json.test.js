@@ -1,0 +1,110 @@
+// src/api/json.test.ts
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+// src/api/json.ts
+var JsonLiteral = class {
+  text;
+  constructor(text) {
+    this.text = text;
+  }
+};
+var JsonArray = class {
+  items;
+  constructor(items) {
+    this.items = items;
+  }
+};
+var JsonObject = class {
+  entries;
+  constructor(entries) {
+    this.entries = entries;
+  }
+};
+function parseJson(text) {
+  JSON.parse(text);
+  const tokens = text.match(/"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}]|[^\s,:[\]{}"]+/g) ?? [];
+  let position = 0;
+  const read = () => {
+    const token = tokens[position++] ?? 'null';
+    if (token === '[') {
+      const items = [];
+      while (tokens[position] !== ']') items.push(read());
+      position++;
+      return new JsonArray(items);
+    }
+    if (token === '{') {
+      const entries = [];
+      while (tokens[position] !== '}') entries.push([stringOf(read()) ?? '', read()]);
+      position++;
+      return new JsonObject(entries);
+    }
+    return new JsonLiteral(token);
+  };
+  return read();
+}
+function stringifyJson(value) {
+  if (value instanceof JsonLiteral) return value.text;
+  if (value instanceof JsonArray) return stringifyJson(value.items);
+  if (Array.isArray(value)) return `[${value.map(stringifyJson).join(',')}]`;
+  if (typeof value !== 'object' || value === null) return JSON.stringify(value ?? null);
+  const entries = value instanceof JsonObject ? value.entries : Object.entries(value);
+  const present = entries.filter(([, member]) => member !== void 0);
+  return `{${present.map(([name, member]) => `${JSON.stringify(name)}:${stringifyJson(member)}`).join(',')}}`;
+}
+function stringOf(node) {
+  return node instanceof JsonLiteral && node.text.startsWith('"') ? JSON.parse(node.text) : void 0;
+}
+function toPlain(node, isExact, parent) {
+  if (node instanceof JsonLiteral) return JSON.parse(node.text);
+  if (node instanceof JsonArray) return node.items.map((item) => toPlain(item, isExact, parent));
+  return Object.fromEntries(
+    node.entries.map(([name, member]) => {
+      const isNull = member instanceof JsonLiteral && member.text === 'null';
+      return [name, !isNull && isExact(name, parent) ? member : toPlain(member, isExact, name)];
+    }),
+  );
+}
+function parseRecordsBody(text) {
+  const isExact = (name, parent) =>
+    name === 'value' || (name === 'key' && parent !== 'headers') || (name === 'offset' && parent !== 'source');
+  return toPlain(parseJson(text), isExact, '');
+}
+function parseOffsetsBody(text) {
+  return toPlain(parseJson(text), (_, parent) => parent === 'offsets', '');
+}
+
+// src/api/json.test.ts
+test('numbers, escapes and the order of keys survive a round trip', () => {
+  const text = '{"b":9007199254740993,"2":[1.10,2.0E23,-0,{},[]],"1":"a\\"],:\\\\","__proto__":null}';
+  assert.equal(stringifyJson(parseJson(text)), text);
+  assert.equal(stringifyJson(parseJson(' [ true ,\n"a b" ] ')), '[true,"a b"]');
+});
+test('invalid JSON is rejected', () => {
+  for (const text of ['', '{"a"}', '[1', '01']) assert.throws(() => parseJson(text), SyntaxError);
+});
+test('plain values are written like JSON.stringify writes them', () => {
+  const value = { a: [1, void 0, 'x'], b: void 0, c: { d: null, e: false } };
+  assert.equal(stringifyJson(value), JSON.stringify(value));
+});
+test('offsets are sent back exactly as they were received', () => {
+  const text =
+    '{"offsets":[{"partition":{"n":1.0},"offset":{"lsn":18446744073709551615}},{"partition":{},"offset":null}]}';
+  const body = parseOffsetsBody(text);
+  assert.equal(body.offsets[1]?.offset, null);
+  assert.equal(stringifyJson(body), text);
+});
+test('only the content and the offsets of records stay exact', () => {
+  const [record] = parseRecordsBody(
+    '{"records":[{"partition":1,"offset":9007199254740993,"key":"k","value":null,"headers":[{"key":"h","value":0.10}],"source":{"offset":"{}"}}]}',
+  ).records;
+  assert.deepEqual(record, {
+    partition: 1,
+    offset: parseJson('9007199254740993'),
+    key: parseJson('"k"'),
+    value: null,
+    headers: [{ key: 'h', value: parseJson('0.10') }],
+    source: { offset: '{}' },
+  });
+});
+//# sourceMappingURL=data:application/json;base64,ewogICJ2ZXJzaW9uIjogMywKICAic291cmNlcyI6IFsiLi4vLi4vLi4vc3JjL2FwaS9qc29uLnRlc3QudHMiLCAiLi4vLi4vLi4vc3JjL2FwaS9qc29uLnRzIl0sCiAgInNvdXJjZXNDb250ZW50IjogWyJpbXBvcnQgYXNzZXJ0IGZyb20gJ25vZGU6YXNzZXJ0L3N0cmljdCc7XG5pbXBvcnQgeyB0ZXN0IH0gZnJvbSAnbm9kZTp0ZXN0JztcbmltcG9ydCB7IHBhcnNlSnNvbiwgcGFyc2VPZmZzZXRzQm9keSwgcGFyc2VSZWNvcmRzQm9keSwgc3RyaW5naWZ5SnNvbiB9IGZyb20gJy4vanNvbic7XG5pbXBvcnQgdHlwZSB7IENvbm5lY3Rvck9mZnNldHMsIERlYWRMZXR0ZXJQYWdlIH0gZnJvbSAnLi90eXBlcyc7XG5cbnRlc3QoJ251bWJlcnMsIGVzY2FwZXMgYW5kIHRoZSBvcmRlciBvZiBrZXlzIHN1cnZpdmUgYSByb3VuZCB0cmlwJywgKCkgPT4ge1xuICBjb25zdCB0ZXh0ID0gJ3tcImJcIjo5MDA3MTk5MjU0NzQwOTkzLFwiMlwiOlsxLjEwLDIuMEUyMywtMCx7fSxbXV0sXCIxXCI6XCJhXFxcXFwiXSw6XFxcXFxcXFxcIixcIl9fcHJvdG9fX1wiOm51bGx9JztcbiAgYXNzZXJ0LmVxdWFsKHN0cmluZ2lmeUpzb24ocGFyc2VKc29uKHRleHQpKSwgdGV4dCk7XG4gIGFzc2VydC5lcXVhbChzdHJpbmdpZnlKc29uKHBhcnNlSnNvbignIFsgdHJ1ZSAsXFxuXCJhIGJcIiBdICcpKSwgJ1t0cnVlLFwiYSBiXCJdJyk7XG59KTtcblxudGVzdCgnaW52YWxpZCBKU09OIGlzIHJlamVjdGVkJywgKCkgPT4ge1xuICBmb3IgKGNvbnN0IHRleHQgb2YgWycnLCAne1wiYVwifScsICdbMScsICcwMSddKSBhc3NlcnQudGhyb3dzKCgpID0+IHBhcnNlSnNvbih0ZXh0KSwgU3ludGF4RXJyb3IpO1xufSk7XG5cbnRlc3QoJ3BsYWluIHZhbHVlcyBhcmUgd3JpdHRlbiBsaWtlIEpTT04uc3RyaW5naWZ5IHdyaXRlcyB0aGVtJywgKCkgPT4ge1xuICBjb25zdCB2YWx1ZSA9IHsgYTogWzEsIHVuZGVmaW5lZCwgJ3gnXSwgYjogdW5kZWZpbmVkLCBjOiB7IGQ6IG51bGwsIGU6IGZhbHNlIH0gfTtcbiAgYXNzZXJ0LmVxdWFsKHN0cmluZ2lmeUpzb24odmFsdWUpLCBKU09OLnN0cmluZ2lmeSh2YWx1ZSkpO1xufSk7XG5cbnRlc3QoJ29mZnNldHMgYXJlIHNlbnQgYmFjayBleGFjdGx5IGFzIHRoZXkgd2VyZSByZWNlaXZlZCcsICgpID0+IHtcbiAgY29uc3QgdGV4dCA9XG4gICAgJ3tcIm9mZnNldHNcIjpbe1wicGFydGl0aW9uXCI6e1wiblwiOjEuMH0sXCJvZmZzZXRcIjp7XCJsc25cIjoxODQ0Njc0NDA3MzcwOTU1MTYxNX19LHtcInBhcnRpdGlvblwiOnt9LFwib2Zmc2V0XCI6bnVsbH1dfSc7XG4gIGNvbnN0IGJvZHkgPSBwYXJzZU9mZnNldHNCb2R5PENvbm5lY3Rvck9mZnNldHM+KHRleHQpO1xuICBhc3NlcnQuZXF1YWwoYm9keS5vZmZzZXRzWzFdPy5vZmZzZXQsIG51bGwpO1xuICBhc3NlcnQuZXF1YWwoc3RyaW5naWZ5SnNvbihib2R5KSwgdGV4dCk7XG59KTtcblxudGVzdCgnb25seSB0aGUgY29udGVudCBhbmQgdGhlIG9mZnNldHMgb2YgcmVjb3JkcyBzdGF5IGV4YWN0JywgKCkgPT4ge1xuICBjb25zdCBbcmVjb3JkXSA9IHBhcnNlUmVjb3Jkc0JvZHk8RGVhZExldHRlclBhZ2U+KFxuICAgICd7XCJyZWNvcmRzXCI6W3tcInBhcnRpdGlvblwiOjEsXCJvZmZzZXRcIjo5MDA3MTk5MjU0NzQwOTkzLFwia2V5XCI6XCJrXCIsXCJ2YWx1ZVwiOm51bGwsJyArXG4gICAgICAnXCJoZWFkZXJzXCI6W3tcImtleVwiOlwiaFwiLFwidmFsdWVcIjowLjEwfV0sXCJzb3VyY2VcIjp7XCJvZmZzZXRcIjpcInt9XCJ9fV19JyxcbiAgKS5yZWNvcmRzO1xuICBhc3NlcnQuZGVlcEVxdWFsKHJlY29yZCwge1xuICAgIHBhcnRpdGlvbjogMSxcbiAgICBvZmZzZXQ6IHBhcnNlSnNvbignOTAwNzE5OTI1NDc0MDk5MycpLFxuICAgIGtleTogcGFyc2VKc29uKCdcImtcIicpLFxuICAgIHZhbHVlOiBudWxsLFxuICAgIGhlYWRlcnM6IFt7IGtleTogJ2gnLCB2YWx1ZTogcGFyc2VKc29uKCcwLjEwJykgfV0sXG4gICAgc291cmNlOiB7IG9mZnNldDogJ3t9JyB9LFxuICB9KTtcbn0pO1xuIiwgIi8vIFJlYWRzIGFuZCB3cml0ZXMgSlNPTiB3aXRob3V0IGxvc3MuIGBKU09OLnBhcnNlYCByb3VuZHMgNjQtYml0IGludGVnZXJzIGFuZCBsb25nIGRlY2ltYWxzLCBhbmQgcmVvcmRlcnMga2V5cyB0aGF0IGxvb2tcbi8vIGxpa2UgbnVtYmVycy4gVGhhdCB3b3VsZCBtaXNyZXByZXNlbnQgYSByZWNvcmQsIGFuZCB3b3VsZCB0dXJuIGEgc291cmNlIHBhcnRpdGlvbiBpbnRvIGEgZGlmZmVyZW50IG9uZS5cblxuLyoqIEEgc3RyaW5nLCBudW1iZXIsIGJvb2xlYW4gb3IgbnVsbCwgYXMgaXQgd2FzIHdyaXR0ZW4uICovXG5leHBvcnQgY2xhc3MgSnNvbkxpdGVyYWwge1xuICByZWFkb25seSB0ZXh0OiBzdHJpbmc7XG5cbiAgY29uc3RydWN0b3IodGV4dDogc3RyaW5nKSB7XG4gICAgdGhpcy50ZXh0ID0gdGV4dDtcbiAgfVxufVxuXG5leHBvcnQgY2xhc3MgSnNvbkFycmF5IHtcbiAgcmVhZG9ubHkgaXRlbXM6IEpzb25Ob2RlW107XG5cbiAgY29uc3RydWN0b3IoaXRlbXM6IEpzb25Ob2RlW10pIHtcbiAgICB0aGlzLml0ZW1zID0gaXRlbXM7XG4gIH1cbn1cblxuZXhwb3J0IGNsYXNzIEpzb25PYmplY3Qge1xuICByZWFkb25seSBlbnRyaWVzOiBbc3RyaW5nLCBKc29uTm9kZV1bXTtcblxuICBjb25zdHJ1Y3RvcihlbnRyaWVzOiBbc3RyaW5nLCBKc29uTm9kZV1bXSkge1xuICAgIHRoaXMuZW50cmllcyA9IGVudHJpZXM7XG4gIH1cbn1cblxuZXhwb3J0IHR5cGUgSnNvbk5vZGUgPSBKc29uTGl0ZXJhbCB8IEpzb25BcnJheSB8IEpzb25PYmplY3Q7XG5cbi8qKiBQYXJzZXMgSlNPTiB0ZXh0LiBUaHJvd3MgYSBgU3ludGF4RXJyb3JgIGlmIGl0IGlzIGludmFsaWQuICovXG5leHBvcnQgZnVuY3Rpb24gcGFyc2VKc29uKHRleHQ6IHN0cmluZyk6IEpzb25Ob2RlIHtcbiAgSlNPTi5wYXJzZSh0ZXh0KTtcbiAgLy8gVGhlIHRleHQgaXMgdmFsaWQsIHNvIGNvbW1hcyBhbmQgY29sb25zIGNhcnJ5IG5vIGluZm9ybWF0aW9uLlxuICBjb25zdCB0b2tlbnMgPSB0ZXh0Lm1hdGNoKC9cIlteXCJcXFxcXSooPzpcXFxcLlteXCJcXFxcXSopKlwifFtbXFxde31dfFteXFxzLDpbXFxde31cIl0rL2cpID8/IFtdO1xuICBsZXQgcG9zaXRpb24gPSAwO1xuICBjb25zdCByZWFkID0gKCk6IEpzb25Ob2RlID0+IHtcbiAgICBjb25zdCB0b2tlbiA9IHRva2Vuc1twb3NpdGlvbisrXSA/PyAnbnVsbCc7XG4gICAgaWYgKHRva2VuID09PSAnWycpIHtcbiAgICAgIGNvbnN0IGl0ZW1zOiBKc29uTm9kZVtdID0gW107XG4gICAgICB3aGlsZSAodG9rZW5zW3Bvc2l0aW9uXSAhPT0gJ10nKSBpdGVtcy5wdXNoKHJlYWQoKSk7XG4gICAgICBwb3NpdGlvbisrO1xuICAgICAgcmV0dXJuIG5ldyBKc29uQXJyYXkoaXRlbXMpO1xuICAgIH1cbiAgICBpZiAodG9rZW4gPT09ICd7Jykge1xuICAgICAgY29uc3QgZW50cmllczogW3N0cmluZywgSnNvbk5vZGVdW10gPSBbXTtcbiAgICAgIHdoaWxlICh0b2tlbnNbcG9zaXRpb25dICE9PSAnfScpIGVudHJpZXMucHVzaChbc3RyaW5nT2YocmVhZCgpKSA/PyAnJywgcmVhZCgpXSk7XG4gICAgICBwb3NpdGlvbisrO1xuICAgICAgcmV0dXJuIG5ldyBKc29uT2JqZWN0KGVudHJpZXMpO1xuICAgIH1cbiAgICByZXR1cm4gbmV3IEpzb25MaXRlcmFsKHRva2VuKTtcbiAgfTtcbiAgcmV0dXJuIHJlYWQoKTtcbn1cblxuLyoqIExpa2UgYEpTT04uc3RyaW5naWZ5YCwgYnV0IGFsc28gYWNjZXB0cyBhIGBKc29uTm9kZWAgYW55d2hlcmUgaW4gdGhlIHZhbHVlLiAqL1xuZXhwb3J0IGZ1bmN0aW9uIHN0cmluZ2lmeUpzb24odmFsdWU6IHVua25vd24pOiBzdHJpbmcge1xuICBpZiAodmFsdWUgaW5zdGFuY2VvZiBKc29uTGl0ZXJhbCkgcmV0dXJuIHZhbHVlLnRleHQ7XG4gIGlmICh2YWx1ZSBpbnN0YW5jZW9mIEpzb25BcnJheSkgcmV0dXJuIHN0cmluZ2lmeUpzb24odmFsdWUuaXRlbXMpO1xuICBpZiAoQXJyYXkuaXNBcnJheSh2YWx1ZSkpIHJldHVybiBgWyR7dmFsdWUubWFwKHN0cmluZ2lmeUpzb24pLmpvaW4oJywnKX1dYDtcbiAgaWYgKHR5cGVvZiB2YWx1ZSAhPT0gJ29iamVjdCcgfHwgdmFsdWUgPT09IG51bGwpIHJldHVybiBKU09OLnN0cmluZ2lmeSh2YWx1ZSA/PyBudWxsKTtcbiAgY29uc3QgZW50cmllczogW3N0cmluZywgdW5rbm93bl1bXSA9IHZhbHVlIGluc3RhbmNlb2YgSnNvbk9iamVjdCA/IHZhbHVlLmVudHJpZXMgOiBPYmplY3QuZW50cmllcyh2YWx1ZSk7XG4gIGNvbnN0IHByZXNlbnQgPSBlbnRyaWVzLmZpbHRlcigoWywgbWVtYmVyXSkgPT4gbWVtYmVyICE9PSB1bmRlZmluZWQpO1xuICByZXR1cm4gYHske3ByZXNlbnQubWFwKChbbmFtZSwgbWVtYmVyXSkgPT4gYCR7SlNPTi5zdHJpbmdpZnkobmFtZSl9OiR7c3RyaW5naWZ5SnNvbihtZW1iZXIpfWApLmpvaW4oJywnKX19YDtcbn1cblxuLyoqIFJldHVybnMgdGhlIHZhbHVlIG9mIGEgc3RyaW5nLCBvciBgdW5kZWZpbmVkYCBmb3IgYW55IG90aGVyIG5vZGUuICovXG5leHBvcnQgZnVuY3Rpb24gc3RyaW5nT2Yobm9kZTogSnNvbk5vZGUgfCBudWxsIHwgdW5kZWZpbmVkKTogc3RyaW5nIHwgdW5kZWZpbmVkIHtcbiAgcmV0dXJuIG5vZGUgaW5zdGFuY2VvZiBKc29uTGl0ZXJhbCAmJiBub2RlLnRleHQuc3RhcnRzV2l0aCgnXCInKSA/IChKU09OLnBhcnNlKG5vZGUudGV4dCkgYXMgc3RyaW5nKSA6IHVuZGVmaW5lZDtcbn1cblxuLyoqIFJldHVybnMgYSBtZW1iZXIgb2YgYW4gb2JqZWN0LCBvciBgdW5kZWZpbmVkYCBpZiB0aGVyZSBpcyBub25lLiAqL1xuZXhwb3J0IGZ1bmN0aW9uIG1lbWJlck9mKG5vZGU6IEpzb25Ob2RlIHwgbnVsbCB8IHVuZGVmaW5lZCwgbmFtZTogc3RyaW5nKTogSnNvbk5vZGUgfCB1bmRlZmluZWQge1xuICByZXR1cm4gbm9kZSBpbnN0YW5jZW9mIEpzb25PYmplY3QgPyBub2RlLmVudHJpZXMuZmluZCgoW2tleV0pID0+IGtleSA9PT0gbmFtZSk/LlsxXSA6IHVuZGVmaW5lZDtcbn1cblxuLyoqIERlY2lkZXMgd2hldGhlciBhIGZpZWxkIHN0YXlzIGEgYEpzb25Ob2RlYC4gYHBhcmVudGAgaXMgdGhlIG5hbWUgb2YgdGhlIGVuY2xvc2luZyBmaWVsZC4gKi9cbnR5cGUgSXNFeGFjdCA9IChuYW1lOiBzdHJpbmcsIHBhcmVudDogc3RyaW5nKSA9PiBib29sZWFuO1xuXG5mdW5jdGlvbiB0b1BsYWluKG5vZGU6IEpzb25Ob2RlLCBpc0V4YWN0OiBJc0V4YWN0LCBwYXJlbnQ6IHN0cmluZyk6IHVua25vd24ge1xuICBpZiAobm9kZSBpbnN0YW5jZW9mIEpzb25MaXRlcmFsKSByZXR1cm4gSlNPTi5wYXJzZShub2RlLnRleHQpO1xuICBpZiAobm9kZSBpbnN0YW5jZW9mIEpzb25BcnJheSkgcmV0dXJuIG5vZGUuaXRlbXMubWFwKChpdGVtKSA9PiB0b1BsYWluKGl0ZW0sIGlzRXhhY3QsIHBhcmVudCkpO1xuICByZXR1cm4gT2JqZWN0LmZyb21FbnRyaWVzKFxuICAgIG5vZGUuZW50cmllcy5tYXAoKFtuYW1lLCBtZW1iZXJdKSA9PiB7XG4gICAgICBjb25zdCBpc051bGwgPSBtZW1iZXIgaW5zdGFuY2VvZiBKc29uTGl0ZXJhbCAmJiBtZW1iZXIudGV4dCA9PT0gJ251bGwnO1xuICAgICAgcmV0dXJuIFtuYW1lLCAhaXNOdWxsICYmIGlzRXhhY3QobmFtZSwgcGFyZW50KSA/IG1lbWJlciA6IHRvUGxhaW4obWVtYmVyLCBpc0V4YWN0LCBuYW1lKV07XG4gICAgfSksXG4gICk7XG59XG5cbi8qKiBQYXJzZXMgYSByZXNwb25zZSB0aGF0IGNvbnRhaW5zIHJlY29yZHM6IGEgYFRhcFJlc3BvbnNlYCwgYFRyaWFsUmVzcG9uc2VgIG9yIGBEZWFkTGV0dGVyUGFnZWAuICovXG5leHBvcnQgZnVuY3Rpb24gcGFyc2VSZWNvcmRzQm9keTxUPih0ZXh0OiBzdHJpbmcpOiBUIHtcbiAgY29uc3QgaXNFeGFjdDogSXNFeGFjdCA9IChuYW1lLCBwYXJlbnQpID0+XG4gICAgbmFtZSA9PT0gJ3ZhbHVlJyB8fCAobmFtZSA9PT0gJ2tleScgJiYgcGFyZW50ICE9PSAnaGVhZGVycycpIHx8IChuYW1lID09PSAnb2Zmc2V0JyAmJiBwYXJlbnQgIT09ICdzb3VyY2UnKTtcbiAgcmV0dXJuIHRvUGxhaW4ocGFyc2VKc29uKHRleHQpLCBpc0V4YWN0LCAnJykgYXMgVDtcbn1cblxuLyoqIFBhcnNlcyBhIHJlc3BvbnNlIHRoYXQgY29udGFpbnMgb2Zmc2V0czogYENvbm5lY3Rvck9mZnNldHNgLCBhbiBgT2Zmc2V0c1ByZXZpZXdgIG9yIGEgYFNhdmVwb2ludEluZm9gLiAqL1xuZXhwb3J0IGZ1bmN0aW9uIHBhcnNlT2Zmc2V0c0JvZHk8VD4odGV4dDogc3RyaW5nKTogVCB7XG4gIHJldHVybiB0b1BsYWluKHBhcnNlSnNvbih0ZXh0KSwgKF8sIHBhcmVudCkgPT4gcGFyZW50ID09PSAnb2Zmc2V0cycsICcnKSBhcyBUO1xufVxuIl0sCiAgIm1hcHBpbmdzIjogIjtBQUFBLE9BQU8sWUFBWTtBQUNuQixTQUFTLFlBQVk7OztBQ0dkLElBQU0sY0FBTixNQUFrQjtBQUFBLEVBQ2Q7QUFBQSxFQUVULFlBQVksTUFBYztBQUN4QixTQUFLLE9BQU87QUFBQSxFQUNkO0FBQ0Y7QUFFTyxJQUFNLFlBQU4sTUFBZ0I7QUFBQSxFQUNaO0FBQUEsRUFFVCxZQUFZLE9BQW1CO0FBQzdCLFNBQUssUUFBUTtBQUFBLEVBQ2Y7QUFDRjtBQUVPLElBQU0sYUFBTixNQUFpQjtBQUFBLEVBQ2I7QUFBQSxFQUVULFlBQVksU0FBK0I7QUFDekMsU0FBSyxVQUFVO0FBQUEsRUFDakI7QUFDRjtBQUtPLFNBQVMsVUFBVSxNQUF3QjtBQUNoRCxPQUFLLE1BQU0sSUFBSTtBQUVmLFFBQU0sU0FBUyxLQUFLLE1BQU0sa0RBQWtELEtBQUssQ0FBQztBQUNsRixNQUFJLFdBQVc7QUFDZixRQUFNLE9BQU8sTUFBZ0I7QUFDM0IsVUFBTSxRQUFRLE9BQU8sVUFBVSxLQUFLO0FBQ3BDLFFBQUksVUFBVSxLQUFLO0FBQ2pCLFlBQU0sUUFBb0IsQ0FBQztBQUMzQixhQUFPLE9BQU8sUUFBUSxNQUFNLElBQUssT0FBTSxLQUFLLEtBQUssQ0FBQztBQUNsRDtBQUNBLGFBQU8sSUFBSSxVQUFVLEtBQUs7QUFBQSxJQUM1QjtBQUNBLFFBQUksVUFBVSxLQUFLO0FBQ2pCLFlBQU0sVUFBZ0MsQ0FBQztBQUN2QyxhQUFPLE9BQU8sUUFBUSxNQUFNLElBQUssU0FBUSxLQUFLLENBQUMsU0FBUyxLQUFLLENBQUMsS0FBSyxJQUFJLEtBQUssQ0FBQyxDQUFDO0FBQzlFO0FBQ0EsYUFBTyxJQUFJLFdBQVcsT0FBTztBQUFBLElBQy9CO0FBQ0EsV0FBTyxJQUFJLFlBQVksS0FBSztBQUFBLEVBQzlCO0FBQ0EsU0FBTyxLQUFLO0FBQ2Q7QUFHTyxTQUFTLGNBQWMsT0FBd0I7QUFDcEQsTUFBSSxpQkFBaUIsWUFBYSxRQUFPLE1BQU07QUFDL0MsTUFBSSxpQkFBaUIsVUFBVyxRQUFPLGNBQWMsTUFBTSxLQUFLO0FBQ2hFLE1BQUksTUFBTSxRQUFRLEtBQUssRUFBRyxRQUFPLElBQUksTUFBTSxJQUFJLGFBQWEsRUFBRSxLQUFLLEdBQUcsQ0FBQztBQUN2RSxNQUFJLE9BQU8sVUFBVSxZQUFZLFVBQVUsS0FBTSxRQUFPLEtBQUssVUFBVSxTQUFTLElBQUk7QUFDcEYsUUFBTSxVQUErQixpQkFBaUIsYUFBYSxNQUFNLFVBQVUsT0FBTyxRQUFRLEtBQUs7QUFDdkcsUUFBTSxVQUFVLFFBQVEsT0FBTyxDQUFDLENBQUMsRUFBRSxNQUFNLE1BQU0sV0FBVyxNQUFTO0FBQ25FLFNBQU8sSUFBSSxRQUFRLElBQUksQ0FBQyxDQUFDLE1BQU0sTUFBTSxNQUFNLEdBQUcsS0FBSyxVQUFVLElBQUksQ0FBQyxJQUFJLGNBQWMsTUFBTSxDQUFDLEVBQUUsRUFBRSxLQUFLLEdBQUcsQ0FBQztBQUMxRztBQUdPLFNBQVMsU0FBUyxNQUF1RDtBQUM5RSxTQUFPLGdCQUFnQixlQUFlLEtBQUssS0FBSyxXQUFXLEdBQUcsSUFBSyxLQUFLLE1BQU0sS0FBSyxJQUFJLElBQWU7QUFDeEc7QUFVQSxTQUFTLFFBQVEsTUFBZ0IsU0FBa0IsUUFBeUI7QUFDMUUsTUFBSSxnQkFBZ0IsWUFBYSxRQUFPLEtBQUssTUFBTSxLQUFLLElBQUk7QUFDNUQsTUFBSSxnQkFBZ0IsVUFBVyxRQUFPLEtBQUssTUFBTSxJQUFJLENBQUMsU0FBUyxRQUFRLE1BQU0sU0FBUyxNQUFNLENBQUM7QUFDN0YsU0FBTyxPQUFPO0FBQUEsSUFDWixLQUFLLFFBQVEsSUFBSSxDQUFDLENBQUMsTUFBTSxNQUFNLE1BQU07QUFDbkMsWUFBTSxTQUFTLGtCQUFrQixlQUFlLE9BQU8sU0FBUztBQUNoRSxhQUFPLENBQUMsTUFBTSxDQUFDLFVBQVUsUUFBUSxNQUFNLE1BQU0sSUFBSSxTQUFTLFFBQVEsUUFBUSxTQUFTLElBQUksQ0FBQztBQUFBLElBQzFGLENBQUM7QUFBQSxFQUNIO0FBQ0Y7QUFHTyxTQUFTLGlCQUFvQixNQUFpQjtBQUNuRCxRQUFNLFVBQW1CLENBQUMsTUFBTSxXQUM5QixTQUFTLFdBQVksU0FBUyxTQUFTLFdBQVcsYUFBZSxTQUFTLFlBQVksV0FBVztBQUNuRyxTQUFPLFFBQVEsVUFBVSxJQUFJLEdBQUcsU0FBUyxFQUFFO0FBQzdDO0FBR08sU0FBUyxpQkFBb0IsTUFBaUI7QUFDbkQsU0FBTyxRQUFRLFVBQVUsSUFBSSxHQUFHLENBQUMsR0FBRyxXQUFXLFdBQVcsV0FBVyxFQUFFO0FBQ3pFOzs7QUQvRkEsS0FBSywrREFBK0QsTUFBTTtBQUN4RSxRQUFNLE9BQU87QUFDYixTQUFPLE1BQU0sY0FBYyxVQUFVLElBQUksQ0FBQyxHQUFHLElBQUk7QUFDakQsU0FBTyxNQUFNLGNBQWMsVUFBVSxxQkFBcUIsQ0FBQyxHQUFHLGNBQWM7QUFDOUUsQ0FBQztBQUVELEtBQUssNEJBQTRCLE1BQU07QUFDckMsYUFBVyxRQUFRLENBQUMsSUFBSSxTQUFTLE1BQU0sSUFBSSxFQUFHLFFBQU8sT0FBTyxNQUFNLFVBQVUsSUFBSSxHQUFHLFdBQVc7QUFDaEcsQ0FBQztBQUVELEtBQUssNERBQTRELE1BQU07QUFDckUsUUFBTSxRQUFRLEVBQUUsR0FBRyxDQUFDLEdBQUcsUUFBVyxHQUFHLEdBQUcsR0FBRyxRQUFXLEdBQUcsRUFBRSxHQUFHLE1BQU0sR0FBRyxNQUFNLEVBQUU7QUFDL0UsU0FBTyxNQUFNLGNBQWMsS0FBSyxHQUFHLEtBQUssVUFBVSxLQUFLLENBQUM7QUFDMUQsQ0FBQztBQUVELEtBQUssdURBQXVELE1BQU07QUFDaEUsUUFBTSxPQUNKO0FBQ0YsUUFBTSxPQUFPLGlCQUFtQyxJQUFJO0FBQ3BELFNBQU8sTUFBTSxLQUFLLFFBQVEsQ0FBQyxHQUFHLFFBQVEsSUFBSTtBQUMxQyxTQUFPLE1BQU0sY0FBYyxJQUFJLEdBQUcsSUFBSTtBQUN4QyxDQUFDO0FBRUQsS0FBSywwREFBMEQsTUFBTTtBQUNuRSxRQUFNLENBQUMsTUFBTSxJQUFJO0FBQUEsSUFDZjtBQUFBLEVBRUYsRUFBRTtBQUNGLFNBQU8sVUFBVSxRQUFRO0FBQUEsSUFDdkIsV0FBVztBQUFBLElBQ1gsUUFBUSxVQUFVLGtCQUFrQjtBQUFBLElBQ3BDLEtBQUssVUFBVSxLQUFLO0FBQUEsSUFDcEIsT0FBTztBQUFBLElBQ1AsU0FBUyxDQUFDLEVBQUUsS0FBSyxLQUFLLE9BQU8sVUFBVSxNQUFNLEVBQUUsQ0FBQztBQUFBLElBQ2hELFFBQVEsRUFBRSxRQUFRLEtBQUs7QUFBQSxFQUN6QixDQUFDO0FBQ0gsQ0FBQzsiLAogICJuYW1lcyI6IFtdCn0K

@@ -1,0 +1,125 @@
+// Describes and combines the entries of a connector's history.
+
+import type { HistoryEntry, HistoryPage, SettingChange } from '../../api/types';
+import type { Mark } from '../../charts/layout';
+import type { IconName, Tone } from '../../components';
+import { formatDate, formatTime, plural, sentence } from '../../format';
+
+export const VERSION_ACTIONS = ['created', 'changed', 'rolled_back', 'deleted'];
+
+/** The actions that can explain a change in a chart. */
+export const MARKED_ACTIONS = [
+  ...VERSION_ACTIONS,
+  'paused',
+  'resumed',
+  'stopped',
+  'restarted',
+  'offsets_changed',
+  'replayed',
+];
+
+const ICONS: Record<string, [IconName, Tone?]> = {
+  created: ['plus'],
+  changed: ['edit'],
+  rolled_back: ['undo'],
+  deleted: ['trash', 'bad'],
+  paused: ['pause', 'muted'],
+  resumed: ['play', 'muted'],
+  stopped: ['stop', 'muted'],
+  restarted: ['restart', 'muted'],
+  offsets_changed: ['flag', 'muted'],
+  replayed: ['restart', 'muted'],
+  records_viewed: ['search', 'muted'],
+  failed: ['cross', 'bad'],
+  recovered: ['check', 'ok'],
+};
+
+export interface Description {
+  icon: IconName;
+  tone?: Tone;
+  /** Follows the name of the user, if there is one. */
+  title: string;
+  detail: string;
+}
+
+function changesText([first, ...others]: SettingChange[]): string {
+  if (!first || others.length > 0) return plural(first ? others.length + 1 : 0, 'setting');
+  return first.before === first.after
+    ? first.name
+    : `${first.name}: ${first.before ?? 'not set'} → ${first.after ?? 'not set'}`;
+}
+
+/** Returns what was done, and the details. */
+function wordsFor(entry: HistoryEntry): [string, string] {
+  const { action, version, summary, changes } = entry;
+  if (action === 'created')
+    return ['created the connector', `version ${version} · ${plural(changes.length, 'setting')}`];
+  if (action === 'changed')
+    return [
+      `saved version ${version}${entry.outside ? ' outside' : ''}`,
+      changes.length > 0 ? changesText(changes) : summary,
+    ];
+  if (action === 'rolled_back') return [summary, `saved as version ${version}`];
+  if (['deleted', 'paused', 'resumed', 'stopped'].includes(action)) return [`${action} the connector`, ''];
+  const colon = summary.indexOf(': ');
+  return colon < 0 ? [summary, ''] : [summary.slice(0, colon), summary.slice(colon + 2)];
+}
+
+export function describeEntry(entry: HistoryEntry): Description {
+  const [icon, tone] = ICONS[entry.action] ?? ['info', 'muted'];
+  const [title, detail] = wordsFor(entry);
+  return {
+    icon,
+    tone,
+    title: entry.user ? title : sentence(title),
+    detail: [entry.note, detail].filter(Boolean).join(' · '),
+  };
+}
+
+export function chartMarks(entries: HistoryEntry[]): Mark[] {
+  return entries.map(({ time, version, action }) => ({
+    timeMs: time,
+    label: version === null ? action.replace('_', ' ') : `version ${version}`,
+  }));
+}
+
+/** Returns the version that `version` replaced, if the entries go back that far and it is not the first. */
+export function previousVersion(entries: HistoryEntry[], version: number): number | undefined {
+  const [entry, previous] = entries
+    .slice(
+      Math.max(
+        0,
+        entries.findIndex((each) => each.version === version),
+      ),
+    )
+    .filter((each) => each.version !== null);
+  if (entry?.version !== version || entry.action === 'created') return undefined;
+  return previous?.version ?? undefined;
+}
+
+/** Adds the entries that were known to the newest page, so that they do not disappear as new ones arrive. */
+export function extendPage(newest: HistoryPage, known: HistoryPage | undefined): HistoryPage {
+  const overlap = known?.entries.findIndex((entry) => entry.id === newest.entries.at(-1)?.id) ?? -1;
+  if (!known || overlap < 0) return newest;
+  return { ...newest, entries: [...newest.entries, ...known.entries.slice(overlap + 1)], next: known.next };
+}
+
+/** Returns the part of a rollback's changes that a dry run can use. Hidden values keep their present secrets. */
+export function trialPatch(changes: SettingChange[]): Record<string, string | null> {
+  return Object.fromEntries(
+    changes.filter(({ after }) => !after?.includes('[hidden]')).map(({ name, after }) => [name, after]),
+  );
+}
+
+const isSameDay = (a: number, b: number) => formatDate(a) === formatDate(b);
+
+/** 14:02 for today, and otherwise the date */
+export function formatShortTime(timeMs: number, nowMs: number): string {
+  if (isSameDay(timeMs, nowMs)) return formatTime(timeMs).slice(0, 5);
+  return formatDate(timeMs).replace(` ${new Date(nowMs).getFullYear()}`, '');
+}
+
+/** at 14:02, or on 14 Dec */
+export function formatWhen(timeMs: number, nowMs: number): string {
+  return `${isSameDay(timeMs, nowMs) ? 'at' : 'on'} ${formatShortTime(timeMs, nowMs)}`;
+}

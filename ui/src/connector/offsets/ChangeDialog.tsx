@@ -1,0 +1,141 @@
+import type { ComponentChildren } from 'preact';
+import { useState } from 'preact/hooks';
+import { useDebounced, useLoad } from '../../api/hooks';
+import { stringifyJson } from '../../api/json';
+import type { PartitionPreview } from '../../api/types';
+import {
+  type Column,
+  ConfirmDialog,
+  type Effect,
+  Effects,
+  ErrorMessage,
+  Icon,
+  Loading,
+  Table,
+  toast,
+} from '../../components';
+import { formatCount } from '../../format';
+import { useLeaveGuard } from '../../router';
+import { visible } from '../../visible';
+import type { DialogProps } from '../connector';
+import { changeOffsets, previewChange, type Target } from './change';
+import { ROWS_MAX } from './columns';
+import { formatInteger, integerOf, offsetText, partitionName } from './positions';
+
+const COLUMNS: Column<PartitionPreview>[] = [
+  { header: 'Partition', wrap: true, cell: (row) => <code>{visible(partitionName(row.partition))}</code> },
+  { header: 'From', wrap: true, cell: (row) => <code class="muted">{visible(offsetText(row.from))}</code> },
+  { header: 'To', wrap: true, cell: (row) => <code>{visible(offsetText(row.to))}</code> },
+];
+
+const SINK_COLUMNS: Column<PartitionPreview>[] = [
+  ...COLUMNS,
+  { header: 'Read again', width: 120, numeric: true, cell: (row) => formatInteger(integerOf(row.read_again)) },
+  { header: 'Skipped', width: 120, numeric: true, cell: (row) => formatInteger(integerOf(row.left_out)) },
+];
+
+function effectsOf(preview: PartitionPreview[], isSink: boolean, isStopped: boolean): Effect[] {
+  const total = (field: 'read_again' | 'left_out') =>
+    preview.reduce((sum, row) => sum + (integerOf(row[field]) ?? 0n), 0n);
+  const records = (count: bigint) => `up to ${formatInteger(count)} ${count === 1n ? 'record' : 'records'}`;
+  const effects: (Effect | false)[] = [
+    total('left_out') > 0n && {
+      kind: 'warn',
+      text: `Skips ${records(total('left_out'))}, which the sink will not write.`,
+    },
+    total('read_again') > 0n && {
+      kind: 'warn',
+      text: `Reads ${records(total('read_again'))} again, which can cause duplicates.`,
+    },
+    !isSink && { kind: 'warn', text: 'The source continues from the new offsets, so it may repeat or skip records.' },
+    preview.length > ROWS_MAX && {
+      kind: 'info',
+      text: `The table shows ${ROWS_MAX} of ${formatCount(preview.length)} partitions.`,
+    },
+    { kind: 'info', icon: 'flag', text: 'A savepoint is made first, with which you can undo the change.' },
+    {
+      kind: 'info',
+      icon: 'stop',
+      text: isStopped
+        ? 'The connector stays stopped.'
+        : 'The connector is stopped for the change, and then returns to its present state. Keep this page open until then.',
+    },
+  ];
+  return effects.filter((effect) => effect !== false);
+}
+
+interface Props extends DialogProps {
+  title: string;
+  confirmLabel: string;
+  /** Undefined while the user's input is incomplete. */
+  target: Target | undefined;
+  /** Inputs or explanations above the preview. */
+  children?: ComponentChildren;
+}
+
+/** Shows the dry run of an offset change, and carries it out. */
+export function ChangeDialog({ connector, title, confirmLabel, target, children, onClose }: Props) {
+  const { name, health } = connector;
+  const isSink = health.summary.type === 'sink';
+  const [isStopped] = useState(health.connector.state === 'STOPPED');
+  const [step, setStep] = useState<string>();
+  useLeaveGuard(step !== undefined);
+  // The records of a `skip` contain bigints, and never change.
+  const key = target?.kind === 'skip' ? target.kind : stringifyJson(target);
+  const isSettled = useDebounced(key, 300) === key;
+  const preview = useLoad(async (signal) => target && previewChange(name, target, signal), [key], {
+    enabled: isSettled,
+  });
+
+  async function confirm(note: string) {
+    if (!target) return;
+    try {
+      toast(
+        `Changed the offsets. The savepoint ${await changeOffsets(name, target, note, setStep)} undoes the change.`,
+      );
+    } finally {
+      setStep(undefined);
+      connector.reload();
+    }
+  }
+  return (
+    <ConfirmDialog
+      title={title}
+      confirmLabel={confirmLabel}
+      danger
+      wide
+      withNote
+      disabled={!preview.data}
+      onConfirm={confirm}
+      onClose={onClose}
+    >
+      {children}
+      {target && !preview.data && !preview.error && <Loading rows={3} />}
+      {preview.data && (
+        <>
+          <div class="boxed offsets-preview">
+            <Table
+              label="Offset changes"
+              columns={isSink ? SINK_COLUMNS : COLUMNS}
+              rows={preview.data.slice(0, ROWS_MAX)}
+              rowKey={(_, index) => index}
+              empty="The connector has no offsets."
+            />
+          </div>
+          <Effects effects={effectsOf(preview.data, isSink, isStopped)} />
+        </>
+      )}
+      <ErrorMessage message={preview.error?.message} />
+      {step && <Progress>{step}</Progress>}
+    </ConfirmDialog>
+  );
+}
+
+export function Progress({ children }: { children: string }) {
+  return (
+    <p class="row muted" role="status">
+      <Icon name="spinner" class="spin" />
+      {children}…
+    </p>
+  );
+}

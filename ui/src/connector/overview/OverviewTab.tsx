@@ -1,0 +1,37 @@
+import { useEffect } from 'preact/hooks';
+import { api, path } from '../../api/client';
+import { usePoll } from '../../api/hooks';
+import type { HistoryPage } from '../../api/types';
+import type { ConnectorProps } from '../connector';
+import { chartMarks, MARKED_ACTIONS } from '../history/entries';
+import { Charts } from './Charts';
+import { ErrorsCard } from './ErrorsCard';
+import { Pipeline } from './Pipeline';
+import { ProblemBanner } from './ProblemBanner';
+import { TasksCard } from './TasksCard';
+import './overview.css';
+
+export function OverviewTab({ connector }: ConnectorProps) {
+  const { name, health } = connector;
+  const query = { limit: 20, action: MARKED_ACTIONS };
+  const history = usePoll(
+    (signal) => api.get<HistoryPage>(path`connectors/${name}/history`, { query, signal }),
+    30_000,
+    [name],
+  );
+  useEffect(() => {
+    if (history.data) history.reload();
+  }, [health.summary.changed?.version, health.connector.state_since_ms]);
+  const entries = history.data?.entries ?? [];
+  return (
+    <>
+      <ProblemBanner connector={connector} entries={entries} />
+      <Charts connector={connector} marks={chartMarks(entries)} />
+      <Pipeline connector={connector} />
+      <div class="two">
+        <ErrorsCard connector={connector} />
+        <TasksCard connector={connector} />
+      </div>
+    </>
+  );
+}
