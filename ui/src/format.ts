@@ -101,6 +101,11 @@ export function sentence(text: string): string {
   return /^[a-z]+( |: |$)/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text;
 }
 
+/** Turns the cause of a problem into a headline. A rejection's cause starts with the name of a step. */
+export function formatCause(cause: string): string {
+  return sentence(cause.replace(/^(\S+)(?= rejects .* records$)/, 'the step “$1”'));
+}
+
 export function simpleClassName(className: string): string {
   return className.slice(className.lastIndexOf('.') + 1);
 }

@@ -122,6 +122,7 @@ function Entries({ page, query }: { page: HistoryPage; query: URLSearchParams })
         rows={page.entries}
         rowKey={(entry) => entry.id}
         minWidth={960}
+        stacks
         empty={empty}
       />
       {(page.next || query.has('before')) && (

@@ -18,16 +18,18 @@ interface TableProps<Row> {
   rowKey(row: Row, index: number): string | number;
   /** Below this width in pixels, the table scrolls sideways. */
   minWidth?: number;
+  /** On a phone, shows each row as a paragraph instead of scrolling. Numeric cells then repeat their header. */
+  stacks?: boolean;
   /** Shown instead of a table without rows. */
   empty?: ComponentChildren;
 }
 
-export function Table<Row>({ label, columns, rows, rowKey, minWidth = 560, empty }: TableProps<Row>) {
+export function Table<Row>({ label, columns, rows, rowKey, minWidth = 560, stacks, empty }: TableProps<Row>) {
   if (rows.length === 0 && empty) return typeof empty === 'string' ? <p class="table-empty">{empty}</p> : empty;
   const classOf = (column: Column<Row>) => (column.numeric ? 'num' : column.wrap ? 'wrapped' : undefined);
   return (
     <div class="scroll" role="group" aria-label={label} tabIndex={0}>
-      <table aria-label={label} style={{ minWidth: `${minWidth}px` }}>
+      <table aria-label={label} class={stacks ? 'stacks' : undefined} style={{ '--min-width': `${minWidth}px` }}>
         <thead>
           <tr>
             {columns.map((column, index) => (
@@ -46,7 +48,7 @@ export function Table<Row>({ label, columns, rows, rowKey, minWidth = 560, empty
           {rows.map((row, rowIndex) => (
             <tr key={rowKey(row, rowIndex)}>
               {columns.map((column, index) => (
-                <td key={index} class={classOf(column)}>
+                <td key={index} class={classOf(column)} data-label={(column.numeric && column.header) || undefined}>
                   {column.cell(row)}
                 </td>
               ))}

@@ -13,7 +13,8 @@ import { workerStatus } from '../workers/status';
 import { countIn, tilesOf } from './rows';
 
 const TILES_MAX = 200;
-/** Up to this number of connectors, the tiles have room for names. */
+/** Up to these numbers of connectors, the tiles have room for an icon and for a name. */
+const ICON_TILES_MAX = 45;
 const NAMED_TILES_MAX = 6;
 const WORKERS_MAX = 3;
 const STATE_TONES = [
@@ -27,10 +28,11 @@ const STATE_TONES = [
 function HealthMap({ connectors }: { connectors: ConnectorSummary[] }) {
   const tiles = tilesOf(connectors, TILES_MAX);
   const named = tiles.length <= NAMED_TILES_MAX;
-  const rows = named ? Math.ceil(tiles.length / 2) : Math.max(Math.ceil(Math.sqrt(tiles.length / 8)), 2);
+  const large = tiles.length <= ICON_TILES_MAX;
+  const rows = named ? Math.ceil(tiles.length / 2) : Math.min(Math.ceil(Math.sqrt(tiles.length / 5)), 5);
   return (
     <div
-      class={classes('health-map', named && 'named')}
+      class={classes('health-map', large && 'large', named && 'named')}
       style={{ gridTemplateRows: `repeat(${rows}, 1fr)` }}
       aria-hidden="true"
     >
@@ -42,7 +44,7 @@ function HealthMap({ connectors }: { connectors: ConnectorSummary[] }) {
           tabIndex={-1}
           title={`${visible(name)}: ${HEALTH[health].label}${size > 1 ? ` (the worst of ${size})` : ''}`}
         >
-          {named && <Icon name={HEALTH[health].icon} />}
+          {large && <Icon name={HEALTH[health].icon} />}
           {named && <span class="clip">{visible(name)}</span>}
         </a>
       ))}

@@ -3,7 +3,7 @@ import { useAction } from '../api/hooks';
 import type { Problem } from '../api/types';
 import { serverNow, useCluster } from '../cluster/cluster';
 import { Button, Card, HealthBadge, toast } from '../components';
-import { formatAge, formatDateTime, listNames, plural, sentence } from '../format';
+import { formatAge, formatCause, formatDateTime, listNames, plural } from '../format';
 import { useSession } from '../session/session';
 import { visible } from '../visible';
 import { forEachConnector, REQUESTS } from './bulk';
@@ -23,7 +23,7 @@ function ProblemRow({ problem }: { problem: Problem }) {
     await forEachConnector(connectors, (name) => REQUESTS.restartFailed(name, {})).finally(reload);
     toast(`Restarting what has failed in ${listNames(connectors)}.`);
   });
-  const cause = visible(sentence(problem.cause));
+  const cause = visible(formatCause(problem.cause));
   return (
     <li class="problem">
       <HealthBadge health={problem.health} />

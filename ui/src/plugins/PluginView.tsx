@@ -10,7 +10,7 @@ import { visible } from '../visible';
 import { isConnector, typeLabel, usePlugins } from './plugins';
 
 const COLUMNS: Column<ConfigKeyInfo>[] = [
-  { header: 'Setting', width: 320, wrap: true, cell: (setting) => <code>{setting.name}</code> },
+  { header: 'Setting', width: 400, wrap: true, cell: (setting) => <code>{setting.name}</code> },
   { header: 'Type', width: 96, cell: (setting) => <span class="muted">{setting.type.toLowerCase()}</span> },
   {
     header: 'Default',
@@ -70,6 +70,7 @@ export function PluginView({ className }: { className: string }) {
                 .sort((a, b) => Number(b.required) - Number(a.required))}
               rowKey={(setting) => setting.name}
               minWidth={960}
+              stacks
               empty={data.length > 0 ? 'No setting matches the filter.' : 'This plugin has no settings.'}
             />
           )}

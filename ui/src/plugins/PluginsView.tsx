@@ -81,6 +81,7 @@ function PluginTable({ plugins }: { plugins: PluginInfo[] }) {
         rows={found.filter(({ type }) => group.includes(type))}
         rowKey={(plugin) => `${plugin.class} ${plugin.type} ${plugin.version}`}
         minWidth={1080}
+        stacks
         empty="No plugin matches the filter."
       />
     </>

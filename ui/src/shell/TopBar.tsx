@@ -84,13 +84,7 @@ export function TopBar({ route, onSearch, onSkip }: TopBarProps) {
           </a>
         ))}
       </nav>
-      <button
-        type="button"
-        class="btn jump"
-        aria-label="Go to a connector"
-        aria-keyshortcuts="Control+K Meta+K"
-        onClick={onSearch}
-      >
+      <button type="button" class="btn jump" aria-keyshortcuts="Control+K Meta+K" onClick={onSearch}>
         <Icon name="search" />
         <span>Go to a connector</span>
         <kbd class="push">{navigator.userAgent.includes('Mac') ? '⌘ K' : 'Ctrl K'}</kbd>

@@ -2,7 +2,7 @@ import { useState } from 'preact/hooks';
 import { api } from '../api/client';
 import { useLoad } from '../api/hooks';
 import type { Check, CheckOutcome, ClusterChecks } from '../api/types';
-import { Button, Card, type IconName, Loaded, Tag, type Tone } from '../components';
+import { Button, Card, Icon, type IconName, Loaded, Tag, type Tone } from '../components';
 import { listNames, sentence } from '../format';
 import { visible } from '../visible';
 
@@ -52,7 +52,14 @@ function Results({ checks }: ClusterChecks) {
           <Tag tone={tone} icon={icon}>
             {label}
           </Tag>
-          <p>{sentence(passed.join(', '))}</p>
+          <ul class="passed-checks">
+            {passed.map((name) => (
+              <li key={name} class="row">
+                <Icon name="tick" class="ok" />
+                {sentence(name)}
+              </li>
+            ))}
+          </ul>
         </li>
       )}
     </ul>
@@ -69,7 +76,7 @@ export function Checks() {
     </Button>
   );
   return (
-    <Card title="Cluster checks" subtitle="run on every worker" actions={again}>
+    <Card title="Cluster checks" actions={again}>
       <Loaded resource={checks}>{(data) => <Results checks={data.checks} />}</Loaded>
     </Card>
   );

@@ -112,6 +112,7 @@ function WorkerTable({ overview }: { overview: Overview }) {
         rows={workers}
         rowKey={(worker) => worker.worker_id}
         minWidth={1000}
+        stacks
         empty="No worker has joined the cluster yet."
       />
       {evicting && <EvictDialog worker={evicting} onClose={() => setEvicting(null)} />}
