@@ -39,7 +39,10 @@ test('lists of names are shortened', () => {
 test('capitalizing a message leaves names alone', () => {
   assert.equal(format.formatCause('the file is missing'), 'The file is missing');
   assert.equal(format.formatCause('batch.size is invalid'), 'batch.size is invalid');
-  assert.equal(format.formatCause('cast rejects 5% of the records'), 'The step “cast” rejects 5% of the records');
+  assert.equal(
+    format.formatCause('cast rejects 5% of the records'),
+    'The transformation “cast” rejects 5% of the records',
+  );
 });
 
 test('a plugin is labelled with its system', () => {

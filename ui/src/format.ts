@@ -101,9 +101,10 @@ export function sentence(text: string): string {
   return /^[a-z]+( |: |$)/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text;
 }
 
-/** Turns the cause of a problem into a headline. A rejection's cause starts with the name of a step. */
+/** Turns the cause of a problem into a headline. A rejection's cause may start with a transformation's alias. */
 export function formatCause(cause: string): string {
-  return sentence(cause.replace(/^(\S+)(?= rejects .* records$)/, 'the step “$1”'));
+  const alias = /^(?!Kafka )\S+(?= (rejects .*% of the|has recently rejected) records$)/;
+  return sentence(cause.replace(alias, 'the transformation “$&”'));
 }
 
 export function simpleClassName(className: string): string {

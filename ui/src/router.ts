@@ -13,8 +13,7 @@ export function startRouter(): void {
   fragment.set(location.hash);
   addEventListener('hashchange', () => {
     // The query counts too: it selects the plugin of a new connector.
-    const leaves = location.hash !== fragment.get();
-    if (leaves && unsavedViews > 0 && !confirm('Discard your unsaved changes?')) {
+    if (unsavedViews > 0 && !confirm('Discard your unsaved changes?')) {
       history.pushState(null, '', fragment.get());
       return;
     }

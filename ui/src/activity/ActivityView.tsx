@@ -9,15 +9,14 @@ import {
   type Column,
   Empty,
   Icon,
-  type IconName,
   Loaded,
   PageHeader,
   SearchInput,
   Segmented,
   Table,
   Tag,
-  type Tone,
 } from '../components';
+import { describeEntry, VERSION_ACTIONS } from '../connector/history/entries';
 import { sentence, UNKNOWN } from '../format';
 import { href, useQuery, useTitle } from '../router';
 import { visible } from '../visible';
@@ -27,7 +26,7 @@ const PAGE_SIZE = 100;
 
 const KINDS = [
   { value: 'all', label: 'Everything', actions: [] },
-  { value: 'changes', label: 'Changes', actions: ['created', 'changed', 'rolled_back', 'deleted'] },
+  { value: 'changes', label: 'Changes', actions: VERSION_ACTIONS },
   {
     value: 'operations',
     label: 'Operations',
@@ -37,24 +36,8 @@ const KINDS = [
   { value: 'records', label: 'Record access', actions: ['records_viewed'] },
 ] as const;
 
-const MARKS: Record<string, [IconName, Tone]> = {
-  created: ['plus', 'accent'],
-  changed: ['edit', 'accent'],
-  rolled_back: ['undo', 'accent'],
-  deleted: ['trash', 'accent'],
-  paused: ['pause', 'muted'],
-  resumed: ['play', 'muted'],
-  stopped: ['stop', 'muted'],
-  restarted: ['restart', 'muted'],
-  offsets_changed: ['flag', 'muted'],
-  replayed: ['restart', 'muted'],
-  records_viewed: ['search', 'muted'],
-  failed: ['cross', 'bad'],
-  recovered: ['check', 'ok'],
-};
-
 function What({ entry }: { entry: HistoryEntry }) {
-  const [icon, tone] = MARKS[entry.action] ?? ['info', 'muted'];
+  const { icon, tone } = describeEntry(entry);
   const summary = visible(sentence(entry.summary));
   const note = entry.note && visible(entry.note);
   return (

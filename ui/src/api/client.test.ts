@@ -13,7 +13,7 @@ function respondWith(context: TestContext, ...responses: Response[]) {
 }
 
 test('URLs are relative, and names and notes are encoded', async (context) => {
-  const requests = respondWith(context, new Response('{"a":1}', { headers: { ETag: '"8"' } }));
+  const requests = respondWith(context, new Response('{"a":1}', { headers: { ETag: 'W/"8"' } }));
   const options = { query: { expand: ['a&b', 'c'], since: null }, dryRun: true, ifMatch: '"7"', note: 'für\nmich' };
   const response = await request('PATCH', path`connectors/${'a/b?'}/config`, options);
   assert.deepEqual(response, { body: { a: 1 }, etag: '"8"', status: 200 });

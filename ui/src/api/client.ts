@@ -136,7 +136,8 @@ export async function request<T>(
   if (!response.ok) throw new ApiError(response.status, failureMessage(response.status, text));
   try {
     const body = (text ? (options.parse ?? JSON.parse)(text) : undefined) as T;
-    return { body, etag: response.headers.get('ETag'), status: response.status };
+    // A proxy that compresses responses makes their tags weak, and a weak tag never satisfies If-Match.
+    return { body, etag: response.headers.get('ETag')?.replace(/^W\//, '') ?? null, status: response.status };
   } catch {
     throw new ApiError(0, 'The response is not JSON. A proxy may have answered instead of the worker.');
   }

@@ -1,11 +1,13 @@
 import type { ComponentChildren } from 'preact';
-import { useState } from 'preact/hooks';
+import { useEffect, useRef, useState } from 'preact/hooks';
 import { errorMessage } from '../api/client';
 import { useLoad } from '../api/hooks';
 import { Button } from './Button';
 import { Dialog } from './Dialog';
 import { type Effect, Effects } from './Effects';
+import { NoteInput } from './NoteInput';
 import { ErrorMessage, Loading } from './States';
+import { toast } from './Toasts';
 
 interface ConfirmDialogProps {
   title: string;
@@ -34,14 +36,23 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
   const [failure, setFailure] = useState<string>();
   const effects = [...(previewed.data ?? []), ...(props.effects ?? [])];
   const unchecked = preview !== undefined && previewed.data === undefined;
+  const isOpen = useRef(true);
+  useEffect(
+    () => () => {
+      isOpen.current = false;
+    },
+    [],
+  );
 
   async function confirm() {
     setBusy(true);
     setFailure(undefined);
     try {
       await props.onConfirm(note.trim());
-      onClose();
+      if (isOpen.current) onClose();
     } catch (error) {
+      // Closing the dialog does not take back a request that has been sent.
+      if (!isOpen.current) toast(errorMessage(error), 'bad');
       setFailure(errorMessage(error));
       setBusy(false);
     }
@@ -66,17 +77,7 @@ export function ConfirmDialog(props: ConfirmDialogProps) {
       {unchecked && !previewed.error && <Loading rows={2} />}
       {effects.length > 0 && <Effects effects={effects} />}
       {props.children}
-      {props.withNote && (
-        <label class="input">
-          <input
-            aria-label="Note for the history"
-            placeholder="Note for the history (optional)"
-            maxLength={300}
-            value={note}
-            onInput={(event) => setNote(event.currentTarget.value)}
-          />
-        </label>
-      )}
+      {props.withNote && <NoteInput value={note} onInput={setNote} />}
       <ErrorMessage message={failure ?? previewed.error?.message} />
     </Dialog>
   );

@@ -10,6 +10,7 @@ export { Icon, type IconName } from './Icon';
 export { SearchInput, Segmented, Select } from './Inputs';
 export { Banner, Card, PageHeader, Tabs } from './Layout';
 export { Menu, type MenuItem } from './Menu';
+export { NoteInput } from './NoteInput';
 export { Empty, ErrorMessage, ErrorState, Loaded, Loading } from './States';
 export { type Column, Table } from './Table';
 export { HEALTH, HealthBadge, Status, Tag, type Tone } from './Tag';

@@ -101,7 +101,7 @@ function RatePanel({ overview, series }: { overview: Overview; series: ClusterSe
           height={68}
         />
       ) : (
-        <span class="skeleton chart-placeholder" />
+        <span class="skeleton rates-placeholder" />
       )}
     </section>
   );

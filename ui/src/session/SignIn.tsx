@@ -1,5 +1,5 @@
 import './sign-in.css';
-import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { ApiError, errorMessage } from '../api/client';
 import type { WhoAmI } from '../api/types';
 import { Button, ErrorMessage, Segmented } from '../components';
@@ -42,7 +42,7 @@ function CredentialsForm({
 }) {
   const form = useRef<HTMLFormElement>(null);
   const [busy, setBusy] = useState(false);
-  useLayoutEffect(() => form.current?.querySelector('input')?.focus(), []);
+  useEffect(() => form.current?.querySelector('input')?.focus(), []);
 
   async function submit(event: SubmitEvent) {
     event.preventDefault();
@@ -121,6 +121,10 @@ function wording({ user, prompt }: Session): [title: string, text: string] {
 export function SignIn({ identity }: { identity: WhoAmI }) {
   const session = useSession();
   const [title, text] = wording(session);
+  // A modal dialog of the view behind this page would block it, even though that view is hidden.
+  useLayoutEffect(() => {
+    for (const dialog of document.querySelectorAll('dialog')) dialog.close();
+  }, []);
   const lacksRole = session.user !== null && session.prompt === null;
   return (
     <main class="sign-in">

@@ -12,6 +12,7 @@ const IDENTITY_POLL_MS = 60_000;
 export function App() {
   const { identity, user, prompt, can } = useSession();
   const { error, reload } = usePoll(refreshIdentity, IDENTITY_POLL_MS, []);
+  const signingIn = prompt !== null || !can('view');
   if (!identity) {
     return (
       <>
@@ -24,7 +25,6 @@ export function App() {
       </>
     );
   }
-  const signingIn = prompt !== null || !can('view');
   return (
     <>
       {signingIn && <SignIn identity={identity} />}

@@ -8,12 +8,14 @@ const asSentence = (text: string) => `${sentence(text).replace(/\.$/, '')}.`;
 
 function CurrentBanner({ onWorkersPage }: { onWorkersPage: boolean }) {
   const { overview, error, reload } = useCluster();
-  if (!overview) return null;
+  if (!overview || error?.status === 401) return null;
   if (error) {
     return (
       <Banner
         tone="bad"
-        title="The connection to the worker is lost"
+        title={
+          [0, 502, 504].includes(error.status) ? 'The connection to the worker is lost' : 'This page is not up to date'
+        }
         actions={
           <Button icon="restart" onClick={reload}>
             Try now

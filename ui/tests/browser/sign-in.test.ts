@@ -52,10 +52,13 @@ browserTest('an expired session asks again, and keeps what was typed', { user: n
   await tab.open('#/workers');
   await enterPassword(page, 'ops', passwordOf('ops'));
   await page.getByLabel('Logger', { exact: true }).fill('half typed');
+  await page.getByRole('button', { name: 'Go to a connector' }).click();
+  await page.getByRole('dialog').waitFor();
   await expire(page, `Basic ${btoa('ops:changed')}`);
   await page.getByRole('heading', { name: 'Your session has expired' }).waitFor();
   assert.ok(await page.getByRole('heading', { name: 'Workers' }).isHidden());
   await page.unrouteAll();
+  await page.getByLabel('User name').click();
   await enterPassword(page, 'ops', passwordOf('ops'));
   await page.getByText('Live', { exact: true }).waitFor();
   assert.equal(await page.getByLabel('Logger', { exact: true }).inputValue(), 'half typed');
