@@ -81,9 +81,12 @@ async fn open_as(backend: Arc<dyn Backend>, worker: Option<&str>) -> ConfigStore
 /// Opens a store whose worker has joined the cluster and supports delegated writes and write leases.
 async fn open_member(backend: Arc<dyn Backend>, worker: &str) -> ConfigStore {
     let store = open_as(backend, Some(worker)).await;
-    let record = MemberRecord { lease_ms: Some(500), respects_write_leases: true, ..member(1) };
-    store.append(&config_writes::member_joined(worker, record), TIMEOUT).await.unwrap();
+    store.append(&config_writes::member_joined(worker, current_member()), TIMEOUT).await.unwrap();
     store
+}
+
+fn current_member() -> MemberRecord {
+    MemberRecord { lease_ms: Some(500), respects_write_leases: true, ..member(1) }
 }
 
 /// Returns the member record of an older worker version, which has no `lease_ms` and does not support delegated writes.

@@ -184,10 +184,9 @@ async fn holder_executes_delegated_writes_without_takeover() {
 }
 
 /// Returns a member that executes no delegated writes, although the other workers regard it as the last holder of the
-/// id. With a `lease_ms`, they also believe that it supports delegated writes.
-async fn unresponsive_holder(cluster: &TestCluster, lease_ms: Option<u64>) -> ConfigStore {
+/// id. They go by `record` to decide whether it supports them.
+async fn unresponsive_holder(cluster: &TestCluster, record: MemberRecord) -> ConfigStore {
     let silent = open_configs(cluster.backend.clone()).await;
-    let record = MemberRecord { lease_ms, ..member(1) };
     silent.append(&config_writes::member_joined("silent", record), TIMEOUT).await.unwrap();
     mark_as_last_holder(&silent).await;
     silent
@@ -207,7 +206,7 @@ async fn timed_out_delegation_is_written_exactly_once() {
     let slow =
         FaultyBackend { take_over_delay: Duration::from_millis(300), ..FaultyBackend::new(cluster.backend.clone()) };
     let [store, third] = [open_member(cluster.backend.clone(), "w").await, open_member(Arc::new(slow), "third").await];
-    let silent = unresponsive_holder(&cluster, Some(500)).await;
+    let silent = unresponsive_holder(&cluster, current_member()).await;
     for (name, third_worker_writes) in [("a", false), ("b", true)] {
         mark_as_last_holder(&silent).await;
         store.log().read_to_end(TIMEOUT).await.unwrap();
@@ -242,7 +241,9 @@ async fn cancelled_delegation_is_not_written_later() {
     };
     let [store, other] =
         [open_member(Arc::new(unauthorized), "w").await, open_member(cluster.backend.clone(), "o").await];
-    let _silent = unresponsive_holder(&cluster, Some(500)).await;
+    // An older member keeps the requester from falling back to a write lease.
+    other.append(&config_writes::member_joined("older", member(1)), TIMEOUT).await.unwrap();
+    let _silent = unresponsive_holder(&cluster, current_member()).await;
     store.log().read_to_end(TIMEOUT).await.unwrap();
     let written = store.put_for_connector("a", |state| create(state, "a")).await;
     assert!(matches!(written, Err(CheckedWriteError::Unknown(_))), "{written:?}");
@@ -251,15 +252,19 @@ async fn cancelled_delegation_is_not_written_later() {
     assert_eq!(names, ["b"]);
 }
 
+/// Release 0.1.0 executes no delegated writes. Release 0.2.0 ignores those whose records have headers, as every
+/// configuration has, so asking it would only add the requester's timeout to each write during a rolling upgrade.
 #[tokio::test(start_paused = true)]
 async fn write_is_not_delegated_to_older_worker() {
-    let cluster = TestCluster::new().await;
-    let store = open_member(cluster.backend.clone(), "w").await;
-    let _older = unresponsive_holder(&cluster, None).await;
-    store.log().read_to_end(TIMEOUT).await.unwrap();
-    let started_at = Instant::now();
-    store.put_for_connector("a", |state| create(state, "a")).await.unwrap();
-    assert!(started_at.elapsed() <= HOLD_TIME + 2 * HANDOVER_GRACE, "{:?}", started_at.elapsed());
+    for lease_ms in [None, Some(500)] {
+        let cluster = TestCluster::new().await;
+        let store = open_member(cluster.backend.clone(), "w").await;
+        let _older = unresponsive_holder(&cluster, MemberRecord { lease_ms, ..member(1) }).await;
+        store.log().read_to_end(TIMEOUT).await.unwrap();
+        let started_at = Instant::now();
+        store.put_for_connector("a", |state| create(state, "a")).await.unwrap();
+        assert!(started_at.elapsed() <= HOLD_TIME + 2 * HANDOVER_GRACE, "{lease_ms:?}: {:?}", started_at.elapsed());
+    }
 }
 
 #[tokio::test(start_paused = true)]
