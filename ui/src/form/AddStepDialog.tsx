@@ -39,7 +39,7 @@ export function AddStepDialog({ kind, editor, onAdd, onClose }: Props) {
       <form class="stack" onSubmit={submit}>
         <label>
           <span class="label">Class</span>
-          <span class="input class-select">
+          <span class="input dropdown">
             <select autofocus value={type} onChange={(event) => setType(event.currentTarget.value)}>
               {types.map((option) => (
                 <option key={option} value={option}>

@@ -1,7 +1,7 @@
 // The inputs for the different kinds of settings.
 
 import type { ComponentChildren } from 'preact';
-import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
 import { classes, Icon } from '../components';
 import { simpleClassName } from '../format';
 import { visible } from '../visible';
@@ -23,25 +23,22 @@ export interface ControlProps {
 
 export function Control(props: ControlProps) {
   const { definition, choices, value, isSecret } = props.setting;
-  if (definition?.type === 'CLASS' && choices.length > 0) return <ClassSelect {...props} />;
-  const options = definition?.type === 'BOOLEAN' ? ['false', 'true'] : choices;
-  const selected = value ?? definition?.default_value;
-  // Buttons cannot show a reference or a value that the plugin does not recommend, and cannot be cleared.
+  // Once the user is in a text input it stays one, whatever a later validation recommends.
+  const [textMode, setTextMode] = useState<'focused' | 'requested'>();
+  const options = definition?.type === 'BOOLEAN' ? ['false', 'true'] : choices.filter((choice) => choice !== '');
+  if (textMode || isSecret || options.length === 0 || definition?.type === 'LIST' || isReference(value)) {
+    const onFocus = () => setTextMode(textMode ?? 'focused');
+    return <TextControl {...props} choices={options} takesFocus={textMode === 'requested'} onFocus={onFocus} />;
+  }
+  // Buttons cannot be cleared, so one of them must be the default.
   const fitsButtons =
-    !isSecret &&
-    definition?.type !== 'LIST' &&
     definition?.default_value != null &&
+    options.includes(value ?? definition.default_value) &&
     options.length > 1 &&
     options.length <= SEGMENTS_MAX &&
-    options.join('').length <= SEGMENT_CHARACTERS_MAX &&
-    options.includes(selected ?? '');
-  // Once it is a text input it stays one, so that it is not replaced while the user is typing in it.
-  const wasTyped = useRef(false);
-  if (fitsButtons && !wasTyped.current) return <Buttons {...props} options={options} />;
-  const onTyped = () => {
-    wasTyped.current = true;
-  };
-  return <TextControl {...props} choices={options} onTyped={onTyped} />;
+    options.join('').length <= SEGMENT_CHARACTERS_MAX;
+  if (fitsButtons) return <Buttons {...props} options={options} />;
+  return <Dropdown {...props} options={options} onOther={() => setTextMode('requested')} />;
 }
 
 function boxClass(setting: Setting, editor: Editor): string {
@@ -87,25 +84,26 @@ export function classLabel(className: string, all: string[]): string {
   return visible(all.filter((other) => simpleClassName(other) === simple).length > 1 ? className : simple);
 }
 
-function ClassSelect(props: ControlProps) {
+/** A plugin may accept values that it does not recommend, so the last entry switches to a text input. */
+function Dropdown(props: ControlProps & { options: string[]; onOther(): void }) {
   const { setting, editor } = props;
-  const { name, value, choices, definition } = setting;
-  const options = [...new Set([...choices, ...(value ? [value] : [])])];
+  const { name, value, definition } = setting;
+  const options = [...new Set([...props.options, ...(value ? [value] : [])])];
+  const labelOf = (option: string) => (definition?.type === 'CLASS' ? classLabel(option, options) : visible(option));
   const fallback = definition?.default_value;
+  const onChange = ({ currentTarget: select }: { currentTarget: HTMLSelectElement }) =>
+    select.selectedIndex > options.length ? props.onOther() : editor.change(name, select.value || undefined);
   return (
     <div class="row">
-      <span class={classes(boxClass(setting, editor), 'class-select')}>
-        <select
-          {...describedBy(props)}
-          value={value ?? ''}
-          onChange={(event) => editor.change(name, event.currentTarget.value || undefined)}
-        >
-          <option value="">{fallback ? `Default (${visible(simpleClassName(fallback))})` : 'Not set'}</option>
+      <span class={classes(boxClass(setting, editor), 'dropdown')}>
+        <select {...describedBy(props)} value={value ?? ''} onChange={onChange}>
+          <option value="">{value === '' ? '(empty)' : fallback ? `Default (${labelOf(fallback)})` : 'Not set'}</option>
           {options.map((option) => (
             <option key={option} value={option}>
-              {classLabel(option, options)}
+              {labelOf(option)}
             </option>
           ))}
+          <option>Another value…</option>
         </select>
         <Icon name="down" />
       </span>
@@ -126,20 +124,16 @@ function valueOfText(text: string, { stored, definition }: Setting): string | un
   return definition ? undefined : '';
 }
 
-function TextControl(props: ControlProps & { choices: string[]; onTyped(): void }) {
-  const { setting, editor, id, choices, onTyped } = props;
+function TextControl(props: ControlProps & { choices: string[]; takesFocus: boolean; onFocus(): void }) {
+  const { setting, editor, id, choices, takesFocus } = props;
   const { name, value, isSecret } = setting;
   const text = value === HIDDEN && isSecret ? '' : (value ?? '');
-  const area = useRef<HTMLTextAreaElement>(null);
   const [hasPastedLines, setHasPastedLines] = useState(false);
   useLayoutEffect(() => {
-    if (hasPastedLines) area.current?.focus();
+    if (takesFocus || hasPastedLines) document.getElementById(id)?.focus();
   }, [hasPastedLines]);
 
-  const change = (typed: string) => {
-    onTyped();
-    editor.change(name, valueOfText(typed, setting));
-  };
+  const change = (typed: string) => editor.change(name, valueOfText(typed, setting));
   // An input would drop the line breaks of a private key or a query.
   const onPaste = (event: ClipboardEvent & { currentTarget: HTMLInputElement }) => {
     const pasted = event.clipboardData?.getData('text') ?? '';
@@ -157,7 +151,10 @@ function TextControl(props: ControlProps & { choices: string[]; onTyped(): void 
     spellcheck: false,
     autocapitalize: 'off' as const,
     onInput: (event: { currentTarget: { value: string } }) => change(event.currentTarget.value),
-    onFocus: () => editor.setTypingSecret(isSecret),
+    onFocus() {
+      props.onFocus();
+      editor.setTypingSecret(isSecret);
+    },
     onBlur: () => editor.setTypingSecret(false),
   };
   const isMasked = isSecret && !isReference(text);
@@ -165,7 +162,7 @@ function TextControl(props: ControlProps & { choices: string[]; onTyped(): void 
     <span class={boxClass(setting, editor)}>
       {isSecret && <Icon name="lock" class="muted" />}
       {hasPastedLines || `${text}${setting.stored}`.includes('\n') ? (
-        <textarea {...shared} ref={area} rows={4} />
+        <textarea {...shared} rows={4} />
       ) : isMasked ? (
         // With this hint, a browser does not fill in the password with which the user has signed in.
         <input {...shared} type="password" autocomplete="new-password" onPaste={onPaste} />

@@ -30,7 +30,7 @@ const COMMON_SECTIONS: [string, RegExp][] = [
   ['Errors and restarts', /^(errors|restart)\./],
   ['Kafka client', /^(consumer|producer|admin)\.override\./],
   [
-    'Advanced',
+    'Runtime',
     /^(connector\.(class|plugin\.version)|tasks\.max\.enforce|config\.action\.reload|exactly\.once\.support|offsets\.storage\.topic|plugin\.runtime)$|^(topic\.creation\.|transaction\.boundary|java\.)/,
   ],
 ];
@@ -72,12 +72,11 @@ export function buildSections(settings: Setting[], draft: Draft): Section[] {
   ];
 }
 
-/** Keeps the groups in the order of the plugin's definitions. */
 function pluginGroups(settings: Setting[]): Section[] {
   const groupOf = (setting: Setting) => setting.definition?.group || 'Settings';
   const position = ({ definition }: Setting) =>
     definition && definition.order_in_group >= 0 ? definition.order_in_group : Number.MAX_SAFE_INTEGER;
-  return [...new Set(settings.map(groupOf))].map((group) => ({
+  const groups = [...new Set(settings.map(groupOf))].map((group) => ({
     key: `group ${group}`,
     title: groupTitle(group),
     settings: sortBy(
@@ -85,6 +84,13 @@ function pluginGroups(settings: Setting[]): Section[] {
       position,
     ),
   }));
+  return sortBy(groups, rankOfGroup);
+}
+
+/** Some plugins, such as Debezium's, define their settings in no particular order, so important groups move up. */
+function rankOfGroup({ title, settings }: Section): number {
+  if (/advanced/i.test(title)) return 2;
+  return settings.some(({ definition }) => definition?.required || definition?.importance === 'HIGH') ? 0 : 1;
 }
 
 /** Makes a title of a constant such as `CONNECTION_ADVANCED`, but not of an abbreviation such as `SSL`. */

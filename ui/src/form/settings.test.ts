@@ -59,7 +59,7 @@ test('at first only the important, used, invalid and dependent settings are show
   assert.deepEqual(settings.find(({ name }) => name === 'invalid')?.errors, ['Must be set']);
 });
 
-test('every setting is in one section, in the order of its definition', () => {
+test('every setting is in one section, and important groups come first', () => {
   const configs = [
     validated('tasks.max', { group: 'Common' }),
     validated('value.converter', { group: 'Common' }),
@@ -69,7 +69,8 @@ test('every setting is in one section, in the order of its definition', () => {
     validated('port', { group: 'CONNECTION_BASICS', order_in_group: 2 }),
     validated('bucket', { group: 'Common' }),
     validated('host', { group: 'CONNECTION_BASICS', order_in_group: 1 }),
-    validated('plain'),
+    validated('tuning', { group: 'Advanced', importance: 'HIGH' }),
+    validated('plain', { importance: 'HIGH' }),
   ];
   const draft = { transforms: 'a', 'transforms.unlisted.type': 'T', 'consumer.override.client.id': 'c' };
   const sections = buildSections(settingsOf(configs, draft), toDraft(draft));
@@ -77,9 +78,10 @@ test('every setting is in one section, in the order of its definition', () => {
     sections.map(({ title, settings }) => `${title}: ${names(settings).join(' ')}`),
     [
       'General: tasks.max',
+      'Settings: plain',
       'Connection basics: host port',
       'Common: bucket',
-      'Settings: plain',
+      'Advanced: tuning',
       'Transformations: transforms transforms.a.type transforms.a.field transforms.a.negate',
       'Predicates: ',
       'Converters: value.converter',

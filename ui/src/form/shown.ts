@@ -7,9 +7,13 @@ export interface Filter {
   showsAll: boolean;
 }
 
-/** A search covers every setting, including those that do not apply at present. */
+/** A search covers every setting, including those that do not apply at present. An exact name comes first. */
 export function shownSettings(settings: Setting[], { query, showsAll }: Filter): Setting[] {
-  if (query.trim() !== '') return settings.filter((setting) => matches(setting, query));
+  if (query.trim() !== '') {
+    const found = settings.filter((setting) => matches(setting, query));
+    const name = query.trim().toLowerCase().replace(/\s+/g, '.');
+    return found.sort((a, b) => Number(b.name === name) - Number(a.name === name));
+  }
   return settings.filter((setting) => (showsAll ? setting.isRelevant : setting.isPrimary));
 }
 

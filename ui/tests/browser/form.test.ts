@@ -9,16 +9,6 @@ const SECRET = 'correct-horse-battery';
 const URL_SECRET = 'staple-in-a-url';
 const SECRETS = { 'connection.password': SECRET, 'audit.url': `https://ann:${URL_SECRET}@127.0.0.1/a` };
 
-/** Collects the bodies of all requests and responses. */
-function recordTraffic(page: Page): () => Promise<string> {
-  const bodies: (string | Promise<string>)[] = [];
-  page.on('request', (request) => bodies.push(request.postData() ?? ''));
-  page.on('requestfinished', (request) => {
-    bodies.push(request.response().then((response) => response?.text().catch(() => '') ?? ''));
-  });
-  return async () => (await Promise.all(bodies)).join('\n');
-}
-
 function showView(page: Page, name: string): Promise<void> {
   return page.getByRole('group', { name: 'View' }).getByRole('button', { name }).click();
 }
@@ -29,7 +19,7 @@ browserTest(
     await api.produce('form-secrets', ['{"schema": {"type": "string"}, "payload": "a"}']);
     await api.put('form-secrets', { ...sqliteSink('form-secrets', cluster.file('secrets.db')), ...SECRETS, old: 'x' });
     const { old: _, ...kept } = await api.config('form-secrets');
-    const traffic = recordTraffic(page);
+    const traffic = tab.recordTraffic();
     await tab.open('#/connectors/form-secrets/edit');
 
     // Typing a secret and deleting it again keeps the stored one.
@@ -57,7 +47,7 @@ browserTest(
     await page.getByText('did you mean `errors.tolerance`?').waitFor();
     await tab.assertAccessible();
 
-    await page.getByRole('button', { name: 'Run' }).click();
+    await page.getByRole('button', { name: 'Run', exact: true }).click();
     await page.getByText('1 of 1 recent record passed').waitFor();
     await page.getByLabel('Note for the history').fill('Größere Batches');
     await save(page, 'form-secrets');
@@ -140,7 +130,8 @@ browserTest('a late response to an earlier validation is ignored', async ({ tab,
     });
   });
   await tab.open('#/new?class=DatagenSource');
-  for (const [name, value] of Object.entries({ name: 'n', topic: 't', template: 'orders', rate: 'fast' })) {
+  await field(page, 'template').locator('select').selectOption('orders');
+  for (const [name, value] of Object.entries({ name: 'n', topic: 't', rate: 'fast' })) {
     await control(page, name).fill(value);
   }
   const deliver = await held;
@@ -164,16 +155,16 @@ browserTest(
     await addStep(page, 'transformation', 'HoistField$Value', 'wrap');
     await control(page, 'transforms.wrap.field').fill('line');
     await addStep(page, 'predicate', 'RecordIsTombstone', 'deleted');
-    await control(page, 'transforms.mask.predicate').fill('deleted');
+    await control(page, 'transforms.mask.predicate').selectOption('deleted');
     await choose(page, 'transforms.mask.negate', 'true');
 
     await page.getByLabel('Records to try').fill('hello');
-    await page.getByRole('button', { name: 'Run' }).click();
+    await page.getByRole('button', { name: 'Run', exact: true }).click();
     await page.getByText('1 of 1 pasted record rejected').waitFor();
     await page.getByRole('button', { name: 'Move wrap up' }).press('Enter');
     await page.locator('[aria-label="Move wrap down"]:focus').waitFor();
     await page.getByText('The settings have changed since this run').waitFor();
-    await page.getByRole('button', { name: 'Run' }).click();
+    await page.getByRole('button', { name: 'Run', exact: true }).click();
     await page.getByText('1 of 1 pasted record passed').waitFor();
     await tab.assertFitsWidth();
     await tab.screenshot('form phone');

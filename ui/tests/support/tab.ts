@@ -60,6 +60,22 @@ export class Tab {
     return assertAccessible(this.page);
   }
 
+  /** Returns a function that gives the bodies of all requests and responses from now on. */
+  recordTraffic(): () => Promise<string> {
+    const bodies: (string | Promise<string>)[] = [];
+    this.page.on('request', (request) => bodies.push(request.postData() ?? ''));
+    this.page.on('requestfinished', (request) => {
+      // The body is gone if the tab has been closed meanwhile.
+      bodies.push(
+        request
+          .response()
+          .then(async (response) => (await response?.text()) ?? '')
+          .catch(() => ''),
+      );
+    });
+    return async () => (await Promise.all(bodies)).join('\n');
+  }
+
   unexpectedProblems(): string[] {
     return this.problems.filter((problem) => !this.allowed.some((pattern) => pattern.test(problem)));
   }
