@@ -3,7 +3,7 @@ import { Button, Card, CopyButton, type Effect, Effects } from '../components';
 import { visible, visibleLines } from '../visible';
 import { type Draft, HIDDEN, withSettingsFrom } from './draft';
 import { formatSettings, parseSettings, TextError, type TextFormat } from './text-formats';
-import type { Editor } from './use-editor';
+import { ANY_SETTING, type Editor } from './use-editor';
 
 export const TEXT_EDITOR_ID = 'configuration-text';
 
@@ -41,13 +41,8 @@ export function TextEditor({ format, editor, error, onError }: Props) {
     }
   };
   const lines = text.split('\n');
-  const selectLine = (line: number) => {
-    const start = lines.slice(0, line - 1).reduce((sum, { length }) => sum + length + 1, 0);
-    area.current?.focus();
-    area.current?.setSelectionRange(start, start + (lines[line - 1]?.length ?? 0));
-  };
   const title = format === 'json' ? 'JSON' : 'Properties';
-  const notices = error ? [syntaxNotice(error, selectLine)] : validationNotices(editor);
+  const notices = error ? [syntaxNotice(error, area.current)] : validationNotices(editor);
   return (
     <Card
       class="text-editor"
@@ -78,6 +73,8 @@ export function TextEditor({ format, editor, error, onError }: Props) {
           spellcheck={false}
           autocapitalize="off"
           value={text}
+          onFocus={() => editor.setFocus(ANY_SETTING)}
+          onBlur={() => editor.setFocus(undefined)}
           onInput={(event) => onInput(event.currentTarget.value)}
         />
       </div>
@@ -86,10 +83,17 @@ export function TextEditor({ format, editor, error, onError }: Props) {
   );
 }
 
-function syntaxNotice({ line, message }: TextError, selectLine: (line: number) => void): Effect {
+function selectLine(area: HTMLTextAreaElement, line: number): void {
+  const lines = area.value.split('\n');
+  const start = lines.slice(0, line - 1).reduce((sum, { length }) => sum + length + 1, 0);
+  area.focus();
+  area.setSelectionRange(start, start + (lines[line - 1]?.length ?? 0));
+}
+
+function syntaxNotice({ line, message }: TextError, area: HTMLTextAreaElement | null): Effect {
   const text = (
     <>
-      <button type="button" class="link" onClick={() => selectLine(line)}>
+      <button type="button" class="link" onClick={() => area && selectLine(area, line)}>
         Line {line}
       </button>
       : {visible(message)}

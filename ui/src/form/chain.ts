@@ -16,6 +16,13 @@ export function aliasOfSetting(name: string, kind: ChainKind, aliases: string[])
   return aliases.filter((alias) => name.startsWith(`${kind}.${alias}.`)).sort((a, b) => b.length - a.length)[0];
 }
 
+/** Whether a setting belongs to a step that is not listed. */
+export function isOutsideChains(name: string, draft: Draft): boolean {
+  return (['transforms', 'predicates'] as const).some(
+    (kind) => name.startsWith(`${kind}.`) && aliasOfSetting(name, kind, aliasesOf(draft, kind)) === undefined,
+  );
+}
+
 function withAliases(draft: Draft, kind: ChainKind, aliases: string[]): Draft {
   return withSetting(draft, kind, aliases.length > 0 ? aliases.join(',') : undefined);
 }

@@ -114,6 +114,7 @@ function Dropdown(props: ControlProps & { options: string[]; onOther(): void }) 
 
 function placeholderOf({ value, stored, definition }: Setting): string {
   if (value === HIDDEN) return stored === HIDDEN ? 'Stored. Type to replace it.' : '';
+  if (value === undefined && stored !== undefined && !definition?.default_value) return '(removed)';
   return value === '' ? '(empty)' : visible(definition?.default_value ?? '');
 }
 
@@ -153,9 +154,9 @@ function TextControl(props: ControlProps & { choices: string[]; takesFocus: bool
     onInput: (event: { currentTarget: { value: string } }) => change(event.currentTarget.value),
     onFocus() {
       props.onFocus();
-      editor.setTypingSecret(isSecret);
+      editor.setFocus(name);
     },
-    onBlur: () => editor.setTypingSecret(false),
+    onBlur: () => editor.setFocus(undefined),
   };
   const isMasked = isSecret && !isReference(text);
   return (

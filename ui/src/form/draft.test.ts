@@ -42,14 +42,18 @@ test('aliases are unique and have no separators', () => {
   for (const alias of ['', 'a,b', 'a b', 'a.b', 'cast']) assert.ok(aliasError(alias, ['cast']), alias);
 });
 
-function localErrors(stored: Record<string, string> | null, loaded: Record<string, string>, edits = {}) {
+function localErrors(
+  stored: Record<string, string> | null,
+  loaded: Record<string, string>,
+  edits: Record<string, string> = {},
+) {
   const base = { name: 'shop-a', 'connector.class': 'C' };
   return findLocalErrors({
     stored: toDraft(stored ? { ...base, ...stored } : {}),
     loaded: toDraft({ ...base, ...loaded }),
     draft: toDraft({ ...base, ...loaded, ...edits }),
     existingNames: new Set(['shop-old']),
-    canEdit: (name) => name.startsWith('shop-'),
+    isNameAllowed: edits.name !== 'web',
   });
 }
 

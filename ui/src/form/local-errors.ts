@@ -10,7 +10,8 @@ export interface LocalErrorsInput {
   loaded: Draft;
   draft: Draft;
   existingNames: ReadonlySet<string>;
-  canEdit(name: string): boolean;
+  /** Whether the user may edit a connector with the draft's name. */
+  isNameAllowed: boolean;
 }
 
 export function findLocalErrors(input: LocalErrorsInput): Map<string, string> {
@@ -33,7 +34,7 @@ export function findLocalErrors(input: LocalErrorsInput): Map<string, string> {
   return errors;
 }
 
-function findNameError({ stored, draft, existingNames, canEdit }: LocalErrorsInput): string | undefined {
+function findNameError({ stored, draft, existingNames, isNameAllowed }: LocalErrorsInput): string | undefined {
   if (stored.has('name')) {
     return draft.get('name') === stored.get('name') ? undefined : 'A connector cannot be renamed. Copy it instead.';
   }
@@ -44,5 +45,5 @@ function findNameError({ stored, draft, existingNames, canEdit }: LocalErrorsInp
   if (name !== name.trim()) return 'Remove the spaces around the name.';
   if (/^\.\.?$/.test(name)) return 'A browser cannot put this name in a URL. Choose another one.';
   if (existingNames.has(name)) return 'A connector with this name already exists.';
-  return canEdit(name) ? undefined : 'Your role does not allow you to create a connector with this name.';
+  return isNameAllowed ? undefined : 'Your role does not allow you to create a connector with this name.';
 }

@@ -1,7 +1,7 @@
 // Combines a plugin's definitions, the latest validation and the user's edits into the settings that the form shows.
 
 import type { ConfigKeyInfo, ConnectorType, SettingChange, ValidationResponse } from '../api/types';
-import { aliasesOf } from './chain';
+import { aliasesOf, isOutsideChains } from './chain';
 import { type Draft, HIDDEN } from './draft';
 import { type Definition, EXTRA_DEPENDENTS, extraDefinitions } from './extra-definitions';
 
@@ -46,6 +46,24 @@ const OBSCURE = /\.plugin\.version$|\.converter\.(converter\.type|schemas\.cache
 /** Many plugins declare their secrets as plain strings. */
 const SECRET_NAME = /(password|passphrase|secret|token|(secret|api|private)\.(access\.)?key|user\.info)$/i;
 
+/** The settings that say where a plugin logs in, and as whom. */
+const LOGIN_NAME = /(^|[._-])(hosts?|hostname|port|urls?|uris?|servers?|endpoint|connection\.string|user|username)$/i;
+
+function isSecret(name: string, definition: ConfigKeyInfo | undefined): boolean {
+  const type = definition?.type ?? 'STRING';
+  return type === 'PASSWORD' || (type === 'STRING' && SECRET_NAME.test(name));
+}
+
+export function isPartOfLogin(name: string, definitions: ConfigKeyInfo[]): boolean {
+  return (
+    LOGIN_NAME.test(name) ||
+    isSecret(
+      name,
+      definitions.find((definition) => definition.name === name),
+    )
+  );
+}
+
 export function buildSettings(input: SettingsInput): Setting[] {
   const { validation, localErrors, stored, draft, touched } = input;
   const definitions = definitionsByName(input);
@@ -57,10 +75,14 @@ export function buildSettings(input: SettingsInput): Setting[] {
     ]),
   );
   const invalid = [...results.values()].filter(({ errors }) => errors.length > 0).map(({ name }) => name);
-  const names = new Set([...definitions.keys(), ...[...draft.keys(), ...invalid, ...localErrors.keys()].sort()]);
+  const others = [...draft.keys(), ...stored.keys(), ...invalid, ...localErrors.keys()].sort();
+  // The stored configuration and the latest validation may still have the settings of a step that was just removed.
+  const names = [...new Set([...definitions.keys(), ...others])].filter(
+    (name) => draft.has(name) || !isOutsideChains(name, draft),
+  );
   const predicates = aliasesOf(draft, 'predicates');
 
-  return [...names].map((name) => {
+  return names.map((name) => {
     const [definition, result, localError] = [definitions.get(name), results.get(name), localErrors.get(name)];
     const errors = localError ? [localError] : (result?.errors ?? []).map((error) => asSentence(name, error));
     const isInUse = draft.has(name) || stored.has(name) || touched.has(name);
@@ -82,10 +104,7 @@ export function buildSettings(input: SettingsInput): Setting[] {
       choices: isPredicate ? predicates : (recommended ?? []),
       errors,
       warnings: (validation?.warnings ?? []).filter(({ setting }) => setting === name).map(({ message }) => message),
-      isSecret:
-        definition?.type === 'PASSWORD' ||
-        [stored.get(name), draft.get(name)].includes(HIDDEN) ||
-        (SECRET_NAME.test(name) && (definition?.type ?? 'STRING') === 'STRING'),
+      isSecret: isSecret(name, definition) || [stored.get(name), draft.get(name)].includes(HIDDEN),
       isRelevant,
       isPrimary: isInUse || errors.length > 0 || (isRelevant && isImportant),
       isAwaited: !isInUse && errors.length > 0,

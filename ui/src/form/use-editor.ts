@@ -4,10 +4,15 @@ import { useSession } from '../session/session';
 import { changesBetween, type Draft, withSetting, withSettingsFrom } from './draft';
 import { findLocalErrors } from './local-errors';
 import type { FormSource, StoredConnector } from './requests';
-import { buildSettings, type Setting } from './settings';
+import { buildSettings, isPartOfLogin, type Setting } from './settings';
 import { useValidation, type Validation } from './use-validation';
 
 const NOTHING: Draft = new Map();
+
+/** The focus of the text views, in which the user may be typing any setting. */
+export const ANY_SETTING = Symbol();
+
+type Focus = string | typeof ANY_SETTING | undefined;
 
 /** The state of the form, which all its parts share. */
 export interface Editor {
@@ -30,8 +35,8 @@ export interface Editor {
   replace(draft: Draft): void;
   /** Continues with a newer version of the connector. */
   moveTo(connector: StoredConnector, draft: Draft): void;
-  /** Suspends validation, in which a plugin may log in, so that an incomplete password does not lock an account. */
-  setTypingSecret(isTyping: boolean): void;
+  /** Says which setting the user is typing in, if any. */
+  setFocus(focus: Focus): void;
 }
 
 export function useEditor(source: FormSource): Editor {
@@ -40,15 +45,19 @@ export function useEditor(source: FormSource): Editor {
   const [connector, setConnector] = useState(source.connector);
   const [draft, setDraft] = useState(source.config);
   const [touched, setTouched] = useState<ReadonlySet<string>>(new Set());
-  const [isTypingSecret, setTypingSecret] = useState(false);
+  const [focus, setFocus] = useState<Focus>();
   const stored = connector?.config ?? NOTHING;
   const loaded = connector?.config ?? source.config;
+  const isNameAllowed = can('edit', draft.get('name'));
 
   const [localErrors, sendable] = useMemo(() => {
-    const errors = findLocalErrors({ stored, loaded, draft, existingNames, canEdit: (name) => can('edit', name) });
+    const errors = findLocalErrors({ stored, loaded, draft, existingNames, isNameAllowed });
     return [errors, withSettingsFrom(draft, connector ? stored : classOf(loaded), [...errors.keys()])] as const;
-  }, [connector, draft, can]);
-  const validation = useValidation(connector, sendable, isTypingSecret);
+  }, [connector, draft, isNameAllowed]);
+  // A plugin may log in during a validation. Half a password could lock the account, and half a host name could send
+  // the password to someone else.
+  const isIncomplete = (name: string) => (focus === name || focus === ANY_SETTING) && isPartOfLogin(name, definitions);
+  const validation = useValidation(connector, sendable, isIncomplete);
   const { response, failure, isCurrent } = validation;
 
   return {
@@ -71,7 +80,7 @@ export function useEditor(source: FormSource): Editor {
       setConnector(newer);
       setDraft(rebased);
     },
-    setTypingSecret,
+    setFocus,
   };
 }
 

@@ -1,7 +1,7 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { errorMessage } from '../api/client';
 import type { ValidationResponse } from '../api/types';
-import type { Draft } from './draft';
+import { changesBetween, type Draft } from './draft';
 import { type StoredConnector, validate } from './requests';
 
 const DELAY_MS = 400;
@@ -22,16 +22,26 @@ interface Outcome {
   failure?: string;
 }
 
-/** Validates a draft once it has stopped changing. A newer draft cancels the request for an older one. */
-export function useValidation(connector: StoredConnector | undefined, draft: Draft, isPaused: boolean): Validation {
+/**
+ * Validates a draft once it has stopped changing. A newer draft cancels the request for an older one. Nothing is sent
+ * while `isIncomplete` holds for a setting that has changed since the last request.
+ */
+export function useValidation(
+  connector: StoredConnector | undefined,
+  draft: Draft,
+  isIncomplete: (name: string) => boolean,
+): Validation {
   const [outcome, setOutcome] = useState<Outcome>({});
   const delayMs = useRef(0);
+  const sent = useRef(draft);
+  const isPaused = changesBetween(sent.current, draft).some(({ name }) => isIncomplete(name));
   const isCurrent = outcome.draft === draft;
 
   useEffect(() => {
     if (isPaused || isCurrent) return;
     const controller = new AbortController();
     const timer = setTimeout(async () => {
+      sent.current = draft;
       const result = await validate(connector, draft, controller.signal).then(
         (response) => ({ response }),
         (error) => ({ failure: errorMessage(error) }),

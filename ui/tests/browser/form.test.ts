@@ -121,7 +121,7 @@ browserTest('a copy asks for its secrets, and never replaces a connector', async
   assert.deepEqual(await api.config('form-free'), { ...original, name: 'form-free', 'api.password': 'another-secret' });
 });
 
-browserTest('a late response to an earlier validation is ignored', async ({ tab, page }) => {
+browserTest('validation waits for a whole login, and ignores late responses', async ({ tab, page }) => {
   const held = new Promise<() => Promise<void>>((resolve) => {
     void page.route(/config\/validate/, async (route) => {
       if (!route.request().postData()?.includes('"fast"')) return route.continue();
@@ -138,8 +138,20 @@ browserTest('a late response to an earlier validation is ignored', async ({ tab,
   await control(page, 'rate').fill('5');
   await waitUntilValid(page);
   await deliver();
-  await choose(page, 'errors.tolerance', 'all');
+  await page.getByLabel('Name of another setting').fill('audit.password');
+  await page.keyboard.press('Enter');
   assert.equal(await control(page, 'rate').getAttribute('aria-invalid'), 'false');
+
+  await waitUntilValid(page);
+  const traffic = tab.recordTraffic();
+  await page.clock.install();
+  await control(page, 'audit.password').fill('incomplete');
+  await page.getByText('Not validated yet').waitFor();
+  await page.clock.runFor(1000);
+  await control(page, 'audit.password').fill('whole');
+  await control(page, 'rate').focus();
+  await waitUntilValid(page);
+  assert.deepEqual((await traffic()).match(/"audit.password":"\w+"/g), ['"audit.password":"whole"']);
 });
 
 browserTest(
