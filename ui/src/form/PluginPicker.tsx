@@ -4,6 +4,7 @@ import type { PluginInfo } from '../api/types';
 import { Card, Empty, Loaded, PageHeader, SearchInput } from '../components';
 import { pluginLabel } from '../format';
 import { href } from '../router';
+import { matcher } from '../search';
 import { visible } from '../visible';
 import { loadPlugins } from './requests';
 
@@ -15,14 +16,14 @@ const KINDS = [
 /** Returns one entry per class, with all its installed versions. */
 function choices(plugins: PluginInfo[], type: string, query: string) {
   const ofType = plugins.filter((plugin) => plugin.type === type);
-  const words = query.toLowerCase().split(/\s+/);
+  const matches = matcher(query);
   return [...new Set(ofType.map((plugin) => plugin.class))]
     .map((className) => ({
       className,
       label: `${pluginLabel(className)} ${type}`,
       versions: ofType.filter((plugin) => plugin.class === className).flatMap((plugin) => plugin.version ?? []),
     }))
-    .filter(({ className, label }) => words.every((word) => `${label} ${className}`.toLowerCase().includes(word)))
+    .filter(({ className, label }) => matches(label, className))
     .sort((a, b) => a.label.localeCompare(b.label));
 }
 

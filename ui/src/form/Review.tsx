@@ -1,7 +1,7 @@
 import { useState } from 'preact/hooks';
 import { errorMessage, toApiError } from '../api/client';
 import { useCluster } from '../cluster/cluster';
-import { Button, Card, type Effect, Effects, ErrorMessage, Icon, toast } from '../components';
+import { Button, Card, type Effect, Effects, ErrorMessage, Icon, NoteInput, toast } from '../components';
 import { ConfigDiff } from '../components/ConfigDiff';
 import { plural } from '../format';
 import { href, navigate } from '../router';
@@ -11,9 +11,6 @@ import { DryRun } from './DryRun';
 import { type ConcurrentChange, loadConcurrentChange, type StoredConnector, save } from './requests';
 import { maskChanges } from './settings';
 import type { Editor } from './use-editor';
-
-/** The worker allows 1,024 bytes, and a UTF-16 code unit takes at most three. */
-const NOTE_LENGTH_MAX = 340;
 
 const DELETED = 'The connector has been deleted. To keep your settings, copy them from the JSON view.';
 
@@ -97,16 +94,7 @@ function SaveBar({ editor, hasSyntaxError, onShowError }: Props) {
     <>
       <form class="save" onSubmit={submit}>
         <ErrorMessage message={failure?.draft === draft ? failure.message : undefined} />
-        <span class="input">
-          <input
-            aria-label="Note for the history"
-            placeholder="Note for the history (optional)"
-            maxLength={NOTE_LENGTH_MAX}
-            autocomplete="off"
-            value={note}
-            onInput={(event) => setNote(event.currentTarget.value)}
-          />
-        </span>
+        <NoteInput value={note} onInput={setNote} />
         <div class="row wrap">
           <span role="status">
             <Verdict editor={editor} hasSyntaxError={hasSyntaxError} onShowError={onShowError} />

@@ -54,12 +54,11 @@ export async function loadConnector(name: string, signal?: AbortSignal): Promise
     const message = 'The response has no ETag, so saving could overwrite other changes. Let your proxy pass it on.';
     throw new ApiError(502, message);
   }
-  // A proxy that compresses responses makes their tags weak, and a weak tag never matches.
   return {
     name,
     type: body.type,
     config: toDraft(body.config),
-    etag: etag.replace(/^W\//, ''),
+    etag,
     summary: health?.summary,
   };
 }

@@ -1,6 +1,7 @@
 // Combines a plugin's definitions, the latest validation and the user's edits into the settings that the form shows.
 
 import type { ConfigKeyInfo, ConnectorType, SettingChange, ValidationResponse } from '../api/types';
+import { sentence } from '../format';
 import { aliasesOf, isOutsideChains } from './chain';
 import { type Draft, HIDDEN } from './draft';
 import { type Definition, EXTRA_DEPENDENTS, extraDefinitions } from './extra-definitions';
@@ -123,16 +124,12 @@ function definitionsByName({ type, definitions, validation }: SettingsInput): Ma
 
 function labelOf(name: string, definition: Definition | undefined): string {
   const label = definition?.display_name || name;
-  return /^[a-z]+$/.test(label) && label !== name ? capitalize(label) : label;
-}
-
-function capitalize(text: string): string {
-  return text.replace(/^[a-z]+(?= |$)/, (word) => word.charAt(0).toUpperCase() + word.slice(1));
+  return /^[a-z]+$/.test(label) && label !== name ? sentence(label) : label;
 }
 
 /** Removes the setting's name from the start of an error, because the error is shown below that name. */
 function asSentence(name: string, error: string): string {
-  return error.startsWith(`${name}: `) ? capitalize(error.slice(name.length + 2)) : error;
+  return error.startsWith(`${name}: `) ? sentence(error.slice(name.length + 2)) : error;
 }
 
 export function isChanged(setting: Setting): boolean {
@@ -150,15 +147,6 @@ export function maskChanges(changes: SettingChange[], settings: Setting[]): Sett
   return changes.map((change) =>
     secrets.has(change.name) && change.after && !isReference(change.after) ? { ...change, after: HIDDEN } : change,
   );
-}
-
-/** Whether every word of the query occurs in the setting's name, label or documentation. */
-export function matches(setting: Setting, query: string): boolean {
-  const text = `${setting.name} ${setting.label} ${setting.definition?.documentation ?? ''}`.toLowerCase();
-  return query
-    .toLowerCase()
-    .split(/\s+/)
-    .every((word) => text.includes(word));
 }
 
 /** Returns the documentation without the HTML tags that Java plugins use, as its first sentence and the rest. */

@@ -1,6 +1,7 @@
 // Decides which settings are on the screen.
 
-import { matches, type Setting } from './settings';
+import { matcher } from '../search';
+import type { Setting } from './settings';
 
 export interface Filter {
   query: string;
@@ -10,7 +11,8 @@ export interface Filter {
 /** A search covers every setting, including those that do not apply at present. An exact name comes first. */
 export function shownSettings(settings: Setting[], { query, showsAll }: Filter): Setting[] {
   if (query.trim() !== '') {
-    const found = settings.filter((setting) => matches(setting, query));
+    const matches = matcher(query);
+    const found = settings.filter((each) => matches(each.name, each.label, each.definition?.documentation ?? ''));
     const name = query.trim().toLowerCase().replace(/\s+/g, '.');
     return found.sort((a, b) => Number(b.name === name) - Number(a.name === name));
   }

@@ -6,13 +6,15 @@ import type { Tab } from '../support/tab';
 import { browserTest } from '../support/test';
 
 const WRITE_VERBS =
-  /^(new|create|add|edit|save|duplicate|delete|remove|pause|resume|stop|restart|roll back|restore|replay|reset|move|change|skip the|evict|set|more actions|select)\b/i;
+  /^(new|create|add|edit|save|duplicate|delete|remove|pause|resume|stop|restart|roll back|restore|replay|reset|move|change|skip the|evict|set|more actions)\b/i;
 
 /** Returns the names of the controls that change something, including disabled ones. */
 async function writeControls(page: Page): Promise<string[]> {
+  // A selection reveals the bulk actions.
+  for (const box of await page.getByRole('checkbox', { name: 'Select all' }).all()) await box.check();
   const names = await page
     .getByRole('main')
-    .locator('button, a.btn, input[type=checkbox], [role^=menuitem]')
+    .locator('button, a.btn, [role^=menuitem]')
     .evaluateAll((controls) => controls.map((each) => each.ariaLabel ?? each.textContent ?? ''));
   return names.filter((name) => WRITE_VERBS.test(name.trim()));
 }

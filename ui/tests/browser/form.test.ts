@@ -142,7 +142,6 @@ browserTest('validation waits for a whole login, and ignores late responses', as
   await page.keyboard.press('Enter');
   assert.equal(await control(page, 'rate').getAttribute('aria-invalid'), 'false');
 
-  await waitUntilValid(page);
   const traffic = tab.recordTraffic();
   await page.clock.install();
   await control(page, 'audit.password').fill('incomplete');

@@ -29,9 +29,10 @@ async function createSink(page: Page, file: string): Promise<void> {
   await save(page, NAME);
 }
 
-/** The IDs of the orders that the sink has written. */
-function writtenOrders(file: string): Set<number> {
-  return new Set([...readFileSync(file, 'utf8').matchAll(/order_id=(\d+)/g)].map(([, id]) => Number(id)));
+/** The gaps in the consecutive IDs of the orders that the sink has written. */
+function missingOrders(file: string): number[] {
+  const written = new Set([...readFileSync(file, 'utf8').matchAll(/order_id=(\d+),/g)].map(([, id]) => Number(id)));
+  return Array.from({ length: Math.max(...written) }, (_, index) => index + 1).filter((id) => !written.has(id));
 }
 
 browserTest('create, watch, break, roll back and replay', { user: null }, async ({ tab, page, api, cluster }) => {
@@ -67,7 +68,7 @@ browserTest('create, watch, break, roll back and replay', { user: null }, async 
   // The page names the step, the cause and the change.
   await waitForHealth(page, 'Dead letters');
   const problem = page.getByRole('region', { name: 'Problem' });
-  await problem.getByText(/cast.* rejects/).waitFor();
+  await problem.getByText(/cast.* rejects/i).waitFor();
   await problem.getByText('shop-team saved version 2').waitFor();
   await page
     .getByRole('table', { name: 'Errors by cause' })
@@ -83,21 +84,12 @@ browserTest('create, watch, break, roll back and replay', { user: null }, async 
   assert.equal((await api.config(NAME))['transforms.cast.spec'], 'quantity:string');
 
   // The rejected orders are missing from the file until they are replayed.
-  const before = Math.max(...writtenOrders(file));
-  const last = await waitFor(
-    'an order after the rollback',
-    () => Math.max(...writtenOrders(file)) > before + 5 && before + 5,
-  );
-  const missing = () => {
-    const written = writtenOrders(file);
-    return Array.from({ length: last }, (_, index) => index + 1).filter((id) => !written.has(id));
-  };
-  assert.notDeepEqual(missing(), []);
+  await waitFor('a gap in the file', () => missingOrders(file).length > 0);
   await page.getByRole('navigation', { name: 'Connector' }).getByRole('link', { name: 'Dead letters' }).click();
   await page.getByRole('button', { name: 'Replay…' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Replay', exact: true }).click();
   const replay = page.getByRole('region', { name: 'Replay' });
   await replay.getByText('The replay is complete').waitFor();
   await replay.getByText(/\b0 rejected again/).waitFor();
-  assert.deepEqual(missing(), []);
+  assert.deepEqual(missingOrders(file), []);
 });
