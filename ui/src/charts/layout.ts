@@ -19,6 +19,9 @@ const SAMPLES_MIN = 30;
 /** The share of a chart's width that a label needs. */
 export const LABEL_WIDTH = 0.2;
 
+/** Marks that are closer than this share of the width would blur into one thick line. */
+const MARK_DISTANCE_MIN = 0.01;
+
 /** Returns the index of the first sample to draw, which leaves out the time before any list has data. */
 export function firstIndex(lists: Samples[]): number {
   const latest = Math.max(0, (lists[0]?.length ?? 0) - SAMPLES_MIN);
@@ -51,7 +54,8 @@ export function placeMarks(marks: Mark[], startMs: number, endMs: number): Place
       const isLabelled = Math.min(position, 1 - LABEL_WIDTH / 2) <= taken - LABEL_WIDTH;
       if (isLabelled) taken = Math.min(position, 1 - LABEL_WIDTH / 2);
       return { ...mark, position, isLabelled };
-    });
+    })
+    .filter((mark, index, all) => (all[index - 1]?.position ?? 2) - mark.position > MARK_DISTANCE_MIN);
 }
 
 /** Returns the indexes of the values that have a gap on both sides, and therefore are not part of any line. */

@@ -2,7 +2,7 @@ import { api, path } from '../api/client';
 import { usePoll } from '../api/hooks';
 import type { ConnectorHealth } from '../api/types';
 import { useCluster } from '../cluster/cluster';
-import { Banner, Card, ErrorState, HealthBadge, Loading, PageHeader, Tabs, Tag } from '../components';
+import { Banner, Card, ErrorState, HEALTH, HealthBadge, Loading, PageHeader, Tabs, Tag } from '../components';
 import { formatCount, formatTime, pluginLabel, plural } from '../format';
 import { type ConnectorTab, href, useTitle } from '../router';
 import { CONNECTOR_TABS } from '../routes';
@@ -90,10 +90,15 @@ function Header({ connector, tab }: ConnectorProps & { tab: ConnectorTab }) {
   return (
     <>
       <PageHeader title={connector.name} crumbs={CRUMBS} actions={<Actions connector={connector} />}>
-        <span role="status" aria-label="Health" title={summary.reason && visible(summary.reason)}>
+        <span class="row" role="status" aria-label="Health">
           <HealthBadge health={summary.health} />
         </span>
         <span class="muted">{facts.join(' · ')}</span>
+        {tab !== 'overview' && summary.reason && (
+          <a class={`clip header-reason ${HEALTH[summary.health].tone}`} href={href.connector(connector.name)}>
+            {visible(summary.reason)}
+          </a>
+        )}
       </PageHeader>
       <Tabs label="Connector" tabs={tabs} />
     </>

@@ -3,7 +3,7 @@ import { visible, visibleLines } from '../visible';
 import { Pane, RecordLines } from './RecordPane';
 import { compareRecords, recordLines } from './record-lines';
 
-const formOf = (record: RecordView) => (record.raw ? 'bytes in Kafka' : undefined);
+const formOf = (record: RecordView) => (record.raw ? 'serialized' : undefined);
 
 function titled(words: string, subject: string) {
   const title = (

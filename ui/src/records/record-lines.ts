@@ -37,13 +37,19 @@ interface Data {
 
 const NULL = new JsonLiteral('null');
 
+/** Moves the schema of the JSON converter's envelope to the end, because it is usually much longer than the data. */
+function payloadFirst(node: JsonNode): JsonNode {
+  const isEnvelope = node instanceof JsonObject && node.entries.map(([name]) => name).join() === 'schema,payload';
+  return isEnvelope ? new JsonObject([...node.entries].reverse()) : node;
+}
+
 /** Separates Connect data from its schema. Bytes that are a JSON object or array are shown as such. */
 function unwrap(data: RecordData | null | undefined, isRaw: boolean): Data {
   if (!data) return { payload: NULL };
   if (isRaw) {
     const text = stringOf(data) ?? '';
     try {
-      return { payload: /^\s*[[{]/.test(text) ? parseJson(text) : data };
+      return { payload: /^\s*[[{]/.test(text) ? payloadFirst(parseJson(text)) : data };
     } catch {
       return { payload: data };
     }

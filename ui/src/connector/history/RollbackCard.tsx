@@ -102,12 +102,11 @@ function RollbackForm(props: Props & { plan: RollbackResponse; onOutdated(): voi
       if (replays) void replayAndReport(saved);
     } catch (error) {
       const isOutdated = toApiError(error).status === 412;
-      setState({
-        failure: isOutdated
-          ? 'Someone has changed the connector meanwhile. Review the rollback again.'
-          : errorMessage(error),
-      });
-      if (isOutdated) props.onOutdated();
+      setState({ failure: isOutdated ? undefined : errorMessage(error) });
+      if (!isOutdated) return;
+      // The card is replaced once the other change is known, so the message cannot be part of it.
+      toast('Someone has changed the connector meanwhile, so nothing was saved. Review the rollback again.', 'warn');
+      props.onOutdated();
     }
   }
   const effects = effectsOf(plan, props);

@@ -2,8 +2,8 @@ import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { api, path } from '../../api/client';
 import { usePoll } from '../../api/hooks';
 import type { ConnectorLogs } from '../../api/types';
-import { Button, Card, download, Empty, Loaded, SearchInput, Select } from '../../components';
-import { formatCount, formatDateTime, formatTime, plural } from '../../format';
+import { Button, Card, classes, download, Empty, Loaded, SearchInput, Select } from '../../components';
+import { formatCount, formatDateTime, formatTime, listNames, plural } from '../../format';
 import { useQuery } from '../../router';
 import { visible, visibleLines } from '../../visible';
 import type { ConnectorProps } from '../connector';
@@ -58,25 +58,13 @@ export function LogsTab({ connector }: ConnectorProps) {
       <Button small variant="quiet" icon="download" label="Download these lines" onClick={save} />
     </>
   );
-  const state = logs.error
-    ? `Cannot fetch new lines: ${visible(logs.error.message)}`
-    : follows
-      ? 'Following all workers'
-      : 'Frozen';
-  const footer = logs.data && (
-    <span class="row live-state">
-      <span class={follows && !logs.error ? 'dot ok' : 'dot'} />
-      {state}
-      <span class="push">
-        {all?.length === LINES_MAX
-          ? `${formatCount(lines.length)} of the last ${formatCount(LINES_MAX)} lines`
-          : plural(lines.length, 'line')}
-      </span>
-    </span>
-  );
   const isFiltered = Boolean(filter || level || task);
   return (
-    <Card title="Logs" actions={actions} footer={footer}>
+    <Card
+      title="Logs"
+      actions={actions}
+      footer={logs.data && <Footer buffer={logs.data} error={logs.error} follows={follows} shown={lines.length} />}
+    >
       <Loaded resource={logs}>
         {() =>
           lines.length > 0 ? (
@@ -89,6 +77,32 @@ export function LogsTab({ connector }: ConnectorProps) {
         }
       </Loaded>
     </Card>
+  );
+}
+
+function Footer({
+  buffer,
+  error,
+  follows,
+  shown,
+}: {
+  buffer: LogBuffer;
+  error?: Error;
+  follows: boolean;
+  shown: number;
+}) {
+  const problem = error
+    ? `Cannot fetch new lines: ${error.message}`
+    : buffer.missing.length > 0 && `The lines of ${listNames(buffer.missing)} are missing`;
+  const isFull = buffer.lines.length === LINES_MAX;
+  return (
+    <span class="row live-state">
+      <span class={classes('dot', problem ? 'warn' : follows && 'ok')} />
+      {problem ? visible(problem) : follows ? 'Following all workers' : 'Frozen'}
+      <span class="push num">
+        {isFull ? `${formatCount(shown)} of the last ${formatCount(LINES_MAX)} lines` : plural(shown, 'line')}
+      </span>
+    </span>
   );
 }
 

@@ -15,15 +15,19 @@ export interface LogBuffer {
   cursor: string;
   /** Whether the next line follows a gap. */
   hasGap: boolean;
+  /** The workers that did not answer the latest request. */
+  missing: string[];
 }
 
-export function addLines(buffer: LogBuffer | undefined, { lines, cursor, truncated }: ConnectorLogs): LogBuffer {
+export function addLines(buffer: LogBuffer | undefined, response: ConnectorLogs): LogBuffer {
+  const { lines, cursor, truncated } = response;
+  const missing = response.missing.map((worker) => worker.worker_id);
   const known = buffer?.lines ?? [];
   const hasGap = truncated || Boolean(buffer?.hasGap);
-  if (lines.length === 0) return { lines: known, cursor, hasGap };
+  if (lines.length === 0) return { lines: known, cursor, hasGap, missing };
   const firstId = (known.at(-1)?.id ?? 0) + 1;
   const added = lines.map((line, index) => ({ ...line, id: firstId + index, followsGap: hasGap && index === 0 }));
-  return { lines: [...known, ...added].slice(-LINES_MAX), cursor, hasGap: false };
+  return { lines: [...known, ...added].slice(-LINES_MAX), cursor, hasGap: false, missing };
 }
 
 export function matchesLine(line: LogLine, filter: string): boolean {

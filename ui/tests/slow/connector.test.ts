@@ -1,0 +1,150 @@
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import type { ConnectorHealth } from '../../src/api/types';
+import { connectorPath } from '../support/api';
+import { button, castingSink, confirm, openTab, pane, region, shows, showsHealth } from '../support/connector-view';
+import { deadLetterQueue, fileSink, fileSource, templateSource } from '../support/connectors';
+import { PHONE } from '../support/tab';
+import { browserTest } from '../support/test';
+import { waitFor } from '../support/wait';
+
+const MARKUP = '<img src=x onerror=alert(1)>';
+
+browserTest('a rollback is followed by the replay that was asked for', async ({ tab, page, api, cluster }) => {
+  const file = cluster.file('undone');
+  await api.produce('undone', ['{"n":1}']);
+  await api.put('undone', { ...castingSink('undone', file), ...deadLetterQueue('undone.rejected') });
+  await api.patch('undone', { 'transforms.cast.spec': 'n:int64,code:int32' }, 'Store codes as numbers');
+  await tab.open('#/connectors/undone');
+  await waitFor('a rejection by the new version', async () => {
+    await api.produce('undone', ['{"code":"early"}']);
+    return (await api.get<ConnectorHealth>(connectorPath('undone', '/health'))).errors.length > 0;
+  });
+  await api.produce('undone', ['{"code":"late"}']);
+  await page.getByRole('img', { name: /^Written .* version 2 at/ }).waitFor();
+  await page.getByRole('link', { name: 'Roll back to version 1…' }).click();
+  assert.deepEqual(await pane(page, 'Changed settings').locator('mark').allInnerTexts(), [',code:int32']);
+  const rollback = region(page, 'Roll back to version 1');
+  await shows(rollback, /(\d+) of \1 recent dead letters? pass/);
+  await rollback.getByRole('checkbox', { name: /^Then replay/ }).check();
+  await button(rollback, 'Roll back').click();
+  await region(page, 'Pipeline').waitFor();
+  await openTab(page, 'Dead letters');
+  await shows(region(page, 'Replay'), /The replay is complete.* 0 rejected again/);
+  assert.match(readFileSync(file, 'utf8'), /code=late/);
+});
+
+browserTest('a rollback does not overwrite a change that was not reviewed', async ({ tab, page, api, cluster }) => {
+  tab.allowStatus(412);
+  await api.put('raced', { ...fileSink('raced', cluster.file('raced')), remark: 'first' });
+  await api.patch('raced', { remark: 'second' });
+  await tab.open('#/connectors/raced/history?version=1');
+  await shows(region(page, 'Roll back to version 1'), 'Saves its settings as version 3');
+  // The other change arrives after the click, so that the page cannot have seen it.
+  await page.route(/\/rollback$/, async (route) => {
+    await api.patch('raced', { remark: 'third' });
+    await route.continue();
+  });
+  await button(page, 'Roll back').click();
+  await page.getByText('Someone has changed the connector meanwhile').waitFor();
+  await shows(region(page, 'Roll back to version 1'), /as version 4.*remark = third/);
+  assert.equal((await api.config('raced')).remark, 'third');
+});
+
+browserTest('a replay that waits for a failed task can be cancelled', async ({ tab, page, api, cluster }) => {
+  await api.produce('waits', ['{"n":"bad"}']);
+  await api.put('waits', { ...castingSink('waits', cluster.file('waits')), ...deadLetterQueue('waits.rejected') });
+  await api.waitForHealth('waits', 'dead_letters');
+  await api.patch('waits', { file: cluster.file(`missing/${MARKUP}`) });
+  await tab.open('#/connectors/waits');
+  await button(page, 'Show trace').click();
+  await shows(pane(page, 'Trace'), MARKUP);
+  await tab.assertAccessible();
+  await tab.screenshot('connector trace');
+  await page.keyboard.press('Escape');
+  await openTab(page, 'Logs');
+  await shows(page.getByRole('log'), MARKUP);
+
+  await openTab(page, 'Dead letters');
+  await button(page, 'Replay…').click();
+  await shows(page.getByRole('dialog'), /Replays \d records? from waits.rejected/);
+  await tab.assertAccessible();
+  await tab.screenshot('connector replay dialog');
+  await confirm(page, 'Replay');
+  await shows(region(page, 'Replay'), 'The replay is waiting');
+  await tab.assertAccessible();
+  await tab.screenshot('connector replay');
+  await button(page, 'Cancel replay…').click();
+  await confirm(page, 'End the replay');
+  await shows(region(page, 'Replay'), 'The replay was cancelled');
+});
+
+browserTest(
+  'a paused sink is rewound and stays paused, on a phone',
+  { viewport: PHONE },
+  async ({ tab, page, api, cluster }) => {
+    tab.allowStatus(404);
+    const file = cluster.file('rewound');
+    await api.produce('rewound', ['{"n":1}', '{"n":2}']);
+    await api.put('rewound', castingSink('rewound', file));
+    await tab.open('#/connectors/rewound/offsets');
+    await page.getByRole('row', { name: /^rewound-0 2 2 0/ }).waitFor();
+    await button(page, 'Pause').click();
+    await showsHealth(page, 'Paused');
+    await button(page, 'Move…').click();
+    await shows(page.getByRole('dialog'), 'Reads up to 2 records again');
+    await confirm(page, 'Move offsets');
+    await page.getByRole('row', { name: /^rewound-0 0 2 2/ }).waitFor();
+    await showsHealth(page, 'Paused');
+    await button(page, 'Resume').click();
+    await waitFor('the records to be written again', () => readFileSync(file, 'utf8') === '{n=1}\n{n=2}\n'.repeat(2));
+
+    for (const name of ['Overview', 'Dead letters', 'Logs', 'Offsets', 'Configuration', 'History']) {
+      await openTab(page, name);
+      await page.getByRole('status', { name: 'Loading' }).first().waitFor({ state: 'detached' });
+      await tab.assertFitsWidth();
+    }
+  },
+);
+
+browserTest('a change that the plugin rejects leaves the connector running', async ({ tab, page, api, cluster }) => {
+  tab.allowStatus(400);
+  const file = cluster.file('refused');
+  writeFileSync(file, 'line\n');
+  await api.put('refused', fileSource('refused', file));
+  await tab.open('#/connectors/refused/offsets');
+  await button(page, /^Change the offset of/).click();
+  await page.getByLabel('New offset').fill('{"position": -1}');
+  await button(page, 'Change offset').click();
+  await shows(page.getByRole('dialog').getByRole('alert'), 'The offsets were not changed.');
+  await api.waitForHealth('refused', 'healthy');
+});
+
+browserTest(
+  'the view says what is missing without a worker, and without Kafka',
+  { cluster: { kafkaWorkers: 2 } },
+  async ({ tab, page, api, cluster }) => {
+    tab.allowStatus(503);
+    await api.put('spread', { ...templateSource('spread', 'users'), 'tasks.max': '4' });
+    await tab.open('#/connectors/spread');
+    await shows(page.getByRole('table', { name: 'Tasks' }), cluster.worker(1).id);
+    await shows(region(page, 'Written'), /\d records\/s/);
+
+    cluster.worker(1).process.freeze();
+    await shows(region(page, 'Written'), '– records/s');
+    await tab.screenshot('connector without a worker');
+    await openTab(page, 'Logs');
+    await shows(region(page, 'Logs'), `The lines of ${cluster.worker(1).id} are missing`);
+    cluster.worker(1).process.thaw();
+
+    await cluster.broker?.kill();
+    await openTab(page, 'Overview');
+    await showsHealth(page, 'Unknown');
+    await waitFor('writes to be disabled', () => button(page, 'Pause').isDisabled());
+    await tab.screenshot('connector without Kafka');
+    await openTab(page, 'Offsets');
+    await shows(region(page, 'Offsets'), 'Temporarily unavailable');
+    await tab.assertAccessible();
+    await tab.screenshot('connector offsets without Kafka');
+  },
+);
