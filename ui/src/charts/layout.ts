@@ -26,7 +26,8 @@ const MARK_DISTANCE_MIN = 0.01;
 export function firstIndex(lists: Samples[]): number {
   const latest = Math.max(0, (lists[0]?.length ?? 0) - SAMPLES_MIN);
   const starts = lists.map((list) => list.findIndex((value) => value !== null)).filter((index) => index >= 0);
-  return Math.min(latest, ...starts);
+  // Two more samples keep the mark for the connector's creation in view.
+  return Math.max(0, Math.min(latest, ...starts.map((start) => start - 2)));
 }
 
 export function peak(values: Samples): number {

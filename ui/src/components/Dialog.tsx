@@ -31,8 +31,10 @@ interface DialogProps {
 export function Dialog({ title, onClose, footer, wide, children }: DialogProps) {
   const dialog = useModal();
   const id = useId();
+  // Unmounting also fires `close`, which must not close a dialog that replaces this one.
+  const onDismissed = (event: Event) => (event.target as Element).isConnected && onClose();
   return (
-    <dialog ref={dialog} class={classes('dialog', wide && 'dialog-wide')} aria-labelledby={id} onClose={onClose}>
+    <dialog ref={dialog} class={classes('dialog', wide && 'dialog-wide')} aria-labelledby={id} onClose={onDismissed}>
       <div class="head">
         <h2 id={id}>{visible(title)}</h2>
         <Button variant="quiet" icon="close" label="Close" class="push" onClick={onClose} />

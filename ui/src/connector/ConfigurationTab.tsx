@@ -4,6 +4,7 @@ import { useLoad } from '../api/hooks';
 import type { Config } from '../api/types';
 import { Button, Card, type Column, CopyButton, download, Loaded, SearchInput, Segmented, Table } from '../components';
 import { plural } from '../format';
+import { matcher } from '../search';
 import { visible, visibleLines } from '../visible';
 import type { ConnectorProps } from './connector';
 
@@ -22,7 +23,7 @@ export function ConfigurationTab({ connector }: ConnectorProps) {
     [name, version],
   );
   const settings = Object.entries(config.data ?? {}).sort(([a], [b]) => (a < b ? -1 : 1));
-  const matches = settings.filter((setting) => setting.join('=').toLowerCase().includes(filter.trim().toLowerCase()));
+  const matches = settings.filter((setting) => matcher(filter)(...setting));
   const json = `${JSON.stringify({ name, config: Object.fromEntries(settings) }, null, 2)}\n`;
   const actions = config.data && (
     <>

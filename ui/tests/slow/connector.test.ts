@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import type { ConnectorHealth } from '../../src/api/types';
 import { connectorPath } from '../support/api';
 import { button, castingSink, confirm, openTab, pane, region, shows, showsHealth } from '../support/connector-view';
@@ -51,33 +51,52 @@ browserTest('a rollback does not overwrite a change that was not reviewed', asyn
   assert.equal((await api.config('raced')).remark, 'third');
 });
 
-browserTest('a replay that waits for a failed task can be cancelled', async ({ tab, page, api, cluster }) => {
-  await api.produce('waits', ['{"n":"bad"}']);
-  await api.put('waits', { ...castingSink('waits', cluster.file('waits')), ...deadLetterQueue('waits.rejected') });
-  await api.waitForHealth('waits', 'dead_letters');
-  await api.patch('waits', { file: cluster.file(`missing/${MARKUP}`) });
-  await tab.open('#/connectors/waits');
-  await button(page, 'Show trace').click();
-  await shows(pane(page, 'Trace'), MARKUP);
-  await tab.assertAccessible();
-  await tab.screenshot('connector trace');
-  await page.keyboard.press('Escape');
-  await openTab(page, 'Logs');
-  await shows(page.getByRole('log'), MARKUP);
+browserTest(
+  'a replay that waits for a failed task is cancelled, and the task is restarted',
+  async ({ tab, page, api, cluster }) => {
+    await api.produce('waits', ['{"n":"bad"}']);
+    await api.put('waits', { ...castingSink('waits', cluster.file('waits')), ...deadLetterQueue('waits.rejected') });
+    await api.waitForHealth('waits', 'dead_letters');
+    await api.patch('waits', { file: cluster.file(`missing/${MARKUP}`) });
+    await tab.open('#/connectors/waits');
+    await button(page, 'Show trace').click();
+    await shows(pane(page, 'Trace'), MARKUP);
+    await tab.assertAccessible();
+    await tab.screenshot('connector trace');
+    await page.keyboard.press('Escape');
+    await openTab(page, 'Logs');
+    await shows(page.getByRole('log'), MARKUP);
 
-  await openTab(page, 'Dead letters');
-  await button(page, 'Replay…').click();
-  await shows(page.getByRole('dialog'), /Replays \d records? from waits.rejected/);
-  await tab.assertAccessible();
-  await tab.screenshot('connector replay dialog');
-  await confirm(page, 'Replay');
-  await shows(region(page, 'Replay'), 'The replay is waiting');
-  await tab.assertAccessible();
-  await tab.screenshot('connector replay');
-  await button(page, 'Cancel replay…').click();
-  await confirm(page, 'End the replay');
-  await shows(region(page, 'Replay'), 'The replay was cancelled');
-});
+    await openTab(page, 'Dead letters');
+    await button(page, 'Replay…').click();
+    await shows(page.getByRole('dialog'), /Replays \d records? from waits.rejected/);
+    await tab.assertAccessible();
+    await tab.screenshot('connector replay dialog');
+    await confirm(page, 'Replay');
+    await shows(region(page, 'Replay'), 'The replay is waiting');
+    await tab.assertAccessible();
+    await tab.screenshot('connector replay');
+    await button(page, 'Cancel replay…').click();
+    await confirm(page, 'End the replay');
+    await shows(region(page, 'Replay'), 'The replay was cancelled');
+
+    await openTab(page, 'Overview');
+    mkdirSync(cluster.file('missing'));
+    await button(page, 'Restart task 0').click();
+    await shows(page.getByRole('table', { name: 'Tasks' }), 'Running');
+    await button(page, 'Restart').click();
+    await confirm(page, 'Restart');
+    await button(page, 'More actions').click();
+    await page.getByRole('menuitem', { name: 'Stop…' }).click();
+    await confirm(page, 'Stop');
+    await showsHealth(page, 'Stopped');
+    await openTab(page, 'History');
+    await shows(
+      page.getByRole('list', { name: 'History entries' }),
+      /stopped the connector.*restarted the connector, task 0.*restarted task 0/,
+    );
+  },
+);
 
 browserTest(
   'a paused sink is rewound and stays paused, on a phone',
@@ -120,11 +139,13 @@ browserTest('a change that the plugin rejects leaves the connector running', asy
   await api.waitForHealth('refused', 'healthy');
 });
 
+// The longest timeout, because a frozen worker counts as missing only until it is evicted.
+const PATIENT_CLUSTER = { kafkaWorkers: 2, settings: { 'worker.fence.timeout.ms': '30000' } };
+
 browserTest(
-  'the view says what is missing without a worker, and without Kafka',
-  { cluster: { kafkaWorkers: 2 } },
+  'figures and lines of a missing worker are shown as missing',
+  { cluster: PATIENT_CLUSTER },
   async ({ tab, page, api, cluster }) => {
-    tab.allowStatus(503);
     await api.put('spread', { ...templateSource('spread', 'users'), 'tasks.max': '4' });
     await tab.open('#/connectors/spread');
     await shows(page.getByRole('table', { name: 'Tasks' }), cluster.worker(1).id);
@@ -135,10 +156,19 @@ browserTest(
     await tab.screenshot('connector without a worker');
     await openTab(page, 'Logs');
     await shows(region(page, 'Logs'), `The lines of ${cluster.worker(1).id} are missing`);
-    cluster.worker(1).process.thaw();
+  },
+);
+
+browserTest(
+  'a connector can be read but not changed without Kafka',
+  { cluster: { kafkaWorkers: 1 } },
+  async ({ tab, page, api, cluster }) => {
+    tab.allowStatus(503);
+    await api.put('cut-off', templateSource('cut-off', 'users'));
+    await tab.open('#/connectors/cut-off');
+    await showsHealth(page, 'Healthy');
 
     await cluster.broker?.kill();
-    await openTab(page, 'Overview');
     await showsHealth(page, 'Unknown');
     await waitFor('writes to be disabled', () => button(page, 'Pause').isDisabled());
     await tab.screenshot('connector without Kafka');
@@ -146,5 +176,7 @@ browserTest(
     await shows(region(page, 'Offsets'), 'Temporarily unavailable');
     await tab.assertAccessible();
     await tab.screenshot('connector offsets without Kafka');
+    await openTab(page, 'Configuration');
+    await shows(page.getByRole('table', { name: 'Settings' }), 'DatagenSource');
   },
 );

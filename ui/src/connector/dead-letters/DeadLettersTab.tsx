@@ -1,4 +1,4 @@
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { api, path } from '../../api/client';
 import { usePoll } from '../../api/hooks';
 import type { DeadLetterCause, DeadLetterSummary } from '../../api/types';
@@ -18,13 +18,13 @@ import './dead-letters.css';
 const POLL_MS = 15_000;
 
 const COLUMNS: Column<DeadLetterCause>[] = [
+  { header: 'Cause', wrap: true, cell: (cause) => <code>{visible(causeText(cause))}</code> },
   { header: 'Stage', width: 136, cell: (cause) => visible(stageName(cause.stage)) },
   {
     header: 'Plugin',
     width: 170,
     cell: (cause) => <span class="muted">{visible(simpleClassName(cause.class ?? ''))}</span>,
   },
-  { header: 'Cause', wrap: true, cell: (cause) => <code>{visible(causeText(cause))}</code> },
   { header: 'Records', width: 90, numeric: true, cell: (cause) => formatCount(cause.records) },
   {
     header: 'Not replayed',
@@ -52,6 +52,10 @@ export function DeadLettersTab({ connector }: ConnectorProps) {
     POLL_MS,
     [name, health.summary.changed?.version],
   );
+  // The health reports the first dead letter sooner than the next poll would.
+  useEffect(() => {
+    if (queue.data) queue.reload();
+  }, [Boolean(health.summary.dead_letters)]);
   if (queue.error?.status === 404) return <NoQueue connector={connector} />;
   if (!queue.data)
     return <Card>{queue.error ? <ErrorState error={queue.error} onRetry={queue.reload} /> : <Loading />}</Card>;

@@ -2,7 +2,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { errorMessage, toApiError } from '../../api/client';
 import { useLoad } from '../../api/hooks';
 import type { Config, HistoryEntry, RollbackResponse } from '../../api/types';
-import { Button, Card, type Effect, Effects, ErrorMessage, Icon, Loaded, toast } from '../../components';
+import { Button, Card, type Effect, Effects, ErrorMessage, Icon, Loaded, NoteInput, toast } from '../../components';
 import { ConfigDiff } from '../../components/ConfigDiff';
 import { plural } from '../../format';
 import { href, navigate } from '../../router';
@@ -134,15 +134,7 @@ function RollbackForm(props: Props & { plan: RollbackResponse; onOutdated(): voi
         )}
         <ErrorMessage message={state.failure} />
         <div class="row">
-          <label class="input">
-            <input
-              aria-label="Note for the history"
-              placeholder="Note for the history (optional)"
-              maxLength={300}
-              value={note}
-              onInput={(event) => setNote(event.currentTarget.value)}
-            />
-          </label>
+          <NoteInput value={note} onInput={setNote} />
           <Button write type="submit" variant="primary" icon="undo" busy={state.busy}>
             {connector ? 'Roll back' : 'Restore'}
           </Button>

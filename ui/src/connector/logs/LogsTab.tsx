@@ -5,9 +5,10 @@ import type { ConnectorLogs } from '../../api/types';
 import { Button, Card, classes, download, Empty, Loaded, SearchInput, Select } from '../../components';
 import { formatCount, formatDateTime, formatTime, listNames, plural } from '../../format';
 import { useQuery } from '../../router';
+import { matcher } from '../../search';
 import { visible, visibleLines } from '../../visible';
 import type { ConnectorProps } from '../connector';
-import { addLines, LINES_MAX, type LogBuffer, lineText, matchesLine, type NumberedLine } from './log-buffer';
+import { addLines, LINES_MAX, type LogBuffer, lineText, type NumberedLine } from './log-buffer';
 import './logs.css';
 
 const LEVELS = [
@@ -36,7 +37,10 @@ export function LogsTab({ connector }: ConnectorProps) {
   }
   const logs = usePoll(load, 500, [name, level, task], { enabled: follows });
   const all = logs.data?.lines;
-  const lines = useMemo(() => all?.filter((line) => matchesLine(line, filter)) ?? [], [all, filter]);
+  const lines = useMemo(
+    () => all?.filter((line) => matcher(filter)(line.worker_id, line.logger, line.message)) ?? [],
+    [all, filter],
+  );
   // The view is rendered again with each poll of the health. Unchanged elements are skipped.
   const list = useMemo(() => <Lines lines={lines} />, [lines]);
 

@@ -30,10 +30,6 @@ export function addLines(buffer: LogBuffer | undefined, response: ConnectorLogs)
   return { lines: [...known, ...added].slice(-LINES_MAX), cursor, hasGap: false, missing };
 }
 
-export function matchesLine(line: LogLine, filter: string): boolean {
-  return `${line.worker_id} ${line.logger} ${line.message}`.toLowerCase().includes(filter.trim().toLowerCase());
-}
-
 /** Formats a line for a file. */
 export function lineText({ time_ms, level, task, worker_id, logger, message }: LogLine): string {
   const unit = task === null ? 'connector' : `task ${task}`;

@@ -4,6 +4,7 @@ import { type Resource, usePoll } from '../../api/hooks';
 import type { SavepointList } from '../../api/types';
 import { Banner, Button, Card, type Column, Empty, Loaded, SearchInput, Table } from '../../components';
 import { formatCount, plural } from '../../format';
+import { matcher } from '../../search';
 import { visible } from '../../visible';
 import type { ConnectorProps } from '../connector';
 import { ChangeDialog } from './ChangeDialog';
@@ -74,7 +75,7 @@ function OffsetsCard({ connector, offsets, onOpen }: CardProps) {
   const isSink = connector.health.summary.type === 'sink';
   const [filter, setFilter] = useState('');
   const all = offsets.data ?? [];
-  const rows = all.filter((row) => row.name.toLowerCase().includes(filter.trim().toLowerCase()));
+  const rows = all.filter((row) => matcher(filter)(row.name));
   // Wide enough for the longest number, so that no digit is cut off.
   const width =
     36 + 8 * all.reduce((most, row) => Math.max(most, offsetText(row.offset).length, formatInteger(row.end).length), 8);

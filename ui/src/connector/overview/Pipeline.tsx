@@ -1,5 +1,5 @@
 import { Fragment } from 'preact';
-import { useState } from 'preact/hooks';
+import { useEffect, useRef, useState } from 'preact/hooks';
 import { api, path } from '../../api/client';
 import { usePoll } from '../../api/hooks';
 import { parseRecordsBody } from '../../api/json';
@@ -94,8 +94,14 @@ interface FlowProps {
 }
 
 function Flow({ pipeline, selected, onSelect }: FlowProps) {
+  const flow = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    // A long pipeline scrolls sideways. `scrollIntoView` would also scroll the page.
+    const [box, stage] = [flow.current, flow.current?.querySelector<HTMLElement>('[aria-pressed="true"]')];
+    if (box && stage) box.scrollLeft = stage.offsetLeft - (box.clientWidth - stage.clientWidth) / 2;
+  }, [selected]);
   return (
-    <div class="flow" role="group" aria-label="Steps" tabIndex={onSelect ? undefined : 0}>
+    <div class="flow" ref={flow} role="group" aria-label="Steps" tabIndex={onSelect ? undefined : 0}>
       {pipeline.map((step, index) => {
         const content = <Stage step={step} isFirst={index === 0} isLast={index === pipeline.length - 1} />;
         return (

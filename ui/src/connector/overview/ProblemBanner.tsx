@@ -1,8 +1,8 @@
 import { useState } from 'preact/hooks';
-import type { ConnectorHealth, HistoryEntry, Problem } from '../../api/types';
+import type { HistoryEntry, Problem } from '../../api/types';
 import { serverNow } from '../../cluster/cluster';
 import { Banner, Button, HEALTH } from '../../components';
-import { formatAge, formatDuration, sentence } from '../../format';
+import { formatAge, formatCause, formatDuration } from '../../format';
 import { href } from '../../router';
 import { visible } from '../../visible';
 import { RestartDialog } from '../Actions';
@@ -49,20 +49,18 @@ export function ProblemBanner({ connector, entries }: ConnectorProps & { entries
   const onClose = () => setDialog(undefined);
   return (
     <section aria-label="Problem">
-      <Banner tone={tone} icon={icon} title={visible(headline(health, problem))} actions={actions}>
+      <Banner
+        tone={tone}
+        icon={icon}
+        title={visible(formatCause(health.summary.reason ?? problem.cause))}
+        actions={actions}
+      >
         <Circumstances problem={problem} hasQueue={health.summary.dead_letters !== undefined} />
       </Banner>
       {dialog === 'restart' && <RestartDialog connector={connector} onClose={onClose} />}
       {dialog === 'trace' && failed && <TraceDialog connector={connector} unit={failed} onClose={onClose} />}
     </section>
   );
-}
-
-/** The reason for rejected records begins with the name of a step, which must keep its spelling. */
-function headline({ summary, pipeline }: ConnectorHealth, problem: Problem): string {
-  const reason = summary.reason ?? problem.cause;
-  const step = pipeline.find(({ kind, name }) => kind === 'transformation' && reason.startsWith(`${name} rejects `));
-  return step ? `The transformation “${step.name}”${reason.slice(step.name.length)}` : sentence(reason);
 }
 
 function Circumstances({ problem, hasQueue }: { problem: Problem; hasQueue: boolean }) {
