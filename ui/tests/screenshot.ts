@@ -8,6 +8,8 @@ import { breakOrdersSink, startDemoCluster } from './support/demo-cluster';
 import { stopShared } from './support/shared';
 import { Tab } from './support/tab';
 
+const WIDTH = 1280;
+
 const { values } = parseArgs({
   options: {
     seconds: { type: 'string', default: '180' },
@@ -29,7 +31,7 @@ try {
   await watch(runMs * 0.4);
   await cluster.api.waitForHealth('shop-orders-sink', 'dead_letters');
 
-  const tab = await Tab.create(cluster, { viewport: { width: 1280, height: 800 }, colorScheme: 'light' });
+  const tab = await Tab.create(cluster, { viewport: { width: WIDTH, height: 1000 }, colorScheme: 'light' });
   const { page } = tab;
   await tab.open('#/connectors/shop-orders-sink');
   await page
@@ -39,7 +41,8 @@ try {
   await page.getByRole('group', { name: 'After mask' }).waitFor();
   await page.getByRole('list', { name: 'Samples' }).getByRole('listitem').nth(6).waitFor();
   await page.mouse.move(0, 0);
-  await page.screenshot({ path });
+  const { y = 0, height = 0 } = (await page.getByRole('region', { name: 'Pipeline' }).boundingBox()) ?? {};
+  await page.screenshot({ path, clip: { x: 0, y: 0, width: WIDTH, height: y + height + 14 } });
   const problems = tab.unexpectedProblems();
   if (problems.length > 0) throw new Error(`the page reported problems:\n${problems.join('\n')}`);
   console.log(`Wrote ${path}`);

@@ -169,6 +169,11 @@ browserTest(
     await control(page, 'transforms.mask.predicate').selectOption('deleted');
     await choose(page, 'transforms.mask.negate', 'true');
 
+    await page.getByRole('button', { name: 'Add a predicate' }).click();
+    await tab.assertAccessible();
+    await tab.screenshot('form phone dialog');
+    await page.keyboard.press('Escape');
+
     await page.getByLabel('Records to try').fill('hello');
     await page.getByRole('button', { name: 'Run', exact: true }).click();
     await page.getByText('1 of 1 pasted record rejected').waitFor();

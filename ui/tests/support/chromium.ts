@@ -12,6 +12,10 @@ export async function launchChromium(): Promise<Browser> {
   const { chromium } = await import('playwright-core');
   return chromium.launch({
     executablePath,
+    // Playwright's handlers would keep this process running. Chromium exits when this process does.
+    handleSIGHUP: false,
+    handleSIGINT: false,
+    handleSIGTERM: false,
     args: [
       '--disable-background-networking',
       '--disable-component-update',
