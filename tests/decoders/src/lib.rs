@@ -14,6 +14,8 @@ mod tests;
 use std::cell::RefCell;
 use std::path::Path;
 
+use connect_access::secrets::{SecretRules, restore};
+use connect_access::{AccessControl, Credentials, Role, Rules, Users};
 use connect_api::testing::props;
 use connect_api::{Bytes, Converter, HeaderConverter, PluginKind, Record, SchemaAndValue, Value};
 use connect_backend::embedded;
@@ -67,6 +69,8 @@ pub const ALL: &[Decoder] = &[
     Decoder { name: "pem", decode: pem, allowance: BASE_ALLOWANCE },
     Decoder { name: "key_stores", decode: key_stores, allowance: BASE_ALLOWANCE },
     Decoder { name: "jaas", decode: jaas, allowance: BASE_ALLOWANCE },
+    Decoder { name: "access_files", decode: access_files, allowance: BASE_ALLOWANCE },
+    Decoder { name: "secrets", decode: secrets, allowance: BASE_ALLOWANCE },
     Decoder { name: "changes", decode: changes, allowance: BASE_ALLOWANCE },
     Decoder { name: "changed_rows", decode: changed_rows, allowance: BASE_ALLOWANCE },
     Decoder { name: "row_keys", decode: row_keys, allowance: BASE_ALLOWANCE },
@@ -235,6 +239,32 @@ fn jaas(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let login = [("security.protocol", "SASL_SSL"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", &*text)];
     _ = client_settings(ClientKind::Admin, &props(login));
+}
+
+/// Input: an access file or a users file.
+fn access_files(input: &[u8]) {
+    let Ok(file) = settings_file::parse(input) else { return };
+    let control = AccessControl::default();
+    control.set_users("users", Users::parse(&file.props).unwrap_or_default());
+    control.set_rules(Rules::parse(&file.props).unwrap_or_default());
+    _ = control.identify(&Credentials::Absent, Some("ann"), None).map(|caller| caller.can(Role::View, "shop-a"));
+    for (name, value) in &file.props {
+        let signs_in = |credentials| control.identify(&credentials, None, None).is_ok();
+        let basic = |password: &str| Credentials::Basic { name: name.clone(), password: password.to_owned() };
+        assert!(!signs_in(basic("")) && !signs_in(Credentials::Bearer(value.clone())), "{name} needs no secret");
+        assert!(!value.contains("sha256:") || !signs_in(basic(value)), "the hash of {name} is a password");
+    }
+}
+
+/// Input: the name and the value of a setting.
+fn secrets(input: &[u8]) {
+    let (name, value) = split_input(input);
+    let (name, value, rules) = (String::from_utf8_lossy(name), String::from_utf8_lossy(&value), SecretRules::default());
+    let masked = rules.mask_value(&name, &value);
+    assert_eq!(restore(&masked, &value).as_deref(), Some(&*value), "the value does not round-trip");
+    _ = restore(&format!("edited {masked}"), &value);
+    _ = rules.is_placeholder(&name, &masked);
+    _ = rules.texts(&props([(&*name, &*value)])).mask(&format!("{value:?}"));
 }
 
 /// Input: PostgreSQL's logical replication stream.

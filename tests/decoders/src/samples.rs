@@ -27,6 +27,17 @@ const PEM: &str = "-----BEGIN CERTIFICATE-----\nQUJD\n-----END CERTIFICATE-----\
     -----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nQUE=\n-----END RSA PRIVATE KEY-----\n";
 const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required /* me */ username=\"me\" \
     password='a\\\"b\\101';";
+const ACCESS_FILE: &str =
+    "ops=admin+records\nann=edit shop-[a-z]*, view\ngroup.Data\\ Team=operate\nanonymous=monitor\n";
+const USERS_FILE: &str = "ann=hunter2\nci=sha256:ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad\n";
+/// Settings that hold secrets.
+const SECRETS: &[(&str, &str)] = &[
+    ("basic.auth.user.info", "${env:USER}:hünter2"),
+    ("sasl.jaas.config", "Plain required username=\"${env:U}\" password=\"a\\\"b\";"),
+    ("url", "jdbc:oracle:thin:ann/ä@db https://ann:p@ss@[::1]:80/a?sig=b&token=${file:/f:k}c"),
+    ("url", "jdbc:sqlserver://db;password={ä}}b};secret='it''s'"),
+    ("headers", "X-Api-Key: ä|{\"private_key\": \"a\\nb\"}"),
+];
 /// Key stores created with keytool.
 const KEY_STORES: [&[u8]; 2] = [
     include_bytes!("../../../crates/keystores/testdata/key.jks"),
@@ -153,6 +164,8 @@ pub fn for_decoder(name: &str) -> Vec<Vec<u8>> {
         "pem" => vec![PEM.as_bytes().to_vec()],
         "key_stores" => KEY_STORES.iter().map(|store| store[4..].to_vec()).collect(),
         "jaas" => vec![JAAS.as_bytes().to_vec()],
+        "access_files" => [ACCESS_FILE, USERS_FILE].map(|text| text.as_bytes().to_vec()).into(),
+        "secrets" => SECRETS.iter().map(|(name, value)| joined(name.as_bytes(), value.as_bytes())).collect(),
         "changes" => vec![changes()],
         "changed_rows" => ROWS.iter().map(|(column, text)| joined(column.as_bytes(), text.as_bytes())).collect(),
         "row_keys" => ROW_KEYS.iter().map(|key| key.as_bytes().to_vec()).collect(),

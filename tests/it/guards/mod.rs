@@ -12,6 +12,7 @@
 //!
 //! Set `CONNECT_NODE_GUARD` to run only the guards whose name contains its value.
 
+mod access;
 mod leases;
 mod records;
 mod sinks;
@@ -40,7 +41,7 @@ struct Guard {
 }
 
 fn guards() -> impl Iterator<Item = &'static Guard> {
-    records::GUARDS.iter().chain(sinks::GUARDS).chain(table::GUARDS).chain(leases::GUARDS)
+    records::GUARDS.iter().chain(sinks::GUARDS).chain(table::GUARDS).chain(leases::GUARDS).chain(access::GUARDS)
 }
 
 /// The timeout for one test.

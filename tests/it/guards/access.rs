@@ -1,0 +1,55 @@
+//! The guards of access control.
+
+use super::Guard;
+
+pub const GUARDS: &[Guard] = &[
+    Guard {
+        name: "a role applies only inside its name pattern",
+        file: "crates/access/src/caller.rs",
+        guard: "grant.role >= role && grant.covers(connector))",
+        removed: "grant.role >= role)",
+        test: "access::caller::tests::grants_apply_only_to_their_own_pattern",
+    },
+    Guard {
+        name: "a route's role is checked on the connector in its path",
+        file: "crates/access/src/caller.rs",
+        guard: "connector.is_none_or(|name| grant.covers(name))",
+        removed: "true",
+        test: "access::caller::tests::grants_apply_only_to_their_own_pattern",
+    },
+    Guard {
+        name: "a lower role does not meet a route's requirement",
+        file: "crates/access/src/caller.rs",
+        guard: "if held < Some(role) {",
+        removed: "if held.is_none() {",
+        test: "access::caller::tests::refusal_names_what_is_missing",
+    },
+    Guard {
+        name: "no role includes the records grant",
+        file: "crates/access/src/caller.rs",
+        guard: "needs_records && !grants.any(|grant| grant.records)",
+        removed: "false",
+        test: "access::caller::tests::refusal_names_what_is_missing",
+    },
+    Guard {
+        name: "a client without a password gets no role from a worker that has users",
+        file: "crates/access/src/control.rs",
+        guard: "caller.user.is_some() || !has_users",
+        removed: "true",
+        test: "access::control::tests::without_roles_a_password_gives_everything_and_a_certificate_nothing",
+    },
+    Guard {
+        name: "an OIDC token must use a configured algorithm",
+        file: "crates/access/src/oidc.rs",
+        guard: "!self.algorithms.contains(&header.alg)",
+        removed: "false",
+        test: "access::oidc::tests::algorithms_and_keys_are_pinned",
+    },
+    Guard {
+        name: "a link does not lead out of the allowed paths",
+        file: "crates/access/src/settings/paths.rs",
+        guard: "existing.canonicalize().ok()?",
+        removed: "existing",
+        test: "access::settings::tests::files_must_be_in_the_allowed_paths",
+    },
+];
