@@ -72,6 +72,7 @@ impl AccessFiles {
                 None
             }
         };
+        // The access file comes first, because the meaning of the password file depends on whether there is one.
         let paths = [
             (FileKind::Access, config.access.file.clone()),
             (FileKind::Users, config.access.users_file.clone()),
@@ -173,7 +174,13 @@ impl WatchedFile {
             FileKind::Passwords if is_startup && entries.props.is_empty() => {
                 bail!("the file is empty; add a NAME=PASSWORD line for each user")
             }
-            kind => control.set_users(kind.description(), Users::parse(&entries.props).map_err(locate)?),
+            FileKind::Passwords => {
+                let users = Users::parse_password_file(&entries.props, control.has_roles());
+                control.set_users(self.kind.description(), users.map_err(locate)?);
+            }
+            FileKind::Users => {
+                control.set_users(self.kind.description(), Users::parse(&entries.props).map_err(locate)?)
+            }
         }
         for warning in &entries.warnings {
             tracing::warn!(file = %self.path.display(), "{warning}");
@@ -226,6 +233,24 @@ mod tests {
         assert_eq!(poll("anonymous=edit b"), (false, true, 0));
         assert_eq!([poll("anonymous=root"), poll("anonymous=root")], [(false, true, 0), (false, true, 1)]);
         assert_eq!([poll(""), poll("")], [(false, true, 1), (false, false, 0)]);
+    }
+
+    #[test]
+    fn removed_files_grant_nothing_new() {
+        let directory = tempfile::tempdir().unwrap();
+        let (mut config, users) = (config(&directory, "ann=view"), directory.path().join("users"));
+        fs::write(&users, "ann=a").unwrap();
+        config.access.users_file = Some(users);
+        let AccessFiles { control, mut files } = AccessFiles::load(&config).unwrap();
+        for file in &mut files {
+            fs::remove_file(&file.path).unwrap();
+            (0..2).for_each(|_| file.poll(&control));
+        }
+        let ann =
+            control.identify(&Credentials::Basic { name: "ann".into(), password: "a".into() }, None, None).unwrap();
+        assert!(ann.can(Role::View, "a") && !ann.can(Role::Operate, "a"));
+        assert!(control.identify(&Credentials::Absent, None, None).unwrap().grants.is_empty());
+        assert_eq!(control.problems().len(), 2);
     }
 
     #[test]

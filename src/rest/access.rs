@@ -17,6 +17,10 @@ use connect_config::worker::rest::{HostPattern, OriginPattern, RestConfig};
 const BASIC_CHALLENGE: &str = r#"Basic realm="Kafka Connect", charset="UTF-8""#;
 const BEARER_CHALLENGE: &str = r#"Bearer realm="Kafka Connect""#;
 
+/// The header with which a web page says that it has its own sign-in form. Other values do not count, because libraries
+/// send `XMLHttpRequest` on behalf of pages that rely on the browser's prompt.
+const OWN_FORM_HEADER: (&str, &str) = ("x-requested-with", "fetch");
+
 /// What a connection says about its client.
 #[derive(Debug, Default)]
 pub(super) struct Client {
@@ -77,13 +81,12 @@ impl AccessPolicy {
     /// Finds out who is calling. Rejects invalid credentials with 401.
     pub(super) async fn identify(&self, client: &Arc<Client>, headers: &HeaderMap) -> Result<Caller, ApiError> {
         let (control, client, credentials) = (self.control.clone(), client.clone(), credentials(headers));
-        let (may_block, is_bearer) = (control.may_block(&credentials), matches!(credentials, Credentials::Bearer(_)));
+        let may_block = control.may_block(&credentials);
         let identify = move || control.identify(&credentials, client.certificate.as_deref(), client.address);
         let identified =
             if may_block { spawn_blocking(identify).await.map_err(|_| HerderError::Lost)? } else { identify() };
         identified.map_err(|error| match error {
-            SignInError::Invalid(reason) if is_bearer => ApiError::unauthorized(reason, BEARER_CHALLENGE),
-            SignInError::Invalid(reason) => ApiError::unauthorized(reason, BASIC_CHALLENGE),
+            SignInError::Invalid(reason) => ApiError::unauthorized(reason, self.challenge(headers)),
             SignInError::Unavailable(reason) => HerderError::Unavailable(reason).into(),
         })
     }
@@ -94,17 +97,28 @@ impl AccessPolicy {
         caller: &Caller,
         requirement: Requirement,
         connector: Option<&str>,
+        headers: &HeaderMap,
     ) -> Result<(), ApiError> {
         let Err(forbidden) = caller.check(requirement, connector) else { return Ok(()) };
         let (methods, has_roles) = (self.control.sign_in_methods(), self.control.has_roles());
-        let (hint, challenge) = match methods.iter().find(|method| **method != SignInMethod::Certificate) {
+        let hint = match methods.iter().find(|method| **method != SignInMethod::Certificate) {
             _ if caller.user.is_some() => return Err(forbidden.into()),
             None if has_roles => return Err(forbidden.into()),
-            None | Some(SignInMethod::Password) => ("curl -u NAME:PASSWORD", BASIC_CHALLENGE),
-            Some(_) => ("curl -H 'Authorization: Bearer TOKEN'", BEARER_CHALLENGE),
+            None | Some(SignInMethod::Password) => "curl -u NAME:PASSWORD",
+            Some(_) => "curl -H 'Authorization: Bearer TOKEN'",
         };
         let missing = if has_roles { format!(". Without credentials, {forbidden}") } else { String::new() };
-        Err(ApiError::unauthorized(format!("authentication is required: {hint}{missing}"), challenge))
+        Err(ApiError::unauthorized(format!("authentication is required: {hint}{missing}"), self.challenge(headers)))
+    }
+
+    /// Chooses the `WWW-Authenticate` header of a 401 response.
+    fn challenge(&self, headers: &HeaderMap) -> &'static str {
+        let methods = self.control.sign_in_methods();
+        let accepts_bearer = methods.contains(&SignInMethod::Token) || methods.contains(&SignInMethod::Oidc);
+        let expects_bearer =
+            matches!(credentials(headers), Credentials::Bearer(_)) || !methods.contains(&SignInMethod::Password);
+        let has_own_form = headers.get(OWN_FORM_HEADER.0).is_some_and(|value| value == OWN_FORM_HEADER.1);
+        if has_own_form || (accepts_bearer && expects_bearer) { BEARER_CHALLENGE } else { BASIC_CHALLENGE }
     }
 }
 

@@ -24,7 +24,8 @@ const LIMIT_MAX: usize = 500;
 /// Returns the author of a request.
 pub(super) fn author(caller: Arc<Caller>, headers: &HeaderMap) -> Result<Author, ApiError> {
     let note = text_header(headers, NOTE_HEADER, NOTE_BYTES_MAX)?;
-    Ok(Author { caller, note, apply_set: text_header(headers, APPLY_SET_HEADER, APPLY_SET_BYTES_MAX)? })
+    let apply_set = text_header(headers, APPLY_SET_HEADER, APPLY_SET_BYTES_MAX)?;
+    Ok(Author { caller, note, apply_set, is_worker: false })
 }
 
 /// Decodes a header with percent-encoded UTF-8. A percent sign that starts no escape sequence stands for itself.

@@ -7,6 +7,8 @@ use connect_access::secrets::SecretTexts;
 use connect_api::Props;
 use connect_config::connector::ConfigInfos;
 use connect_rest_model::{ConnectorInfo, ConnectorStatus, TaskInfo, UnitStatus};
+use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
 
 use super::call::ApiCall;
 use super::error::ApiError;
@@ -37,6 +39,27 @@ impl TextMask {
             if let Cow::Owned(masked) = self.mask(text) {
                 *text = masked;
             }
+        }
+    }
+
+    /// Masks the strings in offsets, which may name a source by its URL. JSON without secrets stays as it was written.
+    pub(super) fn mask_json(&self, json: &mut Box<RawValue>) {
+        let Some(Ok(original)) = self.0.as_ref().map(|_| serde_json::from_str::<Value>(json.get())) else { return };
+        let mut masked = original.clone();
+        self.mask_strings(&mut masked);
+        if masked != original
+            && let Ok(masked) = to_raw_value(&masked)
+        {
+            *json = masked;
+        }
+    }
+
+    fn mask_strings(&self, value: &mut Value) {
+        match value {
+            Value::String(text) => self.mask_all([text]),
+            Value::Array(items) => items.iter_mut().for_each(|item| self.mask_strings(item)),
+            Value::Object(fields) => fields.values_mut().for_each(|field| self.mask_strings(field)),
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
     }
 
@@ -106,22 +129,16 @@ impl ApiCall {
         }
     }
 
-    /// Masks task configurations, into which a connector may have copied its secrets under other names.
     pub(super) async fn mask_tasks(&self, connector: &str, tasks: &mut [TaskInfo]) -> HerderResult<()> {
         if !self.hides_secrets(connector) {
             return Ok(());
         }
         let config = self.service().connector_info(connector.to_owned()).await?.config;
         let rules = self.state.registry.secret_rules(&config);
-        let secrets = rules.texts(&config);
         for task in tasks {
-            // The task may still have the class, and the secrets, of the previous configuration.
-            task.config = self.state.registry.secret_rules(&task.config).mask_config(&task.config);
-            for (name, value) in &mut task.config {
-                let is_copy = config.get(name) == Some(value);
-                let masked = rules.mask_value(name, value).into_owned();
-                *value = if is_copy { masked } else { secrets.mask_known(&masked).into_owned() };
-            }
+            let masked = rules.mask_task_config(&config, &task.config);
+            // The task may still have the plugins, and the secrets, of the previous configuration.
+            task.config = self.state.registry.secret_rules(&task.config).mask_config(&masked);
         }
         Ok(())
     }

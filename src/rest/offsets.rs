@@ -12,7 +12,13 @@ use connect_rest_model::{AlterOffsetsRequest, CreateSavepointRequest, MessageRes
 
 /// Returns the source offsets of a source, or the committed offsets of a sink's consumer group.
 pub(super) async fn list(call: ApiCall) -> ApiResult {
-    ok(&call.service().offsets(call.name().into()).await?)
+    let mut offsets = call.service().offsets(call.name().into()).await?;
+    let mask = call.secret_texts(call.name()).await?;
+    for entry in &mut offsets.offsets {
+        mask.mask_json(&mut entry.partition);
+        mask.mask_json(&mut entry.offset);
+    }
+    ok(&offsets)
 }
 
 /// Alters the offsets given in the body.
@@ -72,13 +78,17 @@ pub(super) async fn savepoints(call: ApiCall) -> ApiResult {
 /// Returns a savepoint with its offsets.
 pub(super) async fn savepoint(call: ApiCall) -> ApiResult {
     let name = call.subresource().to_owned();
-    ok(&call.service().savepoint(call.name().into(), name).await?)
+    let mut saved = call.service().savepoint(call.name().into(), name).await?;
+    call.secret_texts(call.name()).await?.mask_json(&mut saved.offsets);
+    ok(&saved)
 }
 
 /// Creates a savepoint of the current offsets and responds with 201.
 pub(super) async fn create_savepoint(call: ApiCall) -> ApiResult {
     let CreateSavepointRequest { name } = body::parse_object(&call.body, r#"{"name": ".."}"#)?;
-    let saved = call.service().create_savepoint(call.name().into(), name).await?;
+    let mask = call.secret_texts(call.name()).await?;
+    let mut saved = call.service().create_savepoint(call.name().into(), name).await?;
+    mask.mask_json(&mut saved.offsets);
     Ok(json(StatusCode::CREATED, &saved))
 }
 

@@ -142,12 +142,13 @@ routes! {
     "/connector-plugins"                           => GET(View) plugins::list;
     "/connector-plugins/{plugin}/config"           => GET(View) plugins::config;
     "/connector-plugins/{plugin}/config/validate"  => PUT(Edit) plugins::validate [dry_run plugins::validate];
-    "/topics"                                      => GET(Admin) topics::list, POST(Admin) topics::create [no_dry_run];
+    "/topics"                                      => GET(Admin) topics::list,
+                                                      POST(Admin + Records) topics::create [no_dry_run];
     "/topics/{topic}"                              => GET(Admin) topics::info,
-                                                      PATCH(Admin) topics::alter [no_dry_run],
-                                                      DELETE(Admin) topics::delete [no_dry_run];
+                                                      PATCH(Admin + Records) topics::alter [no_dry_run],
+                                                      DELETE(Admin + Records) topics::delete [no_dry_run];
     "/topics/{topic}/records"                      => GET(Admin + Records) topics::records,
-                                                      POST(Admin) topics::produce [no_dry_run];
+                                                      POST(Admin + Records) topics::produce [no_dry_run];
     "/admin/loggers"                               => GET(Admin) loggers::list;
     "/admin/loggers/{logger}"                      => GET(Admin) loggers::info,
                                                       PUT(Admin) loggers::set [no_dry_run];
@@ -267,7 +268,7 @@ async fn dispatch(
     audit.routed(matched.requirement, !method.is_safe(), matched.connector());
     if matched.requirement != Requirement::Peer {
         audit.caller = Arc::new(access.identify(client, headers).await?);
-        access.authorize(&audit.caller, matched.requirement, matched.connector())?;
+        access.authorize(&audit.caller, matched.requirement, matched.connector(), headers)?;
     }
     select(matched, path, query, headers).map(Dispatch::Call)
 }

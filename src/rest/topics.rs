@@ -1,4 +1,6 @@
-//! Handles the endpoints for topics. They are not tied to a connector, so they are for administrators only.
+//! Handles the endpoints for topics. They are not tied to a connector, so they are for administrators only. All
+//! but listing and describing also need the `records` grant, so that the role `admin` alone allows no more than
+//! Kafka Connect's own API does.
 
 use std::time::Duration;
 
@@ -21,6 +23,7 @@ pub(super) async fn info(call: ApiCall) -> ApiResult {
 }
 
 pub(super) async fn create(call: ApiCall) -> ApiResult {
+    require_all_records(&call)?;
     let request = body::parse_object(&call.body, r#"{"name": "..", "partitions": .., "config": {..}}"#)?;
     call.records()?.create_topic(request).await?;
     Ok(empty(StatusCode::CREATED))
@@ -39,19 +42,22 @@ pub(super) async fn delete(call: ApiCall) -> ApiResult {
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
+/// The router accepts the grant on any pattern, but a topic may hold the records of any connector.
+fn require_all_records(call: &ApiCall) -> Result<(), ApiError> {
+    let message =
+        "this request needs the grant records on all connectors; an administrator can grant it in access.file";
+    if call.caller.can_see_all_records() { Ok(()) } else { Err(ApiError::new(StatusCode::FORBIDDEN, message)) }
+}
+
 fn require_topic_changes(call: &ApiCall) -> Result<(), ApiError> {
+    require_all_records(call)?;
     let message = "a worker changes and deletes topics in Kafka only if access.file says who may do so; set it, or use \
                    `connect-node topics --bootstrap-servers`";
     if call.records()?.allows_topic_changes() { Ok(()) } else { Err(ApiError::new(StatusCode::FORBIDDEN, message)) }
 }
 
 pub(super) async fn records(call: ApiCall) -> ApiResult {
-    // The router accepts the grant on any pattern, but a topic may hold the records of any connector.
-    if !call.caller.grants.iter().any(|grant| grant.records && grant.covers_every_connector()) {
-        let message =
-            "this request needs the grant records on all connectors; an administrator can grant it in access.file";
-        return Err(ApiError::new(StatusCode::FORBIDDEN, message));
-    }
+    require_all_records(&call)?;
     let start = |text: &str| match text {
         "earliest" => Some(TopicStart::Earliest),
         "latest" => Some(TopicStart::Latest),
@@ -68,6 +74,7 @@ pub(super) async fn records(call: ApiCall) -> ApiResult {
 }
 
 pub(super) async fn produce(call: ApiCall) -> ApiResult {
+    require_all_records(&call)?;
     let request = body::parse_object(&call.body, r#"{"records": [{"key": "..", "value": ".."}]}"#)?;
     call.records()?.produce(call.name().into(), request).await?;
     Ok(empty(StatusCode::NO_CONTENT))

@@ -38,12 +38,14 @@ pub struct Author {
     pub note: Option<String>,
     /// The set that `connect-node apply` is applying.
     pub apply_set: Option<String>,
+    /// Whether the worker makes the request itself, rather than a client.
+    pub is_worker: bool,
 }
 
 /// The author of the requests that the worker makes itself, such as those for the files of a standalone worker.
 impl Default for Author {
     fn default() -> Self {
-        Author { caller: Arc::new(Caller::unrestricted()), note: None, apply_set: None }
+        Author { caller: Arc::new(Caller::unrestricted()), note: None, apply_set: None, is_worker: true }
     }
 }
 

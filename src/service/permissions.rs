@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use connect_access::secrets::HIDDEN;
 use connect_access::settings::{AllowedPaths, FileReference, Submission};
 use connect_access::{Caller, Forbidden, Role};
 use connect_api::Props;
@@ -74,13 +75,18 @@ impl Submitted {
     }
 }
 
-/// Rejects a configuration that was read with masked secrets and sent back, because it would overwrite them.
-pub(super) fn reject_placeholders(deps: &Deps, config: &Props) -> HerderResult<()> {
-    if !config.values().any(|value| value.contains(connect_access::secrets::HIDDEN)) {
+/// Rejects a configuration that was read with masked secrets and sent back, because it would overwrite them. A value that
+/// the connector already has in `state` overwrites nothing, and may stay.
+pub(super) fn reject_placeholders(deps: &Deps, state: &ClusterState, config: &RawConfig) -> HerderResult<()> {
+    if !config.values().flatten().any(|value| value.contains(HIDDEN)) {
         return Ok(());
     }
-    let rules = deps.registry.secret_rules(config);
-    let masked = config.iter().filter(|(name, value)| rules.is_placeholder(name, value));
+    let config = non_null_settings(config);
+    let stored = config.get("name").and_then(|name| state.connector(name));
+    let stored = stored.map(|entry| non_null_settings(&entry.config)).unwrap_or_default();
+    let rules = deps.registry.secret_rules(&config);
+    let changed = config.iter().filter(|(name, value)| stored.get(*name) != Some(*value));
+    let masked = changed.filter(|(name, value)| rules.is_placeholder(name, value));
     let names: Vec<&str> = masked.map(|(name, _)| name.as_str()).collect();
     if names.is_empty() {
         return Ok(());

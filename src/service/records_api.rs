@@ -4,7 +4,7 @@ use async_trait::async_trait;
 
 use super::dead_letters::DeadLetterQuery;
 use super::sink_positions::LogPosition;
-use super::topic_access::TopicQuery;
+use super::topic_access::{TopicQuery, allows_topic_changes};
 use super::{ConnectService, HerderResult, Needs};
 use connect_rest_model::{
     AlterTopicRequest, ConnectorOffsets, CreateTopicRequest, DeadLetterPage, DeadLetterSummary, ProduceRequest,
@@ -104,9 +104,7 @@ impl RecordsApi for ConnectService {
     }
 
     fn allows_topic_changes(&self) -> bool {
-        let config = &self.deps.config;
-        connect_backend::is_single_process(&config.bootstrap_servers)
-            || config.props.get("access.file").is_some_and(|it| !it.trim().is_empty())
+        allows_topic_changes(&self.deps.config)
     }
 
     async fn alter_topic(&self, topic: String, change: AlterTopicRequest) -> HerderResult<()> {

@@ -24,6 +24,7 @@ use connect_backend::{
     Ack, BackendError, ConsumerRecord, NewTopic, ProducerRecord, ReadBatch, RecordReader, RecordWriter, StartOffset,
     TopicAdmin, TopicDescription, TopicPartition,
 };
+use connect_config::WorkerConfig;
 use connect_rest_model::{
     AlterTopicRequest, CreateTopicRequest, ProduceRequest, RecordData, TopicInfo, TopicList, TopicRecords,
 };
@@ -80,6 +81,7 @@ impl RequestContext {
     pub(super) async fn create_topic(&self, request: CreateTopicRequest) -> HerderResult<()> {
         let CreateTopicRequest { name, partitions, replication_factor, config } = request;
         self.check_topic_name(&name)?;
+        self.check_topic_creation(&name)?;
         check_partitions(partitions)?;
         if replication_factor.is_some_and(|replicas| replicas < 1) {
             return Err(HerderError::BadRequest("the replication factor must be at least 1".into()));
@@ -126,6 +128,7 @@ impl RequestContext {
         }
         match self.accessible_topic(name).await {
             Err(HerderError::NotFound(_)) => {
+                self.check_topic_creation(name)?;
                 let topic =
                     NewTopic { name: name.into(), partitions: -1, replication_factor: -1, config: BTreeMap::new() };
                 let created = self.topic_admin()?.create_topic(&topic).await;
@@ -158,6 +161,17 @@ impl RequestContext {
         let own = [&config.config_storage.name, &config.offset_storage.name, &config.status_storage.name];
         let is_own = own.into_iter().chain([&config.history.topic]).any(|topic| topic == name);
         if is_own || KAFKA_INTERNAL_TOPICS.contains(&name) { Err(internal_topic(name)) } else { Ok(()) }
+    }
+
+    /// Fails if sources may not create topics, and nobody has been given more rights than they have.
+    fn check_topic_creation(&self, name: &str) -> HerderResult<()> {
+        if self.deps.config.topic_creation_enable || allows_topic_changes(&self.deps.config) {
+            return Ok(());
+        }
+        Err(HerderError::Forbidden(format!(
+            "cannot create topic {name}, because topic.creation.enable is false and access.file is not set; use \
+             `connect-node topics --bootstrap-servers`"
+        )))
     }
 
     fn topic_admin(&self) -> HerderResult<Arc<dyn TopicAdmin>> {
@@ -193,6 +207,11 @@ impl RequestContext {
         self.read_topic(name, Box::pin(classify)).await?;
         if classifier.purpose().is_some() { Err(internal_topic(name)) } else { Ok(topic) }
     }
+}
+
+/// Returns whether clients may do more to topics than a connector can.
+pub(super) fn allows_topic_changes(config: &WorkerConfig) -> bool {
+    connect_backend::is_single_process(&config.bootstrap_servers) || config.rest.access.file.is_some()
 }
 
 /// Returns as soon as there are records.

@@ -13,7 +13,6 @@ use connect_api::{ConfigDef, ConfigKey, ConfigValue, ConnectError, ExactlyOnceSu
 use connect_java_host::{DiscoveredPlugin, JavaRuntime, KillHandle};
 
 use super::errors::reference_error;
-use super::permissions::reject_placeholders;
 use super::plugin_calls::{PluginCall, call_plugin, plugin_failure};
 use crate::plugins::{InstalledPlugin, LookupError, PluginCategory, PluginFactory, Registry};
 use crate::runtime::chain_plugins::{self, not_in_jar_message};
@@ -48,9 +47,7 @@ pub async fn check(deps: &Arc<Deps>, config: RawConfig) -> HerderResult<(RawConf
     // Resolve outside the plugin call, so that a slow provider does not delay the validation of other connectors.
     let values = references::resolve_config(non_null_settings(&config), &deps.config.providers).await;
     let checked = call_plugin(deps, responsible_unit(&config, ""), VALIDATE, move |deps| {
-        let settings = non_null_settings(&config);
-        reject_placeholders(deps, &settings)?;
-        deps.registry.redact_secrets_of(&settings);
+        deps.registry.redact_secrets_of(&non_null_settings(&config));
         let values = values.map_err(|error| reference_error(&error));
         let mut warnings = warnings::for_settings(&config);
         let error_message = match values.and_then(|values| errors_and_unused_settings(deps, &config, &values)) {

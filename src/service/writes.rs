@@ -111,6 +111,9 @@ impl RequestContext {
         config: RawConfig,
     ) -> HerderResult<(RawConfig, Vec<ConfigWarning>)> {
         permissions::check_settings(&self.deps, &self.author.caller, Some(&self.state), &config).await?;
+        if !self.author.is_worker {
+            permissions::reject_placeholders(&self.deps, &self.stores.config.snapshot(), &config)?;
+        }
         let (config, warnings) = validation::check(&self.deps, config).await?;
         if self.deps.config.has_exactly_once_sources()
             && let Some(cause) = self.stores.config.no_transactions()

@@ -1,6 +1,8 @@
 //! Tests for roles, identities, masked secrets and the audit log on a running worker. `rest/roles.rs` tries every role
 //! against every endpoint.
 
+mod compatibility;
+mod records;
 mod secrets;
 mod settings;
 
@@ -20,11 +22,12 @@ use tokio::process::Command;
 use crate::scenarios::client::{Reply, call};
 use crate::support::process::{Worker, binary, free_port};
 
-const RULES: &str = "ops=admin\nci=edit *\nteam=edit shop-*\nviewer=view *\nshop-viewer=view shop-*\n\
+const RULES: &str = "ops=admin+records\nci=edit *\nteam=edit+records shop-*\nviewer=view *\nshop-viewer=view shop-*\n\
+                     support=operate+records shop-*, view *\nshop-admin=admin, view+records shop-*\n\
                      group.shop=operate+records shop-*\nanonymous=monitor public-*\n";
 
 /// Each password is the user's name followed by `-password`.
-const USERS: [&str; 5] = ["ops", "ci", "team", "viewer", "shop-viewer"];
+const USERS: [&str; 7] = ["ops", "ci", "team", "viewer", "shop-viewer", "support", "shop-admin"];
 
 /// A worker with an access file, whose editors may use the directory `DIR/open`.
 struct Fixture {
@@ -72,6 +75,35 @@ impl Fixture {
         self.send(user, "PUT", &format!("/connectors/{name}/config"), config).await
     }
 
+    /// Waits until the response to a GET request contains `expected`.
+    async fn wait_for(&self, user: &str, path: &str, expected: &str) {
+        let is_shown = async || text(&self.get(user, path).await).contains(expected);
+        self.worker.eventually(&format!("{path} shows {expected} to {user}"), is_shown).await;
+    }
+
+    /// Sends a request to each endpoint in the route table, and returns the requests and their responses. Paths name
+    /// `connector`, task 0, and `a` for anything else. The connector is neither paused nor stopped.
+    async fn visit_endpoints(&self, user: &str, connector: &str) -> Vec<(String, String)> {
+        let mut responses = Vec::new();
+        for (path, method, _) in endpoints().filter(|(path, ..)| !path.ends_with("/pause") && !path.ends_with("/stop"))
+        {
+            let fill = |part| match part {
+                "{connector}" => connector,
+                "{task}" => "0",
+                _ if str::starts_with(part, '{') => "a",
+                _ => part,
+            };
+            let path = path.split('/').map(fill).collect::<Vec<_>>().join("/");
+            // Each endpoint ignores the parameters of the others.
+            let query = format!("expand=info&expand=status&expand=change&includeTasks=true&connector={connector}");
+            let body =
+                if path.ends_with("/savepoints") && method == "POST" { json!({"name": "b"}) } else { Value::Null };
+            let reply = self.send(user, method, &format!("{path}?{query}"), body).await;
+            responses.push((format!("{method} {path} by {user}"), text(&reply)));
+        }
+        responses
+    }
+
     /// Returns whether the audit log has a line with all of `parts`.
     fn is_audited(&self, parts: &[&str]) -> bool {
         self.worker.log().lines().any(|line| line.contains(" audit: ") && parts.iter().all(|part| line.contains(part)))
@@ -83,6 +115,13 @@ fn text(reply: &Reply) -> String {
     format!("{:?}", reply.body)
 }
 
+/// Runs a subcommand that must succeed, and returns all that it prints.
+async fn run(arguments: &[&str]) -> String {
+    let output = Command::new(binary()).args(arguments).kill_on_drop(true).output().await.unwrap();
+    assert!(output.status.success(), "{arguments:?}: {output:?}");
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
 fn file_sink(file: &str) -> Value {
     json!({"connector.class": "FileStreamSink", "topics": "t", "file": file})
 }
@@ -90,11 +129,19 @@ fn file_sink(file: &str) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lists_show_only_permitted_connectors_and_writes_are_audited() {
     let fixture = Fixture::start(&[]).await;
-    for name in ["shop-a", "web-a", "public-a"] {
-        let body = json!({"name": name, "config": file_sink("DIR/open/out")});
+    // The first two fail for the same reason, so one problem spans them.
+    for (name, file) in [("shop-a", "missing/out"), ("web-a", "missing/out"), ("public-a", "out")] {
+        let body = json!({"name": name, "config": file_sink(&format!("DIR/open/{file}"))});
         assert_eq!(fixture.send("ci", "POST", "/connectors", body).await.status, 201);
     }
-    for path in ["/connectors", "/connectors?expand=info", "/connectors?expand=status", "/cluster", "/metrics"] {
+    let overview = async |user| fixture.get(user, "/overview").await.body.json().clone();
+    let spans_both = async || overview("viewer").await["problems"][0]["connectors"] == json!(["shop-a", "web-a"]);
+    fixture.worker.eventually("the failures are grouped", spans_both).await;
+    let own = overview("shop-viewer").await;
+    assert_eq!(json!([own["counts"]["total"], own["problems"][0]["connectors"]]), json!([1, ["shop-a"]]), "{own}");
+    let lists = "/connectors /connectors?expand=info /connectors?expand=status /connectors?expand=change /cluster \
+                 /metrics /overview /overview/series?connector=shop-a&connector=web-a /activity";
+    for path in lists.split(' ') {
         let shown = async |user| {
             let body = text(&fixture.get(user, path).await);
             ["shop-a", "web-a"].map(|name| body.contains(name))
@@ -103,9 +150,8 @@ async fn lists_show_only_permitted_connectors_and_writes_are_audited() {
         assert_eq!(shown("shop-viewer").await, [true, false], "{path}");
     }
     // No other endpoint may reveal a connector outside the pattern either.
-    for (path, ..) in endpoints().filter(|(path, method, _)| *method == "GET" && !path.contains('{')) {
-        let reply = fixture.get("shop-viewer", path).await;
-        assert!(!text(&reply).contains("web-a"), "{path}: {reply:?}");
+    for (request, response) in fixture.visit_endpoints("shop-viewer", "shop-a").await {
+        assert!(!response.contains("web-a"), "{request}: {response}");
     }
     assert!(!text(&fixture.worker.get("/metrics").await).contains("shop-a"));
     assert_eq!(fixture.worker.get("/connectors").await.status, 401);
@@ -131,8 +177,7 @@ async fn lists_show_only_permitted_connectors_and_writes_are_audited() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_and_roles_change_without_a_restart() {
     let fixture = Fixture::start(&[]).await;
-    let output = Command::new(binary()).args(["token", "robot", "--json"]).output().await.unwrap();
-    let created: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let created: Value = serde_json::from_str(&run(&["token", "robot", "--json"]).await).unwrap();
     let token = created["token"].as_str().unwrap();
     let whoami = async || fixture.get(token, "/whoami").await;
     assert_eq!(whoami().await.status, 401);

@@ -83,6 +83,11 @@ impl Caller {
         self.grants.iter().any(|grant| grant.records && grant.covers(connector))
     }
 
+    /// Returns whether the caller may see the content of every connector's records, whatever its name.
+    pub fn can_see_all_records(&self) -> bool {
+        self.grants.iter().any(|grant| grant.records && grant.covers_every_connector())
+    }
+
     pub fn is_admin(&self) -> bool {
         self.can_everywhere(Role::Admin)
     }
@@ -146,6 +151,8 @@ mod tests {
         let caller = ann(&["operate+records shop-*", "edit web-*", "view *"]);
         assert!(caller.can(Role::Operate, "shop-a") && !caller.can(Role::Edit, "shop-a"));
         assert!(caller.can_see_records("shop-a") && !caller.can_see_records("web-a"));
+        assert!(!caller.can_see_all_records() && ann(&["view+records"]).can_see_all_records());
+        assert!(caller.require(Role::Edit, "web-a").is_ok() && caller.require(Role::Edit, "shop-a").is_err());
         assert!(caller.can_everywhere(Role::View) && !caller.can_everywhere(Role::Operate));
         assert!(caller.check(Requirement::Role(Role::Edit), None).is_ok());
         assert!(caller.check(Requirement::RoleAndRecords(Role::Edit), Some("web-a")).is_err());

@@ -8,6 +8,9 @@ use globset::{GlobBuilder, GlobMatcher};
 /// The pattern that matches every connector.
 const EVERY_CONNECTOR: &str = "*";
 
+/// The maximum length of a pattern in bytes.
+const PATTERN_BYTES_MAX: usize = 1000;
+
 /// The suffix of a role that adds the right to see the content of records.
 const RECORDS_SUFFIX: &str = "+records";
 
@@ -101,6 +104,12 @@ impl FromStr for Grant {
         if role == Role::Admin {
             return Err(format!("admin applies to the whole cluster; use `edit {pattern}`, or remove the pattern"));
         }
+        // `compile_matcher` panics if a pattern is very long or its braces are deeply nested.
+        if pattern.len() > PATTERN_BYTES_MAX || pattern.contains(['{', '}']) {
+            return Err(format!(
+                "a pattern may have at most {PATTERN_BYTES_MAX} bytes, and no braces; ? matches a brace"
+            ));
+        }
         let glob = GlobBuilder::new(pattern).backslash_escape(true).build();
         let glob = glob.map_err(|error| format!("invalid pattern {pattern:?}: {}", error.kind()))?;
         Ok(Grant { role, records, pattern: Some(glob.compile_matcher()) })
@@ -134,6 +143,8 @@ mod tests {
             ("monitor+records", "at least the role view"),
             ("admin shop-*", "edit shop-*"),
             ("view shop-[a", "invalid pattern"),
+            (&format!("view {}a{}", "{".repeat(400), "}".repeat(400)), "no braces"),
+            (&format!("view {}", "?".repeat(1001)), "at most 1000 bytes"),
         ] {
             let error = text.parse::<Grant>().unwrap_err();
             assert!(error.contains(part), "{text}: {error}");

@@ -112,7 +112,11 @@ impl Issuer {
     }
 
     fn fetch_if_older_than(&self, age: Duration, now: Instant) {
-        let _fetching = self.fetching.lock();
+        // Requests must not pile up behind an issuer that does not answer, because each of them holds a thread.
+        let is_failing = self.cache.read().is_failing;
+        let Some(_fetching) = (if is_failing { self.fetching.try_lock() } else { Some(self.fetching.lock()) }) else {
+            return;
+        };
         if self.cache.read().fetched_at.is_some_and(|fetched_at| now < fetched_at + age) {
             return;
         }
@@ -134,21 +138,13 @@ impl Issuer {
         }
     }
 
-    /// Returns the user and the groups of a valid token. Blocks to fetch the keys if the token's key is not cached.
+    /// Returns the user and the groups of a valid token. May block to fetch the keys.
     pub(crate) fn verify(&self, token: &str, now: Instant) -> Result<(String, Vec<String>), SignInError> {
         let header = jsonwebtoken::decode_header(token).map_err(|_| invalid("it is not a signed JSON Web Token"))?;
         if !self.algorithms.contains(&header.alg) {
             return Err(invalid(&format!("its algorithm {:?} is not in access.oidc.algorithms", header.alg)));
         }
-        let mut keys = self.cache.read().keys.clone();
-        if !keys.iter().any(|key| key.fits(&header)) {
-            self.fetch_if_older_than(FETCH_PAUSE, now);
-            keys = self.cache.read().keys.clone();
-        }
-        if let Some(problem) = self.problem().filter(|_| keys.is_empty()) {
-            return Err(SignInError::Unavailable(problem));
-        }
-        let claims = self.verified_claims(token, &header, &keys)?;
+        let claims = self.verified_claims(token, &header, now)?;
         let user = claim(&claims, &self.settings.user_claim).and_then(Value::as_str);
         let user = user.filter(|user| (1..=USER_BYTES_MAX).contains(&user.len()) && !user.contains(char::is_control));
         let user =
@@ -166,8 +162,27 @@ impl Issuer {
         Ok((user.to_owned(), groups))
     }
 
-    /// Checks the signature, and then the issuer, the audience and the validity period.
-    fn verified_claims(&self, token: &str, header: &Header, keys: &[Key]) -> Result<Value, SignInError> {
+    /// Tries the cached keys, and then fresh ones. An issuer may have replaced a key without changing its id.
+    fn verified_claims(&self, token: &str, header: &Header, now: Instant) -> Result<Value, SignInError> {
+        let cached = self.cache.read().keys.clone();
+        if let Some(claims) = self.decode(token, header, &cached)? {
+            return Ok(claims);
+        }
+        self.fetch_if_older_than(FETCH_PAUSE, now);
+        let keys = self.cache.read().keys.clone();
+        if !Arc::ptr_eq(&keys, &cached)
+            && let Some(claims) = self.decode(token, header, &keys)?
+        {
+            return Ok(claims);
+        }
+        // The token may be valid, so its client should retry rather than sign in again.
+        let problem = self.problem().filter(|_| !keys.iter().any(|key| key.fits(header)));
+        Err(problem.map_or_else(|| invalid("it is not signed with a key of the issuer"), SignInError::Unavailable))
+    }
+
+    /// Checks the signature, and then the issuer, the audience and the validity period. Returns `None` if the token is
+    /// signed with none of `keys`.
+    fn decode(&self, token: &str, header: &Header, keys: &[Key]) -> Result<Option<Value>, SignInError> {
         let mut validation = Validation::new(header.alg);
         validation.set_required_spec_claims(&["exp", "iss", "aud"]);
         validation.set_issuer(&[&self.settings.issuer]);
@@ -175,7 +190,7 @@ impl Issuer {
         (validation.leeway, validation.validate_nbf) = (CLOCK_SKEW_SECONDS, true);
         for key in keys.iter().filter(|key| key.fits(header)) {
             let error = match jsonwebtoken::decode::<Value>(token, &key.public, &validation) {
-                Ok(verified) => return Ok(verified.claims),
+                Ok(verified) => return Ok(Some(verified.claims)),
                 Err(error) => error,
             };
             return Err(match error.kind() {
@@ -188,7 +203,7 @@ impl Issuer {
                 _ => invalid("it is malformed"),
             });
         }
-        Err(invalid("it is not signed with a key of the issuer"))
+        Ok(None)
     }
 }
 

@@ -27,6 +27,11 @@ const DISTINCTIVE_BYTES_MIN: usize = 6;
 /// The maximum length at which only letters or only digits count as a plain word.
 const WORD_BYTES_MAX: usize = 12;
 
+/// Passwords that are not searched for, because ordinary messages and stack traces are full of them.
+const COMMON_TEXTS: &str = "admin apache confluent connect connect-node connect_node connector database debezium \
+     default kafka kafka-connect kafka_connect localhost mariadb mysql oracle password postgres postgresql root secret \
+     test user";
+
 /// The maximum number of strings that are searched for on behalf of one configuration. A private key has about 50 lines.
 const TEXTS_MAX: usize = 1000;
 
@@ -53,6 +58,25 @@ impl SecretRules {
         hide_spans(value, &self.secret_spans(name, value))
     }
 
+    /// Masks a task's configuration, into which the connector may have copied secrets under other names. `self` are the
+    /// rules of `connector`, its configuration.
+    pub fn mask_task_config(
+        &self,
+        connector: &BTreeMap<String, String>,
+        task: &BTreeMap<String, String>,
+    ) -> BTreeMap<String, String> {
+        let secrets = self.texts(connector);
+        let values = connector.iter().map(|(name, value)| (value, self.mask_value(name, value)));
+        let masked_values: BTreeMap<_, _> =
+            values.filter(|(value, masked)| value.len() >= TEXT_BYTES_MIN && *value != masked).collect();
+        let mask = |name: &str, value: &String| match masked_values.get(value) {
+            _ if connector.get(name) == Some(value) => self.mask_value(name, value).into_owned(),
+            Some(masked) => self.mask_value(name, masked).into_owned(),
+            None => secrets.mask_known(&self.mask_value(name, value)).into_owned(),
+        };
+        task.iter().map(|(name, value)| (name.clone(), mask(name, value))).collect()
+    }
+
     /// Returns whether a value is the result of masking, so that storing it would overwrite a secret.
     pub fn is_placeholder(&self, name: &str, value: &str) -> bool {
         // `MaskField` and `RegexRouter` may well replace something with this very text.
@@ -60,7 +84,9 @@ impl SecretRules {
             || self.secret_spans(name, value).into_iter().any(|span| value[span].contains(HIDDEN))
     }
 
-    /// Collects the literal secrets of a configuration, in order to mask them in other text.
+    /// Collects the literal secrets of a configuration, in order to mask them in other text. That excludes short and
+    /// common ones, and those that the configuration shows anyway, for example as the user name. Masking them would
+    /// garble the text, and reveal them: `login failed for user "[hidden]"`.
     pub fn texts(&self, config: &BTreeMap<String, String>) -> SecretTexts {
         let mut texts = Vec::new();
         for (name, value) in config {
@@ -71,7 +97,13 @@ impl SecretRules {
                 texts.extend(secret.lines().map(str::trim).chain(password));
             }
         }
-        texts.retain(|text| text.len() >= TEXT_BYTES_MIN);
+        texts.retain(|text| text.len() >= TEXT_BYTES_MIN && !COMMON_TEXTS.split(' ').any(|common| common == *text));
+        if !texts.is_empty() {
+            let masked = self.mask_config(config);
+            let words = masked.iter().flat_map(|(name, value)| [name, value]).flat_map(|text| plain_words(text));
+            let shown: BTreeSet<&str> = words.chain(masked.values().map(|value| value.trim())).collect();
+            texts.retain(|text| !shown.contains(text));
+        }
         let forms = texts.into_iter().take(TEXTS_MAX).flat_map(|text| [text.to_owned(), as_in_log_field(text)]);
         SecretTexts::new(forms.collect())
     }
@@ -154,7 +186,7 @@ impl SecretTexts {
     }
 
     /// Returns the secrets that can be masked in any text of the process without garbling it. That excludes short ones,
-    /// plain words such as `postgres`, and any that `masked_config` shows anyway, for example as the user name.
+    /// plain words, and any that are part of a value that `masked_config` shows.
     pub fn distinctive<'a>(&'a self, masked_config: &'a BTreeMap<String, String>) -> impl Iterator<Item = &'a str> {
         let is_shown = |text: &str| masked_config.values().any(|value| value.contains(text));
         let texts = self.0.iter().map(String::as_str);
@@ -182,6 +214,10 @@ impl SecretTexts {
 
 fn is_plain_word(text: &str) -> bool {
     text.len() <= WORD_BYTES_MAX && (text.chars().all(char::is_alphabetic) || text.chars().all(char::is_numeric))
+}
+
+fn plain_words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphanumeric()).filter(|word| is_plain_word(word))
 }
 
 fn is_whole_word(text: &str, span: &Range<usize>) -> bool {

@@ -166,6 +166,9 @@ fn admin_only_reason(name: &str) -> Option<&'static str> {
         || (name.contains("sasl.") && name.ends_with(".class"));
     if name.starts_with("java.") {
         Some("it configures the worker's JVMs")
+    } else if name == "config.providers" || name.ends_with(".config.providers") {
+        // Kafka's `AbstractConfig` creates these providers inside a Java plugin, where nothing limits their paths.
+        Some("it defines config providers, which can read any file")
     } else if is_login {
         Some("it selects a login")
     } else if client_setting.is_some_and(|setting| FILE_AND_CLASS_ENDINGS.iter().any(|end| setting.ends_with(end))) {

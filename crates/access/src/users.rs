@@ -62,17 +62,33 @@ impl fmt::Debug for Users {
 }
 
 impl Users {
+    /// Parses `access.users.file`. It rejects a damaged line, which would otherwise define a guessable password.
     pub fn parse(entries: &BTreeMap<String, String>) -> Result<Users, InvalidEntry> {
+        for (name, value) in entries {
+            let invalid = |reason: &str| Err(InvalidEntry { name: name.clone(), reason: reason.to_owned() });
+            if name.is_empty() || value.trim().is_empty() {
+                return invalid("expected NAME=PASSWORD or NAME=sha256:HASH");
+            }
+            if value.contains(HASH_PREFIX) && parse_hashes(value).is_none() {
+                return invalid("expected NAME=sha256: and 64 hex digits, as printed by `connect-node token`");
+            }
+        }
+        let has_roles = true;
+        Users::parse_password_file(entries, has_roles)
+    }
+
+    /// Parses the password file of Kafka Connect's basic authentication, in which any value is valid. Unless the worker
+    /// has roles, a value that looks like a token's hash also remains a password, as it is for Kafka Connect.
+    pub fn parse_password_file(entries: &BTreeMap<String, String>, has_roles: bool) -> Result<Users, InvalidEntry> {
         let mut users = Users::default();
         // A stray `=` in the file defines a user with an empty name, who must not be able to sign in.
         for (name, value) in entries.iter().filter(|(name, _)| !name.is_empty()) {
-            // Several tokens let a user replace one without an outage.
-            let Some(hashes) = value.split(',').map(parse_hash).collect::<Option<Vec<_>>>() else {
+            let hashes = parse_hashes(value).unwrap_or_default();
+            if hashes.is_empty() || !has_roles {
                 users.passwords.insert(name.clone(), sha256(value.as_bytes()));
-                continue;
-            };
+            }
             for hash in hashes {
-                if users.tokens.insert(hash, name.clone()).is_some_and(|other| other != *name) {
+                if users.tokens.insert(hash, name.clone()).is_some_and(|other| other != *name) && has_roles {
                     let reason = "another user has the same token; create a new one with `connect-node token`".into();
                     return Err(InvalidEntry { name: name.clone(), reason });
                 }
@@ -103,6 +119,11 @@ impl Users {
     }
 }
 
+/// Parses a list of hashes. Several tokens let a user replace one without an outage.
+fn parse_hashes(value: &str) -> Option<Vec<Hash>> {
+    value.split(',').map(parse_hash).collect()
+}
+
 fn parse_hash(text: &str) -> Option<Hash> {
     let digits = text.trim().strip_prefix(HASH_PREFIX)?.chars().map(|digit| digit.to_digit(16));
     let digits: Vec<u32> = digits.collect::<Option<_>>()?;
@@ -115,13 +136,41 @@ fn parse_hash(text: &str) -> Option<Hash> {
 mod tests {
     use super::*;
 
+    fn file(entries: &[(&str, &str)]) -> BTreeMap<String, String> {
+        entries.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    }
+
     fn parse(entries: &[(&str, &str)]) -> Result<Users, InvalidEntry> {
-        Users::parse(&entries.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect())
+        Users::parse(&file(entries))
+    }
+
+    #[test]
+    fn damaged_line_does_not_define_a_password() {
+        let hash = Token::generate().unwrap().hash();
+        let (cut, pasted, unfinished) = (&hash[..20], format!("for the users file: ci={hash}"), format!("{hash},"));
+        for entry in [("ci", ""), ("", "a"), ("ci", "sha256:"), ("ci", cut), ("Line", &pasted), ("ci", &unfinished)] {
+            let error = parse(&[("ann", "a"), entry]).unwrap_err();
+            assert!(error.name == entry.0 && !error.reason.contains(cut), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn without_roles_a_password_may_look_like_a_hash() {
+        let token = Token::generate().unwrap();
+        let entries = file(&[("ann", &token.hash())]);
+        for (has_roles, expected) in [(false, Some(SignInMethod::Password)), (true, None)] {
+            let users = Users::parse_password_file(&entries, has_roles).unwrap();
+            assert_eq!(users.verify("ann", &token.hash()), expected);
+            assert_eq!(users.user_of_token(token.secret()), Some("ann"));
+        }
+        let shared = Users::parse_password_file(&file(&[("ann", &token.hash()), ("bob", &token.hash())]), false);
+        assert_eq!(shared.unwrap().verify("ann", &token.hash()), Some(SignInMethod::Password));
     }
 
     #[test]
     fn passwords_must_match_exactly() {
-        let users = parse(&[("ann", "hunter2"), ("bob", "sha256:a, b"), ("", "")]).unwrap();
+        let entries = file(&[("ann", "hunter2"), ("bob", "sha256:a, b"), ("", "")]);
+        let users = Users::parse_password_file(&entries, true).unwrap();
         assert_eq!(users.verify("ann", "hunter2"), Some(SignInMethod::Password));
         assert_eq!(users.verify("bob", "sha256:a, b"), Some(SignInMethod::Password));
         for (name, password) in [("ann", "hunter"), ("ann", "hunter22"), ("ann", ""), ("eve", "hunter2"), ("", "")] {

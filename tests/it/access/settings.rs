@@ -36,6 +36,7 @@ async fn editors_cannot_reach_the_files_and_logins_of_the_worker() {
         ("topics", "${file:DIR/users:ops}"),
         ("connection.url", "jdbc:sqlite:DIR/other.db"),
         ("java.options", "-Xmx1g"),
+        ("value.converter.config.providers", "own"),
         ("consumer.override.ssl.keystore.location", "DIR/open/a"),
     ] {
         let config = with(allowed.clone(), name, value);
@@ -44,6 +45,9 @@ async fn editors_cannot_reach_the_files_and_logins_of_the_worker() {
             ("PUT", "/connectors/shop-a/config", config.clone()),
             ("PUT", "/connectors/shop-a/config?dryRun=true", config.clone()),
             ("PATCH", "/connectors/shop-a/config", json!({name: value})),
+            ("PUT", "/connectors/shop-a/config/validate", config.clone()),
+            ("POST", "/connectors/shop-a/trial", json!({"config": config})),
+            ("POST", "/connectors/shop-a/trial", json!({"patch": {name: value}})),
             ("PUT", "/connector-plugins/FileStreamSink/config/validate", config.clone()),
         ] {
             let reply = fixture.send("team", method, path, body).await;

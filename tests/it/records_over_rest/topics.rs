@@ -50,4 +50,12 @@ async fn internal_topics_are_unreachable_and_kafka_topics_cannot_be_deleted_with
     assert_eq!(tailed.lines().count(), 2, "{tailed}");
     assert_fails(url, &format!("topics delete {topic}"), 1, "access.file").await;
     assert_eq!(node.get("/topics/a%20b/records").await.status, 400);
+    node.stop().await;
+
+    let node = setup.with("topic.creation.enable", "false").start().await;
+    assert_fails(&node.url, &format!("topics create {topic}-2"), 1, "topic.creation.enable").await;
+    for (name, status) in [(topic.clone(), 204), (format!("{topic}-2"), 403)] {
+        let body = json!({"records": [{"value": "x"}]}).to_string();
+        assert_eq!(node.call("POST", &format!("/topics/{name}/records"), Some(body)).await.status, status, "{name}");
+    }
 }

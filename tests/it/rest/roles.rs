@@ -38,18 +38,23 @@ const EXCEPTIONS: &[(Requirement, &[&str])] = &[
             "PUT /admin/loggers/{logger}",
             "POST /cluster/members/{member}/evict",
             "GET /topics",
-            "POST /topics",
             "GET /topics/{topic}",
-            "PATCH /topics/{topic}",
-            "DELETE /topics/{topic}",
-            "POST /topics/{topic}/records",
         ],
     ),
     (
         Requirement::RoleAndRecords(Role::View),
         &["GET /connectors/{connector}/tap", "POST /connectors/{connector}/trial"],
     ),
-    (Requirement::RoleAndRecords(Role::Admin), &["GET /topics/{topic}/records"]),
+    (
+        Requirement::RoleAndRecords(Role::Admin),
+        &[
+            "POST /topics",
+            "PATCH /topics/{topic}",
+            "DELETE /topics/{topic}",
+            "GET /topics/{topic}/records",
+            "POST /topics/{topic}/records",
+        ],
+    ),
 ];
 
 fn expected_requirement(method: &str, path: &str) -> Requirement {

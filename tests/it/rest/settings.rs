@@ -39,10 +39,13 @@ async fn authentication_is_required() {
     let server = server_with_state(|state| state.access = access).await;
     for (method, path) in [("GET", "/"), ("GET", "/connectors/a"), ("PUT", "/connectors/a/pause"), ("GET", "/metrics")]
     {
-        for headers in ["", WRONG_CREDENTIALS] {
-            let rejected = server.send(method, path, headers, "").await;
-            rejected.error(401);
-            assert!(rejected.header("www-authenticate").is_some_and(|scheme| scheme.starts_with("Basic ")));
+        for credentials in ["", WRONG_CREDENTIALS, "Authorization: Bearer for-a-proxy\r\n"] {
+            // Only the first challenge makes a browser prompt for a password.
+            for (header, scheme) in [("", "Basic "), ("X-Requested-With: fetch\r\n", "Bearer ")] {
+                let rejected = server.send(method, path, &format!("{credentials}{header}"), "").await;
+                rejected.error(401);
+                assert!(rejected.header("www-authenticate").is_some_and(|challenge| challenge.starts_with(scheme)));
+            }
         }
         assert!(server.send(method, path, VALID_CREDENTIALS, "").await.status < 300, "{method} {path}");
     }

@@ -256,6 +256,48 @@ fn keys_are_cached_rotated_and_kept_during_an_outage() {
 }
 
 #[test]
+fn key_that_is_replaced_under_the_same_id_is_fetched() {
+    let (old, new) = (ed_key(), ed_key());
+    let server = TestIssuer::start(vec![public("a", &old)]);
+    let (issuer, now) = (server.client(&["EdDSA"]), Instant::now() + Duration::from_secs(3600));
+    assert!(issuer.verify(&server.token("EdDSA", "a", &old), now).is_ok());
+    server.published.lock().keys = vec![public("a", &new)];
+    assert!(issuer.verify(&server.token("EdDSA", "a", &new), now + FETCH_PAUSE).is_ok());
+    rejection(&issuer, &server.token("EdDSA", "a", &old), now + FETCH_PAUSE);
+}
+
+#[test]
+fn unknown_key_during_an_outage_is_unavailable_without_waiting() {
+    let (old, new) = (ed_key(), ed_key());
+    let server = TestIssuer::start(vec![public("old", &old)]);
+    let (issuer, now) = (server.client(&["EdDSA"]), Instant::now() + Duration::from_secs(3600));
+    issuer.refresh(now);
+    server.published.lock().is_down = true;
+    issuer.refresh(now + KEYS_AGE_MAX);
+    let (_hanging_fetch, later) = (issuer.fetching.lock(), now + 2 * KEYS_AGE_MAX);
+    assert!(matches!(issuer.verify(&server.token("EdDSA", "new", &new), later), Err(SignInError::Unavailable(_))));
+    assert!(rejection(&issuer, &server.token("EdDSA", "old", &new), later).contains("not signed with a key"));
+}
+
+#[test]
+fn edited_tokens_are_rejected() {
+    const CHARACTERS: &[u8] = b"ABab019-_.= ";
+    let key = ed_key();
+    let server = TestIssuer::start(vec![public("a", &key)]);
+    let (issuer, valid, now) = (server.client(&["EdDSA"]), server.token("EdDSA", "a", &key), Instant::now());
+    assert!(issuer.verify(&valid, now).is_ok());
+    for seed in connect_test_size::seeds(0..5_000, 500) {
+        let (mut random, mut token) = (fastrand::Rng::with_seed(seed), valid.clone());
+        let start = random.usize(..=token.len());
+        let end = (start + random.usize(..4)).min(token.len());
+        let text: String =
+            (0..random.usize(..4)).map(|_| char::from(CHARACTERS[random.usize(..CHARACTERS.len())])).collect();
+        token.replace_range(start..end, &text);
+        assert_eq!(issuer.verify(&token, now).is_ok(), token == valid, "{token}");
+    }
+}
+
+#[test]
 fn discovery_document_must_name_the_issuer() {
     let server = TestIssuer::start(vec![public("a", &ed_key())]);
     server.published.lock().discovery["issuer"] = json!("other");

@@ -125,7 +125,7 @@ fn placeholder_is_allowed_where_it_hides_nothing() {
 #[test]
 fn secrets_of_a_configuration_are_masked_in_other_text() {
     let texts = SecretRules::default().texts(&config(&[
-        ("password", "postgres"),
+        ("password", "sword"),
         ("url", "db://ann:in-\u{fc}rl@db"),
         ("sasl.jaas.config", "Plain required password=\"in-jaas\";"),
         ("basic.auth.user.info", "ann:in\"info"),
@@ -133,16 +133,68 @@ fn secrets_of_a_configuration_are_masked_in_other_text() {
         ("token", "abc"),
     ]));
     assert_eq!(
-        texts.mask(r#"postgresql postgres in-ürl xin-jaas in"info in\"info line-two abc ann pwd=other"#),
-        "postgresql [hidden] [hidden] x[hidden] [hidden] [hidden] [hidden] abc ann pwd=[hidden]"
+        texts.mask(r#"swordfish sword in-ürl xin-jaas in"info in\"info line-two abc ann pwd=other"#),
+        "swordfish [hidden] [hidden] x[hidden] [hidden] [hidden] [hidden] abc ann pwd=[hidden]"
     );
-    assert!(!format!("{texts:?}").contains("postgres"));
+    assert!(!format!("{texts:?}").contains("sword"));
 }
 
 #[test]
 fn common_strings_are_not_distinctive() {
     let settings =
-        [("a.pwd", "postgres"), ("b.pwd", "app_user"), ("c.pwd", "a-1."), ("d.pwd", "hunter2"), ("user", "app_user")];
+        [("a.pwd", "swordfish"), ("b.pwd", "app_user"), ("c.pwd", "a-1."), ("d.pwd", "hunter2"), ("user", "app_user")];
     let (rules, settings) = (SecretRules::default(), config(&settings));
     assert_eq!(rules.texts(&settings).distinctive(&rules.mask_config(&settings)).collect::<Vec<_>>(), ["hunter2"]);
+}
+
+#[test]
+fn common_and_shown_passwords_do_not_garble_messages() {
+    let message = "connect_node: cannot connect to shop: password authentication failed for user \"app_user\" (28P01)";
+    for password in ["connect_node", "connect", "shop", "password", "app_user", "for", "auth"] {
+        let settings = config(&[("db.pwd", password), ("db.user", "app_user"), ("db.url", "db://host/shop")]);
+        assert_eq!(SecretRules::default().texts(&settings).mask(message), message, "{password}");
+    }
+}
+
+#[test]
+fn secrets_that_are_copied_into_a_task_are_masked() {
+    let connector = config(&[("user", "root"), ("password", "root"), ("api.key", "hunter2"), ("pin.pwd", "1")]);
+    let task = [("user", "root"), ("login", "root"), ("json", r#"["hunter2"]"#), ("id", "1"), ("old.pwd", "a")];
+    let expected = [task[0], ("login", HIDDEN), ("json", r#"["[hidden]"]"#), task[3], ("old.pwd", HIDDEN)];
+    assert_eq!(SecretRules::default().mask_task_config(&connector, &config(&task)), config(&expected));
+}
+
+/// A setting, its value with `<>` for the secret, and the punctuation that a secret in that place can have.
+const PLACES: [(&str, &str, &str); 9] = [
+    ("connection.password", "<>", "!#%&'\"()*+,./:;=?@[\\]^`|~ "),
+    ("sasl.jaas.config", "Plain required username=\"${env:U}\" password=\"<>\";", "!#%&'()*+,./:;=?@[]^`|~ "),
+    ("uri", "mongodb://ann:<>@a:1,b:2/shop?w=1", "!%&'()*+./:=@^`|~"),
+    ("url", "jdbc:postgresql://db/shop?user=ann&password=<>&ssl=true", "!#%'()*+,./:;=?@[]^`|~"),
+    ("url", "jdbc:sqlserver://db:1433;password=<>;encrypt=true", "!#%&'()*+,./:=?@[]^`|~ "),
+    ("url", "jdbc:oracle:thin:ann/<>@//db:1521/shop", "!#%&'()*+,./:;=?[]^`|~"),
+    ("headers", "Accept: text/plain,Authorization: Bearer <>", "+./=~"),
+    ("options", r#"{"user": "ann", "client_secret": "<>"}"#, "!#%&'()*+,./:;=?@[]^`|~ "),
+    ("dsn", "host=db password='<>' dbname=shop", "!#%&\"()*+,./:;=?@[]^`|~ "),
+];
+
+#[test]
+fn random_secrets_are_masked_and_restored() {
+    // No other text has these letters, so each of them would show a leak.
+    const LETTERS: [char; 3] = ['Q', 'Z', '\u{e4}'];
+    let rules = SecretRules::default();
+    for seed in connect_test_size::seeds(0..20_000, 2_000) {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let (name, place, punctuation) = PLACES[random.usize(..PLACES.len())];
+        let characters: Vec<char> = punctuation.chars().chain(LETTERS).chain('0'..='3').collect();
+        let middle: String = (0..random.usize(2..12)).map(|_| characters[random.usize(..characters.len())]).collect();
+        let secret = format!("Q{middle}Z");
+        let value = place.replace("<>", &secret);
+        let masked = rules.mask_value(name, &value);
+        assert!(!masked.contains(LETTERS) && rules.is_placeholder(name, &masked), "{value} -> {masked}");
+        assert_eq!(rules.mask_value(name, &masked), masked, "{value}");
+        assert_eq!(restore(&masked, &value).as_ref(), Some(&value));
+        let error = format!("cannot use {value} or {value:?}");
+        let masked_error = rules.texts(&config(&[(name, &value)])).mask(&error).into_owned();
+        assert!(!masked_error.contains(LETTERS), "{error} -> {masked_error}");
+    }
 }

@@ -43,7 +43,8 @@ fn jvm_settings_logins_files_and_classes_need_admin() {
     let restricted = "java.options java.process producer.override.sasl.jaas.config consumer.override.sasl.mechanism \
         admin.override.ssl.truststore.location consumer.override.interceptor.classes producer.override.metric.reporters \
         consumer.override.value.deserializer schema.history.internal.producer.sasl.jaas.config \
-        iceberg.kafka.sasl.login.callback.handler.class value.converter.schema.registry.ssl.keystore.location";
+        iceberg.kafka.sasl.login.callback.handler.class value.converter.schema.registry.ssl.keystore.location \
+        config.providers transforms.a.config.providers";
     for name in restricted.split(' ') {
         let error = fixture.check("x", &format!("{name}=a"), None).unwrap_err().0;
         assert!(error.contains(name) && error.contains("the role admin"), "{error}");
