@@ -97,7 +97,7 @@ fn check_and_set_name(config: &mut ConnectorConfig, name: &str) -> Result<(), Ap
     Ok(())
 }
 
-fn check_name(config: &ConnectorConfig, name: &str) -> Result<(), ApiError> {
+pub(super) fn check_name(config: &ConnectorConfig, name: &str) -> Result<(), ApiError> {
     match config.0.get(NAME_SETTING) {
         Some(Some(other)) if other != name => Err(ApiError::bad_request(format!(
             "the setting 'name' is {other:?}, but the request is for connector {name:?}; use the same name or omit \

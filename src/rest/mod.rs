@@ -48,7 +48,7 @@ mod write_deadline;
 
 pub use access::{AccessPolicy, Endpoints};
 pub use extra_headers::ExtraHeaders;
-pub use routes::endpoints;
+pub use routes::{dry_run_endpoints, endpoints};
 pub use server::serve;
 pub use state::{
     BODY_BUDGET_BYTES, BODY_BYTES_MAX, BODY_READ_TIMEOUT, CONNECTIONS_MAX, DISCARDED_BYTES_MAX, HANDSHAKE_TIMEOUT,

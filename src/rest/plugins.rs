@@ -1,4 +1,4 @@
-//! Handles the `/connector-plugins` endpoints, which list plugins and validate configurations.
+//! Handles the endpoints that list plugins and validate configurations setting by setting.
 
 use std::collections::HashSet;
 
@@ -6,6 +6,7 @@ use connect_api::{ConfigKey, ConfigValue};
 
 use super::body;
 use super::call::ApiCall;
+use super::connectors::check_name;
 use super::error::ApiResult;
 use super::responses::ok;
 use crate::plugins::{InstalledPlugin, PluginFactory};
@@ -13,7 +14,7 @@ use connect_config::connector::{ConfigInfo, ConfigWarning};
 use connect_rest_model::{
     ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, ValidationResponse, ValidationWarning,
 };
-use connect_storage::records::non_null_settings;
+use connect_storage::records::{RawConfig, non_null_settings};
 
 /// Lists the installed connectors, or all plugins with `?connectorsOnly=false` (KIP-769).
 pub(super) async fn list(call: ApiCall) -> ApiResult {
@@ -83,8 +84,24 @@ pub(super) async fn config(call: ApiCall) -> ApiResult {
 /// Validates a configuration and returns every setting with its errors. An invalid configuration does not fail the
 /// request. `?choices=true` also recommends values for the settings that have none in Java, such as `errors.tolerance`.
 pub(super) async fn validate(call: ApiCall) -> ApiResult {
-    let config = body::connector_config(&call.body)?.0;
-    let mut infos = call.service().validate(call.name().into(), config.clone()).await?;
+    validation(&call, call.name().into(), body::connector_config(&call.body)?.0).await
+}
+
+/// Validates the configuration that a patch would give a connector. A form can thus validate an edit without ever
+/// holding the secrets.
+pub(super) async fn validate_patch(call: ApiCall) -> ApiResult {
+    let changes = body::connector_config(&call.body)?;
+    check_name(&changes, call.name())?;
+    let stored = call.service().connector_info(call.name().into()).await?.config;
+    let mut config: RawConfig = stored.into_iter().map(|(name, value)| (name, Some(value))).collect();
+    config.extend(changes.0);
+    config.retain(|_, value| value.is_some());
+    let plugin = config.get("connector.class").cloned().flatten().unwrap_or_default();
+    validation(&call, plugin, config).await
+}
+
+async fn validation(call: &ApiCall, plugin: String, config: RawConfig) -> ApiResult {
+    let mut infos = call.service().validate(plugin, config.clone()).await?;
     call.mask_validation(&non_null_settings(&config), &mut infos);
     if call.query.flag("choices", false) {
         infos.recommend_all_choices();

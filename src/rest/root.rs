@@ -1,14 +1,15 @@
-//! Handles the endpoints that describe the worker itself: `/` and `/health`.
+//! Handles the endpoints that describe the worker itself: `/`, `/health` and `/openapi.json`.
 //!
 //! The *herder* is the actor that follows the internal topics and starts and stops this worker's connectors and tasks.
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use warp::http::{HeaderValue, StatusCode, header};
 
 use super::call::ApiCall;
 use super::error::ApiResult;
-use super::responses::{json, ok};
+use super::responses::{JSON, json, ok, with_body};
 use crate::service::HerderError;
 use connect_rest_model::HealthResponse;
 
@@ -17,6 +18,9 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The value of the `Server` header.
 const SERVER: &str = concat!("connect-node/", env!("CARGO_PKG_VERSION"));
+
+/// The OpenAPI document. `tests/it/openapi.rs` generates it, so that the worker does not need a schema generator.
+const OPENAPI_DOCUMENT: &[u8] = include_bytes!("../../docs/reference/openapi.json");
 
 /// Returns the API version, the commit and the Kafka cluster id. Some tools reject fields that Java's response lacks,
 /// so the connect-node version is sent in a header.
@@ -43,4 +47,8 @@ pub(super) async fn health(call: ApiCall) -> ApiResult {
         }
     };
     Ok(json(code, &HealthResponse { status: status.into(), message }))
+}
+
+pub(super) async fn openapi(_: ApiCall) -> ApiResult {
+    Ok(with_body(StatusCode::OK, JSON, Bytes::from_static(OPENAPI_DOCUMENT)))
 }

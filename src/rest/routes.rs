@@ -87,6 +87,7 @@ routes! {
     "/"                                            => GET(Monitor) root::info;
     "/health"                                      => GET(Monitor) root::health;
     "/metrics"                                     => GET(Monitor) metrics::scrape;
+    "/openapi.json"                                => GET(Monitor) root::openapi;
     "/overview"                                    => GET(View) health::overview;
     "/overview/series"                             => GET(View) health::cluster_series;
     "/whoami"                                      => GET(Anyone) whoami::get;
@@ -102,7 +103,9 @@ routes! {
                                                       PATCH(Edit) connectors::patch_config
                                                           [dry_run connectors::dry_run_patch];
     "/connectors/{connector}/config/validate"      => PUT(Edit) connectors::dry_run_put
-                                                          [dry_run connectors::dry_run_put];
+                                                          [dry_run connectors::dry_run_put],
+                                                      PATCH(Edit) plugins::validate_patch
+                                                          [dry_run plugins::validate_patch];
     "/connectors/{connector}/history"              => GET(View) history::of_connector;
     "/connectors/{connector}/rollback"             => POST(Edit) history::rollback [dry_run history::dry_run_rollback];
     "/connectors/{connector}/offsets"              => GET(View) offsets::list,
@@ -212,6 +215,14 @@ impl Route {
 pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static str, Requirement)> {
     ROUTES.iter().flat_map(|route| {
         route.endpoints.iter().map(|(method, requirement, _)| (route.path, method.as_str(), *requirement))
+    })
+}
+
+/// Lists the path and method of every endpoint that supports `?dryRun=true`.
+pub fn dry_run_endpoints() -> impl Iterator<Item = (&'static str, &'static str)> {
+    ROUTES.iter().flat_map(|route| {
+        let writes = route.endpoints.iter().filter(|(.., it)| matches!(it, Handler::Write { dry_run: Some(_), .. }));
+        writes.map(|(method, ..)| (route.path, method.as_str()))
     })
 }
 

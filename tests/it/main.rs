@@ -40,6 +40,7 @@ mod logins;
 mod monitoring;
 mod no_transactions;
 mod offset_changes;
+mod openapi;
 mod own_worker;
 mod plugins;
 mod postgres_cdc;

@@ -20,6 +20,13 @@ async fn root_and_health_describe_worker() {
 }
 
 #[tokio::test]
+async fn openapi_document_is_served() {
+    let response = server().await.get("/openapi.json").await;
+    assert_eq!((response.status, response.header("content-type")), (200, Some("application/json")));
+    assert!(response.body == include_bytes!("../../../docs/reference/openapi.json"));
+}
+
+#[tokio::test]
 async fn read_endpoints() {
     let server = server().await;
     let names = server.get("/connectors").await;

@@ -24,7 +24,7 @@ fn valid_body(path: &str) -> &'static str {
         Some("connectors") => r#"{"name": "a", "config": {}}"#,
         Some("offsets") => r#"{"offsets": [{"partition": {}, "offset": {}}]}"#,
         Some("savepoints" | "topics") => r#"{"name": "s"}"#,
-        Some("replay" | "topic") => "{}",
+        Some("replay" | "topic" | "trial") => "{}",
         Some("records") => r#"{"records": []}"#,
         Some("rollback") => r#"{"version": 1}"#,
         _ => r#"{"level": "INFO"}"#,
@@ -41,7 +41,8 @@ async fn every_write_route_honours_or_rejects_a_dry_run() {
             let seen = server.take_seen();
             if response.status == 200 {
                 assert_eq!(response.header("dry-run"), Some("true"));
-                let is_read_only = ["dry run ", "preview ", "validate "].iter().any(|it| seen[0].starts_with(it));
+                let read_only_calls = ["dry run ", "preview ", "trial ", "validate "];
+                let is_read_only = read_only_calls.iter().any(|it| seen[0].starts_with(it));
                 assert!(seen.len() == 1 && is_read_only, "{method} {path}: {seen:?}");
             } else {
                 assert!(response.error(400).contains("dryRun") && seen.is_empty(), "{method} {path}: {seen:?}");
@@ -106,4 +107,32 @@ async fn dry_run_performs_real_checks_and_writes_nothing() {
     }
     assert_eq!(node.get("/connectors").await.body.json().to_string(), r#"["a"]"#);
     assert_eq!(node.get("/connectors/a/config").await.body.json(), &config("a", "t"));
+}
+
+#[tokio::test]
+async fn patch_is_validated_with_the_stored_settings() {
+    let node = Setup::memory().start().await;
+    let mut stored = config("a", "t");
+    stored["database.password"] = json!("planted-password");
+    assert_eq!(node.call("PUT", "/connectors/a/config", Some(stored.to_string())).await.status, 201);
+    let validate = async |name: &str, patch: Value| {
+        let path = format!("/connectors/{name}/config/validate?secrets=hidden");
+        node.call("PATCH", &path, Some(patch.to_string())).await
+    };
+
+    let response = validate("a", json!({"topic": null, "batch.size": "planted-password"})).await;
+    let result = response.body.json();
+    assert_eq!((response.status, &result["error_count"]), (200, &json!(2)), "{result}");
+    let setting = |name: &str| {
+        let mut values = result["configs"].as_array().unwrap().iter().map(|setting| &setting["value"]);
+        values.find(|value| value["name"] == name).unwrap()
+    };
+    assert_eq!(setting("file")["value"], "/none");
+    assert!(setting("topic")["errors"][0].is_string() && setting("batch.size")["errors"][0].is_string(), "{result}");
+    assert!(!result.to_string().contains("planted-password"), "{result}");
+
+    assert_eq!(validate("a", json!({"name": "b"})).await.status, 400);
+    assert_eq!(validate("a", json!({"connector.class": null})).await.status, 400);
+    assert_eq!(validate("b", json!({})).await.status, 404);
+    assert_eq!(node.call("GET", "/connectors/a/config", None).await.body.json(), &stored);
 }

@@ -17,7 +17,7 @@ const EXCEPTIONS: &[(Requirement, &[&str])] = &[
         &["GET /cluster/self", "GET /cluster/reaches", "POST /cluster/gossip", "POST /cluster/observe"],
     ),
     (Requirement::Anyone, &["GET /whoami"]),
-    (Requirement::Role(Role::Monitor), &["GET /", "GET /health", "GET /metrics"]),
+    (Requirement::Role(Role::Monitor), &["GET /", "GET /health", "GET /metrics", "GET /openapi.json"]),
     (
         Requirement::Role(Role::Operate),
         &[
