@@ -26,7 +26,12 @@ pub struct ManArguments {
 
 pub fn run(arguments: &Arguments, mut program: clap::Command, console: &Console) -> Result<()> {
     let (name, mut script) = (program.get_name().to_owned(), Vec::new());
-    clap_complete::generate(arguments.shell, &mut program, name, &mut script);
+    clap_complete::generate(arguments.shell, &mut program, &name, &mut script);
+    if arguments.shell == Shell::Bash {
+        // clap_complete 4.6 spells a hyphen in the program's name in two ways, so no subcommand would ever match.
+        let (wrong, right) = (name.replace('-', "__subcmd__"), name.replace('-', "__"));
+        script = String::from_utf8_lossy(&script).replace(&wrong, &right).into_bytes();
+    }
     Ok(console.raw(&script)?)
 }
 
