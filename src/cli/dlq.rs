@@ -31,7 +31,7 @@ use output::{DeadLetterText, escape_for_terminal, format_time};
 pub(super) use output::{escape_bytes, json_line};
 
 /// Options of `connect-node dlq`.
-#[derive(clap::Args)]
+#[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
     command: Command,

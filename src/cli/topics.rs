@@ -43,7 +43,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const READ_WAIT: Duration = Duration::from_secs(1);
 
 /// Options of `connect-node topics`.
-#[derive(clap::Args)]
+#[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -37,6 +37,8 @@ pub struct Settings {
     /// A bearer token, which is sent to the URLs that have no user.
     pub token: Option<String>,
     pub tls: Tls,
+    /// Whether to connect directly even if `HTTPS_PROXY` or `HTTP_PROXY` is set.
+    pub ignores_proxy: bool,
 }
 
 /// The implementation of Kafka Connect that a cluster runs.
@@ -65,6 +67,7 @@ impl Client {
             connect_timeout: CONNECT_TIMEOUT,
             max_response_bytes: MAX_RESPONSE_BYTES,
             tls: settings.tls,
+            use_proxy: !settings.ignores_proxy,
             ..Default::default()
         };
         let http = connect_http::Client::new(options).map_err(|error| Error::Invalid(error.to_string()))?;

@@ -1,10 +1,11 @@
 //! The options and environment variables that say how to reach a cluster.
 
+use std::fmt;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use connect_client::{Client, Settings, Tls};
 
 use crate::UsageError;
@@ -57,6 +58,17 @@ impl Connection {
         Client::new(self.settings(default_url, &variable)?).map_err(|error| UsageError(error.to_string()).into())
     }
 
+    /// Creates a client for `evict`, whose `--url` is older than these options. It has no default and uses no proxy,
+    /// and its password may contain any character.
+    pub fn client_for_eviction(&self) -> Result<Client> {
+        if !self.is_given() {
+            bail!(UsageError(format!("name a live worker with --url or {URL_VARIABLE}")));
+        }
+        let settings = self.settings(DEFAULT_URL, &variable)?;
+        let urls = settings.urls.iter().map(|url| with_encoded_login(url)).collect();
+        Ok(Client::new(Settings { urls, ignores_proxy: true, ..settings })?)
+    }
+
     fn settings(&self, default_url: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Settings> {
         let read = |option: &Option<PathBuf>, name: &str| {
             option.clone().or_else(|| variable(name).map(PathBuf::from)).as_deref().map(read_pem).transpose()
@@ -71,7 +83,26 @@ impl Connection {
             false => vec![variable(URL_VARIABLE).unwrap_or_else(|| default_url.into())],
         };
         let tls = Tls { trusted_pem: read(&self.ca_cert, "CONNECT_NODE_CA_CERT")?, identity_pem, ..Tls::default() };
-        Ok(Settings { urls, token: variable("CONNECT_NODE_TOKEN"), tls })
+        Ok(Settings { urls, token: variable("CONNECT_NODE_TOKEN"), tls, ignores_proxy: false })
+    }
+}
+
+/// Omits the URLs, which may contain passwords.
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection").finish_non_exhaustive()
+    }
+}
+
+/// Percent-encodes the delimiters in the user and password of a single URL. A list of URLs stays as it is.
+fn with_encoded_login(url: &str) -> String {
+    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |index| index + "://".len()));
+    match rest.rsplit_once('@').filter(|(login, _)| !login.contains("://")) {
+        Some((login, address)) => {
+            let encode = |it: char| if ",/?#\\".contains(it) { format!("%{:02X}", u32::from(it)) } else { it.into() };
+            format!("{scheme}{}@{address}", login.chars().map(encode).collect::<String>())
+        }
+        None => url.to_owned(),
     }
 }
 
@@ -99,5 +130,13 @@ mod tests {
         assert_eq!(with_option.settings("c:1", &set).unwrap().urls, ["a:1"]);
         assert_eq!(Connection::default().settings("c:1", &set).unwrap().urls, ["b:1"]);
         assert_eq!(Connection::default().settings("c:1", &|_| None).unwrap().urls, ["c:1"]);
+    }
+
+    #[test]
+    fn only_the_login_of_a_single_url_is_encoded() {
+        assert_eq!(with_encoded_login("http://ann:a/b#c,d%20@e@a:1/x"), "http://ann:a%2Fb%23c%2Cd%20@e@a:1/x");
+        for url in ["a:1", "http://ann:x@a:1,b:1", "http://a:1,http://ann:x@b:1"] {
+            assert_eq!(with_encoded_login(url), url);
+        }
     }
 }

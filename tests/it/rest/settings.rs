@@ -66,7 +66,7 @@ async fn evict_command_uses_credentials_in_url() {
         (output.status.code(), String::from_utf8(output.stderr).unwrap())
     };
     assert_eq!(evict("ann:hunter%32@").await, (Some(0), String::new()));
-    for credentials in ["", "ann:secret@"] {
+    for credentials in ["", "ann:secret@", "ann:1/secret#,@"] {
         let (code, stderr) = evict(credentials).await;
         assert!(code == Some(1) && stderr.contains("http://NAME:PASSWORD@") && !stderr.contains("secret"), "{stderr}");
     }
