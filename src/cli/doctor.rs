@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use connect_backend::Backend;
 use connect_commands::doctor::{Report, check_cluster};
 use connect_commands::{Connection, Console};
@@ -62,7 +62,8 @@ pub fn run(registry: Registry, arguments: &Arguments) -> Result<()> {
     }
     let progress = console.progress("Reading the configuration");
     let source = arguments.connection.is_given().then(|| SourceCluster::read(&arguments.connection.client()?));
-    let source = source.transpose()?;
+    let source =
+        source.transpose().context("cannot read the cluster to migrate, which --url or CONNECT_NODE_URL names")?;
     let mut report = Report::default();
     match load(arguments.worker_properties.as_deref()) {
         Ok((config, is_standalone)) => {
@@ -70,6 +71,7 @@ pub fn run(registry: Registry, arguments: &Arguments) -> Result<()> {
             progress.set("Looking for plugins");
             let registry = check_plugins(registry, &config, &mut report.checks);
             report.checks.extend(preflight::check_listeners(&config, source.is_some()));
+            report.checks.push(preflight::check_access_files(&config));
             progress.set("Checking the brokers");
             let worker = Worker { config, is_standalone, registry };
             let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;

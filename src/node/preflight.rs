@@ -5,16 +5,28 @@ use std::io;
 use connect_config::WorkerConfig;
 use connect_rest_model::Check;
 
+use super::access::AccessFiles;
 use super::certificates::ListenerCertificates;
 use super::{check_converters, listeners};
 use crate::plugins::Registry;
 use crate::service::checks::plugins::PLUGINS;
 
 const LISTENERS: &str = "listeners";
+const ACCESS_FILES: &str = "access files";
 
 pub(crate) fn check_default_converters(config: &WorkerConfig, registry: &Registry) -> Option<Check> {
     let error = check_converters(config, registry).err()?;
     Some(Check::failure(PLUGINS, format!("{error:#}"), "Put the converter's JAR in plugin.path, or choose another one"))
+}
+
+/// Reads the access file and the users files. The OIDC issuer is not contacted.
+pub(crate) fn check_access_files(config: &WorkerConfig) -> Check {
+    match AccessFiles::load(&config.rest) {
+        Ok(_) => Check::ok(ACCESS_FILES),
+        Err(error) => {
+            Check::failure(ACCESS_FILES, format!("{error:#}"), "The worker will not start until this is fixed")
+        }
+    }
 }
 
 /// Reads the certificates, and binds the REST ports for a moment. `may_be_in_use` accepts a port that is taken, as it

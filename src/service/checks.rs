@@ -101,6 +101,7 @@ impl RequestContext {
         checks.extend(self.check_transactions());
         checks.extend(self.check_plugins());
         checks.extend(self.check_access());
+        checks.extend(self.check_history_writes());
         let members = self.cluster(None).await?.members;
         let unheard = members.iter().filter(|member| member.heard == Some(false)).map(|it| it.worker_id.clone());
         let unheard = members.iter().any(|member| member.heard.is_some()).then(|| unheard.collect());
@@ -117,6 +118,12 @@ impl RequestContext {
             return vec![Check::ok("access files")];
         }
         problems.into_iter().map(|problem| Check::failure("access files", problem, remedy)).collect()
+    }
+
+    /// Reports what the worker has found out by writing entries, which the rights on the topic need not show.
+    fn check_history_writes(&self) -> Option<Check> {
+        let remedy = "The worker keeps trying, so it needs no restart";
+        self.deps.history.write_problem().map(|problem| kafka::no_history(&self.deps.config, &problem, remedy))
     }
 
     async fn check_brokers(&self) -> Vec<Check> {

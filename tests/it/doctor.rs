@@ -61,7 +61,7 @@ async fn check_before_the_first_start_creates_no_topic_and_fences_nobody() {
     writer.begin().unwrap();
     writer.send(&[ProducerRecord::keyed(&*data_topic, Bytes::from("k"), None)]).await.unwrap();
 
-    let passed = "ok    settings, plugins, listeners, brokers, logins, transactions, internal topics";
+    let passed = "ok    settings, plugins, listeners, access files, brokers, logins, transactions, internal topics";
     check_file(&worker, "").await.expect(0, &[passed]);
     writer.commit(WAIT_TIMEOUT).await.expect("the holder of the transactional id must not be fenced");
     let topics = backend.admin().list_topics().await.unwrap();
@@ -91,6 +91,10 @@ async fn invalid_settings_are_a_finding_and_an_embedded_store_is_not_created() {
     let worker = Worker::standalone("embedded:store", &[]);
     check_file(&worker, "").await.expect(0, &["skip  embedded:store is not opened"]);
     assert!(!worker.directory().join("store").exists() && !worker.offset_file().exists());
+
+    let worker = Worker::standalone("embedded:store", &[("access.file", "roles")]);
+    fs::write(worker.directory().join("roles"), "ops=admin\nci=root\n").unwrap();
+    check_file(&worker, "").await.expect(3, &["FAIL  the access file roles cannot be used: line 2: unknown role"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -84,6 +84,8 @@ async fn required_history_refuses_changes_until_it_is_writable() {
         assert!(refusal.contains("history.required") && refusal.contains("not authorized"), "{refusal}");
     }
     assert!(health_message(&strict.url).await.contains("Changes are refused"));
+    let checks = get(&strict.url, "/cluster/checks").await["checks"].to_string();
+    assert!(checks.contains("changes are refused, because history.required is set"), "{checks}");
 
     denying.is_allowed.store(true, Ordering::Relaxed);
     expect(200, &strict.url, "PATCH", "/connectors/a/config", Some(json!({"topic": "v"}))).await;
