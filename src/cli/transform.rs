@@ -264,6 +264,14 @@ mod tests {
     }
 
     #[test]
+    fn bare_values_are_accepted_only_before_the_first_record() {
+        let (output, succeeded) = run_chain(&[("topics", "a,b")], "{\"id\":1}\n{\"topic\":\"t\"}\n{\"id\":2}\n7");
+        let lines: Vec<&str> = output.lines().collect();
+        assert!(!succeeded && lines[0].starts_with(r#"{"topic":"a","key":null,"value":{"id":1}"#), "{output}");
+        assert!(lines[2..].iter().all(|line| line.starts_with(r#"{"error":"the line is not a valid"#)), "{output}");
+    }
+
+    #[test]
     fn connector_name_is_optional() {
         let file = tempfile::NamedTempFile::new().unwrap();
         for text in [

@@ -16,7 +16,10 @@ const PRODUCE_STAGE: &str = "KAFKA_PRODUCE";
 #[derive(Debug, PartialEq, Eq)]
 pub enum Line {
     Record(RecordView),
-    /// A line that is not JSON, as the value of a raw record. It may be a value that `topics tail` printed, or a mistake.
+    /// JSON that is not a record, as the value of a raw record. It may be a value that `topics tail` printed, or a
+    /// mistake.
+    Value(RecordView),
+    /// Like `Value`, for a line that is not JSON.
     Text(RecordView),
 }
 
@@ -24,15 +27,23 @@ pub enum Line {
 pub fn parse_line(line: &[u8], topic: &str) -> Result<Line, String> {
     let line = line.strip_suffix(b"\n").map_or(line, |line| line.strip_suffix(b"\r").unwrap_or(line));
     match serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(line) {
-        Ok(fields) => parse_object(line, &fields, topic).map(Line::Record),
-        Err(_) if is_json(line) => Ok(Line::Record(printed_record(topic, b"null", line))),
+        Ok(fields) => match parse_object(line, &fields)? {
+            Some(record) => Ok(Line::Record(record)),
+            None => Ok(Line::Value(printed_record(topic, b"null", line))),
+        },
+        // Release 0.2.0 also accepted the fields of a record as an array.
+        Err(_) if is_json(line) => Ok(serde_json::from_slice(line)
+            .map_or_else(|_| Line::Value(printed_record(topic, b"null", line)), Line::Record)),
         Err(error) => {
             // `topics tail --keys` separates the key from the value with a tab.
-            let tab = line.iter().position(|byte| *byte == b'\t');
+            let tab = line.iter().position(|byte| *byte == b'\t').filter(|tab| !line[..*tab].trim_ascii().is_empty());
             let (key, value) = tab.map_or((&b"null"[..], line), |tab| (&line[..tab], &line[tab + 1..]));
-            if is_json(value) {
-                Ok(Line::Record(printed_record(topic, key, value)))
-            } else if line.trim_ascii_start().starts_with(b"{") && String::from_utf8_lossy(line).contains("\"topic\"") {
+            let text = String::from_utf8_lossy(line.trim_ascii());
+            if matches!(&*text, "{" | "[") {
+                Err("each record must be on one line; `jq -c` converts indented JSON".to_owned())
+            } else if is_json(value) && (is_json(key) || !text.starts_with('{')) {
+                Ok(Line::Value(printed_record(topic, key, value)))
+            } else if text.starts_with(['{', '[']) && text.contains("topic") {
                 Err(error.to_string())
             } else {
                 Ok(Line::Text(printed_record(topic, key, value)))
@@ -41,21 +52,32 @@ pub fn parse_line(line: &[u8], topic: &str) -> Result<Line, String> {
     }
 }
 
-fn parse_object(line: &[u8], fields: &BTreeMap<String, IgnoredAny>, topic: &str) -> Result<RecordView, String> {
+/// Returns `None` if the object is not meant as a record.
+fn parse_object(line: &[u8], fields: &BTreeMap<String, IgnoredAny>) -> Result<Option<RecordView>, String> {
     let has = |names: &[&str]| names.iter().all(|name| fields.contains_key(*name));
-    let unknown = fields.keys().find(|name| !RECORD_FIELDS.contains(&name.as_str()));
     let hint = "If the line is a value from `topics tail`, run that command with --json";
     if has(&["topic", "original", "stage"]) {
-        return original_record(serde_json::from_slice(line).map_err(|error| error.to_string())?);
+        return original_record(serde_json::from_slice(line).map_err(|error| error.to_string())?).map(Some);
     }
     if has(&["task", "worker_id", "trace"]) {
-        return Ok(serde_json::from_slice::<TapSample>(line).map_err(|error| error.to_string())?.trace.input);
+        return Ok(Some(serde_json::from_slice::<TapSample>(line).map_err(|error| error.to_string())?.trace.input));
     }
-    match unknown {
-        None => serde_json::from_slice(line).map_err(|error| format!("{error}. {hint}")),
-        Some(name) if has(&["topic"]) => Err(format!("unknown field `{name}`. {hint}")),
-        Some(_) => Ok(printed_record(topic, b"null", line)),
+    let Some(unknown) = fields.keys().find(|name| !RECORD_FIELDS.contains(&name.as_str())) else {
+        return serde_json::from_slice(line).map(Some).map_err(|error| format!("{error}. {hint}"));
+    };
+    let has_topic = fields.keys().any(|name| resembles_topic(name));
+    if has_topic || has(&["key", "value"]) || has(&["value", "headers"]) {
+        let expected = RECORD_FIELDS[..7].join("`, `");
+        return Err(format!("unknown field `{unknown}`, expected one of `{expected}`. {hint}"));
     }
+    Ok(None)
+}
+
+/// Returns whether a field is `topic`, apart from its case, one wrong, missing or extra letter, or their order.
+fn resembles_topic(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let shared = "topic".chars().filter(|letter| name.contains(*letter)).count();
+    shared >= 4 && name.len() <= shared + 1 && name.starts_with(['t', 'o'])
 }
 
 /// Returns the raw record for a key and a value as `topics tail` prints them.
@@ -100,7 +122,7 @@ mod tests {
 
     fn record(line: &str) -> Value {
         match parse_line(line.as_bytes(), "default") {
-            Ok(Line::Record(record)) => serde_json::to_value(record).unwrap(),
+            Ok(Line::Record(record) | Line::Value(record)) => serde_json::to_value(record).unwrap(),
             other => panic!("{line}: {other:?}"),
         }
     }
@@ -134,11 +156,27 @@ mod tests {
     fn mistakes_in_a_record_are_not_taken_for_values() {
         for (line, error) in [
             (r#"{"topic": "t", "valeu": 1}"#, "unknown field `valeu`"),
+            (r#"{"topik": "t", "value": 1}"#, "unknown field `topik`"),
+            (r#"{"Topic": "t", "Value": 1}"#, "unknown field `Topic`"),
+            (r#"{"toipc": "t"}"#, "unknown field `toipc`"),
+            (r#"{"stream": "t", "key": 1, "value": 1}"#, "unknown field `stream`"),
+            ("{'topic': 't'}", "key must be a string"),
+            ("{\"topic\": \"t\", \"value\":\t1", "EOF"),
+            ("{", "jq -c"),
             (r#"{"value": 1}"#, "missing field `topic`"),
             (r#"{"topic": "t", "value": 1"#, "EOF"),
             (&dead_letter(json!({})), "--content"),
         ] {
             assert!(parse_line(line.as_bytes(), "t").is_err_and(|message| message.contains(error)), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_record_may_be_an_array_and_a_value_may_have_a_field_named_value() {
+        let parse = |line: &str| parse_line(line.as_bytes(), "default");
+        assert!(matches!(parse(r#"["t", null, 7]"#), Ok(Line::Record(record)) if record.topic == "t"));
+        for line in [r#"[1, 2]"#, r#"{"id": 1, "value": 2, "top": 3, "total": 4, "option": 5}"#] {
+            assert!(matches!(parse(line), Ok(Line::Value(_))), "{line}");
         }
     }
 

@@ -12,9 +12,13 @@ use crate::runtime::java_task::CONVERTERS;
 use crate::runtime::task_runner;
 use connect_config::worker::with_prefix;
 use connect_record_json::{Line, RecordCodec, parse_line};
+use connect_rest_model::RecordView;
 
 /// The topic of a line that has only a value, if the connector's configuration names no topic either.
 const UNKNOWN_TOPIC: &str = "unknown";
+
+const INVALID: &str = "the line is not a valid record";
+const TAIL_HINT: &str = "If it is a value from `topics tail`, run that command with --json";
 
 pub(super) struct RecordParser<'a> {
     connector: &'a Props,
@@ -23,6 +27,9 @@ pub(super) struct RecordParser<'a> {
     codec: RecordCodec,
     /// Created for the first raw record, because other records must work even if the converters are not available.
     converters: Option<Result<NamedConverters, String>>,
+    /// Whether a line was a whole record. Any later line that is not one is then a mistake.
+    has_records: bool,
+    has_values: bool,
 }
 
 /// The converters that a connector's configuration names.
@@ -34,26 +41,38 @@ struct NamedConverters {
 
 impl<'a> RecordParser<'a> {
     pub(super) fn new(connector: &'a Props, worker: Option<&'a Path>, registry: &'a Registry) -> Self {
-        RecordParser { connector, worker, registry, codec: RecordCodec::default(), converters: None }
+        let codec = RecordCodec::default();
+        RecordParser { connector, worker, registry, codec, converters: None, has_records: false, has_values: false }
     }
 
     /// Returns the record on a line, with Connect data as its key, value and header values.
     pub(super) fn parse(&mut self, line: &[u8]) -> Result<Record> {
-        const INVALID: &str = "the line is not a valid record";
         match parse_line(line, self.default_topic()).map_err(|error| anyhow!("{INVALID}: {error}"))? {
             Line::Record(view) => {
+                self.has_records = true;
                 let record = self.codec.parse(&view)?;
                 if view.raw { self.deserialize(record) } else { Ok(record) }
             }
+            Line::Value(view) => self.parse_value(&view),
             Line::Text(view) => {
-                ensure!(
-                    self.connector.contains_key("value.converter"),
-                    "{INVALID}: it is not JSON. If it is a value from `topics tail`, run that command with --json"
-                );
-                let record = self.codec.parse(&view)?;
-                self.deserialize(record).context(INVALID)
+                ensure!(self.connector.contains_key("value.converter"), "{INVALID}: it is not JSON. {TAIL_HINT}");
+                self.parse_value(&view)
             }
         }
+    }
+
+    /// Deserializes a line that has only a value, or a key and a value.
+    fn parse_value(&mut self, view: &RecordView) -> Result<Record> {
+        ensure!(!self.has_records, "{INVALID}: it is not a JSON object with a `topic`. {TAIL_HINT}");
+        if !std::mem::replace(&mut self.has_values, true) {
+            tracing::warn!(
+                "the input does not start with a record, so its lines are read as values of the topic {}; write \
+                 {{\"topic\": ..., \"value\": ...}}, or run `topics tail` with --json",
+                view.topic
+            );
+        }
+        let record = self.codec.parse(view)?;
+        self.deserialize(record).context(INVALID)
     }
 
     fn default_topic(&self) -> &'a str {
@@ -62,7 +81,7 @@ impl<'a> RecordParser<'a> {
     }
 
     fn deserialize(&mut self, mut record: Record) -> Result<Record> {
-        let RecordParser { connector, worker, registry, codec, converters } = self;
+        let RecordParser { connector, worker, registry, codec, converters, .. } = self;
         let converters = converters.get_or_insert_with(|| {
             NamedConverters::new(connector, *worker, registry).map_err(|error| format!("{error:#}"))
         });
