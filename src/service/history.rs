@@ -22,6 +22,7 @@ use connect_storage::records::non_null_settings;
 
 use super::context::RequestContext;
 use super::errors::connector_not_found;
+use super::restarts::is_config_in_effect;
 use super::{HerderError, HerderResult};
 use crate::runtime::deps::Deps;
 use crate::runtime::wall_clock::wall_clock_ms;
@@ -152,7 +153,8 @@ impl RequestContext {
 
     /// Returns the latest change of each connector.
     pub(super) fn latest_changes(&self) -> BTreeMap<String, ChangeInfo> {
-        self.state.connectors().map(|(name, entry)| (name.to_owned(), change_info(entry))).collect()
+        let in_effect = |name| is_config_in_effect(&self.state, &self.statuses, name);
+        self.state.connectors().map(|(name, entry)| (name.to_owned(), change_info(entry, in_effect(name)))).collect()
     }
 
     /// Adds a sentence to the message of `GET /health` if entries cannot be stored.
@@ -167,9 +169,19 @@ impl RequestContext {
 }
 
 /// Describes the change that wrote a connector's current configuration.
-pub(super) fn change_info(entry: &ConnectorEntry) -> ChangeInfo {
+pub(super) fn change_info(entry: &ConnectorEntry, in_effect: bool) -> ChangeInfo {
     let Change { version, time, user, note, apply_set, applied_version, is_outside } = entry.change.clone();
-    ChangeInfo { version, etag: etag(entry), time, user, note, outside: is_outside, apply_set, applied_version }
+    ChangeInfo {
+        version,
+        etag: etag(entry),
+        time,
+        user,
+        note,
+        outside: is_outside,
+        apply_set,
+        applied_version,
+        in_effect,
+    }
 }
 
 fn etag(entry: &ConnectorEntry) -> String {

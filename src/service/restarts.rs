@@ -20,7 +20,7 @@ use connect_history::Action;
 use connect_pipeline::Phase;
 use connect_rest_model::{ConnectorStatus, UnitStatus};
 use connect_storage::ClusterState;
-use connect_storage::config_records::RestartRequest;
+use connect_storage::config_records::{RestartRequest, TargetState};
 use connect_storage::config_writes;
 use connect_storage::status_records::{StatusRecord, UnitId, UnitState};
 use connect_storage::status_store::StatusState;
@@ -217,6 +217,30 @@ fn mark_restarting(status: &mut ConnectorStatus, units: &[UnitId]) {
                 }
             }
         }
+    }
+}
+
+/// Returns whether a connector and its tasks have restarted with its current configuration, or have failed to.
+pub(super) fn is_config_in_effect(state: &ClusterState, statuses: &StatusState, name: &str) -> bool {
+    let Some(entry) = state.connector(name) else { return false };
+    // A paused or stopped connector does not start, so it generates no task configurations to wait for.
+    if state.target_state(name) != TargetState::Started {
+        return true;
+    }
+    let connector = statuses.unit(&UnitId::Connector(name.to_owned()));
+    match connector.filter(|status| holder_has_read(&status.ownership, entry.offset)).map(|it| it.reported.state) {
+        Some(UnitState::Failed) => true,
+        Some(UnitState::Running) => {
+            let Some(set) = state.task_set(name).filter(|set| set.applied == Some(entry.fingerprint)) else {
+                return false;
+            };
+            let started = statuses.tasks(name).filter(|(_, status)| {
+                matches!(&status.ownership, OwnershipRecord::ConnectNode(it) if it.task_set == set.commit_offset)
+                    && matches!(status.reported.state, UnitState::Running | UnitState::Failed)
+            });
+            started.count() == set.count as usize
+        }
+        _ => false,
     }
 }
 

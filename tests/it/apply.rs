@@ -8,6 +8,7 @@ use std::process::Stdio;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
+use crate::support::faulty;
 use crate::support::node::{Setup, TestNode, WAIT_TIMEOUT};
 use crate::support::process::binary;
 
@@ -118,6 +119,19 @@ async fn apply_validates_everything_first_and_skips_what_is_unchanged() {
     let missing = fixture.directory.path().join("no/such/file");
     fixture.write("c.json", json!({"connector.class": "FileStreamSink", "topics": "t", "file": missing}).to_string());
     fixture.run("apply files --wait 60s").await.expect(3, &["FAILED c: ", "1 failed."]);
+}
+
+#[tokio::test]
+async fn wait_does_not_take_the_old_tasks_for_the_new_ones() {
+    let fixture = Fixture::start().await;
+    let settings = format!("connector.class={}\ntopic=t\nsource.total=1\n", faulty::SOURCE);
+    fixture.write("slow.properties", &settings);
+    fixture.run("apply files").await.expect(0, &["Created 1"]);
+    fixture.node.wait_until_running("slow", 1).await;
+    // The old task keeps running until the connector has generated the new task configurations.
+    let faults = "fault.phase=connector.task_configs\nfault.kind=slow\nfault.slow.ms=2500\nfault.also=start=error";
+    fixture.write("slow.properties", settings + faults);
+    fixture.run("apply files --yes --wait 60s").await.expect(3, &["FAILED slow: ", "1 failed."]);
 }
 
 #[tokio::test]

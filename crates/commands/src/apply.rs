@@ -196,7 +196,7 @@ fn write_all(client: &Client, steps: &mut [Step], note: Option<&str>, console: &
 /// Waits for the connectors that were written, and records their states.
 fn await_start(client: &Client, steps: &mut [Step], timeout: Duration, console: &Console) -> Result<()> {
     let names: Vec<String> = steps.iter().filter(|step| step.writes_config()).map(|step| step.name.clone()).collect();
-    let settled = wait::until_settled(client, console, &names, Goal::Started, timeout)?;
+    let settled = wait::until_settled(client, console, &names, Goal::Reconfigured, timeout)?;
     let mut result = Ok(());
     for step in steps.iter_mut().filter(|step| step.writes_config()) {
         let status = settled.statuses.iter().find(|status| status.name == step.name);

@@ -66,12 +66,15 @@ pub(crate) fn select(client: &Client, patterns: &[String]) -> Result<Vec<String>
     names::select(patterns, &client.get::<Vec<String>>(&["connectors"])?)
 }
 
-/// Returns the only connector that matches `pattern`. A plain name is not looked up, so it may be a deleted connector.
+/// Returns the only connector that matches `pattern`. If none does, it is taken as a name, which may be that of a
+/// deleted connector.
 pub(crate) fn select_one(client: &Client, pattern: &str) -> Result<String> {
     if !names::is_pattern(pattern) {
         return Ok(pattern.to_owned());
     }
-    match &select(client, &[pattern.to_owned()])?[..] {
+    let matching = names::select(&[pattern.to_owned()], &client.get::<Vec<String>>(&["connectors"])?);
+    match &matching.unwrap_or_default()[..] {
+        [] => Ok(pattern.to_owned()),
         [name] => Ok(name.clone()),
         several => {
             let count = plural(several.len(), "connector");

@@ -72,7 +72,7 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     }
     for Exported { name, file, path, content, .. } in outdated {
         replace(path, content).with_context(|| format!("cannot write {file}"))?;
-        if let Some(other) = present.get(name).filter(|other| other.file != *path) {
+        if let Some(other) = present.get(name.trim()).filter(|other| other.file != *path) {
             console.warn(format!("{} defines {name} too; remove it or {file} before you apply", other.file.display()));
         }
     }

@@ -73,6 +73,9 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
         console.lines(&lines(&entries, only.is_none(), arguments.diff))
     }?;
     warning.into_iter().for_each(|warning| console.warn(warning));
+    if entries.is_empty() && !arguments.json {
+        console.note("No entry matches.");
+    }
     if has_more && !arguments.json {
         console.note(Line::new().styled(Style::Dim, "There are older entries; raise --limit to see them."));
     }

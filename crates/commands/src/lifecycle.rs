@@ -264,8 +264,11 @@ fn summary(action: Action, outcomes: &[Outcome]) -> Option<String> {
     Some(match action {
         Action::Restart { only_failed, .. } if tasks > 0 => {
             let again = if only_failed { " again" } else { "" };
-            let result =
-                if has_waited { format!(": {running} running, {failed} failed{again}") } else { String::new() };
+            let result = match count("PAUSED") {
+                _ if !has_waited => String::new(),
+                0 => format!(": {running} running, {failed} failed{again}"),
+                paused => format!(": {running} running, {paused} paused, {failed} failed{again}"),
+            };
             format!("{verb} {} of {subject}{result}.", plural(tasks, "task"))
         }
         Action::Resume if has_waited => {
@@ -287,7 +290,11 @@ pub(crate) fn trouble(settled: &Settled) -> Vec<Line> {
         let status = settled.statuses.iter().find(|status| status.name == *name);
         let units = status.into_iter().flat_map(wait::units);
         let states: BTreeSet<String> = units.map(|it| it.waiting.clone().unwrap_or(it.state.to_lowercase())).collect();
-        let states = if states.is_empty() { "without a status".into() } else { Vec::from_iter(states).join(", ") };
+        let states = match status {
+            None => "not started".to_owned(),
+            Some(it) if it.tasks.is_empty() && it.connector.state == "RUNNING" => "running without tasks".to_owned(),
+            Some(_) => Vec::from_iter(states).join(", "),
+        };
         let reason = format!("still {states} when the wait ended");
         table.row([Line::new().styled(Style::Yellow, "PENDING"), name.into(), reason.into()]);
     }

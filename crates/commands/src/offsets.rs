@@ -16,7 +16,7 @@ use connect_rest_model::{
 use serde::Serialize;
 
 use crate::wait::{self, Goal};
-use crate::{Connection, Console, ProblemsFound, Table, format};
+use crate::{Connection, Console, ProblemsFound, Table, cluster, format};
 use movement::{describe, offset_name, partition_name, sink_offset};
 use target::{Change, Target};
 
@@ -79,7 +79,8 @@ struct Connector<'a> {
 }
 
 pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
-    let (client, name) = (&arguments.connection.client()?, arguments.name.as_str());
+    let client = &arguments.connection.client()?;
+    let name = &cluster::select_one(client, &arguments.name)?;
     let status = client.get(&["connectors", name, "status"])?;
     let connector = Connector { client, console, name, status, is_java: client.server_kind()? == ServerKind::Java };
     let target = match &arguments.to {
@@ -129,7 +130,7 @@ fn steps(savepoint: Option<&str>, former: Goal) -> String {
     let steps = match former {
         Goal::Stopped => "changed; the connector is stopped",
         Goal::Paused => "stopped, changed, paused again",
-        Goal::Started | Goal::Running => "stopped, changed, resumed",
+        _ => "stopped, changed, resumed",
     };
     match savepoint {
         Some(savepoint) => format!("Made savepoint {savepoint}, {steps}."),
@@ -263,7 +264,7 @@ impl Connector<'_> {
         match former {
             Goal::Stopped => Ok(()),
             Goal::Paused => self.send_patiently(&Request::put(&["connectors", self.name, "pause"])),
-            Goal::Started | Goal::Running => self.send_patiently(&Request::put(&["connectors", self.name, "resume"])),
+            _ => self.send_patiently(&Request::put(&["connectors", self.name, "resume"])),
         }
     }
 

@@ -105,9 +105,10 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
 /// Waits for the tasks, and prints the result.
 fn finish(client: &Client, console: &Console, arguments: &Arguments, done: &RollbackResponse) -> Result<()> {
     let saved = format!("Saved version {} as version {}.", done.restored_version, done.version);
+    let names = std::slice::from_ref(&done.name);
     let settled = match arguments.wait.is_zero() {
         true => Settled::default(),
-        false => wait::until_settled(client, console, std::slice::from_ref(&done.name), Goal::Started, arguments.wait)
+        false => wait::until_settled(client, console, names, Goal::Reconfigured, arguments.wait)
             .with_context(|| format!("{saved} Its tasks could not be checked"))?,
     };
     let (status, trouble) = (settled.statuses.first(), lifecycle::trouble(&settled));

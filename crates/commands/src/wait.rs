@@ -4,17 +4,20 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use connect_client::{Client, Error, Request};
-use connect_rest_model::{ConnectorStatus, ExpandedConnector, UnitStatus};
+use connect_client::{Client, Error, Request, ServerKind};
+use connect_rest_model::{ConnectorStatus, ConnectorType, ExpandedConnector, UnitStatus};
 
 use crate::Console;
 use crate::format::plural;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long running or failed units must stay so. A status can predate the change, and a task that has just started
-/// often fails at its first record.
-const STABLE_FOR: Duration = Duration::from_millis(1500);
+/// How long running or failed units must stay so, because a task that has just started often fails at its first record.
+const WATCH_TIME: Duration = Duration::from_millis(1500);
+
+/// The same for a sink, whose consumer needs 3 s to join its group by default, and for a Java cluster, whose statuses
+/// can predate the change.
+const LONG_WATCH_TIME: Duration = Duration::from_secs(5);
 
 /// How long to wait at least before reporting a failure, which may be the one that the change is meant to cure.
 const FAILURE_GRACE: Duration = Duration::from_secs(5);
@@ -25,8 +28,10 @@ const MAX_SINGLE_REQUESTS: usize = 3;
 /// The state to wait for. A failed unit ends every wait, because it will not get there by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
-    /// Whichever state the connector is meant to be in. Use this after a restart or a change of the configuration.
+    /// Whichever state the connector is meant to be in. Use this after a restart.
     Started,
+    /// Like `Started`, but only statuses that come from the connector's current configuration count.
+    Reconfigured,
     Running,
     Paused,
     Stopped,
@@ -37,8 +42,8 @@ impl Goal {
     pub fn is_reached(self, status: &ConnectorStatus) -> bool {
         let state = status.connector.state.as_str();
         let wanted = match self {
-            Goal::Started if matches!(state, "PAUSED" | "STOPPED") => state,
-            Goal::Started | Goal::Running => "RUNNING",
+            Goal::Started | Goal::Reconfigured if matches!(state, "PAUSED" | "STOPPED") => state,
+            Goal::Started | Goal::Reconfigured | Goal::Running => "RUNNING",
             Goal::Paused => "PAUSED",
             Goal::Stopped => "STOPPED",
         };
@@ -60,7 +65,8 @@ pub fn units(status: &ConnectorStatus) -> impl Iterator<Item = &UnitStatus> {
 /// The outcome of a wait.
 #[derive(Debug, Default)]
 pub struct Settled {
-    /// The last statuses that were read. A connector that has no status yet is absent.
+    /// The last statuses that were read. A connector that has no status yet, or only one from its previous
+    /// configuration, is absent.
     pub statuses: Vec<ConnectorStatus>,
     /// The connectors that had neither reached the goal nor failed when the time ran out.
     pub pending: Vec<String>,
@@ -75,32 +81,54 @@ pub fn until_settled(
     timeout: Duration,
 ) -> Result<Settled, Error> {
     let progress = console.progress(&format!("Waiting for {}", plural(names.len(), "connector")));
-    let starts_tasks = matches!(goal, Goal::Started | Goal::Running);
     let (started, mut reached_at) = (Instant::now(), None);
     loop {
-        let is_late = started.elapsed() >= timeout;
-        match read_statuses(client, names) {
-            Ok(statuses) => {
-                let is_pending = |name: &&String| !statuses.get(*name).is_some_and(|status| goal.is_reached(status));
-                let pending: Vec<String> = names.iter().filter(is_pending).cloned().collect();
-                reached_at = pending.is_empty().then(|| reached_at.unwrap_or_else(Instant::now));
-                let is_certain = |at: Instant| {
-                    let has_failure = statuses.values().flat_map(units).any(|unit| unit.state == "FAILED");
-                    !starts_tasks
-                        || (at.elapsed() >= STABLE_FOR && (!has_failure || started.elapsed() >= FAILURE_GRACE))
-                };
+        let (is_late, polled_at) = (started.elapsed() >= timeout, Instant::now());
+        match poll(client, names, goal) {
+            Ok((settled, is_exact)) => {
+                reached_at = settled.pending.is_empty().then(|| reached_at.unwrap_or_else(Instant::now));
+                let is_certain = |at: Instant| is_certain(goal, &settled, is_exact, at.elapsed(), started.elapsed());
                 if is_late || names.is_empty() || reached_at.is_some_and(is_certain) {
-                    return Ok(Settled { statuses: statuses.into_values().collect(), pending });
+                    return Ok(settled);
                 }
-                if !pending.is_empty() {
-                    progress.set(format!("Waiting for {} of {}", pending.len(), plural(names.len(), "connector")));
-                }
+                let total = plural(names.len(), "connector");
+                progress.set(match settled.pending.len() {
+                    0 => format!("Watching {total} for early failures"),
+                    pending => format!("Waiting for {pending} of {total}"),
+                });
             }
             Err(error) if error.is_temporary() && !is_late => progress.set(error.to_string()),
             Err(error) => return Err(error),
         }
-        thread::sleep(POLL_INTERVAL);
+        // The statuses of a large cluster are expensive, so do not keep the worker busy with them.
+        thread::sleep(polled_at.elapsed().clamp(POLL_INTERVAL, POLL_INTERVAL * 8));
     }
+}
+
+/// Returns whether to trust a state that has lasted for `watched`, after a wait of `waited` in total.
+fn is_certain(goal: Goal, settled: &Settled, is_exact: bool, watched: Duration, waited: Duration) -> bool {
+    let has_sink = settled.statuses.iter().any(|status| status.connector_type != ConnectorType::Source);
+    let has_failure = settled.statuses.iter().flat_map(units).any(|unit| unit.state == "FAILED");
+    let watch_time = if has_sink || !is_exact { LONG_WATCH_TIME } else { WATCH_TIME };
+    matches!(goal, Goal::Paused | Goal::Stopped) || (watched >= watch_time && (!has_failure || waited >= FAILURE_GRACE))
+}
+
+/// Reads the present state. Also returns whether the cluster guarantees that its statuses do not predate the change.
+fn poll(client: &Client, names: &[String], goal: Goal) -> Result<(Settled, bool), Error> {
+    let (mut current, mut is_exact) = (names.to_vec(), client.server_kind()? == ServerKind::ConnectNode);
+    // The statuses are read second, so they are at least as new as these answers.
+    if goal == Goal::Reconfigured && is_exact {
+        let request = Request::get(&["connectors"]).query("expand", "change");
+        let connectors: BTreeMap<String, ExpandedConnector> = client.fetch(&request)?;
+        // Release 0.2.0 reports no changes.
+        is_exact = connectors.values().all(|connector| connector.change.is_some());
+        let is_in_effect = |connector: &ExpandedConnector| connector.change.as_ref().is_none_or(|it| it.in_effect);
+        current.retain(|name| connectors.get(name).is_some_and(is_in_effect));
+    }
+    let statuses = read_statuses(client, &current)?;
+    let is_pending = |name: &&String| !statuses.get(*name).is_some_and(|status| goal.is_reached(status));
+    let pending = names.iter().filter(is_pending).cloned().collect();
+    Ok((Settled { statuses: statuses.into_values().collect(), pending }, is_exact))
 }
 
 /// Reads the statuses of the named connectors, and leaves out those that have none.
@@ -139,6 +167,23 @@ mod tests {
             (Goal::Stopped, "STOPPED", &[], true),
         ] {
             assert_eq!(goal.is_reached(&status(connector, tasks)), expected, "{goal:?} {connector} {tasks:?}");
+        }
+    }
+
+    #[test]
+    fn sinks_failures_and_java_clusters_are_watched_for_longer() {
+        let (sink, source) = (ConnectorType::Sink, ConnectorType::Source);
+        for (connector_type, task, is_exact, expected) in [
+            (source, "RUNNING", true, [false, true, true]),
+            (source, "FAILED", true, [false, false, true]),
+            (source, "RUNNING", false, [false, false, true]),
+            (sink, "RUNNING", true, [false, false, true]),
+        ] {
+            let statuses = vec![ConnectorStatus { connector_type, ..status("RUNNING", &[task]) }];
+            let settled = Settled { statuses, pending: Vec::new() };
+            let after = |time| is_certain(Goal::Reconfigured, &settled, is_exact, time, time);
+            assert_eq!([1, 2, 5].map(Duration::from_secs).map(after), expected, "{connector_type:?} {task} {is_exact}");
+            assert!(is_certain(Goal::Paused, &settled, is_exact, Duration::ZERO, Duration::ZERO));
         }
     }
 }

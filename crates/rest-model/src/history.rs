@@ -37,6 +37,10 @@ pub struct ChangeInfo {
     pub apply_set: Option<String>,
     /// The version that this `apply` wrote. If it differs from `version`, the connector has been changed since.
     pub applied_version: Option<u64>,
+    /// Whether the statuses of the connector and its tasks come from this configuration. Until then, a `RUNNING` or
+    /// `FAILED` may describe the previous one.
+    #[serde(default)]
+    pub in_effect: bool,
 }
 
 /// The response to `GET /connectors/{name}/history` and `GET /activity`.

@@ -22,6 +22,7 @@ pub type Config = BTreeMap<String, String>;
 /// A connector as a file defines it. It does not implement `Debug`, because it may hold secrets.
 #[derive(Clone)]
 pub struct Definition {
+    /// The name as written, which may have spaces around it.
     pub name: String,
     /// The settings, without `name`.
     pub config: Config,
@@ -34,6 +35,7 @@ pub struct Definition {
 /// The result of reading all paths.
 #[derive(Default)]
 pub struct Files {
+    /// The keys are the names without the spaces around them.
     pub connectors: BTreeMap<String, Definition>,
     /// What could not be read. Each message starts with the path.
     pub errors: Vec<String>,
@@ -116,22 +118,22 @@ impl Files {
     }
 
     fn add(&mut self, definition: Definition) -> Result<(), String> {
-        if let Some(other) = self.connectors.get(&definition.name) {
+        if let Some(other) = self.connectors.get(definition.name.trim()) {
             return Err(format!("connector {} is also defined in {}; remove one", other.name, other.file.display()));
         }
-        self.connectors.insert(definition.name.clone(), definition);
+        self.connectors.insert(definition.name.trim().to_owned(), definition);
         Ok(())
     }
 }
 
 /// Parses the contents of one file, which may define several connectors if it is JSON.
 fn parse(content: &[u8], path: &Path) -> Result<Vec<Definition>, String> {
+    if text::decode(content).is_ok_and(|text| text.trim().is_empty()) {
+        return Err("the file is empty; define a connector in it, or remove it".into());
+    }
     let stem = path.file_stem().and_then(|stem| stem.to_str()).filter(|_| !path.starts_with("/dev"));
     let Some(documents) = text::decode(content).ok().map(|text| json_documents(&text)).transpose()?.flatten() else {
-        let mut definition = parse_one(content, path, stem)?;
-        // An editor does not show the spaces at the end of a line.
-        definition.name = definition.name.trim().to_owned();
-        return Ok(vec![definition]);
+        return Ok(vec![parse_one(content, path, stem)?]);
     };
     if let [document] = &documents[..] {
         return Ok(vec![parse_one(document.as_bytes(), path, stem)?]);
@@ -197,7 +199,7 @@ mod tests {
     fn parsed(content: impl AsRef<[u8]>) -> Result<Vec<String>, String> {
         let describe = |definition: Definition| {
             let settings = definition.config.iter().map(|(name, value)| format!(" {name}={value}"));
-            definition.name.clone() + &settings.collect::<String>()
+            definition.name.trim().to_owned() + &settings.collect::<String>()
         };
         Ok(parse(content.as_ref(), Path::new("dir/stem.json"))?.into_iter().map(describe).collect())
     }

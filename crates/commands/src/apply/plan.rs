@@ -146,8 +146,12 @@ pub fn plan(
     rules_for: &mut dyn FnMut(&[&Config]) -> SecretRules,
 ) -> Vec<Step> {
     let mut steps = Vec::new();
-    for (name, definition) in definitions {
-        let stored = stored.remove(&name);
+    for (trimmed_name, mut definition) in definitions {
+        // `POST /connectors` removes the spaces around a name, but a `PUT` can have stored them.
+        if !stored.contains_key(&definition.name) {
+            definition.name = trimmed_name;
+        }
+        let stored = stored.remove(&definition.name);
         let configs: Vec<&Config> = stored.iter().map(|it| &it.config).chain([&definition.config]).collect();
         let rules = rules_for(&configs);
         steps.push(step_for_file(definition, stored, policy, rules));
@@ -298,6 +302,17 @@ mod tests {
         ] {
             let step = step(None, Some(stored("x=1", applied)), options);
             assert_eq!(step.map(|step| (step.action, step.conflict.is_some())), expected, "{applied:?} {options}");
+        }
+    }
+
+    #[test]
+    fn spaces_around_a_name_count_only_if_the_cluster_has_them() {
+        for (existing, expected) in [("a", Action::Unchanged), ("a ", Action::Unchanged), ("b", Action::Create)] {
+            let (name, file) = ("a ".to_owned(), "a.json".into());
+            let definition = Definition { name, config: config("x=1"), initial_state: None, file, warnings: vec![] };
+            let (files, cluster) = ([("a".to_owned(), definition)], [(existing.to_owned(), stored("x=1", None))]);
+            let step = plan(files.into(), cluster.into(), &policy(""), &mut |_| SecretRules::default()).remove(0);
+            assert_eq!((step.action, step.name.ends_with(' ')), (expected, existing == "a "), "{existing:?}");
         }
     }
 
