@@ -7,6 +7,7 @@ mod tour;
 use std::io::pipe;
 use std::process::{Output, Stdio};
 
+use connect_node::backend::ProducerRecord;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -41,6 +42,12 @@ impl Finished {
     fn expect(self, code: i32, texts: &[&str]) -> Finished {
         assert!(self.shows(code, texts), "expected exit code {code} and {texts:?}, but got {self:#?}");
         self
+    }
+
+    #[track_caller]
+    fn assert_plain_text(&self) {
+        let is_raw = |it: char| (it.is_control() && it != '\n') || matches!(it, '\u{202e}' | '\u{2066}');
+        assert!(!self.stdout.contains(is_raw) && !self.stderr.contains(is_raw), "{self:#?}");
     }
 
     fn json(&self) -> Value {
@@ -139,9 +146,9 @@ async fn a_deleted_connector_is_restored_with_a_secret_from_a_file() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn control_characters_in_names_settings_notes_and_records_are_printed_as_text() {
-    // The worker refuses C0 controls in a name, but not C1 or bidirectional ones.
-    const NAME: &str = "a\u{9b}2J\u{202e}b";
-    const SHOWN_NAME: &str = r"a\u009b2J\u202eb";
+    // The REST API refuses control characters in a name, but not those that reorder text.
+    const NAME: &str = "a\u{202e}b";
+    const SHOWN_NAME: &str = r"a\u202eb";
     const TEXT: &str = "x\x1b]0;title\x07\u{9b}31m\u{2066}y";
     const SHOWN_TEXT: &str = r"x\u001b]0;title\u0007\u009b31m\u2066y";
     let node = Setup::memory().start().await;
@@ -173,12 +180,53 @@ async fn control_characters_in_names_settings_notes_and_records_are_printed_as_t
     ];
     for (arguments, code, texts) in cases {
         for format in [&[][..], &["--json"]] {
-            let finished = run(&node.url, &[arguments, format].concat()).await.expect(code, texts);
-            let is_raw = |it: char| (it.is_control() && it != '\n') || matches!(it, '\u{202e}' | '\u{2066}');
-            assert!(!finished.stdout.contains(is_raw) && !finished.stderr.contains(is_raw), "{finished:#?}");
+            run(&node.url, &[arguments, format].concat()).await.expect(code, texts).assert_plain_text();
         }
     }
     assert_eq!(run(&node.url, &["ls", "--json"]).await.json()[0]["name"], NAME);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn control_characters_in_a_name_from_the_config_topic_are_printed_as_text() {
+    const NAME: &str = "a\x1b[2J\u{9b}31mb";
+    let (setup, directory) = (Setup::memory(), tempfile::tempdir().unwrap());
+    let node = setup.start().await;
+    let config = json!({"name": NAME, "connector.class": "FileStreamSink", "topics": "a", "file": "/nonexistent/a"});
+    let (key, value) = (format!("connector-{NAME}"), json!({"properties": config}).to_string());
+    setup.write(&[ProducerRecord::keyed(setup.get("config.storage.topic"), key, Some(value.into()))]).await;
+    until("the connector fails", async || run(&node.url, &["status"]).await.shows(3, &["FAILED"])).await;
+    let export = ["export", directory.path().to_str().unwrap(), "--json"];
+    let cases: [(&[&str], i32); 6] = [
+        (&["status"], 3),
+        (&["ls"], 0),
+        (&["ls", "--json"], 0),
+        (&["history"], 0),
+        (&["delete", "*"], 2),
+        (&export, 0),
+    ];
+    for (arguments, code) in cases {
+        run(&node.url, arguments).await.expect(code, &[r"a\u001b[2J\u009b31mb"]).assert_plain_text();
+    }
+    assert!(directory.path().join("a%1B%5B2J%C2%9B31mb.json").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_sign_in_with_a_token_and_name_a_missing_role() {
+    let directory = tempfile::tempdir().unwrap();
+    let created = Finished::of(Command::new(binary()).args(["token", "ci", "--json"])).await.expect(0, &[]).json();
+    let [users, roles] = ["users", "roles"].map(|name| directory.path().join(name));
+    std::fs::write(&users, created["line"].as_str().unwrap()).unwrap();
+    std::fs::write(&roles, "ci=view\nanonymous=monitor").unwrap();
+    let setup = Setup::memory().with("access.users.file", users.display()).with("access.file", roles.display());
+    let (node, token) = (setup.start().await, created["token"].as_str().unwrap());
+    for (arguments, token, code, text) in [
+        (&["status"][..], token, 0, "0 connectors"),
+        (&["status"], "cn_wrong", 1, "set CONNECT_NODE_TOKEN"),
+        (&["evict", "a:1"], token, 1, "returned 403"),
+        (&["evict", "a:1"], "", 1, "set CONNECT_NODE_TOKEN"),
+    ] {
+        Finished::of(command(&node.url, arguments).env("CONNECT_NODE_TOKEN", token)).await.expect(code, &[text]);
+    }
 }
 
 #[tokio::test]
@@ -188,6 +236,8 @@ async fn an_unreachable_worker_is_named_without_its_password() {
         run(&format!("http://ops:hunter2@{address}"), &["status"]).await.expect(1, &["cannot reach", &address]);
     assert!(!finished.stderr.contains("hunter2"), "{finished:#?}");
     run("ftp://127.0.0.1", &["status"]).await.expect(2, &["http:// or https://"]);
+    let mut evict = Command::new(binary());
+    Finished::of(evict.args(["evict", "a:1"]).env_remove("CONNECT_NODE_URL")).await.expect(2, &["--url"]);
     run(&address, &["top"]).await.expect(2, &["needs a terminal"]);
 }
 

@@ -10,11 +10,12 @@ use connect_rest_model::{
 };
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use tokio::process::Command;
 
 use crate::support::faulty::SINK;
 use crate::support::group::WorkerGroup;
 use crate::support::node::{Setup, TestNode, let_time_pass};
-use crate::support::process::{Worker, holds_within};
+use crate::support::process::{Worker, binary, holds_within};
 use crate::support::unique;
 
 async fn get<T: DeserializeOwned>(worker: &Worker, path: &str) -> T {
@@ -253,5 +254,18 @@ async fn overview_of_2000_connectors_takes_less_than_a_second() {
         assert_eq!((overview.connectors.len(), overview.problems[0].connectors.len()), (2000, 100));
     }
     println!("wall times: {times:?}; CPU time per request on all workers: {:?}", busy.saturating_sub(idle) / ROUNDS);
+    assert!(times.iter().nth(times.len() / 2) < Some(&Duration::from_secs(1)), "{times:?}");
+
+    let mut times = BTreeSet::new();
+    for _ in 0..ROUNDS {
+        let_time_pass(Duration::from_millis(1100)).await;
+        let (mut status, started_at) = (Command::new(binary()), Instant::now());
+        let output = status.args(["status", "--url", worker.url()]).output().await.unwrap();
+        times.insert(started_at.elapsed());
+        let text = String::from_utf8_lossy(&output.stdout);
+        let is_right = text.contains("2,000 connectors: 1,900 healthy, 100 failed") && text.contains(" +99 ");
+        assert!(is_right && output.status.code() == Some(3), "{output:?}");
+    }
+    println!("wall times of `connect-node status`: {times:?}");
     assert!(times.iter().nth(times.len() / 2) < Some(&Duration::from_secs(1)), "{times:?}");
 }

@@ -1,15 +1,17 @@
 //! Runs the shell blocks of docs/guides/operate.md on a group of three workers.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
 use tokio::process::Command;
 
-use super::Finished;
+use super::{Finished, run};
 use crate::support::docs::{path_with_wrappers, shell_blocks};
 use crate::support::group::WorkerGroup;
-use crate::support::process::{WAIT_TIMEOUT, binary, sleep_for};
+use crate::support::process::{WAIT_TIMEOUT, Worker, binary, sleep_for};
 use crate::support::unique;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -43,7 +45,8 @@ const STEPS: [Step; 12] = [
     read("--rejected", 0, &["SUMMER", "rejected: "]),
     read("connect-node history", 0, &["Store coupons as numbers", "+ transforms.cast.spec: coupon:int32"]),
     write("connect-node rollback", &["Saved version 1 as version 3. 1 of 1 task is running."]),
-    write("connect-node dlq replay", &["Replayed ", " 0 rejected again."]),
+    // A killed task rejects the records since its last commit once more, and the replay counts those as duplicates.
+    write("connect-node dlq replay", &["Replayed ", " written, 0 rejected again"]),
     write("connect-node delete", &["Deleted 2 connectors."]),
 ];
 
@@ -70,6 +73,7 @@ async fn follow_tour(kills_worker: bool) {
     let mut urls: Vec<String> = group.workers.iter().map(|worker| worker.url().to_owned()).collect();
     let blocks = shell_blocks("docs/guides/operate.md");
     assert_eq!(blocks.len(), STEPS.len());
+    let mut survivor = 0;
     for (index, (block, step)) in blocks.iter().zip(&STEPS).enumerate() {
         assert!(block.contains(step.command), "block {index} of the page has changed: {block}");
         let script = block.replace("shop", &prefix).replace("/tmp/orders.db", database.to_str().unwrap());
@@ -81,10 +85,13 @@ async fn follow_tour(kills_worker: bool) {
                 // The commands try this worker first.
                 let victim = sink_worker(&group, &prefix).await;
                 urls.swap(0, victim);
+                survivor = (victim + 1) % urls.len();
                 group.workers[victim].kill().await;
             }
-            ROLLBACK_STEP => group.workers[0].eventually("orders are missing", async || gaps(&database) > 0).await,
-            REPLAY_STEP => assert_eq!(gaps(&database), 0, "orders are missing after the replay"),
+            ROLLBACK_STEP => {
+                group.workers[survivor].eventually("orders are missing", async || !gaps(&database).is_empty()).await;
+            }
+            REPLAY_STEP => assert_nothing_is_lost(&group.workers[survivor], &prefix, &database).await,
             _ => {}
         }
     }
@@ -108,8 +115,29 @@ async fn sink_worker(group: &WorkerGroup, prefix: &str) -> usize {
     group.workers.iter().position(|worker| status["worker_id"] == worker.id()).unwrap()
 }
 
-/// Returns the number of orders that are missing below the latest one in the table.
-fn gaps(database: &Path) -> i64 {
+/// Asserts that the table has every order that was ever rejected, and every other one below its latest.
+async fn assert_nothing_is_lost(worker: &Worker, prefix: &str, database: &Path) {
+    let name = format!("{prefix}-orders-sink");
+    let show = ["dlq", "show", "--connector", &name, "--content", "--json", "--limit", "10000"];
+    let order_id = |line: &str| {
+        let dead_letter: Value = serde_json::from_str(line).unwrap();
+        let value: Value = serde_json::from_str(dead_letter["value"].as_str().unwrap()).unwrap();
+        value["payload"]["id"].as_i64().unwrap()
+    };
+    let rejected: BTreeSet<i64> = run(worker.url(), &show).await.expect(0, &[]).stdout.lines().map(order_id).collect();
+    assert!(!rejected.is_empty() && rejected.is_subset(&stored_orders(database)), "{rejected:?}");
+    // A replayed order can be ahead of the task, which repeats the records since its last commit after a kill.
+    worker.eventually("no order is missing", async || gaps(database).is_empty()).await;
+}
+
+fn stored_orders(database: &Path) -> BTreeSet<i64> {
     let connection = rusqlite::Connection::open(database).unwrap();
-    connection.query_row("SELECT MAX(id) + 1 - COUNT(*) FROM orders", [], |row| row.get(0)).unwrap()
+    let mut query = connection.prepare("SELECT id FROM orders").unwrap();
+    query.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect()
+}
+
+/// Returns the orders that are missing below the latest one in the table.
+fn gaps(database: &Path) -> Vec<i64> {
+    let stored = stored_orders(database);
+    (0..stored.last().copied().unwrap_or(0)).filter(|id| !stored.contains(id)).collect()
 }

@@ -78,12 +78,14 @@ async fn offsets_move_to_a_position_and_the_connector_keeps_its_state() {
         }
         let moved = move_to("2h", "--yes").await;
         assert_eq!(moved["offsets"][0]["read_again"], 3);
-        node.wait_for_state(&name, Some(0), "PAUSED").await;
+        // As in Kafka Connect, a connector that is paused after a stop has no tasks until it is resumed.
+        node.wait_for_state(&name, None, "PAUSED").await;
         let shown = output(url, &format!("offsets {name}")).await;
         assert_eq!(shown.lines().last().unwrap().split_whitespace().skip(1).collect::<Vec<_>>(), ["1", "4", "3"]);
         let restored = move_to(moved["savepoint"].as_str().unwrap(), "--yes").await;
         assert_eq!(restored["offsets"][0]["to"]["kafka_offset"], 4);
         assert_fails(url, &format!("offsets {name} --to soon"), 2, "has no savepoint soon").await;
+        node.wait_for_state(&name, None, "PAUSED").await;
         assert_eq!(lines(&file).len(), 4);
     }
 }

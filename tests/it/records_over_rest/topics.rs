@@ -9,12 +9,15 @@ use crate::support::unique;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topics_of_an_embedded_store_are_managed_while_its_worker_runs() {
-    let node = Setup::embedded().start().await;
+    // The setup owns the store's directory, so it must outlive the worker.
+    let setup = Setup::embedded();
+    let node = setup.start().await;
     let url = &node.url;
     output(url, "topics create a --config retention.ms=86400000").await;
     output(url, "topics create a --if-not-exists").await;
     assert_fails(url, "topics create a", 1, "already exists").await;
-    assert_eq!(run_with_input(url, "topics produce a", b"one\r\n\xff\nthree").await.0, 0);
+    let produced = run_with_input(url, "topics produce a", b"one\r\n\xff\nthree").await;
+    assert_eq!(produced.0, 0, "{produced:?}");
     output(url, "topics alter a --partitions 2").await;
     assert_eq!(output(url, "topics ls --topic a").await, "a\t2\n");
     assert!(output(url, "topics describe a").await.contains("retention.ms=86400000"));
