@@ -87,6 +87,9 @@ fn access_sentence(path: &str, requirement: Requirement) -> String {
         Requirement::Peer => "Only other workers call this endpoint. It ignores credentials.".to_owned(),
         Requirement::Anyone => "Needs no credentials, but rejects invalid ones.".to_owned(),
         Requirement::Role(role) => format!("Needs the role `{role}`{scope}."),
+        Requirement::RoleAndRecords(role) if scope.is_empty() => {
+            format!("Needs the role `{role}`, and the `records` grant on all connectors.")
+        }
         Requirement::RoleAndRecords(role) => format!("Needs the role `{role}` and the `records` grant{scope}."),
     }
 }
