@@ -14,7 +14,7 @@ export interface PlacedMark extends Mark {
 }
 
 /** A chart of a new connector covers at least this many samples. */
-const SAMPLES_MIN = 30;
+const SAMPLES_MIN = 6;
 
 /** The share of a chart's width that a label needs. */
 export const LABEL_WIDTH = 0.2;

@@ -117,7 +117,7 @@ function WorkerPanel({ overview }: { overview: Overview }) {
     <section>
       <h2>Workers</h2>
       <p class="figure">
-        <b>{reaching}</b> of {workers.length} {workers.length === 1 ? 'reaches' : 'reach'} Kafka
+        <b>{reaching}</b> of {workers.length} {reaching === 1 ? 'reaches' : 'reach'} Kafka
         {workers.length > WORKERS_MAX && (
           <a class="link push" href={href.workers()}>
             Show all

@@ -2,14 +2,13 @@ import { api } from '../api/client';
 import { useLoad } from '../api/hooks';
 import type { Overview, PluginInfo } from '../api/types';
 import { Button, Card, CopyButton, Empty, Icon } from '../components';
-import { listNames, pluginLabel, plural } from '../format';
+import { pluginLabel, plural } from '../format';
 import { href } from '../router';
 import { useSession } from '../session/session';
 
 function Starts() {
   const { data: plugins = [] } = useLoad((signal) => api.get<PluginInfo[]>('connector-plugins', { signal }), []);
   const generator = plugins.find((plugin) => pluginLabel(plugin.class) === 'Datagen');
-  const systems = [...new Set(plugins.map((plugin) => pluginLabel(plugin.class)))].filter((name) => name !== 'Datagen');
   const command = `connect-node apply connectors/ --url ${new URL('..', location.href).href.replace(/\/$/, '')}`;
   return (
     <div class="panels starts">
@@ -17,10 +16,10 @@ function Starts() {
         <h3 class="row">
           <Icon name="plug" class="accent" /> Connect a system
         </h3>
-        <p class="muted">
-          Choose a plugin and fill in its form.{systems.length > 0 && ` This cluster has ${listNames(systems, 5)}.`}
-        </p>
-        <Button href={href.plugins()}>Browse the plugins</Button>
+        <p class="muted">Choose a source or a sink, and fill in its form. Each setting is checked as you type.</p>
+        <Button write href={href.create()}>
+          Choose a plugin
+        </Button>
       </section>
       {generator && (
         <section>
@@ -56,8 +55,8 @@ export function Welcome({ overview }: { overview: Overview }) {
   return (
     <Card>
       <Empty icon="plug" title={seesAll ? 'No connectors yet' : 'No connectors that you may view'}>
-        A connector moves records between Kafka and another system. The cluster {overview.cluster} has{' '}
-        {plural(overview.workers.length, 'worker')} to run them.
+        <p>A connector moves records between Kafka and another system.</p>
+        <p>This cluster has {plural(overview.workers.length, 'worker')} to run them.</p>
       </Empty>
       {can('edit') && <Starts />}
     </Card>
