@@ -29,10 +29,13 @@ install_packages() {
         apt-get install -y -qq --no-install-recommends "${missing[@]}" </dev/null
 }
 
-# Installs what a build needs.
+# Installs what a build needs, and makes a build without the web UI an error.
 install_build_prerequisites() {
     # For the C parts of rdkafka, and for downloads.
     install_packages gcc g++ libc6-dev make pkg-config libssl-dev ca-certificates curl
+    # For the web UI. Any installed version from 18 on will do.
+    command -v npm >/dev/null || install_packages nodejs npm
+    export CONNECT_NODE_UI_REQUIRED=true
 
     command -v cargo >/dev/null || PATH=${CARGO_HOME:-$HOME/.cargo}/bin:$PATH
     if ! command -v cargo >/dev/null; then
@@ -47,6 +50,7 @@ install_test_prerequisites() {
     local packages=(git iproute2 mariadb-server procps prometheus python3-venv sqlite3 valgrind)
     packages+=(krb5-admin-server krb5-kdc krb5-user libsasl2-modules-gssapi-mit)
     # Any installed version of these will do.
+    command -v chromium >/dev/null || packages+=(chromium fonts-liberation)
     command -v javac >/dev/null || packages+=(openjdk-17-jdk-headless)
     command -v mvn >/dev/null || packages+=(maven)
     command -v shellcheck >/dev/null || packages+=(shellcheck)

@@ -18,7 +18,8 @@ Third-party notices for connect-node
 The connect-node binary includes the Rust standard library (MIT OR Apache-2.0, https://www.rust-lang.org) and code
 from the crates below, some of which bundle C libraries. The list is followed by the licence files of these crates.
 Identical files appear once. Where there is a choice of licences, connect-node uses a permissive one. OpenSSL, Cyrus
-SASL and the C library are linked dynamically and have their own notices.
+SASL and the C library are linked dynamically and have their own notices. The licences of the JavaScript libraries in
+the web UI are part of the binary, and every worker serves them at /ui/licenses.txt.
 """
 
 

@@ -32,7 +32,7 @@ use crate::logging;
 use crate::peers::advertised;
 use crate::peers::identity::LocalIdentity;
 use crate::plugins::{PluginCategory, Registry, enable_java_config_providers, warn_about_missing_providers};
-use crate::rest::{self, AccessPolicy, Endpoints, ExtraHeaders, RestState};
+use crate::rest::{self, AccessPolicy, Endpoints, ExtraHeaders, RestState, WebUi};
 use crate::runtime::clients;
 use crate::runtime::deps::Deps;
 use crate::runtime::executor::{self, PluginExecutor};
@@ -344,10 +344,13 @@ fn serve_all(
             Scheme::Https => Some(certificates.server(endpoints)?),
         };
         // As in Java, the configured response headers apply only to the main API, not to admin-only listeners.
-        let extra_headers =
-            if endpoints == Endpoints::AdminOnly { ExtraHeaders::default() } else { ExtraHeaders::new(rest_config) };
+        // The web UI needs the main API too.
+        let (extra_headers, ui) = match endpoints {
+            Endpoints::AdminOnly => Default::default(),
+            _ => (ExtraHeaders::new(rest_config), WebUi::new(&rest_config.ui)),
+        };
         tracing::info!(address = %socket.local_addr()?, https = tls.is_some(), "REST API is listening");
-        serve(rest, socket, RestState { access, extra_headers, tls, ..state.clone() })?;
+        serve(rest, socket, RestState { access, extra_headers, tls, ui, ..state.clone() })?;
     }
     certificates.reload_on_change(rest);
     Ok(())

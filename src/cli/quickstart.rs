@@ -1,7 +1,9 @@
 //! `connect-node quickstart`: a demo for new users that copies the lines of a file through a topic into another file.
+//! It also runs the live pipeline in `shop`.
 
 mod files;
 mod screen;
+mod shop;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
@@ -15,6 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::node::Node;
 use crate::plugins::Registry;
+use crate::rest::WebUi;
 use crate::service::{ConnectService, HerderError, ManagementApi, Precondition};
 use connect_config::WorkerConfig;
 use connect_rest_model::ConnectorInfo;
@@ -114,8 +117,14 @@ async fn run_demo(
         write_sample(&files.input, arguments.lines)
             .with_context(|| format!("cannot write {}", files.input.display()))?;
     }
-    start_connectors(node.service(), &files).await?;
+    // Create the output file now rather than leaving it to the sink, so that it also exists after an interrupted start.
+    let output = OpenOptions::new().create(true).append(true).open(&files.output);
+    output.with_context(|| format!("cannot write {}", files.output.display()))?;
+    start_connectors(node.service(), [(SOURCE, source_config(&files)), (SINK, sink_config(&files))]).await?;
     print_intro(program, arguments, node, &files)?;
+    if !arguments.once {
+        start_connectors(node.service(), shop::connectors(directory)).await?;
+    }
     show_progress(node, &files, arguments.once).await
 }
 
@@ -200,38 +209,32 @@ fn configured_file(connector: ConnectorInfo) -> Option<PathBuf> {
 
 type Config = BTreeMap<String, Option<String>>;
 
-fn config<const N: usize>(settings: [(&str, String); N]) -> Config {
-    settings.map(|(setting, value)| (setting.to_owned(), Some(value))).into()
+fn config(settings: &[(&str, &str)]) -> Config {
+    settings.iter().map(|&(setting, value)| (setting.to_owned(), Some(value.to_owned()))).collect()
 }
 
 fn source_config(files: &DemoFiles) -> Config {
-    config([
-        ("name", SOURCE.to_owned()),
-        ("connector.class", "FileStreamSource".to_owned()),
-        ("tasks.max", "1".to_owned()),
-        ("file", files.input.display().to_string()),
-        ("topic", TOPIC.to_owned()),
+    config(&[
+        ("name", SOURCE),
+        ("connector.class", "FileStreamSource"),
+        ("tasks.max", "1"),
+        ("file", &files.input.display().to_string()),
+        ("topic", TOPIC),
     ])
 }
 
 fn sink_config(files: &DemoFiles) -> Config {
-    config([
-        ("name", SINK.to_owned()),
-        ("connector.class", "FileStreamSink".to_owned()),
-        ("tasks.max", "1".to_owned()),
-        ("file", files.output.display().to_string()),
-        ("topics", TOPIC.to_owned()),
+    config(&[
+        ("name", SINK),
+        ("connector.class", "FileStreamSink"),
+        ("tasks.max", "1"),
+        ("file", &files.output.display().to_string()),
+        ("topics", TOPIC),
     ])
 }
 
-async fn start_connectors(service: &ConnectService, files: &DemoFiles) -> Result<()> {
-    // Create the output file now rather than leaving it to the sink, so that it also exists after an interrupted start.
-    OpenOptions::new()
-        .create(true)
-        .append(true)
-        .open(&files.output)
-        .with_context(|| format!("cannot write {}", files.output.display()))?;
-    for (name, config) in [(SOURCE, source_config(files)), (SINK, sink_config(files))] {
+async fn start_connectors(service: &ConnectService, connectors: [(&str, Config); 2]) -> Result<()> {
+    for (name, config) in connectors {
         let name = || name.to_owned();
         let precondition = Precondition::default();
         let put = service.put_config(name(), config, precondition);
@@ -276,9 +279,13 @@ fn print_intro(program: &str, arguments: &Arguments, node: &Node, files: &DemoFi
     };
     let (input, output) = (quoted(&files.input), quoted(&files.output));
     let url = node.url().trim_end_matches('/');
+    let web_ui = match WebUi::is_embedded() && !arguments.once {
+        true => format!("Open {url}/ui/ to watch the connectors and their records.\n\n"),
+        false => String::new(),
+    };
     write_stdout(&format!(
-        "{program} is running. The topic {TOPIC} is stored in {location}.\n\n  {}  ->  {TOPIC}  ->  {}\n\nTry in \
-         another terminal:\n  echo 'a new line' >> {input}; sleep 2; tail -n 1 {output}\n  curl -s \
+        "{program} is running. The topic {TOPIC} is stored in {location}.\n\n  {}  ->  {TOPIC}  ->  {}\n\n{web_ui}Try \
+         in another terminal:\n  echo 'a new line' >> {input}; sleep 2; tail -n 1 {output}\n  curl -s \
          {url}/connectors/{SOURCE}/status\n  curl -s -X PUT {url}/connectors/{SINK}/pause\n  curl -s -X PUT \
          {url}/connectors/{SINK}/resume\n  curl -s {url}/metrics | grep record_write_total\n\nPress Ctrl-C to \
          stop.\n\n",
@@ -299,7 +306,7 @@ fn print_cleanup_hint(arguments: &Arguments, directory: &Path) -> Result<()> {
     };
     text.push_str(&format!(" The next run resumes from there. To remove everything:\n  rm -r {}\n", files.join(" ")));
     if let Some(servers) = &arguments.bootstrap_server {
-        let topics = format!("{TOPIC}|{GROUP}-.*");
+        let topics = format!("{TOPIC}|{}.*|{GROUP}-.*", shop::TOPIC);
         text.push_str(&format!("  kafka-topics.sh --bootstrap-server {servers} --delete --topic '{topics}'\n"));
     }
     write_stdout(&text)

@@ -8,6 +8,7 @@
 //! `server` manages sockets, timeouts and limits, and `handshake` wraps a connection in TLS. `origin` rejects requests
 //! from third-party web pages, `dry_run` parses the `dryRun` parameter, and `slots` limits the number of connections.
 //! `masking` and `visibility` remove what the caller may not see from responses, and `audit` logs writes and refusals.
+//! `ui` serves the files of the web UI.
 //!
 //! Requests are never forwarded, because any worker accepts any write. HTTP/2 is deliberately not supported.
 
@@ -42,6 +43,7 @@ mod tap;
 mod target;
 mod tasks;
 mod topics;
+mod ui;
 mod visibility;
 mod whoami;
 mod write_deadline;
@@ -54,3 +56,4 @@ pub use state::{
     BODY_BUDGET_BYTES, BODY_BYTES_MAX, BODY_READ_TIMEOUT, CONNECTIONS_MAX, DISCARDED_BYTES_MAX, HANDSHAKE_TIMEOUT,
     HEADER_READ_TIMEOUT, Limits, RestState, WRITE_TIMEOUT,
 };
+pub use ui::WebUi;

@@ -429,6 +429,16 @@ async fn handle(
     audit: &mut AuditLine,
 ) -> ApiResult {
     Failpoint::RestHandler.hit();
+    if state.ui.serves(path) {
+        let file = async {
+            origin::check_host(&headers, &state.access.hosts)?;
+            state.ui.respond(method, path, &headers).await
+        };
+        return match file.await {
+            Err(rejection) => Err(body::discard(body, &headers, &state.limits, rejection).await),
+            response => response,
+        };
+    }
     let query = Query::parse(query);
     let dispatched = dispatch((&state.access, &client), method, path, &query, &headers, audit).await;
     let Selected { endpoint, params, has_content_type, is_dry_run } = match dispatched {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::access::AccessPolicy;
 use super::extra_headers::ExtraHeaders;
+use super::ui::WebUi;
 use crate::peers::connections::IDLE_TIMEOUT;
 use crate::peers::gossip_tunnel::GossipInbox;
 use crate::plugins::Registry;
@@ -100,10 +101,11 @@ pub struct RestState {
     pub tls: Option<TlsServer>,
     /// Receives the frames of `POST /cluster/gossip`.
     pub gossip_inbox: GossipInbox,
+    pub ui: WebUi,
 }
 
 impl RestState {
-    /// Creates a state with the default [`Limits`], all endpoints and no authentication.
+    /// Creates a state with the default [`Limits`], all endpoints, no authentication and no web UI.
     pub fn new(
         service: Arc<dyn ManagementApi>,
         registry: Registry,
@@ -111,7 +113,7 @@ impl RestState {
         metrics: Metrics,
     ) -> Self {
         let advertised_url = advertised_url.into().trim_end_matches('/').to_owned();
-        let (limits, access, extra_headers, gossip_inbox) = Default::default();
-        RestState { service, registry, advertised_url, metrics, limits, access, extra_headers, tls: None, gossip_inbox }
+        let (limits, access, extra_headers, tls, gossip_inbox, ui) = Default::default();
+        RestState { service, registry, advertised_url, metrics, limits, access, extra_headers, tls, gossip_inbox, ui }
     }
 }

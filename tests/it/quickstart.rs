@@ -90,6 +90,19 @@ async fn prints_data_directory_on_exit() {
 }
 
 #[tokio::test]
+async fn prints_the_ui_address_and_keeps_a_pipeline_running() {
+    let (root, port) = (tempfile::tempdir().unwrap(), free_port().to_string());
+    let mut child = quickstart(root.path(), &["--port", &port]).spawn().unwrap();
+    let orders = || std::fs::read_to_string(root.path().join("quickstart-shop.txt")).unwrap_or_default();
+    holds_within(WAIT_TIMEOUT, async || orders().lines().count() >= 2).await;
+    child.kill().unwrap();
+    let output = wait_for_output(child).await;
+    assert!(orders().contains("user_id=***") && orders().contains("ordered_at=2026-01-01 00:00:01"), "{}", orders());
+    let has_address = String::from_utf8_lossy(&output.stdout).contains(&format!("http://127.0.0.1:{port}/ui/"));
+    assert_eq!(has_address, cfg!(feature = "ui"), "{output:?}");
+}
+
+#[tokio::test]
 async fn dlq_command_finds_quickstart_without_settings() {
     let root = tempfile::tempdir().unwrap();
     let list = || Command::new(binary()).args(["dlq", "list"]).current_dir(&root).output().unwrap();

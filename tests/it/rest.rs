@@ -12,3 +12,5 @@ mod record_size;
 mod roles;
 mod settings;
 pub mod support;
+#[cfg(feature = "ui")]
+mod ui;

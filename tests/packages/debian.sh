@@ -50,6 +50,7 @@ start_kafka
 read -ra command < <(unit_setting ExecStart)
 start_container worker localhost/debian-package "${sandbox[@]}" -- "${command[@]}"
 expect "the unit's command starts a worker" eventually worker http "$REST/health"
+expect "it serves the web UI" logged ui http --output /dev/null "$REST/ui/app.js"
 expect "it does not run as root" test "$(stat -c %u "/proc/$(container_pid worker)")" != 0
 expect "it stops gracefully" stop_container worker
 

@@ -30,5 +30,6 @@ start_container java localhost/java-any-user --setenv CONNECT_BOOTSTRAP_SERVERS 
     --setenv CONNECT_KEY_CONVERTER org.apache.kafka.connect.storage.StringConverter \
     --setenv CONNECT_VALUE_CONVERTER org.apache.kafka.connect.storage.StringConverter
 expect "its default command starts a worker, as any user" eventually java http "$REST/health"
+expect "it serves the web UI" logged ui http --output /dev/null "$REST/ui/app.js"
 expect "it runs Java connectors" copy_line_with_java java
 expect "it stops gracefully" stop_container java

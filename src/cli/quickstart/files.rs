@@ -12,6 +12,8 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use super::shop;
+
 /// The subdirectory for the embedded backend.
 pub(super) const DATA_DIRECTORY: &str = "data";
 
@@ -70,7 +72,7 @@ pub(super) fn to_remove(directory: &Path) -> BTreeSet<PathBuf> {
     if others.is_empty() { BTreeSet::from([directory.to_owned()]) } else { ours }
 }
 
-/// Returns whether the quickstart created this path. The name alone is not enough, because the suggested command would
+/// Returns whether the quickstart created this path. A common name is not enough, because the suggested command would
 /// then delete a user's file of the same name.
 fn is_ours(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -79,7 +81,9 @@ fn is_ours(path: &Path) -> bool {
         let rest = name.strip_suffix(".txt").and_then(|name| name.strip_prefix(prefix));
         rest.is_some_and(|rest| rest.is_empty() || is_number(rest))
     };
-    (is_numbered("input") || is_numbered("output")) && is_sample(path) || name == DATA_DIRECTORY && is_store(path)
+    (is_numbered("input") || is_numbered("output")) && is_sample(path)
+        || name == DATA_DIRECTORY && is_store(path)
+        || name == shop::FILE_NAME
 }
 
 fn is_sample(path: &Path) -> bool {

@@ -5,6 +5,7 @@ mod access;
 mod headers;
 mod hosts;
 mod tls;
+mod ui;
 mod users;
 
 use connect_api::{ConfigDef, ConfigKey, ConnectError, Importance, ParsedConfig, Props, Result, Type};
@@ -18,6 +19,7 @@ pub use headers::{HeaderContent, ResponseHeader};
 use hosts::ALLOWED_HOSTS;
 pub use hosts::HostPattern;
 pub use tls::{ClientAuth, StoreSource, TlsConfig, TlsVersion};
+pub use ui::UiConfig;
 pub use users::password_file;
 
 /// The prefixes of the TLS settings for `listeners` and `admin.listeners`.
@@ -60,6 +62,8 @@ pub struct RestConfig {
     pub authentication: Authentication,
     /// What each client may do.
     pub access: AccessConfig,
+    /// How the web UI is served.
+    pub ui: UiConfig,
 }
 
 /// Which clients may call the REST API.
@@ -102,7 +106,7 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
     let key = |name: &str, setting_type, documentation: &str| {
         ConfigKey::new(name, setting_type, Importance::Low, documentation)
     };
-    access::define(definition)
+    ui::define(access::define(definition))
         .define(
             key(
                 "admin.listeners",
@@ -156,6 +160,7 @@ pub(super) fn parse(config: &ParsedConfig, props: &Props, listeners: &[RestListe
     // Invalid admin listeners, origins and header rules become empty lists. `collect_warnings` reports them.
     let (admin_listeners, admin_tls) =
         parse_admin_listeners(config, props, listeners).map(Result::unwrap_or_default).unzip();
+    let access = access::parse(config)?;
     Ok(RestConfig {
         admin_listeners,
         tls: tls::parse(listeners, props, HTTPS_PREFIX).map_err(ConnectError::config)?,
@@ -168,7 +173,8 @@ pub(super) fn parse(config: &ParsedConfig, props: &Props, listeners: &[RestListe
             .collect::<Result<_>>()?,
         response_headers: headers::parse(config.string(HEADERS)).unwrap_or_default(),
         authentication: if uses_basic_auth { Authentication::BasicAuth } else { Authentication::Open },
-        access: access::parse(config)?,
+        ui: ui::parse(config, &access.oidc)?,
+        access,
     })
 }
 

@@ -59,6 +59,7 @@ const VALUES: &[&str] = &[
     "access.allowed.paths=/data",
     "access.file=a\naccess.oidc.audience=a",
     "access.oidc.issuer=https://id.invalid\naccess.file=a\naccess.oidc.audience=a",
+    "ui.oidc.origins=https://token.invalid",
     "exactly.once.source.support=enabled",
 ];
 
