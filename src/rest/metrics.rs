@@ -38,7 +38,12 @@ pub(super) async fn scrape(call: ApiCall) -> ApiResult {
     let (scrape, gzip) = (Scrape { connectors, java_samples, ..Scrape::default() }, accepts_gzip(&call.headers));
     // With thousands of connectors, this takes long enough to delay other requests.
     let body = tokio::task::spawn_blocking(move || render(&metrics, scrape, &call.caller, gzip)).await;
-    let body = body.map_err(anyhow::Error::from).flatten().map_err(|error| {
+    let body = match body {
+        // The router logs a panic, and keeps its message out of the response.
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        body => body.map_err(anyhow::Error::from).flatten(),
+    };
+    let body = body.map_err(|error| {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("the metrics cannot be rendered: {error}"))
     })?;
     let mut response = with_body(StatusCode::OK, prometheus::TEXT_FORMAT, body.into());

@@ -58,7 +58,9 @@ fn bundle(out_dir: &Path) -> Result<PathBuf> {
     for source in SOURCES {
         println!("cargo::rerun-if-changed={source}");
     }
-    for stale in [project.join("public"), project.join("src"), output.clone()].iter().filter(|directory| directory.exists()) {
+    for stale in
+        [project.join("public"), project.join("src"), output.clone()].iter().filter(|directory| directory.exists())
+    {
         fs::remove_dir_all(stale)?;
     }
     fs::create_dir_all(&project)?;

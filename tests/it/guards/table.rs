@@ -309,7 +309,7 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "a coordinator change does not crash the process",
         file: "crates/backend/src/kafka/mod.rs",
-        guard: "Client::new(ClientKind::Consumer, &self.settings)?",
+        guard: "Client::new(ClientKind::Admin, &self.settings)?",
         removed: "Client::new(ClientKind::Producer, &self.settings)?",
         test: "backend::kafka::admin::tests::coordinator_move_does_not_crash",
     },

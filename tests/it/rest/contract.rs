@@ -523,6 +523,10 @@ async fn head_is_get_without_a_body() {
         let (get, mut head) = (server.get(target).await, server.send("HEAD", target, "", "").await);
         assert!(head.body.is_empty() && !get.body.is_empty());
         head.headers.insert("date".into(), get.header("date").unwrap().into());
+        if target == "/metrics" {
+            // The process metrics change between two requests.
+            assert!(head.headers.insert("content-length".into(), get.body.len().to_string()).is_some());
+        }
         assert_eq!((head.status, &head.headers), (get.status, &get.headers), "{target}");
     }
     let response = server.send("HEAD", "/nope", "", "").await;

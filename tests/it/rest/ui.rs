@@ -25,7 +25,8 @@ async fn embedded_files_are_public_and_revalidated() {
     server.get("/connectors").await.error(401);
     let redirect = server.get("/ui").await;
     assert_eq!((redirect.status, redirect.header("location")), (302, Some("ui/")));
-    for (path, content_type) in [("/ui/", "text/html"), ("/ui/app.js", "text/javascript"), ("/ui/app.css", "text/css")] {
+    for (path, content_type) in [("/ui/", "text/html"), ("/ui/app.js", "text/javascript"), ("/ui/app.css", "text/css")]
+    {
         let file = server.get(path).await;
         assert_eq!(file.status, 200, "{path}: {}", String::from_utf8_lossy(&file.body));
         assert!(file.header("content-type").unwrap().starts_with(content_type), "{path}");

@@ -62,7 +62,8 @@ mod tests {
     fn origins_cannot_extend_the_content_security_policy() {
         assert_eq!(origin_of("https://id.example.com/realms/a; b"), Some("https://id.example.com"));
         assert_eq!(origin_of("http://[::1]:8080"), Some("http://[::1]:8080"));
-        for url in ["", "id.example.com", "https://", "https://*", "https://a; script-src *", "https://u:p@a", "data:"] {
+        for url in ["", "id.example.com", "https://", "https://*", "https://a; script-src *", "https://u:p@a", "data:"]
+        {
             assert_eq!(origin_of(url), None, "{url}");
         }
     }
