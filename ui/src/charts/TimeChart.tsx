@@ -66,7 +66,7 @@ export function TimeChart({ label, startMs, stepMs, lines, marks = [], format, f
     >
       <div class="plot-area">
         <div class="plot" ref={container} />
-        {isEmpty && <span class="no-data">No data yet</span>}
+        {isEmpty && <span class="no-data">No data</span>}
         <TimeAxis startMs={timeAt(0)} endMs={timeAt(last)} marks={placed} />
         {hovered !== null && !isEmpty && (
           <div class={`readout ${hovered > last / 2 ? 'left' : 'right'}`}>

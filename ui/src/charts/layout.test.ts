@@ -10,7 +10,7 @@ test('the axis ends at a round number above the highest value', () => {
   assert.equal(axisMaximum(130_000, 60_000), 180_000);
 });
 
-test('the time before the first value is left out, but five minutes remain', () => {
+test('the time before the first value is left out, but one minute remains', () => {
   const startingAt = (start: number) => Array.from({ length: 180 }, (_, index) => (index < start ? null : 0));
   assert.equal(firstIndex([startingAt(90), startingAt(40), startingAt(180)]), 38);
   assert.equal(firstIndex([startingAt(178)]), 174);

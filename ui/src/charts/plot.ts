@@ -30,7 +30,7 @@ export function createPlot(container: HTMLElement, tones: ChartTone[], onHover: 
       stroke,
       fill: () => colorOf(container, tone, tones.length > 1 ? 0.06 : 0.11),
       width: 1.5,
-      points: { show: false, size: 3, fill: stroke, filter: () => isolatedIndexes(current[line] ?? []) },
+      points: { show: false, size: 5, fill: stroke, filter: () => isolatedIndexes(current[line] ?? []) },
     };
   });
   const options: uPlot.Options = {

@@ -62,6 +62,7 @@ export function ConfigurationTab({ connector }: ConnectorProps) {
           form === 'table' ? (
             <Table
               label="Settings"
+              stacks
               columns={COLUMNS}
               rows={matches}
               rowKey={([key]) => key}

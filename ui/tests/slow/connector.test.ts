@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import type { Locator } from 'playwright-core';
 import type { ConnectorHealth } from '../../src/api/types';
 import { connectorPath } from '../support/api';
 import { button, castingSink, confirm, openTab, pane, region, shows, showsHealth } from '../support/connector-view';
@@ -107,16 +108,22 @@ browserTest(
     await api.produce('rewound', ['{"n":1}', '{"n":2}']);
     await api.put('rewound', castingSink('rewound', file));
     await tab.open('#/connectors/rewound/offsets');
-    await page.getByRole('row', { name: /^rewound-0 2 2 0/ }).waitFor();
+    await page.getByRole('row', { name: /^rewound-0 Offset 2 End 2 Behind 0/ }).waitFor();
     await button(page, 'Pause').click();
     await showsHealth(page, 'Paused');
     await button(page, 'Move…').click();
     await shows(page.getByRole('dialog'), 'Reads up to 2 records again');
     await confirm(page, 'Move offsets');
-    await page.getByRole('row', { name: /^rewound-0 0 2 2/ }).waitFor();
+    await page.getByRole('row', { name: /^rewound-0 Offset 0 End 2 Behind 2/ }).waitFor();
     await showsHealth(page, 'Paused');
     await button(page, 'Resume').click();
     await waitFor('the records to be written again', () => readFileSync(file, 'utf8') === '{n=1}\n{n=2}\n'.repeat(2));
+    await button(page, 'Reset…').click();
+    await confirm(page, 'Reset offsets');
+    await waitFor(
+      'the records to be written a third time',
+      () => readFileSync(file, 'utf8') === '{n=1}\n{n=2}\n'.repeat(3),
+    );
 
     for (const name of ['Overview', 'Dead letters', 'Logs', 'Offsets', 'Configuration', 'History']) {
       await openTab(page, name);
@@ -139,23 +146,37 @@ browserTest('a change that the plugin rejects leaves the connector running', asy
   await api.waitForHealth('refused', 'healthy');
 });
 
-// The longest timeout, because a frozen worker counts as missing only until it is evicted.
-const PATIENT_CLUSTER = { kafkaWorkers: 2, settings: { 'worker.fence.timeout.ms': '30000' } };
-
 browserTest(
   'figures and lines of a missing worker are shown as missing',
-  { cluster: PATIENT_CLUSTER },
+  { cluster: { kafkaWorkers: 2 } },
   async ({ tab, page, api, cluster }) => {
+    const other = cluster.worker(1);
     await api.put('spread', { ...templateSource('spread', 'users'), 'tasks.max': '4' });
     await tab.open('#/connectors/spread');
-    await shows(page.getByRole('table', { name: 'Tasks' }), cluster.worker(1).id);
-    await shows(region(page, 'Written'), /\d records\/s/);
 
-    cluster.worker(1).process.freeze();
-    await shows(region(page, 'Written'), '– records/s');
-    await tab.screenshot('connector without a worker');
-    await openTab(page, 'Logs');
-    await shows(region(page, 'Logs'), `The lines of ${cluster.worker(1).id} are missing`);
+    // A frozen worker is missing only for the few seconds until it is evicted, so a busy machine may need another try.
+    const whileFrozen = (tabName: string, expected: Locator) =>
+      waitFor(`the tab ${tabName} to show the missing worker`, async () => {
+        await openTab(page, 'Overview');
+        await page
+          .getByRole('row', { name: other.id })
+          .filter({ hasText: 'Running', hasNotText: '–' })
+          .first()
+          .waitFor();
+        other.process.freeze();
+        await openTab(page, tabName);
+        const isShown = await expected
+          .first()
+          .waitFor({ timeout: 8000 })
+          .then(
+            () => true,
+            () => false,
+          );
+        other.process.thaw();
+        return isShown;
+      });
+    await whileFrozen('Overview', region(page, 'Written').filter({ hasText: '– records/s' }));
+    await whileFrozen('Logs', page.getByText(`The lines of ${other.id} are missing`));
   },
 );
 

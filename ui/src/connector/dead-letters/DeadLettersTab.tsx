@@ -106,6 +106,7 @@ export function DeadLettersTab({ connector }: ConnectorProps) {
       >
         <Table
           label="Causes"
+          stacks
           columns={COLUMNS}
           rows={causes}
           rowKey={(_, index) => index}

@@ -38,7 +38,7 @@ function effectsOf({ records, left_out: leftOut, estimated, topic }: ReplayRespo
 export function ReplayDialog({ connector, onClose, onStarted }: DialogProps & { onStarted?(): void }) {
   const { name, health, canSeeRecords } = connector;
   const [scope, setScope] = useState<(typeof SCOPES)[number]['value']>('pending');
-  const [time, setTime] = useState(() => timeValue(health.problem?.since_ms ?? serverNow() - 3_600_000));
+  const [time, setTime] = useState(() => timeValue(health.problem?.change?.time_ms ?? serverNow() - 3_600_000));
   const [topic, setTopic] = useState('');
   const [asksForTopic, setAsksForTopic] = useState(false);
   const since = scope === 'since' ? timeOf(time) : undefined;

@@ -24,8 +24,15 @@ import { formatInteger, integerOf, offsetText, partitionName } from './positions
 
 const COLUMNS: Column<PartitionPreview>[] = [
   { header: 'Partition', wrap: true, cell: (row) => <code>{visible(partitionName(row.partition))}</code> },
-  { header: 'From', wrap: true, cell: (row) => <code class="muted">{visible(offsetText(row.from))}</code> },
-  { header: 'To', wrap: true, cell: (row) => <code>{visible(offsetText(row.to))}</code> },
+  {
+    header: 'Change',
+    wrap: true,
+    cell: (row) => (
+      <code>
+        <span class="muted">{visible(offsetText(row.from))} →</span> {visible(offsetText(row.to))}
+      </code>
+    ),
+  },
 ];
 
 const SINK_COLUMNS: Column<PartitionPreview>[] = [
@@ -116,6 +123,7 @@ export function ChangeDialog({ connector, title, confirmLabel, target, children,
           <div class="boxed offsets-preview">
             <Table
               label="Offset changes"
+              stacks
               columns={isSink ? SINK_COLUMNS : COLUMNS}
               rows={preview.data.slice(0, ROWS_MAX)}
               rowKey={(_, index) => index}

@@ -141,6 +141,7 @@ function OffsetsCard({ connector, offsets, onOpen }: CardProps) {
         {() => (
           <Table
             label="Offsets"
+            stacks
             columns={columns}
             rows={rows.slice(0, ROWS_MAX)}
             rowKey={(row) => row.name}

@@ -10,7 +10,8 @@ import { formatCompact, formatDuration, formatRate, plural } from '../../format'
 import { visible } from '../../visible';
 import type { ConnectorProps } from '../connector';
 
-const POLL_MS = 5000;
+/** The worker adds a sample every 10 s. */
+const POLL_MS = 10_000;
 
 /** A day, an hour, a minute and a second, so that the axis of the lag ends at a whole number of one of them. */
 const TIME_UNITS = [86_400_000, 3_600_000, 60_000, 1000];

@@ -39,6 +39,7 @@ export function ErrorsCard({ connector }: ConnectorProps) {
     <Card title="Errors" subtitle="grouped by cause" actions={replay}>
       <Table
         label="Errors by cause"
+        stacks
         columns={COLUMNS}
         rows={errors}
         rowKey={(_, index) => index}

@@ -1,6 +1,6 @@
 import { useState } from 'preact/hooks';
 import type { HistoryEntry, Problem } from '../../api/types';
-import { serverNow } from '../../cluster/cluster';
+import { serverNow, useCluster } from '../../cluster/cluster';
 import { Banner, Button, HEALTH } from '../../components';
 import { formatAge, formatCause, formatDuration } from '../../format';
 import { href } from '../../router';
@@ -14,8 +14,10 @@ import { TraceDialog } from './TasksCard';
 export function ProblemBanner({ connector, entries }: ConnectorProps & { entries: HistoryEntry[] }) {
   const { name, health } = connector;
   const { problem } = health;
+  const { overview } = useCluster();
   const [dialog, setDialog] = useState<'restart' | 'trace'>();
-  if (!problem) return null;
+  // During an outage, the page's own banner gives the same cause.
+  if (!problem || (problem.health === 'unknown' && overview?.kafka_outage)) return null;
 
   const failed = [health.connector, ...health.tasks].find((unit) => unit.trace);
   const change = problem.action === 'show_change' ? problem.change : undefined;

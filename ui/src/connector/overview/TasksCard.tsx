@@ -72,6 +72,7 @@ export function TasksCard({ connector }: ConnectorProps) {
     <Card title="Tasks">
       <Table
         label="Tasks"
+        stacks
         columns={columns}
         rows={showsInstance ? [health.connector, ...health.tasks] : health.tasks}
         rowKey={(unit) => unit.task ?? -1}
