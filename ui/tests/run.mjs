@@ -2,6 +2,8 @@
 //
 //   node tests/run.mjs quick|full [FILE_FILTER...] [--test-name-pattern=REGEX]
 //   node tests/run.mjs demo|screenshot [OPTION...]
+//
+// With UI_EMBEDDED=1, the tests use the UI in the worker binary instead of building it from the sources.
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
@@ -47,7 +49,7 @@ function plan(mode, options) {
   if (files.length === 0) throw new Error(`no ${mode} test file matches ${filters.join(' or ')}`);
   return {
     entry: testEntry(files),
-    needsPage: files.some((file) => file.startsWith('tests/')),
+    needsPage: !process.env.UI_EMBEDDED && files.some((file) => file.startsWith('tests/')),
     nodeOptions: ['--test-reporter=spec', ...options.filter((option) => option.startsWith('--'))],
     scriptOptions: [],
   };
@@ -80,7 +82,7 @@ await build({
 
 child = spawn(process.execPath, ['--enable-source-maps', ...nodeOptions, script, ...scriptOptions], {
   cwd: ROOT,
-  env: { ...process.env, TMPDIR: directory, UI_DIRECTORY: page },
+  env: { ...process.env, TMPDIR: directory, UI_DIRECTORY: needsPage ? page : '' },
   stdio: 'inherit',
 });
 const [code] = await once(child, 'exit');

@@ -1,6 +1,5 @@
 import { once } from 'node:events';
-import { existsSync, readFileSync } from 'node:fs';
-import { createServer, request, type ServerResponse } from 'node:http';
+import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { LOOPBACK } from './process';
 
@@ -22,7 +21,6 @@ export async function startProxy(workerUrl: string): Promise<ReverseProxy> {
     }
     const { method, headers } = incoming;
     const path = incoming.url.slice(PREFIX.length);
-    if (servePage(path, outgoing)) return;
     const upstream = request({ hostname, port, method, path, headers, agent: false }, (response) => {
       outgoing.writeHead(response.statusCode ?? 502, response.headers);
       response.on('error', () => outgoing.destroy()).pipe(outgoing);
@@ -36,24 +34,4 @@ export async function startProxy(workerUrl: string): Promise<ReverseProxy> {
     url: `http://${LOOPBACK}:${(server.address() as AddressInfo).port}${PREFIX}`,
     close: () => server.close().closeAllConnections(),
   };
-}
-
-const TYPES: Record<string, string> = {
-  html: 'text/html',
-  js: 'text/javascript',
-  css: 'text/css',
-  svg: 'image/svg+xml',
-};
-
-/** Serves the built page, for workers that do not support `ui.directory` yet. */
-function servePage(path: string, response: ServerResponse): boolean {
-  const match = /^\/ui\/([\w.-]*)(\?|$)/.exec(path);
-  const file = `${process.env.UI_DIRECTORY}/${match?.[1] || 'index.html'}`;
-  if (!match || !existsSync(file)) return false;
-  response.writeHead(200, {
-    'content-type': `${TYPES[file.split('.').pop() ?? ''] ?? 'text/plain'}; charset=utf-8`,
-    'content-security-policy': "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
-  });
-  response.end(readFileSync(file));
-  return true;
 }
