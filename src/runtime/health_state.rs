@@ -13,6 +13,8 @@ pub struct HealthState {
     pub rates: Mutex<RateLog>,
     /// The last time that a client or a scrape had the lag refreshed.
     pub lag_requested_at: Mutex<Option<Instant>>,
+    /// The outage that a standalone worker's latest probe of the brokers found.
+    pub standalone_outage: Mutex<Option<String>>,
     pub rows: Mutex<RowTracker>,
     /// The secrets of connectors that had something to mask, with the offset of the configuration that they are from.
     pub secrets: Mutex<HashMap<String, (i64, Arc<SecretTexts>)>>,
@@ -20,7 +22,8 @@ pub struct HealthState {
 
 impl Default for HealthState {
     fn default() -> Self {
-        let (rates, lag_requested_at, secrets) = Default::default();
-        HealthState { rates, lag_requested_at, rows: Mutex::new(RowTracker::new(fastrand::u64(..))), secrets }
+        let (rates, lag_requested_at, standalone_outage, secrets) = Default::default();
+        let rows = Mutex::new(RowTracker::new(fastrand::u64(..)));
+        HealthState { rates, lag_requested_at, standalone_outage, rows, secrets }
     }
 }

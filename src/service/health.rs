@@ -18,12 +18,14 @@ use connect_rest_model::{ClusterView, ConnectorHealth, Health, Overview, WorkerS
 use connect_storage::records::non_null_settings;
 use connect_storage::status_records::{UnitId, UnitState};
 
+use self::facts::NamedConnector;
+pub(super) use self::facts::names_with_queue;
 pub(super) use self::series::{ReadClusterSeries, ReadConnectorSeries};
 use self::usage::WorkerUsage;
 pub(super) use self::usage::{ReadTaskDetails, ReadUsage};
 use super::errors::connector_not_found;
 use super::observe::Gathered;
-use super::{HerderResult, RequestContext, outage};
+use super::{HerderResult, RequestContext};
 use crate::runtime::wall_clock::wall_clock_ms;
 
 /// Replaces text that may quote a record, for callers who may not see records.
@@ -43,21 +45,21 @@ impl RequestContext {
         Criteria { now_ms: wall_clock_ms(), lag_max_ms: millis(self.deps.config.health_lag_max) }
     }
 
-    fn visible_connectors(&self, caller: &Caller) -> Vec<&str> {
-        self.state.connectors().map(|(name, _)| name).filter(|name| caller.can(Role::View, name)).collect()
+    fn visible_connectors(&self, caller: &Caller) -> Vec<NamedConnector<'_>> {
+        let sees_all = caller.can_everywhere(Role::View);
+        self.state.connectors().filter(|(name, _)| sees_all || caller.can(Role::View, name)).collect()
     }
 
     pub(super) async fn overview(&self, caller: &Caller, request: OverviewRequest) -> HerderResult<Overview> {
-        let names = self.visible_connectors(caller);
-        let (usage, known, standalone_outage) =
-            tokio::join!(self.gather(ReadUsage {}), self.facts(&names), outage::standalone_outage(&self.deps));
+        let visible = self.visible_connectors(caller);
+        let (usage, known) = tokio::join!(self.gather(ReadUsage {}), self.facts(&visible));
         let (mut known, criteria) = (known?, self.criteria());
         add_usage(&mut known.connectors, &usage.answers);
         let assessments = known.connectors.iter().map(|facts| assess(facts, criteria)).collect();
         let mut overview = Overview {
             cluster: self.deps.config.group_id.clone(),
             worker_id: self.stores.worker_id.clone(),
-            kafka_outage: known.outage.or(standalone_outage),
+            kafka_outage: known.outage,
             ..summarize(assessments, criteria.now_ms)
         };
         overview.workers = self.workers(known.cluster, overview.kafka_outage.is_none(), &usage);
@@ -90,24 +92,23 @@ impl RequestContext {
         summaries.collect()
     }
 
-    /// Returns the health of all connectors without asking other workers, so only the lag of local tasks counts.
-    pub(super) async fn local_health(&self) -> HerderResult<Vec<(String, Health)>> {
-        let names: Vec<&str> = self.state.connectors().map(|(name, _)| name).collect();
-        let (mut connectors, criteria) = (self.facts(&names).await?.connectors, self.criteria());
+    /// Returns the health of these connectors without asking other workers, so only the lag of local tasks counts.
+    pub(super) async fn local_health(&self, connectors: &[NamedConnector<'_>]) -> HerderResult<Vec<(String, Health)>> {
+        let (mut connectors, criteria) = (self.facts(connectors).await?.connectors, self.criteria());
         add_usage(&mut connectors, &[(self.stores.worker_id.clone(), self.local_usage().into())]);
         let summaries = connectors.iter().map(|facts| assess(facts, criteria).summary);
         Ok(summaries.map(|summary| (summary.name, summary.health)).collect())
     }
 
     pub(super) async fn connector_health(&self, caller: &Caller, name: &str) -> HerderResult<ConnectorHealth> {
-        let mut config =
-            non_null_settings(&self.state.connector(name).ok_or_else(|| connector_not_found(name))?.config);
+        let entry = self.state.connector(name).ok_or_else(|| connector_not_found(name))?;
+        let mut config = non_null_settings(&entry.config);
         config.entry("value.converter".into()).or_insert_with(|| self.deps.config.value_converter.class.clone());
         let holders: BTreeSet<&str> =
             self.statuses.tasks(name).map(|(_, status)| &*status.reported.worker_id).collect();
         let query = |worker: &str| holders.contains(worker).then(|| ReadTaskDetails { connector: name.to_owned() });
-        let names = [name];
-        let (gathered, known) = tokio::join!(self.gather_from(query), self.facts(&names));
+        let connector = [(name, entry)];
+        let (gathered, known) = tokio::join!(self.gather_from(query), self.facts(&connector));
         let mut facts = known?.connectors.pop().ok_or_else(|| connector_not_found(name))?;
         let mut details = Vec::new();
         for task in &mut facts.tasks {

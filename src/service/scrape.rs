@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::health::names_with_queue;
 use super::{HerderResult, RequestContext};
 use connect_metrics::ReportedConnector;
 use connect_storage::status_records::UnitId;
@@ -13,12 +14,11 @@ const DEAD_LETTER_WAIT: Duration = Duration::from_secs(2);
 impl RequestContext {
     /// Returns the connectors that this worker reports, with their values. It sends no request to other workers.
     pub(super) async fn reported_connectors(&self) -> HerderResult<Vec<ReportedConnector>> {
-        let names = self.state.connectors().map(|(name, _)| name).filter(|name| self.is_reporter_of(name));
-        let dead_letters = self.unreplayed_dead_letters(names.map(str::to_owned).collect(), DEAD_LETTER_WAIT);
+        let reported: Vec<_> = self.state.connectors().filter(|(name, _)| self.is_reporter_of(name)).collect();
+        let dead_letters = self.unreplayed_dead_letters(names_with_queue(&reported), DEAD_LETTER_WAIT);
         // The health depends on the lag.
         let (dead_letters, ()) = tokio::join!(dead_letters, self.deps.metrics.refresh());
-        let reported = self.local_health().await?.into_iter().filter(|(name, _)| self.is_reporter_of(name));
-        let with_values = reported.map(|(name, health)| ReportedConnector {
+        let with_values = self.local_health(&reported).await?.into_iter().map(|(name, health)| ReportedConnector {
             unreplayed_dead_letters: dead_letters.get(&name).copied(),
             health: health.as_str(),
             name,

@@ -1,5 +1,7 @@
 //! Tests for the overview, and for the health, rates and logs of connectors, which any worker gathers from the others.
 
+mod modes;
+
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::{Duration, Instant};

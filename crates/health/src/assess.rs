@@ -65,6 +65,7 @@ pub fn assess(facts: &ConnectorFacts, criteria: Criteria) -> Assessment {
         }
         (Health::Behind, _, Some(lag_ms)) => (Some(describe_lag(lag_ms)), String::new()),
         (Health::Healthy, ..) => (facts.tasks.is_empty().then(|| "it has no tasks".to_owned()), String::new()),
+        (Health::Paused | Health::Stopped, ..) => (reason, String::new()),
         _ => {
             let key = grouping_key(reason.as_deref().unwrap_or_default(), &facts.name);
             (reason, key)
@@ -132,7 +133,10 @@ fn assess_unit(unit: &UnitFacts, facts: &ConnectorFacts, criteria: Criteria) -> 
         _ => {}
     }
     if let Some(stall) = status.and_then(|status| status.stall.as_ref()) {
-        return Finding::problem(Health::Stalled, &without_duration(&stall.reason), Some(stall.since_ms));
+        let reason = without_duration(&stall.reason);
+        // What follows names the topic, file or table, and needs no introduction.
+        let reason = reason.strip_prefix("input has been missing: ").unwrap_or(&reason);
+        return Finding::problem(Health::Stalled, reason, Some(stall.since_ms));
     }
     let idle_reason = match (status.and_then(|status| status.waiting.as_deref()), unit.state()) {
         (Some(waiting), _) => Some(waiting),

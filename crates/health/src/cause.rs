@@ -9,14 +9,16 @@ const CODE_LABELS: [&str; 7] = ["code", "errno", "error", "http", "port", "sqlst
 /// Returns the first line of the innermost error in a trace from connect-node or from Java.
 ///
 /// An innermost error that is only an operating system's message, such as "Connection refused", says nothing about
-/// what was refused. It is appended to the error that wraps it.
+/// what was refused. It is appended to the error that wraps it. The error of a transformation gets its alias.
 pub fn root_cause(trace: &str) -> String {
     let mut lines = trace.lines();
     let first = lines.next().unwrap_or_default();
     let first = first.strip_prefix("failed in ").and_then(|rest| rest.split_once(": ")).map_or(first, |(_, rest)| rest);
     // The causes of a suppressed Java exception are indented, and so they are skipped.
     let causes = lines.filter_map(|line| line.strip_prefix("Caused by: "));
-    let mut cause = without_class(without_record_location(first)).to_owned();
+    let first = without_class(without_record_location(first));
+    let transformation = failed_transformation(first).filter(|_| trace.contains("\nCaused by: "));
+    let mut cause = if transformation.is_some() { String::new() } else { first.to_owned() };
     for inner in causes.map(without_class).filter(|inner| !inner.is_empty()) {
         if !lacks_context(inner) || cause.is_empty() {
             inner.clone_into(&mut cause);
@@ -24,7 +26,23 @@ pub fn root_cause(trace: &str) -> String {
             cause = format!("{}: {inner}", cause.trim_end_matches('.'));
         }
     }
-    if cause.is_empty() { "no error message was reported".to_owned() } else { cause }
+    if cause.is_empty() {
+        cause.push_str("no error message was reported");
+    }
+    let cause = without_errno(&cause);
+    transformation.map_or_else(|| cause.to_owned(), |transformation| format!("{transformation} failed: {cause}"))
+}
+
+/// Returns "transformation 'cast'" if the message is "transformation 'cast' (number 2 of the chain) failed".
+fn failed_transformation(message: &str) -> Option<&str> {
+    let (name, position) = message.split_once(" (number ")?;
+    (name.starts_with("transformation '") && position.ends_with(" of the chain) failed")).then_some(name)
+}
+
+/// Removes a final "(os error 2)", which only repeats the words before it.
+fn without_errno(message: &str) -> &str {
+    let parts = message.strip_suffix(')').and_then(|message| message.rsplit_once(" (os error "));
+    parts.filter(|(_, number)| number.parse::<u32>().is_ok()).map_or(message, |(text, _)| text)
 }
 
 fn lacks_context(message: &str) -> bool {
@@ -131,7 +149,12 @@ mod tests {
             ),
             (
                 "failed in poll: cannot read /var/log/a\nCaused by: Permission denied (os error 13)",
-                "cannot read /var/log/a: Permission denied (os error 13)",
+                "cannot read /var/log/a: Permission denied",
+            ),
+            (
+                "failed in transform: the record of t-0 at offset 7: transformation 'id' (number 2 of the chain) failed\n\
+                 Caused by: Unknown field: id",
+                "transformation 'id' failed: Unknown field: id",
             ),
             (
                 "failed in convert: the value of t-0 at offset 7: not JSON\nThe records of t-0 were not written either",

@@ -4,6 +4,7 @@
 //! up.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
@@ -121,6 +122,36 @@ impl Series {
     }
 }
 
+/// The rate at which records were written in each of [`SLOTS`] consecutive slots. This is much smaller than a
+/// [`Series`], for responses that cover many connectors.
+///
+/// Each slot holds the rate, the number of contributors, and the number that a complete rate has. Contributors are
+/// tasks for a connector, and workers for a total.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct WriteRates(Vec<(f32, u16, u16)>);
+
+impl Default for WriteRates {
+    fn default() -> Self {
+        WriteRates(vec![Default::default(); SLOTS])
+    }
+}
+
+impl WriteRates {
+    /// Adds the rates of another worker.
+    pub fn add(&mut self, other: &WriteRates) {
+        self.0.iter_mut().zip(&other.0).for_each(|(total, part)| add_rate(total, *part));
+    }
+
+    /// Returns the rate of each slot, or `None` if a contributor is missing.
+    pub fn complete(&self) -> impl Iterator<Item = Option<f32>> {
+        self.0.iter().map(|&(rate, count, expected)| (count >= expected.max(1)).then_some(rate))
+    }
+}
+
+fn add_rate(total: &mut (f32, u16, u16), (rate, count, expected): (f32, u16, u16)) {
+    *total = (total.0 + rate, total.1.saturating_add(count), total.2.max(expected));
+}
+
 fn add_sample(total: &mut Option<Sample>, sample: Sample) {
     *total = Some(total.map_or(sample, |total| total.plus(sample)));
 }
@@ -137,10 +168,17 @@ impl SampleRun {
     fn end(&self) -> u32 {
         self.first_slot + self.slots
     }
+
+    /// Returns the positions of this run in a list of [`SLOTS`] slots that starts at `first_slot`.
+    fn positions(&self, first_slot: u32) -> Range<usize> {
+        let position = |slot: u32| (slot.saturating_sub(first_slot) as usize).min(SLOTS);
+        position(self.first_slot)..position(self.end())
+    }
 }
 
 #[derive(Debug, Default)]
 struct TaskHistory {
+    task: u32,
     /// The readings at the ends of the last two slots, the older one first.
     readings: [Option<Reading>; 2],
     samples: VecDeque<SampleRun>,
@@ -150,7 +188,10 @@ struct TaskHistory {
 /// The recent rates of the tasks that run, or recently ran, on one worker.
 #[derive(Debug, Default)]
 pub struct RateLog {
-    connectors: BTreeMap<String, BTreeMap<u32, TaskHistory>>,
+    /// The tasks of each connector are sorted by number. Most connectors have one, for which a map takes 2 kB.
+    connectors: BTreeMap<String, Vec<TaskHistory>>,
+    /// The slots that this worker has sampled, with the number of members that the cluster had.
+    members: BTreeMap<u32, u16>,
 }
 
 /// Returns the number of the slot that contains a time.
@@ -160,7 +201,22 @@ pub fn slot_at(time_ms: i64) -> u32 {
 
 impl RateLog {
     fn history(&mut self, connector: &str, task: u32) -> &mut TaskHistory {
-        self.connectors.entry(connector.to_owned()).or_default().entry(task).or_default()
+        let tasks = self.connectors.entry(connector.to_owned()).or_default();
+        let index = tasks.binary_search_by_key(&task, |history| history.task).unwrap_or_else(|index| {
+            tasks.reserve_exact(1);
+            tasks.insert(index, TaskHistory { task, ..TaskHistory::default() });
+            index
+        });
+        &mut tasks[index]
+    }
+
+    fn runs(&self, connector: &str) -> impl Iterator<Item = &SampleRun> {
+        self.connectors.get(connector).into_iter().flatten().flat_map(|history| &history.samples)
+    }
+
+    /// Notes that this worker, as one of `members`, has recorded all of its tasks for a slot.
+    pub fn finish_slot(&mut self, slot: u32, members: usize) {
+        self.members.insert(slot, u16::try_from(members).unwrap_or(u16::MAX));
     }
 
     /// Records a task's reading at the end of a slot. `lag` is in records and milliseconds, and `expected_tasks` is the
@@ -185,7 +241,7 @@ impl RateLog {
             expected_tasks: u16::try_from(expected_tasks).unwrap_or(u16::MAX),
         };
         // The clock may have been set back.
-        history.samples.retain(|run| run.end() <= slot);
+        while history.samples.pop_back_if(|run| run.end() > slot).is_some() {}
         match history.samples.back_mut() {
             Some(run) if run.end() == slot && run.sample == sample => run.slots += 1,
             _ => history.samples.push_back(SampleRun { first_slot: slot, slots: 1, sample }),
@@ -195,8 +251,9 @@ impl RateLog {
     /// Drops the samples that are too old, and the tasks that have none left.
     pub fn expire(&mut self, current_slot: u32) {
         let first_slot = current_slot.saturating_sub(SLOTS as u32);
+        self.members.retain(|slot, _| (first_slot..=current_slot).contains(slot));
         self.connectors.retain(|_, tasks| {
-            tasks.retain(|_, history| {
+            tasks.retain_mut(|history| {
                 while history.samples.pop_front_if(|run| run.end() <= first_slot).is_some() {}
                 !history.samples.is_empty()
             });
@@ -206,7 +263,9 @@ impl RateLog {
 
     /// Returns a task's rates during the last one to two slots.
     pub fn current_rates(&self, connector: &str, task: u32, reading: &Reading) -> TaskDetails {
-        let history = self.connectors.get(connector).and_then(|tasks| tasks.get(&task));
+        let history = self.connectors.get(connector).and_then(|tasks| {
+            tasks.binary_search_by_key(&task, |history| history.task).ok().map(|index| &tasks[index])
+        });
         reading.rates_since(history.and_then(|history| history.readings[0].as_ref()))
     }
 
@@ -218,19 +277,32 @@ impl RateLog {
         *since
     }
 
-    /// Returns the names of the connectors that have samples.
-    pub fn connectors(&self) -> impl Iterator<Item = &str> {
-        self.connectors.keys().map(String::as_str)
-    }
-
     /// Adds a connector's samples to a series that starts at `first_slot`.
     pub fn add_to(&self, series: &mut Series, connector: &str, first_slot: u32) {
-        let tasks = self.connectors.get(connector).into_iter().flat_map(BTreeMap::values);
-        for run in tasks.flat_map(|history| &history.samples) {
-            let index = |slot: u32| (slot.saturating_sub(first_slot) as usize).min(series.0.len());
-            let range = index(run.first_slot)..index(run.end());
-            series.0[range].iter_mut().for_each(|total| add_sample(total, run.sample));
+        for run in self.runs(connector) {
+            series.0[run.positions(first_slot)].iter_mut().for_each(|total| add_sample(total, run.sample));
         }
+    }
+
+    /// Returns the rates of a connector's tasks from `first_slot` on, or `None` if none of them ran here.
+    pub fn write_rates(&self, connector: &str, first_slot: u32) -> Option<WriteRates> {
+        let mut rates = self.connectors.contains_key(connector).then(WriteRates::default)?;
+        for run in self.runs(connector) {
+            let part = (run.sample.written, run.sample.tasks, run.sample.expected_tasks);
+            rates.0[run.positions(first_slot)].iter_mut().for_each(|total| add_rate(total, part));
+        }
+        Some(rates)
+    }
+
+    /// Returns this worker's share of the total rate of some connectors, from `first_slot` on. A worker that stops takes
+    /// its share with it, which must leave a gap in the total and not a lower rate.
+    pub fn total_write_rates(&self, connectors: &[&str], first_slot: u32) -> WriteRates {
+        let share = |slot| self.members.get(&slot).map_or((0.0, 0, 0), |members| (0.0, 1, *members));
+        let mut rates = WriteRates((0..SLOTS as u32).map(|index| share(first_slot.saturating_add(index))).collect());
+        for run in connectors.iter().flat_map(|name| self.runs(name)).filter(|run| run.sample.written > 0.0) {
+            rates.0[run.positions(first_slot)].iter_mut().for_each(|(rate, ..)| *rate += run.sample.written);
+        }
+        rates
     }
 }
 
@@ -252,7 +324,10 @@ mod tests {
             log.add_to(&mut series, "c", first_slot);
             total.add(&series);
         }
-        total.complete(|sample| Some(sample.written))
+        let (written, mut rates) = (total.complete(|sample| Some(sample.written)), WriteRates::default());
+        logs.iter().filter_map(|log| log.write_rates("c", first_slot)).for_each(|part| rates.add(&part));
+        assert_eq!(Vec::from_iter(rates.complete()), written);
+        written
     }
 
     #[test]
@@ -281,6 +356,26 @@ mod tests {
     }
 
     #[test]
+    fn total_is_a_gap_while_a_worker_ran_whose_samples_are_lost() {
+        let (mut stayed, mut left, start) = (RateLog::default(), RateLog::default(), Instant::now());
+        for (slot, members) in [(0, 1), (1, 2), (2, 1)] {
+            let seconds = u64::from(slot + 1) * 10;
+            stayed.record(("a", 0), slot, reading(start, seconds, seconds * 3), [None; 2], 1);
+            stayed.finish_slot(slot, members);
+        }
+        left.record(("b", 0), 1, reading(start, 10, 40), [None; 2], 1);
+        left.finish_slot(1, 2);
+        let total = |logs: &[&RateLog], connectors: &[&str]| {
+            let mut total = WriteRates::default();
+            logs.iter().for_each(|log| total.add(&log.total_write_rates(connectors, 0)));
+            Vec::from_iter(total.complete().take(4))
+        };
+        assert_eq!(total(&[&stayed, &left], &["a", "b"]), [Some(3.0), Some(7.0), Some(3.0), None]);
+        assert_eq!(total(&[&stayed], &["a", "b"]), [Some(3.0), None, Some(3.0), None]);
+        assert_eq!(total(&[&stayed, &left], &[]), [Some(0.0), Some(0.0), Some(0.0), None]);
+    }
+
+    #[test]
     fn lag_is_the_sum_of_records_and_the_highest_age() {
         let (mut log, start, mut series) = (RateLog::default(), Instant::now(), Series::default());
         for (task, slot, lag) in [(0, 0, [Some(5), Some(70)]), (1, 0, [Some(2), Some(90)]), (0, 1, [Some(1), None])] {
@@ -300,11 +395,11 @@ mod tests {
             log.record(("idle", 0), slot, reading(start, seconds, 0), [None; 2], 1);
             log.expire(slot + 1);
         }
-        assert_eq!(["c", "idle"].map(|name| log.connectors[name][&0].samples.len()), [SLOTS, 1]);
+        assert_eq!(["c", "idle"].map(|name| log.connectors[name][0].samples.len()), [SLOTS, 1]);
         log.expire(400 + 179);
         assert_eq!(written(&[&log], 399).iter().flatten().count(), 1);
         log.expire(400 + 180);
-        assert_eq!(log.connectors().count(), 0);
+        assert!(log.connectors.is_empty());
     }
 
     #[test]

@@ -51,6 +51,11 @@ fn first_matching_health_wins() {
             Health::Stalled,
             "the task has waited for the worker's lease: detail for 2 s",
         ),
+        (
+            json!({"stall": {"since_ms": 1, "reason": "input has been missing for 9 s: no topic is named ordres"}}),
+            Health::Stalled,
+            "no topic is named ordres",
+        ),
         (json!({"state": "UNASSIGNED", "waiting": "not assigned yet"}), Health::Stalled, "not assigned yet"),
         (json!({"state": "UNASSIGNED"}), Health::Stalled, "not running on any worker"),
         (skipped(599_999), Health::DeadLetters, "records were sent to the dead letter queue dlq"),

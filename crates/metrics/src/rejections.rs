@@ -101,6 +101,13 @@ impl TaskMetrics {
         self.rejections.0.lock().clone()
     }
 
+    /// Returns the cause of the latest rejection, without its error.
+    pub fn latest_rejection_cause(&self) -> Option<RejectedRecords> {
+        let causes = self.rejections.0.lock();
+        let latest = causes.iter().max_by_key(|cause| cause.last_ms)?;
+        Some(RejectedRecords { step: latest.step.clone(), error: String::new(), ..*latest })
+    }
+
     /// Returns the records that this run of the task has rejected.
     pub fn records_rejected(&self) -> u64 {
         self.rejections.0.lock().iter().map(|cause| cause.count).sum()
@@ -132,6 +139,7 @@ mod tests {
             Vec::from_iter(causes.iter().map(|cause| (&*cause.step, &*cause.error, cause.count))),
             [("cast", "bad: at 7", 2), ("cast", "bad: no", 1), ("mask", "bad: no", 1)]
         );
+        assert_eq!(task.latest_rejection_cause().unwrap().step, "mask");
     }
 
     #[test]

@@ -23,6 +23,10 @@ use connect_pipeline::DeadLetterHeaders;
 /// How long a count is used without asking the brokers again.
 const MAX_AGE: Duration = Duration::from_secs(5);
 
+/// Each connector can take several requests to count, so a request for many connectors accepts older counts.
+const MAX_AGE_PER_CONNECTOR: Duration = Duration::from_millis(100);
+const MAX_AGE_OF_MANY: Duration = Duration::from_secs(60);
+
 /// How long a count is used while its refresh has not finished.
 const STALE_AGE_MAX: Duration = Duration::from_secs(300);
 
@@ -75,11 +79,12 @@ impl RequestContext {
         connectors
             .retain(|name| self.state.connector(name).is_some_and(|it| it.config.get(DLQ_TOPIC_SETTING).is_some()));
         let cache = &self.dead_letter_counts;
+        let max_age = (MAX_AGE_PER_CONNECTOR * connectors.len() as u32).clamp(MAX_AGE, MAX_AGE_OF_MANY);
         let refresh = async {
             let turn = cache.refreshing.clone().lock_owned().await;
             let outdated: Vec<String> = {
                 let counts = cache.counts.lock();
-                let is_outdated = |name: &&String| counts.get(*name).is_none_or(|it| it.checked_at.elapsed() > MAX_AGE);
+                let is_outdated = |name: &&String| counts.get(*name).is_none_or(|it| it.checked_at.elapsed() > max_age);
                 connectors.iter().filter(is_outdated).cloned().collect()
             };
             if !outdated.is_empty() {

@@ -17,12 +17,16 @@ use connect_storage::config_records::TargetState;
 use connect_storage::records::non_null_settings;
 use connect_storage::status_records::UnitState;
 use connect_storage::status_store::UnitStatus;
+use futures_util::FutureExt;
+use tokio::time::timeout;
 
 use super::unit_id;
 use crate::actors::queries::{GetClusterView, GetOutage, GetUnitDetails};
+use crate::peers::observe::Answer;
+use crate::runtime::replay::DLQ_TOPIC_SETTING;
 use crate::service::herder_query::query_herder;
 use crate::service::reads::{connector_type, state_info};
-use crate::service::{HerderError, HerderResult, RequestContext};
+use crate::service::{HerderError, HerderResult, RequestContext, outage};
 
 /// How long a request waits for the herder. Without its answers, a stale status would look healthy.
 const HERDER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,10 +34,16 @@ const HERDER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request waits for fresh counts of dead letters, before it uses the previous ones.
 const DEAD_LETTER_WAIT: Duration = Duration::from_millis(400);
 
+/// How long a request waits for the brokers during an outage of a standalone worker.
+const RECOVERY_WAIT: Duration = Duration::from_millis(250);
+
+/// A connector with its name. Looking up thousands of connectors by name would be a large part of an overview's cost.
+pub(in crate::service) type NamedConnector<'a> = (&'a str, &'a Arc<ConnectorEntry>);
+
 pub(super) struct KnownFacts {
     pub(super) connectors: Vec<ConnectorFacts>,
     pub(super) cluster: ClusterView,
-    /// Why this worker cannot read the internal topics.
+    /// Why this worker cannot reach Kafka.
     pub(super) outage: Option<String>,
 }
 
@@ -47,6 +57,12 @@ impl<'a> ConnectorTypes<'a> {
         let config = || Props::from([("connector.class".to_owned(), class.to_owned())]);
         *self.0.entry(class).or_insert_with(|| connector_type(&context.deps.registry, &config()))
     }
+}
+
+/// Returns the names of the connectors that have a dead letter queue.
+pub(in crate::service) fn names_with_queue(connectors: &[NamedConnector<'_>]) -> Vec<String> {
+    let with_queue = connectors.iter().filter(|(_, entry)| setting(entry, DLQ_TOPIC_SETTING).is_some());
+    with_queue.map(|(name, _)| (*name).to_owned()).collect()
 }
 
 fn setting<'a>(connector: &'a ConnectorEntry, name: &str) -> Option<&'a str> {
@@ -88,18 +104,39 @@ impl UnitReader<'_> {
 
 impl RequestContext {
     /// Returns the facts of these connectors without measurements, and with their secrets masked.
-    pub(super) async fn facts(&self, names: &[&str]) -> HerderResult<KnownFacts> {
+    pub(super) async fn facts(&self, connectors: &[NamedConnector<'_>]) -> HerderResult<KnownFacts> {
         let busy = |_| HerderError::Unavailable("the worker is too busy to check the statuses; try again later".into());
-        let counts = self.unreplayed_dead_letters(names.iter().map(ToString::to_string).collect(), DEAD_LETTER_WAIT);
-        let (known, counts) = tokio::join!(tokio::time::timeout(HERDER_TIMEOUT, self.read_facts(names)), counts);
+        let counts = self.unreplayed_dead_letters(names_with_queue(connectors), DEAD_LETTER_WAIT);
+        let known = timeout(HERDER_TIMEOUT, self.read_facts(connectors));
+        let (known, counts, standalone_outage) = tokio::join!(known, counts, self.standalone_outage());
         let mut known = known.map_err(busy)??;
         for facts in &mut known.connectors {
             facts.dead_letters = counts.get(&facts.name).copied();
         }
+        if let Some(outage) = standalone_outage {
+            let units = known.connectors.iter_mut().flat_map(|facts| &mut facts.tasks);
+            units.filter_map(|task| task.status.as_mut()).for_each(|status| status.stale = Some(outage.clone()));
+            known.outage = Some(outage);
+        }
         Ok(known)
     }
 
-    async fn read_facts(&self, names: &[&str]) -> HerderResult<KnownFacts> {
+    /// Probes the brokers if this is a standalone worker. Once an outage is known, requests do not wait for the probe
+    /// to time out again.
+    async fn standalone_outage(&self) -> Option<String> {
+        self.deps.offset_file.as_ref()?;
+        let (deps, known) = (self.deps.clone(), &self.deps.health.standalone_outage);
+        let probe = async move {
+            let outage = outage::standalone_outage(&deps).await;
+            *deps.health.standalone_outage.lock() = outage;
+            Answer::Ok(Arc::new(()))
+        };
+        let wait = if known.lock().is_some() { RECOVERY_WAIT } else { HERDER_TIMEOUT };
+        _ = timeout(wait, self.deps.observer.cached(&self.stores.worker_id, b"outage".into(), probe.boxed())).await;
+        known.lock().clone()
+    }
+
+    async fn read_facts(&self, entries: &[NamedConnector<'_>]) -> HerderResult<KnownFacts> {
         let herder = &self.stores.herder;
         let (cluster, outage) =
             tokio::try_join!(query_herder(herder, GetClusterView(None)), query_herder(herder, GetOutage))?;
@@ -107,16 +144,9 @@ impl RequestContext {
             cluster.members.iter().filter(|member| member.heard != Some(false) && member.leased != Some(false));
         let trusted = members.filter(|_| outage.is_none()).map(|member| member.incarnation).collect();
         let mut units = UnitReader { context: self, trusted, unexplained: Vec::new() };
-        let (mut types, mut connectors) = (ConnectorTypes::default(), Vec::with_capacity(names.len()));
-        for name in names {
-            if let Some(entry) = self.state.connector(name) {
-                connectors.push(self.connector_facts(
-                    (connectors.len(), name),
-                    entry,
-                    types.get(self, entry),
-                    &mut units,
-                ));
-            }
+        let (mut types, mut connectors) = (ConnectorTypes::default(), Vec::with_capacity(entries.len()));
+        for (index, (name, entry)) in entries.iter().enumerate() {
+            connectors.push(self.connector_facts((index, name), entry, types.get(self, entry), &mut units));
         }
         // The herder also runs this worker's units, so it is not asked about those that are plainly running.
         let query =
@@ -144,9 +174,14 @@ impl RequestContext {
     ) -> ConnectorFacts {
         let (name, task_set) = (connector.1, self.state.task_set(connector.1));
         // A configured task may have no status yet, and an old task keeps its status until it has stopped.
-        let configured = 0..task_set.map_or(0, |set| set.configs.len() as u32);
-        let mut tasks: BTreeMap<u32, Option<&Arc<UnitStatus>>> = configured.map(|task| (task, None)).collect();
-        tasks.extend(self.statuses.tasks(name).map(|(task, status)| (task, Some(status))));
+        let configured = task_set.map_or(0, |set| set.configs.len());
+        let mut tasks: Vec<_> = (0..configured as u32).map(|task| (task, None)).collect();
+        for (task, status) in self.statuses.tasks(name) {
+            match task as usize {
+                index if index < configured => tasks[index].1 = Some(status),
+                _ => tasks.push((task, Some(status))),
+            }
+        }
         let topics = if connector_type == ConnectorType::Source {
             let used = self.statuses.topics(name);
             let current = used.filter(|(_, used)| self.state.belongs_to_current_connector(name, used.task_set));

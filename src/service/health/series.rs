@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use connect_access::{Caller, Role};
-use connect_health::rates::{SLOT_MS, SLOTS, Sample, Series, slot_at};
+use connect_health::rates::{SLOT_MS, SLOTS, Sample, Series, WriteRates, slot_at};
 use connect_health::round_rate;
 use connect_rest_model::{ClusterSeries, ConnectorSeries, ConnectorType};
 use serde::{Deserialize, Serialize};
@@ -69,9 +69,9 @@ pub(in crate::service) struct ReadClusterSeries {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::service) struct WorkerSeries {
-    sources: Series,
-    sinks: Series,
-    separate: BTreeMap<String, Series>,
+    sources: WriteRates,
+    sinks: WriteRates,
+    separate: BTreeMap<String, WriteRates>,
 }
 
 impl Observation for ReadClusterSeries {
@@ -79,22 +79,24 @@ impl Observation for ReadClusterSeries {
     type Answer = WorkerSeries;
 
     async fn answer(self, context: RequestContext) -> HerderResult<WorkerSeries> {
-        let (mut answer, mut types) = (WorkerSeries::default(), ConnectorTypes::default());
-        let log = context.deps.health.rates.lock();
-        let is_visible = |name: &&str| {
+        let (mut sources, mut sinks, mut types) = (Vec::new(), Vec::new(), ConnectorTypes::default());
+        let is_visible = |name: &str| {
             self.visible.as_ref().is_none_or(|visible| visible.binary_search_by(|other| (**other).cmp(name)).is_ok())
         };
-        for name in log.connectors().filter(is_visible) {
-            match context.state.connector(name).map(|entry| types.get(&context, entry)) {
-                Some(ConnectorType::Source) => log.add_to(&mut answer.sources, name, self.first_slot),
-                Some(ConnectorType::Sink) => log.add_to(&mut answer.sinks, name, self.first_slot),
-                Some(ConnectorType::Unknown) | None => {}
-            }
-            if self.separate.iter().any(|separate| separate == name) {
-                log.add_to(answer.separate.entry(name.to_owned()).or_default(), name, self.first_slot);
+        for (name, entry) in context.state.connectors().filter(|(name, _)| is_visible(name)) {
+            match types.get(&context, entry) {
+                ConnectorType::Source => sources.push(name),
+                ConnectorType::Sink => sinks.push(name),
+                ConnectorType::Unknown => {}
             }
         }
-        Ok(answer)
+        let log = context.deps.health.rates.lock();
+        let separate = |name: &String| Some((name.clone(), log.write_rates(name, self.first_slot)?));
+        Ok(WorkerSeries {
+            sources: log.total_write_rates(&sources, self.first_slot),
+            sinks: log.total_write_rates(&sinks, self.first_slot),
+            separate: self.separate.iter().filter_map(separate).collect(),
+        })
     }
 }
 
@@ -107,6 +109,9 @@ impl RequestContext {
             let lag = [lag.as_ref().map(|lag| lag.records), lag.and_then(|lag| lag.age).map(millis)];
             let (reading, expected_tasks) = (reading_with_steps(&metrics), self.state.tasks(&connector).len());
             state.rates.lock().record((&connector, task), slot, reading, lag, expected_tasks);
+        }
+        if self.state.member(&self.stores.worker_id).is_some() {
+            state.rates.lock().finish_slot(slot, self.state.members().count());
         }
         state.rates.lock().expire(slot);
         state.rows.lock().retain(|name| self.state.connector(name).is_some());
@@ -135,27 +140,20 @@ impl RequestContext {
     pub(in crate::service) async fn cluster_series(&self, caller: &Caller, mut separate: Vec<String>) -> ClusterSeries {
         separate.retain(|name| self.state.connector(name).is_some() && caller.can(Role::View, name));
         let visible = (!caller.can_everywhere(Role::View))
-            .then(|| self.visible_connectors(caller).into_iter().map(str::to_owned).collect());
+            .then(|| self.visible_connectors(caller).into_iter().map(|(name, _)| name.to_owned()).collect());
         let first_slot = first_slot();
         let gathered = self.gather(ReadClusterSeries { visible, separate: separate.clone(), first_slot }).await;
-        let sum = |part: &dyn Fn(&WorkerSeries) -> Option<&Series>| {
-            let mut total = Series::default();
-            gathered.answers.iter().filter_map(|(_, worker)| part(worker)).for_each(|series| total.add(series));
-            total
+        let sum = |part: &dyn Fn(&WorkerSeries) -> Option<&WriteRates>| {
+            let mut total = WriteRates::default();
+            gathered.answers.iter().filter_map(|(_, worker)| part(worker)).for_each(|rates| total.add(rates));
+            total.complete().map(|written| rate(written?)).collect()
         };
-        let total = |series: Series| {
-            let samples = series.0.into_iter().map(|sample| sample.filter(|_| gathered.missing.is_empty()));
-            samples.map(|sample| rate(sample?.written)).collect()
-        };
-        let connectors = separate.into_iter().map(|name| {
-            let rates = sum(&|worker| worker.separate.get(&name)).complete(|sample| rate(sample.written));
-            (name, rates)
-        });
+        let connectors = separate.iter().map(|name| (name.clone(), sum(&|worker| worker.separate.get(name))));
         ClusterSeries {
             start_ms: i64::from(first_slot) * SLOT_MS,
             step_ms: SLOT_MS,
-            sources: total(sum(&|worker| Some(&worker.sources))),
-            sinks: total(sum(&|worker| Some(&worker.sinks))),
+            sources: sum(&|worker| Some(&worker.sources)),
+            sinks: sum(&|worker| Some(&worker.sinks)),
             connectors: connectors.collect(),
             missing: gathered.missing.clone(),
         }

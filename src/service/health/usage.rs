@@ -85,7 +85,7 @@ impl RequestContext {
     fn measure(&self, connector: &str, task: u32, metrics: &TaskMetrics, reading: Reading) -> (TaskUsage, TaskDetails) {
         let (lag, criteria) = (metrics.lag(), self.criteria());
         let lag_ms = lag.as_ref().and_then(|lag| lag.age).map(millis);
-        let latest = metrics.rejection_causes().into_iter().max_by_key(|cause| cause.last_ms);
+        let latest = metrics.latest_rejection_cause();
         let mut log = self.deps.health.rates.lock();
         let rates = log.current_rates(connector, task, &reading);
         let excess_ms = lag_ms.map(|lag_ms| lag_ms.saturating_sub(criteria.lag_max_ms));

@@ -177,6 +177,16 @@ impl Setup {
         node
     }
 
+    /// Starts a standalone worker and waits until it is ready.
+    pub async fn start_standalone(&self, offset_file: &Path) -> TestNode {
+        log::start_capture();
+        let props = self.clone().with("offset.storage.file.filename", offset_file.display()).props;
+        let config = connect_config::standalone::StandaloneConfig::from_props(props).unwrap();
+        let node = TestNode::new(Node::start_standalone(config, Registry::built_in()).unwrap());
+        node.ready().await;
+        node
+    }
+
     /// Opens a direct connection to the backend, bypassing the worker.
     pub fn backend(&self) -> Arc<dyn Backend> {
         backend::open(&self.bootstrap, &ClientSettings::new()).unwrap()
