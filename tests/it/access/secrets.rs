@@ -83,6 +83,7 @@ async fn masked_for_editors(fixture: &Fixture, server: SocketAddr) -> Vec<(Strin
         ("GET", "/connectors/shop-jdbc/history", Value::Null),
         ("POST", "/connectors/shop-jdbc/rollback?dryRun=true", Value::Null),
         ("PUT", "/connectors/shop-jdbc/config/validate?secrets=hidden", jdbc_source(server, 3)),
+        ("PATCH", "/connectors/shop-jdbc/config/validate?secrets=hidden", json!({"mode": "wrong"})),
         ("PUT", "/connector-plugins/JdbcSourceConnector/config/validate?secrets=hidden", jdbc_source(server, 3)),
     ] {
         places.push((format!("{method} {path}"), text(&fixture.send("ci", method, path, body).await)));

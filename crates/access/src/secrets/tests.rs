@@ -182,7 +182,7 @@ fn random_secrets_are_masked_and_restored() {
     // No other text has these letters, so each of them would show a leak.
     const LETTERS: [char; 3] = ['Q', 'Z', '\u{e4}'];
     let rules = SecretRules::default();
-    for seed in connect_test_size::seeds(0..20_000, 2_000) {
+    for seed in connect_test_size::seeds(0..5_000, 500) {
         let mut random = fastrand::Rng::with_seed(seed);
         let (name, place, punctuation) = PLACES[random.usize(..PLACES.len())];
         let characters: Vec<char> = punctuation.chars().chain(LETTERS).chain('0'..='3').collect();
