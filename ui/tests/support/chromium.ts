@@ -3,6 +3,30 @@ import { delimiter, join } from 'node:path';
 import type { Browser } from 'playwright-core';
 import { LOOPBACK } from './process';
 
+const DISABLED_FEATURES = [
+  // Each test opens a window, for which these would start processes that render the browser's own controls.
+  'InitialWebUI',
+  'PreloadTopChromeWebUI',
+  'SpareRendererForSitePerProcess',
+  'WebUIOmniboxAimPopup',
+  'WebUIOmniboxFullPopup',
+  'WebUIOmniboxPopup',
+  'WebUIReloadButton',
+  // This list replaces Playwright's, which turns off these. Most of them would contact other hosts.
+  'AimEnabled',
+  'AvoidCorsURLLoaderRestartOnRedirect',
+  'AvoidUnnecessaryBeforeUnloadCheckSync',
+  'DestroyProfileOnBrowserClose',
+  'HttpsFirstBalancedModeAutoEnable',
+  'HttpsUpgrades',
+  'LensOverlay',
+  'MediaRouter',
+  'NetworkTimeServiceQuerying',
+  'OptimizationHints',
+  'PaintHolding',
+  'PreconnectToSearch',
+];
+
 /** Starts a headless Chromium that makes no requests of its own and resolves no host names. */
 export async function launchChromium(): Promise<Browser> {
   const candidates = (process.env.PATH ?? '').split(delimiter).map((directory) => join(directory, 'chromium'));
@@ -20,6 +44,7 @@ export async function launchChromium(): Promise<Browser> {
       '--disable-background-networking',
       '--disable-component-update',
       '--disable-domain-reliability',
+      `--disable-features=${DISABLED_FEATURES.join()}`,
       '--disable-gpu',
       '--disable-quic',
       '--disable-sync',
