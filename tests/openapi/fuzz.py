@@ -50,6 +50,9 @@ LONG_POLLS_MAX = 3
 # Large values of these are valid, and would keep the worker busy with thousands of tasks or millions of records.
 NEVER_STORED = {"tasks.max", "rate"}
 
+BOUNDARIES = [0, 1, -1, 2**31 - 1, 2**31, 2**63 - 1, 2**63, -(2**63), 1.5, "1", None]
+TOPIC_SETTINGS = ["cleanup.policy", "max.message.bytes", "retention.bytes", "retention.ms", "delete.retention.ms"]
+
 choices = random.Random(1)
 long_polls: Counter[str] = Counter()
 statuses: Counter[int] = Counter()
@@ -86,7 +89,16 @@ def real_names(case: schemathesis.Case, connector: str) -> dict[str, str]:
 def with_real_settings(settings: dict[str, Any], connector: str, is_stored: bool) -> dict[str, Any]:
     """Assigns the generated values to settings that the connector has."""
     names = [name for name in setting_names[connector] if not (is_stored and name in NEVER_STORED)]
-    return {choices.choice(names): value for value in settings.values()}
+    values = [value if usually() else choices.choice(BOUNDARIES) for value in settings.values()]
+    return {choices.choice(names): value for value in values}
+
+
+def sink_offset() -> dict[str, Any]:
+    """Returns an offset with the fields of a sink, which the document cannot prescribe."""
+    topic = choices.choice(["generated", "generated", "missing", "", 1])
+    partition = choices.choice([0, *BOUNDARIES]) if choices.random() < 0.5 else 0
+    offset = {"kafka_offset": choices.choice(BOUNDARIES)}
+    return {"partition": {"kafka_topic": topic, "kafka_partition": partition}, "offset": offset}
 
 
 def make_body_plausible(case: schemathesis.Case, connector: str) -> None:
@@ -101,6 +113,11 @@ def make_body_plausible(case: schemathesis.Case, connector: str) -> None:
             if isinstance(body.get(field), dict):
                 settings = with_real_settings(body[field], connector, is_stored=case.path == "/connectors")
                 case.body = body = body | {field: base | settings}
+    elif case.path.endswith("/offsets") and connector.endswith("sink") and isinstance(body.get("offsets"), list):
+        case.body = body | {"offsets": [sink_offset() for _ in body["offsets"][:2]]}
+    elif case.path.startswith("/topics") and isinstance(body.get("config"), dict):
+        values = [choices.choice([value, str(choices.choice(BOUNDARIES))]) for value in body["config"].values()]
+        case.body = body | {"config": {choices.choice(TOPIC_SETTINGS): value for value in values}}
     elif case.path.startswith("/admin/") and choices.random() < 0.5:
         case.body = body | {"level": choices.choice(["WARN", "info", "ERROR"])}
 
@@ -146,7 +163,8 @@ def undo(case: schemathesis.Case) -> None:
             worker.restore_connector(connector)
         else:
             worker.delete_other_connectors()
-    elif case.path.startswith("/topics") and case.method.upper() == "DELETE":
+    elif case.path == "/topics/{topic}":
+        worker.call("DELETE", "topics", worker.TOPIC, allow=404)
         worker.fill_topic(worker.TOPIC)
 
 
