@@ -3,9 +3,28 @@ import { type TestContext, test } from 'node:test';
 import { setImmediate as settle } from 'node:timers/promises';
 import { type PollOptions, pollingAllowed, startPolling } from './poller';
 
+/** Replaces the poller's one timer, and returns a function that advances it. `mock.timers` differs between Node versions. */
+function fakeTimeout(context: TestContext): (ms: number) => void {
+  let timer: { callback(): void; leftMs: number } | undefined;
+  context.mock.method(globalThis, 'setTimeout', (callback: () => void, leftMs: number) => {
+    timer = { callback, leftMs };
+  });
+  context.mock.method(globalThis, 'clearTimeout', () => {
+    timer = undefined;
+  });
+  return (ms) => {
+    if (!timer) return;
+    timer.leftMs -= ms;
+    if (timer.leftMs > 0) return;
+    const { callback } = timer;
+    timer = undefined;
+    callback();
+  };
+}
+
 /** Polls every 2 s on a fake clock. `results` has the data of each response, or the message of its error. */
 async function poll(context: TestContext, load: PollOptions<number>['load']) {
-  context.mock.timers.enable({ apis: ['setTimeout'] });
+  const tick = fakeTimeout(context);
   const results: unknown[] = [];
   const poller = startPolling({
     load,
@@ -17,7 +36,7 @@ async function poll(context: TestContext, load: PollOptions<number>['load']) {
     pollingAllowed.set(true);
   });
   const advance = async (ms: number) => {
-    context.mock.timers.tick(ms);
+    tick(ms);
     await settle();
   };
   await settle();

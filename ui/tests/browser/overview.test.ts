@@ -36,7 +36,7 @@ browserTest(
     const restart = problems.getByRole('button', { name: 'Restart 2 failed tasks' });
     await restart.waitFor();
     assert.equal(await problems.getByRole('listitem').count(), 1);
-    await problems.getByRole('link', { name: /not-a-directory/ }).click();
+    await problems.getByRole('link', { name: /not.a.directory/i }).click();
     await page.getByRole('button', { name: 'Same problem as broken-a' }).waitFor();
 
     await rm(directory);
