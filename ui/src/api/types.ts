@@ -1,4 +1,5 @@
-// The bodies of the REST API. They mirror crates/rest-model, which documents every field.
+// The bodies of the REST API. They mirror crates/rest-model, which documents every field. `npm run check` compares
+// them with the worker's OpenAPI document.
 //
 // Times are milliseconds since the Unix epoch, and rates are records per second. A figure that could not be measured is
 // null or absent, never 0. Bodies that contain a `JsonNode` must be read and written with the functions in json.ts.
@@ -453,6 +454,7 @@ export interface ChangeInfo {
   outside: boolean;
   apply_set: string | null;
   applied_version: number | null;
+  in_effect: boolean;
 }
 
 export interface HistoryPage {
