@@ -149,7 +149,7 @@ async fn changes_go_on_without_rights_on_the_topic() {
     assert!(!health_message(&url).await.contains("history"));
     let log = worker.log();
     assert_eq!(log.lines().filter(|line| line.contains("WARN") && line.contains(&topic)).count(), 1, "{log}");
-    assert!(!log.contains("ERROR"), "{log}");
+    assert!(!log.contains("ERROR") && !log.contains("Group authorization failed"), "{log}");
     worker.kill().await;
     worker.start();
     worker.ready().await;

@@ -267,6 +267,10 @@ impl<'a> Message<'a> {
         // SAFETY: the message and its error string are valid.
         let text = unsafe { copy_c_string(rd::rd_kafka_message_errstr(self.message)) };
         let partition = self.partition();
+        // A consumer looks up the coordinator of its placeholder group, but reads just as well if that is denied.
+        if code == Code::RD_KAFKA_RESP_ERR_GROUP_AUTHORIZATION_FAILED && partition.is_none() {
+            return MessageKind::Error(BackendError::Retriable(text));
+        }
         let what = partition.as_ref().map_or("consuming".into(), |partition| format!("consuming {partition}"));
         MessageKind::Error(truncation::detect_log_truncation(
             error_from_code(code, Operation::Consume, &what, &text),
