@@ -103,7 +103,8 @@ pub fn prepare_task(
 
 impl ReplayHost {
     fn for_task(inputs: &TaskInputs, deps: &Arc<Deps>, store: &Arc<dyn OffsetStore>, lease: &Lease) -> Option<Self> {
-        if inputs.id.task != 0 || inputs.replay.is_some() || !inputs.connector_props.contains_key(DLQ_TOPIC_SETTING) {
+        let has_queue = inputs.connector_props.get(DLQ_TOPIC_SETTING).is_some_and(|topic| !topic.trim().is_empty());
+        if inputs.id.task != 0 || inputs.replay.is_some() || !has_queue {
             return None;
         }
         let (task_set, connector) = (inputs.task_set.clone()?, inputs.id.connector.clone());

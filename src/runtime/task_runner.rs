@@ -45,8 +45,8 @@ pub const TASK_CLASS: &str = "task.class";
 /// The error for a dead letter queue replay to an unsupported connector. A Java task would see the name of the dead
 /// letter topic instead of the original topic, and a source reads no topics at all.
 pub const REPLAY_UNSUPPORTED: &str = "a dead letter queue can only be replayed to a sink that runs without Java, \
-                                  including its converters and transformations; other sinks can read the queue as an \
-                                  ordinary topic by listing it in `topics`";
+    including its converters and transformations; for another sink, create a copy of the connector that lists the queue \
+    in `topics`, has a different queue or none, and restores the original topic name with a RegexRouter";
 
 /// Creates a source task runner. This calls plugin code.
 type MakeSourceRunner = Box<dyn FnOnce() -> Result<SourceTaskRunner, Failure> + Send>;

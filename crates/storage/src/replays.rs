@@ -92,13 +92,31 @@ pub struct ReplayProgress {
 impl RequestedReplay {
     /// Returns the record that sets the connector's target state and carries this request.
     pub fn record(&self, connector: &str, state: TargetState) -> ConfigRecord {
-        let json = serde_json::to_vec(self).expect("the request has only strings, numbers and maps of numbers");
+        #[derive(Serialize)]
+        struct Versioned<'a> {
+            v: i64,
+            #[serde(flatten)]
+            request: &'a RequestedReplay,
+        }
+        let json = serde_json::to_vec(&Versioned { v: FORMAT_VERSION, request: self });
+        let json = json.expect("the request has only strings, numbers and maps of numbers");
         ConfigRecord::TargetState(connector.to_owned(), Some(state)).with_header(REQUEST_HEADER, json.into())
     }
 
     /// Qualifies `offsets` with the queue's topic.
     pub fn qualify(&self, offsets: &QueueOffsets) -> Offsets {
         offsets.iter().map(|(partition, offset)| (TopicPartition::new(&*self.queue, *partition), *offset)).collect()
+    }
+}
+
+impl ReplayProgress {
+    /// Returns `None` if `json` is not a stored progress.
+    pub fn decode(json: &str) -> Option<ReplayProgress> {
+        serde_json::from_str(json).ok()
+    }
+
+    fn encode(&self) -> String {
+        serde_json::to_string(self).expect("the progress has only strings, numbers and maps of numbers")
     }
 }
 
@@ -144,7 +162,7 @@ pub fn queue_id(topic_id: u128) -> String {
 /// Returns the progress of the connector's latest replay.
 pub async fn progress(store: &dyn OffsetStore, connector: &str) -> Result<Option<ReplayProgress>, OffsetError> {
     let stored = store.read(&pseudo_connector_name(connector), &[progress_key()]).await?.pop().flatten();
-    Ok(stored.and_then(|fields| serde_json::from_str(fields.get(PROGRESS_FIELD)?.as_str()?).ok()))
+    Ok(stored.and_then(|fields| ReplayProgress::decode(fields.get(PROGRESS_FIELD)?.as_str()?)))
 }
 
 pub async fn put_progress(
@@ -153,8 +171,7 @@ pub async fn put_progress(
     progress: &ReplayProgress,
     timeout: Duration,
 ) -> Result<(), OffsetError> {
-    let json = serde_json::to_string(progress).expect("the progress has only strings, numbers and maps of numbers");
-    let value = FieldMap::new().with("v", FORMAT_VERSION).with(PROGRESS_FIELD, json.as_str());
+    let value = FieldMap::new().with("v", FORMAT_VERSION).with(PROGRESS_FIELD, progress.encode().as_str());
     store.write(&pseudo_connector_name(connector), &[(progress_key(), Some(Arc::new(value)))], timeout).await
 }
 
@@ -193,6 +210,28 @@ mod tests {
 
     fn apply(state: ClusterState, record: &ConfigRecord) -> ClusterState {
         fold_pending(state, &record.encode("configs"))
+    }
+
+    /// Workers of other versions read these formats, so they must not change.
+    #[test]
+    fn formats_are_stable() {
+        let request = concat!(
+            r#""id":"1f","requested_ms":5,"queue":"q","queue_id":"0a","starts":{"0":2},"ends":{"0":9},"since":3,"#,
+            r#""topic":"t","records":7,"is_cancelled":false"#
+        );
+        let rest = concat!(
+            r#""positions":{"0":8},"counts":{"written":3,"rejected":2,"duplicates":1},"outcome":"failed","#,
+            r#""reason":"r","updated_ms":6"#
+        );
+        let stored = format!(r#"{{"request":{{{request}}},{rest}}}"#);
+        let progress = ReplayProgress::decode(&stored).unwrap();
+        assert_eq!(progress.encode(), stored);
+        let record = progress.request.record("a", TargetState::Started);
+        assert_eq!(record.headers(), [("replay".into(), Some(format!(r#"{{"v":1,{request}}}"#).into()))]);
+
+        let newer = ConfigRecord::TargetState("a".into(), Some(TargetState::Started))
+            .with_header(REQUEST_HEADER, format!(r#"{{"v":2,{request},"rate":9}}"#).into());
+        assert_eq!(apply(ClusterState::default(), &newer).replay("a").unwrap().value.request, progress.request);
     }
 
     #[test]

@@ -96,7 +96,8 @@ impl Session<'_> {
     async fn begin(&mut self) -> Result<(), Failure> {
         loop {
             match self.try_begin().await {
-                Ok(()) => break,
+                Ok(None) => return Ok(()),
+                Ok(Some(obstacle)) => return Err(Failure::from_message(Phase::Configure, obstacle)),
                 Err(error) if error.is_retriable() => tracing::debug!(%error, "cannot start the replay yet"),
                 Err(error) => {
                     let message = format!("cannot store the progress in the consumer group {}: {error}", self.group);
@@ -105,28 +106,40 @@ impl Session<'_> {
             }
             sleep(CHECKPOINT_INTERVAL).await;
         }
-        let queue = self.host.connector_props.get(DLQ_TOPIC_SETTING).map_or("", |topic| topic.trim());
-        if queue != self.stored.request.queue {
-            let message = format!("{DLQ_TOPIC_SETTING} has changed since the replay was requested");
-            return Err(Failure::from_message(Phase::Configure, message));
-        }
-        Ok(())
     }
 
-    async fn try_begin(&mut self) -> Result<(), PositionError> {
+    /// Returns the reason why the request no longer applies, if there is one.
+    async fn try_begin(&mut self) -> Result<Option<String>, PositionError> {
         let latest = replays::progress(&*self.host.store, &self.host.connector).await?;
         if let Some(latest) = latest.filter(|latest| latest.request.id == self.stored.request.id) {
             (self.earlier, self.stored) = (latest.counts, latest);
         }
         if self.stored.outcome.is_some() {
-            return Ok(());
+            return Ok(None);
+        }
+        if let Some(obstacle) = self.queue_change().await? {
+            return Ok(Some(obstacle));
         }
         // The group may be ahead of the progress, whose counts would then miss the records in between.
         self.commit(&self.stored.request.qualify(&self.stored.positions)).await?;
         self.store(self.stored.clone()).await?;
         let RequestedReplay { id, queue, records, .. } = &self.stored.request;
         tracing::info!(id, queue, records, written = self.earlier.written, "replaying dead letters");
-        Ok(())
+        Ok(None)
+    }
+
+    /// Describes how the queue has changed since the request, if it has. The request's offsets would skip records of
+    /// another topic, even of one with the same name.
+    async fn queue_change(&self) -> Result<Option<String>, BackendError> {
+        let RequestedReplay { queue, queue_id, .. } = &self.stored.request;
+        if self.host.connector_props.get(DLQ_TOPIC_SETTING).map(|topic| topic.trim()) != Some(queue) {
+            return Ok(Some(format!("{DLQ_TOPIC_SETTING} has changed since the replay was requested")));
+        }
+        let found = self.host.deps.backend.admin().find_topics(std::slice::from_ref(queue)).await?;
+        // The id is 0 if the brokers do not have topic ids.
+        let is_same = |id| id == 0 || [id, 0].map(replays::queue_id).contains(queue_id);
+        let is_deleted = !found.get(queue).is_some_and(|topic| is_same(topic.id));
+        Ok(is_deleted.then(|| format!("the topic {queue} has been deleted since the replay was requested")))
     }
 
     fn remaining_records(&self) -> Arc<Replay> {
@@ -212,13 +225,15 @@ impl Session<'_> {
         Ok(ReplayProgress { positions, counts, reason: None, ..self.stored.clone() })
     }
 
-    /// Stores how the session ended. Retries until that succeeds, because the replay otherwise appears to be running.
+    /// Stores how the session ended. Retries until that succeeds or another replay is requested, because the replay
+    /// otherwise appears to be running, or keeps outdated counts if it was cancelled.
     async fn finish(&mut self, replay: &Replay, ending: Ending) {
         while let Err(error) = self.try_finish(replay, &ending).await {
-            tracing::warn!(%error, "cannot store the result of the replay");
-            if !error.is_retriable() || !is_requested(self.host, &self.stored.request.id) {
-                return;
+            let is_replaced = self.host.request().is_some_and(|request| request.id != self.stored.request.id);
+            if !error.is_retriable() || is_replaced {
+                return tracing::warn!(%error, "cannot store the result of the replay");
             }
+            tracing::debug!(%error, "cannot store the result of the replay yet");
             sleep(CHECKPOINT_INTERVAL).await;
         }
         let ReplayProgress { request: RequestedReplay { id, .. }, counts, outcome, reason, .. } = &self.stored;

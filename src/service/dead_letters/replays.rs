@@ -10,6 +10,7 @@ use super::OpenQueue;
 use super::sample::{self, Counter, SAMPLE_OFFSETS_MAX};
 use crate::runtime::connector_plugin;
 use crate::runtime::plugin_runtime::{default_converters, select};
+use crate::runtime::replay::DLQ_TOPIC_SETTING;
 use crate::runtime::sink_groups::may_be_sink;
 use crate::runtime::task_runner::REPLAY_UNSUPPORTED;
 use crate::runtime::wall_clock::wall_clock_ms;
@@ -23,6 +24,7 @@ use connect_history::Action;
 use connect_pipeline::{DeadLetterHeaders, TopicSubscription};
 use connect_rest_model::{ReplayRequest, ReplayResponse, ReplayState, ReplayStatus};
 use connect_storage::ClusterState;
+use connect_storage::cluster_state::ConnectorEntry;
 use connect_storage::config_records::TargetState;
 use connect_storage::records::non_null_settings;
 use connect_storage::replays::{self, ReplayOutcome, ReplayProgress, RequestedReplay};
@@ -83,7 +85,9 @@ impl RequestContext {
             (topics, Some(topic)) if !topics.includes(topic) => {
                 Err(HerderError::BadRequest(format!("connector {name} does not read the topic {topic}")))
             }
-            (TopicSubscription::Listed(mut topics), None) if topics.len() == 1 => Ok(topics.pop()),
+            (TopicSubscription::Listed(mut topics), None) if topics.len() == 1 && !shares_queue(&state, name) => {
+                Ok(topics.pop())
+            }
             (_, topic) => Ok(topic.clone()),
         }
     }
@@ -234,6 +238,9 @@ impl RequestContext {
         if self.state.task_set(name).is_none_or(|set| set.applied != fingerprint) {
             return Err("task 0 does not have the connector's latest configuration yet".into());
         }
+        if self.state.connector(name).is_some_and(|connector| queue_of(connector).is_none()) {
+            return Err(format!("{DLQ_TOPIC_SETTING} is no longer set; set it again, or cancel the replay"));
+        }
         match self.state.member(&worker) {
             None => Err(format!("task 0 is moving away from {worker}")),
             // Replays were added in the same release as write leases.
@@ -243,6 +250,17 @@ impl RequestContext {
             Some(_) => Ok(worker),
         }
     }
+}
+
+/// Returns the unresolved name of a connector's queue.
+fn queue_of(connector: &ConnectorEntry) -> Option<&str> {
+    Some(connector.config.get(DLQ_TOPIC_SETTING)?.as_deref()?.trim()).filter(|queue| !queue.is_empty())
+}
+
+/// Returns whether another connector has the same queue. A record without context headers could then be its record.
+fn shares_queue(state: &ClusterState, name: &str) -> bool {
+    let queue = state.connector(name).and_then(|connector| queue_of(connector));
+    state.connectors().any(|(other, connector)| other != name && queue_of(connector) == queue)
 }
 
 /// Combines the request in the config topic with the stored progress, which may belong to an earlier request.

@@ -132,6 +132,37 @@ async fn waiting_replay_excludes_others_and_can_be_cancelled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiting_replay_does_not_apply_its_offsets_to_another_queue() {
+    let (setup, directory) = (Setup::memory(), tempfile::tempdir().unwrap());
+    let node = setup.start().await;
+    reject_records(&setup, &node, directory.path()).await;
+    let (file, path) = (directory.path().join("a"), "/connectors/a/dead-letters/replay");
+    node.put_config("a", &sink("t", "q", &directory.path().join("missing/a"), STRING_CONVERTER)).await;
+    node.wait_for_state("a", Some(0), "FAILED").await;
+    assert_eq!(node.call("POST", path, None).await.status, 202);
+    let has_status = async |state: &str, reason: &str| {
+        let status = node.get(path).await.body.json().clone();
+        status["state"] == state && status["reason"].as_str().is_some_and(|text| text.contains(reason))
+    };
+
+    node.put_config("a", &sink("t", "", &file, STRING_CONVERTER)).await;
+    node.until("the replay waits for a queue", async || has_status("waiting", "is no longer set").await).await;
+
+    setup.backend().admin().delete_topic("q").await.unwrap();
+    setup.create_topic("q", 1).await;
+    setup.write(&(0..9).map(|number| record("q", format!("new{number}"), None)).collect::<Vec<_>>()).await;
+    node.put_config("a", &sink("t", "q", &file, STRING_CONVERTER)).await;
+    node.until("the replay fails", async || has_status("failed", "has been deleted").await).await;
+    assert_eq!(counts(&node, "a").await, json!([9, 9]));
+
+    // The new records have no context headers, so they could be those of the other sink.
+    assert_fails(&node.url, "dlq replay --connector a", 1, "has no header with its original topic").await;
+    node.delete("b").await;
+    let replayed = output(&node.url, "dlq replay --connector a").await;
+    assert_eq!(replayed, "Replayed 9 records: 9 written, 0 rejected again.\n");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replay_survives_a_cancellation_and_a_killed_worker() {
     const RECORDS: u64 = 2000;
     let (setup, topic, queue, name) = (Setup::kafka().await, unique("t"), unique("q"), unique("sink"));
