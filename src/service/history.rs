@@ -80,15 +80,10 @@ impl PendingEntry<'_> {
 impl RequestContext {
     /// Begins the entry of a request that changes no configuration. Call it before the request has any effect.
     pub(super) async fn begin_entry(&self) -> HerderResult<PendingEntry<'_>> {
-        self.require_history().await?;
-        Ok(PendingEntry { context: self, time: wall_clock_ms(), task: None })
-    }
-
-    async fn require_history(&self) -> HerderResult<()> {
-        if !self.deps.config.history.is_required {
-            return Ok(());
+        if self.deps.config.history.is_required {
+            self.deps.history.check_writable().await.map_err(|problem| refusal(&problem))?;
         }
-        self.deps.history.check_writable().await.map_err(|problem| refusal(&problem))
+        Ok(PendingEntry { context: self, time: wall_clock_ms(), task: None })
     }
 
     /// Fails if the real request would probably be refused. Unlike that request, writes no test record.
@@ -128,6 +123,11 @@ impl RequestContext {
             let entry = self.begin_entry().await?;
             self.deps.recent_views.lock().insert(key.clone(), entry.time);
             entry.record(&key.1, Action::RecordsViewed, &format!("viewed records from {source}")).await;
+        }
+        // Nothing has been shown yet, so the request can still be refused if its entry, or that of an earlier look, is
+        // not stored.
+        if self.deps.config.history.is_required {
+            self.deps.history.flush().await.map_err(|problem| refusal(&problem))?;
         }
         Ok(())
     }
@@ -170,7 +170,7 @@ impl RequestContext {
 
 /// Describes the change that wrote a connector's current configuration.
 pub(super) fn change_info(entry: &ConnectorEntry, in_effect: bool) -> ChangeInfo {
-    let Change { version, time, user, note, apply_set, applied_version, is_outside } = entry.change.clone();
+    let Change { version, time, user, note, apply_set, applied_version, is_outside, .. } = entry.change.clone();
     ChangeInfo {
         version,
         etag: etag(entry),

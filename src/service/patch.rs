@@ -38,6 +38,12 @@ enum PatchError {
     NotValidated(RawConfig),
 }
 
+impl From<HerderError> for PatchError {
+    fn from(error: HerderError) -> Self {
+        PatchError::Rejected(error)
+    }
+}
+
 /// Applies `changes` to `config` (Java: `ConnectUtils.patchConfig`).
 pub(super) fn merged(mut config: RawConfig, changes: &RawConfig) -> RawConfig {
     for (setting, value) in changes {
@@ -76,7 +82,7 @@ impl Patch {
                 }
                 self.validate(context, config).await?;
             }
-            let change = context.begin_change(&self.name, &self.changes).await?;
+            let change = context.draft_change(&self.name, &self.changes).await;
             match self.write(context, change).await {
                 Err(CheckedWriteError::Rejected(PatchError::NotValidated(config))) => unvalidated = Some(config),
                 Err(CheckedWriteError::Rejected(PatchError::Rejected(error))) => return Err(error),

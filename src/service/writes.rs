@@ -14,12 +14,14 @@ use super::{CATCH_UP_TIMEOUT, validation};
 use crate::actors::queries::AppendConfigRecord;
 use crate::plugins::Registry;
 use crate::runtime::exactly_once::transactions_required_message;
+use crate::runtime::replay::DLQ_TOPIC_SETTING;
 use crate::service::herder_query::query_herder;
 use crate::service::{HerderError, HerderResult, Precondition};
 use connect_config::connector::ConfigWarning;
 use connect_history::Action;
 use connect_rest_model::{ConnectorInfo, ConnectorType};
 use connect_storage::ClusterState;
+use connect_storage::cluster_state::ConnectorEntry;
 use connect_storage::config_records::{ConfigRecord, TargetState};
 use connect_storage::config_writes;
 use connect_storage::records::{RawConfig, non_null_settings};
@@ -86,8 +88,7 @@ impl RequestContext {
             // Avoid a transaction if the name is already taken.
             self.find_or_catch_up(|state, _| require_free_name(state, name)).await?;
         }
-        let mut change = self.begin_change(name, &config).await?;
-        change.restored_version = restored_version;
+        let change = self.draft_change(name, &config).await.restoring(restored_version);
         let build_config = {
             let name = name.to_owned();
             move |state: &ClusterState| Ok((config.clone(), mode.check(state, &name)?))
@@ -130,19 +131,19 @@ impl RequestContext {
     }
 
     pub(super) async fn delete(&self, name: String, precondition: Precondition) -> HerderResult<()> {
-        let (connector, change) = (name.clone(), self.begin_change(&name, &RawConfig::new()).await?);
+        let (connector, change) = (name.clone(), self.draft_change(&name, &RawConfig::new()).await);
         let planned = Arc::new(Mutex::new(None));
-        let last_plan = planned.clone();
+        let (last_plan, pending) = (planned.clone(), change.clone());
         let check = move |state: &ClusterState| {
             let present = state.connector(&name);
             precondition.check(&name, present.map(|entry| entry.offset))?;
             require_connector(state, &name)?;
-            let deletion = change.plan_deletion(state);
+            let deletion = pending.plan_deletion(state);
             let records = deletion.header.attach_to(config_writes::delete_connector(&name));
             *last_plan.lock() = Some(deletion);
             Ok(records)
         };
-        self.stores.config.put_for_connector(&connector, check).await.map_err(checked_write_error)?;
+        self.write_change(&change, check).await.map_err(checked_write_error)?;
         let deletion = planned.lock().take().expect("the check runs before the commit");
         self.record_change(&connector, deletion, None).await;
         Ok(())
@@ -178,6 +179,7 @@ impl RequestContext {
         // need only a plain append.
         let is_stopped = self.stores.config.snapshot().target_state(&name) == TargetState::Stopped;
         if target != TargetState::Stopped && !is_stopped {
+            self.catch_up_with_replay_requests(&name).await;
             let record = replays::pause_or_resume(&self.stores.config.snapshot(), &name, target);
             return query_herder(&self.stores.herder, AppendConfigRecord(record))
                 .await?
@@ -190,6 +192,16 @@ impl RequestContext {
             Ok(config_writes::put_target_state(state, &name, target))
         };
         self.stores.config.put_for_connector(&connector, check).await.map(drop).map_err(checked_write_error)
+    }
+
+    /// A pause repeats the connector's replay request. A worker that is behind would cancel a new request, or bring back
+    /// an old one.
+    async fn catch_up_with_replay_requests(&self, name: &str) {
+        let has_queue = |entry: &Arc<ConnectorEntry>| entry.config.get(DLQ_TOPIC_SETTING).is_some();
+        if self.stores.config.snapshot().connector(name).is_some_and(has_queue) {
+            // If the brokers are unreachable, the append reports that.
+            _ = self.stores.config.log().read_to_end(CATCH_UP_TIMEOUT).await;
+        }
     }
 
     /// Runs `lookup` on the request's snapshot. If it fails, catches up with the internal topics and retries, because
@@ -221,7 +233,7 @@ pub(super) struct WrittenConfig {
 
 /// Writes the configuration that `build_config` derives from the state, with an initial state for a new connector.
 /// `build_config` may run several times; its last result is the one committed. Then records the change.
-pub(super) async fn write_config<E: Send + 'static>(
+pub(super) async fn write_config<E: From<HerderError> + Send + 'static>(
     context: &RequestContext,
     name: &str,
     change: PendingChange,
@@ -229,7 +241,7 @@ pub(super) async fn write_config<E: Send + 'static>(
 ) -> Result<WrittenConfig, CheckedWriteError<E>> {
     let planned = Arc::new(Mutex::new(None));
     let check = {
-        let (planned, name) = (planned.clone(), name.to_owned());
+        let (planned, name, change) = (planned.clone(), name.to_owned(), change.clone());
         move |state: &ClusterState| {
             let (config, initial) = build_config(state)?;
             let is_new = state.connector(&name).is_none();
@@ -241,7 +253,7 @@ pub(super) async fn write_config<E: Send + 'static>(
             Ok(records)
         }
     };
-    let offsets = context.stores.config.put_for_connector(name, check).await?;
+    let offsets = context.write_change(&change, check).await?;
     let planned = planned.lock().take();
     let (is_new, index, config, change) = planned.expect("the check runs before the commit");
     // `index` is the position of the connector record among the planned records, which were all written in order.

@@ -1,9 +1,13 @@
 //! Tests the history of connectors and rollbacks on running workers. `takeover/history.rs` covers Java workers.
 
+#[cfg(feature = "failpoints")]
+mod kills;
 mod unwritable;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use connect_node::backend::ProducerRecord;
 use serde_json::{Value, json};
 
 use crate::no_transactions::{WithoutTransactions, start_broker};
@@ -135,10 +139,15 @@ async fn change_and_roll_back(one: &str, other: &str) {
     }
 }
 
-async fn check_topic_has_no_secrets(setup: &Setup) {
+/// Returns the records of the history topic, one per line.
+async fn stored_records(setup: &Setup) -> String {
     let values = setup.values(&format!("{}-history", setup.get("config.storage.topic"))).await;
-    let values: Vec<_> = values.iter().flatten().map(|value| String::from_utf8_lossy(value)).collect();
-    assert!(values.len() >= 7 && !values.concat().contains("planted"), "{values:#?}");
+    values.iter().flatten().map(|value| String::from_utf8_lossy(value)).collect::<Vec<_>>().join("\n")
+}
+
+async fn check_topic_has_no_secrets(setup: &Setup) {
+    let records = stored_records(setup).await;
+    assert!(records.lines().count() >= 7 && !records.contains("planted"), "{records}");
 }
 
 async fn check_two_workers(setup: &Setup, nodes: [TestNode; 2]) {
@@ -187,6 +196,52 @@ async fn history_in_the_embedded_store_survives_a_restart() {
     node.stop().await;
     let node = setup.start().await;
     assert_eq!(get(&node.url, "/connectors/a/history").await, before);
+    node.stop().await;
+}
+
+/// Earlier releases write connector records without a header, and have no history topic.
+#[tokio::test]
+async fn changes_by_an_earlier_release_can_be_undone() {
+    let setup = Setup::embedded();
+    let earlier = setup.clone().with("history.enable", false).start().await;
+    let record = |name: &str, config: Value| {
+        let value = json!({"properties": config}).to_string();
+        ProducerRecord::keyed(setup.get("config.storage.topic"), format!("connector-{name}"), Some(value.into()))
+    };
+    // Only the missing plugin could tell that this setting is a password.
+    let unknown = json!({"name": "b", "connector.class": "com.example.Missing", "phrase": OLD_PASSWORD});
+    setup.write(&[record("a", source("t", "h", OLD_PASSWORD)), record("b", unknown)]).await;
+    earlier.stop().await;
+
+    let node = setup.start().await;
+    expect(200, &node.url, "PATCH", "/connectors/a/config", Some(json!({"topic": "u"}))).await;
+    await_history(&node.url, "a", &["1 changed outside", "2 changed topic"]).await;
+    expect(200, &node.url, "POST", "/connectors/a/rollback", None).await;
+    assert_eq!(get(&node.url, "/connectors/a/config").await, source("t", "h", OLD_PASSWORD));
+
+    expect(204, &node.url, "DELETE", "/connectors/b", None).await;
+    let is_stored = async || stored_records(&setup).await.contains(r#""connector":"b","action":"deleted""#);
+    node.until("the deletion is stored", is_stored).await;
+    assert!(!stored_records(&setup).await.contains("planted"));
+    expect(409, &node.url, "POST", "/connectors/b/rollback", None).await;
+    node.stop().await;
+}
+
+/// A request starts over if another one replaces the record that it has copied.
+#[tokio::test]
+async fn required_history_copies_each_version_that_concurrent_requests_replace() {
+    const REQUESTS: u64 = 6;
+    let setup = Setup::memory().with("history.required", true);
+    let node = setup.start().await;
+    let path = "/connectors/a/config";
+    expect(201, &node.url, "PUT", path, Some(source("t", "h", OLD_PASSWORD))).await;
+    let put = |number| expect(200, &node.url, "PUT", path, Some(source(&format!("t{number}"), "h", OLD_PASSWORD)));
+    futures_util::future::join_all((0..REQUESTS).map(put)).await;
+    let records = stored_records(&setup).await;
+    let records = records.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let copies = records.filter(|record| record["action"] == "copy");
+    let copied: BTreeSet<_> = copies.map(|copy| copy["before"]["change"]["version"].as_u64().unwrap()).collect();
+    assert_eq!(copied, (1..=REQUESTS).collect());
     node.stop().await;
 }
 

@@ -24,6 +24,7 @@
 mod crash;
 mod exactly_once;
 mod guide;
+mod history;
 mod recorded;
 mod round_trip;
 mod topics;

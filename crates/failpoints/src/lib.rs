@@ -79,6 +79,7 @@ failpoints! {
     TransactionCommit "transaction.commit" "before the config transaction is committed"
     TransactionCommitted "transaction.committed" "after the config transaction is committed, before the result is \
                                                   reported"
+    HistoryWrite "history.write" "after a connector is written or deleted, before its history entry is written"
     LeaseLost "lease.lost" "when a unit is suspended because the lease has expired"
     LeaseBack "lease.back" "when a unit is resumed because the lease was renewed"
     EvictWrite "evict.write" "before a dead worker is evicted"

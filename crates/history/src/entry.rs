@@ -12,6 +12,9 @@ const FORMAT_VERSION: u32 = 1;
 /// The value of a record that only tests whether the topic is writable. Readers ignore it.
 pub(crate) const WRITE_TEST: &[u8] = br#"{"v":1,"write_test":true}"#;
 
+/// The action of an entry that only repeats a record of the config topic. Clients never see such an entry.
+pub(crate) const COPY_ACTION: &str = "copy";
+
 /// The settings of a connector.
 pub type Config = BTreeMap<String, String>;
 
@@ -62,7 +65,7 @@ pub struct Version {
     /// The offset of the connector record in the config topic.
     pub offset: i64,
     pub change: Change,
-    /// The masked configuration, or `None` if the entry was too large with it.
+    /// The masked configuration, or `None` if the entry was too large with it or its secrets were not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config: Option<Config>,
 }
@@ -97,6 +100,9 @@ pub struct Entry {
     /// The configuration that was stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Version>,
+    /// The tombstone that a copy repeats. A copy of a configuration has `before` instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletion: Option<Version>,
     /// The settings that changed although their masked values are equal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changed_secrets: Vec<String>,

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::copies::copies_of_deletions;
 use crate::entry::WRITE_TEST;
 use crate::index::Index;
 use crate::outbox::{BATCH_BYTES_MAX, Outbox};
@@ -154,10 +155,45 @@ impl History {
     /// Proves that the topic is writable, by storing the queued entries or a test record.
     pub async fn check_writable(&self) -> Result<(), String> {
         let is_empty = self.outbox.borrow().is_empty();
-        if is_empty && matches!(self.storage, Storage::Topic(_)) {
+        if is_empty && self.has_topic() {
             self.enqueue(|_| Bytes::from_static(WRITE_TEST));
         }
         self.flush().await
+    }
+
+    /// Stores the [copy](crate::copy_of_last_record) that a change needs, or proves that the topic is writable if it
+    /// needs none.
+    pub async fn require_copy(&self, copy: Option<Entry>) -> Result<(), String> {
+        let Some(copy) = copy.filter(|_| self.has_topic()) else { return self.check_writable().await };
+        // The copies of refused requests must not fill the queue.
+        if self.write_problem().is_some() {
+            self.flush().await?;
+        }
+        self.append(copy);
+        self.flush().await
+    }
+
+    /// Tries briefly to store the copy that a change needs, unless the topic is failing.
+    pub async fn offer_copy(&self, copy: Option<Entry>) {
+        if let Some(copy) = copy.filter(|_| self.has_topic() && self.write_problem().is_none()) {
+            self.append(copy);
+            self.settle().await;
+        }
+    }
+
+    /// Queues copies of the tombstones from `offset` on, unless the topic is failing. Returns the offset for the next
+    /// call.
+    pub fn copy_deletions(&self, state: &ClusterState, offset: i64) -> i64 {
+        if !self.has_topic() || self.write_problem().is_some() {
+            return offset;
+        }
+        let (copies, next_offset) = copies_of_deletions(state, offset);
+        copies.into_iter().for_each(|copy| _ = self.append(copy));
+        next_offset
+    }
+
+    fn has_topic(&self) -> bool {
+        matches!(self.storage, Storage::Topic(_))
     }
 
     fn request_retry(&self) {
@@ -302,19 +338,32 @@ impl History {
         let result =
             timeout(limit, read).await.unwrap_or_else(|_| Err(format!("{} s were not enough", limit.as_secs())));
         queued.iter().for_each(|(_, json)| self.index.lock().add(json));
+        let skipped = std::mem::take(&mut self.index.lock().invalid_records);
+        if skipped > 0 {
+            tracing::warn!(topic = topic.settings.name, skipped, "skipped records that are not history entries");
+        }
         self.has_read_failed.store(result.is_err(), Relaxed);
         result.map_err(|reason| {
             format!("the history topic {} could not be read to its end: {reason}", topic.settings.name)
         })
     }
 
-    /// Returns the number of a connector's last version in the history, or 0 if it is not known. With `should_read`,
-    /// briefly tries to read the topic first, unless it is known to be failing.
-    pub async fn last_version(&self, connector: &str, should_read: bool) -> u64 {
-        if should_read && !self.has_read_failed.load(Relaxed) && self.write_problem().is_none() {
+    /// Returns the number of a connector's last version in the history apart from its current one, or 0 if that is not
+    /// known. After an outside change, the config topic may no longer tell which numbers have been used, so this briefly
+    /// tries to read the history topic, unless it is known to be failing.
+    pub async fn last_version(&self, connector: &str, state: &ClusterState) -> u64 {
+        let deletion = || state.deletion(connector).map(|deletion| &*deletion.value);
+        let last_change = state.connector(connector).map(|entry| &entry.change).or_else(deletion);
+        let is_outside = last_change.is_some_and(|change| change.is_outside);
+        if is_outside && !self.has_read_failed.load(Relaxed) && self.write_problem().is_none() {
             _ = self.catch_up_within(NUMBERING_TIMEOUT).await;
         }
-        self.index.lock().last_version(connector)
+        self.index.lock().last_version(connector, state)
+    }
+
+    /// Returns whether old entries are missing because they do not fit in memory.
+    pub fn has_evicted(&self) -> bool {
+        self.index.lock().has_evicted()
     }
 
     /// Returns a page of the entries that have been read, for the connectors that `is_visible` accepts.

@@ -1,8 +1,8 @@
 //! Answers queries from the index and the config topic.
 //!
-//! A connector's *timeline* consists of its entries, and of the versions that have no entry of their own because they
-//! were written by a Java worker or their entry was lost. Such a version is known if it is the current one, or if the
-//! entry of the next change holds it as `before`.
+//! A connector's *timeline* consists of its entries, and of the versions and deletions that have no entry of their own
+//! because they were written by a Java worker or their entry was lost. Such a change is known if it is the connector's
+//! last record in the config topic, or if a later entry holds it.
 
 #[cfg(test)]
 mod tests;
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use connect_rest_model::{HistoryEntry, HistoryPage, SettingChange};
 use connect_storage::ClusterState;
 use connect_storage::change::Change;
-use connect_storage::cluster_state::ConnectorEntry;
+use connect_storage::cluster_state::{ConnectorEntry, WithOffset};
 use connect_storage::records::non_null_settings;
 
 use crate::index::{Cursor, Index, IndexedEntry, VersionSummary};
@@ -53,6 +53,8 @@ enum Source<'a> {
     Replaced(&'a IndexedEntry),
     /// The current version, and the number of the last one in the index.
     Current(&'a ConnectorEntry, u64),
+    /// The header of a tombstone.
+    Tombstone(&'a Change),
 }
 
 #[derive(Clone, Copy)]
@@ -62,6 +64,8 @@ struct Item<'a> {
     source: Source<'a>,
     /// The version before this item, if it is known.
     previous: Option<Source<'a>>,
+    /// Whether the connector had been deleted before this item.
+    was_deleted: bool,
 }
 
 /// Everything that a worker knows about the history.
@@ -79,8 +83,34 @@ impl Source<'_> {
             Source::Entry(entry) => entry.after.map(identify),
             Source::Replaced(entry) => entry.before.map(identify),
             Source::Current(entry, recorded) => Some((renumbered(&entry.change, recorded).version, entry.change.time)),
+            Source::Tombstone(_) => None,
         }
     }
+
+    fn is_deletion(self) -> bool {
+        match self {
+            Source::Entry(entry) => entry.is_deletion(),
+            source => matches!(source, Source::Tombstone(_)),
+        }
+    }
+
+    /// Returns the header of a change that has no entry of its own.
+    fn change(self) -> Option<Change> {
+        match self {
+            Source::Entry(_) => None,
+            Source::Replaced(entry) => Some(Entry::decode(&entry.json)?.before?.change),
+            Source::Current(entry, _) => Some(entry.change.clone()),
+            Source::Tombstone(change) => Some(change.clone()),
+        }
+    }
+}
+
+/// Returns the newest entries among these records of the history topic. This is the entry point for fuzzing.
+pub fn page_of_records(records: &mut dyn Iterator<Item = &[u8]>, limit: usize) -> HistoryPage {
+    let mut index = Index::default();
+    records.for_each(|json| index.add(json));
+    let timelines = Timelines { index: &index, state: &ClusterState::default(), mask: &Config::clone };
+    timelines.page(&Query { limit, ..Query::default() }, &|_| true)
 }
 
 impl<'a> Timelines<'a> {
@@ -88,7 +118,10 @@ impl<'a> Timelines<'a> {
     pub fn page(&self, query: &'a Query, is_visible: &dyn Fn(&str) -> bool) -> HistoryPage {
         let connectors: BTreeSet<&str> = match &query.connector {
             Some(connector) => BTreeSet::from([connector.as_str()]),
-            None => self.index.connectors().chain(self.state.connectors().map(|(name, _)| name)).collect(),
+            None => {
+                let names = self.index.connectors().chain(self.state.connectors().map(|(name, _)| name));
+                names.chain(self.state.deletions().map(|(name, _)| name)).collect()
+            }
         };
         let timelines = connectors.into_iter().filter(|name| is_visible(name)).map(|name| self.timeline(name));
         // One item beyond the limit shows that there is another page.
@@ -121,38 +154,63 @@ impl<'a> Timelines<'a> {
 
     /// Returns a connector's items, oldest first.
     fn timeline(&self, connector: &'a str) -> Vec<Item<'a>> {
-        let versions = self.index.entries(connector).filter_map(|(_, entry)| entry.after);
-        let mut known_times: BTreeSet<i64> = versions.map(|version| version.time).collect();
-        let mut items = Vec::new();
-        let mut push = |cursor, source| items.push(Item { cursor, connector, source, previous: None });
-        // A version without an entry goes between its neighbours, even if the clock of its writer was wrong.
-        let mut earliest = i64::MIN;
-        for (cursor, entry) in self.index.entries(connector) {
-            if let Some(before) = entry.before.filter(|before| known_times.insert(before.time)) {
-                let time = before.time.max(earliest).min(cursor.time.saturating_sub(1));
-                push(Cursor { time, id: before.offset.unsigned_abs() }, Source::Replaced(entry));
-            }
-            if entry.before.or(entry.after).is_some() {
-                earliest = cursor.time.saturating_add(1);
-            }
-            push(*cursor, Source::Entry(entry));
-        }
-        if let Some(current) = self.state.connector(connector).filter(|entry| !known_times.contains(&entry.change.time))
-        {
-            let cursor = Cursor { time: current.change.time.max(earliest), id: current.offset.unsigned_abs() };
-            push(cursor, Source::Current(current, self.index.last_version(connector)));
-        }
+        let events = self.index.events(connector).map(|(cursor, entry)| (*cursor, Source::Entry(entry)));
+        let item = |(cursor, source)| Item { cursor, connector, source, previous: None, was_deleted: false };
+        let mut items: Vec<Item> = self.changes(connector).into_iter().chain(events).map(item).collect();
         items.sort_by_key(|item| item.cursor);
-        let mut previous = None;
+        let (mut previous, mut was_deleted) = (None, false);
         for item in &mut items {
-            item.previous = previous;
-            match item.source {
-                source if source.version().is_some() => previous = Some(source),
-                Source::Entry(deletion) if deletion.before.is_some() => previous = None,
-                _ => {}
+            (item.previous, item.was_deleted) = (previous, was_deleted);
+            if item.source.version().is_some() {
+                (previous, was_deleted) = (Some(item.source), false);
+            } else if item.source.is_deletion() {
+                (previous, was_deleted) = (None, true);
             }
         }
         items
+    }
+
+    /// Returns a connector's versions and deletions, each from its own entry if there is one.
+    fn changes(&self, connector: &str) -> Vec<(Cursor, Source<'a>)> {
+        let (mut version_times, mut deletion_times) = (BTreeSet::new(), BTreeSet::new());
+        for (cursor, entry) in self.index.changes(connector).filter(|(_, entry)| !entry.is_copy()) {
+            version_times.extend(entry.after.map(|version| version.time));
+            deletion_times.extend(entry.deletion_time(cursor));
+        }
+        let mut changes: Vec<(Cursor, Source)> = Vec::new();
+        // A change without an entry goes between its neighbours, even if the clock of its writer was wrong.
+        let place = |changes: &[(Cursor, Source)], time: i64, offset: i64| {
+            let earliest = changes.last().map_or(i64::MIN, |(last, _)| last.time.saturating_add(1));
+            Cursor { time: time.max(earliest), id: offset.unsigned_abs() }
+        };
+        for (cursor, entry) in self.index.changes(connector) {
+            if let Some(before) = entry.before.filter(|before| version_times.insert(before.time)) {
+                let Cursor { time, id } = place(&changes, before.time, before.offset);
+                changes.push((Cursor { time: time.min(cursor.time.saturating_sub(1)), id }, Source::Replaced(entry)));
+            }
+            if !entry.is_copy() {
+                changes.push((*cursor, Source::Entry(entry)));
+            } else if let Some(Version { offset, change, .. }) = entry.deletion.as_deref()
+                && deletion_times.insert(change.time)
+            {
+                let Cursor { time, id } = place(&changes, change.time, *offset);
+                changes.push((Cursor { time: time.min(cursor.time), id }, Source::Tombstone(change)));
+            }
+        }
+        if let Some(current) = self.state.connector(connector)
+            && !version_times.contains(&current.change.time)
+        {
+            let source = Source::Current(current, self.index.last_version(connector, self.state));
+            changes.push((place(&changes, current.change.time, current.offset), source));
+        }
+        // Connectors that Java workers created and deleted have no history.
+        if let Some(WithOffset { value: change, offset }) = self.state.deletion(connector)
+            && !deletion_times.contains(&change.time)
+            && !(change.is_outside && changes.is_empty())
+        {
+            changes.push((place(&changes, change.time, *offset), Source::Tombstone(change)));
+        }
+        changes
     }
 
     fn version(&self, source: Source) -> Option<Version> {
@@ -164,6 +222,7 @@ impl<'a> Timelines<'a> {
                 change: renumbered(&entry.change, recorded),
                 config: Some((self.mask)(&non_null_settings(&entry.config))),
             }),
+            Source::Tombstone(_) => None,
         }
     }
 
@@ -171,9 +230,9 @@ impl<'a> Timelines<'a> {
         let entry = match item.source {
             Source::Entry(entry) => Entry::decode(&entry.json).unwrap_or_default(),
             source => {
-                let after = self.version(source);
-                let Change { user, note, .. } = after.as_ref().map(|after| after.change.clone()).unwrap_or_default();
-                Entry { action: item.action_and_user().0, user, note, after, ..Entry::default() }
+                let Change { user, note, restored_version, .. } = source.change().unwrap_or_default();
+                let (action, after) = (item.action_and_user().0, self.version(source));
+                Entry { action, user, note, restored_version, after, ..Entry::default() }
             }
         };
         let Entry {
@@ -181,15 +240,22 @@ impl<'a> Timelines<'a> {
         } = entry;
         let (change, config) = after.map(|after| (after.change, after.config)).unzip();
         let (before, config) = (before.and_then(|before| before.config), config.flatten());
+        let previous = || self.version(item.previous?)?.config;
+        let before = before.or_else(|| item.source.is_deletion().then(previous)?);
         let changes = config.as_ref().and_then(|config| match &before {
             Some(before) => Some(setting_changes(before, config, &changed_secrets)),
             None if action == Action::Created.as_str() => Some(setting_changes(&Config::new(), config, &[])),
-            None => Some(setting_changes(&self.version(item.previous?)?.config?, config, &changed_secrets)),
+            None => Some(setting_changes(&previous()?, config, &changed_secrets)),
         });
-        let outside = change.as_ref().is_some_and(|change| change.is_outside);
+        let outside = item.source.change().is_some_and(|change| change.is_outside);
+        // Only an entry tells whether a secret has changed.
+        let is_complete = |changes: &&[_]| matches!(item.source, Source::Entry(_)) || !changes.is_empty();
         let summary = summary.unwrap_or_else(|| match restored_version {
             Some(version) => format!("rolled back to version {version}"),
-            None if action == Action::Changed.as_str() => summarize_changes(changes.as_deref(), outside),
+            None if action == Action::Changed.as_str() => {
+                summarize_changes(changes.as_deref().filter(is_complete), outside)
+            }
+            None if outside => format!("{action} outside"),
             None => action.replace('_', " "),
         });
         HistoryEntry {
@@ -226,13 +292,19 @@ impl Item<'_> {
     }
 
     fn action_and_user(&self) -> (String, Option<String>) {
-        let change = match self.source {
-            Source::Entry(entry) => return (entry.action.to_string(), entry.user.as_deref().map(str::to_owned)),
-            Source::Replaced(entry) => Entry::decode(&entry.json).and_then(|entry| entry.before).map(|old| old.change),
-            Source::Current(entry, _) => Some(entry.change.clone()),
+        if let Source::Entry(entry) = self.source {
+            return (entry.action.to_string(), entry.user.as_deref().map(str::to_owned));
+        }
+        let change = self.source.change().unwrap_or_default();
+        let action = if self.source.is_deletion() {
+            Action::Deleted
+        } else if change.restored_version.is_some() {
+            Action::RolledBack
+        } else if !change.is_outside && (change.version == 1 || self.was_deleted) {
+            Action::Created
+        } else {
+            Action::Changed
         };
-        let change = change.unwrap_or_default();
-        let action = if change.version == 1 && !change.is_outside { Action::Created } else { Action::Changed };
         (action.as_str().to_owned(), change.user)
     }
 }

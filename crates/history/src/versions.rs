@@ -34,11 +34,14 @@ pub fn next_change(
         None => state.last_version(connector).max(recorded_version),
     };
     let mut change = Change { version: last_version.saturating_add(1), ..request.clone() };
+    // The history is ordered by time, so a change must be later than its predecessor.
+    let previous = replaced.as_ref().or_else(|| state.deletion(connector).map(|deletion| &*deletion.value));
+    if let Some(previous) = previous
+        && (change.time..change.time.saturating_add(CLOCK_SKEW_MAX_MS)).contains(&previous.time)
+    {
+        change.time = previous.time + 1;
+    }
     if let Some(replaced) = &replaced {
-        // The history is ordered by time, so a version must be later than its predecessor.
-        if (change.time..change.time.saturating_add(CLOCK_SKEW_MAX_MS)).contains(&replaced.time) {
-            change.time = replaced.time + 1;
-        }
         change.applied_version = replaced.applied_version;
         change.apply_set = change.apply_set.or_else(|| replaced.apply_set.clone());
     }
@@ -84,8 +87,15 @@ pub(crate) mod tests {
 
     /// Returns the state after a connector record with the setting `x`. An outside change gets no header.
     pub fn written(state: ClusterState, connector: &str, x: &str, change: &Change) -> ClusterState {
-        let records = vec![ConfigRecord::Connector(connector.into(), Some([("x".into(), Some(x.into()))].into()))];
-        let records = if change.is_outside { records } else { change.attach_to(records) };
+        folded(state, ConfigRecord::Connector(connector.into(), Some([("x".into(), Some(x.into()))].into())), change)
+    }
+
+    pub fn deleted(state: ClusterState, connector: &str, change: &Change) -> ClusterState {
+        folded(state, ConfigRecord::Connector(connector.into(), None), change)
+    }
+
+    fn folded(state: ClusterState, record: ConfigRecord, change: &Change) -> ClusterState {
+        let records = if change.is_outside { vec![record] } else { change.attach_to(vec![record]) };
         let ProducerRecord { key, value, headers, .. } = records[0].encode("configs");
         let (offset, timestamp, timestamp_type) = (state.next_offset(), change.time, TimestampType::CreateTime);
         fold(state, &ConsumerRecord { partition_index: 0, offset, timestamp, timestamp_type, key, value, headers }).0
@@ -127,6 +137,8 @@ pub(crate) mod tests {
     fn change_is_later_than_its_predecessor_unless_that_clock_was_wrong() {
         for (previous, expected) in [(999, 1000), (1000, 1001), (5000, 5001), (i64::MAX, 1000)] {
             let state = written(ClusterState::default(), "a", "1", &request(previous, None));
+            assert_eq!(next_change(&state, "a", &request(1000, None), 0).1.time, expected);
+            let state = deleted(state, "a", &request(previous, None));
             assert_eq!(next_change(&state, "a", &request(1000, None), 0).1.time, expected);
         }
     }

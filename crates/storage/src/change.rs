@@ -28,6 +28,9 @@ pub struct Change {
     /// The version that this `apply` wrote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_version: Option<u64>,
+    /// The version that the change restores, if it is a rollback.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_version: Option<u64>,
     /// Whether the record had no readable header. `time` is then the record's timestamp, and `version` follows the last
     /// version that this worker has read, which depends on what compaction had left of the topic.
     #[serde(rename = "outside", default, skip_serializing_if = "std::ops::Not::not")]
@@ -94,8 +97,11 @@ mod tests {
     #[test]
     fn header_format_is_stable() {
         let (note, apply_set) = (Some("n".into()), Some("s".into()));
-        let change = Change { note, apply_set, applied_version: Some(2), ..change(3) };
-        let expected = r#"{"v":1,"version":3,"time":5,"user":"ops","note":"n","apply_set":"s","applied_version":2}"#;
+        let change = Change { note, apply_set, applied_version: Some(2), restored_version: Some(1), ..change(3) };
+        let expected = concat!(
+            r#"{"v":1,"version":3,"time":5,"user":"ops","note":"n","#,
+            r#""apply_set":"s","applied_version":2,"restored_version":1}"#
+        );
         let record = change.attach_to(vec![connector("1")])[0].encode("configs");
         assert_eq!(record.headers, [("change".into(), Some(Bytes::from(expected)))]);
         assert_eq!(record.value, connector("1").value());
@@ -125,7 +131,9 @@ mod tests {
         let created = folded(ClusterState::default(), change(3).attach_to(vec![connector("1")]));
         let deleted_outside = folded(created, config_writes::delete_connector("a"));
         let compacted = folded(ClusterState::default(), change(3).attach_to(config_writes::delete_connector("a")));
-        for state in [deleted_outside, compacted] {
+        let repeated = folded(compacted.clone(), config_writes::delete_connector("a"));
+        for (state, is_outside) in [(deleted_outside, true), (compacted, false), (repeated, false)] {
+            assert_eq!(state.deletion("a").unwrap().value.is_outside, is_outside);
             assert_eq!((state.last_version("a"), state.restricted_to("a").last_version("a")), (3, 3));
             assert_eq!(state.last_version("b"), 0);
         }

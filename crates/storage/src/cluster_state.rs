@@ -84,8 +84,8 @@ pub struct ClusterState {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Inner {
     pub connectors: SharedMap<Arc<str>, Arc<ConnectorEntry>>,
-    /// The last version number of each deleted connector.
-    pub deleted_versions: SharedMap<Arc<str>, u64>,
+    /// The tombstone of each deleted connector.
+    pub deletions: SharedMap<Arc<str>, WithOffset<Arc<Change>>>,
     pub target_states: SharedMap<Arc<str>, WithOffset<TargetState>>,
     /// Includes names that have no connector: a commit may precede its connector record, or be left over from a deleted
     /// connector.
@@ -110,7 +110,7 @@ pub(super) struct Inner {
 impl Inner {
     pub fn last_version(&self, name: &str) -> u64 {
         let current = self.connectors.get(name).map(|entry| entry.change.version);
-        current.or_else(|| self.deleted_versions.get(name).copied()).unwrap_or(0)
+        current.or_else(|| self.deletions.get(name).map(|deletion| deletion.value.version)).unwrap_or(0)
     }
 }
 
@@ -138,6 +138,17 @@ impl ClusterState {
     /// Returns the last version number that is known for this name, whether or not the connector still exists, or 0.
     pub fn last_version(&self, name: &str) -> u64 {
         self.inner.last_version(name)
+    }
+
+    /// Returns the change that deleted a connector, unless it has been created again. A worker that starts after
+    /// compaction has removed the tombstone does not know the deletion.
+    pub fn deletion(&self, name: &str) -> Option<&WithOffset<Arc<Change>>> {
+        self.inner.deletions.get(name)
+    }
+
+    /// Returns the names and the [deletions](Self::deletion) of all deleted connectors.
+    pub fn deletions(&self) -> impl Iterator<Item = (&str, &WithOffset<Arc<Change>>)> {
+        self.inner.deletions.iter().map(|(name, deletion)| (&**name, deletion))
     }
 
     /// Returns the connector's target state, which defaults to STARTED.
@@ -193,7 +204,7 @@ impl ClusterState {
         let Inner { connectors, target_states, task_sets, .. } = &*self.inner;
         let inner = Inner {
             connectors: connectors.only(name),
-            deleted_versions: self.inner.deleted_versions.only(name),
+            deletions: self.inner.deletions.only(name),
             target_states: target_states.only(name),
             replays: self.inner.replays.only(name),
             task_sets: task_sets.only(name),

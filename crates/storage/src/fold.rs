@@ -54,14 +54,12 @@ fn apply(state: &mut Inner, record: ConfigRecord, source: &ConsumerRecord) -> Op
         ConfigRecord::Connector(name, Some(config)) => {
             let fingerprint = Fingerprint::from_config(&config);
             let (config, change) = (config.into(), change_of(state, &name, fingerprint, source));
-            state.deleted_versions.remove(&*name);
+            state.deletions.remove(&*name);
             state.connectors.insert(name.into(), Arc::new(ConnectorEntry { config, fingerprint, offset, change }));
         }
         ConfigRecord::Connector(name, None) => {
-            let version =
-                Change::from_record(source).map_or_else(|| state.last_version(&name), |change| change.version);
-            if version > 0 {
-                state.deleted_versions.insert(name.as_str().into(), version);
+            if let Some(change) = deletion_of(state, &name, source) {
+                state.deletions.insert(name.as_str().into(), WithOffset { value: Arc::new(change), offset });
             }
             delete_connector(state, &name);
         }
@@ -104,6 +102,14 @@ fn change_of(state: &Inner, name: &str, fingerprint: Fingerprint, record: &Consu
     Change::from_record(record).unwrap_or_else(|| match state.connectors.get(name) {
         Some(current) if current.change.is_outside && current.fingerprint == fingerprint => current.change.clone(),
         _ => Change::outside(record, state.last_version(name)),
+    })
+}
+
+/// Returns the change that wrote a connector's tombstone, or `None` if it has no header and deletes nothing.
+fn deletion_of(state: &Inner, name: &str, record: &ConsumerRecord) -> Option<Change> {
+    Change::from_record(record).or_else(|| {
+        let version = state.connectors.get(name)?.change.version;
+        Some(Change { version, ..Change::outside(record, 0) })
     })
 }
 

@@ -1,44 +1,60 @@
-//! Produces the `change` header and the history entry of a request that writes or deletes a configuration.
+//! Produces the `change` header and the history entry of a request that writes or deletes a configuration, and saves
+//! the record that the request replaces.
 
 use std::sync::Arc;
 
-use connect_history::{Action, Entry, Version, changed_secrets, next_change};
+use connect_failpoints::Failpoint;
+use connect_history::{
+    Action, Config, Entry, Version, changed_secrets, copy_of_last_record, last_record_offset, next_change,
+};
 use connect_storage::ClusterState;
 use connect_storage::change::Change;
 use connect_storage::cluster_state::ConnectorEntry;
+use connect_storage::config_records::ConfigRecord;
 use connect_storage::records::{RawConfig, non_null_settings};
+use connect_storage::topic_log::CheckedWriteError;
+use parking_lot::Mutex;
 
-use super::{masked, secrets, stored_secrets};
+use super::{masked, refusal, secrets, stored_secrets};
+use crate::runtime::connector_plugin;
+use crate::runtime::deps::Deps;
 use crate::runtime::wall_clock::wall_clock_ms;
-use crate::service::HerderResult;
 use crate::service::context::RequestContext;
+use crate::service::{HerderError, HerderResult};
+
+/// How often a request starts over with `history.required=true`, because another one has changed the connector first.
+/// One of the competing requests succeeds in each round.
+const WRITE_ATTEMPTS_MAX: u32 = 32;
 
 /// A change that has not been written yet.
 #[derive(Clone)]
 pub(in crate::service) struct PendingChange {
     connector: String,
-    /// The time, user, note and apply set. The time is fixed, so that the header is the same whether the write is
-    /// delegated or this worker falls back to writing it.
+    /// The time, user, note, apply set and restored version. The time is fixed, so that the header is the same whether
+    /// the write is delegated or this worker falls back to writing it.
     request: Change,
     /// The connector's last version in the history, or 0 if that is not known.
     recorded_version: u64,
-    /// The version that the change restores, if it is a rollback.
-    pub restored_version: Option<u64>,
 }
 
 /// A change on top of a particular state.
 pub(in crate::service) struct PlannedChange {
     pub header: Change,
     replaced: Option<(Arc<ConnectorEntry>, Change)>,
-    restored_version: Option<u64>,
 }
 
 impl PendingChange {
+    /// Marks the change as a rollback to this version, if there is one.
+    pub fn restoring(mut self, version: Option<u64>) -> PendingChange {
+        self.request.restored_version = version;
+        self
+    }
+
     /// Numbers the change. Must be called inside the write's check.
     pub fn plan(&self, state: &ClusterState) -> PlannedChange {
         let (replaced, header) = next_change(state, &self.connector, &self.request, self.recorded_version);
         let replaced = state.connector(&self.connector).cloned().zip(replaced);
-        PlannedChange { header, replaced, restored_version: self.restored_version }
+        PlannedChange { header, replaced }
     }
 
     /// Like [`Self::plan`], for a deletion, which takes no version number of its own.
@@ -51,29 +67,62 @@ impl PendingChange {
 }
 
 impl RequestContext {
-    /// Begins the entry of a request that writes these settings, or none if it deletes the connector.
-    pub(in crate::service) async fn begin_change(
-        &self,
-        connector: &str,
-        settings: &RawConfig,
-    ) -> HerderResult<PendingChange> {
-        self.require_history().await?;
-        Ok(self.draft_change(connector, settings).await)
-    }
-
-    /// Like [`Self::begin_change`], for a dry run.
+    /// Describes a request that writes these settings, or none if it deletes the connector. Has no effect.
     pub(in crate::service) async fn draft_change(&self, connector: &str, settings: &RawConfig) -> PendingChange {
         let state = self.stores.config.snapshot();
-        // After an outside change, the config topic may no longer tell which version numbers have been used.
-        let is_outside = state.connector(connector).is_some_and(|entry| entry.change.is_outside);
-        let recorded_version = self.deps.history.last_version(connector, is_outside).await;
+        let recorded_version = self.deps.history.last_version(connector, &state).await;
         let note = self.author.note.as_deref().map(|note| {
             let new_secrets = secrets(&self.deps, &non_null_settings(settings));
             new_secrets.union(&stored_secrets(&self.deps, &state, connector)).mask(note).into_owned()
         });
         let (user, apply_set) = (self.author.caller.user.clone(), self.author.apply_set.clone());
         let request = Change { time: wall_clock_ms(), user, note, apply_set, ..Change::default() };
-        PendingChange { connector: connector.to_owned(), request, recorded_version, restored_version: None }
+        PendingChange { connector: connector.to_owned(), request, recorded_version }
+    }
+
+    /// Writes the records that `check` returns, after copying the record that they replace to the history topic.
+    pub(in crate::service) async fn write_change<E: From<HerderError> + Send + 'static>(
+        &self,
+        change: &PendingChange,
+        check: impl FnMut(&ClusterState) -> Result<Vec<ConfigRecord>, E> + Send + 'static,
+    ) -> Result<Vec<i64>, CheckedWriteError<E>> {
+        let (name, check) = (&change.connector, Arc::new(Mutex::new(check)));
+        let rejected = |error: HerderError| CheckedWriteError::Rejected(E::from(error));
+        for _ in 0..WRITE_ATTEMPTS_MAX {
+            let copied_offset = self.copy_last_record(change).await.map_err(rejected)?;
+            let (check, connector, is_required) = (check.clone(), name.clone(), self.deps.config.history.is_required);
+            // The rejection `None` means that the write would replace a record that has not been copied.
+            let check = move |state: &ClusterState| match (check.lock())(state) {
+                Ok(_) if is_required && last_record_offset(state, &connector) != copied_offset => Err(None),
+                checked => checked.map_err(Some),
+            };
+            return match self.stores.config.put_for_connector(name, check).await {
+                Ok(offsets) => Ok(offsets),
+                Err(CheckedWriteError::Rejected(None)) => continue,
+                Err(CheckedWriteError::Rejected(Some(error))) => Err(CheckedWriteError::Rejected(error)),
+                Err(CheckedWriteError::NotWritten(error)) => Err(CheckedWriteError::NotWritten(error)),
+                Err(CheckedWriteError::Unknown(error)) => Err(CheckedWriteError::Unknown(error)),
+                Err(CheckedWriteError::NotReadBack(error)) => Err(CheckedWriteError::NotReadBack(error)),
+            };
+        }
+        Err(rejected(HerderError::Conflict(format!(
+            "Connector {name} changed {WRITE_ATTEMPTS_MAX} times while its history was being written; try again"
+        ))))
+    }
+
+    /// Copies the connector's record or tombstone to the history topic, and returns its offset.
+    async fn copy_last_record(&self, change: &PendingChange) -> HerderResult<Option<i64>> {
+        let (state, history) = (self.stores.config.snapshot(), &self.deps.history);
+        let PendingChange { connector, request, recorded_version } = change;
+        let copy = copy_of_last_record(&state, connector, request, *recorded_version, &|config| {
+            knows_secrets(&self.deps, config).then(|| masked(&self.deps, config))
+        });
+        if self.deps.config.history.is_required {
+            history.require_copy(copy).await.map_err(|problem| refusal(&problem))?;
+        } else {
+            history.offer_copy(copy).await;
+        }
+        Ok(last_record_offset(&state, connector))
     }
 
     /// Records a change that has been committed. `stored` is the offset and the configuration of the connector record,
@@ -81,12 +130,14 @@ impl RequestContext {
     pub(in crate::service) async fn record_change(
         &self,
         connector: &str,
-        PlannedChange { header, replaced, restored_version }: PlannedChange,
+        PlannedChange { header, replaced }: PlannedChange,
         stored: Option<(i64, &RawConfig)>,
     ) {
         if !self.deps.history.is_enabled() {
             return;
         }
+        Failpoint::HistoryWrite.hit();
+        let restored_version = header.restored_version;
         let action = match (&replaced, stored, restored_version) {
             (_, None, _) => Action::Deleted,
             (_, _, Some(_)) => Action::RolledBack,
@@ -100,10 +151,18 @@ impl RequestContext {
             note: header.note.clone(),
             restored_version,
             changed_secrets: changed_secrets([&old, &new], [&masked_old, &masked_new]),
-            before: replaced.map(|(entry, change)| Version { offset: entry.offset, change, config: Some(masked_old) }),
+            before: replaced.map(|(entry, change)| {
+                let config = knows_secrets(&self.deps, &old).then_some(masked_old);
+                Version { offset: entry.offset, change, config }
+            }),
             after: stored.map(|(offset, _)| Version { offset, change: header.clone(), config: Some(masked_new) }),
             ..self.new_entry(connector, action, header.time)
         };
         self.store_entry(entry).await;
     }
+}
+
+/// Returns whether this worker has the connector's plugin, which declares the settings that are passwords.
+fn knows_secrets(deps: &Deps, config: &Config) -> bool {
+    connector_plugin::find(&deps.registry, config).is_ok()
 }

@@ -1,4 +1,4 @@
-//! Runs the background work of the history: writing the topic, and recording failures and recoveries.
+//! Runs the background work of the history: writing the topic, copying deletions, and recording failures and recoveries.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use connect_storage::ClusterState;
 use connect_storage::status_records::{UnitId, UnitState};
 use connect_storage::status_store::{StatusUpdate, UnitStatus};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{storable_summary, stored_secrets};
 use crate::runtime::wall_clock::wall_clock_ms;
@@ -15,6 +15,9 @@ use crate::service::ConnectService;
 
 /// How often to check whether a delayed event has become due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often new tombstones are copied to the history topic. Compaction keeps them for a day by default.
+const DELETION_COPY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What the recorder follows while one herder runs. It holds no store, so that the stores close with that herder.
 struct Subscription {
@@ -29,7 +32,19 @@ impl ConnectService {
         // Wait for the other topics, so that brokers that are not up yet are not reported as a problem of the history.
         let has_started = self.herder_state.clone().wait_for(|state| state.stores.is_ok()).await.is_ok();
         if has_started && self.deps.history.is_enabled() {
-            tokio::join!(self.deps.history.run(), self.record_failures());
+            tokio::join!(self.deps.history.run(), self.record_failures(), self.copy_deletions());
+        }
+    }
+
+    /// Every worker does this, because the one that deleted a connector may have died before it wrote the entry.
+    async fn copy_deletions(&self) {
+        let mut offset = 0;
+        loop {
+            sleep(DELETION_COPY_INTERVAL).await;
+            let state = self.herder_state.borrow().stores.as_ref().ok().map(|stores| stores.config.snapshot());
+            if let Some(state) = state {
+                offset = self.deps.history.copy_deletions(&state, offset);
+            }
         }
     }
 

@@ -100,15 +100,19 @@ impl RequestContext {
             return Err(match read_problem {
                 Some(problem) if history.is_enabled() => HerderError::Unavailable(format!("{message}, but {problem}")),
                 Some(problem) => HerderError::NotFound(format!("{message}, because {problem}")),
+                None if history.has_evicted() => HerderError::NotFound(format!(
+                    "{message}, or it is among the old entries that do not fit in the worker's memory"
+                )),
                 None => HerderError::NotFound(format!("{message}; GET /connectors/{name}/history lists the versions")),
             });
         };
         let number = found.change.version;
-        let too_large = || {
-            let reason = "its configuration was too large for the history topic";
+        let not_stored = || {
+            let reason = "its configuration was not stored: it was too large for the history topic, or the worker lacked \
+                          the plugin that tells which settings are secret";
             HerderError::Conflict(format!("Version {number} of connector {name} cannot be restored, because {reason}"))
         };
-        let mut config = found.config.ok_or_else(too_large)?;
+        let mut config = found.config.ok_or_else(not_stored)?;
         // As in any other write, the connector must not take over another one's consumer group and offsets.
         config.insert("name".to_owned(), name.to_owned());
         Ok((number, config))

@@ -85,6 +85,7 @@ pub fn kill_plan(failpoint: Failpoint) -> Option<(u32, FailpointTrigger)> {
         ClaimWrite | ClaimRun => (3, FailpointTrigger::Processing),
         LogAppend | LogAppended => (1, FailpointTrigger::Processing),
         TransactionSend | TransactionCommit | TransactionCommitted => (2, FailpointTrigger::ConfigChange),
+        HistoryWrite => (2, FailpointTrigger::ConfigChange),
         ReleaseWrite | ReleaseWritten => (3, FailpointTrigger::Shutdown),
         LeaseLost | LeaseBack => (2, FailpointTrigger::Freeze),
         EvictWrite | EvictWritten => (0, FailpointTrigger::PeerDeath),

@@ -93,6 +93,19 @@ async fn denied_entries_are_kept_until_the_topic_is_writable() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn copies_are_stored_first_and_do_not_pile_up_while_the_topic_is_failing() {
+    let (one, other, faults) = (start("history-copies"), start("history-copies"), memory::faults("history-copies"));
+    one.offer_copy(Some(paused(1))).await;
+    assert_eq!((one.require_copy(Some(paused(2))).await, read_times(&other).await), (Ok(()), vec![1, 2]));
+    faults.reject_appends(usize::MAX, BackendError::Rejected("not authorized".into()));
+    for time in 3..6 {
+        assert!(one.require_copy(Some(paused(time))).await.is_err());
+        one.offer_copy(Some(paused(time + 10))).await;
+    }
+    assert_eq!(one.outbox.borrow().records().count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn denied_read_is_reported_until_it_is_allowed() {
     let history = start("history-unreadable");
     record(&history, paused(1)).await;

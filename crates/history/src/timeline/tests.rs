@@ -1,6 +1,7 @@
 use super::*;
-use crate::next_change;
-use crate::versions::tests::{config, written};
+use crate::copies::copies_of_deletions;
+use crate::versions::tests::{config, deleted, written};
+use crate::{copy_of_last_record, next_change};
 
 /// A config topic and a history, for connectors with the single setting `x`.
 #[derive(Default)]
@@ -11,11 +12,25 @@ struct Cluster {
 }
 
 impl Cluster {
+    /// Copies a connector's last record, as a request does first. Returns the replaced change and the next one.
+    fn begin(&mut self, connector: &str, user: &str) -> (Option<Change>, Change) {
+        self.now += 10;
+        let request = Change { time: self.now, user: Some(user.into()), ..Change::default() };
+        let recorded = self.index.last_version(connector, &self.state);
+        let copy = copy_of_last_record(&self.state, connector, &request, recorded, &|config| Some(config.clone()));
+        copy.into_iter().for_each(|copy| self.index.add(&Entry { id: 100, ..copy }.encode()));
+        next_change(&self.state, connector, &request, recorded)
+    }
+
+    /// Deletes connector `a` without recording an entry.
+    fn delete(&mut self) {
+        let (_, change) = self.begin("a", "admin");
+        self.state = deleted(self.state.clone(), "a", &Change { version: change.version - 1, ..change });
+    }
+
     /// Changes a connector, and returns the entry without recording it.
     fn write(&mut self, connector: &str, x: &str) -> Entry {
-        self.now += 10;
-        let request = Change { time: self.now, user: Some(format!("user-{x}")), ..Change::default() };
-        let (replaced, change) = next_change(&self.state, connector, &request, self.index.last_version(connector));
+        let (replaced, change) = self.begin(connector, &format!("user-{x}"));
         let before = replaced.zip(self.state.connector(connector)).map(|(change, entry)| Version {
             offset: entry.offset,
             change,
@@ -29,7 +44,8 @@ impl Cluster {
     }
 
     fn entry(&self, connector: &str, action: Action) -> Entry {
-        Entry { time: self.now, connector: connector.into(), action: action.as_str().into(), ..Entry::default() }
+        let (connector, action) = (connector.into(), action.as_str().into());
+        Entry { id: 200, time: self.now, connector, action, ..Entry::default() }
     }
 
     fn change(&mut self, connector: &str, x: &str) {
@@ -88,6 +104,56 @@ fn lost_entry_is_rebuilt_from_the_header_and_then_from_the_next_entry() {
     assert_eq!(cluster.lines(), expected);
     cluster.index.add(&lost.encode());
     assert_eq!(cluster.lines(), expected, "an entry that arrives late takes its place");
+}
+
+#[test]
+fn no_change_is_missing_although_all_entries_are_lost() {
+    let mut cluster = Cluster::default();
+    cluster.change_outside("java", 5);
+    cluster.write("a", "p");
+    cluster.write("a", "p");
+    cluster.delete();
+    let mut expected = vec!["1 - changed outside", "2 user-p changed x java>p", "3 user-p changed", "0 admin deleted"];
+    assert_eq!(cluster.lines(), expected);
+    assert_eq!(cluster.page(limit(1)).entries[0].action, "deleted");
+    cluster.write("a", "q");
+    cluster.delete();
+    expected.extend(["4 user-q created ->q", "0 admin deleted"]);
+    assert_eq!(cluster.lines(), expected);
+
+    copies_of_deletions(&cluster.state, 0).0.iter().for_each(|copy| cluster.index.add(&copy.encode()));
+    assert_eq!(cluster.lines(), expected);
+    cluster.state = ClusterState::default();
+    assert_eq!(cluster.lines(), expected, "compaction has removed the tombstone");
+    let found = [Some(1), None].map(|number| cluster.x_of_version(number).unwrap());
+    assert_eq!(found, ["java", "q"]);
+}
+
+#[test]
+fn failed_requests_do_not_renumber_an_outside_change() {
+    let mut cluster = Cluster::default();
+    cluster.change_outside("java", 5);
+    (0..3).for_each(|_| drop(cluster.begin("a", "refused")));
+    assert_eq!((cluster.lines(), cluster.x_of_version(None)), (vec!["1 - changed outside".to_owned()], None));
+    cluster.change("a", "p");
+    assert_eq!(cluster.lines(), ["1 - changed outside", "2 user-p changed x java>p"]);
+}
+
+#[test]
+fn outside_deletion_appears_only_if_the_connector_has_a_history() {
+    let (mut cluster, outside) = (Cluster::default(), Change { time: 1, is_outside: true, ..Change::default() });
+    cluster.change_outside("java", 0);
+    cluster.state = deleted(cluster.state.clone(), "a", &outside);
+    assert_eq!(cluster.lines(), [""; 0]);
+
+    let mut cluster = Cluster::default();
+    cluster.change("a", "p");
+    cluster.state = deleted(cluster.state.clone(), "a", &outside);
+    let mut expected = vec!["1 user-p created ->p", "0 - deleted outside"];
+    assert_eq!(cluster.lines(), expected);
+    cluster.change("a", "q");
+    expected.push("2 user-q created ->q");
+    assert_eq!(cluster.lines(), expected);
 }
 
 #[test]

@@ -354,7 +354,7 @@ fn compact(records: &[ConsumerRecord], choices: &[bool]) -> Vec<ConsumerRecord> 
 fn comparable_state(state: &ClusterState) -> Inner {
     let mut inner = Inner::clone(&state.inner);
     (inner.next_offset, inner.last_change_end) = (0, 0);
-    inner.deleted_versions = Default::default();
+    inner.deletions = Default::default();
     for (name, entry) in state.inner.connectors.iter() {
         let entry = ConnectorEntry { change: Change::default(), ..ConnectorEntry::clone(entry) };
         inner.connectors.insert(name.clone(), Arc::new(entry));
