@@ -89,7 +89,7 @@ async fn change_and_roll_back(one: &str, other: &str) {
     let change = get(one, "/connectors?expand=change").await["a"]["change"].take();
     let expected = json!({
         "version": 2, "etag": changed.etag, "time": change["time"], "user": null, "note": "café with [hidden]",
-        "outside": false, "apply_set": "shop", "applied_version": 1,
+        "outside": false, "apply_set": "shop", "applied_version": 1, "in_effect": change["in_effect"],
     });
     assert_eq!(change, expected);
 

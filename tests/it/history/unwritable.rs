@@ -13,8 +13,8 @@ use serde_json::json;
 
 use super::{OLD_PASSWORD, await_history, expect, get, source};
 use crate::acl;
-use crate::support::node::Setup;
-use crate::support::process::Worker;
+use crate::support::node::{Setup, WAIT_TIMEOUT};
+use crate::support::process::{Worker, holds_within};
 
 /// A backend that refuses to open the writer of the history until that is allowed.
 struct DeniesHistory {
@@ -145,7 +145,8 @@ async fn changes_go_on_without_rights_on_the_topic() {
     worker.eventually("the write is denied", write_is_denied).await;
 
     allow(&["--operation", "Write", "--topic", &topic]).await;
-    worker.eventually("the warning ends", async || get(&url, "/activity").await["warning"].is_null()).await;
+    let warning = async || get(&url, "/activity").await["warning"].take();
+    assert!(holds_within(WAIT_TIMEOUT, async || warning().await.is_null()).await, "{}", warning().await);
     assert!(!health_message(&url).await.contains("history"));
     let log = worker.log();
     assert_eq!(log.lines().filter(|line| line.contains("WARN") && line.contains(&topic)).count(), 1, "{log}");
