@@ -12,9 +12,7 @@ const PATHS = {
   down: 'm4.4 6.4 3.6 3.6 3.6-3.6',
   download: 'M8 2.4v7.8M4.8 7.2 8 10.4l3.2-3.2M2.8 13.4h10.4',
   edit: 'm2.6 13.4.7-3.1 7.6-7.6 2.4 2.4-7.6 7.6zM9.4 4.2l2.4 2.4',
-  external: 'M6.6 3.4H3v9.6h9.6V9.4M9.4 2.6h4v4M13.2 2.8 7.6 8.4',
   flag: 'M3.6 14V2.6h9L10.6 5.8l2 3.2h-9',
-  grip: 'M6 4h.01M10 4h.01M6 8h.01M10 8h.01M6 12h.01M10 12h.01',
   info: `${CIRCLE}M8 7.6V11m0-5.8v.1`,
   left: 'M9.6 4.4 6 8l3.6 3.6',
   lock: 'M4.7 7h6.6a1.5 1.5 0 0 1 1.5 1.5v3.6a1.5 1.5 0 0 1-1.5 1.5H4.7a1.5 1.5 0 0 1-1.5-1.5V8.5A1.5 1.5 0 0 1 4.7 7M5.4 7V5a2.6 2.6 0 0 1 5.2 0v2',
@@ -27,7 +25,6 @@ const PATHS = {
   restart: 'M13 8.6A5.1 5.1 0 1 1 11.6 4.4L13.2 6m0-3.4V6H9.8',
   right: 'M6.4 4.4 10 8l-3.6 3.6',
   search: 'M2.6 7.2a4.6 4.6 0 1 0 9.2 0 4.6 4.6 0 1 0-9.2 0M10.7 10.7l2.9 2.9',
-  server: 'M2.4 2.8h11.2v4.2H2.4zM2.4 9h11.2v4.2H2.4zM4.8 4.9h.01M4.8 11.1h.01',
   spinner: 'M8 2.4A5.6 5.6 0 1 1 2.4 8',
   stall: `${CIRCLE}M5.3 8h5.4`,
   stop: 'M4 4h8v8H4z',
@@ -45,7 +42,7 @@ const PATHS = {
 export type IconName = keyof typeof PATHS;
 
 /** Icons that consist of dots need a wider stroke. */
-const STROKE_WIDTHS: Partial<Record<IconName, number>> = { grip: 1.9, more: 2.2 };
+const STROKE_WIDTHS: Partial<Record<IconName, number>> = { more: 2.2 };
 
 /** A decorative icon. The text beside it, or the label of its button, carries the meaning. */
 export function Icon({ name, class: extra = '' }: { name: IconName; class?: string }) {
