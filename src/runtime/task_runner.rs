@@ -177,6 +177,19 @@ fn register_metrics(deps: &Deps, id: &ConnectorTaskId, kind: TaskKind, connector
     registration
 }
 
+/// Counts the records that a chain in a JVM drops. If a source task calls its chain itself, the worker never receives
+/// those records.
+fn count_filtered_in_jvm(control: &Control, metrics: &TaskMetrics, chain_location: &Chain<()>, kind: TaskKind) {
+    let (Some(tap), Some(steps)) = (control.phase.tap(), metrics.step_counters()) else { return };
+    match (chain_location, kind) {
+        (Chain::Local(()), _) => {}
+        (Chain::InTask, TaskKind::Source) => {
+            tap.set_filter_listener(move |index, records| steps.count_filtered_before_batch(index, records));
+        }
+        _ => tap.set_filter_listener(move |index, records| steps.count_filtered(index, records)),
+    }
+}
+
 fn prepare_source(
     (blocking, task): (bool, Box<dyn SourceTask>),
     inputs: TaskInputs,
@@ -189,6 +202,7 @@ fn prepare_source(
     let TaskInputs { id, props, connector_props, topics, task_set, .. } = inputs;
     let registration = register_metrics(deps, &id, TaskKind::Source, &connector_props);
     let metrics = registration.metrics();
+    count_filtered_in_jvm(&control, &metrics, &chain_location, TaskKind::Source);
     let (delivery, transactions) = source_delivery(deps, &id, &connector_props, task_set, metrics.clone())?;
     let creation = topic_creation(deps, &connector_props).map_err(|error| Failure::new(Phase::Configure, &error))?;
     let skipped_records = control.phase.skipped.clone();
@@ -325,6 +339,7 @@ fn prepare_sink(
         None => register_metrics(deps, &id, TaskKind::Sink, &connector_props),
     };
     let metrics = registration.metrics();
+    count_filtered_in_jvm(&control, &metrics, &chain_location, TaskKind::Sink);
     let config_failure = |error: ConnectError| Failure::new(Phase::Configure, &error);
     let (consumer, subscription) =
         consumer_and_topics(deps, &id.connector, &connector_props, replay.as_deref()).map_err(config_failure)?;

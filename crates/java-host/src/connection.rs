@@ -314,6 +314,10 @@ impl BackgroundTask {
                     _ = reports.report_at(partition, offset, error);
                 }
             }
+            FromHost::Filtered => {
+                let counts = tap::read_filtered(frame.payload)?;
+                self.handlers.tap.iter().for_each(|tap| tap.report_filtered(&counts));
+            }
             FromHost::Traced => match (&self.handlers.tap, tap::read_trace(frame.payload)?) {
                 (Some(tap), (trace, true)) => tap.add_sample(trace),
                 (Some(tap), (trace, false)) => tap.add_rejection(trace),

@@ -71,6 +71,7 @@ fn read(kind: FromHost, mut payload: Payload) -> Result<()> {
                 data.record(record).map(drop).map_err(|(part, error)| record_failure(index, part, error))
             })?;
         }
+        FromHost::Filtered => drop(tap::read_filtered(payload)?),
         FromHost::Traced => drop(tap::read_trace(payload)?),
         FromHost::Prepared => read_records(payload, |_, _| Ok(()))?,
         FromHost::Stopped | FromHost::Polled | FromHost::Reconfigure | FromHost::AwaitingErrantRecords => {}

@@ -63,6 +63,15 @@ pub fn read_trace(mut frame: Payload) -> Result<(Trace, bool), BadFrame> {
     Ok((trace, is_sampled))
 }
 
+/// Decodes a `Filtered` frame into the number of dropped records of each transformation.
+pub fn read_filtered(mut frame: Payload) -> Result<Vec<u32>, BadFrame> {
+    let mut counts = Vec::new();
+    while !frame.is_exhausted() {
+        counts.push(u32::try_from(frame.i32()?).unwrap_or(0));
+    }
+    Ok(counts)
+}
+
 fn read_snapshot(frame: &mut Payload) -> Result<Snapshot, BadFrame> {
     let (offset, form) = (frame.i64()?, frame.u8()?);
     let mut record = Payload::from(frame.bytes()?.unwrap_or_default());

@@ -96,6 +96,8 @@
 //!   partition, i64 timestamp, data key, data value, list of headers as (text, data).
 //! * `Prepared`: entries without records.
 //! * `Traced`: see `tap.rs`. It may precede any response.
+//! * `Filtered`: for each transformation, the i32 number of records that it has dropped since the last such frame. It
+//!   may precede any response.
 //!
 //! Record keys and values are slices of their frame. Source partitions and offsets are copied, because they outlive the
 //! records and a slice would keep a whole batch in memory.
@@ -210,10 +212,12 @@ pub enum FromHost {
     PutsSucceeded = 87,
     /// The path of a sampled or rejected record through the chain.
     Traced = 105,
+    /// The number of records that each transformation has dropped.
+    Filtered = 106,
 }
 
 impl FromHost {
-    const ALL: [FromHost; 26] = [
+    const ALL: [FromHost; 27] = [
         FromHost::Hello,
         FromHost::Validated,
         FromHost::Started,
@@ -240,6 +244,7 @@ impl FromHost {
         FromHost::AwaitingErrantRecords,
         FromHost::PutsSucceeded,
         FromHost::Traced,
+        FromHost::Filtered,
     ];
 
     pub fn from_u8(number: u8) -> Option<FromHost> {

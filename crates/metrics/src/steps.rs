@@ -61,6 +61,12 @@ impl StepCounters {
         }
     }
 
+    /// Like [`StepCounters::count_filtered`], for records that are not part of any batch that is counted as finished.
+    pub fn count_filtered_before_batch(&self, transformation: usize, records: u64) {
+        self.count_filtered(transformation, records);
+        self.finished.fetch_add(records, Relaxed);
+    }
+
     fn counts(&self, kind: TaskKind) -> Vec<StepCounts> {
         let finished = self.finished.load(Relaxed);
         let load = |step, Exits { filtered, rejected }: &Exits| {

@@ -1,8 +1,9 @@
 //! Holds the taps of one worker, with their samples and their limits.
 
 use std::collections::{HashMap, VecDeque};
+use std::fmt;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
 use futures_util::FutureExt;
@@ -61,6 +62,16 @@ struct Task {
     number: u32,
     /// Boxed because most tasks are never tapped and reject nothing.
     state: Mutex<Option<Box<TaskState>>>,
+    filter_listener: OnceLock<FilterListener>,
+}
+
+/// Receives the index of a transformation and a number of records that it has dropped.
+struct FilterListener(Box<dyn Fn(usize, u64) + Send + Sync>);
+
+impl fmt::Debug for FilterListener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("FilterListener")
+    }
 }
 
 #[derive(Debug, Default)]
@@ -140,7 +151,12 @@ impl ConnectorTap {
     }
 
     fn add_task(self: Arc<Self>, number: u32) -> TaskTap {
-        let task = Arc::new(Task { connector: self.clone(), number, state: Mutex::default() });
+        let task = Arc::new(Task {
+            connector: self.clone(),
+            number,
+            state: Mutex::default(),
+            filter_listener: OnceLock::new(),
+        });
         let tasks = &mut self.state.lock().tasks;
         tasks.retain(|task| task.strong_count() > 0);
         tasks.push(Arc::downgrade(&task));
@@ -185,6 +201,19 @@ impl ConnectorTap {
 }
 
 impl TaskTap {
+    /// Sets the function that [`TaskTap::report_filtered`] calls for each transformation. Later calls are ignored.
+    pub fn set_filter_listener(&self, listener: impl Fn(usize, u64) + Send + Sync + 'static) {
+        _ = self.0.filter_listener.set(FilterListener(Box::new(listener)));
+    }
+
+    /// Reports how many records each transformation of a chain in another process has dropped, even while the tap is
+    /// closed.
+    pub fn report_filtered(&self, counts: &[u32]) {
+        if let Some(FilterListener(listener)) = self.0.filter_listener.get() {
+            (0..).zip(counts).for_each(|(index, count)| listener(index, u64::from(*count)));
+        }
+    }
+
     /// Returns a tap for a dry run. It belongs to no worker, is always open, and samples every record.
     pub fn for_every_record() -> TaskTap {
         Arc::new(ConnectorTap { rate: u32::MAX.into(), ..ConnectorTap::default() }).add_task(0)

@@ -1,6 +1,7 @@
 //! Tests the tap and dry runs with chains that run in a JVM, for built-in connectors and for Java connectors.
 
 use super::*;
+use crate::scenarios::client::Body;
 use crate::support::java_plugins::{self, SINK, SOURCE, TRANSFORMATION, jars};
 use crate::support::process::Worker;
 
@@ -15,6 +16,44 @@ async fn wait_for_task(worker: &Worker, name: &str, state: &str) {
 async fn start(worker: &Worker, name: &str, settings: &[(&str, &str)]) {
     worker.put_config(name, settings).await;
     wait_for_task(worker, name, "RUNNING").await;
+}
+
+/// Waits until a step of task 0 has received and passed on these numbers of records.
+async fn wait_for_step_counts(worker: &Worker, name: &str, step: &str, expected: [i64; 2]) {
+    let (connector, step) = (format!("connector=\"{name}\""), format!("step=\"transforms.{step}\""));
+    let are_counted = async || {
+        let Body::Other(metrics) = worker.get("/metrics").await.body else { panic!("metrics are text") };
+        let samples = metrics.lines().filter(|line| line.contains(&connector) && line.contains(&step));
+        samples.filter_map(|line| line.rsplit(' ').next()?.parse::<i64>().ok()).eq(expected)
+    };
+    worker.eventually(&format!("{step} of {name} has the counts {expected:?}"), are_counted).await;
+}
+
+/// Checks that a record that is too large for the JVM to copy passes all steps, and is shown without content.
+async fn check_huge_record(worker: &Worker) {
+    let (file, topic) = (worker.directory().join("huge"), unique("huge"));
+    let chain = [("transforms", "same,wrap"), ("transforms.same.type", TRANSFORMATION), ("transforms.same.suffix", "")];
+    let compressed = [("producer.override.max.request.size", "4000000"), ("producer.override.compression.type", "lz4")];
+    start(worker, "huge", &source_settings(&file, &topic, &[&chain[..], &compressed].concat())).await;
+    let (mut tap, line) = (TapClient::new(worker.url(), "huge"), "x".repeat(1_500_000) + "\n");
+    tap.follow(async || append(&file, &line), |samples| !samples.is_empty()).await;
+    let trace = &tap.samples[0].trace;
+    assert!(trace.input.truncated && trace.input.value.is_none(), "{:?}", trace.input.topic);
+    assert_eq!(Vec::from_iter(trace.steps.iter().map(|step| step.outcome)), [StepOutcome::Passed; 3]);
+}
+
+/// Checks that dropped records are counted, whether the worker or the Java task calls the chain.
+async fn check_filtering_sources(worker: &Worker, file: &Path, journal: &str) {
+    let dropping = [("transforms", "five"), ("transforms.five.type", TRANSFORMATION), ("transforms.five.drop", "5")];
+    let java = [("connector.class", SOURCE), ("journal", journal), ("count", "10")];
+    for (name, more) in [("drops", &[][..]), ("drops-in-task", &java), ("drops-tolerant", &[&java, TOLERANT].concat())]
+    {
+        let topic = unique(name);
+        start(worker, name, &source_settings(file, &topic, &[&dropping, more].concat())).await;
+        append(file, "0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n");
+        wait_for_step_counts(worker, name, "five", [10, 9]).await;
+        worker.call_ok("DELETE", &format!("/connectors/{name}")).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -35,7 +74,11 @@ async fn tap_and_dry_runs_show_the_steps_of_java_chains() {
         setup.create_topic(&topic, 1).await;
         start(&worker, name, &sink_settings(&topic, &[&tolerant[..], &java_class(class)].concat())).await;
         check_tolerant_sink(&setup, url, name, &topic).await;
+        // Of each four records, the converter rejects one and `drop` filters one.
+        let rounds = setup.count(&topic).await / 4;
+        wait_for_step_counts(&worker, name, "drop", [3 * rounds, 2 * rounds]).await;
     }
+    check_filtering_sources(&worker, &worker.directory().join("digits"), &journal).await;
     let (file, topic) = (worker.directory().join("lines"), unique("lines"));
     let source = source_settings(&file, &topic, &tolerant);
     start(&worker, "built-in-source", &source).await;
@@ -48,6 +91,9 @@ async fn tap_and_dry_runs_show_the_steps_of_java_chains() {
     start(&worker, "strict-sink", &sink_settings(&topic, &[IN_JVM, &java_class(SINK)].concat())).await;
     let good_order = [order(&topic, 0, Some(GOOD_ORDER))];
     TapClient::new(url, "strict-sink").expect_paths(&[GOOD_PATH], async || setup.write(&good_order).await).await;
+    setup.write(&[order(&topic, 0, None)]).await;
+    let records = setup.count(&topic).await;
+    wait_for_step_counts(&worker, "strict-sink", "drop", [records, records - 1]).await;
     setup.write(&[order(&topic, 0, Some(BAD_ORDER))]).await;
     wait_for_task(&worker, "strict-sink", "FAILED").await;
     assert_eq!(input_text(&last_rejected(url, "strict-sink").await), BAD_ORDER);
@@ -72,5 +118,6 @@ async fn tap_and_dry_runs_show_the_steps_of_java_chains() {
         tap.follow(async || (), |samples| samples.iter().any(is_complete)).await;
         worker.call_ok("DELETE", &format!("/connectors/{name}")).await;
     }
+    check_huge_record(&worker).await;
     assert_eq!(worker.terminate().await.code(), Some(0), "{}", worker.log_tail());
 }

@@ -94,6 +94,8 @@ final class Batches {
         } catch (RuntimeException error) {
             flush();
             throw error;
+        } finally {
+            chain.reportFiltered();
         }
         flush();
     }
@@ -103,7 +105,7 @@ final class Batches {
     }
 
     private void add(SourceRecord polled) {
-        if (isTapOpen && tap.takeSample()) {
+        if (isTapOpen && polled != null && tap.takeSample()) {
             tap.begin(true, polled);
         }
         try {

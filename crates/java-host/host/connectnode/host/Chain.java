@@ -26,6 +26,7 @@ final class Chain<R extends ConnectRecord<R>> implements AutoCloseable {
     private final Settings settings;
     private final Meters meters;
     private final Tap tap;
+    private final FilteredCounts filtered;
     /** All that was made, to be closed. */
     private final List<Plugin<?>> made = new ArrayList<>();
     private final List<Stage<R>> stages = new ArrayList<>();
@@ -56,6 +57,7 @@ final class Chain<R extends ConnectRecord<R>> implements AutoCloseable {
             close();
             throw error;
         }
+        filtered = new FilteredCounts(line, stages.size());
     }
 
     private Plugin<Converter> converter(String name, boolean isKey) {
@@ -108,6 +110,11 @@ final class Chain<R extends ConnectRecord<R>> implements AutoCloseable {
         }
     }
 
+    /** Tells the worker how many records each transformation has dropped since the last call. */
+    void reportFiltered() {
+        filtered.report();
+    }
+
     Tap tap() {
         return tap;
     }
@@ -137,6 +144,9 @@ final class Chain<R extends ConnectRecord<R>> implements AutoCloseable {
             stopped = changed;
             passed = i;
             throw error;
+        }
+        if (changed == null && i > first) {
+            filtered.add(i - 1);
         }
         return changed;
     }

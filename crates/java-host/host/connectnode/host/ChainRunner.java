@@ -68,6 +68,7 @@ final class ChainRunner {
             dataOut.forget();
             Refusal.write(out.cut(written), error);
         }
+        chain.reportFiltered();
         line.send(out);
     }
 

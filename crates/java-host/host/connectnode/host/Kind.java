@@ -58,6 +58,7 @@ final class Kind {
     static final int AWAITED = 86;
     static final int PASSED = 87;
     static final int TRACED = 105;
+    static final int FILTERED = 106;
 
     private Kind() { }
 }

@@ -14,6 +14,7 @@ final class Out {
     private static final int HEAD_BYTES = 5;
 
     private ByteBuffer buffer = Buffers.first();
+    private long sizeLimit = Long.MAX_VALUE;
 
     /** A new frame. {@link Line#send} writes its length. */
     Out begin(int kind) {
@@ -122,6 +123,11 @@ final class Out {
         return value instanceof Long || value instanceof Integer || value instanceof Short || value instanceof Byte;
     }
 
+    /** Makes a write throw {@link DataException} instead of growing the buffer to hold more than this. */
+    void limitSize(long bytes) {
+        sizeLimit = bytes;
+    }
+
     int size() {
         return buffer.position();
     }
@@ -156,6 +162,9 @@ final class Out {
 
     private ByteBuffer room(long bytes) {
         if (buffer.remaining() < bytes) {
+            if (buffer.position() + bytes > sizeLimit) {
+                throw new DataException("The data is larger than " + sizeLimit + " bytes");
+            }
             ByteBuffer larger = Buffers.allocate(Buffers.larger(buffer.capacity(), buffer.position() + bytes));
             buffer = larger.put(buffer.flip());
         }

@@ -126,6 +126,7 @@ final class PolledRecords {
             polled = List.of();
             done = 0;
         }
+        converted.end();
         line.send(out);
     }
 

@@ -56,6 +56,14 @@ final class SinkRecords {
             chain.forget();
         }
         isTapOpen = tap.isOpen();
+        try {
+            groups(in, next);
+        } finally {
+            chain.reportFiltered();
+        }
+    }
+
+    private void groups(In in, Consumer<SinkRecord> next) {
         int groups = in.count(LEAST_GROUP_BYTES);
         for (int group = 0; group < groups; group++) {
             String topic = in.text();

@@ -36,6 +36,11 @@ final class SourceRecords {
         noHeaders = new RecordHeaders();
     }
 
+    /** Called after the records that {@link #begin} announced, before the response for them is sent. */
+    void end() {
+        chain.reportFiltered();
+    }
+
     /** Transforms and writes the next one of these. Null: a transformation has dropped it, which is written as well. */
     SourceRecord convert(Out out, SourceRecord read) {
         if (isTapOpen && !chain.hasStopped() && tap.takeSample()) {

@@ -171,12 +171,16 @@ final class Tap {
         int start = out.i64(record instanceof SinkRecord sink ? sink.kafkaOffset() : -1).size();
         int content = out.u8(DATA).i32(0).size();
         boolean isWritten;
+        // Running out of memory for a copy of a huge record would end the JVM.
+        out.limitSize((long) content + MAX_DATA_BYTES);
         try {
             new DataOut().write(out, record);
             isWritten = out.size() - content <= MAX_DATA_BYTES;
-        } catch (RuntimeException error) {
+        } catch (Exception | LinkageError | StackOverflowError error) {
             // Plugins may pass objects to each other that are not Connect data, and the tap must not fail the record.
             isWritten = false;
+        } finally {
+            out.limitSize(Long.MAX_VALUE);
         }
         if (!isWritten) {
             out.cut(start).u8(TOPIC_ONLY).i32(0).text(record.topic());
