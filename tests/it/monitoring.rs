@@ -88,6 +88,12 @@ fn dashboard_queries() -> Vec<String> {
     queries.into_iter().map(expand).collect()
 }
 
+/// Returns the group of rules that the manual gives for the CPU panel of Strimzi's dashboard.
+fn strimzi_cpu_group() -> &'static str {
+    let (_, rest) = include_str!("../../docs/reference/metrics.md").split_once("```yaml\ngroups:\n").unwrap();
+    rest.split_once("```").unwrap().0
+}
+
 /// Waits until `check` accepts the result of an expression.
 async fn wait_for(prometheus: &Prometheus, expression: &str, check: impl Fn(&[(Value, f64)]) -> bool) {
     let deadline = Instant::now() + WAIT_TIMEOUT;
@@ -117,7 +123,8 @@ async fn wait_for_series(prometheus: &Prometheus, expression: &str, labels: &[&s
 /// Checks that every rule has been evaluated without an error, and refers only to metrics that exist.
 async fn check_rules(prometheus: &Prometheus) {
     let groups = prometheus.get("rules").await;
-    let rules = groups["groups"][0]["rules"].as_array().unwrap();
+    let group = groups["groups"].as_array().unwrap().iter().find(|group| group["name"] == "connect-node").unwrap();
+    let rules = group["rules"].as_array().unwrap();
     assert_eq!(rules.len(), RULES.matches("- alert:").count());
     let (metric_name, mut absent) = (Regex::new(r"\b(kafka|process)_\w+").unwrap(), BTreeSet::new());
     for rule in rules {
@@ -144,8 +151,9 @@ async fn prometheus_fills_every_panel_and_alerts_on_slow_and_failed_sinks() {
     create_connectors(&setup, &first).await;
     // Only the waiting periods are shortened. The thresholds are the shipped ones.
     let rules = Regex::new(r"(?m)^( +for:) \w+$").unwrap().replace_all(RULES, "$1 1s");
-    let scrape_config = json!({"job_name": "connect-node", "static_configs": [{"targets": targets}]});
-    let prometheus = Prometheus::start(scrape_config, &rules).await;
+    let static_config = json!({"targets": targets, "labels": {"strimzi_io_cluster": "my"}});
+    let scrape_config = json!({"job_name": "connect-node", "static_configs": [static_config]});
+    let prometheus = Prometheus::start(scrape_config, &format!("{rules}{}", strimzi_cpu_group())).await;
 
     let alerts = r#"ALERTS{alertstate="firing", connector!="", alertname!="ConnectRecordsSkipped"}"#;
     let firing = [
@@ -185,6 +193,9 @@ async fn prometheus_fills_every_panel_and_alerts_on_slow_and_failed_sinks() {
         wait_for(&prometheus, &query, |series| series.iter().any(|(_, value)| value.is_finite())).await;
     }
     check_rules(&prometheus).await;
+    let strimzi_cpu =
+        r#"rate(container_cpu_usage_seconds_total{pod=~"my-connect-.+", container="my-connect"}[5m]) > 0"#;
+    wait_for(&prometheus, strimzi_cpu, |series| series.len() == 2).await;
 
     second.stop().await;
     let down = r#"ALERTS{alertstate="firing", alertname="ConnectWorkerDown"}"#;
