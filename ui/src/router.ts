@@ -8,6 +8,7 @@ export { type ConnectorTab, href, type Route } from './routes';
 
 const fragment = createStore('');
 let unsavedViews = 0;
+let unfinishedActions = 0;
 
 export function startRouter(): void {
   fragment.set(location.hash);
@@ -20,7 +21,7 @@ export function startRouter(): void {
     fragment.set(location.hash);
   });
   addEventListener('beforeunload', (event) => {
-    if (unsavedViews > 0) event.preventDefault();
+    if (unsavedViews > 0 || unfinishedActions > 0) event.preventDefault();
   });
 }
 
@@ -29,6 +30,15 @@ export function navigate(target: string, { replace = false } = {}): void {
   if (replace) history.replaceState(null, '', target);
   else history.pushState(null, '', target);
   fragment.set(location.hash);
+}
+
+/** Returns a `navigate` for the end of a slow request. It does nothing if the user has gone to another view meanwhile. */
+export function navigateLater(): (target: string) => void {
+  const currentPath = () => splitFragment(fragment.get())[0];
+  const origin = currentPath();
+  return (target) => {
+    if (currentPath() === origin) navigate(target);
+  };
 }
 
 export function useRoute(): Route {
@@ -60,6 +70,12 @@ export function useLeaveGuard(dirty: boolean): void {
       unsavedViews--;
     };
   }, [dirty]);
+}
+
+/** Asks for confirmation before the page is closed, until an action that has several steps has ended. */
+export function keepPageOpen<T>(action: Promise<T>): Promise<T> {
+  unfinishedActions++;
+  return action.finally(() => unfinishedActions--);
 }
 
 export function useTitle(title: string): void {

@@ -28,29 +28,33 @@ export class JsonObject {
 
 export type JsonNode = JsonLiteral | JsonArray | JsonObject;
 
-/** Parses JSON text. Throws a `SyntaxError` if it is invalid. */
+/** The functions that walk a `JsonNode` are recursive, so a deeper document could overflow the stack. */
+const DEPTH_MAX = 200;
+
+/** Parses JSON text. Throws a `SyntaxError` if it is invalid or nested too deeply. */
 export function parseJson(text: string): JsonNode {
   JSON.parse(text);
   // The text is valid, so commas and colons carry no information.
   const tokens = text.match(/"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}]|[^\s,:[\]{}"]+/g) ?? [];
   let position = 0;
-  const read = (): JsonNode => {
+  const read = (depth: number): JsonNode => {
+    if (depth > DEPTH_MAX) throw new SyntaxError(`The JSON has more than ${DEPTH_MAX} levels.`);
     const token = tokens[position++] ?? 'null';
     if (token === '[') {
       const items: JsonNode[] = [];
-      while (tokens[position] !== ']') items.push(read());
+      while (tokens[position] !== ']') items.push(read(depth + 1));
       position++;
       return new JsonArray(items);
     }
     if (token === '{') {
       const entries: [string, JsonNode][] = [];
-      while (tokens[position] !== '}') entries.push([stringOf(read()) ?? '', read()]);
+      while (tokens[position] !== '}') entries.push([stringOf(read(depth)) ?? '', read(depth + 1)]);
       position++;
       return new JsonObject(entries);
     }
     return new JsonLiteral(token);
   };
-  return read();
+  return read(0);
 }
 
 /** Like `JSON.stringify`, but also accepts a `JsonNode` anywhere in the value. */

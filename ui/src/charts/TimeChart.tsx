@@ -88,11 +88,13 @@ export function TimeChart({ label, startMs, stepMs, lines, marks = [], format, f
 
 function TimeAxis({ startMs, endMs, marks }: { startMs: number; endMs: number; marks: PlacedMark[] }) {
   const isFree = (edge: number) => marks.every((it) => !it.isLabelled || Math.abs(it.position - edge) > LABEL_WIDTH);
+  // In minutes, both ends of a new connector's chart could have the same label.
+  const length = endMs - startMs < 120_000 ? 8 : 5;
   const side = (position: number) => (position > 0.9 ? 'end' : position < 0.1 ? 'start' : 'middle');
   return (
     <>
-      {isFree(0) && <span class="time start">{clock(startMs, 5)}</span>}
-      {isFree(1) && <span class="time end">{clock(endMs, 5)}</span>}
+      {isFree(0) && <span class="time start">{clock(startMs, length)}</span>}
+      {isFree(1) && <span class="time end">{clock(endMs, length)}</span>}
       {marks.map((mark) => (
         <span key={`${mark.timeMs} ${mark.label}`} class="event" style={{ left: percent(mark.position) }}>
           {mark.isLabelled && <span class={`time ${side(mark.position)}`}>{mark.label}</span>}

@@ -4,7 +4,7 @@ import { useCluster } from '../cluster/cluster';
 import { Button, Card, type Effect, Effects, ErrorMessage, Icon, NoteInput, toast } from '../components';
 import { ConfigDiff } from '../components/ConfigDiff';
 import { plural } from '../format';
-import { href, navigate } from '../router';
+import { href, navigateLater } from '../router';
 import { visible } from '../visible';
 import { ConflictDialog } from './ConflictDialog';
 import { DryRun } from './DryRun';
@@ -68,6 +68,7 @@ function SaveBar({ editor, hasSyntaxError, onShowError }: Props) {
   const canSave = editor.changes.length > 0 && !editor.isInvalid && !hasSyntaxError;
 
   async function trySave() {
+    const navigate = navigateLater();
     try {
       const { name } = await save(connector, draft, note);
       toast(`${connector ? 'Saved' : 'Created'} ${visible(name)}.`);

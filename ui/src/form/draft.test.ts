@@ -62,6 +62,8 @@ test('a placeholder is an error only if it would be sent', () => {
   assert.equal(localErrors(config, config, { 'transforms.m.replacement': '[hidden]' }).size, 0);
   assert.deepEqual([...localErrors(config, config, { url: 'db://ann:[hidden]@b' }).keys()], ['url']);
   assert.deepEqual([...localErrors(null, config).keys()], ['password', 'url']);
+  const pasted = { name: 'shop-b', url: config.url, remark: 'not [hidden] at all' };
+  assert.deepEqual([...localErrors(null, {}, pasted).keys()], ['url']);
 });
 
 test('a new name must be free and permitted, and a stored name must stay', () => {

@@ -11,6 +11,9 @@ export type Patch = Record<string, string | null>;
 /** What the worker returns in place of a secret. */
 export const HIDDEN = '[hidden]';
 
+/** Matches a password in a URL, or a parameter, as it appears in an exported file. */
+const MASKED_PART = /[:=]\s*["']?\[hidden\]/;
+
 export function toDraft(config: Config): Draft {
   return new Map(Object.entries(config));
 }
@@ -43,7 +46,7 @@ export function toPatch(stored: Draft, draft: Draft): Patch {
 export function settingsWithPlaceholders(stored: Draft, loaded: Draft, draft: Draft): string[] {
   const isPlaceholder = (name: string, value: string) =>
     value.includes(HIDDEN) &&
-    (value.trim() === HIDDEN || loaded.get(name)?.includes(HIDDEN)) &&
+    (value.trim() === HIDDEN || MASKED_PART.test(value) || loaded.get(name)?.includes(HIDDEN)) &&
     // A transformation may well replace something with this very text.
     !name.endsWith('.replacement');
   return [...draft]

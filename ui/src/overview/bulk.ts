@@ -15,7 +15,9 @@ export const REQUESTS = {
   stop: (name: string, options: RequestOptions) => api.put(path`connectors/${name}/stop`, options),
   restart: restart(false),
   restartFailed: restart(true),
-  delete: (name: string, options: RequestOptions) => api.delete(path`connectors/${name}`, options),
+  // The response to a dry run contains the configuration.
+  delete: (name: string, options: RequestOptions) =>
+    api.delete(path`connectors/${name}`, { ...options, query: { secrets: 'hidden' } }),
 };
 
 /**

@@ -1,8 +1,13 @@
 // Describes a problem, and chooses its one action.
 
-import type { Problem } from '../api/types';
+import type { LatestChange, Problem } from '../api/types';
 import { formatAge, formatCount, listNames, plural } from '../format';
 import { type ConnectorTab, href } from '../routes';
+
+/** Returns who made a change, for use in a sentence. */
+export function authorOf({ user }: LatestChange): string {
+  return user === 'anonymous' || user === 'outside' ? 'someone' : user;
+}
 
 /** Returns the affected connectors, the change that preceded the problem, and the next automatic restart. */
 export function describeProblem({ connectors, change, since_ms, next_restart_ms }: Problem, nowMs: number): string {
@@ -13,9 +18,8 @@ export function describeProblem({ connectors, change, since_ms, next_restart_ms 
   ];
   if (change && change.version > 1 && since_ms !== undefined) {
     const subject = connectors.length > 1 ? ` of ${change.connector}` : '';
-    const author = change.user === 'anonymous' || change.user === 'outside' ? 'someone' : change.user;
     parts.push(
-      `began ${formatAge(change.time_ms, since_ms)} after ${author} saved version ${change.version}${subject}`,
+      `began ${formatAge(change.time_ms, since_ms)} after ${authorOf(change)} saved version ${change.version}${subject}`,
     );
   }
   if (next_restart_ms !== undefined) parts.push(`next automatic restart in ${formatAge(nowMs, next_restart_ms)}`);

@@ -19,6 +19,8 @@ test('a record is printed without its schema, and with every digit', () => {
 test('bytes are indented only if they are JSON', () => {
   assert.deepEqual(texts(recordLines(record('"[1]"', { raw: true }))), ['[', '  1', ']']);
   assert.deepEqual(texts(recordLines(record('"{oops"', { raw: true }))), ['"{oops"']);
+  const deep = JSON.stringify('['.repeat(3000) + ']'.repeat(3000));
+  assert.deepEqual(texts(recordLines(record(deep, { raw: true }))), [deep]);
 });
 
 test('changed, removed and added fields are marked, and moved ones are not', () => {

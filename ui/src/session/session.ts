@@ -48,7 +48,10 @@ function setIdentity(identity: WhoAmI): void {
 async function renew(): Promise<boolean> {
   try {
     if (credentials?.renewal) {
-      await signIn(await renewOidcToken(credentials.renewal));
+      const renewed = await renewOidcToken(credentials.renewal);
+      // The user may have signed out meanwhile.
+      if (!credentials) return false;
+      await signIn(renewed);
       return true;
     }
   } catch (error) {

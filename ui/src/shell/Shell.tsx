@@ -15,8 +15,12 @@ function pageOf(route: Route): string {
 }
 
 /** Keeps the navigation usable if a view throws an exception. */
-function ErrorBoundary({ children }: { children: ComponentChildren }) {
+function ErrorBoundary({ route, children }: { route: Route; children: ComponentChildren }) {
   const [error, reset] = useErrorBoundary((thrown) => console.error(thrown));
+  // Going back to another tab of the same connector must not keep the error.
+  useEffect(() => {
+    if (error) reset();
+  }, [route]);
   if (!error) return <>{children}</>;
   return (
     <Card>
@@ -58,7 +62,7 @@ export function Shell() {
       <TopBar route={route} onSearch={() => setPaletteOpen(true)} onSkip={() => main.current?.focus()} />
       <main ref={main} class="stack" tabIndex={-1}>
         <ClusterBanners onWorkersPage={route.view === 'workers'} />
-        <ErrorBoundary key={page}>
+        <ErrorBoundary key={page} route={route}>
           <CurrentView route={route} />
         </ErrorBoundary>
       </main>

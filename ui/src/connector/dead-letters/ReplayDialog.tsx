@@ -5,7 +5,7 @@ import type { ReplayRequest, ReplayResponse } from '../../api/types';
 import { serverNow } from '../../cluster/cluster';
 import { ConfirmDialog, type Effect, Effects, ErrorMessage, Loading, Segmented } from '../../components';
 import { plural } from '../../format';
-import { href, navigate } from '../../router';
+import { href, navigateLater } from '../../router';
 import { visible } from '../../visible';
 import type { DialogProps } from '../connector';
 import { TimeInput, timeOf, timeValue } from '../TimeInput';
@@ -57,6 +57,7 @@ export function ReplayDialog({ connector, onClose, onStarted }: DialogProps & { 
   if (!asksForTopic && plan.error?.status === 400 && plan.error.message.includes('topic')) setAsksForTopic(true);
 
   async function replay(note: string) {
+    const navigate = navigateLater();
     await api.post(url, { body, note });
     navigate(href.connector(name, 'dead-letters'));
     onStarted?.();

@@ -14,6 +14,9 @@ import { RollbackCard } from './RollbackCard';
 import { useHistory } from './use-history';
 import './history.css';
 
+/** How far back a link to a version is followed without asking. */
+const SEARCHED_ENTRIES_MAX = 500;
+
 const FILTERS = [
   { value: 'all', label: 'Everything' },
   { value: 'versions', label: 'Versions' },
@@ -40,8 +43,10 @@ export function HistoryTab({ name, connector, onChanged }: Props) {
     linked ?? (isLinkMissing ? undefined : (entries.find((entry) => entry.version !== null) ?? entries[0]));
   useEffect(() => {
     // Other events may have pushed the linked version off the first page.
-    if (isLinkMissing && loadOlder) setFilter('versions');
-  }, [isLinkMissing]);
+    if (!isLinkMissing || !loadOlder) return;
+    if (filter === 'all') setFilter('versions');
+    else if (entries.length < SEARCHED_ENTRIES_MAX) void loadOlder.run();
+  }, [isLinkMissing, filter, entries.length]);
 
   const latest = entries.find((entry) => entry.version !== null);
   const isCurrent = connector !== null && selected !== undefined && selected === latest;
@@ -52,9 +57,13 @@ export function HistoryTab({ name, connector, onChanged }: Props) {
       : null);
   const target = isCurrent && stored ? previousVersion(entries, stored) : stored;
   function onRolledBack() {
-    changeQuery({ entry: null, version: null, rollback: null });
     newest.reload();
     onChanged();
+  }
+  function changeFilter(value: typeof filter) {
+    // The search for a linked version would switch the filter back.
+    if (version && value === 'all') changeQuery({ version: null, entry: linked?.id ?? null });
+    setFilter(value);
   }
   const footer = loadOlder && (
     <button type="button" class="link" onClick={() => loadOlder.busy || loadOlder.run()}>
@@ -71,7 +80,7 @@ export function HistoryTab({ name, connector, onChanged }: Props) {
       <div class="list-and-details">
         <Card
           title="History"
-          actions={<Segmented label="Entries to show" value={filter} options={FILTERS} onChange={setFilter} />}
+          actions={<Segmented label="Entries to show" value={filter} options={FILTERS} onChange={changeFilter} />}
           footer={footer}
         >
           <Loaded resource={newest}>

@@ -5,7 +5,7 @@ import type { Config, HistoryEntry, RollbackResponse } from '../../api/types';
 import { Button, Card, type Effect, Effects, ErrorMessage, Icon, Loaded, NoteInput, toast } from '../../components';
 import { ConfigDiff } from '../../components/ConfigDiff';
 import { plural } from '../../format';
-import { href, navigate } from '../../router';
+import { href, keepPageOpen, navigateLater } from '../../router';
 import { visible } from '../../visible';
 import type { Connector } from '../connector';
 import { trialEffect, tryDeadLetters } from '../dead-letters/trial';
@@ -94,6 +94,7 @@ function RollbackForm(props: Props & { plan: RollbackResponse; onOutdated(): voi
     event.preventDefault();
     if (state.busy) return;
     setState({ busy: true });
+    const navigate = navigateLater();
     try {
       const saved = await rollBack(plan, secrets, note.trim());
       toast(`Saved version ${saved.restored_version} as version ${saved.version}.`);
@@ -145,7 +146,7 @@ function RollbackForm(props: Props & { plan: RollbackResponse; onOutdated(): voi
 }
 
 function replayAndReport(saved: RollbackResponse): Promise<void> {
-  return replayAfter(saved).then(
+  return keepPageOpen(replayAfter(saved)).then(
     () => toast(`Started the replay of the dead letters of ${saved.name}.`),
     (error) => toast(errorMessage(error), 'bad'),
   );

@@ -54,7 +54,7 @@ test('the previous version skips other events, and never crosses a creation', ()
   ];
   assert.deepEqual(
     [7, 5, 4, 9].map((version) => previousVersion(entries, version)),
-    [5, undefined, undefined, undefined],
+    [5, undefined, 3, undefined],
   );
 });
 

@@ -83,7 +83,7 @@ export function chartMarks(entries: HistoryEntry[]): Mark[] {
   }));
 }
 
-/** Returns the version that `version` replaced, if the entries go back that far and it is not the first. */
+/** Returns the version that `version` replaced, if `version` is among the entries and is not the first. */
 export function previousVersion(entries: HistoryEntry[], version: number): number | undefined {
   const [entry, previous] = entries
     .slice(
@@ -94,14 +94,19 @@ export function previousVersion(entries: HistoryEntry[], version: number): numbe
     )
     .filter((each) => each.version !== null);
   if (entry?.version !== version || entry.action === 'created') return undefined;
-  return previous?.version ?? undefined;
+  // Many other events may have pushed the previous version out of the entries.
+  return previous?.version ?? (version > 1 ? version - 1 : undefined);
 }
+
+/** Limits what a page that stays open collects. */
+const FOLLOWED_ENTRIES_MAX = 1000;
 
 /** Adds the entries that were known to the newest page, so that they do not disappear as new ones arrive. */
 export function extendPage(newest: HistoryPage, known: HistoryPage | undefined): HistoryPage {
   const overlap = known?.entries.findIndex((entry) => entry.id === newest.entries.at(-1)?.id) ?? -1;
   if (!known || overlap < 0) return newest;
-  return { ...newest, entries: [...newest.entries, ...known.entries.slice(overlap + 1)], next: known.next };
+  const entries = [...newest.entries, ...known.entries.slice(overlap + 1)];
+  return entries.length > FOLLOWED_ENTRIES_MAX ? newest : { ...newest, entries, next: known.next };
 }
 
 /** Returns the part of a rollback's changes that a dry run can use. Hidden values keep their present secrets. */

@@ -75,7 +75,8 @@ export function LogsTab({ connector }: ConnectorProps) {
             list
           ) : (
             <Empty icon="search" title={isFiltered ? 'No line matches' : 'No log lines yet'}>
-              Each worker keeps the latest lines of the connector in memory, until the worker stops.
+              Each worker keeps the latest lines of the connector in memory, until the worker stops. It keeps only the
+              lines that its log level permits. An administrator can change that level under Workers.
             </Empty>
           )
         }

@@ -1,5 +1,5 @@
 import type { ComponentChildren } from 'preact';
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { useDebounced, useLoad } from '../../api/hooks';
 import { stringifyJson } from '../../api/json';
 import type { PartitionPreview } from '../../api/types';
@@ -15,12 +15,12 @@ import {
   toast,
 } from '../../components';
 import { formatCount } from '../../format';
-import { useLeaveGuard } from '../../router';
+import { keepPageOpen } from '../../router';
 import { visible } from '../../visible';
 import type { DialogProps } from '../connector';
 import { changeOffsets, previewChange, type Target } from './change';
 import { ROWS_MAX } from './columns';
-import { formatInteger, integerOf, offsetText, partitionName } from './positions';
+import { formatInteger, formerState, integerOf, offsetText, partitionName } from './positions';
 
 const COLUMNS: Column<PartitionPreview>[] = [
   { header: 'Partition', wrap: true, cell: (row) => <code>{visible(partitionName(row.partition))}</code> },
@@ -41,7 +41,12 @@ const SINK_COLUMNS: Column<PartitionPreview>[] = [
   { header: 'Skipped', width: 120, numeric: true, cell: (row) => formatInteger(integerOf(row.left_out)) },
 ];
 
-function effectsOf(preview: PartitionPreview[], isSink: boolean, isStopped: boolean): Effect[] {
+function effectsOf(
+  preview: PartitionPreview[],
+  target: Target | undefined,
+  isSink: boolean,
+  isStopped: boolean,
+): Effect[] {
   const total = (field: 'read_again' | 'left_out') =>
     preview.reduce((sum, row) => sum + (integerOf(row[field]) ?? 0n), 0n);
   const records = (count: bigint) => `up to ${formatInteger(count)} ${count === 1n ? 'record' : 'records'}`;
@@ -50,6 +55,11 @@ function effectsOf(preview: PartitionPreview[], isSink: boolean, isStopped: bool
       kind: 'warn',
       text: `Skips ${records(total('left_out'))}, which the sink will not write.`,
     },
+    target?.kind === 'position' &&
+      target.at === 'latest' && {
+        kind: 'warn',
+        text: 'Records that reach the topics until the offsets are moved can be skipped too.',
+      },
     total('read_again') > 0n && {
       kind: 'warn',
       text: `Reads ${records(total('read_again'))} again, which can cause duplicates.`,
@@ -64,7 +74,7 @@ function effectsOf(preview: PartitionPreview[], isSink: boolean, isStopped: bool
       kind: 'info',
       icon: 'stop',
       text: isStopped
-        ? 'The connector stays stopped.'
+        ? 'The connector stays stopped until you resume it.'
         : 'The connector is stopped for the change, and then returns to its present state. Keep this page open until then.',
     },
   ];
@@ -84,9 +94,10 @@ interface Props extends DialogProps {
 export function ChangeDialog({ connector, title, confirmLabel, target, children, onClose }: Props) {
   const { name, health } = connector;
   const isSink = health.summary.type === 'sink';
-  const [isStopped] = useState(health.connector.state === 'STOPPED');
+  const [isStopped] = useState(formerState(health) === 'stop');
   const [step, setStep] = useState<string>();
-  useLeaveGuard(step !== undefined);
+  const [closed] = useState(() => new AbortController());
+  useEffect(() => () => closed.abort(), []);
   // The records of a `skip` contain bigints, and never change.
   const key = target?.kind === 'skip' ? target.kind : stringifyJson(target);
   const isSettled = useDebounced(key, 300) === key;
@@ -97,9 +108,8 @@ export function ChangeDialog({ connector, title, confirmLabel, target, children,
   async function confirm(note: string) {
     if (!target) return;
     try {
-      toast(
-        `Changed the offsets. The savepoint ${await changeOffsets(name, target, note, setStep)} undoes the change.`,
-      );
+      const savepoint = await keepPageOpen(changeOffsets(name, target, note, setStep, closed.signal));
+      toast(`Changed the offsets. The savepoint ${savepoint} undoes the change.`);
     } finally {
       setStep(undefined);
       connector.reload();
@@ -130,7 +140,7 @@ export function ChangeDialog({ connector, title, confirmLabel, target, children,
               empty="The connector has no offsets."
             />
           </div>
-          <Effects effects={effectsOf(preview.data, isSink, isStopped)} />
+          <Effects effects={effectsOf(preview.data, target, isSink, isStopped)} />
         </>
       )}
       <ErrorMessage message={preview.error?.message} />

@@ -100,6 +100,7 @@ export function SavepointsCard({ connector, savepoints }: ConnectorProps & { sav
 function CreateDialog({ connector, onClose }: DialogProps) {
   const [name, setName] = useState('');
   async function create() {
+    if (/^\.\.?$/.test(name.trim())) throw new Error('A browser cannot put this name in a URL. Choose another one.');
     await api.post(path`connectors/${connector.name}/savepoints`, { body: { name: name.trim() } });
     toast(`Made the savepoint ${name.trim()}.`);
     connector.reload();

@@ -107,13 +107,21 @@ async function makeSavepoint(name: string, target: Target): Promise<string> {
   return plan.name;
 }
 
-/** Moves the offsets, and returns the savepoint that undoes the change. Its errors say what state it has left. */
+/**
+ * Moves the offsets, and returns the savepoint that undoes the change. Its errors say what state it has left. `signal`
+ * cancels it until the request that changes the offsets is sent.
+ */
 export async function changeOffsets(
   name: string,
   target: Target,
   note: string,
   onStep: (step: string) => void,
+  signal: AbortSignal,
 ): Promise<string> {
+  const beginStep = (step: string) => {
+    if (signal.aborted) throw new Error('The change was cancelled');
+    onStep(step);
+  };
   const former = formerState(await fetchStatus(name));
   const restoreState = async () => former === 'stop' || setState(name, former);
   let savepoint: string | undefined;
@@ -123,9 +131,9 @@ export async function changeOffsets(
     onStep('Stopping the connector');
     await stop(name);
     const { method, url, body } = await resolve(name, target);
-    onStep('Making a savepoint');
+    beginStep('Making a savepoint');
     savepoint = await makeSavepoint(name, target);
-    onStep('Changing the offsets');
+    beginStep('Changing the offsets');
     await sendPatiently(() =>
       request(method, url, { body, note }).catch((error) => {
         // After any other error, a sink's offsets may have changed in part.

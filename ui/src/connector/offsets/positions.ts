@@ -1,7 +1,7 @@
 // Describes partitions and offsets. Kafka offsets are 64-bit integers, so all arithmetic uses `bigint`.
 
 import { JsonLiteral, type JsonNode, memberOf, parseJson, stringifyJson, stringOf } from '../../api/json';
-import type { ConnectorOffset, ConnectorStatus, SavepointSummary } from '../../api/types';
+import type { ConnectorHealth, ConnectorOffset, ConnectorStatus, SavepointSummary } from '../../api/types';
 
 const OFFSET_MAX = 2n ** 63n - 1n;
 
@@ -76,7 +76,7 @@ export function parseOffset(text: string, isSink: boolean): JsonNode | string {
 export type TargetState = 'resume' | 'pause' | 'stop';
 
 /** Returns the state to return to after a change. A failed connector without tasks may have been stopped. */
-export function formerState({ connector, tasks }: ConnectorStatus): TargetState {
+export function formerState({ connector, tasks }: ConnectorStatus | ConnectorHealth): TargetState {
   if (connector.state === 'STOPPED' || (connector.state === 'FAILED' && tasks.length === 0)) return 'stop';
   return [connector, ...tasks].some((unit) => unit.state === 'PAUSED') ? 'pause' : 'resume';
 }

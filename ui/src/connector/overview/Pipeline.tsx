@@ -29,7 +29,9 @@ export function Pipeline({ connector }: ConnectorProps) {
   async function load(signal: AbortSignal, previous: Tap | undefined): Promise<Tap> {
     // Only a request without a cursor returns the last rejected records, which are all that a failed task has to show.
     const known = previous?.samples.length || previous?.tasks ? previous : undefined;
-    const query = { since: known?.cursor, rejected: filter === 'rejected' || undefined };
+    // While records flow, the first response can bring one, instead of an empty list for a whole pause.
+    const wait = !previous && filter === 'all' && health.summary.rate ? POLL_MS : undefined;
+    const query = { since: known?.cursor, wait, rejected: filter === 'rejected' || undefined };
     return addSamples(
       known,
       await api.get<TapResponse>(path`connectors/${name}/tap`, { query, signal, parse: parseRecordsBody }),

@@ -3,6 +3,7 @@ import type { HistoryEntry, Problem } from '../../api/types';
 import { serverNow, useCluster } from '../../cluster/cluster';
 import { Banner, Button, HEALTH } from '../../components';
 import { formatAge, formatCause, formatDuration } from '../../format';
+import { authorOf } from '../../overview/problems';
 import { href } from '../../router';
 import { visible } from '../../visible';
 import { RestartDialog } from '../Actions';
@@ -73,7 +74,8 @@ function Circumstances({ problem, hasQueue }: { problem: Problem; hasQueue: bool
       {since !== undefined && `This began ${formatWhen(since, now)}`}
       {since !== undefined && change && (
         <>
-          , {formatDuration(since - change.time_ms)} after <b>{visible(change.user)}</b> saved version {change.version}
+          , {formatDuration(since - change.time_ms)} after <b>{visible(authorOf(change))}</b> saved version{' '}
+          {change.version}
         </>
       )}
       {since !== undefined && '. '}

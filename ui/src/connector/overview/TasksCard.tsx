@@ -49,7 +49,7 @@ export function TasksCard({ connector }: ConnectorProps) {
           variant="quiet"
           icon="restart"
           label={`Restart ${unitName(unit)}`}
-          onClick={() => restart.run(unit)}
+          onClick={() => restart.busy || restart.run(unit)}
         />
       )}
     </span>
