@@ -38,3 +38,9 @@ export function castingSink(topic: string, file: string): Config {
     'transforms.cast.spec': 'n:int64',
   };
 }
+
+/** Enters the date and time that `timeMs` has in UTC. */
+export function fillTime(input: Locator, timeMs: number): Promise<void> {
+  // The browser omits zero seconds, and Playwright rejects a value that the browser has changed.
+  return input.fill(new Date(timeMs).toISOString().slice(0, 19).replace(/:00$/, ''));
+}

@@ -17,3 +17,10 @@ export async function waitFor<T>(
     await sleep(100);
   }
 }
+
+/** Waits for the next whole second, and returns it. It separates the timestamps of earlier and later records. */
+export async function nextSecond(): Promise<number> {
+  const second = (Math.floor(Date.now() / 1000) + 1) * 1000;
+  await waitFor('the next second', () => Date.now() >= second);
+  return second;
+}
