@@ -3,7 +3,7 @@ import { usePoll } from '../api/hooks';
 import type { ConnectorHealth } from '../api/types';
 import { useCluster } from '../cluster/cluster';
 import { Banner, Card, ErrorState, HEALTH, HealthBadge, Loading, PageHeader, Tabs, Tag } from '../components';
-import { formatCount, formatTime, pluginLabel, plural } from '../format';
+import { formatCause, formatCount, formatTime, pluginLabel, plural } from '../format';
 import { type ConnectorTab, href, useTitle } from '../router';
 import { CONNECTOR_TABS } from '../routes';
 import { useSession } from '../session/session';
@@ -96,7 +96,7 @@ function Header({ connector, tab }: ConnectorProps & { tab: ConnectorTab }) {
         <span class="muted">{facts.join(' · ')}</span>
         {tab !== 'overview' && summary.reason && (
           <a class={`clip header-reason ${HEALTH[summary.health].tone}`} href={href.connector(connector.name)}>
-            {visible(summary.reason)}
+            {visible(formatCause(summary.reason))}
           </a>
         )}
       </PageHeader>

@@ -22,7 +22,7 @@ const COLUMNS: Column<DeadLetterCause>[] = [
   { header: 'Stage', width: 136, cell: (cause) => visible(stageName(cause.stage)) },
   {
     header: 'Plugin',
-    width: 170,
+    width: 210,
     cell: (cause) => <span class="muted">{visible(simpleClassName(cause.class ?? ''))}</span>,
   },
   { header: 'Records', width: 90, numeric: true, cell: (cause) => formatCount(cause.records) },
