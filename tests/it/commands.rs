@@ -4,7 +4,8 @@ mod java_worker;
 mod terminal;
 mod tour;
 
-use std::io::pipe;
+use std::io::{BufRead, BufReader, Write, pipe};
+use std::net::TcpListener;
 use std::process::{Output, Stdio};
 
 use connect_node::backend::ProducerRecord;
@@ -171,7 +172,7 @@ async fn control_characters_in_names_settings_notes_and_records_are_printed_as_t
         (&["status"], 3, &[SHOWN_NAME]),
         (&["ls"], 0, &[SHOWN_NAME]),
         (&["describe", NAME], 0, &[SHOWN_NAME, SHOWN_TEXT]),
-        (&["tap", NAME, "--limit", "1"], 0, &[SHOWN_TEXT]),
+        (&["tap", NAME, "--limit", "1"], 0, &[r"]0;title\u0007\u009b31m\u2066y"]),
         (&["logs", NAME], 0, &["]0;title"]),
         (&["rollback", NAME, "--to", "1", "--dry-run"], 0, &[SHOWN_NAME]),
         (&["pause", NAME, "--note", TEXT], 0, &[SHOWN_NAME]),
@@ -201,8 +202,8 @@ async fn control_characters_in_a_name_from_the_config_topic_are_printed_as_text(
         (&["ls"], 0),
         (&["ls", "--json"], 0),
         (&["history"], 0),
-        (&["delete", "*"], 2),
         (&export, 0),
+        (&["diff", "--json", export[1]], 0),
     ];
     for (arguments, code) in cases {
         run(&node.url, arguments).await.expect(code, &[r"a\u001b[2J\u009b31mb"]).assert_plain_text();
@@ -239,6 +240,29 @@ async fn an_unreachable_worker_is_named_without_its_password() {
     let mut evict = Command::new(binary());
     Finished::of(evict.args(["evict", "a:1"]).env_remove("CONNECT_NODE_URL")).await.expect(2, &["--url"]);
     run(&address, &["top"]).await.expect(2, &["needs a terminal"]);
+}
+
+#[tokio::test]
+async fn a_worker_of_an_earlier_release_is_not_taken_for_an_empty_cluster() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = listener.local_addr().unwrap().to_string();
+    let config = json!({"errors.deadletterqueue.topic.name": "q"});
+    let connectors = json!({"a": {"info": {"name": "a", "config": config, "tasks": [], "type": "sink"}}});
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let head: Vec<_> =
+                BufReader::new(&stream).lines().map_while(|it| it.ok().filter(|it| !it.is_empty())).collect();
+            let (status, body) = match head[0].split([' ', '?']).nth(1) {
+                Some("/" | "/cluster" | "/connectors") => (200, connectors.to_string()),
+                _ => (404, json!({"error_code": 404, "message": "there is no resource /a"}).to_string()),
+            };
+            let head = format!("HTTP/1.1 {status} X\r\nServer: connect-node/0.2.0\r\nContent-Length: {}", body.len());
+            write!(stream, "{head}\r\nConnection: close\r\n\r\n{body}").unwrap();
+        }
+    });
+    for arguments in [&["dlq", "list"][..], &["topics", "delete", "a", "--if-exists"], &["history"]] {
+        run(&url, arguments).await.expect(1, &["needs a later release"]);
+    }
 }
 
 #[tokio::test]

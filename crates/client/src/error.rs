@@ -35,6 +35,11 @@ impl Error {
         }
     }
 
+    /// Returns whether a connect-node worker does not know the path, as opposed to the connector or topic in it.
+    pub fn is_unknown_path(&self) -> bool {
+        matches!(self, Error::Status { status: 404, message, .. } if message.starts_with("there is no resource "))
+    }
+
     /// Returns whether a read that failed in this way might succeed later.
     pub fn is_temporary(&self) -> bool {
         matches!(self, Error::Unreachable(_) | Error::Status { status: 408 | 429 | 502..=504, .. })

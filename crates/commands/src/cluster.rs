@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use connect_access::secrets::SecretRules;
 use connect_client::{Client, Error, Request};
 use connect_rest_model::{ConnectorHealth, ConnectorInfo, ConnectorStatus, ExpandedConnector, Overview};
@@ -16,9 +16,6 @@ use crate::{Console, UsageError, names};
 /// How long a command that follows a stream keeps trying while no worker answers.
 const MAX_OUTAGE: Duration = Duration::from_secs(300);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// The start of the message with which a worker answers a path that it does not know, as opposed to a missing connector.
-const UNKNOWN_PATH: &str = "there is no resource ";
 
 /// Returns the overview. Without `with_connectors`, it may have no rows.
 pub(crate) fn overview(client: &Client, with_connectors: bool) -> Result<Overview, Error> {
@@ -90,13 +87,20 @@ pub(crate) fn fetch_extension<T: DeserializeOwned>(client: &Client, command: &st
         Ok(value) => return Ok(value),
         Err(error) => error,
     };
-    if let Error::Status { status: 404, message, url } = &error {
+    if error.status() == Some(404) {
         client.require_connect_node(&format!("`{command}`"))?;
-        if message.starts_with(UNKNOWN_PATH) {
-            bail!("`{command}` needs a later release of connect-node than the worker at {url} runs; upgrade it");
-        }
     }
-    Err(error.into())
+    Err(explain_old_release(client, command, error.into()))
+}
+
+/// Replaces the error of a `command` if its cause is that the worker does not know a path.
+pub fn explain_old_release(client: &Client, command: &str, error: anyhow::Error) -> anyhow::Error {
+    // A URL with a wrong path gets the same answer, even for the root.
+    if error.downcast_ref().is_some_and(Error::is_unknown_path) && client.send(&Request::get(&[])).is_ok() {
+        let url = client.url();
+        return anyhow!("`{command}` needs a later release of connect-node than the worker at {url} runs; upgrade it");
+    }
+    error
 }
 
 /// Repeats a read until a worker answers, so that a command that follows a stream survives a restart of the workers.

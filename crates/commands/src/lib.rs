@@ -31,6 +31,7 @@ mod top;
 mod view;
 pub mod wait;
 
+pub use cluster::explain_old_release;
 pub use command::Command;
 pub use connection::Connection;
 pub use exit::{ProblemsFound, UsageError, report};

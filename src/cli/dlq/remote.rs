@@ -13,7 +13,7 @@ use crate::runtime::replay::DLQ_TOPIC_SETTING;
 use crate::service::{PAGE_RECORDS_MAX, dead_letter};
 use connect_client::{Client, Request};
 use connect_commands::format::{count, plural, when};
-use connect_commands::{Console, Table};
+use connect_commands::{Console, Table, explain_old_release};
 use connect_rest_model::{
     DeadLetterPage, DeadLetterSummary, ExpandedConnector, ReplayRequest, ReplayResponse, ReplayState, ReplayStatus,
 };
@@ -26,12 +26,13 @@ const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) fn run(client: &Client, command: &Command) -> Result<()> {
     client.require_connect_node("`dlq --url`")?;
     let console = &Console::stdio();
-    match command {
+    let result = match command {
         Command::List(options) => list(client, console, options),
         Command::Causes(options) => causes(client, console, options),
         Command::Show(options) => show(client, options),
         Command::Replay(options) => replay(client, console, options),
-    }
+    };
+    result.map_err(|error| explain_old_release(client, "dlq --url", error))
 }
 
 fn list(client: &Client, console: &Console, options: &List) -> Result<()> {
@@ -49,7 +50,7 @@ fn list(client: &Client, console: &Console, options: &List) -> Result<()> {
                 }
                 summaries.push(QueueSummary { connector, topic, records, not_replayed, newest });
             }
-            Err(error) if error.status() == Some(404) => {}
+            Err(error) if error.status() == Some(404) && !error.is_unknown_path() => {}
             Err(error) if matches!(error.status(), Some(400 | 403)) => {
                 console.warn(format!("skipping {name}: {error}"))
             }

@@ -12,6 +12,7 @@ use super::{Arguments, Command, RecordPrinter, next_line};
 use crate::service::{TOPIC_RECORDS_MAX, TOPIC_WAIT_MAX};
 use connect_backend::{ConsumerRecord, TopicDescription, TopicPartition};
 use connect_client::{Client, Error, Request};
+use connect_commands::explain_old_release;
 use connect_rest_model::{
     AlterTopicRequest, CreateTopicRequest, ProduceRequest, ProducedRecord, RecordData, RecordView, TopicInfo,
     TopicList, TopicRecords,
@@ -28,8 +29,12 @@ type Visitor<'a> = &'a mut dyn FnMut(&TopicPartition, &ConsumerRecord) -> Result
 
 pub fn run_remote(client: &Client, arguments: &Arguments) -> Result<()> {
     client.require_connect_node("`topics --url`")?;
+    execute(client, arguments).map_err(|error| explain_old_release(client, "topics --url", error))
+}
+
+fn execute(client: &Client, arguments: &Arguments) -> Result<()> {
     let tolerate = |sent: Result<_, Error>, status, is_tolerated| match sent {
-        Err(error) if is_tolerated && error.status() == Some(status) => Ok(()),
+        Err(error) if is_tolerated && error.status() == Some(status) && !error.is_unknown_path() => Ok(()),
         sent => Ok(sent.map(drop)?),
     };
     match &arguments.command {
