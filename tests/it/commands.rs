@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::support::node::{Setup, TestNode, until};
-use crate::support::process::{WAIT_TIMEOUT, binary, free_port};
+use crate::support::process::{WAIT_TIMEOUT, Worker, binary, free_port};
 
 /// The result of a command that has ended.
 #[derive(Debug)]
@@ -152,7 +152,10 @@ async fn control_characters_in_names_settings_notes_and_records_are_printed_as_t
     const SHOWN_NAME: &str = r"a\u202eb";
     const TEXT: &str = "x\x1b]0;title\x07\u{9b}31m\u{2066}y";
     const SHOWN_TEXT: &str = r"x\u001b]0;title\u0007\u009b31m\u2066y";
-    let node = Setup::memory().start().await;
+    // Only a worker in its own process keeps log lines.
+    let mut worker = Worker::new("memory:a", &[]);
+    worker.start();
+    worker.ready().await;
     let config = [
         ("connector.class", "DatagenSource"),
         ("topic", "a"),
@@ -166,8 +169,8 @@ async fn control_characters_in_names_settings_notes_and_records_are_printed_as_t
         ("transforms.cast.type", "org.apache.kafka.connect.transforms.Cast$Value"),
         ("transforms.cast.spec", "text:int32"),
     ];
-    node.create(NAME, &config).await;
-    until("records are rejected", async || run(&node.url, &["status"]).await.shows(3, &["DEAD LETTERS"])).await;
+    worker.put_config("a%E2%80%AEb", &config).await;
+    until("records are rejected", async || run(worker.url(), &["status"]).await.shows(3, &["DEAD LETTERS"])).await;
     let cases: [(&[&str], i32, &[&str]); 9] = [
         (&["status"], 3, &[SHOWN_NAME]),
         (&["ls"], 0, &[SHOWN_NAME]),
@@ -181,10 +184,10 @@ async fn control_characters_in_names_settings_notes_and_records_are_printed_as_t
     ];
     for (arguments, code, texts) in cases {
         for format in [&[][..], &["--json"]] {
-            run(&node.url, &[arguments, format].concat()).await.expect(code, texts).assert_plain_text();
+            run(worker.url(), &[arguments, format].concat()).await.expect(code, texts).assert_plain_text();
         }
     }
-    assert_eq!(run(&node.url, &["ls", "--json"]).await.json()[0]["name"], NAME);
+    assert_eq!(run(worker.url(), &["ls", "--json"]).await.json()[0]["name"], NAME);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -29,7 +29,9 @@ async fn commands_work_against_a_java_worker_or_say_why_not() {
     let listed = run(url, &["ls"]).await.expect(0, &["file-sink    failed   0/1", "file-source  healthy  1/1"]);
     for finished in [status, described, listed] {
         println!("{}", finished.stdout);
-        assert!(!finished.stdout.contains("hunter2") && finished.stderr.lines().all(|it| it.starts_with("Reading")));
+        // The setting `file` is no secret, so `describe` shows its value as it is.
+        assert!(finished.stdout.lines().all(|line| !line.contains("hunter2") || line.starts_with("file  ")));
+        assert!(finished.stderr.lines().all(|line| line.starts_with("Reading")), "{finished:#?}");
     }
     for name in ["logs", "tap", "history", "rollback"] {
         run(url, &[name, "file-sink"]).await.expect(1, &[&format!("`{name}` needs connect-node workers")]);
