@@ -17,8 +17,8 @@ use std::path::Path;
 use connect_access::secrets::{SecretRules, restore};
 use connect_access::{AccessControl, Credentials, Role, Rules, Users};
 use connect_api::testing::props;
-use connect_api::{Bytes, Converter, HeaderConverter, PluginKind, Record, SchemaAndValue, Value};
-use connect_backend::embedded;
+use connect_api::{Bytes, Converter, HeaderConverter, PluginKind, Record, SchemaAndValue, TimestampType, Value};
+use connect_backend::{ConsumerRecord, Header, embedded};
 use connect_config::client_settings::{ClientKind, client_settings};
 use connect_config::connector_file::ConnectorFile;
 use connect_config::{properties, settings_file};
@@ -29,9 +29,15 @@ use connect_json::{Json, NameCache};
 use connect_postgres_cdc::connector::decode_key;
 use connect_postgres_cdc::stream;
 use connect_schema_registry::{avro, json_schema, protobuf};
-use connect_storage::config_records::ConfigRecord;
+use connect_storage::ClusterState;
+use connect_storage::change::Change;
+use connect_storage::config_records::{ConfigRecord, RestartRequest, TargetState};
+use connect_storage::delegated_writes::DelegatedWrites;
+use connect_storage::fold::fold;
 use connect_storage::offset_file;
 use connect_storage::offset_records::{OffsetKey, canonical_bytes, decode_offset};
+use connect_storage::records::RawConfig;
+use connect_storage::replays::ReplayProgress;
 use connect_storage::status_records::StatusTopicRecord;
 use connect_transforms::timestamp_converter;
 
@@ -63,6 +69,9 @@ pub const ALL: &[Decoder] = &[
     Decoder { name: "java_data", decode: java_data, allowance: BASE_ALLOWANCE },
     Decoder { name: "java_frames", decode: java_frames, allowance: BASE_ALLOWANCE },
     Decoder { name: "topics", decode: topics, allowance: BASE_ALLOWANCE },
+    Decoder { name: "config_headers", decode: config_headers, allowance: BASE_ALLOWANCE },
+    Decoder { name: "replay_progress", decode: replay_progress, allowance: BASE_ALLOWANCE },
+    Decoder { name: "history", decode: history, allowance: BASE_ALLOWANCE },
     Decoder { name: "offset_file", decode: offsets, allowance: BASE_ALLOWANCE },
     Decoder { name: "gossip", decode: gossip, allowance: BASE_ALLOWANCE },
     Decoder { name: "properties", decode: settings, allowance: BASE_ALLOWANCE },
@@ -188,6 +197,49 @@ fn topics(input: &[u8]) {
     if let Ok(OffsetKey { partition: Some(partition), .. }) = OffsetKey::decode(record_offset, &key) {
         _ = canonical_bytes(&partition);
     }
+}
+
+/// Input: the name and the value of a header in the config topic.
+fn config_headers(input: &[u8]) {
+    drop(fold_header(input));
+}
+
+/// Folds one record of each kind that can have a header.
+fn fold_header(input: &[u8]) -> ClusterState {
+    let (name, value) = split_input(input);
+    let header = (String::from_utf8_lossy(name).into_owned().into(), Some(value));
+    let records = [
+        ConfigRecord::Connector("a".into(), Some(RawConfig::new())),
+        ConfigRecord::Connector("b".into(), None),
+        ConfigRecord::TargetState("a".into(), Some(TargetState::Started)),
+        ConfigRecord::Restart("a".into(), RestartRequest::default()),
+        // The request for a delegated write.
+        ConfigRecord::Member("w asks".into(), None),
+    ];
+    let records = records.map(|record| ConsumerRecord {
+        partition_index: 0,
+        offset: 0,
+        timestamp: 0,
+        timestamp_type: TimestampType::CreateTime,
+        key: Some(record.key()),
+        value: record.value(),
+        headers: vec![Header::clone(&header)],
+    });
+    DelegatedWrites::default().observe(&records, tokio::time::Instant::now());
+    let state = records.iter().fold(ClusterState::default(), |state, record| fold(state, record).0);
+    for connector in ["a", "b"] {
+        connect_history::next_change(&state, connector, &Change::default(), 0);
+    }
+    state
+}
+
+fn replay_progress(input: &[u8]) {
+    _ = ReplayProgress::decode(&String::from_utf8_lossy(input));
+}
+
+/// Input: records of the history topic, one per line.
+fn history(input: &[u8]) {
+    connect_history::page_of_records(&mut input.split(|byte| *byte == b'\n'), 50);
 }
 
 fn offsets(input: &[u8]) {

@@ -38,6 +38,36 @@ const SECRETS: &[(&str, &str)] = &[
     ("url", "jdbc:sqlserver://db;password={ä}}b};secret='it''s'"),
     ("headers", "X-Api-Key: ä|{\"private_key\": \"a\\nb\"}"),
 ];
+const REPLAY_REQUEST: &str = r#"{"v":1,"id":"1f","requested_ms":5,"queue":"q","queue_id":"0a","starts":{"0":2},
+    "ends":{"0":9},"since":3,"topic":"t","records":7,"is_cancelled":false}"#;
+const CONFIG_HEADERS: [(&str, &str); 4] = [
+    ("change", r#"{"v":1,"version":3,"time":5,"user":"ops","apply_set":"s","applied_version":2,"restored_version":1}"#),
+    ("replay", REPLAY_REQUEST),
+    ("isolate-until", "1798434120000"),
+    (
+        "errand",
+        r#"{"v":1,"number":7,"connector":"a","config":1,"target_state":null,"commit":null,
+            "records_with_headers":[{"key":"connector-a","value":null,"headers":{"change":"{}"}}]}"#,
+    ),
+];
+/// Records of the history topic. Clients see five entries: an outside change, a change, a failure, a version whose entry
+/// was lost, and a deletion.
+const HISTORY: [&str; 4] = [
+    concat!(
+        r#"{"v":1,"id":7,"time":20,"connector":"a","action":"changed","user":"ops","changed_secrets":["p"],"#,
+        r#""before":{"offset":3,"change":{"version":2,"time":10,"outside":true},"config":{"x":"1"}},"#,
+        r#""after":{"offset":9,"change":{"version":3,"time":20},"config":{"x":"2","p":"[hidden]"}}}"#
+    ),
+    r#"{"v":1,"id":8,"time":25,"connector":"a","action":"failed","task":0,"summary":"task 0 failed"}"#,
+    concat!(
+        r#"{"v":1,"id":9,"time":40,"connector":"a","action":"copy","#,
+        r#""before":{"offset":12,"change":{"version":4,"time":30,"restored_version":2},"config":{"x":"1"}}}"#
+    ),
+    concat!(
+        r#"{"v":1,"id":10,"time":40,"connector":"a","action":"copy","#,
+        r#""deletion":{"offset":15,"change":{"version":4,"time":40}}}"#
+    ),
+];
 /// Key stores created with keytool.
 const KEY_STORES: [&[u8]; 2] = [
     include_bytes!("../../../crates/keystores/testdata/key.jks"),
@@ -152,6 +182,14 @@ pub fn for_decoder(name: &str) -> Vec<Vec<u8>> {
         }
         "java_frames" => frames(),
         "topics" => topics(),
+        "config_headers" => {
+            CONFIG_HEADERS.iter().map(|(name, value)| joined(name.as_bytes(), value.as_bytes())).collect()
+        }
+        "replay_progress" => {
+            let rest = r#""positions":{"0":8},"counts":{"written":3,"rejected":2,"duplicates":1},"outcome":"failed""#;
+            vec![format!(r#"{{"request":{REPLAY_REQUEST},{rest},"reason":"r","updated_ms":6}}"#).into()]
+        }
+        "history" => vec![HISTORY.join("\n").into()],
         "offset_file" => {
             let (key, offset) = offset();
             let entries = BTreeMap::from([(key, offset.clone()), (Bytes::from_static(b"[]"), offset)]);

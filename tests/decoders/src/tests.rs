@@ -5,9 +5,11 @@ use std::thread;
 
 use connect_api::Bytes;
 use connect_backend::embedded;
+use connect_history::page_of_records;
 use connect_postgres_cdc::connector::decode_key;
 use connect_postgres_cdc::stream;
 use connect_schema_registry::{avro, json_schema, protobuf};
+use connect_storage::replays::ReplayProgress;
 use connect_test_size::seeds;
 use fastrand::Rng;
 
@@ -128,11 +130,13 @@ fn samples_are_valid() {
     for_each_decoder(|decoder| samples::for_decoder(decoder.name).iter().for_each(|input| check(decoder, input)));
     assert_eq!(stream::decode(&samples::for_decoder("changes")[0]).unwrap().len(), samples::CHANGES.len() + 1);
     type IsValid = fn(&[u8]) -> bool;
-    let is_valid: [(&str, IsValid); 8] = [
+    let is_valid: [(&str, IsValid); 10] = [
         ("access_files", |input| {
             let entries = connect_config::settings_file::parse(input).unwrap().props;
             connect_access::Rules::parse(&entries).is_ok() || connect_access::Users::parse(&entries).is_ok()
         }),
+        ("replay_progress", |input| ReplayProgress::decode(std::str::from_utf8(input).unwrap()).is_some()),
+        ("history", |input| page_of_records(&mut input.split(|byte| *byte == b'\n'), 9).entries.len() == 5),
         ("java_frames", |input| connect_java_host::read_frame(Bytes::copy_from_slice(input)).is_ok()),
         ("changed_rows", |input| {
             let (column, text) = super::split_input(input);
@@ -149,6 +153,9 @@ fn samples_are_valid() {
             assert!(is_valid(input), "sample {index} of {name}");
         }
     }
+    let headers = samples::for_decoder("config_headers");
+    assert_eq!(super::fold_header(&headers[0]).last_version("b"), 3);
+    assert!(super::fold_header(&headers[1]).replay("a").is_some());
     let order = samples::order();
     let (schema, record) = avro::encode(&order).unwrap();
     assert_eq!(avro::decode(&schema, record.into()).unwrap().value.to_string(), order.value.to_string());
@@ -174,6 +181,35 @@ fn omitted_fields_use_bounded_memory() {
     super::check("json_converter", format!(r#"{{"schema":{connect_schema},"payload":{records}}}"#).as_bytes());
     super::check("schema_content", format!("{connect_schema}\0{records}").as_bytes());
     super::check("json_schema", format!("{json_schema_text}\0{records}").as_bytes());
+}
+
+/// The history's index has a limit of 64 MiB, which counts estimates of its overhead.
+#[test]
+#[ignore = "slow: runs in .ci/full"]
+fn large_history_uses_bounded_memory() {
+    const PEAK_BYTES_MAX: usize = 80 << 20;
+    // A year with a monthly change and a weekly event for 2,000 connectors, and one with short-lived connectors.
+    for (connectors, records, settings) in [(2_000, 128_000, 30), (usize::MAX, 200_000, 1)] {
+        let config: Vec<_> = (0..settings).map(|at| format!(r#""some.setting.{at}":"{}""#, "v".repeat(30))).collect();
+        let config = config.join(",");
+        let record = |time: usize| {
+            let version =
+                |time| format!(r#"{{"offset":1,"change":{{"version":1,"time":{time}}},"config":{{{config}}}}}"#);
+            let fields = match time / 2_000 % 5 {
+                0 => {
+                    format!(r#""changed","before":{},"after":{}"#, version(time.saturating_sub(10_000)), version(time))
+                }
+                _ => r#""restarted","summary":"restarted task 0""#.to_owned(),
+            };
+            let connector = time % connectors;
+            format!(r#"{{"id":1,"time":{time},"connector":"connector-{connector}","user":"ops","action":{fields}}}"#)
+        };
+        let records: Vec<_> = (0..records).map(record).collect();
+        let read = || assert_eq!(page_of_records(&mut records.iter().map(String::as_bytes), 50).entries.len(), 50);
+        let peak = super::memory::peak_bytes(read);
+        println!("{} records: {} MiB", records.len(), peak >> 20);
+        assert!(peak <= PEAK_BYTES_MAX, "{peak}");
+    }
 }
 
 #[test]
