@@ -64,10 +64,15 @@ fn fetch_blocking(
     let remaining = || deadline.saturating_duration_since(Instant::now());
     // The first attempt gets only half of the timeout, to leave time for the retry: a request to a dead leader blocks
     // until it times out, and librdkafka does not look up the new leader in the meantime.
-    if let ListOffsetsOutcome::Found(offsets) = client.list_offsets_blocking(partitions, spec, remaining() / 2)? {
-        return Ok(offsets);
+    match client.list_offsets_blocking(partitions, spec, remaining() / 2) {
+        Ok(ListOffsetsOutcome::Found(offsets)) => return Ok(offsets),
+        Ok(ListOffsetsOutcome::Stale(_)) => refresh_metadata_blocking(client, partitions, remaining())?,
+        // The client caches a denial, and would repeat it for minutes after the ACL has been granted.
+        Err(denial @ BackendError::Rejected(_)) if partitions.windows(2).all(|pair| pair[0].topic == pair[1].topic) => {
+            refresh_metadata_blocking(client, partitions, remaining()).map_err(|_| denial)?
+        }
+        Err(error) => return Err(error),
     }
-    refresh_metadata_blocking(client, partitions, remaining())?;
     match client.list_offsets_blocking(partitions, spec, remaining())? {
         ListOffsetsOutcome::Found(offsets) => Ok(offsets),
         ListOffsetsOutcome::Stale(error) => Err(error),
