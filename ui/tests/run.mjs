@@ -27,14 +27,19 @@ function findTests(directory) {
   });
 }
 
-/** Makes each file a suite, so that its hooks apply only to its own tests. */
+/**
+ * Makes each file a suite, so that its hooks apply only to its own tests. The outer suite is for Node 18, which
+ * runs a top-level `after` only once no child process is left.
+ */
 function testEntry(files) {
   const suites = files.map((file) => `describe(${JSON.stringify(file)}, () => { require('./${file}'); });`);
   return `
     import { after, describe } from 'node:test';
     import { stopShared } from './tests/support/shared';
-    after(stopShared);
-    ${suites.join('\n')}`;
+    describe('web UI', () => {
+      after(stopShared);
+      ${suites.join('\n')}
+    });`;
 }
 
 function plan(mode, options) {

@@ -49,7 +49,9 @@ export function moveStep(draft: Draft, kind: ChainKind, alias: string, by: -1 | 
   const aliases = aliasesOf(draft, kind);
   const from = aliases.indexOf(alias);
   if (from < 0 || aliases[from + by] === undefined) return draft;
-  return withAliases(draft, kind, aliases.toSpliced(from, 1).toSpliced(from + by, 0, alias));
+  aliases.splice(from, 1);
+  aliases.splice(from + by, 0, alias);
+  return withAliases(draft, kind, aliases);
 }
 
 /** Suggests an unused alias for a class, such as `maskField` for `MaskField$Value`. */

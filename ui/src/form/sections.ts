@@ -108,5 +108,5 @@ function rankOfConverter({ name }: Setting): number {
 }
 
 function sortBy<T>(items: T[], rank: (item: T) => number): T[] {
-  return items.toSorted((a, b) => rank(a) - rank(b));
+  return [...items].sort((a, b) => rank(a) - rank(b));
 }

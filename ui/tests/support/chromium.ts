@@ -12,12 +12,12 @@ const DISABLED_FEATURES = [
   'WebUIOmniboxFullPopup',
   'WebUIOmniboxPopup',
   'WebUIReloadButton',
-  // This list replaces Playwright's, which turns off these. Most of them would contact other hosts.
+  // These would contact other hosts, or are on Playwright's own list, which this one replaces.
   'AimEnabled',
-  'AvoidCorsURLLoaderRestartOnRedirect',
   'AvoidUnnecessaryBeforeUnloadCheckSync',
+  'BoundaryEventDispatchTracksNodeRemoval',
   'DestroyProfileOnBrowserClose',
-  'HttpsFirstBalancedModeAutoEnable',
+  'DialMediaRouteProvider',
   'HttpsUpgrades',
   'LensOverlay',
   'MediaRouter',
@@ -25,6 +25,8 @@ const DISABLED_FEATURES = [
   'OptimizationHints',
   'PaintHolding',
   'PreconnectToSearch',
+  'RenderDocument',
+  'Translate',
 ];
 
 /** Starts a headless Chromium that makes no requests of its own and resolves no host names. */
