@@ -33,7 +33,8 @@ export class Issuer {
   }
 
   close(): void {
-    this.server.close().closeAllConnections();
+    this.server.close();
+    this.server.closeAllConnections();
   }
 
   /** Returns a signed token. A negative lifetime gives one that has expired. */

@@ -32,6 +32,9 @@ export async function startProxy(workerUrl: string): Promise<ReverseProxy> {
   await once(server.listen(0, LOOPBACK), 'listening');
   return {
     url: `http://${LOOPBACK}:${(server.address() as AddressInfo).port}${PREFIX}`,
-    close: () => server.close().closeAllConnections(),
+    close() {
+      server.close();
+      server.closeAllConnections();
+    },
   };
 }
