@@ -79,7 +79,7 @@ pub fn run(registry: Registry, arguments: &Arguments) -> Result<()> {
             if let Some(source) = &source {
                 migration::check_connectors(&worker, source, backend.as_deref(), &runtime, &progress, &mut report);
             }
-            // A request to brokers that do not answer may still be blocking one of the runtime's threads.
+            // A request to brokers that do not respond may still be blocking one of the runtime's threads.
             runtime.shutdown_background();
         }
         Err(error) => report.checks.push(Check::failure(SETTINGS, error, "Correct the configuration")),

@@ -67,7 +67,7 @@ where
 
 fn record(event: &Event<'_>, enclosing_unit: Option<Unit>) {
     let (metadata, mut fields) = (event.metadata(), Fields::default());
-    // Audit lines hold addresses and refused requests, which viewers of the connector must not see.
+    // Audit lines hold addresses and rejected requests, which viewers of the connector must not see.
     let has_unit = enclosing_unit.is_some() || metadata.fields().field("connector").is_some();
     if !has_unit || metadata.target() == connect_access::audit::TARGET {
         return;

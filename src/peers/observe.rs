@@ -1,4 +1,4 @@
-//! Sends sealed queries to other workers, and caches the answers briefly. `service/observe.rs` defines the queries.
+//! Sends sealed queries to other workers, and caches the responses briefly. `service/observe.rs` defines the queries.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -25,13 +25,13 @@ use connect_tls::TlsClient;
 /// The endpoint that accepts a [`SealedQuery`].
 pub const OBSERVE_PATH: &str = "/cluster/observe";
 
-/// The maximum size of an answer.
+/// The maximum size of a response.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
-/// How long an answer is reused after it has arrived.
+/// How long a response is reused after it has arrived.
 const CACHE_TIME: Duration = Duration::from_secs(1);
 
-/// The maximum number of cached answers. Further queries are sent without caching.
+/// The maximum number of cached responses. Further queries are sent without caching.
 const CACHED_ANSWERS_MAX: usize = 1024;
 
 /// The maximum number of idle connections, to all workers together.
@@ -56,13 +56,13 @@ impl SealedQuery {
     }
 }
 
-/// A decoded answer, or the reason why there is none.
+/// A decoded response, or the reason why there is none.
 pub type Answer = Result<Arc<dyn Any + Send + Sync>, String>;
 
-/// An answer that may not have arrived yet, with the time of its arrival.
+/// A response that may not have arrived yet, with the time of its arrival.
 type PendingAnswer = Shared<BoxFuture<'static, (Instant, Answer)>>;
 
-/// The connections and cached answers of a worker that gathers from its peers.
+/// The connections and cached responses of a worker that gathers from its peers.
 #[derive(Default)]
 pub struct Observer {
     idle: Mutex<Vec<(Nonce, Instant, Connection)>>,
@@ -72,7 +72,7 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// Returns the worker's recent or pending answer to the same query, or else runs `fetch`. `fetch` must apply a
+    /// Returns the worker's recent or pending response to the same query, or else runs `fetch`. `fetch` must apply a
     /// timeout.
     pub async fn cached(&self, worker_id: &str, query: Vec<u8>, fetch: BoxFuture<'static, Answer>) -> Answer {
         let pending = {
@@ -95,7 +95,7 @@ impl Observer {
         pending.await.1
     }
 
-    /// Sends a query to the worker that joined with this nonce, and returns its answer. The caller must apply a
+    /// Sends a query to the worker that joined with this nonce, and returns its response. The caller must apply a
     /// timeout.
     pub async fn ask(
         &self,

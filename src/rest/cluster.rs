@@ -34,7 +34,7 @@ pub(super) async fn gossip(call: ApiCall) -> ApiResult {
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
-/// Answers a query from another worker. The query authenticates itself.
+/// Handles a query from another worker. The query authenticates itself.
 pub(super) async fn observe(call: ApiCall) -> ApiResult {
     let query = body::parse_object(&call.body, r#"{"sealed": "BASE64"}"#)?;
     Ok(with_body(StatusCode::OK, "application/octet-stream", call.service().observe(query).await?.into()))

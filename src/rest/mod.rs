@@ -7,8 +7,8 @@
 //! parse a request. `error` maps errors to status codes, and `extra_headers` adds the configured response headers.
 //! `server` manages sockets, timeouts and limits, and `handshake` wraps a connection in TLS. `origin` rejects requests
 //! from third-party web pages, `dry_run` parses the `dryRun` parameter, and `slots` limits the number of connections.
-//! `masking` and `visibility` remove what the caller may not see from responses, and `audit` logs writes and refusals.
-//! `ui` serves the files of the web UI.
+//! `masking` and `visibility` remove what the caller may not see from responses, and `audit` logs writes and
+//! rejected requests. `ui` serves the files of the web UI.
 //!
 //! Requests are never forwarded, because any worker accepts any write. HTTP/2 is deliberately not supported.
 

@@ -49,7 +49,7 @@ pub(super) async fn poll(call: ApiCall) -> ApiResult {
 pub(super) async fn trial(call: ApiCall) -> ApiResult {
     let trial = parse_trial(&call.body)?;
     if !matches!(trial.config, TrialConfig::Stored) {
-        // Whoever chooses the settings can read any topic, and can send the stored secrets anywhere.
+        // A caller who chooses the settings can read any topic, and can send the stored secrets anywhere.
         call.caller.require(Role::Edit, call.name())?;
     }
     let mask = call.secret_texts(call.name()).await?;

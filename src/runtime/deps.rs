@@ -39,7 +39,7 @@ pub struct Deps {
     pub replay_hosts: ReplayHosts,
     /// The history of connectors.
     pub history: History,
-    /// The user, connector and source of the looks at records that have recently been recorded in the history.
+    /// The user, connector and source of each record view that was recently added to the history.
     pub recent_views: parking_lot::Mutex<Throttle<(Option<String>, String, &'static str)>>,
     /// The installed plugins.
     pub registry: Registry,

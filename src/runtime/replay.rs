@@ -50,7 +50,7 @@ struct HostSlot {
 }
 
 impl ReplayHosts {
-    /// Makes the connector's host, if it is on this worker, look at the config topic again.
+    /// Makes the connector's host, if it is on this worker, check the config topic again.
     pub fn notify(&self, connector: &str) {
         if let Some(slot) = self.0.lock().get(connector) {
             slot.changed.send_replace(());

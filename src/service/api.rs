@@ -50,7 +50,7 @@ pub trait ManagementApi: Send + Sync {
     /// apart processes that have the same worker id.
     async fn can_reach_worker(&self, worker_id: String, nonce: u64) -> HerderResult<IndirectProbeResponse>;
 
-    /// Answers a query from a worker that is gathering rates, logs or the like. The answer is sealed too.
+    /// Handles a query from a worker that is gathering rates, logs or the like. The response is sealed too.
     async fn observe(&self, query: SealedQuery) -> HerderResult<Vec<u8>>;
 
     /// Summarizes the workers, and the health of the connectors that the caller may view.

@@ -25,7 +25,7 @@ pub(super) fn broker_error(error: &BackendError, summary: &str) -> HerderError {
     execution_error(format!("{summary}: {error}"), error.is_retriable())
 }
 
-/// Converts the error of an operation on a topic that the client chose. The brokers' refusal is then the client's error.
+/// Converts the error of an operation on a topic that the client chose. A broker rejection is a client error here.
 pub(super) fn topic_error(error: &BackendError, summary: &str) -> HerderError {
     use BackendError::{BatchTooLarge, LogTruncated, OffsetOutOfRange, RecordTooLarge, Rejected, TooFewBrokers};
     match error {

@@ -86,7 +86,7 @@ impl RequestContext {
         Ok(PendingEntry { context: self, time: wall_clock_ms(), task: None })
     }
 
-    /// Fails if the real request would probably be refused. Unlike that request, writes no test record.
+    /// Fails if the real request would probably be rejected. Unlike that request, writes no test record.
     pub(super) fn check_history_for_dry_run(&self) -> HerderResult<()> {
         let problem = self.deps.history.write_problem().filter(|_| self.deps.config.history.is_required);
         problem.map_or(Ok(()), |problem| Err(refusal(&problem)))
@@ -108,7 +108,7 @@ impl RequestContext {
         history.append(entry);
         if self.deps.config.history.is_required {
             // The request has taken effect, so it must not fail now. The entry stays queued, and further requests are
-            // refused until it has been stored.
+            // rejected until it has been stored.
             _ = history.flush().await;
         } else {
             history.settle().await;
@@ -124,8 +124,8 @@ impl RequestContext {
             self.deps.recent_views.lock().insert(key.clone(), entry.time);
             entry.record(&key.1, Action::RecordsViewed, &format!("viewed records from {source}")).await;
         }
-        // Nothing has been shown yet, so the request can still be refused if its entry, or that of an earlier look, is
-        // not stored.
+        // Nothing has been shown yet, so the request can still be rejected if the entry for this view or an
+        // earlier one is not stored.
         if self.deps.config.history.is_required {
             self.deps.history.flush().await.map_err(|problem| refusal(&problem))?;
         }

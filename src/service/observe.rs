@@ -18,7 +18,7 @@ use crate::peers::observe::{Answer, SealedQuery};
 use connect_gossip::EnvelopeKey;
 use connect_rest_model::MissingWorker;
 
-/// The queries that this worker answers.
+/// The queries that this worker handles.
 const QUERIES: &[(&str, AnswerFn)] = &[
     query::<super::checks::ClockReading>(),
     query::<super::checks::SelfCheck>(),
@@ -30,13 +30,13 @@ const QUERIES: &[(&str, AnswerFn)] = &[
     query::<super::tap::TapQuery>(),
 ];
 
-/// A query that each worker answers from its own state. It must be safe to repeat. Workers of different versions
-/// exchange queries and answers, so fields may only be added, with a default.
+/// A query that each worker serves from its own state. It must be safe to repeat. Workers of different versions
+/// exchange queries and responses, so fields may only be added, with a default.
 pub(super) trait Observation: Serialize + DeserializeOwned + Send + 'static {
     /// Identifies the query in [`QUERIES`]. It contains no line break.
     const KIND: &'static str;
 
-    /// Whether equal queries share an answer for a second.
+    /// Whether equal queries share a response for a second.
     const CACHED: bool = true;
 
     /// How long a worker may take before it is listed as missing.
@@ -44,13 +44,13 @@ pub(super) trait Observation: Serialize + DeserializeOwned + Send + 'static {
 
     type Answer: Serialize + DeserializeOwned + Send + Sync + 'static;
 
-    /// Answers on the queried worker. After an error, that worker is listed as missing, with the message.
+    /// Runs on the queried worker. After an error, that worker is listed as missing, with the message.
     fn answer(self, context: RequestContext) -> impl Future<Output = HerderResult<Self::Answer>> + Send;
 }
 
 /// The result of a query to several workers. Both lists are sorted by worker id.
 pub(super) struct Gathered<A> {
-    /// The worker ids with their answers.
+    /// The worker ids with their responses.
     pub(super) answers: Vec<(String, Arc<A>)>,
     pub(super) missing: Vec<MissingWorker>,
 }
@@ -106,7 +106,7 @@ impl RequestContext {
                 query.answer(context).await.map_err(|error| error.to_string())?
             } else {
                 let answer = context.ask_peer(&peer, &request).await.map_err(|error| format!("{error:#}"))?;
-                // The parser's message may quote the answer, which the caller may not be allowed to see.
+                // The parser's message may quote the response, which the caller may not be allowed to see.
                 serde_json::from_slice::<Result<_, String>>(&answer)
                     .map_err(|_| "its answer has an unknown format")??
             };
@@ -123,7 +123,7 @@ impl RequestContext {
         self.deps.observer.ask(&self.deps.tls_client, &key, (&member.rest_url, member.nonce), query).await
     }
 
-    /// Answers the query of another worker, and returns the sealed answer.
+    /// Handles a query from another worker, and returns the sealed response.
     pub(super) async fn answer_peer(&self, request: SealedQuery) -> HerderResult<Vec<u8>> {
         let rejected =
             || HerderError::Forbidden("the request was not sealed for this worker by a cluster member".into());

@@ -28,7 +28,7 @@ const NEWEST_TIMEOUT: Duration = Duration::from_secs(8);
 pub(super) type OffsetRanges = BTreeMap<TopicPartition, Range<i64>>;
 
 impl RequestContext {
-    /// Opens a reader like that of a sink's tasks. References in `connector` must be resolved.
+    /// Opens a reader like the one that a sink's tasks use. References in `connector` must be resolved.
     pub(super) fn sink_reader(&self, name: &str, connector: &Props) -> HerderResult<Box<dyn RecordReader>> {
         let invalid = |error: String| redact_secrets(HerderError::BadRequest(error));
         let consumer = clients::sink_consumer(&self.deps.config, name, connector);

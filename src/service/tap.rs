@@ -30,7 +30,7 @@ const WAIT_MAX: Duration = Duration::from_secs(7);
 /// The time limit for reading the content of rejected records from their topics.
 const CONTENT_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// A worker stops adding samples to a list in its answer once the list has this size.
+/// A worker stops adding samples to a list in its response once the list has this size.
 const LIST_MAX_BYTES: usize = 1 << 20;
 
 /// The options of `GET /connectors/{name}/tap`.

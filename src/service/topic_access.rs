@@ -163,7 +163,7 @@ impl RequestContext {
         if is_own || KAFKA_INTERNAL_TOPICS.contains(&name) { Err(internal_topic(name)) } else { Ok(()) }
     }
 
-    /// Fails if sources may not create topics, and nobody has been given more rights than they have.
+    /// Fails if sources may not create topics, and clients have no more permissions than sources do.
     fn check_topic_creation(&self, name: &str) -> HerderResult<()> {
         if self.deps.config.topic_creation_enable || allows_topic_changes(&self.deps.config) {
             return Ok(());
@@ -184,8 +184,8 @@ impl RequestContext {
         described.ok_or_else(|| HerderError::NotFound(format!("topic {name} does not exist")))
     }
 
-    /// Describes a topic, unless it is an internal one. Those of other clusters, and the offset topics of single
-    /// connectors, are recognized by their records.
+    /// Describes a topic, unless it is an internal one. Other clusters' internal topics and per-connector offset
+    /// topics are recognized by their records.
     async fn accessible_topic(&self, name: &str) -> HerderResult<TopicDescription> {
         self.check_topic_name(name)?;
         let topic = self.describe_topic(name).await?;

@@ -22,7 +22,7 @@ use connect_storage::records::{RawConfig, non_null_settings};
 use connect_storage::status_records::UnitId;
 use connect_tap::Step;
 
-/// The timeout is longer than that of the dry run itself, which can stop a JVM and report the cause.
+/// The timeout is longer than the dry run's own timeout, which can stop a JVM and report the cause.
 const TRIAL: PluginCall =
     PluginCall { activity: "processing the records", timeout: TRIAL_TIMEOUT.saturating_add(Duration::from_secs(6)) };
 

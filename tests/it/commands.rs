@@ -147,7 +147,7 @@ async fn a_deleted_connector_is_restored_with_a_secret_from_a_file() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn control_characters_in_names_settings_notes_and_records_are_printed_as_text() {
-    // The REST API refuses control characters in a name, but not those that reorder text.
+    // The REST API rejects control characters in a name, but not those that reorder text.
     const NAME: &str = "a\u{202e}b";
     const SHOWN_NAME: &str = r"a\u202eb";
     const TEXT: &str = "x\x1b]0;title\x07\u{9b}31m\u{2066}y";

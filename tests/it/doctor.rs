@@ -106,7 +106,7 @@ async fn frozen_worker_and_unreachable_brokers_are_named() {
     let group = WorkerGroup::start(2).await;
     let [first, second] = &group.workers[..] else { unreachable!() };
     first.eventually("the workers hear each other", async || check_cluster(first).await.code == 0).await;
-    // Let the cached answer of the second worker expire.
+    // Let the second worker's cached response expire.
     tokio::time::sleep(Duration::from_millis(1100)).await;
     second.signal("STOP").await;
     check_cluster(first).await.expect(3, &[&format!("FAIL  {} was not checked", second.id())]);

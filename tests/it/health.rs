@@ -243,7 +243,7 @@ async fn overview_of_2000_connectors_takes_less_than_a_second() {
 
     let (mut times, mut busy, mut idle) = (BTreeSet::new(), Duration::ZERO, Duration::ZERO);
     for _ in 0..ROUNDS {
-        // The pause lets the cached answers expire, and shows how much CPU time the workers use anyway.
+        // The pause lets the cached responses expire, and shows how much CPU time the workers use anyway.
         let (before_pause, pause) = (cpu_time(&group), Duration::from_millis(1100));
         let_time_pass(pause).await;
         let (before, started_at) = (cpu_time(&group), Instant::now());

@@ -1,4 +1,4 @@
-//! Writes the audit log: one line under the target `audit` for each write, refusal and look at records.
+//! Writes the audit log: one line under the target `audit` for each write, rejected request and view of records.
 //!
 //! Everything that a client can influence is logged as a quoted field, so it cannot forge a line.
 
@@ -20,11 +20,11 @@ pub struct Request {
     pub is_dry_run: bool,
     /// `None` if the client disconnected before the response. A write may have taken effect nevertheless.
     pub status: Option<u16>,
-    /// Why the request was refused for its credentials, roles or origin.
+    /// Why the request was rejected for its credentials, roles or origin.
     pub refusal: Option<String>,
 }
 
-/// Logs a request, as a warning if it was refused.
+/// Logs a request, as a warning if it was rejected.
 pub fn record_request(caller: &Caller, request: &Request) {
     let (user, address) = (caller.name(), caller.address.map(display));
     let via = caller.method.map(SignInMethod::as_str);

@@ -112,7 +112,7 @@ impl Issuer {
     }
 
     fn fetch_if_older_than(&self, age: Duration, now: Instant) {
-        // Requests must not pile up behind an issuer that does not answer, because each of them holds a thread.
+        // Requests must not pile up behind an issuer that does not respond, because each of them holds a thread.
         let is_failing = self.cache.read().is_failing;
         let Some(_fetching) = (if is_failing { self.fetching.try_lock() } else { Some(self.fetching.lock()) }) else {
             return;

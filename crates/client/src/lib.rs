@@ -23,7 +23,7 @@ use worker_url::WorkerUrl;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a worker may take to answer `GET /` before the next one is preferred.
+/// How long a worker may take to respond to `GET /` before the next one is preferred.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Large enough for the statuses of thousands of connectors with their stack traces.

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use crate::format::{now_ms, plural};
 use crate::{Console, UsageError, names};
 
-/// How long a command that follows a stream keeps trying while no worker answers.
+/// How long a command that follows a stream keeps trying while no worker responds.
 const MAX_OUTAGE: Duration = Duration::from_secs(300);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -63,7 +63,7 @@ pub(crate) fn select(client: &Client, patterns: &[String]) -> Result<Vec<String>
     names::select(patterns, &client.get::<Vec<String>>(&["connectors"])?)
 }
 
-/// Returns the only connector that matches `pattern`. If none does, it is taken as a name, which may be that of a
+/// Returns the only connector that matches `pattern`. If none does, it is taken as a name, which may belong to a
 /// deleted connector.
 pub(crate) fn select_one(client: &Client, pattern: &str) -> Result<String> {
     if !names::is_pattern(pattern) {
@@ -95,7 +95,7 @@ pub(crate) fn fetch_extension<T: DeserializeOwned>(client: &Client, command: &st
 
 /// Replaces the error of a `command` if its cause is that the worker does not know a path.
 pub fn explain_old_release(client: &Client, command: &str, error: anyhow::Error) -> anyhow::Error {
-    // A URL with a wrong path gets the same answer, even for the root.
+    // A URL with a wrong path gets the same response, even for the root.
     if error.downcast_ref().is_some_and(Error::is_unknown_path) && client.send(&Request::get(&[])).is_ok() {
         let url = client.url();
         return anyhow!("`{command}` needs a later release of connect-node than the worker at {url} runs; upgrade it");
@@ -103,7 +103,7 @@ pub fn explain_old_release(client: &Client, command: &str, error: anyhow::Error)
     error
 }
 
-/// Repeats a read until a worker answers, so that a command that follows a stream survives a restart of the workers.
+/// Repeats a read until a worker responds, so that a command that follows a stream survives a restart of the workers.
 pub(crate) fn fetch_patiently<T: DeserializeOwned>(client: &Client, console: &Console, request: &Request) -> Result<T> {
     let mut failing_since = None;
     loop {

@@ -13,7 +13,7 @@ use crate::format::{parse_duration, plural};
 use crate::wait::{self, Goal, Settled};
 use crate::{Connection, Console, Line, ProblemsFound, Style, Table, cluster};
 
-/// How long to repeat a request that a Java worker refuses during a rebalance.
+/// How long to repeat a request that a Java worker rejects during a rebalance.
 const MAX_REBALANCE: Duration = Duration::from_secs(60);
 const REBALANCE_DELAY: Duration = Duration::from_millis(500);
 
@@ -208,7 +208,7 @@ fn send_all(client: &Client, console: &Console, action: Action, note: Option<&st
     }
 }
 
-/// Sends a request again while it is refused with 409, which means that nothing was done.
+/// Sends a request again while it is rejected with 409, which means that nothing was done.
 fn send_between_rebalances(client: &Client, request: &Request) -> Result<(), Error> {
     let started = Instant::now();
     loop {

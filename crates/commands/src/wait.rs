@@ -57,7 +57,7 @@ impl Goal {
     }
 }
 
-/// Returns the status of the connector instance, followed by those of its tasks.
+/// Returns the status of the connector instance, followed by the task statuses.
 pub fn units(status: &ConnectorStatus) -> impl Iterator<Item = &UnitStatus> {
     std::iter::once(&status.connector).chain(status.tasks.iter().map(|task| &task.state))
 }
@@ -116,7 +116,7 @@ fn is_certain(goal: Goal, settled: &Settled, is_exact: bool, watched: Duration, 
 /// Reads the present state. Also returns whether the cluster guarantees that its statuses do not predate the change.
 fn poll(client: &Client, names: &[String], goal: Goal) -> Result<(Settled, bool), Error> {
     let (mut current, mut is_exact) = (names.to_vec(), client.server_kind()? == ServerKind::ConnectNode);
-    // The statuses are read second, so they are at least as new as these answers.
+    // The statuses are read second, so they are at least as new as these responses.
     if goal == Goal::Reconfigured && is_exact {
         let request = Request::get(&["connectors"]).query("expand", "change");
         let connectors: BTreeMap<String, ExpandedConnector> = client.fetch(&request)?;
@@ -131,7 +131,7 @@ fn poll(client: &Client, names: &[String], goal: Goal) -> Result<(Settled, bool)
     Ok((Settled { statuses: statuses.into_values().collect(), pending }, is_exact))
 }
 
-/// Reads the statuses of the named connectors, and leaves out those that have none.
+/// Reads the statuses of the named connectors, and skips those that have none.
 pub fn read_statuses(client: &Client, names: &[String]) -> Result<BTreeMap<String, ConnectorStatus>, Error> {
     if names.len() > MAX_SINGLE_REQUESTS {
         let request = Request::get(&["connectors"]).query("expand", "status");

@@ -22,7 +22,7 @@ pub struct RequestId([u8; NONCE_BYTES]);
 pub struct EnvelopeKey(XChaCha20Poly1305);
 
 impl EnvelopeKey {
-    /// Derives the key. The arguments are those of [`GossipKeys::from_secret`](crate::GossipKeys::from_secret). A byte
+    /// Derives the key. Takes the same arguments as [`GossipKeys::from_secret`](crate::GossipKeys::from_secret). A byte
     /// order mark at the start of the secret is ignored.
     pub fn from_secret(secret: &str, group_id: &str) -> Self {
         let secret = secret.strip_prefix('\u{feff}').unwrap_or(secret);

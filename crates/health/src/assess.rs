@@ -50,7 +50,7 @@ impl Finding {
     }
 }
 
-/// Returns the health of a connector: that of its instance or task which comes first in [`Health::ALL`].
+/// Returns a connector's health. Of its instance and tasks, the one whose health is first in [`Health::ALL`] decides.
 pub fn assess(facts: &ConnectorFacts, criteria: Criteria) -> Assessment {
     let units = || std::iter::once(&facts.instance).chain(&facts.tasks);
     let findings: Vec<Finding> = units().map(|unit| assess_unit(unit, facts, criteria)).collect();

@@ -29,7 +29,7 @@ pub struct WorkerReport {
     pub access_hash: Option<u64>,
 }
 
-/// The report of each worker that has answered, by worker id.
+/// The report of each worker that has responded, by worker id.
 pub type Reports<'a> = [(&'a str, &'a WorkerReport)];
 
 /// Returns the checks of all workers, each finding once, followed by the checks that compare workers.
@@ -112,7 +112,7 @@ fn grouped<'a, V: Ord>(reports: &Reports<'a>, value: impl Fn(&WorkerReport) -> V
     (groups.len() > 1).then_some(groups)
 }
 
-/// Compares the wall clocks of the workers with that of `reference`, which asked for them between the times `asked_ms`
+/// Compares the workers' wall clocks with the clock of `reference`, which requested them between `asked_ms`
 /// and `answered_ms`. Only the part of a difference that this delay cannot explain counts.
 pub fn clocks(readings: &[(&str, i64)], reference: &str, asked_ms: i64, answered_ms: i64) -> Vec<Check> {
     let finding = |(worker, now_ms): &(&str, i64)| {

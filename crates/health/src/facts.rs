@@ -3,7 +3,7 @@
 use connect_rest_model::{ConnectorType, Health, LatestChange, UnitStatus};
 use serde::{Deserialize, Serialize};
 
-/// The input of [`assess`](crate::assess). Its texts appear in the results, so mask their secrets first.
+/// The input of [`assess`](crate::assess). Its strings appear in the results, so mask their secrets first.
 #[derive(Debug, Clone, Default)]
 pub struct ConnectorFacts {
     pub name: String,

@@ -1,4 +1,4 @@
-//! Keeps the recent log lines of a worker's connectors, and merges those of several workers.
+//! Keeps the recent log lines of a worker's connectors, and merges the lines from several workers.
 //!
 //! Each process numbers its lines. A cursor holds the last number seen from each process, so any worker can continue
 //! from it.
@@ -20,7 +20,7 @@ pub const LINES_MAX: usize = 1000;
 /// The maximum length of a message, in bytes.
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
 
-/// The approximate memory of a line apart from its texts.
+/// The approximate memory of a line apart from its strings.
 const LINE_OVERHEAD_BYTES: usize = 160;
 
 /// The size at which a worker ends a page of lines.

@@ -19,7 +19,7 @@ pub fn last_record_offset(state: &ClusterState, connector: &str) -> Option<i64> 
     current.or_else(|| state.deletion(connector).map(|deletion| deletion.offset))
 }
 
-/// Returns a copy of the record or tombstone that a change is about to replace. The arguments are those of
+/// Returns a copy of the record or tombstone that a change is about to replace. Takes the same arguments as
 /// [`next_change`]. `mask` returns the configuration to store, if there is one.
 pub fn copy_of_last_record(
     state: &ClusterState,

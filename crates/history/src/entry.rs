@@ -32,7 +32,7 @@ pub enum Action {
     OffsetsChanged,
     /// Dead letters were replayed.
     Replayed,
-    /// A user looked at the content of records.
+    /// A user viewed the content of records.
     RecordsViewed,
     Failed,
     Recovered,

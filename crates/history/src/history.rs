@@ -1,5 +1,5 @@
 //! Implements a worker's handle to the history: it queues entries, writes them in the background, and reads the topic
-//! when somebody asks for it.
+//! on demand.
 
 #[cfg(test)]
 mod tests;
@@ -165,7 +165,7 @@ impl History {
     /// needs none.
     pub async fn require_copy(&self, copy: Option<Entry>) -> Result<(), String> {
         let Some(copy) = copy.filter(|_| self.has_topic()) else { return self.check_writable().await };
-        // The copies of refused requests must not fill the queue.
+        // The copies of rejected requests must not fill the queue.
         if self.write_problem().is_some() {
             self.flush().await?;
         }

@@ -1,4 +1,4 @@
-//! Answers queries from the index and the config topic.
+//! Serves queries from the index and the config topic.
 //!
 //! A connector's *timeline* consists of its entries, and of the versions and deletions that have no entry of their own
 //! because they were written by a Java worker or their entry was lost. Such a change is known if it is the connector's

@@ -160,7 +160,7 @@ impl Drop for Writer {
     }
 }
 
-/// Clients with equal settings may be shared, so the client id must differ from that of the other internal topics.
+/// Clients with equal settings may be shared, so this topic must not use the other internal topics' client id.
 fn with_own_client_id(settings: &ClientSettings) -> ClientSettings {
     let mut settings = settings.clone();
     settings.entry("client.id".into()).or_default().push_str("-history");

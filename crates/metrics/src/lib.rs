@@ -239,7 +239,7 @@ impl TaskMetrics {
         self.latencies.batches.observe(duration);
     }
 
-    /// Records the duration of a `put` without records. It is left out of the histogram, where the empty calls of an
+    /// Records the duration of a `put` without records. It is omitted from the histogram, where the empty calls of an
     /// idle sink would hide the others.
     pub fn record_empty_put_duration(&self, duration: Duration) {
         self.batch_durations.add(duration, Instant::now());

@@ -35,7 +35,7 @@ pub struct Replay {
     /// The topic to use for records whose headers do not name their origin. Such records keep the partition and offset
     /// they have in the queue.
     pub topic: Option<String>,
-    /// Records with an earlier timestamp are left out.
+    /// Records with an earlier timestamp are skipped.
     since: Option<i64>,
     bounds: Mutex<ReplayBounds>,
     /// The partitions that still have records for the task's `put`.
@@ -125,7 +125,7 @@ impl Replay {
         Replay { queue, connector, group, topic, since: None, bounds, remaining, seen, outcomes }
     }
 
-    /// Leaves out the records whose timestamp is before `since`.
+    /// Skips the records whose timestamp is before `since`.
     #[must_use]
     pub fn since(self, since: Option<i64>) -> Self {
         Replay { since, ..self }

@@ -39,7 +39,7 @@ pub struct RequestedReplay {
     pub starts: QueueOffsets,
     /// The end offsets, exclusive.
     pub ends: QueueOffsets,
-    /// Records with an earlier timestamp are left out.
+    /// Records with an earlier timestamp are skipped.
     pub since: Option<i64>,
     /// The original topic of records that have no context headers.
     pub topic: Option<String>,

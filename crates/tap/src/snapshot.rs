@@ -119,7 +119,7 @@ impl Copier {
         copy
     }
 
-    /// Copies the leading items for which there is room.
+    /// Copies the leading items that fit in the remaining budget.
     fn list<T>(&mut self, items: &[T], copy: impl Fn(&mut Copier, &T) -> T) -> Vec<T> {
         let mut copies = Vec::new();
         for item in items {

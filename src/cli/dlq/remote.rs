@@ -20,7 +20,7 @@ use connect_rest_model::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long to keep asking for the progress of a replay while no worker answers.
+/// How long to keep polling the progress of a replay while no worker responds.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) fn run(client: &Client, command: &Command) -> Result<()> {

@@ -82,7 +82,7 @@ impl<'a> Logins<'a> {
         None
     }
 
-    /// Returns an admin client with the login of a connector's client. `prefix` is that of the settings to blame.
+    /// Returns an admin client with the credentials of a connector's client. `prefix` identifies the settings to blame.
     async fn log_in(
         &mut self,
         kind: ClientKind,

@@ -96,7 +96,7 @@ impl RequestContext {
                 drop(tokio::spawn(refresh.boxed()).await);
             }
         };
-        // The refresh goes on after a timeout, and the next call gets its result.
+        // The refresh continues after a timeout, and the next call gets its result.
         _ = timeout(wait, refresh).await;
         let counts = cache.counts.lock();
         let count = |name: &str| counts.get(name).filter(|count| count.checked_at.elapsed() < STALE_AGE_MAX)?.records;

@@ -28,7 +28,7 @@ use crate::service::herder_query::query_herder;
 use crate::service::reads::{connector_type, state_info};
 use crate::service::{HerderError, HerderResult, RequestContext, outage};
 
-/// How long a request waits for the herder. Without its answers, a stale status would look healthy.
+/// How long a request waits for the herder. Without its responses, a stale status would look healthy.
 const HERDER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a request waits for fresh counts of dead letters, before it uses the previous ones.

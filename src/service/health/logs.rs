@@ -16,7 +16,7 @@ use crate::service::{HerderResult, RequestContext};
 /// The pause between two rounds of a long poll.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The latest start of a long poll's last round. The poll then ends within 10 s even if a worker does not answer.
+/// The latest start of a long poll's last round. The poll then ends within 10 s even if a worker does not respond.
 const WAIT_MAX: Duration = Duration::from_secs(8);
 
 impl Observation for LogQuery {

@@ -15,7 +15,7 @@ use super::millis;
 use crate::service::observe::Observation;
 use crate::service::{HerderResult, RequestContext};
 
-/// How long an answer waits for the brokers' end offsets. A slower refresh continues, and the next answer has its
+/// How long a request waits for the brokers' end offsets. A slower refresh continues, and the next request gets its
 /// result.
 const LAG_WAIT: Duration = Duration::from_millis(250);
 

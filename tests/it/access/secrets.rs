@@ -58,7 +58,7 @@ async fn plant_in_configurations(fixture: &Fixture, server: SocketAddr) {
     fixture.wait_for("viewer", "/connectors/shop-sink/history", "failed").await;
 }
 
-/// Creates a source whose offsets and savepoint hold a password, like those of a source that names a URL.
+/// Creates a source whose offsets and savepoint hold a password, as happens when a source names a URL.
 async fn plant_in_offsets(fixture: &Fixture) {
     let file = format!("DIR/open/in?password={PLANTED}offset");
     let config = json!({"connector.class": "FileStreamSource", "topic": "t", "file": file});

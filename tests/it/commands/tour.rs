@@ -18,7 +18,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// What a shell block must do.
 struct Step {
-    /// A text that identifies the block.
+    /// A string that identifies the block.
     command: &'static str,
     code: i32,
     output: &'static [&'static str],

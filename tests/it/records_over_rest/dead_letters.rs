@@ -155,7 +155,7 @@ async fn waiting_replay_does_not_apply_its_offsets_to_another_queue() {
     node.until("the replay fails", async || has_status("failed", "has been deleted").await).await;
     assert_eq!(counts(&node, "a").await, json!([9, 9]));
 
-    // The new records have no context headers, so they could be those of the other sink.
+    // The new records have no context headers, so they could belong to the other sink.
     assert_fails(&node.url, "dlq replay --connector a", 1, "has no header with its original topic").await;
     node.delete("b").await;
     let replayed = output(&node.url, "dlq replay --connector a").await;

@@ -26,7 +26,7 @@ async fn batch_size(worker: &Worker, name: &str) -> Value {
     get(worker.url(), &format!("/connectors/{name}/config")).await["batch.size"].take()
 }
 
-/// Writes a sink whose name is also that of its topic.
+/// Writes a sink that has the same name as its topic.
 async fn put_sink(worker: &Worker, name: &str, converter: &str) {
     let config = [
         ("connector.class", "org.apache.kafka.connect.file.FileStreamSinkConnector"),

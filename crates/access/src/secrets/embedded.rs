@@ -15,7 +15,7 @@ const LABEL_BYTES_MAX: usize = 100;
 /// URL parameters that hold secrets, although the same words are harmless elsewhere.
 const SECRET_URL_PARAMETERS: [&str; 4] = ["key", "sig", "signature", "x-amz-signature"];
 
-/// Returns the positions of the literal secrets in a text, sorted and disjoint.
+/// Returns the positions of the literal secrets in `text`, sorted and disjoint.
 pub(super) fn secret_spans(text: &str) -> Vec<Range<usize>> {
     let references = references(text);
     // Overwrite the references, whose colons and slashes would be mistaken for those of a URL. Digits are valid in

@@ -42,7 +42,7 @@ pub fn validate(client: &Client, step: &mut Step) -> Result<(), Error> {
         Err(error) => Err(error),
     };
     let (errors, warnings): (Vec<String>, Vec<String>) = match result {
-        // Java answers 500 if the class is not installed.
+        // Java returns 500 if the class is not installed.
         Err(Error::Status { status: 400 | 404 | 413 | 500, message, .. }) | Err(Error::Invalid(message)) => {
             (error_lines(&step.masked(&message)), Vec::new())
         }

@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 /// How deep directories are searched.
 const DEPTH_MAX: usize = 16;
 
-/// The maximum number of directory entries that are looked at.
+/// The maximum number of directory entries to scan.
 const ENTRIES_MAX: usize = 200_000;
 
 /// The endings of files that probably hold a connector, but are not read.
@@ -39,7 +39,7 @@ pub struct Files {
     pub connectors: BTreeMap<String, Definition>,
     /// What could not be read. Each message starts with the path.
     pub errors: Vec<String>,
-    /// The files that were left out although they may hold a connector, with the reasons.
+    /// The files that were skipped although they may hold a connector, with the reasons.
     pub skipped: Vec<String>,
     /// The canonical paths seen so far, so that links lead neither to a loop nor to a duplicate.
     visited: BTreeSet<PathBuf>,
@@ -107,7 +107,7 @@ impl Files {
             if self.entry_count > ENTRIES_MAX {
                 return Err(format!("there are more than {ENTRIES_MAX} files; name the directory of the connectors"));
             }
-            // This leaves out `.git`, the lock files of editors, and `..data` in a mounted Kubernetes volume.
+            // This skips `.git`, the lock files of editors, and `..data` in a mounted Kubernetes volume.
             if !entry.file_name().as_encoded_bytes().starts_with(b".") {
                 paths.push(entry.path());
             }

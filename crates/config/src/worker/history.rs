@@ -13,7 +13,7 @@ const STORAGE_TOPICS: [&str; 3] = ["config.storage.topic", "offset.storage.topic
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistoryConfig {
     pub is_enabled: bool,
-    /// Whether requests are refused while their entries cannot be stored.
+    /// Whether requests are rejected while their entries cannot be stored.
     pub is_required: bool,
     pub topic: String,
 }

@@ -44,7 +44,7 @@ impl OffsetSpec {
         }
     }
 
-    /// Converts an element of the response, so that it is negative if and only if it has no answer.
+    /// Converts an element of the response, so that it is negative if and only if it holds no result.
     fn normalize(self, offset: i64) -> i64 {
         match self {
             OffsetSpec::Time(_) if offset == -1 => OffsetSpec::NO_RECORD,
