@@ -120,10 +120,13 @@ async fn run_demo(
     // Create the output file now rather than leaving it to the sink, so that it also exists after an interrupted start.
     let output = OpenOptions::new().create(true).append(true).open(&files.output);
     output.with_context(|| format!("cannot write {}", files.output.display()))?;
-    start_connectors(node.service(), [(SOURCE, source_config(&files)), (SINK, sink_config(&files))]).await?;
+    start_connector(node.service(), SOURCE, source_config(&files)).await?;
+    start_connector(node.service(), SINK, sink_config(&files)).await?;
     print_intro(program, arguments, node, &files)?;
     if !arguments.once {
-        start_connectors(node.service(), shop::connectors(directory)).await?;
+        for (name, config) in shop::connectors(directory) {
+            start_connector(node.service(), name, config).await?;
+        }
     }
     show_progress(node, &files, arguments.once).await
 }
@@ -233,17 +236,16 @@ fn sink_config(files: &DemoFiles) -> Config {
     ])
 }
 
-async fn start_connectors(service: &ConnectService, connectors: [(&str, Config); 2]) -> Result<()> {
-    for (name, config) in connectors {
-        let name = || name.to_owned();
-        let precondition = Precondition::default();
-        let put = service.put_config(name(), config, precondition);
-        put.await.with_context(|| format!("cannot create connector {}", name()))?;
-        // The connector may have been left paused in the previous run.
-        let resume = service.set_target_state(name(), TargetState::Started);
-        resume.await.with_context(|| format!("cannot start connector {}", name()))?;
+/// Starts a connector. An existing one keeps its configuration, and so the user's edits, if it uses the right file.
+async fn start_connector(service: &ConnectService, name: &str, config: Config) -> Result<()> {
+    let file = config.get("file").cloned().flatten().map(PathBuf::from);
+    if find_connector(service, name).await?.is_none_or(|existing| configured_file(existing) != file) {
+        let put = service.put_config(name.to_owned(), config, Precondition::default());
+        put.await.with_context(|| format!("cannot create connector {name}"))?;
     }
-    Ok(())
+    // The connector may have been left paused in the previous run.
+    let resume = service.set_target_state(name.to_owned(), TargetState::Started);
+    resume.await.with_context(|| format!("cannot start connector {name}"))
 }
 
 async fn wait_until_ready(node: &Node) -> Result<()> {
