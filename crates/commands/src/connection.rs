@@ -18,9 +18,9 @@ const MAX_PEM_BYTES: u64 = 4 << 20;
 #[derive(Clone, Default, clap::Args)]
 #[group(skip)]
 pub struct Connection {
-    /// REST URL of a worker. Defaults to CONNECT_NODE_URL, or else http://localhost:8083.
-    ///
-    /// Repeat the option, or separate URLs with commas, to fall back on other workers. To log in, set
+    // A second paragraph would switch the whole `--help` to clap's long layout, which scripts may not expect.
+    /// REST URL of a worker. Defaults to CONNECT_NODE_URL, or else to http://localhost:8083 if the command needs a
+    /// worker. Repeat the option, or separate URLs with commas, to fall back on other workers. To log in, set
     /// CONNECT_NODE_TOKEN or write http://USER:PASSWORD@HOST:PORT. Other users of this machine can see options, so put
     /// a URL with a password in CONNECT_NODE_URL.
     #[arg(long = "url", value_name = "URL", global = true, help_heading = "Connection")]
