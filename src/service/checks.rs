@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use connect_config::providers::hide;
 use connect_health::checks::{self, WorkerReport};
-use connect_rest_model::{Check, ClusterChecks};
+use connect_rest_model::{Check, CheckOutcome, ClusterChecks};
 use connect_storage::records::non_null_settings;
 use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
@@ -94,11 +94,15 @@ impl RequestContext {
 
     async fn check_self(&self) -> HerderResult<WorkerReport> {
         let mut checks = kafka::within(BROKER_TIMEOUT, BROKERS, self.check_brokers().boxed()).await;
+        let reaches_brokers = checks.iter().all(|check| check.outcome == CheckOutcome::Ok);
         if let Err(reason) = query_herder(&self.stores.herder, GetHealth).await? {
             let remedy = "If this lasts, look for the cause in the worker's log";
             checks.push(Check::failure("workers", format!("the worker runs no tasks: {reason}"), remedy));
         }
-        checks.extend(self.check_transactions());
+        // Without the brokers, the outcome of earlier writes says nothing about the next one.
+        if reaches_brokers {
+            checks.extend(self.check_transactions());
+        }
         checks.extend(self.check_plugins());
         checks.extend(self.check_access());
         checks.extend(self.check_history_writes());
