@@ -51,8 +51,8 @@ enum Command {
     /// Send the records in a dead letter queue to their connector again.
     ///
     /// Fix the cause first, because records that fail again return to the queue. With --url, the worker that runs
-    /// task 0 replays them, and goes on if this command is interrupted. Without it, the connector runs in this process,
-    /// so the systems it writes to must be reachable from here.
+    /// task 0 replays them, and continues if this command is interrupted. Without it, the connector runs in this
+    /// process, so the systems it writes to must be reachable from here.
     Replay(replay::Arguments),
 }
 

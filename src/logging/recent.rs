@@ -155,7 +155,7 @@ mod tests {
         capture_log("debug", || {
             tracing::info!("about the worker");
             tracing::warn!(connector = "ring", unit = %"ring-2", wait_ms = 5_u64, "restarting");
-            tracing::info!(target: connect_access::audit::TARGET, connector = "ring", "refused");
+            tracing::info!(target: connect_access::audit::TARGET, connector = "ring", "rejected");
             let _task = tracing::error_span!("task", connector = "ring", task = 1_u32).entered();
             tracing::error!(phase = %"put", message = "disk full", "failed");
             tracing::info!(target: JAVA_PLUGIN_TARGET, logger = "a.Task", "started");

@@ -110,7 +110,7 @@ impl Observer {
         let (id, envelope) = key.seal_request(nonce.0, query)?;
         let body = Bytes::from(serde_json::to_vec(&SealedQuery { sealed: STANDARD.encode(envelope) })?);
         match self.post(client, url, nonce, body).await? {
-            (StatusCode::OK, answer) => key.open_response(id, &answer).context("its answer is not authentic"),
+            (StatusCode::OK, answer) => key.open_response(id, &answer).context("its response is not authentic"),
             (StatusCode::NOT_FOUND | StatusCode::UNAUTHORIZED, _) => {
                 self.unsupported.lock().push((nonce, Instant::now()));
                 bail!(UNSUPPORTED)

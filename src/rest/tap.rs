@@ -22,7 +22,7 @@ const DEFAULT_WAIT_MS: u64 = 5000;
 const DEFAULT_RECORDS: usize = 10;
 const RECORDS_MAX: usize = 100;
 
-/// [`TrialRequest`](connect_rest_model::TrialRequest), with settings that are parsed like those of any other request.
+/// [`TrialRequest`](connect_rest_model::TrialRequest), with settings that are parsed as in any other request.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TrialBody {

@@ -161,7 +161,7 @@ impl RequestContext {
     pub(super) fn with_history_warning(&self, message: String) -> String {
         let Some(problem) = self.deps.history.write_problem() else { return message };
         let consequence = match self.deps.config.history.is_required {
-            true => "Changes are refused",
+            true => "Changes are rejected",
             false => "Changes are missing from the history",
         };
         format!("{}. {consequence}, because {problem}.", message.trim_end_matches('.'))

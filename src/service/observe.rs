@@ -108,7 +108,7 @@ impl RequestContext {
                 let answer = context.ask_peer(&peer, &request).await.map_err(|error| format!("{error:#}"))?;
                 // The parser's message may quote the response, which the caller may not be allowed to see.
                 serde_json::from_slice::<Result<_, String>>(&answer)
-                    .map_err(|_| "its answer has an unknown format")??
+                    .map_err(|_| "its response has an unknown format")??
             };
             Answer::Ok(Arc::new(answer))
         };
@@ -153,5 +153,5 @@ impl RequestContext {
 
 async fn with_timeout(limit: Duration, fetch: BoxFuture<'static, Answer>) -> Answer {
     let answer = tokio::time::timeout(limit, fetch).await;
-    answer.unwrap_or_else(|_| Err(format!("it did not answer within {} s", limit.as_secs_f32())))
+    answer.unwrap_or_else(|_| Err(format!("it did not respond within {} s", limit.as_secs_f32())))
 }

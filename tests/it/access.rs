@@ -164,8 +164,8 @@ async fn lists_show_only_permitted_connectors_and_writes_are_audited() {
     assert_eq!(fixture.put_config("team", "shop-a", config).await.status, 200);
     for parts in [
         &["user=\"ci\"", "address=127.0.0.1", "method=\"POST\"", "connector=\"web-a\"", "status=201"][..],
-        &["refused", "user=\"team\"", "method=\"DELETE\"", "status=403", "the role edit"],
-        &["refused", "user=\"anonymous\"", "status=401", "invalid token"],
+        &["rejected", "user=\"team\"", "method=\"DELETE\"", "status=403", "the role edit"],
+        &["rejected", "user=\"anonymous\"", "status=401", "invalid token"],
         &["user=\"team\"", "method=\"PUT\"", "status=200"],
     ] {
         assert!(fixture.is_audited(parts), "{parts:?}\n{}", fixture.worker.log_tail());

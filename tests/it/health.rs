@@ -200,7 +200,7 @@ async fn series_add_up_all_workers_and_a_frozen_worker_is_missing() {
     let elapsed = started_at.elapsed();
     group.workers[2].signal("CONT").await;
     let missing = Vec::from_iter(overview.missing.iter().map(|it| (&*it.worker_id, &*it.reason)));
-    assert!(missing.contains(&(group.workers[2].id(), "it did not answer within 1 s")), "{overview:?}");
+    assert!(missing.contains(&(group.workers[2].id(), "it did not respond within 1 s")), "{overview:?}");
     assert!(elapsed < Duration::from_secs(3), "{elapsed:?}");
 }
 

@@ -103,6 +103,31 @@ async fn prints_the_ui_address_and_keeps_a_pipeline_running() {
 }
 
 #[tokio::test]
+async fn later_run_keeps_edits_and_resumes_the_pipeline() {
+    let (root, port) = (tempfile::tempdir().unwrap(), free_port().to_string());
+    let orders = || std::fs::read_to_string(root.path().join("quickstart-shop.txt")).unwrap_or_default();
+    let send = |method: &str, resource: &str, body: &str| {
+        let url = format!("http://127.0.0.1:{port}/connectors/quickstart-shop-sink/{resource}");
+        let options = ["-fsS", "--noproxy", "*", "-H", "Content-Type: application/json", "-X", method, "-d", body];
+        Command::new("curl").args(options).arg(url).output().unwrap().status.success()
+    };
+    let mut child = quickstart(root.path(), &["--port", &port]).spawn().unwrap();
+    holds_within(WAIT_TIMEOUT, async || !orders().is_empty()).await;
+    // The sink is stopped first, so only the next run can write an order with the new mask.
+    let is_edited = send("PUT", "stop", "") && send("PATCH", "config", r#"{"transforms.mask.replacement": "edited"}"#);
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert!(is_edited);
+
+    std::fs::write(root.path().join("quickstart-shop.txt"), "").unwrap();
+    let mut child = quickstart(root.path(), &[]).spawn().unwrap();
+    holds_within(WAIT_TIMEOUT, async || orders().ends_with('\n')).await;
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert!(orders().contains("user_id=edited") && !orders().contains("user_id=***"), "{}", orders());
+}
+
+#[tokio::test]
 async fn dlq_command_finds_quickstart_without_settings() {
     let root = tempfile::tempdir().unwrap();
     let list = || Command::new(binary()).args(["dlq", "list"]).current_dir(&root).output().unwrap();

@@ -33,7 +33,7 @@ pub fn record_request(caller: &Caller, request: &Request) {
     let dry_run = request.is_dry_run.then_some(true);
     if let Some(reason) = request.refusal.as_deref() {
         tracing::warn!(
-            target: TARGET, user, via, address, forwarded_for, method, path, connector, status, reason, "refused"
+            target: TARGET, user, via, address, forwarded_for, method, path, connector, status, reason, "rejected"
         );
     } else {
         let outcome = if status.is_some() { "handled" } else { "disconnected" };

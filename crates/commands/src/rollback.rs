@@ -94,7 +94,7 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
     let progress = console.progress("Saving the earlier version");
     let done: RollbackResponse = match client.fetch(&request) {
         Err(error) if error.status() == Some(412) => {
-            bail!("{name} was changed in the meantime, so it was not rolled back; look at its history, and try again")
+            bail!("{name} was changed in the meantime, so it was not rolled back; check its history, and try again")
         }
         result => result?,
     };

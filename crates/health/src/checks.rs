@@ -123,7 +123,7 @@ pub fn clocks(readings: &[(&str, i64)], reference: &str, asked_ms: i64, answered
             CLOCK_WARNING_MS.. => CheckOutcome::Warning,
             _ => return None,
         };
-        let message = format!("the clock of {worker} is {} s {direction} that of {reference}", difference / 1000);
+        let message = format!("the clock of {worker} is {} s {direction} the clock of {reference}", difference / 1000);
         Some(Check::new("clocks", outcome, message, "Synchronize the clocks of the workers and brokers with NTP"))
     };
     Check::or_ok("clocks", readings.iter().filter_map(finding))
@@ -190,8 +190,8 @@ mod tests {
     fn a_slow_answer_is_not_a_wrong_clock() {
         let readings = [("a", 100_000), ("b", 109_000), ("c", 115_000), ("d", 40_000)];
         let expected = [
-            "Warning [] the clock of c is 5 s ahead of that of a",
-            "Failure [] the clock of d is 60 s behind that of a",
+            "Warning [] the clock of c is 5 s ahead of the clock of a",
+            "Failure [] the clock of d is 60 s behind the clock of a",
         ];
         assert_eq!(problems(clocks(&readings, "a", 100_000, 110_000)), expected);
     }

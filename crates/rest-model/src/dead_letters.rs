@@ -145,7 +145,7 @@ pub struct ReplayRequest {
     /// Start at this offset in each partition of the queue, even if the records have been replayed before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<i64>,
-    /// Leave out the records with an earlier timestamp.
+    /// Skip the records with an earlier timestamp.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<i64>,
     /// The original topic of records that have no context headers. It defaults to the connector's topic, if the

@@ -22,7 +22,7 @@ pub struct TapResponse {
     pub cursor: String,
     /// The running tasks that are being sampled.
     pub tasks: Vec<u32>,
-    /// The workers that did not answer. Their tasks are not sampled.
+    /// The workers that did not respond. Their tasks are not sampled.
     pub missing: Vec<MissingWorker>,
 }
 
@@ -152,6 +152,6 @@ pub struct TrialResponse {
     pub steps: Vec<String>,
     /// One entry per record.
     pub results: Vec<RecordTrace>,
-    /// The workers that did not answer, if the records came from the tap.
+    /// The workers that did not respond, if the records came from the tap.
     pub missing: Vec<MissingWorker>,
 }

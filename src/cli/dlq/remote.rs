@@ -156,7 +156,7 @@ fn replay(client: &Client, console: &Console, options: &ReplayArguments) -> Resu
         console.line(describe(&status))?
     }
     if result.left_out > 0 && status.state == ReplayState::Completed {
-        console.note(format!("Left out {}; --from 0 selects them again.", plural(result.left_out as usize, "record")));
+        console.note(format!("Skipped {}; --from 0 selects them again.", plural(result.left_out as usize, "record")));
     }
     match status.state {
         ReplayState::Failed | ReplayState::Cancelled => bail!(
@@ -185,7 +185,7 @@ fn wait_for_end(client: &Client, console: &Console, path: &[&str], mut status: R
             Ok(latest) if latest.id == status.id => (status, answered_at) = (latest, Instant::now()),
             Err(error) if error.is_temporary() && answered_at.elapsed() < OUTAGE_TIMEOUT => {}
             Err(error) if error.status() != Some(404) => {
-                return Err(error).context("the replay goes on, but its progress is unknown; check it with --status");
+                return Err(error).context("the replay continues, but its progress is unknown; check it with --status");
             }
             // The connector was stopped or deleted before the replay began, or another replay has followed it.
             _ => bail!("the replay is no longer the connector's latest; see what is left with `dlq list`"),

@@ -59,7 +59,7 @@ pub struct Arguments {
 #[derive(Debug, Default, PartialEq, clap::Args)]
 #[command(next_help_heading = "With --url")]
 pub struct RemoteOptions {
-    /// Leave out the records whose timestamp is before this time, such as 10m (ago) or 14:02. They then count as
+    /// Skip the records whose timestamp is before this time, such as 10m (ago) or 14:02. They then count as
     /// replayed.
     #[arg(long, value_name = "TIME", value_parser = connect_commands::format::parse_time)]
     pub since: Option<i64>,
@@ -78,7 +78,7 @@ pub struct RemoteOptions {
     /// Cancel the replay that is in progress.
     #[arg(long, group = "action")]
     pub cancel: bool,
-    /// Do not ask for confirmation if records are left out.
+    /// Do not ask for confirmation if records are skipped.
     #[arg(long, short)]
     pub yes: bool,
     /// Print JSON.

@@ -37,7 +37,7 @@ pub enum MissingTopic {
 /// Runs the checks of one subject, and reports a failure if they take too long.
 pub async fn within(limit: Duration, name: &str, checks: BoxFuture<'_, Vec<Check>>) -> Vec<Check> {
     tokio::time::timeout(limit, checks).await.unwrap_or_else(|_| {
-        let message = format!("the brokers did not answer the check of the {name} within {} s", limit.as_secs());
+        let message = format!("the brokers did not respond to the check of the {name} within {} s", limit.as_secs());
         vec![Check::failure(name, message, NO_ANSWER_REMEDY)]
     })
 }
@@ -183,7 +183,7 @@ pub async fn history(admin: &dyn TopicAdmin, config: &WorkerConfig) -> Vec<Check
 /// Reports that the history cannot be kept, which stops changes only under `history.required`.
 pub fn no_history(config: &WorkerConfig, cause: &str, remedy: &str) -> Check {
     let (outcome, effect) = match config.history.is_required {
-        true => (CheckOutcome::Failure, "changes are refused, because history.required is set and"),
+        true => (CheckOutcome::Failure, "changes are rejected, because history.required is set and"),
         false => (CheckOutcome::Warning, "changes are not recorded in the history, because"),
     };
     Check::new(HISTORY, outcome, format!("{effect} {cause}"), remedy)

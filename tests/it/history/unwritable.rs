@@ -16,7 +16,7 @@ use crate::acl;
 use crate::support::node::{Setup, WAIT_TIMEOUT};
 use crate::support::process::{Worker, holds_within};
 
-/// A backend that refuses to open the writer of the history until that is allowed.
+/// A backend that fails to open the history writer until that is allowed.
 struct DeniesHistory {
     backend: Arc<dyn Backend>,
     is_allowed: AtomicBool,
@@ -83,9 +83,9 @@ async fn required_history_refuses_changes_until_it_is_writable() {
         let refusal = expect(503, &strict.url, method, path, body).await.to_string();
         assert!(refusal.contains("history.required") && refusal.contains("not authorized"), "{refusal}");
     }
-    assert!(health_message(&strict.url).await.contains("Changes are refused"));
+    assert!(health_message(&strict.url).await.contains("Changes are rejected"));
     let checks = get(&strict.url, "/cluster/checks").await["checks"].to_string();
-    assert!(checks.contains("changes are refused, because history.required is set"), "{checks}");
+    assert!(checks.contains("changes are rejected, because history.required is set"), "{checks}");
 
     denying.is_allowed.store(true, Ordering::Relaxed);
     expect(200, &strict.url, "PATCH", "/connectors/a/config", Some(json!({"topic": "v"}))).await;

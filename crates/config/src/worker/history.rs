@@ -23,7 +23,7 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
     definition
         .define(key(ENABLE, Type::Boolean, "Whether the worker keeps the history of connectors.").default_value(true))
         .define(
-            key(REQUIRED, Type::Boolean, "Whether changes are refused while the history topic cannot be written.")
+            key(REQUIRED, Type::Boolean, "Whether changes are rejected while the history topic cannot be written.")
                 .default_value(false),
         )
         .define(

@@ -10,7 +10,7 @@ pub fn health() -> Vec<Operation> {
     let names = json!({"type": "array", "items": text(), "maxItems": 50});
     vec![
         Operation::new("GET /overview", "getOverview", "Get the health of all connectors and workers")
-            .details("Covers the connectors that the caller may view. Workers that do not answer are in `missing`.")
+            .details("Covers the connectors that the caller may view. Workers that do not respond are in `missing`.")
             .query("since", text(), "The `cursor` of an earlier response, to get only the rows that have changed.")
             .query("connectors", flag(true), "Whether to return the rows.")
             .returns(200, typed::<Overview>(), "The workers, the problems by cause, and one row per connector."),

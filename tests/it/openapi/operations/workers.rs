@@ -10,7 +10,7 @@ use crate::openapi::operation::{Body, Operation, choice, flag, text, typed};
 pub fn worker() -> Vec<Operation> {
     vec![
         Operation::new("GET /", "serverInfo", "Get the API version and the Kafka cluster id")
-            .returns(200, typed::<ServerInfo>(), "The version is that of the Kafka Connect API.")
+            .returns(200, typed::<ServerInfo>(), "`version` is the Kafka Connect API version.")
             .headers(&["Server"]),
         Operation::new("GET /health", "healthCheck", "Check whether the worker is ready")
             .returns(200, typed::<HealthResponse>(), "The worker is healthy.")
@@ -94,9 +94,9 @@ pub fn internal() -> Vec<Operation> {
         Operation::new("POST /cluster/gossip", "deliverGossip", "Deliver encrypted gossip where UDP is blocked")
             .body(object(frames), json!({"from": "127.0.0.1:8083", "udp_blocked": true, "frames": ["AAAA"]}))
             .empty(204, "The frames were queued. Those that cannot be decrypted are dropped."),
-        Operation::new("POST /cluster/observe", "answerQuery", "Answer an encrypted query from another worker")
+        Operation::new("POST /cluster/observe", "answerQuery", "Respond to an encrypted query from another worker")
             .details("The status is 403 if the query was not encrypted for this worker with the group's secret.")
             .body(object(json!({"sealed": base64})), json!({"sealed": "AAAA"}))
-            .returns(200, Body::Other("application/octet-stream"), "The encrypted answer."),
+            .returns(200, Body::Other("application/octet-stream"), "The encrypted response."),
     ]
 }

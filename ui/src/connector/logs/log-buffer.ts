@@ -15,7 +15,7 @@ export interface LogBuffer {
   cursor: string;
   /** Whether the next line follows a gap. */
   hasGap: boolean;
-  /** The workers that did not answer the latest request. */
+  /** The workers that did not respond the latest request. */
   missing: string[];
 }
 
