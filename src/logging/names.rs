@@ -9,7 +9,7 @@ const PROGRAM: &str = "connect_node";
 
 /// The components that are separate crates. Each logs under the target `connect_<name>`, for which
 /// `connect_node::<name>` is an alias.
-const CRATES: [&str; 32] = [
+const CRATES: [&str; 34] = [
     "access",
     "backend",
     "backoff",
@@ -20,6 +20,7 @@ const CRATES: [&str; 32] = [
     "config",
     "converters",
     "failpoints",
+    "file_formats",
     "gossip",
     "health",
     "history",
@@ -33,6 +34,7 @@ const CRATES: [&str; 32] = [
     "login",
     "metrics",
     "pipeline",
+    "object_store",
     "postgres_cdc",
     "record_json",
     "rest_model",

@@ -1,0 +1,37 @@
+//! Decides the paths of the files.
+
+use connect_api::{SinkRecord, TopicPartition};
+
+use crate::store::FileInfo;
+
+/// Assigns records to files. Records share a file if they are from the same Kafka partition and have the same *group*,
+/// which is usually a directory.
+pub trait Layout: Send + Sync {
+    /// Appends the record's group to `group`. `now` is the time in milliseconds since 1970. It is called for every
+    /// record. The error says why the record has no valid path.
+    fn group(&self, record: &SinkRecord, now: i64, group: &mut String) -> Result<(), String>;
+
+    /// Returns the path, without an extension, of the file that starts with `first`.
+    fn stem(&self, group: &str, first: &SinkRecord, now: i64) -> String;
+
+    /// Returns the path of a file from its stem, the offset of its last record and its extension.
+    fn path(&self, stem: &str, last_offset: i64, extension: &str) -> String;
+
+    /// Returns the record's time for `rotate.interval.ms`, in milliseconds since 1970.
+    fn record_time(&self, record: &SinkRecord, now: i64) -> Result<i64, String>;
+
+    /// Returns whether a file holds only the latest record of its group, as with one file for each key.
+    fn keeps_only_latest(&self) -> bool {
+        false
+    }
+
+    /// Returns the directory whose file names show how far a topic has been written, if the names have end offsets.
+    fn offsets_directory(&self, _topic: &str) -> Option<String> {
+        None
+    }
+
+    /// Returns the offset after the last record of a partition in a listing of [`Layout::offsets_directory`].
+    fn next_offset(&self, _partition: &TopicPartition, _files: &[FileInfo]) -> Option<i64> {
+        None
+    }
+}

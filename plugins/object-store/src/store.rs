@@ -1,0 +1,125 @@
+//! Defines the operations that the connectors need from a store, and opens the store that a configuration names.
+//!
+//! A path is relative to the root of the store, and its segments are separated by `/`. It is stored as it is, without
+//! further escaping. No method retries for long: the callers retry [`StoreErrorKind::Transient`] errors.
+//!
+//! Exactly-once delivery requires that a completed `put` is visible to every later `get` and `list`.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// How a caller should react to a failed request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StoreErrorKind {
+    /// The file or upload does not exist. A missing bucket is `Permanent` instead.
+    NotFound,
+    /// The request may succeed later, as after throttling, a network error or expired credentials. It may also have
+    /// taken effect.
+    Transient,
+    /// The user has to act, for example to create the bucket or to grant a permission.
+    Permanent,
+}
+
+/// A failed request. The message has the cause, the location and the remedy, and no secrets.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{message}")]
+pub struct StoreError {
+    pub kind: StoreErrorKind,
+    pub message: String,
+}
+
+impl StoreError {
+    pub fn new(kind: StoreErrorKind, message: impl Into<String>) -> Self {
+        StoreError { kind, message: message.into() }
+    }
+}
+
+pub type StoreResult<T> = Result<T, StoreError>;
+
+/// A file in a listing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileInfo {
+    pub path: String,
+    pub size: u64,
+    /// The time of the last change, in milliseconds since 1970.
+    pub modified: i64,
+}
+
+/// A file whose contents are durable but not visible yet. Any worker can publish it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StagedFile {
+    /// Where the file will be visible.
+    pub path: String,
+    /// The staging path that was passed to [`Store::start_upload`].
+    pub staging: String,
+    pub size: u64,
+    /// What else the store needs to publish the file, such as the ID of a multipart upload and those of its parts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub receipt: Vec<String>,
+}
+
+/// A bucket, container or directory tree.
+#[async_trait]
+pub trait Store: Send + Sync {
+    /// Returns the URL of a path, for messages.
+    fn url(&self, path: &str) -> String;
+
+    /// Creates or replaces a small file, atomically and durably.
+    async fn put(&self, path: &str, contents: Bytes) -> StoreResult<()>;
+
+    /// Reads a whole file or, if `range` is given, exactly those bytes.
+    async fn get(&self, path: &str, range: Option<Range<u64>>) -> StoreResult<Bytes>;
+
+    /// Lists the files in `directory` and all its subdirectories, sorted by path. With `after`, only greater paths are
+    /// listed. A directory that does not exist is empty.
+    async fn list(&self, directory: &str, after: Option<&str>) -> StoreResult<Vec<FileInfo>>;
+
+    /// Deletes files, with as few requests as possible. Files that do not exist are ignored.
+    async fn delete(&self, paths: &[String]) -> StoreResult<()>;
+
+    /// Returns the minimum size of every part of an upload but the last.
+    fn min_part_size(&self) -> usize;
+
+    /// Starts an upload that will be published at `path`. `staging` is a path that has never been used, at which the
+    /// store creates a file: a file system writes the data there, and an object store the ID of its multipart upload.
+    ///
+    /// A file system ignores `path`, so the file can be published under a name that is known only at the end.
+    async fn start_upload(&self, path: &str, staging: &str) -> StoreResult<Box<dyn Upload>>;
+
+    /// Makes a staged file visible atomically and durably, and replaces any file at its path. It is safe to repeat,
+    /// even concurrently, and takes effect at most once. It returns `NotFound` only if the upload no longer exists and
+    /// the file may never have been published. The staging path may remain until it is deleted.
+    async fn publish(&self, file: &StagedFile) -> StoreResult<()>;
+
+    /// Aborts the upload at a staging path unless it has been published, and deletes that path. It is safe to repeat.
+    async fn discard(&self, staging: &str) -> StoreResult<()>;
+}
+
+/// An upload in progress. Dropping it does not abort it.
+#[async_trait]
+pub trait Upload: Send + Sync {
+    /// Returns how many calls to [`Upload::write_part`] may run at once. They are started in the order of the parts.
+    fn max_concurrency(&self) -> usize;
+
+    /// Writes the part with the given number, counted from 0. After a transient error, the call is repeated with the
+    /// same arguments.
+    async fn write_part(&self, number: usize, contents: Bytes) -> StoreResult<()>;
+
+    /// Makes the parts durable and returns the [`StagedFile::receipt`]. After a transient error, the call is repeated.
+    async fn finish(&self) -> StoreResult<Vec<String>>;
+}
+
+/// Which store to open, and how to log in to it.
+#[derive(Clone)]
+pub struct StoreSettings {}
+
+impl StoreSettings {
+    /// Creates a client. It sends no request.
+    pub fn open(&self) -> connect_api::Result<Arc<dyn Store>> {
+        Err(connect_api::ConnectError::config("no store"))
+    }
+}
