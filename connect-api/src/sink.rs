@@ -42,6 +42,7 @@ pub struct SinkTaskContext {
 #[derive(Default)]
 struct ContextState {
     assignment: Vec<TopicPartition>,
+    topic_ids: BTreeMap<String, u128>,
     requests: SinkRequests,
     /// Whether the connector tolerates errors, or `None` if errant record reporting is disabled.
     tolerates: Option<bool>,
@@ -180,6 +181,12 @@ impl SinkTaskContext {
         self.lock().assignment.clone()
     }
 
+    /// Returns the ID of an assigned topic, or `None` if the brokers do not report one. The ID changes when the topic
+    /// is deleted and recreated, which a task must detect if it stores offsets outside Kafka. Java has no equivalent.
+    pub fn topic_id(&self, topic: &str) -> Option<u128> {
+        self.lock().topic_ids.get(topic).copied().filter(|id| *id != 0)
+    }
+
     /// Returns a reporter for records that the task cannot write.
     ///
     /// Returns `None` unless the connector has a dead letter queue (`errors.deadletterqueue.topic.name`) or logs errors
@@ -264,6 +271,11 @@ impl SinkTaskContext {
     /// Runtime use only. Sets the partitions assigned to this task.
     pub fn set_assignment(&self, assignment: Vec<TopicPartition>) {
         self.lock().assignment = assignment;
+    }
+
+    /// Runtime use only. Sets the IDs of the task's topics, where 0 means unknown.
+    pub fn set_topic_ids(&self, ids: BTreeMap<String, u128>) {
+        self.lock().topic_ids = ids;
     }
 }
 

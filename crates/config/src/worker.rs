@@ -142,6 +142,8 @@ pub struct WorkerConfig {
     pub task_stall_report: Duration,
     /// The age of a sink's oldest unwritten record above which the sink is behind.
     pub health_lag_max: Duration,
+    /// The memory that all object store sinks of the worker share for open files and uploads, in bytes.
+    pub object_store_memory: usize,
     /// Settings for worker discovery and failure detection.
     pub gossip: GossipConfig,
     /// Settings for the history of connectors.
@@ -304,6 +306,7 @@ impl WorkerConfig {
             task_stall_report: duration("task.stall.report.ms"),
             health_lag_max: duration("health.lag.max.ms"),
             gossip: gossip::parse(&config)?,
+            object_store_memory: config.long("object.store.memory.bytes") as usize,
             history: history::parse(&config)?,
             java: java::parse(&config)?,
             client: clients.worker,

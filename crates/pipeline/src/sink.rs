@@ -642,7 +642,7 @@ impl SinkLoop {
         // Remove the partitions before `close`, which may fail, so that the task's final commit cannot include them.
         progress.close_partitions(removed);
         self.dead_letters.drive_during(self.task.close(removed)).await?;
-        self.task.assign(progress.partitions());
+        self.task.assign(progress);
         Ok(())
     }
 
@@ -663,7 +663,7 @@ impl SinkLoop {
         }
         self.backoff.on_response();
         self.batch.report_positions(&self.partitions.progress, &opened);
-        self.task.assign(self.partitions.progress.partitions());
+        self.task.assign(&self.partitions.progress);
         self.task.open(&opened).await?;
         // Commit the start offsets early. Otherwise, if this worker dies, the next holder would apply
         // `auto.offset.reset` again and could skip records.

@@ -89,6 +89,9 @@ pub fn kill_plan(failpoint: Failpoint) -> Option<(u32, FailpointTrigger)> {
         ReleaseWrite | ReleaseWritten => (3, FailpointTrigger::Shutdown),
         LeaseLost | LeaseBack => (2, FailpointTrigger::Freeze),
         EvictWrite | EvictWritten => (0, FailpointTrigger::PeerDeath),
+        // The tests in `object_store` kill a worker at each of these.
+        FileClaim | FileClaimed | FileStage | FileStaged | FileCommit | FileCommitted | FilePublish | FilePublished
+        | FileCleanup => return None,
         WorkerActor | Herder | ConnectorActor | TaskActor | OffsetCommitter | StatusActor | ClusterActor
         | RestHandler => return None,
     };

@@ -34,10 +34,19 @@ pub fn definition() -> ConfigDef {
     let definition = define_timeouts(definition);
     let definition = define_listeners(definition);
     let definition = define_connector_features(definition);
+    let definition = definition.define(object_store_memory());
     let definition = super::rest::define(definition);
     let definition = super::gossip::define(definition);
     let definition = super::history::define(definition);
     super::java::define(definition)
+}
+
+fn object_store_memory() -> ConfigKey {
+    const MIB: i32 = 1 << 20;
+    let documentation = "The memory that all object store sinks of the worker share for open files and uploads.";
+    ConfigKey::new("object.store.memory.bytes", Type::Long, Importance::Low, documentation)
+        .default_value(i64::from(256 * MIB))
+        .validator(Validator::at_least(MIB))
 }
 
 /// Defines the settings of one internal topic. If `default_partitions` is `None`, the topic always has one partition

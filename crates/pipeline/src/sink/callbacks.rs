@@ -8,6 +8,7 @@ use connect_api::sink::{Offsets, SinkRequests};
 use connect_api::{ConnectError, Props, SinkTask, SinkTaskContext, TopicPartition};
 
 use super::batch_records::{BatchRecords, PackedPut, PutOutcome};
+use super::progress::SinkProgress;
 use crate::phase::{Failure, Phase};
 use crate::phase_cell::PhaseCell;
 use connect_backend::PackedRecords;
@@ -103,7 +104,8 @@ impl SinkCallbacks {
     }
 
     /// Sets the assignment that the task sees in its context.
-    pub(super) fn assign(&self, partitions: Vec<TopicPartition>) {
-        self.context.set_assignment(partitions);
+    pub(super) fn assign(&self, progress: &SinkProgress) {
+        self.context.set_assignment(progress.partitions());
+        self.context.set_topic_ids(progress.topics().iter().map(|(name, topic)| (name.clone(), topic.id)).collect());
     }
 }

@@ -107,7 +107,7 @@ impl SinkLoop {
             self.partitions.progress.close_partitions(&open_partitions);
             return started.map(drop);
         }
-        self.task.assign(open_partitions.clone());
+        self.task.assign(&self.partitions.progress);
         self.task.open(&open_partitions).await?;
         Failpoint::SinkRenewed.hit();
         Ok(())
