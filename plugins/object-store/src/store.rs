@@ -5,12 +5,16 @@
 //!
 //! Exactly-once delivery requires that a completed `put` is visible to every later `get` and `list`.
 
+mod local;
+mod settings;
+
 use std::ops::Range;
-use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+
+pub use self::settings::{SettingError, StoreFamily, StoreSettings};
 
 /// How a caller should react to a failed request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,13 +117,35 @@ pub trait Upload: Send + Sync {
     async fn finish(&self) -> StoreResult<Vec<String>>;
 }
 
-/// Which store to open, and how to log in to it.
-#[derive(Clone)]
-pub struct StoreSettings {}
-
-impl StoreSettings {
-    /// Creates a client. It sends no request.
-    pub fn open(&self) -> connect_api::Result<Arc<dyn Store>> {
-        Err(connect_api::ConnectError::config("no store"))
+/// Checks that a path stays below the root, and that every store can hold it. The empty path is the root itself.
+fn check_path(path: &str) -> StoreResult<()> {
+    let is_valid =
+        |segment: &str| !matches!(segment, "" | "." | "..") && !segment.contains(|c: char| c.is_ascii_control());
+    if path.is_empty() || path.split('/').all(is_valid) {
+        return Ok(());
     }
+    let message = format!(
+        "the path {path:?} has a control character, or a segment that is empty, \".\" or \"..\"; check the settings \
+         that name directories and files"
+    );
+    Err(StoreError::new(StoreErrorKind::Permanent, message))
+}
+
+/// Joins two paths, either of which may be empty.
+fn join(directory: &str, path: &str) -> String {
+    let separator = if directory.is_empty() || path.is_empty() { "" } else { "/" };
+    format!("{directory}{separator}{path}")
+}
+
+/// Returns the path to which a file system writes a small file before it renames it to `path`. It appears in listings,
+/// so that it can be deleted after a crash.
+fn temporary_path(path: &str) -> String {
+    let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);
+    join(directory, &format!(".{:016x}.tmp", fastrand::u64(..)))
+}
+
+/// Returns whether `directory` can contain paths that are greater than `after`.
+fn may_follow(directory: &str, after: Option<&str>) -> bool {
+    let prefix = format!("{directory}/");
+    after.is_none_or(|after| prefix.as_str() > after || after.starts_with(&prefix))
 }

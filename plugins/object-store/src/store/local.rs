@@ -1,0 +1,293 @@
+//! Stores files in a local directory. A file becomes visible through an atomic rename.
+
+use std::collections::HashSet;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::{
+    FileInfo, StagedFile, Store, StoreError, StoreErrorKind, StoreResult, Upload, check_path, join, may_follow,
+    temporary_path,
+};
+
+/// How many directories are remembered as durable.
+const MAX_KNOWN_DIRECTORIES: usize = 8192;
+
+#[derive(Clone)]
+pub(super) struct LocalStore(Arc<Tree>);
+
+/// The blocking operations of the store.
+struct Tree {
+    root: PathBuf,
+    /// Directories whose own entries are known to be on disk. That a directory exists does not prove this, because the
+    /// process that created it may have crashed, or may still be syncing it.
+    durable: Mutex<HashSet<PathBuf>>,
+}
+
+impl LocalStore {
+    pub fn new(root: PathBuf) -> Self {
+        LocalStore(Arc::new(Tree { root, durable: Mutex::default() }))
+    }
+
+    /// Runs `work` on the blocking pool, with the absolute form of `path`.
+    async fn run<T: Send + 'static>(
+        &self,
+        action: &'static str,
+        path: &str,
+        work: impl FnOnce(&Tree, &Path) -> io::Result<T> + Send + 'static,
+    ) -> StoreResult<T> {
+        let (tree, path) = (self.0.clone(), self.0.resolve(path)?);
+        blocking(move || work(&tree, &path).map_err(|error| describe(action, &path, &error))).await
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> StoreResult<T> + Send + 'static) -> StoreResult<T> {
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| {
+        Err(StoreError::new(StoreErrorKind::Transient, format!("a file operation was interrupted: {error}")))
+    })
+}
+
+fn describe(action: &str, path: &Path, error: &io::Error) -> StoreError {
+    use StoreErrorKind::{NotFound, Permanent, Transient};
+    let (kind, remedy) = match error.kind() {
+        ErrorKind::NotFound => (NotFound, ""),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => (Transient, "; free some space on this file system"),
+        ErrorKind::PermissionDenied => (Permanent, "; give the worker's user access to this path and its directories"),
+        ErrorKind::ReadOnlyFilesystem => (Permanent, "; choose a directory on a writable file system"),
+        ErrorKind::CrossesDevices => (Permanent, "; keep all of the store's directories on one file system"),
+        ErrorKind::InvalidFilename => (Permanent, "; shorten the file name, or the values that are part of it"),
+        ErrorKind::FileTooLarge => (Permanent, "; configure smaller files"),
+        ErrorKind::UnexpectedEof => (Permanent, "; check that no other program changes the file"),
+        ErrorKind::NotADirectory | ErrorKind::IsADirectory | ErrorKind::AlreadyExists => {
+            (Permanent, "; move the file or directory that is in the way")
+        }
+        _ => (Transient, ""),
+    };
+    StoreError::new(kind, format!("cannot {action} {}: {error}{remedy}", path.display()))
+}
+
+fn sync_directory(directory: &Path) -> io::Result<()> {
+    match File::open(directory)?.sync_all() {
+        // Some network file systems cannot sync directories, because their servers apply every change at once.
+        Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
+        result => result,
+    }
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().unwrap_or(path)
+}
+
+/// Turns a missing file into `None`.
+fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+impl Tree {
+    fn resolve(&self, path: &str) -> StoreResult<PathBuf> {
+        check_path(path).map(|()| self.root.join(path))
+    }
+
+    /// Creates a directory and its parents, durably.
+    fn create_directory(&self, directory: &Path) -> io::Result<()> {
+        let exists = directory.is_dir();
+        if exists && self.durable.lock().contains(directory) {
+            return Ok(());
+        }
+        let Some(parent) = directory.parent() else { return Ok(()) };
+        if !exists || parent.starts_with(&self.root) {
+            self.create_directory(parent)?;
+        }
+        fs::create_dir_all(directory)?;
+        match sync_directory(parent) {
+            // The worker need not be able to read the directory that contains the root.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied && !parent.starts_with(&self.root) => {}
+            result => result?,
+        }
+        let mut durable = self.durable.lock();
+        if durable.len() >= MAX_KNOWN_DIRECTORIES {
+            durable.clear();
+        }
+        durable.insert(directory.to_owned());
+        Ok(())
+    }
+
+    fn put(&self, path: &Path, temporary: &Path, contents: &[u8]) -> io::Result<()> {
+        self.create_directory(parent(path))?;
+        let mut file = File::create_new(temporary)?;
+        let result =
+            file.write_all(contents).and_then(|()| file.sync_data()).and_then(|()| fs::rename(temporary, path));
+        if result.is_err() {
+            let _ = fs::remove_file(temporary);
+        }
+        // Another worker may take the temporary file for a leftover and delete it.
+        if_exists(result)?.ok_or_else(|| io::Error::other("its temporary file was deleted"))?;
+        sync_directory(parent(path))
+    }
+
+    fn list(&self, directory: String, after: Option<&str>) -> io::Result<Vec<FileInfo>> {
+        let (mut files, mut pending) = (Vec::new(), vec![directory]);
+        while let Some(directory) = pending.pop() {
+            for entry in if_exists(fs::read_dir(self.root.join(&directory)))?.into_iter().flatten() {
+                let entry = entry?;
+                let Some(path) = entry.file_name().to_str().map(|name| join(&directory, name)) else {
+                    tracing::warn!("Skipping {:?}, because its name is not valid UTF-8", entry.path());
+                    continue;
+                };
+                let Some(file_type) = if_exists(entry.file_type())? else { continue };
+                if file_type.is_dir() {
+                    pending.extend(may_follow(&path, after).then_some(path));
+                } else if !file_type.is_file() {
+                    // A symbolic link could lead out of the root, and reading a pipe could block forever.
+                    tracing::warn!("Skipping {:?}, because it is not a regular file or a directory", entry.path());
+                } else if after.is_none_or(|after| path.as_str() > after)
+                    && let Some(metadata) = if_exists(entry.metadata())?
+                {
+                    let modified = metadata.mtime().saturating_mul(1000) + metadata.mtime_nsec() / 1_000_000;
+                    files.push(FileInfo { path, size: metadata.len(), modified });
+                }
+            }
+        }
+        files.sort_unstable_by(|a, b| a.path.cmp(&b.path));
+        Ok(files)
+    }
+
+    fn publish(&self, staging: &Path, path: &Path) -> io::Result<()> {
+        if staging.try_exists()? {
+            self.create_directory(parent(path))?;
+            if if_exists(fs::rename(staging, path))?.is_none() && staging.try_exists()? {
+                return Err(io::Error::other("its directory was deleted"));
+            }
+        }
+        // If the file has been renamed before, that attempt may have stopped short of syncing.
+        if_exists(sync_directory(parent(path)))?;
+        if_exists(sync_directory(parent(staging))).map(drop)
+    }
+}
+
+fn read(path: &Path, range: Option<Range<u64>>) -> io::Result<Bytes> {
+    let Some(range) = range else { return fs::read(path).map(Bytes::from) };
+    let file = File::open(path)?;
+    if range.end > file.metadata()?.len() {
+        return Err(io::Error::new(ErrorKind::UnexpectedEof, format!("it has fewer than {} bytes", range.end)));
+    }
+    let mut contents = vec![0; range.end.saturating_sub(range.start) as usize];
+    file.read_exact_at(&mut contents, range.start)?;
+    Ok(contents.into())
+}
+
+#[async_trait]
+impl Store for LocalStore {
+    fn url(&self, path: &str) -> String {
+        format!("file://{}", self.0.root.join(path).display())
+    }
+
+    async fn put(&self, path: &str, contents: Bytes) -> StoreResult<()> {
+        let temporary = self.0.resolve(&temporary_path(path))?;
+        self.run("write", path, move |tree, path| tree.put(path, &temporary, &contents)).await
+    }
+
+    async fn get(&self, path: &str, range: Option<Range<u64>>) -> StoreResult<Bytes> {
+        self.run("read", path, |_, path| read(path, range)).await
+    }
+
+    async fn list(&self, directory: &str, after: Option<&str>) -> StoreResult<Vec<FileInfo>> {
+        let (relative, after) = (directory.to_owned(), after.map(str::to_owned));
+        self.run("list", directory, move |tree, _| tree.list(relative, after.as_deref())).await
+    }
+
+    async fn delete(&self, paths: &[String]) -> StoreResult<()> {
+        let paths = paths.iter().map(|path| self.0.resolve(path)).collect::<StoreResult<Vec<_>>>()?;
+        blocking(move || {
+            for path in &paths {
+                if_exists(fs::remove_file(path)).map_err(|error| describe("delete", path, &error))?;
+            }
+            for directory in paths.iter().map(|path| parent(path)).collect::<HashSet<_>>() {
+                if_exists(sync_directory(directory)).map_err(|error| describe("sync", directory, &error))?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    fn min_part_size(&self) -> usize {
+        0
+    }
+
+    async fn start_upload(&self, _path: &str, staging: &str) -> StoreResult<Box<dyn Upload>> {
+        self.run("create", staging, |tree, path| {
+            tree.create_directory(parent(path))?;
+            File::create(path).map(drop)
+        })
+        .await?;
+        Ok(Box::new(LocalUpload { store: self.clone(), staging: staging.to_owned(), written: Mutex::default() }))
+    }
+
+    async fn publish(&self, file: &StagedFile) -> StoreResult<()> {
+        let staging = self.0.resolve(&file.staging)?;
+        self.run("publish", &file.path, move |tree, path| tree.publish(&staging, path)).await
+    }
+
+    async fn discard(&self, staging: &str) -> StoreResult<()> {
+        self.delete(&[staging.to_owned()]).await
+    }
+}
+
+/// A staging file. It is open only while a part is written, because there may be thousands of uploads.
+struct LocalUpload {
+    store: LocalStore,
+    staging: String,
+    /// The number of parts that have been written, and their total size.
+    written: Mutex<(usize, u64)>,
+}
+
+#[async_trait]
+impl Upload for LocalUpload {
+    fn max_concurrency(&self) -> usize {
+        1
+    }
+
+    async fn write_part(&self, number: usize, contents: Bytes) -> StoreResult<()> {
+        let (parts, position) = *self.written.lock();
+        if number < parts {
+            return Ok(());
+        }
+        if number > parts {
+            let message = format!("part {number} of {} was written out of order", self.store.url(&self.staging));
+            return Err(StoreError::new(StoreErrorKind::Permanent, message));
+        }
+        let end = position + contents.len() as u64;
+        let write = move |_: &Tree, path: &Path| {
+            // The file is never created here, so an upload that another worker has discarded stays discarded.
+            let file = OpenOptions::new().write(true).open(path)?;
+            file.write_all_at(&contents, position)?;
+            // After a failed sync the kernel may drop the data, so sync while the part can still be written again.
+            file.sync_data()
+        };
+        self.store.run("write", &self.staging, write).await?;
+        *self.written.lock() = (number + 1, end);
+        Ok(())
+    }
+
+    async fn finish(&self) -> StoreResult<Vec<String>> {
+        let is_empty = self.written.lock().1 == 0;
+        let sync = move |_: &Tree, path: &Path| {
+            let file = File::open(path)?;
+            if is_empty {
+                file.sync_all()?;
+            }
+            sync_directory(parent(path))
+        };
+        self.store.run("sync", &self.staging, sync).await.map(|()| Vec::new())
+    }
+}
