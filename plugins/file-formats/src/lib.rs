@@ -4,6 +4,7 @@
 //! and uploads them. A [`FileReader`] decodes rows from an [`Input`].
 
 pub mod avro;
+pub mod infer;
 pub mod parquet;
 mod reader;
 pub mod text;

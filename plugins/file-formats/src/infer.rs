@@ -1,0 +1,184 @@
+//! Infers a schema for schemaless values, so that formats with a schema can hold them.
+//!
+//! An object becomes a struct in which every field is optional. A value that has no single type becomes a string with
+//! the schema name [`JSON`], which holds the value as JSON text. Therefore every value has a schema, and a schema only
+//! ever gets wider, so that heterogeneous data converges on one schema.
+
+mod shape;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use connect_api::{Logical, Schema, SchemaRef, SchemaType, Struct, Value};
+
+use shape::Shape;
+
+/// The schema name of a string that holds a value of any type as JSON text.
+pub const JSON: &str = "connect.node.Json";
+
+/// Remembers the widest schema of the rows so far. A factory and its files share one by cloning it.
+#[derive(Debug, Clone, Default)]
+pub struct Inference(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    shape: Shape,
+    schema: Option<SchemaRef>,
+}
+
+impl Inference {
+    /// Widens the schema so that `value` fits, and passes it to `start_file`. The wider schema is remembered only if
+    /// that succeeds, so that a rejected row has no effect on later files. An unchanged schema keeps its address.
+    ///
+    /// Call this for the first row of a file. If a later row does not fit, return `SchemaChanged`: the row then becomes
+    /// the first of the next file.
+    pub fn widen<T, E>(&self, value: &Value, start_file: impl FnOnce(&SchemaRef) -> Result<T, E>) -> Result<T, E> {
+        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let shape = state.shape.widened(value);
+        let schema = state.schema.clone().filter(|_| shape == state.shape).unwrap_or_else(|| shape.schema());
+        let started = start_file(&schema)?;
+        *state = State { shape, schema: Some(schema) };
+        Ok(started)
+    }
+}
+
+/// Converts a schemaless value to a value of an inferred schema. Returns `None` if that would lose anything.
+pub fn conform(schema: &SchemaRef, value: &Value) -> Option<Value> {
+    match (schema.schema_type(), value) {
+        (_, Value::Null) => schema.is_optional().then_some(Value::Null),
+        (SchemaType::String, _) if schema.name() == Some(JSON) => {
+            let mut text = Vec::new();
+            write_json(value, &mut text);
+            String::from_utf8(text).ok().map(Value::from)
+        }
+        (SchemaType::Struct(fields), Value::Map(entries)) => {
+            let mut values = vec![Value::Null; fields.len()];
+            for (key, value) in entries.iter() {
+                let (index, field) = schema.field(key.as_str()?)?;
+                values[index] = conform(&field.schema, value)?;
+            }
+            Struct::from_values(schema.clone(), values).ok().map(Value::from)
+        }
+        (SchemaType::Struct(_), Value::Struct(value)) if same_struct(schema, value.schema()) => {
+            Struct::from_values(schema.clone(), value.values().to_vec()).ok().map(Value::from)
+        }
+        (SchemaType::Array(Some(elements)), Value::Array(values)) => {
+            values.iter().map(|value| conform(elements, value)).collect::<Option<Vec<_>>>().map(Value::from)
+        }
+        (SchemaType::Map(..), Value::Map(entries)) if entries.is_empty() => Some(value.clone()),
+        _ => match (schema.logical(), schema.schema_type(), value) {
+            (Some(Logical::Date), _, Value::Date(_))
+            | (Some(Logical::Time), _, Value::Time(_))
+            | (Some(Logical::Timestamp), _, Value::Timestamp(_))
+            | (None, SchemaType::Boolean, Value::Boolean(_))
+            | (None, SchemaType::String, Value::String(_))
+            | (None, SchemaType::Bytes, Value::Bytes(_)) => Some(value.clone()),
+            (None, SchemaType::Int64, _) => value.as_i64().map(Value::Int64),
+            (None, SchemaType::Float64, _) => exact_f64(value).map(Value::Float64),
+            _ => None,
+        },
+    }
+}
+
+/// Reverses [`conform`], except that a missing field comes back as null. Returns `None` for invalid JSON text.
+pub fn restore(schema: &Schema, value: &Value) -> Option<Value> {
+    match (schema.schema_type(), value) {
+        (_, Value::String(text)) if schema.name() == Some(JSON) => parse_json(text.as_bytes().clone()),
+        (SchemaType::Struct(fields), Value::Struct(value)) if schema.parameters().contains_key(shape::INFERRED) => {
+            let entries = fields.iter().zip(value.values());
+            let entries =
+                entries.map(|(field, value)| Some((field.name.clone().into(), restore(&field.schema, value)?)));
+            entries.collect::<Option<Vec<(Value, Value)>>>().map(Value::from)
+        }
+        (SchemaType::Array(Some(elements)), Value::Array(values)) => {
+            values.iter().map(|value| restore(elements, value)).collect::<Option<Vec<_>>>().map(Value::from)
+        }
+        _ => Some(value.clone()),
+    }
+}
+
+fn parse_json(text: bytes::Bytes) -> Option<Value> {
+    use connect_json::Json;
+    fn convert(json: Json) -> Option<Value> {
+        Some(match json {
+            Json::Null => Value::Null,
+            Json::Boolean(value) => value.into(),
+            Json::Integer(value) => value.into(),
+            Json::BigInteger(value) => connect_api::Decimal::new(value, 0).into(),
+            Json::Fraction(text) => Value::Float64(text.parse().ok()?),
+            Json::String(text) => text.into(),
+            Json::Array(values) => values.into_iter().map(convert).collect::<Option<Vec<_>>>()?.into(),
+            Json::Object(object) => {
+                let entries = object.into_iter().map(|(name, value)| Some((name.into(), convert(value)?)));
+                entries.collect::<Option<Vec<(Value, Value)>>>()?.into()
+            }
+        })
+    }
+    convert(Json::read(&text).ok()??)
+}
+
+/// Returns whether two struct schemas are equal, apart from being optional or having a default.
+pub(crate) fn same_struct(a: &Schema, b: &Schema) -> bool {
+    (a.name(), a.version(), a.parameters(), a.fields()) == (b.name(), b.version(), b.parameters(), b.fields())
+}
+
+/// Returns a number as a double if that is exact.
+pub(crate) fn exact_f64(value: &Value) -> Option<f64> {
+    match *value {
+        Value::Float64(number) => Some(number),
+        Value::Float32(number) => Some(number.into()),
+        _ => value.as_i64().filter(|number| number.unsigned_abs() <= 1 << f64::MANTISSA_DIGITS).map(|n| n as f64),
+    }
+}
+
+/// Appends a value as JSON. As in `JsonConverter`, bytes are Base64, dates and times are numbers, and a map with keys
+/// other than strings is an array of pairs.
+pub(crate) fn write_json(value: &Value, out: &mut Vec<u8>) {
+    fn scalar(value: impl Into<serde_json::Value>, out: &mut Vec<u8>) {
+        // Writing to a vector cannot fail.
+        _ = serde_json::to_writer(out, &value.into());
+    }
+    fn list<T>(ends: &[u8; 2], items: impl Iterator<Item = T>, out: &mut Vec<u8>, write: impl Fn(T, &mut Vec<u8>)) {
+        out.push(ends[0]);
+        for (index, item) in items.enumerate() {
+            if index > 0 {
+                out.push(b',');
+            }
+            write(item, out);
+        }
+        out.push(ends[1]);
+    }
+    fn member((name, value): (&str, &Value), out: &mut Vec<u8>) {
+        _ = serde_json::to_writer(&mut *out, name);
+        out.push(b':');
+        write_json(value, out);
+    }
+    match value {
+        Value::Null => out.extend(b"null"),
+        Value::Boolean(value) => scalar(*value, out),
+        Value::Int8(_) | Value::Int16(_) | Value::Int32(_) | Value::Int64(_) => scalar(value.as_i64(), out),
+        Value::Date(number) | Value::Time(number) => scalar(*number, out),
+        Value::Timestamp(number) => scalar(*number, out),
+        Value::Float32(number) if number.is_finite() => scalar(f64::from(*number), out),
+        Value::Float64(number) if number.is_finite() => scalar(*number, out),
+        Value::Float32(_) | Value::Float64(_) => scalar(value.to_string(), out),
+        Value::Decimal(number) => out.extend(number.to_string().bytes()),
+        Value::String(text) => _ = serde_json::to_writer(out, &**text),
+        Value::Bytes(bytes) => scalar(STANDARD.encode(bytes), out),
+        Value::Array(values) => list(b"[]", values.iter(), out, write_json),
+        Value::Struct(value) => {
+            list(b"{}", value.schema().fields().iter().map(|field| &*field.name).zip(value.values()), out, member);
+        }
+        Value::Map(entries) if entries.iter().all(|(key, _)| key.as_str().is_some()) => {
+            list(b"{}", entries.iter().filter_map(|(key, value)| Some((key.as_str()?, value))), out, member);
+        }
+        Value::Map(entries) => {
+            list(b"[]", entries.iter(), out, |(key, value), out| {
+                list(b"[]", [key, value].into_iter(), out, write_json)
+            });
+        }
+    }
+}
