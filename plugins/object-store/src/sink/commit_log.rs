@@ -1,0 +1,339 @@
+//! Implements the commit log of one Kafka partition, which makes the sink exactly-once.
+//!
+//! Files are uploaded invisibly. They are *committed* by a log entry that names them and the next offset, and only then
+//! published. A new owner publishes the files of the last entry and resumes at its offset, so it never has to write the
+//! same file again, and any rule can decide where files end.
+//!
+//! The name of an entry starts with the epoch of its owner, which fences former owners:
+//!
+//! * An owner writes an entry and then lists the log. The entry is *confirmed* if no later epoch is listed.
+//! * A new owner writes a claim with a later epoch and then lists the log. It sees every confirmed entry, because the
+//!   former owner would otherwise have seen the claim.
+//! * The last entry may be unconfirmed, so the new owner copies it to its own epoch. It publishes or discards nothing
+//!   until that copy is confirmed.
+//!
+//! These are the two phases of Paxos, with the store as the only acceptor. They need consistent listings, but no
+//! conditional writes. docs/internals/formats.md describes the files.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use connect_api::TopicPartition;
+use connect_failpoints::Failpoint;
+use futures_util::future::try_join_all;
+use serde::{Deserialize, Serialize};
+
+use super::client::StoreClient;
+use crate::store::{StagedFile, StoreError, StoreErrorKind, StoreResult};
+
+const FORMAT_VERSION: u32 = 1;
+
+const ENTRY_EXTENSION: &str = "commit";
+
+const CLAIM_EXTENSION: &str = "claim";
+
+/// The state of a partition after a commit.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Entry {
+    /// The ID of the topic that the offsets refer to, in hexadecimal.
+    pub(super) topic_id: Option<String>,
+    /// The offset of the first record in `files`.
+    pub(super) first_offset: i64,
+    /// Every record below this offset is in a committed file.
+    pub(super) next_offset: i64,
+    /// The greatest timestamp of those records, if it is known.
+    pub(super) max_timestamp: Option<i64>,
+    pub(super) files: Vec<StagedFile>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Versioned<T> {
+    version: u32,
+    #[serde(flatten)]
+    contents: T,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LogError {
+    #[error("another task has claimed the partition")]
+    Fenced,
+    /// An upload was committed, and then removed by someone else.
+    #[error(
+        "the file {url} was committed, but neither it nor its upload exists. If the file was moved on purpose, stop \
+         the connector and set the partition's offset to {next_offset}. If a lifecycle rule aborted the upload, set \
+         it to {first_offset} to write the records again"
+    )]
+    MissingFile { url: String, first_offset: i64, next_offset: i64 },
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// The name of a claim or an entry. Names sort in the order of the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct LogName {
+    epoch: u64,
+    /// A random number that orders the owners that chose the same epoch.
+    owner: u64,
+    /// 0 for the claim.
+    sequence: u64,
+}
+
+impl LogName {
+    fn parse(path: &str) -> Option<Self> {
+        let (stem, _) = path.rsplit('/').next()?.split_once('.')?;
+        let mut numbers = stem.split('-');
+        let mut number = |radix| u64::from_str_radix(numbers.next()?, radix).ok();
+        let name = LogName { epoch: number(10)?, owner: number(16)?, sequence: number(10)? };
+        path.ends_with(&name.file_name()).then_some(name)
+    }
+
+    fn file_name(self) -> String {
+        let extension = if self.sequence == 0 { CLAIM_EXTENSION } else { ENTRY_EXTENSION };
+        format!("{:010}-{:016x}-{:012}.{extension}", self.epoch, self.owner, self.sequence)
+    }
+}
+
+/// The directories of a partition, and the names of one owner's uploads.
+pub(super) struct LogPaths {
+    log: String,
+    uploads: String,
+    owner: u64,
+    next_upload: AtomicU64,
+}
+
+impl LogPaths {
+    pub(super) fn new(directory: &str, partition: &TopicPartition) -> Arc<Self> {
+        let directory = format!("{directory}/{}/{}", partition.topic, partition.partition);
+        let (log, uploads) = (format!("{directory}/log"), format!("{directory}/uploads"));
+        Arc::new(LogPaths { log, uploads, owner: fastrand::u64(..), next_upload: 0.into() })
+    }
+
+    /// Returns the partition that a path below `directory` belongs to.
+    pub(super) fn partition_of(directory: &str, path: &str) -> Option<TopicPartition> {
+        let mut segments = path.strip_prefix(directory)?.strip_prefix('/')?.split('/');
+        Some(TopicPartition::new(segments.next()?, segments.next()?.parse().ok()?))
+    }
+
+    pub(super) fn new_staging_path(&self) -> String {
+        format!("{}{}.upload", self.own_uploads(), self.next_upload.fetch_add(1, Ordering::Relaxed))
+    }
+
+    fn own_uploads(&self) -> String {
+        format!("{}/{:016x}-", self.uploads, self.owner)
+    }
+
+    fn of(&self, name: LogName) -> String {
+        format!("{}/{}", self.log, name.file_name())
+    }
+}
+
+/// A commit log that this task has claimed.
+pub(super) struct CommitLog {
+    client: Arc<StoreClient>,
+    paths: Arc<LogPaths>,
+    /// The last name that this owner wrote.
+    head: LogName,
+    /// Files that can be deleted once the head is confirmed and published.
+    obsolete: Vec<String>,
+    /// The staging paths in the head until they are published. Whoever adopts the head needs them.
+    unpublished: BTreeSet<String>,
+    /// False after the store has denied a deletion.
+    may_delete: bool,
+}
+
+impl CommitLog {
+    /// Claims the log. Returns it with its last entry, which must be passed to [`CommitLog::adopt`].
+    pub(super) async fn claim(
+        client: Arc<StoreClient>,
+        paths: Arc<LogPaths>,
+    ) -> Result<(Self, Option<Entry>), LogError> {
+        let head = LogName { epoch: 0, owner: paths.owner, sequence: 0 };
+        let mut log =
+            CommitLog { client, paths, head, obsolete: Vec::new(), unpublished: BTreeSet::new(), may_delete: true };
+        let last = log.list(&log.paths.log, None).await?.iter().filter_map(|path| LogName::parse(path)).max();
+        log.head.epoch = last.map_or(1, |name| name.epoch.saturating_add(1));
+        Failpoint::FileClaim.hit();
+        log.put_head(Bytes::from_static(b"{}\n")).await?;
+        Failpoint::FileClaimed.hit();
+
+        let listed = log.list(&log.paths.log, None).await?;
+        log.check_owner(&listed)?;
+        let head = log.paths.of(log.head);
+        if !listed.contains(&head) {
+            // A later owner deletes this claim only after it has written to the log, and the listing would show that.
+            return Err(log.inconsistent_listing().into());
+        }
+        let last = listed.iter().filter_map(|path| LogName::parse(path)).filter(|name| name.sequence > 0).max();
+        log.obsolete = listed.into_iter().filter(|path| *path < head).collect();
+        let entry = match last {
+            Some(name) => Some(log.read(name).await?),
+            None => None,
+        };
+        Ok((log, entry))
+    }
+
+    /// Commits the last entry again in this epoch, publishes its files and discards the uploads of former owners.
+    pub(super) async fn adopt(&mut self, mut entry: Entry) -> Result<(), LogError> {
+        // Listed before the confirmation, so that these cannot include the uploads of a later owner.
+        let mut uploads: BTreeSet<String> = self.list(&self.paths.uploads, None).await?.into_iter().collect();
+        // The staging path of a committed file is deleted only after the file is published.
+        entry.files.retain(|file| uploads.remove(&file.staging));
+        self.commit(&entry).await?;
+        self.discard(uploads.iter()).await;
+        Ok(())
+    }
+
+    /// Commits an entry and publishes its files.
+    pub(super) async fn commit(&mut self, entry: &Entry) -> Result<(), LogError> {
+        let contents = serde_json::to_vec(&Versioned { version: FORMAT_VERSION, contents: entry });
+        self.obsolete.push(self.paths.of(self.head));
+        self.head.sequence += 1;
+        self.unpublished = entry.files.iter().map(|file| file.staging.clone()).collect();
+        Failpoint::FileCommit.hit();
+        self.put_head(contents.expect("an entry is valid JSON").into()).await?;
+        Failpoint::FileCommitted.hit();
+        self.check_owner(&self.list(&self.paths.log, Some(&self.paths.of(self.head))).await?)?;
+
+        // A file that is missing must not keep the others from being published.
+        let found = try_join_all(entry.files.iter().map(|file| self.publish(file))).await?;
+        if let Some(missing) = found.iter().position(|is_found| !is_found) {
+            let url = self.client.store.url(&entry.files[missing].path);
+            return Err(LogError::MissingFile {
+                url,
+                first_offset: entry.first_offset,
+                next_offset: entry.next_offset,
+            });
+        }
+        self.obsolete.extend(std::mem::take(&mut self.unpublished));
+        Failpoint::FileCleanup.hit();
+        self.delete_obsolete().await;
+        Ok(())
+    }
+
+    /// Discards this owner's uploads that no entry names. No upload may be started afterwards.
+    pub(super) async fn release(mut self) {
+        let Ok(mut uploads) = self.list(&self.paths.uploads, None).await else { return };
+        let prefix = self.paths.own_uploads();
+        uploads.retain(|path| path.starts_with(&prefix) && !self.unpublished.contains(path));
+        self.discard(uploads.iter()).await;
+    }
+
+    /// Returns `false` if neither the upload nor the file exists.
+    async fn publish(&self, file: &StagedFile) -> StoreResult<bool> {
+        Failpoint::FilePublish.hit();
+        match self.client.retry(|| self.client.store.publish(file)).await {
+            Ok(()) => Failpoint::FilePublished.hit(),
+            Err(error) if error.kind == StoreErrorKind::NotFound => return Ok(false),
+            Err(error) => return Err(error),
+        }
+        Ok(true)
+    }
+
+    fn check_owner(&self, listed: &[String]) -> Result<(), LogError> {
+        let is_fenced = listed.iter().filter_map(|path| LogName::parse(path)).any(|name| name > self.head);
+        if is_fenced { Err(LogError::Fenced) } else { Ok(()) }
+    }
+
+    fn inconsistent_listing(&self) -> StoreError {
+        let url = self.client.store.url(&self.paths.of(self.head));
+        let message = format!(
+            "the store does not list {url}, which was just written; the sink needs a store whose listings are \
+             strongly consistent"
+        );
+        StoreError::new(StoreErrorKind::Permanent, message)
+    }
+
+    async fn list(&self, directory: &str, after: Option<&str>) -> StoreResult<Vec<String>> {
+        let files = self.client.retry(|| self.client.store.list(directory, after)).await?;
+        Ok(files.into_iter().map(|file| file.path).collect())
+    }
+
+    async fn put_head(&self, contents: Bytes) -> Result<(), LogError> {
+        let path = self.paths.of(self.head);
+        self.client.retry(|| self.client.store.put(&path, contents.clone())).await.map_err(fenced_if_deleted)
+    }
+
+    async fn read(&self, name: LogName) -> Result<Entry, LogError> {
+        let path = self.paths.of(name);
+        let contents = self.client.retry(|| self.client.store.get(&path, None)).await.map_err(fenced_if_deleted)?;
+        decode(&contents).map_err(|problem| {
+            let message = format!("cannot read the commit log entry {}: {problem}", self.client.store.url(&path));
+            StoreError::new(StoreErrorKind::Permanent, message).into()
+        })
+    }
+
+    async fn delete_obsolete(&mut self) {
+        let paths = std::mem::take(&mut self.obsolete);
+        if self.may_delete {
+            let deleted = self.client.retry(|| self.client.store.delete(&paths)).await;
+            self.may_delete = deleted.inspect_err(warn_about_cleanup).is_ok();
+        }
+    }
+
+    async fn discard(&mut self, uploads: impl Iterator<Item = &String>) {
+        let client = &self.client;
+        if let Err(error) = try_join_all(uploads.map(|path| client.retry(|| client.store.discard(path)))).await {
+            warn_about_cleanup(&error);
+        }
+    }
+}
+
+/// Only a later owner deletes the last entry, or the temporary file of a `put`.
+fn fenced_if_deleted(error: StoreError) -> LogError {
+    if error.kind == StoreErrorKind::NotFound { LogError::Fenced } else { error.into() }
+}
+
+/// The permissions of a Java sink often do not include deletion, so a denied cleanup does not fail the task.
+fn warn_about_cleanup(error: &StoreError) {
+    tracing::warn!(%error, "cannot delete old commit log entries and uploads, so they will accumulate");
+}
+
+fn decode(contents: &[u8]) -> Result<Entry, String> {
+    let damaged = |error| {
+        format!("it is damaged ({error}); delete its directory to resume from the offset of the consumer group")
+    };
+    let Versioned::<serde_json::Value> { version, contents } = serde_json::from_slice(contents).map_err(damaged)?;
+    if version != FORMAT_VERSION {
+        return Err(format!("it has format version {version}, which needs a newer version of connect-node"));
+    }
+    serde_json::from_value(contents).map_err(damaged)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_sort_in_log_order() {
+        let names = [(9, u64::MAX, 10), (10, 1, 0), (10, 1, 9), (10, 1, 10), (10, 0xa0, 0)]
+            .map(|(epoch, owner, sequence)| LogName { epoch, owner, sequence });
+        let paths = names.map(|name| format!("a.b/log/{}", name.file_name()));
+        assert!(names.is_sorted() && paths.is_sorted());
+        assert_eq!(paths.each_ref().map(|path| LogName::parse(path)), names.map(Some));
+        assert_eq!(LogName::parse(&format!("{}.7.tmp", paths[2])), None);
+    }
+
+    #[test]
+    fn version_1_entry_is_readable() {
+        let stored = r#"{"version":1,"topic_id":"ab","first_offset":3,"next_offset":9,"max_timestamp":77,
+            "files":[{"path":"t/f.json","staging":"u/1.upload","size":5,"receipt":["id","etag"]}]}"#;
+        let receipt = vec!["id".into(), "etag".into()];
+        let file = StagedFile { path: "t/f.json".into(), staging: "u/1.upload".into(), size: 5, receipt };
+        let expected = Entry {
+            topic_id: Some("ab".into()),
+            first_offset: 3,
+            next_offset: 9,
+            max_timestamp: Some(77),
+            files: vec![file],
+        };
+        assert_eq!(decode(stored.as_bytes()), Ok(expected));
+    }
+
+    #[test]
+    fn unreadable_entry_is_rejected_with_the_cause() {
+        assert!(decode(br#"{"version":2}"#).unwrap_err().contains("format version 2"));
+        assert!(decode(br#"{"version":1,"#).unwrap_err().contains("damaged"));
+    }
+}
