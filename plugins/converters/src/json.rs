@@ -217,6 +217,20 @@ impl JsonConverter {
     }
 }
 
+/// Appends the payload that the converter writes for a value with a schema, without an intermediate buffer. The flags
+/// correspond to [`DECIMAL_FORMAT_CONFIG`] and [`REPLACE_NULL_WITH_DEFAULT_CONFIG`]. After an error, `out` may end with
+/// a part of the value.
+pub fn append_payload(
+    out: &mut Vec<u8>,
+    schema: &Schema,
+    value: &Value,
+    numeric_decimals: bool,
+    replace_null_with_default: bool,
+) -> Result<()> {
+    let options = Options { numeric_decimals, replace_null_with_default, strict: true };
+    Ok(json_writer::write_value(out, Some(schema), value, options, 0)?)
+}
+
 /// Parses a document, treating empty input as null.
 fn read_json(bytes: &Bytes) -> Result<Json> {
     match Json::read(&*to_utf8(bytes)?) {
