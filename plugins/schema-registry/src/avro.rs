@@ -10,6 +10,7 @@
 
 mod compile;
 mod converter;
+mod datum;
 mod defaults;
 mod from_connect;
 mod input;
@@ -29,5 +30,7 @@ mod to_connect;
 mod write;
 
 pub use converter::{AvroConverter, CLASS, PLUGIN};
+pub use datum::{Datum, DatumReader, DatumWriter};
 #[doc(hidden)]
 pub use offline::{decode, encode};
+pub use options::Options;

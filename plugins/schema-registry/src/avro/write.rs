@@ -120,7 +120,8 @@ impl Encoder {
         Ok(())
     }
 
-    fn write(&self, out: &mut Vec<u8>, value: &Value) -> Result<()> {
+    /// Appends one value in Avro's standard encoding.
+    pub fn write(&self, out: &mut Vec<u8>, value: &Value) -> Result<()> {
         match (self, value) {
             (Encoder::Union { null, .. } | Encoder::OneOf { null, .. }, Value::Null) => {
                 put_count(out, null.ok_or_else(|| type_mismatch("a non-null value", value))?);
