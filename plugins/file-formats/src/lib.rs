@@ -4,11 +4,14 @@
 //! and uploads them. A [`FileReader`] decodes rows from an [`Input`].
 
 pub mod avro;
+mod compression;
 pub mod infer;
 pub mod parquet;
 mod reader;
+mod stream;
 pub mod text;
 mod writer;
 
+pub use compression::Compression;
 pub use reader::{FileReader, Input, Position, ReadError};
 pub use writer::{FileWriter, WriteError, WriterFactory};

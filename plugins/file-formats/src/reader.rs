@@ -28,7 +28,7 @@ impl Input for Bytes {
 /// A position between two rows of a file, at which a new reader can resume. The default is the start of the file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Position {
-    /// The number of rows before this position, including invalid ones.
+    /// The number of rows before this position, including invalid ones and empty ones that were skipped.
     pub row: u64,
     /// A byte offset from which decoding can resume, or 0 if the reader has to find the row by its number.
     pub byte: u64,

@@ -1,0 +1,160 @@
+//! Reads JSON lines and JSON arrays as schemaless values.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use connect_api::{Decimal, SchemaAndValue, Value};
+use connect_json::Json;
+use serde_json::value::RawValue;
+
+use super::JsonLayout;
+use super::charset::open_text;
+use super::split::{Boundary, Splitter, skip_whitespace};
+use crate::stream::Stream;
+use crate::{FileReader, Input, Position, ReadError};
+
+/// The number of bytes from which the layout is detected.
+const SAMPLE_BYTES: usize = 64 << 10;
+/// A double preserves every number with this many significant digits, within its range.
+const DOUBLE_DIGITS: usize = 15;
+
+/// The options for reading JSON.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct JsonReadOptions {
+    /// How the rows are arranged. Without it, a file is an array if its first line opens one and does not close it.
+    pub layout: Option<JsonLayout>,
+    /// Whether a number that neither INT64 nor FLOAT64 can hold becomes a string instead of a Decimal.
+    pub long_numbers_as_strings: bool,
+}
+
+/// Opens a JSON file at `position`.
+pub fn json_reader(
+    input: Arc<dyn Input>,
+    options: &JsonReadOptions,
+    position: Position,
+) -> Result<Box<dyn FileReader>, ReadError> {
+    let (mut stream, _) = open_text(input, None, "JSON")?;
+    let is_array = match options.layout {
+        Some(layout) => layout == JsonLayout::Array,
+        None => first_line_opens_array(&mut stream)?,
+    };
+    let boundary = match is_array {
+        false => Boundary::separator(b"\n"),
+        true if skip_whitespace(&mut stream)? == Some(b'[') => {
+            stream.advance(1);
+            Boundary::JsonArray
+        }
+        true => {
+            return Err(ReadError::InvalidFile(
+                "the file does not start with a JSON array; if each line is a row, read it as JSON lines".to_owned(),
+            ));
+        }
+    };
+    let rows = Splitter::resume(stream, boundary, position)?;
+    Ok(Box::new(JsonReader { rows, is_array, long_numbers_as_strings: options.long_numbers_as_strings }))
+}
+
+fn first_line_opens_array(stream: &mut Stream) -> Result<bool, ReadError> {
+    loop {
+        let sample = stream.window()[..stream.window().len().min(SAMPLE_BYTES)].trim_ascii_start();
+        if sample.first().is_some_and(|first| *first != b'[') {
+            return Ok(false);
+        }
+        if let Some(end) = memchr::memchr(b'\n', sample) {
+            return Ok(serde_json::from_slice::<&RawValue>(&sample[..end]).is_err_and(|error| error.is_eof()));
+        }
+        if stream.is_at_end() || stream.window().len() >= SAMPLE_BYTES {
+            return Ok(false);
+        }
+        stream.fill()?;
+    }
+}
+
+struct JsonReader {
+    rows: Splitter,
+    is_array: bool,
+    long_numbers_as_strings: bool,
+}
+
+impl FileReader for JsonReader {
+    fn next_row(&mut self) -> Result<Option<SchemaAndValue>, ReadError> {
+        while let Some(text) = self.rows.next()? {
+            if !self.is_array && text.trim_ascii().is_empty() {
+                continue;
+            }
+            let json = parse(&text).map_err(|cause| {
+                let (unit, remedy) = match self.is_array {
+                    true => ("element", "correct the element"),
+                    false => ("line", "each line must hold one complete value, in UTF-8"),
+                };
+                let number = self.rows.position().row;
+                ReadError::InvalidRow(format!("{unit} {number} is not valid JSON: {cause}; {remedy}"))
+            })?;
+            return Ok(Some(SchemaAndValue { schema: None, value: exact_value(json, self.long_numbers_as_strings) }));
+        }
+        Ok(None)
+    }
+
+    fn position(&self) -> Position {
+        self.rows.position()
+    }
+}
+
+fn parse(text: &Bytes) -> Result<Json, String> {
+    let json = Json::read(text).map_err(|error| format!("{} at byte {}", error.problem, error.offset + 1))?;
+    // That parser is as lenient as Kafka's. In particular, it would silently drop a second value on the line.
+    serde_json::from_slice::<&RawValue>(text).map_err(|error| {
+        let message = error.to_string();
+        format!("{} at byte {}", message.split(" at line ").next().unwrap_or_default(), error.column())
+    })?;
+    Ok(json.unwrap_or_default())
+}
+
+/// Converts like [`Json::into_value`], except for numbers that would be rounded or wrapped.
+fn exact_value(json: Json, long_numbers_as_strings: bool) -> Value {
+    let long_number = |number: Option<Decimal>, text: String| match number {
+        Some(number) if !long_numbers_as_strings => Value::from(number),
+        _ => Value::from(text),
+    };
+    match json {
+        Json::BigInteger(ref number) => long_number(json.to_decimal(), number.to_string()),
+        Json::Fraction(ref text) => match exact_double(text) {
+            Some(number) => Value::Float64(number),
+            None => long_number(json.to_decimal(), text.to_string()),
+        },
+        // Loops use less stack per nesting level than iterator adapters.
+        Json::Array(items) => {
+            let mut values = Vec::with_capacity(items.len());
+            for item in items {
+                values.push(exact_value(item, long_numbers_as_strings));
+            }
+            Value::from(values)
+        }
+        Json::Object(fields) => {
+            let mut entries = Vec::with_capacity(fields.len());
+            for (name, value) in fields {
+                entries.push((Value::String(name), exact_value(value, long_numbers_as_strings)));
+            }
+            Value::from(entries)
+        }
+        other => other.into_value(),
+    }
+}
+
+/// Returns the nearest double if printing it can yield the same digits again.
+fn exact_double(text: &str) -> Option<f64> {
+    let number: f64 = text.parse().ok().filter(|number: &f64| number.is_finite())?;
+    if number.is_normal() && text.len() <= DOUBLE_DIGITS {
+        return Some(number);
+    }
+    let digits = significant_digits(text);
+    let is_exact = digits.is_empty()
+        || significant_digits(&format!("{number:e}")) == digits
+        || significant_digits(&format!("{number:.*e}", digits.len() - 1)) == digits;
+    is_exact.then_some(number)
+}
+
+fn significant_digits(number: &str) -> String {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+    mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
+}

@@ -1,0 +1,149 @@
+//! Splits a stream into rows of bounded size, at a separator or at the elements of a JSON array.
+
+use bytes::Bytes;
+use memchr::memmem::Finder;
+
+use crate::stream::{MAX_ROW_BYTES, Stream, position_not_found};
+use crate::{Position, ReadError};
+
+/// Where a row ends.
+pub(super) enum Boundary {
+    /// At these bytes. If they are empty, the whole file is one row.
+    Separator(Box<Finder<'static>>),
+    /// At the comma or bracket after an element. The opening bracket has been consumed.
+    JsonArray,
+}
+
+impl Boundary {
+    pub(super) fn separator(bytes: &[u8]) -> Boundary {
+        Boundary::Separator(Box::new(Finder::new(bytes).into_owned()))
+    }
+}
+
+/// Yields the undecoded rows of a file, and tracks the position.
+pub(super) struct Splitter {
+    stream: Stream,
+    boundary: Boundary,
+    rows: u64,
+}
+
+impl Splitter {
+    /// Moves a stream that is at its first row to `position`.
+    pub(super) fn resume(mut stream: Stream, boundary: Boundary, position: Position) -> Result<Splitter, ReadError> {
+        let rows = if position.row > 0 && stream.seek(position.byte)? { position.row } else { 0 };
+        let mut splitter = Splitter { stream, boundary, rows };
+        while splitter.rows < position.row {
+            match splitter.next() {
+                Ok(Some(_)) | Err(ReadError::InvalidRow(_)) => {}
+                Ok(None) => return Err(position_not_found()),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(splitter)
+    }
+
+    pub(super) fn position(&self) -> Position {
+        Position { row: self.rows, byte: self.stream.resume_offset(), rows_after_byte: 0 }
+    }
+
+    pub(super) fn next(&mut self) -> Result<Option<Bytes>, ReadError> {
+        let row = match &self.boundary {
+            Boundary::Separator(finder) => next_separated(&mut self.stream, finder, self.rows + 1),
+            Boundary::JsonArray => next_element(&mut self.stream, self.rows + 1),
+        };
+        if matches!(row, Ok(Some(_)) | Err(ReadError::InvalidRow(_))) {
+            self.rows += 1;
+        }
+        row
+    }
+}
+
+fn next_separated(stream: &mut Stream, finder: &Finder<'_>, number: u64) -> Result<Option<Bytes>, ReadError> {
+    let separator_len = finder.needle().len();
+    let mut is_too_long = false;
+    let (len, skipped) = loop {
+        let window = stream.window();
+        match finder.find(window).filter(|_| separator_len > 0) {
+            Some(len) => break (len, separator_len),
+            None if stream.is_at_end() && window.is_empty() && !is_too_long => return Ok(None),
+            None if stream.is_at_end() => break (window.len(), 0),
+            None if window.len() > MAX_ROW_BYTES + separator_len => {
+                // Keep what may be the start of a separator.
+                stream.advance(window.len() - separator_len);
+                is_too_long = true;
+            }
+            None => {}
+        }
+        stream.fill()?;
+    };
+    let row = stream.take(len);
+    stream.advance(skipped);
+    if is_too_long || len > MAX_ROW_BYTES {
+        return Err(ReadError::InvalidRow(format!(
+            "line {number} is longer than {} MiB; check the format and the separator, or split the line",
+            MAX_ROW_BYTES >> 20
+        )));
+    }
+    Ok(Some(row))
+}
+
+/// Returns the next element. The stream stays at the comma or bracket that follows it.
+fn next_element(stream: &mut Stream, number: u64) -> Result<Option<Bytes>, ReadError> {
+    let invalid = |cause: &str| {
+        ReadError::InvalidFile(format!("the JSON array is invalid at element {number}: {cause}; correct the file"))
+    };
+    match skip_whitespace(stream)? {
+        Some(b']') => {
+            return only_whitespace_follows(stream)?.then_some(None).ok_or_else(|| invalid("text follows it"));
+        }
+        Some(b',') if number > 1 => stream.advance(1),
+        _ => {}
+    }
+    loop {
+        let len = element_len(stream.window());
+        if len.unwrap_or(stream.window().len()) > MAX_ROW_BYTES {
+            return Err(invalid(&format!("it is longer than {} MiB", MAX_ROW_BYTES >> 20)));
+        }
+        match len {
+            Some(len) => return Ok(Some(stream.take(len))),
+            None if stream.is_at_end() => return Err(invalid("the file ends before the closing bracket")),
+            None => stream.fill()?,
+        }
+    }
+}
+
+/// Checks the rest of the file after the closing bracket, without consuming the bracket, so that the position after the
+/// last row remains one at which a reader can resume.
+fn only_whitespace_follows(stream: &mut Stream) -> Result<bool, ReadError> {
+    stream.fill_to(MAX_ROW_BYTES)?;
+    Ok(stream.is_at_end() && stream.window()[1..].trim_ascii().is_empty())
+}
+
+/// Consumes whitespace and returns the byte after it.
+pub(super) fn skip_whitespace(stream: &mut Stream) -> Result<Option<u8>, ReadError> {
+    loop {
+        stream.advance(stream.window().len() - stream.window().trim_ascii_start().len());
+        if !stream.window().is_empty() || stream.is_at_end() {
+            return Ok(stream.window().first().copied());
+        }
+        stream.fill()?;
+    }
+}
+
+/// Finds the first comma or closing bracket that is not inside a string, an array or an object.
+fn element_len(text: &[u8]) -> Option<usize> {
+    let (mut depth, mut in_string, mut is_escaped) = (0usize, false, false);
+    for (index, byte) in text.iter().enumerate() {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' if in_string => is_escaped = true,
+            b'"' => in_string = !in_string,
+            _ if in_string => {}
+            b',' | b']' if depth == 0 => return Some(index),
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    None
+}
