@@ -1,0 +1,140 @@
+//! An object store in memory, with multipart uploads and injected faults.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::store::{FileInfo, StagedFile, Store, StoreError, StoreErrorKind, StoreResult, Upload};
+
+#[derive(Default)]
+pub struct StoreState {
+    pub files: BTreeMap<String, Bytes>,
+    /// The parts of each upload, by its staging path.
+    pub uploads: BTreeMap<String, BTreeMap<usize, Bytes>>,
+    /// The part sizes of each published file.
+    pub part_sizes: BTreeMap<String, Vec<usize>>,
+    pub replaced_files: usize,
+    pub min_part_size: usize,
+    /// Operations that fail, with the kind of their error.
+    pub failing: BTreeMap<&'static str, StoreErrorKind>,
+    /// If set, requests are delayed and fail at random, before or after they take effect.
+    pub chaos: Option<fastrand::Rng>,
+}
+
+#[derive(Clone, Default)]
+pub struct MemoryStore(pub Arc<Mutex<StoreState>>);
+
+impl MemoryStore {
+    async fn request<T>(&self, name: &str, apply: impl FnOnce(&mut StoreState) -> StoreResult<T>) -> StoreResult<T> {
+        if let Some(kind) = self.0.lock().failing.get(name) {
+            return Err(StoreError::new(*kind, format!("{name} failed")));
+        }
+        self.cross_network().await?;
+        let result = apply(&mut self.0.lock());
+        self.cross_network().await?;
+        result
+    }
+
+    async fn cross_network(&self) -> StoreResult<()> {
+        let fault = self.0.lock().chaos.as_mut().map(|random| {
+            let longest = if random.u8(..25) == 0 { 3000 } else { 10 };
+            (Duration::from_millis(random.u64(..longest)), random.u8(..20) == 0)
+        });
+        let Some((delay, fails)) = fault else { return Ok(()) };
+        tokio::time::sleep(delay).await;
+        if fails { Err(StoreError::new(StoreErrorKind::Transient, "connection reset")) } else { Ok(()) }
+    }
+}
+
+fn not_found() -> StoreError {
+    StoreError::new(StoreErrorKind::NotFound, "not found")
+}
+
+#[async_trait]
+impl Store for MemoryStore {
+    fn url(&self, path: &str) -> String {
+        format!("memory://{path}")
+    }
+
+    async fn put(&self, path: &str, contents: Bytes) -> StoreResult<()> {
+        self.request("put", |state| Ok(state.files.insert(path.into(), contents))).await.map(drop)
+    }
+
+    async fn get(&self, path: &str, _range: Option<Range<u64>>) -> StoreResult<Bytes> {
+        self.request("get", |state| state.files.get(path).cloned().ok_or_else(not_found)).await
+    }
+
+    async fn list(&self, directory: &str, after: Option<&str>) -> StoreResult<Vec<FileInfo>> {
+        let prefix = format!("{directory}/");
+        let is_listed = |path: &&String| path.starts_with(&prefix) && Some(path.as_str()) > after;
+        let describe = |path: &String| FileInfo { path: path.clone(), size: 0, modified: 0 };
+        self.request("list", |state| Ok(state.files.keys().filter(is_listed).map(describe).collect())).await
+    }
+
+    async fn delete(&self, paths: &[String]) -> StoreResult<()> {
+        for path in paths {
+            self.request("delete", |state| Ok(state.files.remove(path))).await?;
+        }
+        Ok(())
+    }
+
+    fn min_part_size(&self) -> usize {
+        self.0.lock().min_part_size
+    }
+
+    async fn start_upload(&self, _path: &str, staging: &str) -> StoreResult<Box<dyn Upload>> {
+        let start = |state: &mut StoreState| {
+            state.files.insert(staging.into(), Bytes::new());
+            Ok(state.uploads.insert(staging.into(), BTreeMap::new()))
+        };
+        self.request("start_upload", start).await?;
+        Ok(Box::new(MemoryUpload { store: self.clone(), staging: staging.into() }))
+    }
+
+    async fn publish(&self, file: &StagedFile) -> StoreResult<()> {
+        let publish = |state: &mut StoreState| {
+            let Some(parts) = state.uploads.remove(&file.staging) else {
+                return state.files.get(&file.path).map(drop).ok_or_else(not_found);
+            };
+            let contents: Bytes = parts.values().flatten().copied().collect();
+            assert_eq!(contents.len() as u64, file.size);
+            state.part_sizes.insert(file.path.clone(), parts.values().map(Bytes::len).collect());
+            state.replaced_files += usize::from(state.files.insert(file.path.clone(), contents).is_some());
+            Ok(())
+        };
+        self.request("publish", publish).await
+    }
+
+    async fn discard(&self, staging: &str) -> StoreResult<()> {
+        self.request("discard", |state| Ok(state.uploads.remove(staging))).await?;
+        self.delete(&[staging.into()]).await
+    }
+}
+
+struct MemoryUpload {
+    store: MemoryStore,
+    staging: String,
+}
+
+#[async_trait]
+impl Upload for MemoryUpload {
+    fn max_concurrency(&self) -> usize {
+        3
+    }
+
+    async fn write_part(&self, number: usize, contents: Bytes) -> StoreResult<()> {
+        let write = |state: &mut StoreState| {
+            Ok(state.uploads.get_mut(&self.staging).ok_or_else(not_found)?.insert(number, contents))
+        };
+        self.store.request("write_part", write).await.map(drop)
+    }
+
+    async fn finish(&self) -> StoreResult<Vec<String>> {
+        self.store.request("finish", |_| Ok(Vec::new())).await
+    }
+}
