@@ -194,7 +194,7 @@ impl CommitLog {
         Failpoint::FileCommit.hit();
         self.put_head(contents.expect("an entry is valid JSON").into()).await?;
         Failpoint::FileCommitted.hit();
-        self.check_owner(&self.list(&self.paths.log, Some(&self.paths.of(self.head))).await?)?;
+        self.confirm().await?;
 
         // A file that is missing must not keep the others from being published.
         let found = try_join_all(entry.files.iter().map(|file| self.publish(file))).await?;
@@ -210,6 +210,11 @@ impl CommitLog {
         Failpoint::FileCleanup.hit();
         self.delete_obsolete().await;
         Ok(())
+    }
+
+    /// Checks that no later owner has claimed the log.
+    pub(super) async fn confirm(&self) -> Result<(), LogError> {
+        self.check_owner(&self.list(&self.paths.log, Some(&self.paths.of(self.head))).await?)
     }
 
     /// Discards this owner's uploads that no entry names. No upload may be started afterwards.

@@ -139,7 +139,14 @@ impl Committer {
                 batch = FinishedBatch { first_offset: batch.first_offset, files: batch.files, ..next };
             }
             let FinishedBatch { first_offset, next_offset, max_timestamp, reported, files } = batch;
-            let files = try_join_all(files).await.map_err(LogError::from)?;
+            let files = match try_join_all(files).await {
+                Ok(files) => files,
+                Err(error) => {
+                    // A later owner discards the uploads, which makes them fail.
+                    log.confirm().await?;
+                    return Err(StopReason::Failed(error.message));
+                }
+            };
             self.wait_for_dead_letters(reported).await?;
             let topic_id = self.topic_id.clone();
             log.commit(&Entry { topic_id, first_offset, next_offset, max_timestamp, files }).await?;

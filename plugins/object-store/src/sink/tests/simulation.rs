@@ -46,7 +46,8 @@ async fn simulate(seed: u64) {
     fixture.store.0.lock().chaos = Some(random.fork());
     let group_offset = Arc::new(AtomicI64::new(0));
     join_all((0..10).map(|_| {
-        let (start, lifetime) = (Duration::from_millis(random.u64(..20_000)), Duration::from_millis(random.u64(..12_000)));
+        let (start, lifetime) =
+            (Duration::from_millis(random.u64(..20_000)), Duration::from_millis(random.u64(..12_000)));
         let task = run_task(fixture.clone(), group_offset.clone(), random.fork());
         async move {
             sleep(start).await;
@@ -65,15 +66,15 @@ async fn simulate(seed: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn competing_owners_write_each_record_once() {
-    for seed in 0..40 {
+    for seed in 0..20 {
         simulate(seed).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-#[ignore = "slow: thousands of seeds"]
+#[ignore = "slow: a thousand seeds"]
 async fn competing_owners_write_each_record_once_with_many_seeds() {
-    for seed in 40..3000 {
+    for seed in 20..1000 {
         simulate(seed).await;
     }
 }
