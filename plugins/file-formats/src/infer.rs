@@ -14,6 +14,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use connect_api::{Logical, Schema, SchemaRef, SchemaType, Struct, Value};
 
+pub(crate) use shape::MAX_COLUMNS;
 use shape::Shape;
 
 /// The schema name of a string that holds a value of any type as JSON text.

@@ -1,29 +1,27 @@
 //! Writes and reads Parquet files.
+//!
+//! A tree of nodes relates a Connect schema to the columns of a file. `plan` builds it from a Connect schema, and
+//! `foreign` from the schema of another program's file. `shred` walks it to split rows into columns, and `assemble` to
+//! put them together again. The `parquet` crate encodes and decodes the pages and the footer.
 
+mod assemble;
+mod column;
+mod debezium;
+mod decimal;
+mod footer;
+mod foreign;
+mod node;
 mod options;
-
-use std::sync::Arc;
+mod plan;
+mod reader;
+mod schema_depth;
+mod shred;
+mod stored_schema;
+#[cfg(test)]
+mod tests;
+mod window;
+mod writer;
 
 pub use options::{Codec, Layout, WriterOptions};
-
-use crate::{FileReader, FileWriter, Input, Position, ReadError, WriterFactory};
-
-/// Creates Parquet files.
-pub struct ParquetFactory;
-
-impl ParquetFactory {
-    pub fn new(_options: WriterOptions) -> Self {
-        ParquetFactory
-    }
-}
-
-impl WriterFactory for ParquetFactory {
-    fn create(&mut self) -> Box<dyn FileWriter> {
-        panic!("the Parquet writer is not implemented yet")
-    }
-}
-
-/// Reads the footer of a file, and returns a reader that starts at `position`.
-pub fn open(_input: Arc<dyn Input>, _position: Position) -> Result<Box<dyn FileReader>, ReadError> {
-    Err(ReadError::InvalidFile("the Parquet reader is not implemented yet".into()))
-}
+pub use reader::open;
+pub use writer::ParquetFactory;

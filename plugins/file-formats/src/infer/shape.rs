@@ -13,7 +13,7 @@ pub(super) const INFERRED: &str = "connect.node.inferred";
 /// Objects and arrays below this many levels are stored as JSON text.
 pub(super) const MAX_DEPTH: usize = 16;
 /// With more columns than this, the object with the most fields is stored as JSON text. Its keys are probably data.
-pub(super) const MAX_COLUMNS: usize = 1000;
+pub(crate) const MAX_COLUMNS: usize = 1000;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) enum Shape {

@@ -32,9 +32,9 @@ pub enum Layout {
     /// Follows the current Parquet specification.
     #[default]
     Standard,
-    /// Follows parquet-avro, which the Java sinks use, so that a table can span their files and ours. Arrays of
-    /// required elements have two levels, INT8 and INT16 are plain INT32, and a map whose keys are not required strings
-    /// is an array of structs.
+    /// Follows parquet-avro, which the Java sinks use, so that a table can span their files and ours. Arrays have two
+    /// levels unless one has optional elements, INT8 and INT16 are plain INT32, decimals are byte arrays, and a map
+    /// whose keys are not required strings is an array of structs.
     ParquetAvro,
 }
 

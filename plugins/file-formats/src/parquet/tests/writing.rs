@@ -1,0 +1,217 @@
+use connect_api::schema::{self, logical};
+use connect_api::{Decimal, SchemaType};
+
+use super::*;
+
+/// Describes each column by its path, physical type and converted type.
+fn columns(file: &Bytes) -> Vec<String> {
+    let metadata = footer::read(file).unwrap();
+    let columns = metadata.file_metadata().schema_descr().columns().iter();
+    columns.map(|c| format!("{} {} {}", c.path().string(), c.physical_type(), c.converted_type())).collect()
+}
+
+fn rejection(file: &mut dyn FileWriter, row: &SchemaAndValue) -> String {
+    match file.write(row) {
+        Err(WriteError::Unsupported(message)) => message,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn named(schema_type: SchemaType, name: &str) -> SchemaRef {
+    SchemaBuilder::new(schema_type).name(format!("io.debezium.{name}")).build()
+}
+
+#[test]
+fn layouts_differ_in_lists_maps_small_integers_and_decimals() {
+    let list = |elements: &SchemaRef| SchemaBuilder::array(elements.clone()).build();
+    let mut fields = vec![
+        ("l", list(&schema::INT8), Vec::<Value>::new().into()),
+        ("m", SchemaBuilder::map(schema::INT32.clone(), schema::BOOLEAN.clone()).build(), Value::Map(Arc::default())),
+        ("d", logical::decimal(2).build(), Decimal::new(1, 2).into()),
+    ];
+    assert_eq!(
+        columns(&write_all(WriterOptions::default(), &[record(&fields)])),
+        [
+            "l.list.element INT32 INT_8",
+            "m.key_value.key INT32 NONE",
+            "m.key_value.value BOOLEAN NONE",
+            "d FIXED_LEN_BYTE_ARRAY DECIMAL"
+        ]
+    );
+    let avro = WriterOptions { layout: Layout::ParquetAvro, ..WriterOptions::default() };
+    assert_eq!(
+        columns(&write_all(avro, &[record(&fields)])),
+        ["l.array INT32 NONE", "m.array.key INT32 NONE", "m.array.value BOOLEAN NONE", "d BYTE_ARRAY DECIMAL"]
+    );
+    fields.push(("o", list(&schema::OPTIONAL_INT8), vec![Value::Null].into()));
+    assert_eq!(columns(&write_all(avro, &[record(&fields)]))[0], "l.list.element INT32 NONE");
+}
+
+#[test]
+fn a_row_that_is_not_a_struct_has_one_column() {
+    let rows = [Value::from("a"), Value::Null].map(|value| SchemaAndValue::new(schema::OPTIONAL_STRING.clone(), value));
+    let file = write_all(WriterOptions::default(), &rows);
+    assert_eq!(columns(&file), ["value BYTE_ARRAY UTF8"]);
+    assert_eq!(read_all(file), rows);
+}
+
+#[test]
+fn only_a_required_field_gets_its_default() {
+    let with_default = SchemaBuilder::new(SchemaType::Int32).default_value(7);
+    let (required, optional) = (with_default.clone().build(), with_default.optional().build());
+    let row = |first| record(&[("r", required.clone(), first), ("o", optional.clone(), Value::Null)]);
+    assert_eq!(read_all(write_all(WriterOptions::default(), &[row(Value::Null)])), [row(7.into())]);
+}
+
+#[test]
+fn a_rejected_row_names_its_field_and_leaves_no_trace() {
+    let amount = logical::decimal(2).parameter(decimal::PRECISION, "4").build();
+    let row = |unscaled: i32, scale| {
+        let inner = record(&[("amount", amount.clone(), Decimal::new(unscaled, scale).into())]);
+        record(&[("id", schema::STRING.clone(), "x".into()), ("order", inner.schema.unwrap(), inner.value)])
+    };
+    let mut file = new_file(WriterOptions::default());
+    for (good, bad) in [(row(9999, 2), row(10_000, 2)), (row(-9999, 2), row(-10_000, 2)), (row(1230, 3), row(1231, 3))]
+    {
+        let message = rejection(&mut *file, &bad);
+        assert!(message.contains("the field order.amount has a value that does not fit DECIMAL(4, 2)"), "{message}");
+        file.write(&good).unwrap();
+    }
+    assert_eq!(read_all(file.finish().unwrap()), [row(9999, 2), row(-9999, 2), row(123, 2)]);
+}
+
+#[test]
+fn rows_that_parquet_cannot_hold_are_unsupported() {
+    let null_field = |schema: SchemaBuilder| record(&[("f", schema.optional().build(), Value::Null)]);
+    let deep = (0..60).fold(SchemaBuilder::new(SchemaType::Int8), |inner, _| SchemaBuilder::array(inner.build()));
+    let nullable_keys = SchemaBuilder::map(schema::OPTIONAL_STRING.clone(), schema::INT32.clone()).build();
+    let one_field = SchemaBuilder::new_struct().field("f", schema::INT8.clone());
+    let cases = [
+        (null_field(SchemaBuilder::new_struct()), "the field f is a struct without fields"),
+        (null_field(SchemaBuilder::array(None)), "the field f has no schema for its elements"),
+        (null_field(logical::decimal(127)), "the field f has the scale 127"),
+        (null_field(deep), "the field f exceeds the limit of 50 levels"),
+        (record(&[("f", nullable_keys, vec![(Value::Null, 1.into())].into())]), "the field f has a null map key"),
+        (record(&[("f", named(SchemaType::String, "data.Uuid"), "x".into())]), "the field f is not a UUID"),
+        (SchemaAndValue::NULL, "the row is null"),
+        (SchemaAndValue::new(one_field.clone().optional().build(), Value::Null), "the row is null"),
+        (SchemaAndValue::new(one_field.clone().build(), Struct::new(one_field.build())), "the field f is null"),
+        (SchemaAndValue::new(schema::INT8.clone(), "x"), "type STRING that does not match its schema INT8"),
+    ];
+    let mut file = new_file(debezium());
+    for (row, expected) in cases {
+        let message = rejection(&mut *file, &row);
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
+#[test]
+fn only_a_different_schema_ends_a_file_with_rows() {
+    let row = |name| record(&[(name, schema::INT32.clone(), 1.into())]);
+    let mut file = new_file(WriterOptions::default());
+    file.write(&row("undone")).unwrap();
+    file.undo();
+    file.write(&row("a")).unwrap();
+    file.write(&row("a")).unwrap();
+    for other in [row("b"), schemaless(r#"{"a":1}"#)] {
+        assert!(matches!(file.write(&other), Err(WriteError::SchemaChanged)));
+    }
+    assert_eq!(read_all(file.finish().unwrap()), [row("a"), row("a")]);
+}
+
+#[test]
+fn debezium_types_get_logical_types_and_are_restored() {
+    let text = |name, value: &str| (name, named(SchemaType::String, name), Value::from(value));
+    let variable = SchemaBuilder::new_struct().name("io.debezium.data.VariableScaleDecimal");
+    let variable = variable.field("scale", schema::INT32.clone()).field("value", schema::BYTES.clone()).build();
+    let number =
+        Struct::from_values(variable.clone(), vec![3.into(), Decimal::new(-1500, 3).to_bytes().into()]).unwrap();
+    let row = |timestamp, json| {
+        record(&[
+            ("date", named(SchemaType::Int32, "time.Date"), 1.into()),
+            ("micros", named(SchemaType::Int64, "time.MicroTimestamp"), 1i64.into()),
+            text("time.ZonedTimestamp", timestamp),
+            text("data.Json", json),
+            text("data.Uuid", "00112233-4455-6677-8899-aabbccddeeff"),
+            ("number", variable.clone(), number.clone().into()),
+        ])
+    };
+    let rows = [
+        row("1969-12-31T23:59:59.000001Z", r#"{"a": 1}"#),
+        row("9999-12-31T23:59:59.000000Z", "__debezium_unavailable_value"),
+        row("-infinity", "\t\r\"valid\""),
+    ];
+    let file = write_all(debezium(), &rows);
+    let types: Vec<_> = columns(&file).iter().map(|column| column.split_once(' ').unwrap().1.to_owned()).collect();
+    let micros = "INT64 TIMESTAMP_MICROS";
+    assert_eq!(
+        types,
+        ["INT32 DATE", micros, micros, "BYTE_ARRAY JSON", "FIXED_LEN_BYTE_ARRAY NONE", "BYTE_ARRAY UTF8"]
+    );
+    assert_eq!(read_all(file), rows);
+    assert_eq!(columns(&write_all(WriterOptions::default(), &rows))[0], "date INT32 NONE");
+
+    let restored = read_all(write_all(debezium(), &[row("2024-01-01T01:00:00+02:00", "1")]));
+    assert_eq!(restored, [row("2023-12-31T23:00:00.000000Z", "1")]);
+    for timestamp in ["2024-01-01T00:00:00.0000001Z", "2024-01-01T00:00:00"] {
+        assert!(rejection(&mut *new_file(debezium()), &row(timestamp, "1")).contains("ISO 8601"));
+    }
+}
+
+#[test]
+fn infinite_timestamps_are_stored_as_the_largest_number() {
+    let row = |millis: i64| record(&[("t", named(SchemaType::Int64, "time.Timestamp"), millis.into())]);
+    let infinity = row(9_223_372_036_825_200_000);
+    let metadata = footer::read(&write_all(debezium(), std::slice::from_ref(&infinity))).unwrap();
+    assert_eq!(metadata.row_group(0).column(0).statistics().unwrap().max_bytes_opt().unwrap(), i64::MAX.to_le_bytes());
+    let rows = [infinity, row(i64::MAX), row(-9_223_372_036_832_400_000), row(0)];
+    assert_eq!(read_all(write_all(debezium(), &rows)), rows);
+}
+
+#[test]
+fn mixed_schemaless_rows_converge_on_one_schema() {
+    let rows = [r#"{"a":1}"#, r#"{"b":"x","a":0.5}"#, r#"{"b":true}"#].map(schemaless);
+    let mut factory = ParquetFactory::new(WriterOptions::default());
+    let (mut file, mut files) = (factory.create(), 1);
+    for row in rows.iter().cycle().take(30) {
+        if let Err(WriteError::SchemaChanged) = file.write(row) {
+            (file, files) = (factory.create(), files + 1);
+            file.write(row).unwrap();
+        }
+    }
+    assert_eq!(files, 3);
+    let expected = [r#"{"a":null,"b":true}"#, r#"{"a":1.0,"b":null}"#, r#"{"a":0.5,"b":"x"}"#].map(schemaless);
+    assert_eq!(read_all(file.finish().unwrap())[..3], expected);
+}
+
+#[test]
+fn a_schemaless_envelope_keeps_the_schema_of_a_struct() {
+    let envelope = |key_field| {
+        let key = record(&[(key_field, logical::decimal(1).build(), Decimal::new(5, 1).into())]).value;
+        SchemaAndValue::new(None, vec![("key".into(), key), ("value".into(), json(r#"{"a":[1]}"#))])
+    };
+    let mut file = new_file(WriterOptions::default());
+    file.write(&envelope("id")).unwrap();
+    assert!(matches!(file.write(&envelope("other")), Err(WriteError::SchemaChanged)));
+    let bytes = Bytes::from(file.finish().unwrap());
+    assert_eq!(columns(&bytes), ["key.id FIXED_LEN_BYTE_ARRAY DECIMAL", "value.a.list.element INT64 NONE"]);
+    assert_eq!(read_all(bytes)[0].value.to_string(), envelope("id").value.to_string());
+}
+
+#[test]
+fn memory_follows_the_rows_and_big_files_stream() {
+    let row = record(&[("text", schema::STRING.clone(), "x".repeat(1000).into())]);
+    let mut file = new_file(WriterOptions { row_group_bytes: 100_000, ..WriterOptions::default() });
+    file.write(&row).unwrap();
+    assert!((1000..1500).contains(&file.memory()), "{}", file.memory());
+    let mut parts = 0;
+    for _ in 0..1000 {
+        file.write(&row).unwrap();
+        assert!(file.memory() < 210_000, "{}", file.memory());
+        parts += usize::from(file.output_len() > 0 && !file.take_output().is_empty());
+    }
+    assert_eq!(parts, 10);
+    file.flush().unwrap();
+    file.take_output();
+    assert!(file.memory() < 15_000, "{}", file.memory());
+}
