@@ -8,6 +8,7 @@ mod assemble;
 mod column;
 mod debezium;
 mod decimal;
+mod float_order;
 mod footer;
 mod foreign;
 mod node;

@@ -20,7 +20,7 @@ use super::node::{FieldError, FieldResult, Kind};
 use super::plan::Plan;
 use super::shred::{mismatch, shred};
 use super::stored_schema::{self, StoredSchema};
-use super::{Codec, WriterOptions};
+use super::{Codec, WriterOptions, float_order};
 use crate::infer::{self, Inference};
 use crate::{FileWriter, WriteError, WriterFactory};
 
@@ -223,7 +223,7 @@ impl ParquetWriter {
             let mut writer = get_column_writer(descriptor.clone(), properties.clone(), pages);
             column.encode(descriptor, &mut writer)?;
             // The page offsets are relative to the row group.
-            let chunk = writer.close()?.metadata;
+            let chunk = float_order::without_nan_bounds(writer.close()?.metadata)?;
             let (data, dictionary) = (chunk.data_page_offset(), chunk.dictionary_page_offset());
             let chunk = chunk.into_builder().set_data_page_offset(start + data);
             chunks.push(chunk.set_dictionary_page_offset(dictionary.map(|offset| start + offset)).build()?);
@@ -306,6 +306,7 @@ impl FileWriter for ParquetWriter {
         );
         let mut footer = Vec::new();
         ParquetMetaDataWriter::new(&mut footer, &ParquetMetaData::new(file, row_groups)).finish()?;
+        float_order::use_type_defined_order(&mut footer, plan.descriptor.num_columns());
         output.reserve_exact(footer.len());
         output.extend(footer);
         Ok(output)

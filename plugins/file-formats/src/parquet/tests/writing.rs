@@ -169,6 +169,19 @@ fn infinite_timestamps_are_stored_as_the_largest_number() {
 }
 
 #[test]
+fn float_columns_have_the_order_that_every_reader_knows() {
+    let row = |number: f64| {
+        record(&[("a", schema::FLOAT32.clone(), 1f32.into()), ("b", schema::FLOAT64.clone(), number.into())])
+    };
+    let metadata = footer::read(&write_all(WriterOptions::default(), &[row(1.0), row(f64::NAN)])).unwrap();
+    let orders = metadata.file_metadata().column_orders().unwrap();
+    assert!(orders.iter().all(|order| matches!(order, parquet::basic::ColumnOrder::TYPE_DEFINED_ORDER(_))));
+    let has_bounds =
+        |column| metadata.row_group(0).column(column).statistics().is_some_and(|s| s.max_bytes_opt().is_some());
+    assert_eq!((has_bounds(0), has_bounds(1)), (true, false));
+}
+
+#[test]
 fn mixed_schemaless_rows_converge_on_one_schema() {
     let rows = [r#"{"a":1}"#, r#"{"b":"x","a":0.5}"#, r#"{"b":true}"#].map(schemaless);
     let mut factory = ParquetFactory::new(WriterOptions::default());
