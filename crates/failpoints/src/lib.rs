@@ -7,7 +7,8 @@
 //!
 //! The `FAILPOINTS` environment variable configures them in the syntax of the `fail` crate. For example,
 //! `offsets.write=3*off->return` kills the process, like `kill -9`, just before the fourth write of source offsets, and
-//! `actor.herder=100*off->1*panic` makes the herder panic once.
+//! `actor.herder=100*off->1*panic` makes the herder panic once. `return(freeze)` suspends the process until it
+//! receives `SIGCONT`.
 
 #[cfg(all(feature = "failpoints", not(debug_assertions)))]
 compile_error!(
@@ -107,7 +108,7 @@ impl Failpoint {
     /// Injects the fault that `FAILPOINTS` configures for this point, if any.
     #[cfg(feature = "failpoints")]
     pub fn hit(self) {
-        fail::fail_point!(self.name(), |_| kill());
+        fail::fail_point!(self.name(), |action| if action.as_deref() == Some("freeze") { freeze() } else { kill() });
     }
 
     /// Does nothing, because the `failpoints` feature is disabled.
@@ -120,6 +121,13 @@ impl Failpoint {
 fn kill() {
     // A process may always signal itself, and SIGKILL does not return.
     _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
+}
+
+#[cfg(feature = "failpoints")]
+fn freeze() {
+    _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::STOP);
+    // Another thread may handle the signal, and this one must not take its next step meanwhile.
+    std::thread::sleep(std::time::Duration::from_secs(1));
 }
 
 /// Configures the failpoints from `FAILPOINTS`.
