@@ -9,6 +9,8 @@ pub mod infer;
 pub mod parquet;
 mod reader;
 mod stream;
+#[cfg(test)]
+mod testing;
 pub mod text;
 mod writer;
 

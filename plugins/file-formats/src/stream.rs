@@ -9,11 +9,11 @@ use crate::compression::{Container, MAGIC_BYTES};
 use crate::{Input, ReadError};
 
 /// The size of one request to the input.
-const REQUEST_BYTES: u64 = 4 << 20;
+const REQUEST_BYTES: u64 = if cfg!(test) { 64 } else { 4 << 20 };
 /// The least number of bytes by which the window grows. Tests use a tiny window, so that rows cross its end.
 const FILL_BYTES: usize = if cfg!(test) { 7 } else { 1 << 20 };
 /// The size limit of a row of a text file.
-pub(crate) const MAX_ROW_BYTES: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
+pub(crate) const MAX_ROW_BYTES: usize = if cfg!(test) { 80 << 10 } else { 64 << 20 };
 
 /// Marks a failure of the input on its way through a decoder, which tells it apart from corrupt data.
 #[derive(Debug, thiserror::Error)]

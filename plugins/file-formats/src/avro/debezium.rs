@@ -47,9 +47,9 @@ fn rewrite_type(json: Json, is_annotated: bool) -> Json {
     let mut rewritten = Object::default();
     for (key, value) in object {
         match &*key {
-            "type" | "fields" | "items" | "values" => _ = rewritten.insert(key, rewrite_type(value, is_annotated)),
+            "type" | "fields" | "items" | "values" => rewritten.insert(key, rewrite_type(value, is_annotated)),
             LOGICAL_TYPE if known.is_some() => {}
-            _ => _ = rewritten.insert(key, value),
+            _ => rewritten.insert(key, value),
         }
     }
     if let Some((.., logical_type)) = known.filter(|_| is_annotated) {

@@ -10,7 +10,7 @@ use crate::{Compression, FileWriter, WriteError, WriterFactory};
 
 /// The amount of plain text that is compressed at once. It is a little less than 1 MiB, so that the row that completes
 /// a chunk rarely doubles the buffer.
-const CHUNK_BYTES: usize = 960 << 10;
+const CHUNK_BYTES: usize = if cfg!(test) { 1000 } else { 960 << 10 };
 
 /// The bytes around the rows of a file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
