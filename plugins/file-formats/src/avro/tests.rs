@@ -58,7 +58,7 @@ fn only_a_different_schema_is_a_change() {
 #[test]
 fn rejected_row_leaves_no_trace() {
     let schema = order_schema();
-    let values = vec![1i64.into(), Value::Null, "secret".into(), Value::Null];
+    let values = vec![1i64.into(), "secret".into(), Decimal::new(1, 3).into(), Value::Timestamp(0)];
     let invalid = SchemaAndValue::new(schema.clone(), Struct::from_values(schema.clone(), values).unwrap());
     let mut writer = writers(AvroOptions::default()).create();
     for id in [1, 2] {

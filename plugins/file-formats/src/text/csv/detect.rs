@@ -35,17 +35,18 @@ pub(super) fn declared_delimiter(text: &[u8]) -> Option<(u8, usize)> {
     is_usable.then_some((*delimiter, text.len() - rest.len() + line_end.len()))
 }
 
-/// Returns the most common number of cells, and how many rows have it. Rows with one cell above the table are ignored,
-/// because they may be titles.
+/// Returns the most common number of cells, and how many rows have it. Rows with one cell may be titles, so they are
+/// ignored if they are above at least two rows that agree.
 fn table_width(rows: &[(u64, Record)]) -> (usize, usize) {
-    let table = &rows[rows.iter().take_while(|(_, record)| record.len() == 1).count()..];
-    let mut counts = BTreeMap::new();
-    for (_, record) in if table.len() > 1 { table } else { rows } {
-        if record.defect.is_none() {
+    let most_common = |rows: &[(u64, Record)]| {
+        let mut counts = BTreeMap::new();
+        for (_, record) in rows.iter().filter(|(_, record)| record.defect.is_none()) {
             *counts.entry(record.len()).or_insert(0) += 1;
         }
-    }
-    counts.into_iter().max_by_key(|(width, count)| (*count, *width)).unwrap_or((1, 0))
+        counts.into_iter().max_by_key(|(width, count)| (*count, *width))
+    };
+    let table = &rows[rows.iter().take_while(|(_, record)| record.len() == 1).count()..];
+    most_common(table).filter(|(_, count)| *count > 1).or_else(|| most_common(rows)).unwrap_or((1, 0))
 }
 
 /// Chooses the delimiter that gives the most rows the same number of cells, and then the one that gives more cells.
@@ -91,8 +92,12 @@ pub(super) fn header_row(rows: &[(u64, Record)]) -> Result<u64, String> {
              only one column"
         ))
     };
-    if index > 0 && !looks_like_names(header) {
-        return ambiguous(rows[index - 1].0, *number);
+    // A title that is not padded to at least three cells could also be the header of one or two columns.
+    if let Some((title_number, title)) = rows[..index].last()
+        && title.len() < 3
+        && !looks_like_names(header)
+    {
+        return ambiguous(*title_number, *number);
     }
     match rows.get(index + 1) {
         // This may be a title with several cells.

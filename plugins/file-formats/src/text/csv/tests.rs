@@ -98,6 +98,7 @@ fn spreadsheet_dialects_are_detected() {
     ] {
         assert_eq!(read(file), ["name=Tea|price=1,5"], "{file:?}");
     }
+    assert_eq!(read("Sales;;\nCity;2023;2024\nOslo;1;2\n"), ["City=Oslo|2023=1|2024=2"]);
     assert_eq!(read("a;b\n1,5;2,5\n"), ["a=1,5|b=2,5"]);
     assert_eq!(read("name\n\"a,b\"\nc;d\ne\n"), ["name=a,b", "name=c;d", "name=e"]);
     assert_eq!(
