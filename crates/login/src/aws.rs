@@ -1,9 +1,11 @@
 //! Creates tokens for Amazon MSK IAM. A token is a URL that is presigned with AWS Signature Version 4.
+//!
+//! The S3 connectors use the credential chain too.
 
 mod credentials;
 mod signature;
 
-use self::credentials::{Chain, Keys, Role};
+pub use self::credentials::{Chain, KeySource, Keys, Role};
 use crate::login::Method;
 use crate::policy::Access;
 use crate::settings::{ConfigError, Name, non_empty};
@@ -39,6 +41,7 @@ pub(crate) fn method(inputs: &Inputs<'_>, access: &mut Access) -> Result<Option<
         session: value("awsRoleSessionName"),
         external_id: value("awsRoleExternalId"),
         region: value("awsStsRegion"),
+        ..Role::default()
     });
     let (profile, mut role_keys) = (value("awsProfileName"), None);
     match (value("awsRoleAccessKeyId"), inputs.option("awsRoleSecretAccessKey")) {

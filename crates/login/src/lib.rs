@@ -4,7 +4,7 @@
 //! [`Login::share`] starts a [`SharedToken`], which fetches and renews one token for all clients of that login.
 //! [`Policy`] decides whether a connector may use a login. Nothing in this crate knows about Kafka connections.
 
-mod aws;
+pub mod aws;
 mod connection;
 mod google;
 mod jwt;

@@ -5,8 +5,26 @@
 //!
 //! Exactly-once delivery requires that a completed `put` is visible to every later `get` and `list`.
 
+#![cfg_attr(
+    not(all(feature = "s3", feature = "gcs", feature = "azure", feature = "hdfs")),
+    allow(dead_code, reason = "some helpers serve only the disabled stores")
+)]
+
+#[cfg(feature = "azure")]
+mod azure;
+#[cfg(feature = "cloud")]
+mod cloud;
+mod definitions;
+#[cfg(feature = "gcs")]
+mod gcs;
+#[cfg(feature = "hdfs")]
+mod hdfs;
 mod local;
+#[cfg(feature = "s3")]
+mod s3;
 mod settings;
+#[cfg(all(test, feature = "s3", feature = "gcs", feature = "azure", feature = "hdfs"))]
+mod tests;
 
 use std::ops::Range;
 
@@ -14,7 +32,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use self::settings::{SettingError, StoreFamily, StoreSettings};
+pub use self::definitions::StoreFamily;
+pub use self::settings::{SettingError, StoreSettings};
 
 /// How a caller should react to a failed request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,6 +101,18 @@ pub trait Store: Send + Sync {
     /// listed. A directory that does not exist is empty.
     async fn list(&self, directory: &str, after: Option<&str>) -> StoreResult<Vec<FileInfo>>;
 
+    /// Calls `each` for the files that [`Store::list`] would return, in any order and without collecting them.
+    async fn visit(&self, directory: &str, each: &mut (dyn FnMut(FileInfo) + Send)) -> StoreResult<()> {
+        self.list(directory, None).await.map(|files| files.into_iter().for_each(each))
+    }
+
+    /// Returns the size and the time of one file.
+    async fn stat(&self, path: &str) -> StoreResult<FileInfo> {
+        let files = self.list(path.rsplit_once('/').map_or("", |(directory, _)| directory), None).await?;
+        let missing = || StoreError::new(StoreErrorKind::NotFound, format!("{} does not exist", self.url(path)));
+        files.into_iter().find(|file| file.path == path).ok_or_else(missing)
+    }
+
     /// Deletes files, with as few requests as possible. Files that do not exist are ignored.
     async fn delete(&self, paths: &[String]) -> StoreResult<()>;
 
@@ -92,6 +123,8 @@ pub trait Store: Send + Sync {
     /// store creates a file: a file system writes the data there, and an object store the ID of its multipart upload.
     ///
     /// A file system ignores `path`, so the file can be published under a name that is known only at the end.
+    ///
+    /// In Azure, publishing a file aborts all other uploads to the same path.
     async fn start_upload(&self, path: &str, staging: &str) -> StoreResult<Box<dyn Upload>>;
 
     /// Makes a staged file visible atomically and durably, and replaces any file at its path. It is safe to repeat,
@@ -129,6 +162,11 @@ fn check_path(path: &str) -> StoreResult<()> {
          that name directories and files"
     );
     Err(StoreError::new(StoreErrorKind::Permanent, message))
+}
+
+fn sorted(mut files: Vec<FileInfo>) -> Vec<FileInfo> {
+    files.sort_unstable_by(|a, b| a.path.cmp(&b.path));
+    files
 }
 
 /// Joins two paths, either of which may be empty.

@@ -15,6 +15,8 @@ pub mod kdc;
 pub mod log;
 pub mod mariadb;
 pub mod node;
+#[allow(dead_code, reason = "the remaining items are used by the tests of the stores")]
+pub mod object_stores;
 pub mod postgres;
 pub mod process;
 pub mod prometheus;

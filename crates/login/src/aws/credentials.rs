@@ -15,25 +15,42 @@ const STS_VERSION: (&str, &str) = ("Version", "2011-06-15");
 /// The maximum length of a chain of `source_profile` entries, which may be a cycle.
 const MAX_PROFILE_DEPTH: usize = 5;
 
+/// An AWS access key. It has no `Debug` output, because it is secret.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Keys {
+pub struct Keys {
     pub id: String,
     pub secret: String,
     pub session: Option<String>,
     pub expires_at_ms: Option<i64>,
 }
 
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Role {
+/// A role to assume through STS.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Role {
     pub arn: String,
     pub session: Option<String>,
     pub external_id: Option<String>,
     /// The region of the STS endpoint, if it differs from the brokers' region.
     pub region: Option<String>,
+    /// The URL of STS, if it differs from the one that the environment or the region implies.
+    pub endpoint: Option<String>,
+    pub duration_seconds: Option<u32>,
 }
 
+/// One of the places in which the chain looks for keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeySource {
+    Variables,
+    WebIdentity,
+    Profile,
+    /// The container endpoint, or else the instance metadata service.
+    Container,
+    Instance,
+}
+
+/// The default credential chain. Its methods block, and cache nothing.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Chain {
+pub struct Chain {
     /// `HOME`, the `AWS_*` variables and the `aws.*` system properties.
     environment: Props,
     connection: Connection,
@@ -77,6 +94,12 @@ impl Chain {
         let mut connection = Connection::new(inputs.properties);
         connection.proxy_from_variables = true;
         Chain { environment, connection }
+    }
+
+    /// Returns a chain that sees only environment variables.
+    pub fn from_variables(variables: &Props) -> Chain {
+        let none = &Props::new();
+        Chain::new(&Inputs { handler: None, settings: none, jaas: none, properties: none, variables })
     }
 
     fn get(&self, name: &str) -> Option<&str> {
@@ -125,6 +148,30 @@ impl Chain {
         self.profile_keys(self.default_profile(), region, 0)?.map_or_else(|| self.metadata_keys(), Ok)
     }
 
+    /// Returns the keys from one source, and never those of another identity.
+    pub fn keys_from(&self, source: KeySource, region: &str) -> Result<Keys, TokenError> {
+        let missing = |what: &str| TokenError::permanent("found no AWS credentials").check(what);
+        match source {
+            KeySource::Variables => {
+                static_keys(&self.environment, ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"])
+                    .ok_or_else(|| missing("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"))
+            }
+            KeySource::WebIdentity => match (self.get("AWS_WEB_IDENTITY_TOKEN_FILE"), self.get("AWS_ROLE_ARN")) {
+                (Some(file), Some(arn)) => self.web_identity(file, arn, self.get("AWS_ROLE_SESSION_NAME"), region),
+                _ => Err(missing("AWS_ROLE_ARN and AWS_WEB_IDENTITY_TOKEN_FILE")),
+            },
+            KeySource::Profile => self
+                .profile_keys(self.default_profile(), region, 0)?
+                .ok_or_else(|| missing("AWS_PROFILE and ~/.aws/credentials")),
+            KeySource::Container => self.metadata_keys(),
+            KeySource::Instance => {
+                let mut chain = self.clone();
+                chain.environment.retain(|name, _| !name.starts_with("AWS_CONTAINER_"));
+                chain.metadata_keys()
+            }
+        }
+    }
+
     fn profile_keys(&self, name: &str, region: &str, depth: usize) -> Result<Option<Keys>, TokenError> {
         let profile = self.read_profile(name)?;
         let get = |entry: &str| non_empty(&profile, entry);
@@ -153,7 +200,7 @@ impl Chain {
         let source = source.ok_or_else(|| unusable("has no usable source_profile or credential_source"))?;
         let (session, external_id) =
             ["role_session_name", "external_id"].map(|entry| get(entry).map(str::to_owned)).into();
-        self.assume(&Role { arn: arn.to_owned(), session, external_id, region: None }, &source, region).map(Some)
+        self.assume(&Role { arn: arn.to_owned(), session, external_id, ..Role::default() }, &source, region).map(Some)
     }
 
     fn sts_endpoint(&self, region: &str) -> String {
@@ -166,10 +213,13 @@ impl Chain {
     pub fn assume(&self, role: &Role, keys: &Keys, region: &str) -> Result<Keys, TokenError> {
         let region = role.region.as_deref().unwrap_or(region);
         let session = role.session.as_deref().unwrap_or(DEFAULT_SESSION);
+        let duration = role.duration_seconds.map(|seconds| seconds.to_string());
         let mut parameters =
             vec![("Action", "AssumeRole"), STS_VERSION, ("RoleArn", &role.arn), ("RoleSessionName", session)];
         parameters.extend(role.external_id.as_deref().map(|id| ("ExternalId", id)));
-        let url = presign(&self.sts_endpoint(region), &parameters, [region, "sts"], keys, now_ms())?;
+        parameters.extend(duration.as_deref().map(|seconds| ("DurationSeconds", seconds)));
+        let endpoint = role.endpoint.clone().unwrap_or_else(|| self.sts_endpoint(region));
+        let url = presign(&endpoint, &parameters, [region, "sts"], keys, now_ms())?;
         self.call_sts(&url, Request::get, &[&keys.secret, keys.session.as_deref().unwrap_or_default()])
     }
 

@@ -13,12 +13,13 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{
-    FileInfo, StagedFile, Store, StoreError, StoreErrorKind, StoreResult, Upload, check_path, join, may_follow,
+    FileInfo, StagedFile, Store, StoreError, StoreErrorKind, StoreResult, Upload, check_path, join, may_follow, sorted,
     temporary_path,
 };
 
 /// How many directories are remembered as durable.
 const MAX_KNOWN_DIRECTORIES: usize = 8192;
+const VISIT_QUEUE_FILES: usize = 1024;
 
 #[derive(Clone)]
 pub(super) struct LocalStore(Arc<Tree>);
@@ -135,8 +136,13 @@ impl Tree {
         sync_directory(parent(path))
     }
 
-    fn list(&self, directory: String, after: Option<&str>) -> io::Result<Vec<FileInfo>> {
-        let (mut files, mut pending) = (Vec::new(), vec![directory]);
+    fn walk(
+        &self,
+        directory: String,
+        after: Option<&str>,
+        mut each: impl FnMut(FileInfo) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut pending = vec![directory];
         while let Some(directory) = pending.pop() {
             for entry in if_exists(fs::read_dir(self.root.join(&directory)))?.into_iter().flatten() {
                 let entry = entry?;
@@ -153,13 +159,11 @@ impl Tree {
                 } else if after.is_none_or(|after| path.as_str() > after)
                     && let Some(metadata) = if_exists(entry.metadata())?
                 {
-                    let modified = metadata.mtime().saturating_mul(1000) + metadata.mtime_nsec() / 1_000_000;
-                    files.push(FileInfo { path, size: metadata.len(), modified });
+                    each(file_info(path, &metadata))?;
                 }
             }
         }
-        files.sort_unstable_by(|a, b| a.path.cmp(&b.path));
-        Ok(files)
+        Ok(())
     }
 
     fn publish(&self, staging: &Path, path: &Path) -> io::Result<()> {
@@ -173,6 +177,11 @@ impl Tree {
         if_exists(sync_directory(parent(path)))?;
         if_exists(sync_directory(parent(staging))).map(drop)
     }
+}
+
+fn file_info(path: String, metadata: &fs::Metadata) -> FileInfo {
+    let modified = metadata.mtime().saturating_mul(1000) + metadata.mtime_nsec() / 1_000_000;
+    FileInfo { path, size: metadata.len(), modified }
 }
 
 fn read(path: &Path, range: Option<Range<u64>>) -> io::Result<Bytes> {
@@ -203,7 +212,35 @@ impl Store for LocalStore {
 
     async fn list(&self, directory: &str, after: Option<&str>) -> StoreResult<Vec<FileInfo>> {
         let (relative, after) = (directory.to_owned(), after.map(str::to_owned));
-        self.run("list", directory, move |tree, _| tree.list(relative, after.as_deref())).await
+        let list = move |tree: &Tree, _: &Path| {
+            let mut files = Vec::new();
+            tree.walk(relative, after.as_deref(), |file| {
+                files.push(file);
+                Ok(())
+            })?;
+            Ok(sorted(files))
+        };
+        self.run("list", directory, list).await
+    }
+
+    async fn visit(&self, directory: &str, each: &mut (dyn FnMut(FileInfo) + Send)) -> StoreResult<()> {
+        let (relative, (sender, mut receiver)) = (directory.to_owned(), tokio::sync::mpsc::channel(VISIT_QUEUE_FILES));
+        let send = move |file| sender.blocking_send(file).map_err(|_| ErrorKind::Interrupted.into());
+        let receive = async {
+            while let Some(file) = receiver.recv().await {
+                each(file);
+            }
+        };
+        tokio::join!(self.run("list", directory, move |tree, _| tree.walk(relative, None, send)), receive).0
+    }
+
+    async fn stat(&self, path: &str) -> StoreResult<FileInfo> {
+        let relative = path.to_owned();
+        let stat = |_: &Tree, path: &Path| match fs::symlink_metadata(path)? {
+            metadata if metadata.is_file() => Ok(file_info(relative, &metadata)),
+            _ => Err(io::Error::new(ErrorKind::NotFound, "it is not a regular file")),
+        };
+        self.run("read", path, stat).await
     }
 
     async fn delete(&self, paths: &[String]) -> StoreResult<()> {
