@@ -4,6 +4,7 @@
 //! The `fuzz` directory has a `cargo fuzz` target for each decoder. The tests in this crate feed them mutated copies of
 //! valid input, and very deeply nested input.
 
+mod files;
 mod memory;
 mod rows;
 #[cfg(test)]
@@ -48,6 +49,8 @@ const BASE_ALLOWANCE: usize = 8 << 20;
 /// Fixed memory allowance for decoders that use a schema. Small input can expand in two ways: a schema references a
 /// type many times, or a record omits fields that the decoder then fills in. Each format limits both expansions.
 const SCHEMA_ALLOWANCE: usize = 512 << 20;
+/// Fixed memory allowance for text files. They can be compressed, so a small one can hold a row of the maximum size.
+const FILE_ALLOWANCE: usize = 256 << 20;
 
 /// A decoder and its memory allowance.
 pub struct Decoder {
@@ -87,6 +90,10 @@ pub const ALL: &[Decoder] = &[
     Decoder { name: "sqlite_values", decode: sqlite_values, allowance: BASE_ALLOWANCE },
     Decoder { name: "date_texts", decode: date_texts, allowance: BASE_ALLOWANCE },
     Decoder { name: "stored_rows", decode: stored_rows, allowance: BASE_ALLOWANCE },
+    Decoder { name: "json_files", decode: |file| _ = files::json(file), allowance: FILE_ALLOWANCE },
+    Decoder { name: "csv_files", decode: |file| _ = files::csv(file), allowance: FILE_ALLOWANCE },
+    Decoder { name: "avro_files", decode: |file| _ = files::avro(file), allowance: SCHEMA_ALLOWANCE },
+    Decoder { name: "parquet_files", decode: |file| _ = files::parquet(file), allowance: SCHEMA_ALLOWANCE },
 ];
 
 /// Runs [`Decoder::check`] on the named decoder.

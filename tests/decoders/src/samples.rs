@@ -12,6 +12,10 @@ use connect_backend::{ProducerRecord, embedded};
 use connect_cluster::{Incarnation, MemberState, NO_SET, Nonce, OwnershipFields};
 use connect_converters::json::{JsonConverter, SCHEMAS_ENABLE_CONFIG};
 use connect_converters::simple_header::SimpleHeaderConverter;
+use connect_file_formats::avro::{AvroCodec, AvroOptions};
+use connect_file_formats::parquet::{Codec, ParquetFactory, WriterOptions};
+use connect_file_formats::text::{self, CsvOptions, JsonOptions};
+use connect_file_formats::{Compression, WriterFactory};
 use connect_json::Json;
 use connect_schema_registry::{avro, json_schema, protobuf};
 use connect_storage::config_records::{Commit, ConfigRecord, Fingerprint, MemberRecord};
@@ -22,6 +26,7 @@ use connect_storage::status_records::{StatusRecord, StatusTopicRecord, UnitId, U
 
 const PROPERTIES: &str = "# a connector\nname = orders\nfile: /tmp/a \\\n  b\ntopic=\\u00e4\n\
     ssl.keystore.key=-----BEGIN X-----\nQUE=\n-----END X-----\n";
+const SPREADSHEET: &str = "\u{feff}Prices;;\r\nname;price;note\r\nTea;1,5;\"a\r\n\"\"b\"\"\"\r\n;;\r\nRice;2;\r\n";
 const CONNECTOR: &str = r#"{"name":"orders","config":{"topic":"ä","tasks.max":1},"initial_state":"PAUSED"}"#;
 const PEM: &str = "-----BEGIN CERTIFICATE-----\nQUJD\n-----END CERTIFICATE-----\n\
     -----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nQUE=\n-----END RSA PRIVATE KEY-----\n";
@@ -211,8 +216,27 @@ pub fn for_decoder(name: &str) -> Vec<Vec<u8>> {
         "sqlite_values" => SQLITE_VALUES.iter().map(|value| value.to_vec()).collect(),
         "date_texts" => DATES.iter().map(|(pattern, text)| joined(pattern.as_bytes(), text.as_bytes())).collect(),
         "stored_rows" => vec![row()],
+        "json_files" => [Compression::None, Compression::GZIP, Compression::Snappy, Compression::ZSTD]
+            .map(|compression| file(text::json_writers(JsonOptions { compression, ..JsonOptions::default() }), &order))
+            .into(),
+        "csv_files" => vec![file(text::csv_writers(CsvOptions::default()), &order), SPREADSHEET.into()],
+        "avro_files" => ["null", "snappy"]
+            .map(|name| AvroOptions { codec: AvroCodec::from_name(name).unwrap(), ..AvroOptions::default() })
+            .map(|options| file(connect_file_formats::avro::writers(options), &order))
+            .into(),
+        "parquet_files" => ["none", "snappy"]
+            .map(|name| WriterOptions { codec: Codec::from_name(name).unwrap(), ..WriterOptions::default() })
+            .map(|options| file(Box::new(ParquetFactory::new(options)), &order))
+            .into(),
         _ => panic!("the decoder {name} has no samples"),
     }
+}
+
+/// Returns a file that has `row` twice.
+fn file(mut writers: Box<dyn WriterFactory>, row: &SchemaAndValue) -> Vec<u8> {
+    let mut writer = writers.create();
+    (0..2).for_each(|_| writer.write(row).unwrap());
+    writer.finish().unwrap()
 }
 
 /// Joins the two parts of an input with a NUL byte.

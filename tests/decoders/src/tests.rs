@@ -13,7 +13,7 @@ use connect_storage::replays::ReplayProgress;
 use connect_test_size::seeds;
 use fastrand::Rng;
 
-use super::{ALL, Decoder, samples};
+use super::{ALL, Decoder, files, samples};
 
 /// The stack size of the test threads. It is large because deep nesting needs more stack in unoptimized builds.
 /// Unbounded recursion still overflows this size.
@@ -130,7 +130,7 @@ fn samples_are_valid() {
     for_each_decoder(|decoder| samples::for_decoder(decoder.name).iter().for_each(|input| check(decoder, input)));
     assert_eq!(stream::decode(&samples::for_decoder("changes")[0]).unwrap().len(), samples::CHANGES.len() + 1);
     type IsValid = fn(&[u8]) -> bool;
-    let is_valid: [(&str, IsValid); 10] = [
+    let is_valid: [(&str, IsValid); 14] = [
         ("access_files", |input| {
             let entries = connect_config::settings_file::parse(input).unwrap().props;
             connect_access::Rules::parse(&entries).is_ok() || connect_access::Users::parse(&entries).is_ok()
@@ -147,6 +147,10 @@ fn samples_are_valid() {
         ("sqlite_values", |input| !connect_jdbc::decode_sqlite(input).is_empty()),
         ("date_texts", |input| super::parse_date(input, "false").is_ok()),
         ("stored_rows", |input| embedded::decode_row(&Bytes::copy_from_slice(input)) == Ok(2)),
+        ("json_files", |input| files::json(input) == 2),
+        ("csv_files", |input| files::csv(input) == 2),
+        ("avro_files", |input| files::avro(input) == 2),
+        ("parquet_files", |input| files::parquet(input) == 2),
     ];
     for (name, is_valid) in is_valid {
         for (index, input) in samples::for_decoder(name).iter().enumerate() {

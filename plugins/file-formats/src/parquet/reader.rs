@@ -26,6 +26,8 @@ const ROW_GROUP_READ_AHEAD_BYTES: u64 = 4 << 20;
 /// The rows that are decoded at once have about this size, and at most this many columns times rows.
 const BATCH_BYTES: u64 = 4 << 20;
 const BATCH_CELLS: u64 = 32 << 10;
+/// A page may have this size even if its column chunk claims to be smaller, because some writers understate that.
+const PAGE_BYTES_ALLOWED: u64 = 16 << 20;
 
 /// Reads the footer of a file, and returns a reader that starts at `position`.
 pub fn open(input: Arc<dyn Input>, position: Position) -> Result<Box<dyn FileReader>, ReadError> {
@@ -137,6 +139,7 @@ impl ParquetReader {
             } else {
                 Window::new(&self.source, start + length, read_ahead)
             };
+            let window = window.with_max_page_bytes(chunk.uncompressed_size().unsigned_abs().max(PAGE_BYTES_ALLOWED));
             let pages = SerializedPageReader::new(Arc::new(window), chunk, row_count(group) as usize, None)?;
             Ok(Cursor::new(chunk.column_descr_ptr(), Box::new(CheckedPages(pages))))
         });

@@ -9,6 +9,9 @@ use parquet::file::reader::{ChunkReader, Length};
 
 use crate::Input;
 
+/// The first two fields of a page header have at most this many bytes.
+const PAGE_HEADER_PREFIX_BYTES: u64 = 8;
+
 /// An input that keeps its last error, which the library would otherwise turn into a decoding error.
 pub(super) struct Source {
     input: Arc<dyn Input>,
@@ -31,13 +34,28 @@ pub(super) struct Window {
     source: Arc<Source>,
     end: u64,
     read_ahead_bytes: u64,
+    max_page_bytes: u64,
     /// The offset and the bytes of the last read.
     buffer: Arc<Mutex<(u64, Bytes)>>,
 }
 
 impl Window {
     pub fn new(source: &Arc<Source>, end: u64, read_ahead_bytes: u64) -> Self {
-        Window { source: source.clone(), end: end.min(source.input.size()), read_ahead_bytes, buffer: Arc::default() }
+        let end = end.min(source.input.size());
+        Window { source: source.clone(), end, read_ahead_bytes, max_page_bytes: u64::MAX, buffer: Arc::default() }
+    }
+
+    /// Limits the uncompressed size that a page header may state. The library allocates that size before it checks it.
+    pub fn with_max_page_bytes(self, max_page_bytes: u64) -> Self {
+        Window { max_page_bytes, ..self }
+    }
+
+    fn check_page_header(&self, start: u64) -> Result<()> {
+        let length = self.end.saturating_sub(start).min(PAGE_HEADER_PREFIX_BYTES);
+        match uncompressed_page_size(&self.get_bytes(start, length as usize)?) {
+            Some(size) if size <= self.max_page_bytes => Ok(()),
+            _ => Err(ParquetError::General(format!("the page header at offset {start} has an invalid size"))),
+        }
     }
 }
 
@@ -51,7 +69,7 @@ impl ChunkReader for Window {
     type T = WindowReader;
 
     fn get_read(&self, start: u64) -> Result<WindowReader> {
-        Ok(WindowReader { window: self.clone(), offset: start })
+        Ok(WindowReader { window: self.clone(), offset: start, is_checked: false })
     }
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {
@@ -75,13 +93,30 @@ impl ChunkReader for Window {
     }
 }
 
+/// Reads the second field of a page header. In Thrift's compact protocol, a header starts with the page type and the
+/// uncompressed size, each as a field tag and a zigzag varint.
+fn uncompressed_page_size(header: &[u8]) -> Option<u64> {
+    const NEXT_I32_FIELD: u8 = 0x15;
+    let [NEXT_I32_FIELD, _page_type, NEXT_I32_FIELD, varint @ ..] = header else { return None };
+    let last = varint.iter().position(|byte| *byte < 0x80)?;
+    let zigzag = varint[..=last].iter().rev().fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f));
+    Some(zigzag >> 1)
+}
+
+/// Reads a page header, which is all that the library reads as a stream.
 pub(super) struct WindowReader {
     window: Window,
     offset: u64,
+    is_checked: bool,
 }
 
 impl Read for WindowReader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        // The library also creates readers that it does not use, at offsets where no header starts.
+        if !self.is_checked {
+            self.window.check_page_header(self.offset)?;
+            self.is_checked = true;
+        }
         let length = self.window.end.saturating_sub(self.offset).min(out.len() as u64) as usize;
         out[..length].copy_from_slice(&self.window.get_bytes(self.offset, length)?);
         self.offset += length as u64;

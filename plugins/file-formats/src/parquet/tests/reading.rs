@@ -150,3 +150,12 @@ fn resuming_skips_row_groups_and_input_errors_stay_input_errors() {
     assert!(matches!(reader.next_row(), Err(ReadError::Input(error)) if error.kind() == io::ErrorKind::TimedOut));
     assert_eq!(reader.position().row, 0);
 }
+
+#[test]
+fn page_that_claims_to_be_huge_is_rejected_before_it_is_allocated() {
+    let mut file = write_all(WriterOptions::default(), &[schemaless(r#"{"a":1}"#)]).to_vec();
+    // The first page header follows the magic number. Its fourth byte starts the uncompressed size.
+    file[7..12].copy_from_slice(b"\xfe\xff\xff\xff\x0f");
+    let message = invalid_file(file);
+    assert!(message.contains("the page header at offset 4 has an invalid size"), "{message}");
+}
