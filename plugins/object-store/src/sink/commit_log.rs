@@ -141,6 +141,7 @@ pub(super) struct CommitLog {
     unpublished: BTreeSet<String>,
     /// False after the store has denied a deletion.
     may_delete: bool,
+    has_former_owner: bool,
 }
 
 impl CommitLog {
@@ -150,8 +151,9 @@ impl CommitLog {
         paths: Arc<LogPaths>,
     ) -> Result<(Self, Option<Entry>), LogError> {
         let head = LogName { epoch: 0, owner: paths.owner, sequence: 0 };
+        let (obsolete, unpublished) = (Vec::new(), BTreeSet::new());
         let mut log =
-            CommitLog { client, paths, head, obsolete: Vec::new(), unpublished: BTreeSet::new(), may_delete: true };
+            CommitLog { client, paths, head, obsolete, unpublished, may_delete: true, has_former_owner: false };
         let last = log.list(&log.paths.log, None).await?.iter().filter_map(|path| LogName::parse(path)).max();
         log.head.epoch = last.map_or(1, |name| name.epoch.saturating_add(1));
         Failpoint::FileClaim.hit();
@@ -167,6 +169,7 @@ impl CommitLog {
         }
         let last = listed.iter().filter_map(|path| LogName::parse(path)).filter(|name| name.sequence > 0).max();
         log.obsolete = listed.into_iter().filter(|path| *path < head).collect();
+        log.has_former_owner = !log.obsolete.is_empty();
         let entry = match last {
             Some(name) => Some(log.read(name).await?),
             None => None,
@@ -215,6 +218,29 @@ impl CommitLog {
     /// Checks that no later owner has claimed the log.
     pub(super) async fn confirm(&self) -> Result<(), LogError> {
         self.check_owner(&self.list(&self.paths.log, Some(&self.paths.of(self.head))).await?)
+    }
+
+    /// Returns whether [`CommitLog::sweep`] can find anything to delete.
+    pub(super) fn needs_sweeps(&self) -> bool {
+        self.has_former_owner && self.may_delete
+    }
+
+    /// Removes the uploads and entries that a former owner has added since the claim, as when it woke up from a freeze.
+    /// That owner cannot remove them itself, because it does not know whether its last entry was adopted. The head must
+    /// be published.
+    pub(super) async fn sweep(&mut self) -> Result<(), LogError> {
+        // Listed before the confirmation, so that these cannot include the uploads of a later owner.
+        let (mut uploads, own) = (self.list(&self.paths.uploads, None).await?, self.paths.own_uploads());
+        uploads.retain(|path| !path.starts_with(&own));
+        if uploads.is_empty() {
+            return Ok(());
+        }
+        let (listed, head) = (self.list(&self.paths.log, None).await?, self.paths.of(self.head));
+        self.check_owner(&listed)?;
+        self.discard(uploads.iter()).await;
+        self.obsolete.extend(listed.into_iter().filter(|path| *path < head));
+        self.delete_obsolete().await;
+        Ok(())
     }
 
     /// Discards this owner's uploads that no entry names. No upload may be started afterwards.

@@ -4,11 +4,13 @@
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use connect_api::{ErrantRecordReporter, TopicPartition};
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 use tokio::sync::{OnceCell, mpsc, watch};
+use tokio::time::{Instant, timeout_at};
 
 use super::batch::FILE_SETS_MAX;
 use super::client::StoreClient;
@@ -20,6 +22,12 @@ use crate::store::{FileInfo, StoreResult};
 /// The remedy when the offsets in the commit log refer to other records than those in the topic.
 pub(super) const RESET_REMEDY: &str = "New files would replace the old ones, which have the same names. Write to \
     another directory, or move the old files away, stop the connector and reset its offsets";
+
+/// The time between a claim and the first sweep of the commit log. It doubles with each sweep, because a former owner
+/// becomes ever less likely to wake up.
+const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(2);
+
+const SWEEP_INTERVAL_MAX: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// A batch whose files have ended.
 pub(super) struct FinishedBatch {
@@ -129,7 +137,8 @@ impl Committer {
         log: &mut CommitLog,
         mut batches: mpsc::UnboundedReceiver<FinishedBatch>,
     ) -> Result<(), StopReason> {
-        while let Some(mut batch) = batches.recv().await {
+        let mut sweeps = SweepSchedule::after(SWEEP_INTERVAL_MIN);
+        while let Some(mut batch) = sweeps.next_batch(log, &mut batches).await {
             // Batches that queued up share an entry and are uploaded in parallel, unless they may replace each other.
             while !self.layout.keeps_only_latest()
                 && batch.files.len() < FILE_SETS_MAX
@@ -162,5 +171,35 @@ impl Committer {
             Some(_) => Ok(()),
             None => Err(StopReason::Failed("a rejected record could not be written to the dead letter queue".into())),
         }
+    }
+}
+
+struct SweepSchedule {
+    interval: Duration,
+    due: Instant,
+}
+
+impl SweepSchedule {
+    fn after(interval: Duration) -> Self {
+        SweepSchedule { interval, due: Instant::now() + interval }
+    }
+
+    /// Waits for a batch, and sweeps the log whenever that is due.
+    async fn next_batch(
+        &mut self,
+        log: &mut CommitLog,
+        batches: &mut mpsc::UnboundedReceiver<FinishedBatch>,
+    ) -> Option<FinishedBatch> {
+        while log.needs_sweeps() {
+            if Instant::now() < self.due
+                && let Ok(batch) = timeout_at(self.due, batches.recv()).await
+            {
+                return batch;
+            }
+            // The next commit reports a later owner or a problem of the store.
+            _ = log.sweep().await;
+            *self = SweepSchedule::after((self.interval * 2).min(SWEEP_INTERVAL_MAX));
+        }
+        batches.recv().await
     }
 }

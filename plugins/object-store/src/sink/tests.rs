@@ -93,6 +93,27 @@ async fn closing_discards_the_uploads_of_open_files() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_the_latest_owner_removes_the_uploads_of_others() {
+    let fixture = Fixture { part_size: LINE_LENGTH, ..Fixture::with_flush_size(3) };
+    let mut owners = Vec::new();
+    for _ in 0..3 {
+        owners.push(fixture.start(1));
+        sleep(Duration::from_secs(10)).await;
+    }
+    // The first owner commits a file after it was fenced, and the last one has an open file. The second is idle.
+    owners[0].put(&records(0, 0..3)).await.unwrap();
+    owners[2].put(&records(0, 0..2)).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(fixture.store.0.lock().uploads.len(), 2);
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(fixture.store.0.lock().uploads.len(), 1);
+
+    owners[2].put(&records(0, 2..3)).await.unwrap();
+    assert_eq!((pre_commit(&mut owners[2], 3).await, fixture.files(0)), (3, vec![vec![0, 1, 2]]));
+    assert_eq!(fixture.store.0.lock().files.keys().filter(|path| path.starts_with(LOG_DIRECTORY)).count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn idle_task_gives_up_memory_to_a_busy_one() {
     let idle = Fixture { budget: MemoryBudget::new(80_000), ..Fixture::new(Rotation::default()) };
     let busy = Fixture { budget: idle.budget.clone(), ..Fixture::new(Rotation::default()) };
