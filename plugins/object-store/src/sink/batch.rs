@@ -172,7 +172,7 @@ impl Batch {
 
 impl FileSet {
     fn new(first: &PlacedRecord<'_>, rules: &mut FileRules) -> Result<Self, WriteError> {
-        let mut writers = rules.encoder.create();
+        let mut writers = rules.encoder.create(first.record);
         rules.encoder.write(first.record, &mut writers)?;
         Ok(FileSet {
             group: first.group.to_owned(),

@@ -149,7 +149,7 @@ impl RecordEncoder for LineEncoder {
         record.value.value.is_null()
     }
 
-    fn create(&mut self) -> Vec<Box<dyn FileWriter>> {
+    fn create(&mut self, _first: &SinkRecord) -> Vec<Box<dyn FileWriter>> {
         vec![Box::new(LineWriter(Vec::new()))]
     }
 
