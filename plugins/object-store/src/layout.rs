@@ -1,8 +1,24 @@
 //! Decides the paths of the files.
 
+mod directories;
+mod escape;
+mod fields;
+mod joda;
+mod template;
+#[cfg(test)]
+mod tests;
+mod time;
+mod topics_dir;
+
 use connect_api::{SinkRecord, TopicPartition};
 
 use crate::store::FileInfo;
+pub(crate) use directories::{DirectoryLayout, FileNames, Level};
+pub(crate) use escape::{Escaping, LOG_DIRECTORY, MAX_SEGMENT_BYTES, normalize};
+pub(crate) use joda::DatePattern;
+pub(crate) use template::{Subscription, Template, TemplateLayout};
+pub(crate) use time::{TimeBuckets, TimeSource, parse_time_zone};
+pub(crate) use topics_dir::TopicsDir;
 
 /// Assigns records to files. Records share a file if they are from the same Kafka partition and have the same *group*,
 /// which is usually a directory.

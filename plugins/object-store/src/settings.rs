@@ -1,13 +1,22 @@
 //! Defines the settings of each sink class, and parses them into one form.
 
+mod aiven;
+mod confluent;
+mod keys;
+mod own;
+#[cfg(test)]
+pub(crate) mod tests;
+
 use std::sync::Arc;
 use std::time::Duration;
 
+use connect_api::{ConfigDef, ConfigValue, ParsedConfig, Props};
 use jiff::tz::TimeZone;
 
-use crate::content::RecordEncoder;
-use crate::layout::Layout;
-use crate::store::StoreSettings;
+use crate::content::{ContentFamily, RecordEncoder};
+use crate::layout::{Escaping, LOG_DIRECTORY, Layout, MAX_SEGMENT_BYTES, normalize};
+use crate::store::{SettingError, StoreFamily, StoreSettings};
+use keys::{COMMIT_LOG_DIR, OnSetting, invalid};
 
 /// The parsed settings of a sink of any class.
 pub struct SinkSettings {
@@ -40,4 +49,127 @@ pub struct Rotation {
     pub on_group_change: bool,
     /// Ends files at every offset commit.
     pub on_offset_commit: bool,
+}
+
+/// The sink classes that differ in their settings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SinkClass {
+    /// `ObjectStoreSink`.
+    Own,
+    ConfluentS3,
+    ConfluentGcs,
+    ConfluentAzure,
+    /// Confluent's HDFS 2 and HDFS 3 sinks.
+    ConfluentHdfs,
+    AivenS3,
+}
+
+/// The settings that concern neither the store nor the contents of the files.
+struct FileSettings {
+    layout: Arc<dyn Layout>,
+    /// The deepest directory that contains all files.
+    directory: String,
+    rotation: Rotation,
+    part_size: usize,
+    retry_backoff: Duration,
+}
+
+impl SinkClass {
+    fn families(self) -> (StoreFamily, ContentFamily) {
+        match self {
+            SinkClass::Own => (StoreFamily::Native, ContentFamily::Own),
+            SinkClass::ConfluentS3 => (StoreFamily::ConfluentS3, ContentFamily::ConfluentS3),
+            SinkClass::ConfluentGcs => (StoreFamily::ConfluentGcs, ContentFamily::ConfluentGcs),
+            SinkClass::ConfluentAzure => (StoreFamily::ConfluentAzure, ContentFamily::ConfluentAzure),
+            SinkClass::ConfluentHdfs => (StoreFamily::ConfluentHdfs, ContentFamily::ConfluentHdfs),
+            SinkClass::AivenS3 => (StoreFamily::AivenS3, ContentFamily::Aiven),
+        }
+    }
+
+    /// Returns the definition of all settings of the class.
+    pub fn definition(self) -> ConfigDef {
+        let (store, content) = self.families();
+        self.define_files(content.define(store.define(ConfigDef::new())))
+    }
+
+    fn define_files(self, definition: ConfigDef) -> ConfigDef {
+        match self {
+            SinkClass::Own => own::define(definition),
+            SinkClass::AivenS3 => aiven::define(definition),
+            confluent => confluent::define(confluent, definition),
+        }
+    }
+
+    /// Parses a configuration, without any I/O.
+    pub fn parse(self, props: &Props) -> connect_api::Result<SinkSettings> {
+        let config = self.definition().parse(props)?;
+        let store = self.parse_store(props)?;
+        let encoder = self.families().1.encoder(props)?;
+        let FileSettings { layout, directory, rotation, part_size, retry_backoff } =
+            self.parse_files(&config, props)?;
+        let name = props.get("name").ok_or_else(|| invalid("name", "this setting is required"))?;
+        let log_directory = log_directory(&config, &directory, name)?;
+        Ok(SinkSettings { store, log_directory, layout, encoder, rotation, part_size, retry_backoff })
+    }
+
+    /// Validates each setting, and then the rules between settings.
+    pub fn validate(self, props: &Props) -> Vec<ConfigValue> {
+        let mut values = self.definition().validate(props);
+        let files = self.define_files(ConfigDef::new()).parse(props).ok().and_then(|config| {
+            let name = props.get("name").map_or("", String::as_str);
+            self.parse_files(&config, props).and_then(|files| log_directory(&config, &files.directory, name)).err()
+        });
+        let content = self.families().1.encoder(props).err().map(|error| {
+            let (setting, reason) = error.message().split_once(": ").unwrap_or(("connector.class", error.message()));
+            invalid(setting, reason)
+        });
+        for error in [self.parse_store(props).err(), content, files].into_iter().flatten() {
+            match values.iter_mut().find(|value| value.name == error.setting) {
+                Some(value) if value.errors.is_empty() => value.errors.push(error.to_string()),
+                // The definition has already reported this setting.
+                Some(_) => {}
+                None => values.push(ConfigValue { errors: vec![error.to_string()], ..ConfigValue::new(error.setting) }),
+            }
+        }
+        values
+    }
+
+    fn parse_store(self, props: &Props) -> Result<StoreSettings, SettingError> {
+        let store = StoreSettings::parse(self.families().0, props)?;
+        if self == SinkClass::ConfluentHdfs && !store.is_file_system() {
+            let reason = "the names of this class's files end with their last offset, which needs HDFS or a local \
+                          directory. Use ObjectStoreSink for an object store";
+            return Err(invalid(if props.contains_key("store.url") { "store.url" } else { "hdfs.url" }, reason));
+        }
+        Ok(store)
+    }
+
+    fn parse_files(self, config: &ParsedConfig, props: &Props) -> Result<FileSettings, SettingError> {
+        match self {
+            SinkClass::Own => own::parse(config, props),
+            SinkClass::AivenS3 => aiven::parse(config, props),
+            confluent => confluent::parse(confluent, config, self.families().1.tombstone_directory(props)),
+        }
+    }
+}
+
+/// Returns the directory for a connector's commit logs. It always ends with the connector's name, so that a copy of a
+/// configuration does not share the logs of the original.
+fn log_directory(config: &ParsedConfig, files_directory: &str, connector: &str) -> Result<String, SettingError> {
+    let mut directory = match config.string(COMMIT_LOG_DIR) {
+        "" => normalize(&format!("{files_directory}/{LOG_DIRECTORY}")),
+        configured => normalize(configured),
+    }
+    .on(COMMIT_LOG_DIR)?;
+    if directory.is_empty() {
+        return Err(invalid(COMMIT_LOG_DIR, "the logs cannot be in the root of the store. Name a directory"));
+    }
+    directory.push('/');
+    let start = directory.len();
+    Escaping::HIVE.push_name(connector, &mut directory);
+    if directory.len() - start > MAX_SEGMENT_BYTES {
+        let reason = format!("the connector's name must fit in a directory name of {MAX_SEGMENT_BYTES} bytes");
+        return Err(invalid(COMMIT_LOG_DIR, reason));
+    }
+    Ok(directory)
 }

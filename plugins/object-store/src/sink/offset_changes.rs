@@ -15,7 +15,7 @@ use crate::settings::SinkSettings;
 const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Makes the given partitions resume at the offsets of the consumer group.
-pub async fn alter_offsets(settings: &SinkSettings, offsets: &BTreeMap<TopicPartition, Option<i64>>) -> Result<()> {
+pub async fn alter_offsets(settings: SinkSettings, offsets: &BTreeMap<TopicPartition, Option<i64>>) -> Result<()> {
     let client = StoreClient::new(settings.store.open()?, settings.retry_backoff);
     let reset = reset_logs(&client, &settings.log_directory, offsets.keys().cloned().collect());
     let problem = match tokio::time::timeout(TIMEOUT, reset).await {
