@@ -59,6 +59,9 @@ pub use connect_json as json;
 pub use connect_keystores as keystores;
 #[doc(hidden)]
 pub use connect_metrics as metrics;
+#[cfg(feature = "object-store")]
+#[doc(hidden)]
+pub use connect_object_store as object_store;
 #[doc(hidden)]
 pub use connect_pipeline as pipeline;
 #[cfg(feature = "changes")]

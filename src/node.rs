@@ -155,6 +155,8 @@ impl Node {
         panics::install_panic_hook();
         enable_java_config_providers();
         log_config_notices(&config);
+        #[cfg(feature = "object-store")]
+        connect_object_store::sink::set_memory_limit(config.object_store_memory);
         let registry = registry.with_java(&config.java)?;
         sync_jvm_log_levels(&registry);
         warn_about_missing_providers(&config.providers, &registry);

@@ -54,10 +54,17 @@ const SOURCE_TASKS: &[&str] = &["connect_pipeline::source", "connect_pipeline::d
 /// name. A prefix of a name also maps to that name's targets.
 const JAVA_ALIASES: &[(&str, &[&str])] = &[
     ("io.aiven.connect.jdbc", &["connect_jdbc"]),
+    ("io.aiven.kafka.connect.s3", &["connect_object_store"]),
     ("io.confluent.connect.avro", &["connect_schema_registry"]),
+    ("io.confluent.connect.azure.blob", &["connect_object_store"]),
+    ("io.confluent.connect.gcs", &["connect_object_store"]),
+    ("io.confluent.connect.hdfs", &["connect_object_store"]),
+    ("io.confluent.connect.hdfs3", &["connect_object_store"]),
     ("io.confluent.connect.jdbc", &["connect_jdbc"]),
     ("io.confluent.connect.json", &["connect_schema_registry"]),
     ("io.confluent.connect.protobuf", &["connect_schema_registry"]),
+    ("io.confluent.connect.s3", &["connect_object_store"]),
+    ("io.confluent.connect.storage", &["connect_object_store"]),
     ("io.debezium.connector.postgresql", &["connect_postgres_cdc"]),
     ("io.debezium.transforms", &["connect_transforms::debezium"]),
     ("org.apache.kafka.clients", &["connect_backend", "librdkafka", "rdkafka"]),

@@ -40,6 +40,16 @@ const JDBC_PLUGINS: &[Plugin] = &[];
 const CDC_PLUGINS: &[Plugin] = connect_postgres_cdc::PLUGINS;
 #[cfg(not(feature = "changes"))]
 const CDC_PLUGINS: &[Plugin] = &[];
+/// The object store connectors, if the feature is enabled.
+#[cfg(feature = "object-store")]
+const OBJECT_STORE_PLUGINS: &[Plugin] = connect_object_store::PLUGINS;
+#[cfg(not(feature = "object-store"))]
+const OBJECT_STORE_PLUGINS: &[Plugin] = &[];
+/// Built-in classes that give way to JARs, unless `plugin.runtime=native` is set.
+#[cfg(feature = "object-store")]
+const JAR_FIRST_CLASS_NAMES: &[&str] = connect_object_store::JAR_FIRST_CLASS_NAMES;
+#[cfg(not(feature = "object-store"))]
+const JAR_FIRST_CLASS_NAMES: &[&str] = &[];
 /// Alternative class names of built-in plugins. Short names are first matched against the primary class names only, so
 /// that an alternative name does not make them ambiguous.
 #[cfg(feature = "sql")]
@@ -91,7 +101,7 @@ impl Registry {
         let schema_registry_plugins = connect_schema_registry::PLUGINS;
         let converters =
             [connect_converters::PLUGINS, connect_converters::headers::PLUGINS, schema_registry_plugins].concat();
-        let connectors = [connect_basic::PLUGINS, JDBC_PLUGINS, CDC_PLUGINS].concat();
+        let connectors = [connect_basic::PLUGINS, JDBC_PLUGINS, CDC_PLUGINS, OBJECT_STORE_PLUGINS].concat();
         Registry::new([&converters[..], &connectors[..], connect_transforms::PLUGINS].concat())
     }
 
@@ -216,20 +226,38 @@ impl Registry {
     ///
     /// 1. Native plugins under their primary class names, without header converters derived from converters.
     /// 2. All native plugins.
-    /// 3. All plugins, including Java plugins.
+    /// 3. Native and Java plugins.
+    /// 4. The built-in classes that give way to JARs, which the groups above exclude.
     ///
-    /// A later group therefore cannot shadow a name or make it ambiguous, and adding a JAR does not affect running
-    /// connectors.
+    /// A later group therefore cannot shadow a name or make it ambiguous, and adding a JAR affects only the connectors
+    /// of the last group.
     pub(crate) fn find_installed(&self, category: PluginCategory, name: &str) -> Result<&InstalledPlugin, LookupError> {
         let plugins = self.installed().filter(|plugin| plugin.factory.category() == category);
-        let plugins = plugins.map(|plugin| (&*plugin.class, plugin));
+        let all = plugins.map(|plugin| (&*plugin.class, plugin));
+        let plugins = all.clone().filter(|(class, plugin)| plugin.in_jar || !JAR_FIRST_CLASS_NAMES.contains(class));
         let native = plugins.clone().filter(|(_, plugin)| !plugin.in_jar);
         let is_primary = |(class, plugin): &(&str, &InstalledPlugin)| {
             !plugin.derived_from_converter && !ALIAS_CLASS_NAMES.contains(class)
         };
         let found = search(category, name, native.clone().filter(is_primary));
         let found = or_else_search(found, category, name, native);
-        or_else_search(found, category, name, plugins)
+        let found = or_else_search(found, category, name, plugins);
+        or_else_search(found, category, name, all)
+    }
+
+    /// For a built-in class that gives way to JARs, returns the built-in plugin if `runtime` is `native`, and otherwise
+    /// the JAR if there is one. That includes a JAR that cannot run, so that a broken Java installation does not switch
+    /// implementations. Any other plugin is returned unchanged.
+    pub(crate) fn apply_jar_first<'a>(
+        &'a self,
+        plugin: &'a InstalledPlugin,
+        runtime: PluginRuntime,
+    ) -> &'a InstalledPlugin {
+        let wants_jar = runtime != PluginRuntime::Native;
+        if plugin.in_jar == wants_jar || !JAR_FIRST_CLASS_NAMES.contains(&&*plugin.class) {
+            return plugin;
+        }
+        self.installed().find(|other| other.class == plugin.class && other.in_jar == wants_jar).unwrap_or(plugin)
     }
 
     /// Finds the installed plugin for a task class. Connectors may share a task class, so the one named by `connector`

@@ -15,9 +15,11 @@ pub fn find<'a>(registry: &'a Registry, props: &Props) -> Result<&'a InstalledPl
 }
 
 /// Selects the requested implementation and version of `plugin`'s class, falling back to `plugin`. The jar is selected
-/// if `plugin.runtime=java` or a setting starts with `java.`.
+/// if `plugin.runtime=java` or a setting starts with `java.`, and by default for the classes that give way to jars.
 pub fn choose<'a>(registry: &'a Registry, plugin: &'a InstalledPlugin, props: &Props) -> &'a InstalledPlugin {
-    let wants_jar = prefers_java_plugin(props) || runtime(registry, props) == PluginRuntime::Java;
+    let runtime = runtime(registry, props);
+    let plugin = registry.apply_jar_first(plugin, runtime);
+    let wants_jar = prefers_java_plugin(props) || runtime == PluginRuntime::Java;
     let jar = if wants_jar { jar_implementation(registry, plugin) } else { None };
     registry.select_version_or_keep(jar.unwrap_or(plugin), props.get(CONNECTOR_VERSION))
 }

@@ -233,6 +233,7 @@ pub fn validate_blocking(
     };
     let plugin = registry.find_installed(PluginCategory::Connector, class);
     let plugin = plugin.map_err(|error| HerderError::BadRequest(format!("{CONNECTOR_CLASS}: {error}")))?;
+    let plugin = registry.apply_jar_first(plugin, connector_plugin::runtime(registry, &props));
     let versions: Vec<String> = registry.versions(plugin).into_iter().map(str::to_owned).collect();
     // Only validation rejects a version that is not installed. A stored connector that requests such a version, for
     // example after a migration, still runs.

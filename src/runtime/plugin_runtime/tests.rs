@@ -104,3 +104,33 @@ fn worker_setting_is_a_default_for_classes_that_have_both_implementations() {
     assert_eq!(outcome(&java, "FileStreamSink", &[]), "native+java");
     assert_eq!(outcome(&java, "FileStreamSink", &[("value.converter", "StringConverter")]), "native");
 }
+
+#[cfg(all(feature = "s3", feature = "gcs"))]
+#[test]
+fn installed_object_store_sinks_keep_running_unless_native_is_requested() {
+    const S3: &str = "io.confluent.connect.s3.S3SinkConnector";
+    const OTHER_GCS: &str = "io.aiven.kafka.connect.gcs.GcsSinkConnector";
+    let dir = tempfile::tempdir().unwrap();
+    plugin_dir(dir.path(), "one", &[&row(S3, "sink"), &row(OTHER_GCS, "sink"), &row(JSON, "converter")]);
+    let mut config = config(dir.path());
+    let registry = Registry::built_in().with_java(&config).unwrap();
+    for name in [S3, "S3Sink"] {
+        assert_eq!(outcome(&registry, name, &[]), "java");
+        assert_eq!(outcome(&registry, name, &[NATIVE]), "native");
+    }
+    assert_eq!(outcome(&registry, "io.confluent.connect.gcs.GcsSinkConnector", &[]), "native");
+
+    // A task may be found by the task class of the built-in plugin.
+    let by_task = registry.find_task("io.confluent.connect.s3.S3SinkTask", None).unwrap();
+    assert!(select(&registry, by_task, &Props::new(), [None; 3]).plugin.java.is_some());
+
+    let class =
+        |registry: &Registry| registry.find_installed(PluginCategory::Connector, "GcsSink").unwrap().class.clone();
+    assert_eq!(&*class(&registry), OTHER_GCS);
+    assert_eq!(&*class(&Registry::built_in()), "io.confluent.connect.gcs.GcsSinkConnector");
+
+    config.runtime = PluginRuntime::Native;
+    let registry = Registry::built_in().with_java(&config).unwrap();
+    assert_eq!(outcome(&registry, S3, &[]), "native");
+    assert_eq!(outcome(&registry, S3, &[JAVA]), "java");
+}
