@@ -7,12 +7,17 @@
 //!
 //! The other subcommands are utilities for the benchmark harness:
 //!
-//! * `create` creates a topic with one partition.
+//! * `create` creates a topic, by default with one partition.
 //! * `end-offset` prints the topic's end offset, and `await-end` waits until it reaches a given value.
 //! * `count` prints the number of committed records whenever it grows, until the process is killed.
 //! * `drip` sends single records at a constant rate until the process is killed.
 //! * `feed` produces numbered, timestamped lines until standard input is closed. Sinks consume them while workers are
 //!   being killed.
+//!
+//! The subcommands for topics with several partitions are in [`partitioned`].
+
+#[path = "bench_floor/partitioned.rs"]
+mod partitioned;
 
 use std::error::Error;
 use std::fs::File;
@@ -33,7 +38,8 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 const USAGE: &str = "usage: bench_floor (create|end-offset|count) BROKERS TOPIC \
                      | (produce|await-end) BROKERS TOPIC COUNT | consume BROKERS TOPIC COUNT [RECORD_BYTES] \
                      | copy BROKERS TOPIC COUNT FILE | drip BROKERS TOPIC RECORDS_PER_SECOND \
-                     | feed BROKERS PREFIX TOPICS LINES_PER_SECOND";
+                     | feed BROKERS PREFIX TOPICS LINES_PER_SECOND | (create|watch) BROKERS TOPIC PARTITIONS \
+                     | (fill|fill-with-schemas) BROKERS TOPIC COUNT | mirror BROKERS TOPIC PARTITIONS TARGET_TOPIC";
 const RECORD_BYTES: usize = 100;
 const BATCH: usize = 2000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -51,7 +57,8 @@ type BenchResult<T = ()> = Result<T, Box<dyn Error>>;
 fn main() -> BenchResult {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["create", brokers, topic] => create(brokers, topic),
+        ["create", brokers, topic] => create(brokers, topic, 1),
+        ["create", brokers, topic, partitions] => create(brokers, topic, partitions.parse()?),
         ["end-offset", brokers, topic] => {
             println!("{}", end_offset(&consumer(brokers)?, topic)?);
             Ok(())
@@ -64,6 +71,10 @@ fn main() -> BenchResult {
         ["await-end", brokers, topic, count] => await_end(brokers, topic, count.parse()?),
         ["drip", brokers, topic, rate] => drip(brokers, topic, rate.parse()?),
         ["feed", brokers, prefix, topics, rate] => feed(brokers, prefix, topics.parse()?, rate.parse()?),
+        ["fill", brokers, topic, count] => partitioned::fill(brokers, topic, count.parse()?, false),
+        ["fill-with-schemas", brokers, topic, count] => partitioned::fill(brokers, topic, count.parse()?, true),
+        ["watch", brokers, topic, partitions] => partitioned::watch(brokers, topic, partitions.parse()?),
+        ["mirror", brokers, topic, partitions, to] => partitioned::mirror(brokers, topic, partitions.parse()?, to),
         _ => Err(USAGE.into()),
     }
 }
@@ -84,9 +95,9 @@ fn cpu_seconds() -> BenchResult<f64> {
     Ok(ticks / 100.0)
 }
 
-fn create(brokers: &str, topic: &str) -> BenchResult {
+fn create(brokers: &str, topic: &str, partitions: i32) -> BenchResult {
     let admin: AdminClient<DefaultClientContext> = ClientConfig::new().set("bootstrap.servers", brokers).create()?;
-    let topics = [NewTopic::new(topic, 1, TopicReplication::Fixed(1))];
+    let topics = [NewTopic::new(topic, partitions, TopicReplication::Fixed(1))];
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
     for result in runtime.block_on(admin.create_topics(&topics, &options))? {
@@ -266,7 +277,7 @@ fn await_end(brokers: &str, topic: &str, count: i64) -> BenchResult {
 fn feed(brokers: &str, prefix: &str, topic_count: usize, rate: u64) -> BenchResult {
     let names: Vec<String> = (0..topic_count).map(|index| format!("{prefix}-{index}")).collect();
     for name in &names {
-        create(brokers, name)?;
+        create(brokers, name, 1)?;
     }
     let producer: BaseProducer = ClientConfig::new()
         .set("bootstrap.servers", brokers)
