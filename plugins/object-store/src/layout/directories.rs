@@ -104,7 +104,10 @@ impl Layout for DirectoryLayout {
     fn stem(&self, group: &str, first: &SinkRecord, _now: i64) -> String {
         let FileNames { delimiter, offset_width, .. } = &self.names;
         let TopicPartition { topic, partition } = &first.original;
-        let (outer, offset) = (self.outer_delimiter(), first.original_offset);
+        // Any other delimiter may also occur in a field or a topic. With two different topics in the path, it would
+        // then be unclear where the directories end, and files of merged topics could get the same path.
+        let outer = if *first.topic == **topic { self.outer_delimiter() } else { "/" };
+        let offset = first.original_offset;
         format!("{group}{outer}{topic}{delimiter}{partition}{delimiter}{offset:0offset_width$}")
     }
 

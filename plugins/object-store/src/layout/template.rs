@@ -187,10 +187,30 @@ impl TemplateLayout {
         let has_own_topic = *record.topic == *original.topic || self.subscription.only_topic() == Some(&original.topic);
         !has_own_topic || record.kafka_partition.is_some_and(|partition| partition != original.partition)
     }
+
+    /// Rejects a record whose key could replace the same key of another topic. Such a file is found by its name, so the
+    /// name cannot be extended to tell them apart.
+    fn check_renamed_key(&self, record: &SinkRecord) -> Result<(), String> {
+        let original = &*record.original.topic;
+        let may_be_merged = match &self.subscription {
+            // A topic that is not listed is the dead letter queue.
+            Subscription::Topics(topics) => topics.len() > 1 && topics.iter().any(|topic| topic == original),
+            Subscription::Pattern => true,
+        };
+        if may_be_merged && *record.topic != *original && self.template.is_by_key() {
+            return Err(
+                "the record's topic was renamed, so equal keys in different topics could overwrite each other. \
+                        Use one connector for each topic, or add {{partition}} and {{start_offset}} to the template"
+                    .to_owned(),
+            );
+        }
+        Ok(())
+    }
 }
 
 impl Layout for TemplateLayout {
     fn group(&self, record: &SinkRecord, now: i64, group: &mut String) -> Result<(), String> {
+        self.check_renamed_key(record)?;
         let start = group.len();
         let mut cached_time = None;
         let mut time = || match cached_time {
@@ -217,14 +237,16 @@ impl Layout for TemplateLayout {
                 }
             }
         }
-        let origin_bytes = if self.is_ambiguous(record) { record.original.topic.len() + 12 } else { 0 };
+        let origin_bytes = if self.is_ambiguous(record) { record.original.topic.len() + 16 } else { 0 };
         check_length(&group[start..], OFFSET_AND_EXTENSION_BYTES + origin_bytes)
     }
 
     fn stem(&self, group: &str, first: &SinkRecord, _now: i64) -> String {
         let (offset, original) = (first.original_offset, &first.original);
         let origin = if self.is_ambiguous(first) {
-            format!("+{}+{}", original.topic, original.partition)
+            // A key could imitate a plain `+`, but escaping never produces `%2B`.
+            let plus = if self.template.0.contains(&Part::Key) { "%2B" } else { "+" };
+            format!("{plus}{}{plus}{}", original.topic, original.partition)
         } else {
             String::new()
         };

@@ -274,6 +274,34 @@ fn names_stay_unique_if_topics_are_merged_or_replayed() {
     assert!(path(Own, &[], &routed).starts_with("..%2Fx/orders+3+"));
 }
 
+#[test]
+fn values_cannot_imitate_a_merged_topic() {
+    let from = |topic: &str, record| SinkRecord { original: TopicPartition::new(topic, 3), ..record };
+    let settings = [FIELD, "partition.field.name=a", "directory.delim=_"];
+    let with_field =
+        |topic, value: &str| path(ConfluentS3, &settings, &from(topic, record(map(&[("a", value.into())]))));
+    assert_eq!(with_field("eu_orders", "x"), "topics_orders_a=x/eu_orders+3+0000000042.json");
+    assert_eq!(with_field("orders", "x_eu"), "topics_orders_a=x_eu_orders+3+0000000042.json");
+
+    let settings = ["topics=eu,orders", "file.name.template={{topic}}/{{partition}}+{{start_offset}}+{{key}}"];
+    assert_eq!(path(AivenS3, &settings, &from("eu", keyed("k"))), "orders/3+42%2Beu%2B3+k");
+    assert_eq!(path(AivenS3, &settings, &from("orders", keyed("eu+3+k"))), "orders/3+42+eu+3+k");
+}
+
+#[test]
+fn merged_topics_cannot_replace_each_others_keys() {
+    let by_key = |subscription, topic: &str| {
+        let record = SinkRecord { original: TopicPartition::new(topic, 3), ..keyed("k") };
+        try_path(AivenS3, &["file.name.template={{topic}}/{{key}}", subscription], &record)
+    };
+    for subscription in ["topics=eu,orders", "topics.regex=.*"] {
+        assert!(by_key(subscription, "eu").unwrap_err().contains("one connector for each topic"));
+        assert_eq!(by_key(subscription, "orders").unwrap(), "orders/k");
+    }
+    assert_eq!(by_key("topics=eu", "eu").unwrap(), "orders/k");
+    assert_eq!(by_key("topics=eu,orders", "dlq").unwrap(), "orders/k");
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..Default::default() })]
 
