@@ -58,7 +58,7 @@ impl ContentFamily {
         let props = props.clone();
         let build = move || match self {
             ContentFamily::Own => own::encoder(&config, &props),
-            ContentFamily::Aiven => aiven::encoder(&config),
+            ContentFamily::Aiven => aiven::encoder(&config, &props),
             confluent => confluent::encoder(confluent, &config, &props),
         };
         Ok(Box::new(encoder::TopicEncoders::new(Box::new(build))?))

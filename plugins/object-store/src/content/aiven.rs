@@ -3,7 +3,7 @@
 mod compressed;
 mod rows;
 
-use connect_api::{ConfigKey, Importance, ParsedConfig, Result, Type, Validator};
+use connect_api::{ConfigKey, Importance, ParsedConfig, Props, Result, Type, Validator};
 use connect_file_formats::avro::Mapping;
 use connect_file_formats::parquet::Layout;
 use connect_file_formats::text::{self, BytesOptions, JsonLayout, JsonOptions};
@@ -22,6 +22,7 @@ const ENVELOPE: &str = "format.output.envelope";
 const COMPRESSION: &str = "file.compression.type";
 const FORMER_COMPRESSION: &str = "output_compression";
 const AVRO_CODEC: &str = "avro.codec";
+const PARQUET_OPTIONS: &str = "connect.parquet.";
 
 /// A part of a record. The order is that of the members of a JSON object, which Java takes from a hash table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -120,7 +121,7 @@ pub(super) fn keys() -> Vec<ConfigKey> {
     keys
 }
 
-pub(super) fn encoder(config: &ParsedConfig) -> Result<Encoder> {
+pub(super) fn encoder(config: &ParsedConfig, props: &Props) -> Result<Encoder> {
     let output = Output::parse(config)?;
     let codec = config.opt_string(COMPRESSION).or(config.opt_string(FORMER_COMPRESSION));
     let compression = compression_named(codec.unwrap_or("gzip"));
@@ -142,6 +143,11 @@ pub(super) fn encoder(config: &ParsedConfig) -> Result<Encoder> {
             (compressed::wrap(writers, compression), Some(rows::typed(output, "io.aiven.avro.output.schema")))
         }
         "parquet" => {
+            if let Some(setting) = props.keys().find(|name| name.starts_with(PARQUET_OPTIONS)) {
+                let reason = "the built-in connector does not take the options of Java's Parquet writer. Remove the \
+                              setting, or install the Java connector and do not set plugin.runtime=native";
+                return Err(invalid_setting(setting, reason));
+            }
             // As in Java, the name ends in `.gz` by default, although the file is then not compressed.
             let codec = config.opt_string(COMPRESSION).unwrap_or("none").to_ascii_lowercase();
             let writers = parquet_writers(COMPRESSION, &codec, Layout::ParquetAvro)?;

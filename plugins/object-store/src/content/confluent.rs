@@ -20,6 +20,8 @@ const PARQUET_CODEC: &str = "parquet.codec";
 const COMPATIBILITY: &str = "schema.compatibility";
 const CONNECT_METADATA: &str = "connect.meta.data";
 const ENHANCED_AVRO: &str = "enhanced.avro.schema.support";
+const OPTIONAL_MAP_KEYS: &str = "allow.optional.map.keys";
+const REPORT_TOMBSTONES: &str = "report.null.values.to.dlq";
 const DECIMAL_FORMAT: &str = "json.decimal.format";
 const COMPRESSION_LEVEL: &str = "s3.compression.level";
 const BYTES_EXTENSION: &str = "format.bytearray.extension";
@@ -93,6 +95,7 @@ pub fn keys(family: ContentFamily) -> Vec<ConfigKey> {
         text(PARQUET_CODEC, "The compression of Parquet files: none, snappy, gzip or zstd.").default_value("snappy"),
         flag(CONNECT_METADATA, "Whether Avro schemas include Connect's metadata.").default_value(true),
         flag(ENHANCED_AVRO, "Whether Avro schemas keep their enums and packages.").default_value(true),
+        flag(OPTIONAL_MAP_KEYS, "Whether a map with optional string keys is an Avro map.").default_value(false),
         text(DECIMAL_FORMAT, "How decimals are written in JSON.")
             .default_value("BASE64")
             .validator(Validator::one_of_ignoring_case(&["BASE64", "NUMERIC"])),
@@ -112,6 +115,7 @@ pub fn keys(family: ContentFamily) -> Vec<ConfigKey> {
     }));
     if family == ContentFamily::ConfluentS3 {
         keys.extend([
+            flag(REPORT_TOMBSTONES, "Whether ignored tombstones go to the dead letter queue.").default_value(true),
             ConfigKey::new(COMPRESSION_LEVEL, Type::Int, Low, "The gzip level, or -1 for the default.")
                 .default_value(-1)
                 .validator(Validator::between(-1, 9)),
@@ -135,7 +139,7 @@ pub fn encoder(family: ContentFamily, config: &ParsedConfig, props: &Props) -> R
     };
     let (extension, inner) = writers(family, Format::of_setting(config, FORMAT_CLASS), config, props)?;
     let values = Part { writers: Box::new(ProjectingWriters { inner, compatibility }), rows: None };
-    let mut encoder = Encoder::new(extension, values, tombstones(family, config)?);
+    let mut encoder = Encoder::new(extension, values, tombstones(family, config, props)?);
     if config.bool(STORE_KEYS) {
         let format = Format::of_setting(config, KEYS_CLASS);
         let (extension, writers) = writers(family, format, config, props)?;
@@ -149,8 +153,17 @@ pub fn encoder(family: ContentFamily, config: &ParsedConfig, props: &Props) -> R
     Ok(encoder)
 }
 
-fn tombstones(family: ContentFamily, config: &ParsedConfig) -> Result<Tombstones> {
+fn has_dead_letter_queue(props: &Props) -> bool {
+    let setting = |name| props.get(name).map_or("", |value: &String| value.trim());
+    setting("errors.tolerance").eq_ignore_ascii_case("all") && !setting("errors.deadletterqueue.topic.name").is_empty()
+}
+
+fn tombstones(family: ContentFamily, config: &ParsedConfig, props: &Props) -> Result<Tombstones> {
+    let is_reported = family == ContentFamily::ConfluentS3 && config.bool(REPORT_TOMBSTONES);
     match config.string(NULL_VALUES).to_ascii_lowercase().as_str() {
+        "ignore" if is_reported && has_dead_letter_queue(props) => {
+            Ok(Tombstones::Fail("set report.null.values.to.dlq=false to drop it without a dead letter"))
+        }
         "ignore" => Ok(Tombstones::Ignore),
         "fail" => Ok(Tombstones::Fail("set behavior.on.null.values to ignore or write")),
         _ if family != ContentFamily::ConfluentS3 => Ok(Tombstones::Write),
@@ -191,10 +204,18 @@ fn writers(
         }
         Format::String => (format!(".txt{suffix}"), bytes(b"\n".to_vec())),
         Format::Avro => {
-            let (connect_metadata, enhanced_schema_support) =
-                (config.bool(CONNECT_METADATA), config.bool(ENHANCED_AVRO));
-            let mapping = Mapping { connect_metadata, enhanced_schema_support, ..Mapping::default() };
+            let mapping = Mapping {
+                connect_metadata: config.bool(CONNECT_METADATA),
+                enhanced_schema_support: config.bool(ENHANCED_AVRO),
+                allow_optional_map_keys: config.bool(OPTIONAL_MAP_KEYS),
+                ..Mapping::default()
+            };
             (".avro".to_owned(), avro_writers(config.string(AVRO_CODEC), mapping)?)
+        }
+        Format::Parquet if config.bool(OPTIONAL_MAP_KEYS) => {
+            let reason = "the built-in connector supports this only for Avro. Set it to false to store such maps as \
+                          lists, or install the Java connector and do not set plugin.runtime=native";
+            return Err(invalid_setting(OPTIONAL_MAP_KEYS, reason));
         }
         Format::Parquet => {
             let codec = config.string(PARQUET_CODEC).to_ascii_lowercase();

@@ -1,7 +1,6 @@
 //! Writes each record to a set of files. The sink classes differ only in the files and their rows.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use connect_api::{ConnectError, SchemaAndValue, SinkRecord};
 use connect_file_formats::avro::{self, AvroCodec, AvroOptions, Mapping};
@@ -11,6 +10,9 @@ use connect_file_formats::{FileWriter, WriteError, WriterFactory};
 use super::{RecordEncoder, invalid_setting};
 
 pub const NULL_VALUES: &str = "behavior.on.null.values";
+
+/// The number of topics whose schemas are cached. A transformation can produce any number of topics.
+pub const MAX_CACHED_TOPICS: usize = 10_000;
 
 /// Builds the row that a file stores for a record.
 pub type RowBuilder = Box<dyn FnMut(&SinkRecord) -> connect_api::Result<SchemaAndValue> + Send>;
@@ -61,11 +63,12 @@ impl Part {
 
 type Build = Box<dyn Fn() -> connect_api::Result<Encoder> + Send>;
 
-/// Gives each topic its own writer factories, because a factory remembers the schema that it has inferred.
+/// Gives each topic its own writer factories, because a factory remembers the schema that it has inferred. The topic is
+/// the one after transformations, which names the directory.
 pub struct TopicEncoders {
     shared: Encoder,
     build: Build,
-    topics: HashMap<Arc<str>, Encoder>,
+    topics: HashMap<String, Encoder>,
 }
 
 impl TopicEncoders {
@@ -84,7 +87,10 @@ impl RecordEncoder for TopicEncoders {
     }
 
     fn create(&mut self, first: &SinkRecord) -> Vec<Box<dyn FileWriter>> {
-        let encoder = self.topics.entry(first.original.topic.clone());
+        if self.topics.len() >= MAX_CACHED_TOPICS {
+            self.topics.clear();
+        }
+        let encoder = self.topics.entry(first.topic.to_string());
         let encoder = encoder.or_insert_with(|| (self.build)().expect("the same settings built the shared encoder"));
         encoder.parts.iter_mut().map(|part| part.writers.create()).collect()
     }

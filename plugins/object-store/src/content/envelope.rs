@@ -16,11 +16,11 @@ use connect_api::{
 use connect_converters::json::JsonConverter;
 use connect_converters::values::convert_to_string;
 
+use super::encoder::MAX_CACHED_TOPICS;
+
 const KEY: [&str; 3] = ["key", "key_base64", "key_json"];
 const VALUE: [&str; 3] = ["value", "value_base64", "value_json"];
 const COLUMNS: usize = 7;
-/// The number of topics whose schemas are cached. A transformation can produce any number of topics.
-const MAX_CACHED_TOPICS: usize = 10_000;
 
 /// What a format can hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -44,11 +44,12 @@ struct ProjectingWriter {
 impl ProjectingWriter {
     fn project(&self, row: &SchemaAndValue) -> Result<SchemaAndValue, WriteError> {
         let (Some(from), Some(to)) = (&row.schema, &self.schema) else { return Err(WriteError::SchemaChanged) };
-        // Without versions there is no older or newer schema. Java fails, but a new file loses nothing.
+        // Only versions tell which schema is older. Without them Java fails, and with equal ones it drops new fields,
+        // such as a column that is added below Debezium's envelope. A new file loses nothing.
         let is_allowed = from.version().zip(to.version()).is_some_and(|(row, file)| match self.compatibility {
             Compatibility::None => false,
-            Compatibility::Backward => row <= file,
-            Compatibility::Forward => row >= file,
+            Compatibility::Backward => row < file,
+            Compatibility::Forward => row > file,
         });
         let value = is_allowed.then(|| project(&row.value, from, to)).flatten();
         value.map(|value| SchemaAndValue::new(to.clone(), value)).ok_or(WriteError::SchemaChanged)
@@ -60,8 +61,8 @@ impl FileWriter for ProjectingWriter {
         if self.rows == 0 {
             self.schema.clone_from(&row.schema);
         }
-        // `Arc` compares the pointers first.
-        if row.schema == self.schema {
+        // `Arc` compares the pointers first. A tombstone has no schema, and does not end a file that can hold it.
+        if row.schema == self.schema || (row.schema.is_none() && row.value.is_null()) {
             self.inner.write(row)?;
         } else {
             self.inner.write(&self.project(row)?)?;

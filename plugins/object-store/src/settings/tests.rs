@@ -126,6 +126,7 @@ fn errors_are_reported_on_the_setting_to_change() {
         (AivenS3, &["file.name.template={{value}}"], "file.name.template", "{{value}} is not a variable"),
         (AivenS3, &["aws.s3.prefix={{topic"], "aws.s3.prefix", "is not a variable"),
         (AivenS3, &["file.name.prefix=../"], "file.name.prefix", "\"..\""),
+        (AivenS3, &["format.output.type=parquet", "connect.parquet.a=1"], "connect.parquet.a", "Remove the setting"),
         (Own, &["file.name.template={{key}}", "partition.time=day"], "partition.time", "Remove one"),
         (Own, &["commit.log.dir=/"], "commit.log.dir", "root"),
         (Own, &["store.url=archive"], "store.url", ""),

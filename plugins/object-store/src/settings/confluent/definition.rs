@@ -8,6 +8,7 @@ use crate::settings::keys::{COMPATIBILITY, PATHS, ROTATION, UPLOADS, group, text
 
 const IGNORED: &[&str] = &[
     "shutdown.timeout.ms",
+    "schemas.cache.config",
     "confluent.license",
     "confluent.topic",
     "confluent.topic.bootstrap.servers",
