@@ -117,6 +117,12 @@ const PLUGIN_LABELS = new Map([
   ['Postgres', 'PostgreSQL'],
   ['MySql', 'MySQL'],
   ['Http', 'HTTP'],
+  ['ObjectStore', 'Object store'],
+  ['AivenKafkaConnectS3', 'S3'],
+  ['Gcs', 'GCS'],
+  ['AzureBlobStorage', 'Azure Blob'],
+  ['Hdfs', 'HDFS'],
+  ['Hdfs3', 'HDFS'],
 ]);
 
 /** Returns the system that a connector class is named after, such as JDBC for `JdbcSinkConnector`. */
