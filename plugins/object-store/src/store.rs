@@ -99,6 +99,8 @@ pub trait Store: Send + Sync {
 
     /// Lists the files in `directory` and all its subdirectories, sorted by path. With `after`, only greater paths are
     /// listed. A directory that does not exist is empty.
+    ///
+    /// Use `after` only in a directory without subdirectories. SeaweedFS skips `a/x` if it is to list after `a-b`.
     async fn list(&self, directory: &str, after: Option<&str>) -> StoreResult<Vec<FileInfo>>;
 
     /// Calls `each` for the files that [`Store::list`] would return, in any order and without collecting them.

@@ -20,10 +20,12 @@ use object_store::{GetOptions, ObjectMeta, ObjectStoreExt};
 
 pub(super) use self::crypto::OpenSsl;
 pub(super) use self::errors::{Action, Service};
+#[cfg(any(feature = "s3", feature = "gcs"))]
+pub(super) use self::session::Bucket;
 use self::session::Session;
 #[cfg(feature = "azure")]
 pub(super) use self::session::SingleObject;
-pub(super) use self::session::{Bucket, Clients, Provider, retry_config};
+pub(super) use self::session::{Clients, Provider, retry_config};
 pub(super) use self::transport::Transport;
 use super::settings::{Location, Opener, Parsed, Settings};
 use super::{FileInfo, StagedFile, Store, StoreError, StoreErrorKind, StoreResult, Upload, check_path, join, sorted};
@@ -110,6 +112,8 @@ impl CloudStore {
             while let Some(result) = results.next().await {
                 match result {
                     Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+                    // This is how some services reject a bulk request that they do not understand.
+                    Err(error) if errors::status(&error) == Some(500) => return Ok(false),
                     Err(error) if errors::is_from_transport(&error) => return Err(error),
                     // One file has failed. Its own request will show why.
                     Err(_) => return Ok(false),

@@ -45,7 +45,11 @@ impl LocalStore {
         work: impl FnOnce(&Tree, &Path) -> io::Result<T> + Send + 'static,
     ) -> StoreResult<T> {
         let (tree, path) = (self.0.clone(), self.0.resolve(path)?);
-        blocking(move || work(&tree, &path).map_err(|error| describe(action, &path, &error))).await
+        blocking(move || {
+            let result = tree.reject_links(&path).and_then(|()| work(&tree, &path));
+            result.map_err(|error| describe(action, &path, &error))
+        })
+        .await
     }
 }
 
@@ -97,6 +101,14 @@ fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 impl Tree {
     fn resolve(&self, path: &str) -> StoreResult<PathBuf> {
         check_path(path).map(|()| self.root.join(path))
+    }
+
+    /// Fails if a path below the root passes through a symbolic link, which could lead out of `access.allowed.paths`.
+    fn reject_links(&self, path: &Path) -> io::Result<()> {
+        let link = path.ancestors().take_while(|path| *path != self.root).find(|path| path.is_symlink());
+        link.map_or(Ok(()), |link| {
+            Err(io::Error::new(ErrorKind::AlreadyExists, format!("{} is a symbolic link", link.display())))
+        })
     }
 
     /// Creates a directory and its parents, durably.
@@ -167,6 +179,7 @@ impl Tree {
     }
 
     fn publish(&self, staging: &Path, path: &Path) -> io::Result<()> {
+        self.reject_links(staging)?;
         if staging.try_exists()? {
             self.create_directory(parent(path))?;
             if if_exists(fs::rename(staging, path))?.is_none() && staging.try_exists()? {
@@ -245,9 +258,11 @@ impl Store for LocalStore {
 
     async fn delete(&self, paths: &[String]) -> StoreResult<()> {
         let paths = paths.iter().map(|path| self.0.resolve(path)).collect::<StoreResult<Vec<_>>>()?;
+        let tree = self.0.clone();
         blocking(move || {
             for path in &paths {
-                if_exists(fs::remove_file(path)).map_err(|error| describe("delete", path, &error))?;
+                let result = tree.reject_links(path).and_then(|()| if_exists(fs::remove_file(path)));
+                result.map_err(|error| describe("delete", path, &error))?;
             }
             for directory in paths.iter().map(|path| parent(path)).collect::<HashSet<_>>() {
                 if_exists(sync_directory(directory)).map_err(|error| describe("sync", directory, &error))?;

@@ -202,6 +202,20 @@ pub(super) trait Opener: Send + Sync {
     fn open(self: Arc<Self>, variables: Props) -> Arc<dyn Store>;
 }
 
+type Parser = fn(Settings<'_>, &Location<'_>) -> Parsed<Arc<dyn Opener>>;
+
+/// The remote stores in this build, by cargo feature.
+const PARSERS: &[(&str, Parser)] = &[
+    #[cfg(feature = "s3")]
+    ("s3", |settings, location| Ok(Arc::new(super::s3::parse(settings, location)?))),
+    #[cfg(feature = "gcs")]
+    ("gcs", |settings, location| Ok(Arc::new(super::gcs::parse(settings, location)?))),
+    #[cfg(feature = "azure")]
+    ("azure", |settings, location| Ok(Arc::new(super::azure::parse(settings, location)?))),
+    #[cfg(feature = "hdfs")]
+    ("hdfs", |settings, location| Ok(Arc::new(super::hdfs::parse(settings, location)?))),
+];
+
 impl Opener for PathBuf {
     fn open(self: Arc<Self>, _variables: Props) -> Arc<dyn Store> {
         Arc::new(LocalStore::new(PathBuf::clone(&self)))
@@ -238,21 +252,11 @@ impl StoreSettings {
             }
         };
         settings.allow_only(prefixes, store)?;
-        let opener: Option<Arc<dyn Opener>> = match feature {
-            #[cfg(feature = "s3")]
-            "s3" => Some(Arc::new(super::s3::parse(settings, &location)?)),
-            #[cfg(feature = "gcs")]
-            "gcs" => Some(Arc::new(super::gcs::parse(settings, &location)?)),
-            #[cfg(feature = "azure")]
-            "azure" => Some(Arc::new(super::azure::parse(settings, &location)?)),
-            #[cfg(feature = "hdfs")]
-            "hdfs" => Some(Arc::new(super::hdfs::parse(settings, &location)?)),
-            _ => None,
-        };
         let disabled =
             format!("this worker was built without {store}; rebuild it with the cargo feature \"{feature}\"");
-        let opener = opener.ok_or_else(|| location.authority.invalid(disabled))?;
-        Ok(StoreSettings { opener, is_file_system: feature == "hdfs" })
+        let parser = PARSERS.iter().find(|(name, _)| *name == feature);
+        let (_, parse) = parser.ok_or_else(|| location.authority.invalid(disabled))?;
+        Ok(StoreSettings { opener: parse(settings, &location)?, is_file_system: feature == "hdfs" })
     }
 
     /// Returns the settings for a local directory.

@@ -1,6 +1,11 @@
+mod bucket;
 mod conformance;
+mod credentials;
+mod failures;
+mod mock;
 #[path = "../../../../tests/it/support/object_stores.rs"]
 mod servers;
+mod settings;
 
 use connect_api::Props;
 

@@ -141,6 +141,7 @@ impl Rejection {
                 plain(Permanent, &format!("check the endpoint, and that the {bucket} exists"))
             }
             (404, _) => plain(NotFound, ""),
+            (407, _) => plain(Permanent, "check the user name and the password of the proxy"),
             (416, _) => plain(Permanent, TOO_SHORT),
             (200, _) => plain(if self.code == "EntityTooSmall" { Permanent } else { Transient }, ""),
             _ => plain(Permanent, "check the connector's store settings"),
@@ -175,6 +176,10 @@ fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn
 
 fn find<T: Error + 'static>(error: &object_store::Error) -> Option<&T> {
     causes(error).find_map(|cause| cause.downcast_ref())
+}
+
+pub(super) fn status(error: &object_store::Error) -> Option<u16> {
+    find::<Rejection>(error).map(|rejection| rejection.status)
 }
 
 /// Returns whether a request as a whole has failed.

@@ -10,6 +10,7 @@ use object_store::list::PaginatedListStore;
 use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 use object_store::{Attribute, Attributes, BackoffConfig, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig};
+use openssl::hash::MessageDigest;
 use url::Url;
 
 use super::errors::{self, Action, Login, Service};
@@ -59,14 +60,31 @@ impl SingleObject for Box<dyn Bucket> {
     async fn is_published(&self, key: &Path, file: &StagedFile) -> object_store::Result<bool> {
         let head = self.get_opts(key, GetOptions::new().with_head(true)).await?;
         let (name, expected) = upload_metadata(&file.staging);
-        // Some compatible services drop metadata, which leaves only the size to compare.
-        Ok(head.meta.size == file.size && head.attributes.get(&name).is_none_or(|value| value.as_ref() == expected))
+        // Another program's file has no such metadata, but some compatible services also drop it.
+        Ok(match (head.attributes.get(&name), head.meta.e_tag) {
+            (Some(value), _) => value.as_ref() == expected,
+            (None, tag) => {
+                tag.zip(multipart_tag(file)).is_some_and(|(tag, expected)| tag.trim_matches('"') == expected)
+            }
+        })
     }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Returns the ETag that S3 gives to a completed upload: the MD5 hash of the hashes of its parts, and their number.
+fn multipart_tag(file: &StagedFile) -> Option<String> {
+    let parts = file.receipt.get(1..)?;
+    let hashes = parts.iter().map(|tag| u128::from_str_radix(tag.trim_matches('"'), 16).ok().map(u128::to_be_bytes));
+    let hash = openssl::hash::hash(MessageDigest::md5(), &hashes.collect::<Option<Vec<_>>>()?.concat()).ok()?;
+    Some(format!("{}-{}", hex(&hash), parts.len()))
 }
 
 pub(super) fn upload_metadata(staging: &str) -> (Attribute, String) {
     let hash = openssl::sha::sha256(staging.as_bytes());
-    (Attribute::Metadata(UPLOAD_METADATA.into()), hash[..16].iter().map(|byte| format!("{byte:02x}")).collect())
+    (Attribute::Metadata(UPLOAD_METADATA.into()), hex(&hash[..16]))
 }
 
 pub(in crate::store) struct Clients {

@@ -9,7 +9,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use super::props;
 use super::servers::{ACCOUNT, BUCKET, ObjectStoreServer, ServerKind, azure_signature};
 use crate::store::StoreErrorKind::{NotFound, Permanent, Transient};
-use crate::store::{StagedFile, Store, StoreFamily, StoreSettings};
+use crate::store::{StagedFile, Store, StoreErrorKind, StoreFamily, StoreSettings};
 
 async fn paths(store: &dyn Store, directory: &str, after: Option<&str>) -> Vec<String> {
     store.list(directory, after).await.unwrap().into_iter().map(|file| file.path).collect()
@@ -75,10 +75,14 @@ async fn listing_and_deleting(store: &dyn Store) {
         store.put(path, "x".into()).await.unwrap();
     }
     assert_eq!(paths(store, "list", None).await, all);
-    for (index, after) in all.iter().enumerate() {
-        assert_eq!(paths(store, "list", Some(after)).await, all[index + 1..], "{after}");
+    let flat = ["flat/1-a.claim", "flat/1-a.commit", "flat/2"];
+    for path in flat {
+        store.put(path, "x".into()).await.unwrap();
     }
-    assert_eq!(paths(store, "list", Some("list/a/xx")).await, all[2..]);
+    for (index, after) in flat.iter().enumerate() {
+        assert_eq!(paths(store, "flat", Some(after)).await, flat[index + 1..], "{after}");
+    }
+    assert_eq!(paths(store, "flat", Some("flat/1-a.cm")).await, flat[1..]);
     assert!(paths(store, "", None).await.contains(&"listing/other".to_owned()));
     assert!(paths(store, "missing/directory", None).await.is_empty());
     let mut visited = Vec::new();
@@ -92,7 +96,7 @@ async fn listing_and_deleting(store: &dyn Store) {
     assert_eq!(paths(store, "list", None).await, ["list/a-b", "list/a/y/z", "list/a0"]);
 }
 
-async fn publishing(store: &dyn Store) {
+async fn publishing(store: &dyn Store, missing_upload: StoreErrorKind) {
     let size = store.min_part_size().max(1000);
     let parts = [vec![1; size].into(), vec![2; size + 1].into(), Bytes::from("end")];
     let file = stage(store, "data/new/file", "log/1", &parts).await;
@@ -112,7 +116,8 @@ async fn publishing(store: &dyn Store) {
     let newest = stage(store, &file.path, "log/3", &["later".into()]).await;
     store.publish(&newest).await.unwrap();
     for late in [&file, &newer] {
-        assert!(store.publish(late).await.err().is_none_or(|error| error.kind == NotFound));
+        let result = store.publish(late).await;
+        assert!(result.as_ref().err().is_none_or(|error| error.kind == missing_upload), "{result:?}");
     }
     assert_eq!(store.get(&file.path, None).await.unwrap(), "later");
     store.delete(&["log/2", "log/3"].map(str::to_owned)).await.unwrap();
@@ -141,7 +146,7 @@ async fn concurrent_publishing(store: &dyn Store) {
     }
 }
 
-async fn discarding(store: &dyn Store, is_file_system: bool) {
+async fn discarding(store: &dyn Store, is_file_system: bool, missing_upload: StoreErrorKind) {
     store.put("kept/file", "old".into()).await.unwrap();
     let file = stage(store, "kept/file", "log/discarded", &["new".into()]).await;
     store.discard(&file.staging).await.unwrap();
@@ -150,10 +155,11 @@ async fn discarding(store: &dyn Store, is_file_system: bool) {
         store.publish(&file).await.unwrap();
     } else {
         // The existing file has the same size, and must not be mistaken for the upload.
+        assert_eq!(store.publish(&file).await.unwrap_err().kind, missing_upload);
         let newer = stage(store, "kept/file", "log/newer", &["old".into()]).await;
         store.publish(&newer).await.unwrap();
         store.discard(&newer.staging).await.unwrap();
-        assert_eq!(store.publish(&file).await.unwrap_err().kind, NotFound);
+        assert_eq!(store.publish(&file).await.unwrap_err().kind, missing_upload);
     }
     assert_eq!(store.get("kept/file", None).await.unwrap(), "old");
 
@@ -165,14 +171,38 @@ async fn discarding(store: &dyn Store, is_file_system: bool) {
     assert_eq!(paths(store, "kept", None).await, ["kept/file"]);
 }
 
-async fn check(settings: &StoreSettings) {
+/// Abandons an upload, which another worker then finds and discards. `incomplete` asks the server for its uploads.
+async fn abandoning(settings: &StoreSettings, incomplete: Option<&dyn Fn() -> usize>) {
+    let upload = settings.open_with(props(&[])).start_upload("abandoned/file", "uploads/1").await.unwrap();
+    upload.write_part(0, "part".into()).await.unwrap();
+    drop(upload);
+    assert!(incomplete.is_none_or(|count| count() == 1));
+    let store = &*settings.open_with(props(&[]));
+    assert_eq!(paths(store, "uploads", None).await, ["uploads/1"]);
+    store.discard("uploads/1").await.unwrap();
+    assert!(paths(store, "uploads", None).await.is_empty() && paths(store, "abandoned", None).await.is_empty());
+    assert!(incomplete.is_none_or(|count| count() == 0));
+}
+
+/// Lists more files than fit on a page, in directories whose order depends on their final slash.
+async fn paging(store: &dyn Store, count: usize) {
+    let mut many: Vec<String> = (0..count).map(|n| format!("many/{}/{n:04}", ["a", "a-b", "a0"][n % 3])).collect();
+    many.sort();
+    stream::iter(&many).map(|path| store.put(path, "x".into())).buffered(8).try_collect::<()>().await.unwrap();
+    assert_eq!(paths(store, "many", None).await, many);
+    store.delete(&many).await.unwrap();
+    assert!(paths(store, "many", None).await.is_empty());
+}
+
+/// `missing_upload` is the kind of error for publishing an upload that no longer exists.
+async fn check(settings: &StoreSettings, missing_upload: StoreErrorKind) {
     let store = &*settings.open_with(props(&[]));
     small_files(store).await;
     names_are_literal(store).await;
     listing_and_deleting(store).await;
-    publishing(store).await;
+    publishing(store, missing_upload).await;
     concurrent_publishing(store).await;
-    discarding(store, settings.is_file_system()).await;
+    discarding(store, settings.is_file_system(), missing_upload).await;
 }
 
 fn free_port() -> u16 {
@@ -181,7 +211,11 @@ fn free_port() -> u16 {
 
 async fn check_server(kind: ServerKind) -> ObjectStoreServer {
     let server = ObjectStoreServer::start(kind, free_port);
-    check(&StoreSettings::parse(StoreFamily::Native, &server.settings("some/root")).unwrap()).await;
+    let settings = StoreSettings::parse(StoreFamily::Native, &server.settings("some/root")).unwrap();
+    // Instead of NoSuchUpload, moto responds with status 500.
+    check(&settings, if matches!(kind, ServerKind::Moto | ServerKind::GcsOnMoto) { Transient } else { NotFound }).await;
+    let incomplete: &dyn Fn() -> usize = &|| server.incomplete_uploads();
+    abandoning(&settings, (!matches!(kind, ServerKind::Azurite | ServerKind::Hdfs)).then_some(incomplete)).await;
     server
 }
 
@@ -197,38 +231,82 @@ async fn failure(server: &ObjectStoreServer, changes: &[(&str, &str)]) -> String
 #[tokio::test]
 async fn local_directory() {
     let directory = tempfile::tempdir().unwrap();
-    check(&StoreSettings::local(directory.path().join("some/root"))).await;
+    let settings = StoreSettings::local(directory.path().join("some/root"));
+    check(&settings, NotFound).await;
+    abandoning(&settings, None).await;
+}
+
+#[tokio::test]
+async fn local_directory_follows_no_link_below_its_root() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    ["root", "outside"].iter().for_each(|name| std::fs::create_dir(path(name)).unwrap());
+    std::fs::write(path("outside/file"), "private").unwrap();
+    for (link, target) in [("alias", "root"), ("root/link", "outside"), ("root/file", "outside/file")] {
+        std::os::unix::fs::symlink(path(target), path(link)).unwrap();
+    }
+    let store = &*StoreSettings::local(path("alias")).open_with(props(&[]));
+    assert!(paths(store, "", None).await.is_empty());
+    let staged = stage(store, "link/file", "staging", &["new".into()]).await;
+    let stolen = StagedFile { path: "copy".into(), staging: "link/file".into(), ..staged.clone() };
+    let errors = [
+        store.get("file", None).await.err(),
+        store.get("link/file", None).await.err(),
+        store.list("link", None).await.err(),
+        store.put("link/file", "new".into()).await.err(),
+        store.start_upload("other", "file").await.err(),
+        store.publish(&staged).await.err(),
+        store.publish(&stolen).await.err(),
+        store.discard("link/file").await.err(),
+    ];
+    for error in errors.map(Option::unwrap) {
+        assert!(error.kind == Permanent && error.message.contains("is a symbolic link"), "{error}");
+    }
+    assert_eq!(std::fs::read(path("outside/file")).unwrap(), b"private");
+}
+
+async fn check_mock(scheme: &str) {
+    let (mock, incomplete) = super::bucket::start();
+    let settings = mock.store_settings(scheme, &[]);
+    check(&settings, NotFound).await;
+    abandoning(&settings, Some(&incomplete)).await;
+    paging(&*settings.open_with(props(&[])), 10).await;
+    assert!(mock.requests().iter().any(|request| request.parameter("continuation-token").is_some()));
+}
+
+#[tokio::test]
+async fn s3_mock() {
+    check_mock("s3").await;
+}
+
+#[tokio::test]
+async fn gcs_mock() {
+    check_mock("gs").await;
 }
 
 #[tokio::test]
 #[ignore = "slow: downloads and runs SeaweedFS"]
 async fn seaweedfs() {
     let server = check_server(ServerKind::SeaweedFs).await;
-    assert_eq!(server.incomplete_uploads(), 0);
     let message = failure(&server, &[("aws.secret.access.key", "wrong")]).await;
     assert!(message.contains("check aws.access.key.id"), "{message}");
 
     // A listing has 1,000 files per page, and a bulk delete as many.
     let store = StoreSettings::parse(StoreFamily::Native, &server.settings("")).unwrap().open_with(props(&[]));
-    let many: Vec<String> = (0..1010).map(|number| format!("many/{number:04}")).collect();
-    stream::iter(&many).map(|path| store.put(path, "x".into())).buffered(8).try_collect::<()>().await.unwrap();
-    assert_eq!(paths(&*store, "many", Some(&many[2])).await, many[3..]);
-    store.delete(&many).await.unwrap();
-    assert!(paths(&*store, "many", None).await.is_empty());
+    paging(&*store, 1600).await;
 }
 
 #[tokio::test]
 #[ignore = "slow: downloads and runs moto"]
 async fn moto() {
     let server = check_server(ServerKind::Moto).await;
-    assert_eq!(server.incomplete_uploads(), 0);
     assert!(failure(&server, &[("store.url", "s3://missing")]).await.contains("create the bucket"));
 }
 
 #[tokio::test]
 #[ignore = "slow: downloads and runs moto"]
 async fn gcs_client_on_moto() {
-    assert_eq!(check_server(ServerKind::GcsOnMoto).await.incomplete_uploads(), 0);
+    check_server(ServerKind::GcsOnMoto).await;
 }
 
 #[tokio::test]
@@ -247,7 +325,7 @@ async fn azurite() {
     let endpoint = server.endpoint();
     let connection = format!("AccountName={ACCOUNT};BlobEndpoint={endpoint};SharedAccessSignature={}", sas("rwdl"));
     let settings = props(&[("store.url", &format!("az://{BUCKET}/sas")), ("azblob.connection.string", &connection)]);
-    check(&StoreSettings::parse(StoreFamily::Native, &settings).unwrap()).await;
+    check(&StoreSettings::parse(StoreFamily::Native, &settings).unwrap(), NotFound).await;
 }
 
 #[tokio::test]
@@ -273,11 +351,14 @@ async fn hdfs() {
     store.publish(&file).await.unwrap();
     assert!(store.get("file", None).await.unwrap() == part.repeat(5));
 
-    // A name service whose first name node is down.
+    // A name service whose first name node closes every connection.
+    let broken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let broken_address = broken.local_addr().unwrap().to_string();
+    std::thread::spawn(move || broken.incoming().for_each(drop));
     let directory = tempfile::tempdir().unwrap();
     let properties = [
         ("dfs.ha.namenodes.cluster", "a,b".to_owned()),
-        ("dfs.namenode.rpc-address.cluster.a", format!("127.0.0.1:{}", free_port())),
+        ("dfs.namenode.rpc-address.cluster.a", broken_address),
         ("dfs.namenode.rpc-address.cluster.b", format!("127.0.0.1:{}", server.port)),
     ];
     let xml = properties.map(|(name, value)| format!("<property><name>{name}</name><value>{value}</value></property>"));

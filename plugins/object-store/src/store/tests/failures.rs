@@ -1,0 +1,129 @@
+//! Checks which failures the callers are told to retry, and what the messages say.
+
+use std::net::TcpListener;
+
+use super::mock::{CLOUDS, Mock, Response};
+use super::servers::SECRET;
+use crate::store::StoreErrorKind::{NotFound, Permanent, Transient};
+use crate::store::{StagedFile, Store, StoreError};
+
+async fn write_error(store: &dyn Store) -> StoreError {
+    store.put("file", "x".into()).await.unwrap_err()
+}
+
+fn staged() -> StagedFile {
+    StagedFile { path: "file".into(), staging: "staging".into(), size: 0, receipt: vec!["1".into(), "0".repeat(32)] }
+}
+
+#[tokio::test]
+async fn throttling_and_outages_are_transient() {
+    let failures = [(503, "SlowDown"), (429, ""), (503, "ServerBusy"), (500, ""), (400, "RequestTimeout")];
+    for scheme in CLOUDS {
+        let errors = failures.map(|(status, code)| Response::error(status, code, ""));
+        let mock = Mock::replying([&errors[..], &[Response::ok()]].concat());
+        let store = mock.store(scheme, &[]);
+        for (status, _) in failures {
+            let error = write_error(&*store).await;
+            assert!(error.kind == Transient && error.message.contains(&format!("status {status}")), "{error}");
+        }
+        store.put("file", "x".into()).await.unwrap();
+        assert_eq!(mock.requests().len(), failures.len() + 1, "only the caller should retry");
+    }
+}
+
+#[tokio::test]
+async fn a_missing_bucket_and_a_denied_write_name_the_remedy() {
+    for (scheme, code, creation, permission) in [
+        ("s3", "NoSuchBucket", "create the bucket", "grant s3:PutObject"),
+        ("gs", "NoSuchBucket", "create the bucket", "grant storage.objects.create"),
+        ("az", "ContainerNotFound", "create the container", "grant the role Storage Blob Data Contributor"),
+    ] {
+        let missing = Response::error(404, code, "");
+        let mock = Mock::replying([missing.clone(), missing.clone(), missing, Response::error(403, "Denied", "")]);
+        let store = mock.store(scheme, &[]);
+        for (error, remedy) in [
+            (write_error(&*store).await, creation),
+            (store.get("file", None).await.unwrap_err(), creation),
+            (store.list("file", None).await.unwrap_err(), creation),
+            (write_error(&*store).await, permission),
+        ] {
+            assert!(error.kind == Permanent && error.message.contains(remedy), "{error}");
+            assert!(error.message.contains(&format!("{scheme}://archive/root/file")), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_region_is_reported_with_the_right_one() {
+    let mock = Mock::replying([Response::new(301, "").header("x-amz-bucket-region", "eu-north-1")]);
+    let error = write_error(&*mock.store("s3", &[])).await;
+    assert!(error.kind == Permanent && error.message.contains("to eu-north-1"), "{error}");
+}
+
+#[tokio::test]
+async fn an_error_after_status_200_fails_the_publication() {
+    let mock = Mock::replying([Response::error(200, "InternalError", "")]);
+    assert_eq!(mock.store("s3", &[]).publish(&staged()).await.unwrap_err().kind, Transient);
+}
+
+#[tokio::test]
+async fn without_metadata_a_published_file_is_recognized_by_its_etag() {
+    let gone = Response::error(404, "NoSuchUpload", "");
+    // The MD5 hash of 16 zero bytes.
+    let own = Response::ok().header("etag", "\"4ae71336e44bf9bf79d2752e234818a5-1\"");
+    let store = Mock::replying([gone.clone(), own, gone, Response::ok()]).store("s3", &[]);
+    store.publish(&staged()).await.unwrap();
+    assert_eq!(store.publish(&staged()).await.unwrap_err().kind, NotFound);
+}
+
+#[tokio::test]
+async fn a_throttled_bulk_delete_is_not_split_into_more_requests() {
+    let mock = Mock::replying([Response::error(503, "SlowDown", ""), Response::new(500, ""), Response::ok()]);
+    let (store, paths) = (mock.store("s3", &[]), ["a", "b"].map(str::to_owned));
+    assert_eq!(store.delete(&paths).await.unwrap_err().kind, Transient);
+    store.delete(&paths).await.unwrap();
+    let methods: Vec<_> = mock.requests().into_iter().map(|request| request.method).collect();
+    assert_eq!(methods, ["POST", "POST", "DELETE", "DELETE"]);
+}
+
+#[tokio::test]
+async fn errors_contain_no_secrets() {
+    let sas = format!("sv=2024-11-04&sig={SECRET}");
+    let with_sas = [("azblob.account.key", ""), ("azblob.sas.token", &*sas)];
+    let connection = format!("AccountKey={SECRET}");
+    let with_connection = [("azblob.account.key", ""), ("azblob.connection.string", &*connection)];
+    let broken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let broken_url = format!("http://{}", broken.local_addr().unwrap());
+    std::thread::spawn(move || broken.incoming().for_each(drop));
+
+    let mock = Mock::replying([Response::error(403, "AuthenticationFailed", &format!("{SECRET} is wrong"))]);
+    for (scheme, changes) in [("s3", &[][..]), ("az", &[]), ("az", &with_sas), ("az", &with_connection)] {
+        let error = write_error(&*mock.store(scheme, changes)).await;
+        assert!(error.kind == Permanent && error.message.contains("[hidden] is wrong; check"), "{error}");
+        let error = write_error(&*mock.store(scheme, &[changes, &[("store.endpoint", &broken_url)]].concat())).await;
+        assert!(error.kind == Transient && !format!("{error:?}").contains(SECRET), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_proxy_gets_its_password_and_errors_do_not() {
+    let (mock, proxy) = (Mock::replying([Response::ok()]), Mock::replying([Response::new(407, "")]));
+    let settings = [("store.proxy.url", &*proxy.url), ("store.proxy.user", "ann"), ("store.proxy.password", "p@ss/%")];
+    let error = write_error(&*mock.store("s3", &settings)).await;
+    assert!(error.message.contains("password of the proxy") && !error.message.contains("ss/"), "{error}");
+    let expected = format!("Basic {}", openssl::base64::encode_block(b"ann:p@ss/%"));
+    assert_eq!(proxy.last_request().header("proxy-authorization"), expected);
+    assert!(mock.requests().is_empty());
+}
+
+#[tokio::test]
+async fn a_file_that_is_not_a_google_key_is_not_quoted() {
+    let (mock, file) = (Mock::replying([Response::ok()]), tempfile::NamedTempFile::new().unwrap());
+    let settings = [("gcs.credentials.json", ""), ("gcs.credentials.path", file.path().to_str().unwrap())];
+    for contents in [r#"{"type": "~"}"#, r#"{"type": "service_account", "disable_oauth": "~"}"#] {
+        std::fs::write(&file, contents.replace('~', SECRET)).unwrap();
+        let error = write_error(&*mock.store("gs", &settings)).await;
+        assert!(error.kind == Permanent && error.message.contains("gcs.credentials.path"), "{error}");
+        assert!(!error.message.contains(SECRET), "{error}");
+    }
+}
