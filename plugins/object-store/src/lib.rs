@@ -13,6 +13,7 @@ use connect_api::Plugin;
 /// The connectors of this crate. A Java class is included only if the feature for its store is enabled.
 pub const PLUGINS: &[Plugin] = &[
     connector::OWN,
+    source::PLUGIN,
     #[cfg(feature = "s3")]
     connector::CONFLUENT_S3,
     #[cfg(feature = "s3")]

@@ -7,7 +7,7 @@
 
 mod background;
 mod batch;
-mod client;
+pub(crate) mod client;
 mod commit_log;
 mod committer;
 mod memory;

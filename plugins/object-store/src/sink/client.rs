@@ -14,8 +14,8 @@ const FILES_IN_FLIGHT: usize = 16;
 
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
-pub(super) struct StoreClient {
-    pub(super) store: Arc<dyn Store>,
+pub(crate) struct StoreClient {
+    pub(crate) store: Arc<dyn Store>,
     /// Limits how many finished files are uploaded at once, since each may hold a connection between its requests.
     pub(super) file_permits: Semaphore,
     request_permits: Semaphore,
@@ -24,7 +24,7 @@ pub(super) struct StoreClient {
 }
 
 impl StoreClient {
-    pub(super) fn new(store: Arc<dyn Store>, initial_backoff: Duration) -> Arc<Self> {
+    pub(crate) fn new(store: Arc<dyn Store>, initial_backoff: Duration) -> Arc<Self> {
         Arc::new(StoreClient {
             store,
             file_permits: Semaphore::new(FILES_IN_FLIGHT),
@@ -36,7 +36,7 @@ impl StoreClient {
 
     /// Sends a request until it succeeds or fails with an error that is not transient. There is no limit on the
     /// attempts, because the records wait in Kafka meanwhile.
-    pub(super) async fn retry<T, F>(&self, request: impl Fn() -> F) -> StoreResult<T>
+    pub(crate) async fn retry<T, F>(&self, request: impl Fn() -> F) -> StoreResult<T>
     where
         F: Future<Output = StoreResult<T>>,
     {
@@ -62,7 +62,7 @@ impl StoreClient {
     }
 
     /// Returns the error of a request that is being retried.
-    pub(super) fn last_error(&self) -> Option<String> {
+    pub(crate) fn last_error(&self) -> Option<String> {
         self.last_error.lock().clone()
     }
 }

@@ -1,0 +1,129 @@
+//! Loads plain files.
+
+use super::*;
+
+#[tokio::test]
+async fn loads_new_files_once_and_ignores_hidden_ones() {
+    let fixture = Fixture::new();
+    let ignored = [
+        ".a.jsonl",
+        ".snapshot/a.jsonl",
+        "_SUCCESS",
+        "_delta_log/0.json",
+        "_connect/sink/t/0/t+0+0.jsonl",
+        "+tmp/t/t+0+0.jsonl",
+        "t/.t+0+0.jsonl",
+        "~$a.csv",
+        "a.jsonl.tmp",
+        "own-logs/sink/t/0/log/0000000001-00000000000000ab-000000000001.json",
+        "logs/t/0/log",
+    ];
+    ignored.iter().for_each(|path| fixture.write(path, "-1\n"));
+    let jsonl = [("format", "jsonl")];
+    assert!(fixture.run(&jsonl).await.missing_input.unwrap().contains("has no file to read"));
+
+    fixture.write("b/_type=x/b", "3\n");
+    fixture.write("a", "1\n2");
+    fixture.write("_schemas/_schemas+0+0", "4\n");
+    let mut runner = fixture.start(&jsonl).await;
+    assert_eq!(numbers(&runner.poll_until(|records| records.len() >= 4).await.unwrap()), [1, 2, 3, 4]);
+    fixture.write("0", "5\n");
+    assert_eq!(numbers(&runner.poll_until(|records| !records.is_empty()).await.unwrap()), [5]);
+    runner.finish().await.unwrap();
+    assert_eq!(fixture.run(&jsonl).await.records(), []);
+}
+
+#[tokio::test]
+async fn extensions_and_the_pattern_select_files() {
+    let fixture = Fixture::new();
+    fixture.write("a.JSON", "[\n1,\n2\n]");
+    fixture.write("b.ndjson", "3\n");
+    fixture.write("README.txt", "text\n");
+    fixture.write("old/c.jsonl", "4\n");
+    fixture.write("sales-2026-12.jsonl", "5\n");
+    let records = fixture.run(&[("file.path.regex", "[^/]*")]).await.records();
+    assert_eq!(numbers(&records), [1, 2, 3, 5]);
+    assert!(records.iter().all(|record| record.topic == "out" && record.kafka_partition.is_none()));
+    fixture.run(&[("topic", "${topic}")]).await.assert_failed(&["old/c.jsonl", "set topic to a fixed name"]);
+}
+
+#[tokio::test]
+async fn reads_csv_as_spreadsheets_save_it() {
+    let mut fixture = Fixture::new();
+    fixture.write("a.csv", "\u{feff}Orders;\r\n;\r\nid;note\r\n1;\"two\r\nlines\"\r\n;\r\n2;1,5\r\n");
+    let notes = |records: &[SourceRecord]| -> Vec<_> {
+        records.iter().map(|record| member(&record.value.value, "note").unwrap().to_string()).collect()
+    };
+    let records = fixture.run(&[]).await.records();
+    assert_eq!(notes(&records), ["two\r\nlines", "1,5"]);
+    fixture.rewind(&records[..1]);
+    assert_eq!(notes(&fixture.run(&[]).await.records()), ["1,5"]);
+
+    fixture.write("b.csv", b"id;note\r\n1;caf\xe9\r\n");
+    fixture.run(&[]).await.assert_failed(&["b.csv", "row 2, cell 2", "csv.charset"]);
+    assert_eq!(notes(&fixture.run(&[("csv.charset", "windows-1252")]).await.records()), ["café"]);
+}
+
+#[tokio::test]
+async fn invalid_rows_and_files_follow_the_tolerance() {
+    let fixture = Fixture::new();
+    fixture.write("a.jsonl", "1\n{oops\n2\n");
+    fixture.write("b.parquet", "this is not Parquet");
+    fixture.write("c.jsonl", "3\n");
+    let failed = fixture.run(&[]).await;
+    failed.assert_failed(&["a.jsonl", "line 2 is not valid JSON", "errors.tolerance=all"]);
+    assert_eq!(numbers(&failed.records), [1]);
+
+    let tolerant = fixture.run(&[("errors.tolerance", "all")]).await;
+    assert_eq!((numbers(&tolerant.records), tolerant.skipped, tolerant.error), (vec![2, 3], (1, 1), None));
+    fixture.run(&[]).await.assert_failed(&["b.parquet"]);
+}
+
+#[tokio::test]
+async fn changed_files_are_reported() {
+    for delivered in [1, 2] {
+        let mut fixture = Fixture::new();
+        fixture.write("a.jsonl", "1\n2\n");
+        let records = fixture.run(&[]).await.records();
+        fixture.rewind(&records[..delivered]);
+        fixture.write("a.jsonl", "7\n8\n9\n");
+        let tolerant = fixture.run(&[("errors.tolerance", "all")]).await;
+        tolerant.assert_failed(&["a.jsonl has changed", &format!("{{\"row\": {delivered}}}")]);
+        let skipped = fixture.run(&[("behavior.on.changed.files", "skip")]).await;
+        assert_eq!((skipped.records, skipped.skipped), (vec![], (0, 1)));
+        assert_eq!(numbers(&fixture.run(&[("behavior.on.changed.files", "reread")]).await.records()), [7, 8, 9]);
+        fixture.offsets.set(offsets::partition("a.jsonl"), Arc::new(FieldMap::new().with("row", 2)));
+        assert_eq!(numbers(&fixture.run(&[]).await.records()), [9]);
+    }
+}
+
+#[tokio::test]
+async fn running_task_reads_a_file_that_was_empty_and_reports_a_change_of_the_same_size() {
+    let fixture = Fixture::new();
+    fixture.write("a.jsonl", "");
+    fixture.write("b.jsonl", "1\n");
+    let mut runner = fixture.start(&[]).await;
+    runner.poll_until(|records| !records.is_empty()).await.unwrap();
+    fixture.write("a.jsonl", "2\n");
+    assert_eq!(numbers(&runner.poll_until(|records| !records.is_empty()).await.unwrap()), [2]);
+    let file = fs::File::options().write(true).open(fixture.directory.path().join("b.jsonl")).unwrap();
+    file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    let error = runner.poll_until(|records| !records.is_empty()).await.unwrap_err();
+    assert!(error.message().contains("b.jsonl has changed"), "{error}");
+}
+
+#[tokio::test]
+async fn tasks_share_the_files_and_enforce_the_limit() {
+    let mut fixture = Fixture::new();
+    (0..12).for_each(|number| fixture.write(&format!("{number}.jsonl"), number.to_string()));
+    let mut all = Vec::new();
+    for index in ["0", "1", "2"] {
+        fixture.rewind(&[]);
+        let share = fixture.run(&[("task.index", index), ("task.count", "3"), ("max.files", "12")]).await.records();
+        assert!(!share.is_empty());
+        all.extend(numbers(&share));
+    }
+    all.sort_unstable();
+    assert_eq!(all, Vec::from_iter(0..12));
+    fixture.run(&[("max.files", "11")]).await.assert_failed(&["has 12 files", "max.files is 11"]);
+}
