@@ -4,6 +4,7 @@
 //! source, or add a line to the access file with a file sink.
 
 mod paths;
+mod stores;
 #[cfg(test)]
 mod tests;
 
@@ -84,16 +85,17 @@ impl Submission<'_> {
             if is_in_allowed_paths && self.may_hold_location(setting) {
                 return Err(needs_admin(setting, "it takes a location from a file in access.allowed.paths"));
             }
+            if is_in_allowed_paths && self.chooses_store_login(setting) {
+                return Err(needs_admin(setting, "it takes a store's login from a file in access.allowed.paths"));
+            }
         }
         Ok(())
     }
 
     /// Checks the files that the connector would open, given its configuration with all references resolved.
     pub fn check_resolved(&self, resolved: &Config) -> Result<(), Forbidden> {
-        let outside = |name: &str| {
-            let reason = format!("{:?} is not an absolute path in access.allowed.paths", self.config[name]);
-            needs_admin(name, &reason)
-        };
+        self.check_store(resolved)?;
+        let outside = |name: &str| self.outside_allowed_paths(name);
         let mut settings = resolved.iter().filter(|(name, _)| self.config.contains_key(*name));
         settings.try_for_each(|(name, value)| {
             // Trim in the same way as a `ConfigDef`.
@@ -119,6 +121,12 @@ impl Submission<'_> {
             }
             Ok(())
         })
+    }
+
+    /// Quotes the unresolved value, because the resolved one may be secret.
+    fn outside_allowed_paths(&self, name: &str) -> Forbidden {
+        let value = self.config.get(name).map_or("", String::as_str);
+        needs_admin(name, &format!("{value:?} is not an absolute path in access.allowed.paths"))
     }
 
     fn check_sqlite_queries(&self, url_setting: &str, resolved: &Config) -> Result<(), Forbidden> {

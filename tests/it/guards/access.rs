@@ -52,4 +52,11 @@ pub const GUARDS: &[Guard] = &[
         removed: "existing",
         test: "access::settings::tests::files_must_be_in_the_allowed_paths",
     },
+    Guard {
+        name: "an editor cannot send the worker's cloud token to another server",
+        file: "crates/access/src/settings/stores.rs",
+        guard: "self.check_token_destination(family, resolved)",
+        removed: "self.check_token_destination(family, resolved).or(Ok(()))",
+        test: "access::settings::tests::the_login_files_and_tokens_of_the_worker_need_admin",
+    },
 ];

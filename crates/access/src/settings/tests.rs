@@ -6,6 +6,10 @@ use super::*;
 const SOURCE: &str = "org.apache.kafka.connect.file.FileStreamSourceConnector";
 const SINK: &str = "org.apache.kafka.connect.file.FileStreamSinkConnector";
 const DIRECTORY: &str = "connect.node.DirectorySourceConnector";
+const STORE_SINK: &str = "connect.node.ObjectStoreSinkConnector";
+const STORE_SOURCE: &str = "connect.node.ObjectStoreSourceConnector";
+const HDFS: &str = "io.confluent.connect.hdfs3.Hdfs3SinkConnector";
+const GCS: &str = "io.confluent.connect.gcs.GcsSinkConnector";
 
 /// A directory in which `open` is allowed and `shut` is not.
 struct Fixture {
@@ -62,6 +66,11 @@ fn files_must_be_in_the_allowed_paths() {
         (SOURCE, "file="),
         (SINK, "file= "),
         (DIRECTORY, "directory="),
+        (STORE_SINK, "store.url="),
+        (STORE_SINK, "store.url= FILE://"),
+        (STORE_SOURCE, "store.url=file://localhost"),
+        (HDFS, "store.url=file:"),
+        (HDFS, "store.url=|hdfs.url=file://"),
         ("x", "url=jdbc:sqlite:"),
         ("x", "url=JDBC:SQLite:file://"),
     ];
@@ -124,4 +133,46 @@ fn references_are_checked_before_and_after_resolution() {
     assert!(submission.check_resolved(&fixture.config(SOURCE, "file=~/open/a")).is_ok());
     let error = submission.check_resolved(&fixture.config(SOURCE, "file=~/shut/a")).unwrap_err().0;
     assert!(error.contains("${env:FILE}") && !error.contains("shut"), "{error}");
+}
+
+#[test]
+fn a_local_store_of_an_administrator_keeps_its_files() {
+    let fixture = Fixture::new();
+    let stored = fixture.config(STORE_SOURCE, "store.url=~/shut|file.name.regex=a");
+    let check = |settings| fixture.check(STORE_SOURCE, settings, Some(&stored)).is_ok();
+    assert!(check("store.url=~/shut|file.name.regex=a|topic=b") && !check("store.url=~/shut|file.name.regex=.*"));
+    let stored = fixture.config(HDFS, "hdfs.url=file:///|topics.dir=data");
+    assert!(fixture.check(HDFS, "hdfs.url=file:///|topics.dir=etc", Some(&stored)).is_err());
+}
+
+#[test]
+fn the_login_files_and_tokens_of_the_worker_need_admin() {
+    let fixture = Fixture::new();
+    for (class, settings, name) in [
+        (STORE_SINK, "store.url=gs://b|gcs.credentials.path=~/open/a", "gcs.credentials.path"),
+        (HDFS, "hdfs.url=hdfs://a|connect.hdfs.keytab=/a", "connect.hdfs.keytab"),
+        (HDFS, "hdfs.url=hdfs://a|hadoop.conf.dir=/a", "hadoop.conf.dir"),
+        (STORE_SOURCE, "store.url=GS://b|store.endpoint=a.invalid|gcs.credentials.json= ", "store.endpoint"),
+        (STORE_SINK, "store.url=az://c|store.endpoint=a.invalid", "store.endpoint"),
+        (STORE_SINK, "store.url=abfss://c@a.invalid/.dfs.core.windows.net", "store.url"),
+        (GCS, "store.url=a.invalid|azblob.account.key=k", "store.url"),
+    ] {
+        let error = fixture.check(class, settings, None).unwrap_err().0;
+        assert!(error.contains(&format!("{name:?} needs the role admin")), "{error}");
+        assert_eq!(fixture.check(class, settings, Some(&fixture.config(class, settings))), Ok(()));
+    }
+    let own_key = "store.url=gs://b|store.endpoint=a.invalid|gcs.credentials.json=k";
+    let free = "gs://b s3://b|store.endpoint=a.invalid abfss://c@a.dfs.core.windows.net/p hdfs://a|hadoop.conf.dir=";
+    for settings in free.split(' ').map(|url| format!("store.url={url}")).chain([own_key.to_owned()]) {
+        assert_eq!(fixture.check(STORE_SINK, &settings, None), Ok(()), "{settings}");
+    }
+
+    // The key cannot be removed later, either from the configuration or from a file.
+    let config = &fixture.config(STORE_SINK, own_key);
+    assert!(fixture.check(STORE_SINK, "store.url=gs://b|store.endpoint=a.invalid", Some(config)).is_err());
+    let submission = Submission { config, stored: None, class: STORE_SINK, allowed_paths: &fixture.allowed_paths };
+    let path = fixture.root.path().join("open/a");
+    let reference =
+        FileReference { setting: "gcs.credentials.json", path: path.to_str().unwrap(), is_restricted: true };
+    assert!(submission.check_unresolved(&[reference]).is_err());
 }
