@@ -169,7 +169,15 @@ impl Registry {
         let classes =
             self.installed().filter(move |plugin| plugin.factory.category() == category).map(|plugin| &*plugin.class);
         let names = classes.flat_map(move |class| std::iter::once(class).chain(category.aliases(class)));
-        names.filter(move |name| self.find_installed(category, name).is_ok_and(InstalledPlugin::can_run))
+        names.filter(move |name| self.find_installed(category, name).is_ok_and(|plugin| self.advertises(plugin)))
+    }
+
+    /// A built-in class that gives way to JARs is not advertised, so that its connectors stay on the workers that have
+    /// the JAR. If no worker has it, they are assigned to any worker.
+    fn advertises(&self, plugin: &InstalledPlugin) -> bool {
+        let plugin = self.apply_jar_first(plugin, self.runtime);
+        let is_fallback = !plugin.in_jar && self.runtime != PluginRuntime::Native && gives_way_to_jar(&plugin.class);
+        plugin.can_run() && !is_fallback
     }
 
     /// Returns the compiled-in plugins in registration order.
@@ -234,7 +242,7 @@ impl Registry {
     pub(crate) fn find_installed(&self, category: PluginCategory, name: &str) -> Result<&InstalledPlugin, LookupError> {
         let plugins = self.installed().filter(|plugin| plugin.factory.category() == category);
         let all = plugins.map(|plugin| (&*plugin.class, plugin));
-        let plugins = all.clone().filter(|(class, plugin)| plugin.in_jar || !JAR_FIRST_CLASS_NAMES.contains(class));
+        let plugins = all.clone().filter(|(class, plugin)| plugin.in_jar || !gives_way_to_jar(class));
         let native = plugins.clone().filter(|(_, plugin)| !plugin.in_jar);
         let is_primary = |(class, plugin): &(&str, &InstalledPlugin)| {
             !plugin.derived_from_converter && !ALIAS_CLASS_NAMES.contains(class)
@@ -254,7 +262,7 @@ impl Registry {
         runtime: PluginRuntime,
     ) -> &'a InstalledPlugin {
         let wants_jar = runtime != PluginRuntime::Native;
-        if plugin.in_jar == wants_jar || !JAR_FIRST_CLASS_NAMES.contains(&&*plugin.class) {
+        if plugin.in_jar == wants_jar || !gives_way_to_jar(&plugin.class) {
             return plugin;
         }
         self.installed().find(|other| other.class == plugin.class && other.in_jar == wants_jar).unwrap_or(plugin)
@@ -327,6 +335,11 @@ impl Registry {
         };
         self.installed().filter(is_same)
     }
+}
+
+/// Returns whether a built-in class gives way to a JAR, unless `plugin.runtime=native` is set.
+fn gives_way_to_jar(class: &str) -> bool {
+    JAR_FIRST_CLASS_NAMES.contains(&class)
 }
 
 /// Returns `found`, or searches `plugins` if the name was unknown.

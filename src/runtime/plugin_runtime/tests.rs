@@ -129,8 +129,14 @@ fn installed_object_store_sinks_keep_running_unless_native_is_requested() {
     assert_eq!(&*class(&registry), OTHER_GCS);
     assert_eq!(&*class(&Registry::built_in()), "io.confluent.connect.gcs.GcsSinkConnector");
 
+    // Only the workers that have the JAR attract its connectors.
+    assert!(registry.connector_names().contains(S3));
+    assert!(!Registry::built_in().connector_names().contains(S3));
+    assert!(Registry::built_in().connector_names().contains("ObjectStoreSink"));
+
     config.runtime = PluginRuntime::Native;
     let registry = Registry::built_in().with_java(&config).unwrap();
+    assert!(registry.connector_names().contains("io.confluent.connect.gcs.GcsSinkConnector"));
     assert_eq!(outcome(&registry, S3, &[]), "native");
     assert_eq!(outcome(&registry, S3, &[JAVA]), "java");
 }
