@@ -17,4 +17,4 @@ mod pruning;
 mod replays;
 mod signals;
 mod startup_errors;
-mod transfer;
+pub mod transfer;

@@ -39,6 +39,8 @@ mod loggers;
 mod logins;
 mod monitoring;
 mod no_transactions;
+#[cfg(all(feature = "s3", feature = "azure", feature = "hdfs"))]
+mod object_store;
 mod offset_changes;
 mod openapi;
 mod own_worker;

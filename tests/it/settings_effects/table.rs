@@ -56,6 +56,7 @@ const SETTINGS_BY_TEST: &[(&str, &[&str])] = &[
             "status.storage.replication.factor",
         ],
     ),
+    ("full_memory_budget_ends_files_early", &["object.store.memory.bytes"]),
     ("history_can_be_moved_or_disabled", &["history.enable", "history.topic"]),
     ("required_history_refuses_changes_until_it_is_writable", &["history.required"]),
     ("topic_tracking_and_reset_can_be_disabled", &["topic.tracking.enable"]),

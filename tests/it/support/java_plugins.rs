@@ -91,6 +91,14 @@ pub fn config_provider(dir: &Path) -> Result<PathBuf, String> {
     Ok(plugins)
 }
 
+/// Builds a `plugin.path` directory in `dir`, with a sink that has the class name of Confluent's S3 sink.
+pub fn s3_sink(dir: &Path) -> Result<PathBuf, String> {
+    let (sources, plugins) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java/s3-sink"), dir.join("plugins"));
+    compile(&list_files(&sources), &dir.join("classes"))?;
+    build_jar(dir, &plugins.join("s3-sink"), "1.0", "io", Some(&sources))?;
+    Ok(plugins)
+}
+
 fn compile(sources: &[PathBuf], classes: &Path) -> Result<(), String> {
     let is_library = |jar: &PathBuf| {
         let name = jar.file_name().and_then(OsStr::to_str).unwrap_or_default();

@@ -3,6 +3,7 @@ mod conformance;
 mod credentials;
 mod failures;
 mod mock;
+#[allow(dead_code, reason = "the tests of the worker use the rest")]
 #[path = "../../../../tests/it/support/object_stores.rs"]
 mod servers;
 mod settings;

@@ -1,0 +1,23 @@
+package io.confluent.connect.s3;
+
+import java.util.Collection;
+import java.util.Map;
+import org.apache.kafka.connect.sink.SinkRecord;
+import org.apache.kafka.connect.sink.SinkTask;
+
+/** Discards its records, so that only the offsets of the consumer group advance. */
+public class S3SinkTask extends SinkTask {
+    @Override
+    public String version() {
+        return "1.0";
+    }
+
+    @Override
+    public void start(Map<String, String> props) {}
+
+    @Override
+    public void put(Collection<SinkRecord> records) {}
+
+    @Override
+    public void stop() {}
+}
