@@ -39,6 +39,8 @@ mod loggers;
 mod logins;
 mod monitoring;
 mod no_transactions;
+#[cfg(feature = "object-store")]
+mod object_restore;
 <<<<<<< HEAD
 #[cfg(all(feature = "s3", feature = "azure", feature = "hdfs"))]
 mod object_store;
