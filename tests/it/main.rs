@@ -41,13 +41,8 @@ mod monitoring;
 mod no_transactions;
 #[cfg(feature = "object-store")]
 mod object_restore;
-<<<<<<< HEAD
 #[cfg(all(feature = "s3", feature = "azure", feature = "hdfs"))]
 mod object_store;
-=======
-#[cfg(feature = "object-store")]
-mod object_restore;
->>>>>>> 93ffe480 (Test restoring archives in a real worker)
 mod offset_changes;
 mod openapi;
 mod own_worker;
