@@ -98,7 +98,7 @@ pub trait Store: Send + Sync {
     async fn get(&self, path: &str, range: Option<Range<u64>>) -> StoreResult<Bytes>;
 
     /// Lists the files in `directory` and all its subdirectories, sorted by path. With `after`, only greater paths are
-    /// listed. A directory that does not exist is empty.
+    /// listed. A directory that does not exist is empty. A file that is deleted during the call may be listed with size 0.
     ///
     /// Use `after` only in a directory without subdirectories. SeaweedFS skips `a/x` if it is to list after `a-b`.
     async fn list(&self, directory: &str, after: Option<&str>) -> StoreResult<Vec<FileInfo>>;

@@ -148,11 +148,12 @@ impl Tree {
         sync_directory(parent(path))
     }
 
+    /// Calls `each` with the path of every file, and with its metadata unless it has been deleted in the meantime.
     fn walk(
         &self,
         directory: String,
         after: Option<&str>,
-        mut each: impl FnMut(FileInfo) -> io::Result<()>,
+        mut each: impl FnMut(String, Option<fs::Metadata>) -> io::Result<()>,
     ) -> io::Result<()> {
         let mut pending = vec![directory];
         while let Some(directory) = pending.pop() {
@@ -162,16 +163,14 @@ impl Tree {
                     tracing::warn!("Skipping {:?}, because its name is not valid UTF-8", entry.path());
                     continue;
                 };
-                let Some(file_type) = if_exists(entry.file_type())? else { continue };
-                if file_type.is_dir() {
+                let file_type = if_exists(entry.file_type())?;
+                if file_type.is_some_and(|file_type| file_type.is_dir()) {
                     pending.extend(may_follow(&path, after).then_some(path));
-                } else if !file_type.is_file() {
+                } else if file_type.is_some_and(|file_type| !file_type.is_file()) {
                     // A symbolic link could lead out of the root, and reading a pipe could block forever.
                     tracing::warn!("Skipping {:?}, because it is not a regular file or a directory", entry.path());
-                } else if after.is_none_or(|after| path.as_str() > after)
-                    && let Some(metadata) = if_exists(entry.metadata())?
-                {
-                    each(file_info(path, &metadata))?;
+                } else if after.is_none_or(|after| path.as_str() > after) {
+                    each(path, if_exists(entry.metadata())?)?;
                 }
             }
         }
@@ -195,6 +194,15 @@ impl Tree {
 fn file_info(path: String, metadata: &fs::Metadata) -> FileInfo {
     let modified = metadata.mtime().saturating_mul(1000) + metadata.mtime_nsec() / 1_000_000;
     FileInfo { path, size: metadata.len(), modified }
+}
+
+/// Keeps a file that was deleted after its directory was read. The owner of a commit log replaces each entry with the
+/// next, so a former owner that paused in between would otherwise see neither, and would not know that it is fenced.
+fn listed_file(path: String, metadata: Option<fs::Metadata>) -> FileInfo {
+    match metadata {
+        Some(metadata) => file_info(path, &metadata),
+        None => FileInfo { path, size: 0, modified: 0 },
+    }
 }
 
 fn read(path: &Path, range: Option<Range<u64>>) -> io::Result<Bytes> {
@@ -227,8 +235,8 @@ impl Store for LocalStore {
         let (relative, after) = (directory.to_owned(), after.map(str::to_owned));
         let list = move |tree: &Tree, _: &Path| {
             let mut files = Vec::new();
-            tree.walk(relative, after.as_deref(), |file| {
-                files.push(file);
+            tree.walk(relative, after.as_deref(), |path, metadata| {
+                files.push(listed_file(path, metadata));
                 Ok(())
             })?;
             Ok(sorted(files))
@@ -238,7 +246,12 @@ impl Store for LocalStore {
 
     async fn visit(&self, directory: &str, each: &mut (dyn FnMut(FileInfo) + Send)) -> StoreResult<()> {
         let (relative, (sender, mut receiver)) = (directory.to_owned(), tokio::sync::mpsc::channel(VISIT_QUEUE_FILES));
-        let send = move |file| sender.blocking_send(file).map_err(|_| ErrorKind::Interrupted.into());
+        let send = move |path, metadata: Option<fs::Metadata>| match metadata {
+            Some(metadata) => {
+                sender.blocking_send(file_info(path, &metadata)).map_err(|_| ErrorKind::Interrupted.into())
+            }
+            None => Ok(()),
+        };
         let receive = async {
             while let Some(file) = receiver.recv().await {
                 each(file);
@@ -341,5 +354,25 @@ impl Upload for LocalUpload {
             sync_directory(parent(path))
         };
         self.store.run("sync", &self.staging, sync).await.map(|()| Vec::new())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listing_keeps_files_that_are_deleted_while_it_runs() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = ["a", "b"].map(|name| root.path().join(name));
+        paths.iter().for_each(|path| fs::write(path, "x").unwrap());
+        let mut listed = Vec::new();
+        let delete_all = |path, metadata| {
+            listed.push(listed_file(path, metadata).path);
+            paths.iter().try_for_each(|path| if_exists(fs::remove_file(path)).map(drop))
+        };
+        LocalStore::new(root.path().to_owned()).0.walk(String::new(), None, delete_all).unwrap();
+        listed.sort();
+        assert_eq!(listed, ["a", "b"]);
     }
 }
