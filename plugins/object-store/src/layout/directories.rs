@@ -8,9 +8,12 @@ use std::fmt::Write;
 
 use connect_api::{SinkRecord, TopicPartition};
 
-use super::escape::check_length;
+use super::escape::{MAX_SEGMENT_BYTES, check_length};
 use super::{Escaping, Layout, TimeBuckets, TimeSource, TopicsDir, fields};
 use crate::store::FileInfo;
+
+/// The room that a file name needs for an extension such as `.snappy.parquet`.
+const EXTENSION_BYTES: usize = 16;
 
 /// One step of the path below a topic's directory.
 pub enum Level {
@@ -31,6 +34,25 @@ pub struct FileNames {
     pub offset_width: usize,
     /// Whether the last offset follows the first, as with the HDFS sinks.
     pub has_last_offset: bool,
+    /// Whether the files may be in a file system, which limits the length of a name.
+    pub has_length_limit: bool,
+}
+
+impl FileNames {
+    /// A file system would reject a long name only when the file is published, which is too late to undo its commit.
+    fn check_length(&self, original: &TopicPartition) -> Result<(), String> {
+        let digits = |number: i64| number.checked_ilog10().unwrap_or(0) as usize + 1;
+        let partition = self.delimiter.len() + digits(original.partition.into());
+        let offset = self.delimiter.len() + self.offset_width.max(digits(i64::MAX));
+        let rest = partition + offset * (1 + usize::from(self.has_last_offset)) + EXTENSION_BYTES;
+        if !self.has_length_limit || original.topic.len() + rest <= MAX_SEGMENT_BYTES {
+            return Ok(());
+        }
+        Err(format!(
+            "the topic's name is too long for a file name of {MAX_SEGMENT_BYTES} bytes. Use ObjectStoreSink with \
+             file.name.template={{{{topic}}}}/{{{{partition}}}}-{{{{start_offset}}}}"
+        ))
+    }
 }
 
 pub struct DirectoryLayout {
@@ -87,6 +109,7 @@ impl DirectoryLayout {
 
 impl Layout for DirectoryLayout {
     fn group(&self, record: &SinkRecord, now: i64, group: &mut String) -> Result<(), String> {
+        self.names.check_length(&record.original)?;
         let start = group.len();
         self.push_topic_directory(&record.topic, group)?;
         if let Some(directory) = self.tombstone_directory.as_ref().filter(|_| record.value.value.is_null()) {
@@ -113,7 +136,7 @@ impl Layout for DirectoryLayout {
 
     fn path(&self, stem: &str, last_offset: i64, extension: &str) -> String {
         match &self.names {
-            FileNames { delimiter, offset_width, has_last_offset: true } => {
+            FileNames { delimiter, offset_width, has_last_offset: true, .. } => {
                 format!("{stem}{delimiter}{last_offset:0offset_width$}{extension}")
             }
             _ => format!("{stem}{extension}"),

@@ -115,6 +115,22 @@ fn nested_and_missing_fields() {
 }
 
 #[test]
+fn topic_that_is_too_long_for_a_file_name_is_rejected() {
+    let from = |length| {
+        let mut record = keyed("k");
+        record.original = TopicPartition::new("t".repeat(length).as_str(), 3);
+        record.topic = "t".repeat(length).into();
+        record
+    };
+    for class in [Own, ConfluentHdfs] {
+        assert!(try_path(class, &[], &from(190)).is_ok());
+        assert!(try_path(class, &[], &from(240)).unwrap_err().contains("too long for a file name"));
+    }
+    assert!(try_path(ConfluentS3, &[], &from(249)).is_ok());
+    assert!(try_path(Own, &["file.name.template={{topic}}/{{partition}}-{{start_offset}}"], &from(249)).is_ok());
+}
+
+#[test]
 fn tombstones_and_schema_names_have_directories() {
     let tombstones = [DAILY, "behavior.on.null.values=write", "store.kafka.keys=true"];
     assert_eq!(partition(ConfluentS3, &tombstones, Value::Null), "tombstone");

@@ -135,6 +135,7 @@ fn layout(
             delimiter: if is_hdfs { "+" } else { delimiter(config, FILE_DELIM)? }.to_owned(),
             offset_width: config.int(PAD_WIDTH) as usize,
             has_last_offset: is_hdfs,
+            has_length_limit: is_hdfs,
         },
         escaping,
         rotation_time,

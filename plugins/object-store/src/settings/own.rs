@@ -91,7 +91,12 @@ fn directories(config: &ParsedConfig, time: TimeSource) -> Result<DirectoryLayou
         delimiter: "/".to_owned(),
         levels,
         tombstone_directory: None,
-        names: FileNames { delimiter: "+".to_owned(), offset_width: OFFSET_WIDTH, has_last_offset: false },
+        names: FileNames {
+            delimiter: "+".to_owned(),
+            offset_width: OFFSET_WIDTH,
+            has_last_offset: false,
+            has_length_limit: true,
+        },
         escaping: Escaping::HIVE,
         rotation_time: TimeSource::Clock,
     })
