@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use connect_api::sink::Offsets;
-use connect_api::{ConnectError, Props, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition};
+use connect_api::{ConnectError, ErrorKind, Props, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -48,6 +48,10 @@ use crate::store::Store;
 
 /// How long a callback waits for the store. Two of these fit into the default timeout of a graceful shutdown.
 const WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// How long a replay waits for its files. It fails if they are not published when its last `pre_commit` returns, and
+/// the worker allows at least a minute for that and the commit before it.
+const REPLAY_WAIT_MAX: Duration = Duration::from_secs(25);
 
 /// The interval of empty `put` calls, in which the task reports the errors of its background work.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -179,6 +183,10 @@ impl RunningSink {
         self.context.timeout(IDLE_INTERVAL);
         let is_ready = records.is_empty() || timeout(WAIT_MAX, self.wait_until_ready(records)).await.is_ok();
         self.check_background_work()?;
+        // The task's status shows only the errors of `put`, and a quiet topic may never fill the memory.
+        if let Some(error) = self.client.outage() {
+            return Err(ConnectError::retriable(format!("waiting for {}: {error}", self.client.store.url(""))));
+        }
         if !is_ready {
             self.context.timeout(Duration::ZERO);
             let cause = self.client.last_error().map(|error| format!(": {error}")).unwrap_or_default();
@@ -188,6 +196,11 @@ impl RunningSink {
             let mut files = self.files.lock();
             let before = files.rejections.reported;
             if let Err(error) = files.write(records) {
+                // A rejected record leaves the files intact. Ending them lets the user skip just that record. If they
+                // cannot be encoded, their offsets stay uncommitted.
+                if error.kind() != ErrorKind::Config {
+                    _ = files.finish_batches(|_| true);
+                }
                 files.failure = Some(error.message().to_owned());
                 return Err(error);
             }
@@ -274,7 +287,8 @@ impl RunningSink {
                 _ = status.wait_for(|status| status.published >= finished || status.stopped.is_some()).await;
             }
         };
-        _ = timeout(WAIT_MAX, published).await;
+        let is_replay = self.files.lock().partitions.values().any(|writer| writer.is_replay);
+        _ = timeout(if is_replay { REPLAY_WAIT_MAX } else { WAIT_MAX }, published).await;
         let files = self.files.lock();
         let durable = |(partition, &offset): (&TopicPartition, &i64)| {
             let first_unpublished = files.partitions.get(partition)?.first_unpublished();

@@ -116,6 +116,10 @@ impl LogPaths {
         Some(TopicPartition::new(segments.next()?, segments.next()?.parse().ok()?))
     }
 
+    pub(super) fn log(&self) -> &str {
+        &self.log
+    }
+
     pub(super) fn new_staging_path(&self) -> String {
         format!("{}{}.upload", self.own_uploads(), self.next_upload.fetch_add(1, Ordering::Relaxed))
     }

@@ -116,9 +116,12 @@ impl Committer {
         let recovered = (entry.next_offset, entry.max_timestamp);
         log.adopt(entry).await?;
         if is_other_topic {
-            let topic = &self.partition.topic;
+            // A reset covers only the partitions that have offsets, which a dead letter queue never does.
+            let (topic, log) = (&self.partition.topic, self.client.store.url(self.paths.log()));
             return Err(StopReason::Failed(format!(
-                "the topic {topic} was deleted and recreated, or is in another Kafka cluster than before. {RESET_REMEDY}"
+                "the topic {topic} was deleted and recreated, or is in another Kafka cluster than before. \
+                 {RESET_REMEDY}. If this error remains, as it does for a dead letter queue, delete {log} and the logs \
+                 of the topic's other partitions"
             )));
         }
         self.status.send_modify(|status| status.recovered = Some(recovered));

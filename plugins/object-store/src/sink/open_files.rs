@@ -39,15 +39,14 @@ pub(super) struct OpenFiles {
 pub(super) struct Rejections {
     pub(super) reporter: Option<ErrantRecordReporter>,
     pub(super) tolerates: bool,
-    /// The number of records that were passed to the reporter.
+    /// The number of records that were passed to the reporter and skipped.
     pub(super) reported: u64,
 }
 
 impl Rejections {
     fn reject(&mut self, record: &SinkRecord, reason: &str) -> Result<()> {
         if let Some(reporter) = &self.reporter {
-            self.reported += 1;
-            return reporter.report(record, ConnectError::data(reason));
+            return reporter.report(record, ConnectError::data(reason)).map(|()| self.reported += 1);
         }
         let (partition, offset) = (&record.original, record.original_offset);
         if !self.tolerates {

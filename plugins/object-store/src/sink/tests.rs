@@ -171,7 +171,7 @@ async fn denied_write_fails_the_task_but_denied_deletion_does_not() {
 
 #[tokio::test(start_paused = true)]
 async fn unsupported_record_follows_the_error_tolerance() {
-    let (mut fixture, mut batch) = (Fixture::with_flush_size(2), records(0, 0..3));
+    let (mut fixture, mut batch) = (Fixture::with_flush_size(2), records(0, 0..4));
     batch[1].value.value = UNSUPPORTED;
     let mut sink = fixture.start(1);
     let error = sink.put(&batch).await.unwrap_err();
@@ -181,7 +181,22 @@ async fn unsupported_record_follows_the_error_tolerance() {
     fixture.props.insert("errors.tolerance".into(), "all".into());
     let mut sink = fixture.start(1);
     sink.put(&batch).await.unwrap();
-    assert_eq!((pre_commit(&mut sink, 3).await, fixture.files(0)), (3, vec![vec![0, 2]]));
+    assert_eq!((pre_commit(&mut sink, 4).await, fixture.files(0)), (4, vec![vec![0], vec![2, 3]]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_before_a_fatal_one_are_published() {
+    for has_reporter in [false, true] {
+        let (fixture, mut batch) = (Fixture::with_flush_size(10), records(0, 0..4));
+        batch[2].value.value = UNSUPPORTED;
+        let mut sink = fixture.start(0);
+        sink.context.accept_errant_records(false);
+        sink.files.lock().rejections.reporter = sink.context.errant_record_reporter().filter(|_| has_reporter);
+        sink.open(&[partition(0)]);
+        sink.put(&batch[..2]).await.unwrap();
+        assert!(!sink.put(&batch[2..]).await.unwrap_err().is_retriable());
+        assert_eq!((pre_commit(&mut sink, 2).await, fixture.files(0)), (2, vec![vec![0, 1]]));
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -242,4 +257,50 @@ async fn expired_upload_is_reported_but_a_moved_file_is_not() {
     let mut sink = fixture.start(1);
     sink.put(&records(0, 2..4)).await.unwrap();
     assert_eq!((pre_commit(&mut sink, 4).await, fixture.files(0)), (4, vec![vec![2, 3]]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn outage_is_reported_while_the_topic_is_quiet() {
+    let fixture = Fixture::with_flush_size(1);
+    let mut sink = fixture.start(1);
+    fixture.store.0.lock().failing.insert("publish", StoreErrorKind::Transient);
+    sink.put(&records(0, 0..1)).await.unwrap();
+    sleep(Duration::from_secs(5)).await;
+    sink.put(&[]).await.unwrap();
+    sleep(Duration::from_secs(60)).await;
+    let error = sink.put(&[]).await.unwrap_err();
+    assert!(error.is_retriable() && error.message().contains("publish failed"), "{error}");
+    assert_eq!(sink.context.take_timeout(), Some(super::IDLE_INTERVAL));
+
+    // The failing request is cancelled.
+    sink.close(&[partition(0)]).await;
+    sleep(Duration::from_secs(1)).await;
+    sink.put(&[]).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn replay_waits_for_a_slow_store() {
+    let mut fixture = Fixture::new(Rotation::default());
+    fixture.props.insert("errors.deadletterqueue.topic.name".into(), "t".into());
+    let mut sink = fixture.start(1);
+    sink.put(&records(0, 0..3)).await.unwrap();
+    fixture.store.0.lock().failing.insert("publish", StoreErrorKind::Transient);
+    let recover = async {
+        sleep(Duration::from_secs(5)).await;
+        fixture.store.0.lock().failing.clear();
+    };
+    assert_eq!(tokio::join!(pre_commit(&mut sink, 3), recover).0, 3);
+    assert_eq!(fixture.files(0), [[0, 1, 2]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn recreated_topic_names_the_log_whose_deletion_clears_the_error() {
+    let mut fixture = Fixture::with_flush_size(1);
+    let mut sink = fixture.start(1);
+    sink.put(&records(0, 0..1)).await.unwrap();
+    pre_commit(&mut sink, 1).await;
+    fixture.topic_id = 2;
+    assert!(failure(&mut fixture.start(1)).await.contains("delete memory://logs/t/0/log "));
+    fixture.store.0.lock().files.retain(|path, _| !path.starts_with("logs/t/0/log/"));
+    fixture.start(1).put(&records(0, 0..1)).await.unwrap();
 }
