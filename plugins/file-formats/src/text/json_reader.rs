@@ -21,7 +21,8 @@ const DOUBLE_DIGITS: usize = 15;
 /// The options for reading JSON.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct JsonReadOptions {
-    /// How the rows are arranged. Without it, a file is an array if its first line opens one and does not close it.
+    /// How the rows are arranged. Without it, a file that starts with `[` is an array, unless its first line is a
+    /// complete value and more lines follow.
     pub layout: Option<JsonLayout>,
     /// Whether a number that neither INT64 nor FLOAT64 can hold becomes a string instead of a Decimal.
     pub long_numbers_as_strings: bool,
@@ -34,10 +35,7 @@ pub fn json_reader(
     position: Position,
 ) -> Result<Box<dyn FileReader>, ReadError> {
     let (mut stream, _) = open_text(input, None, "JSON")?;
-    let is_array = match options.layout {
-        Some(layout) => layout == JsonLayout::Array,
-        None => first_line_opens_array(&mut stream)?,
-    };
+    let is_array = is_array(&mut stream, options.layout)?;
     let boundary = match is_array {
         false => Boundary::separator(b"\n"),
         true if skip_whitespace(&mut stream)? == Some(b'[') => {
@@ -46,7 +44,7 @@ pub fn json_reader(
         }
         true => {
             return Err(ReadError::InvalidFile(
-                "the file does not start with a JSON array; if each line is a row, read it as JSON lines".to_owned(),
+                "the file does not start with a JSON array; if each line is a row, set format=jsonl".to_owned(),
             ));
         }
     };
@@ -54,20 +52,41 @@ pub fn json_reader(
     Ok(Box::new(JsonReader { rows, is_array, long_numbers_as_strings: options.long_numbers_as_strings }))
 }
 
-fn first_line_opens_array(stream: &mut Stream) -> Result<bool, ReadError> {
+/// Returns the first line if it starts an array or an object, and whether the sample has more text after it.
+fn first_line(stream: &mut Stream) -> Result<(Vec<u8>, bool), ReadError> {
     loop {
-        let sample = stream.window()[..stream.window().len().min(SAMPLE_BYTES)].trim_ascii_start();
-        if sample.first().is_some_and(|first| *first != b'[') {
-            return Ok(false);
+        let sample = stream.window()[..stream.window().len().min(SAMPLE_BYTES)].trim_ascii();
+        if sample.first().is_some_and(|first| !matches!(first, b'[' | b'{')) {
+            return Ok((Vec::new(), true));
         }
         if let Some(end) = memchr::memchr(b'\n', sample) {
-            return Ok(serde_json::from_slice::<&RawValue>(&sample[..end]).is_err_and(|error| error.is_eof()));
+            return Ok((sample[..end].trim_ascii_end().to_vec(), true));
         }
         if stream.is_at_end() || stream.window().len() >= SAMPLE_BYTES {
-            return Ok(false);
+            return Ok((sample.to_vec(), false));
         }
         stream.fill()?;
     }
+}
+
+/// Decides the layout. An indented document is rejected as a whole, because some of its lines are valid on their own,
+/// and would become records if the others were skipped.
+fn is_array(stream: &mut Stream, layout: Option<JsonLayout>) -> Result<bool, ReadError> {
+    if layout == Some(JsonLayout::Array) {
+        return Ok(true);
+    }
+    let (line, has_more) = first_line(stream)?;
+    let is_unclosed = || serde_json::from_slice::<&RawValue>(&line).is_err_and(|error| error.is_eof());
+    let problem = match &line[..] {
+        [b'[', ..] if layout.is_none() => return Ok(!has_more || is_unclosed()),
+        b"[" => "the file is a JSON array, not JSON lines; set format=json",
+        b"{" => {
+            "the file has a JSON object that spans several lines; put each row on one line, as `jq -c` does, or put \
+             the rows in an array"
+        }
+        _ => return Ok(false),
+    };
+    Err(ReadError::InvalidFile(problem.to_owned()))
 }
 
 struct JsonReader {

@@ -128,6 +128,24 @@ fn json_arrays_are_split_into_elements() {
 }
 
 #[test]
+fn array_on_a_single_line_is_split_into_elements() {
+    for file in ["[1,2]", "[1, 2]\r\n\n"] {
+        assert_eq!(texts(read_json(file.as_bytes())), ["1", "2"]);
+    }
+    let longer_than_sample = format!("[{}1,2]", " ".repeat(70 << 10));
+    assert_eq!(texts(read_json(longer_than_sample.as_bytes())), ["1", "2"]);
+}
+
+#[test]
+fn lines_of_an_indented_document_never_become_rows() {
+    assert_prefixes(&texts(read_json(b"{\r\n \"a\": [\r\n 1\r\n ]\r\n}")), &["file: the file has a JSON object"]);
+    let options = JsonReadOptions { layout: Some(JsonLayout::Lines), ..JsonReadOptions::default() };
+    let read = |file: &[u8]| texts(read_resuming(|position| json_reader(input(file), &options, position)));
+    assert_prefixes(&read(b"[\n1,\n2\n]"), &["file: the file is a JSON array"]);
+    assert_eq!(read(b"[1,2]"), ["[1, 2]"]);
+}
+
+#[test]
 fn overlong_line_is_skipped_without_being_buffered() {
     let file = [b"1\n", &vec![b'0'; 3 * MAX_ROW_BYTES][..], b"\n2\n"].concat();
     assert_prefixes(&texts(read_json(&zstd::encode_all(&file[..], 1).unwrap())), &["1", "row: line 2 is longer", "2"]);
@@ -253,7 +271,10 @@ proptest! {
     ) {
         let rows: Vec<_> = values.into_iter().map(schemaless).collect();
         let file = write_in_pieces(json_writers(JsonOptions { layout, compression, ..JsonOptions::default() }), &rows);
-        prop_assert_eq!(read_json(&file), rows.into_iter().map(Ok).collect::<Vec<_>>());
+        // A single line with an array is ambiguous, so only then does the reader need to know the layout.
+        let options = JsonReadOptions { layout: (rows.len() == 1).then_some(layout), ..JsonReadOptions::default() };
+        let read = read_resuming(|position| json_reader(input(&file), &options, position));
+        prop_assert_eq!(read, rows.into_iter().map(Ok).collect::<Vec<_>>());
     }
 
     #[test]

@@ -110,6 +110,18 @@ pub(super) fn header_row(rows: &[(u64, Record)]) -> Result<u64, String> {
         {
             ambiguous(*number, *next_number)
         }
+        // Years and dates are common as names, but not in the first column.
+        _ if header
+            .cells()
+            .next()
+            .flatten()
+            .is_some_and(|text| is_number(text) && text.iter().any(u8::is_ascii_digit)) =>
+        {
+            Err(format!(
+                "row {number} starts with a number, so it may be data instead of a header; set csv.header.row to 0 \
+                 if the file has no header, or else to the number of the header row"
+            ))
+        }
         _ => Ok(*number),
     }
 }
@@ -117,10 +129,16 @@ pub(super) fn header_row(rows: &[(u64, Record)]) -> Result<u64, String> {
 /// Returns whether the cells with text are distinct, and none is a number or the part of a sentence after a comma.
 fn looks_like_names(record: &Record) -> bool {
     let mut seen = HashSet::new();
-    record.cells().flatten().filter(|text| !text.is_empty()).all(|text| {
-        let is_number = text.iter().all(|byte| byte.is_ascii_digit() || b"+-.,:/ ".contains(byte));
-        !is_number && !text.starts_with(b" ") && seen.insert(text)
-    })
+    record
+        .cells()
+        .flatten()
+        .filter(|text| !text.is_empty())
+        .all(|text| !is_number(text) && !text.starts_with(b" ") && seen.insert(text))
+}
+
+/// Returns whether a cell has only the characters of numbers, dates and times.
+fn is_number(text: &[u8]) -> bool {
+    text.iter().all(|byte| byte.is_ascii_digit() || b"+-.,:/ ".contains(byte))
 }
 
 /// Makes the names unique. An empty one becomes `column_3`, after its position, and a repeated one `name_2`.

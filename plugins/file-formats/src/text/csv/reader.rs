@@ -100,7 +100,7 @@ impl CsvReader {
         } else if let Some((_, first)) = sample.first() {
             names.resize(first.len(), String::new());
         }
-        // Spreadsheets pad the rows to the widest one. Columns at the end with neither a name nor data are left out.
+        // Spreadsheets pad the rows to the widest one. Columns at the end with neither a name nor data are omitted.
         if self.header_row > 0 {
             let data = sample.iter().filter(|(number, row)| *number > self.header_row && row.len() <= names.len());
             let named = self.record.cells().rposition(|cell| cell.is_some()).map_or(0, |index| index + 1);

@@ -134,6 +134,16 @@ fn ambiguous_files_are_rejected_until_a_setting_decides() {
 }
 
 #[test]
+fn first_row_that_starts_with_a_number_is_not_taken_for_a_header() {
+    for file in ["1,Ada\n2,Bob\n", "2026-01-31;x\n", "7\n8\n"] {
+        assert_prefixes(&read(file), &["file: row 1 starts with a number"]);
+    }
+    let options = CsvReadOptions { header: CsvHeader::Row(1), ..CsvReadOptions::default() };
+    assert_eq!(read_with(options, "2025,2026\n1,2\n"), ["2025=1|2026=2"]);
+    assert_eq!(read(",0,1\n0,a,b\n"), ["column_1=0|0=a|1=b"]);
+}
+
+#[test]
 fn empty_and_repeated_names_are_made_unique() {
     assert_eq!(read("a,,a,a_2,\n1,2,3,4,5\n"), ["a=1|column_2=2|a_3=3|a_2=4|column_5=5"]);
     assert_eq!(read(",value\nx,y\n"), ["column_1=x|value=y"]);
@@ -228,7 +238,7 @@ proptest! {
 
     #[test]
     fn arbitrary_text_resumes_consistently(file in "(a,b\n)?[ab1,;\"\r\n]{0,24}") {
-        // `read` compares the rows after each position with those of an uninterrupted reader.
+        // `read` compares the rows after each position with what an uninterrupted reader returns.
         prop_assert!(read(&file).len() <= file.len());
     }
 }
