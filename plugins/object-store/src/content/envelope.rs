@@ -21,6 +21,8 @@ use super::encoder::MAX_CACHED_TOPICS;
 const KEY: [&str; 3] = ["key", "key_base64", "key_json"];
 const VALUE: [&str; 3] = ["value", "value_base64", "value_json"];
 const COLUMNS: usize = 7;
+/// Parameters of the row schema, which mark a key and a value whose schemas were required before they became columns.
+const REQUIRED: [&str; 2] = ["key.required", "value.required"];
 
 /// What a format can hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +63,10 @@ impl Column {
         Column { source: source.cloned(), encoding, schema }
     }
 
+    fn was_required(&self) -> bool {
+        self.encoding == Encoding::Plain && self.source.as_ref().is_some_and(|source| !source.is_optional())
+    }
+
     fn holds(&self, data: &SchemaAndValue) -> bool {
         data.value.is_null() || self.source == data.schema
     }
@@ -69,11 +75,18 @@ impl Column {
         match &data.value {
             Value::Null => Ok(Value::Null),
             _ if self.encoding == Encoding::Json => json.write(data),
-            Value::Struct(fields) if *fields.schema() != self.schema => {
-                Ok(Struct::from_values(self.schema.clone(), fields.values().to_vec())?.into())
-            }
-            value => Ok(value.clone()),
+            value => with_schema(value, &self.schema),
         }
+    }
+}
+
+/// Copies a value for a schema that differs from its own only in whether it is optional.
+fn with_schema(value: &Value, schema: &SchemaRef) -> Result<Value> {
+    match value {
+        Value::Struct(fields) if fields.schema() != schema => {
+            Ok(Struct::from_values(schema.clone(), fields.values().to_vec())?.into())
+        }
+        value => Ok(value.clone()),
     }
 }
 
@@ -171,7 +184,9 @@ impl EnvelopeWriter {
             Style::Csv => (schema::OPTIONAL_INT64.clone(), schema::STRING.clone()),
             _ => (schema::logical::timestamp().optional().build(), self.headers_schema.clone()),
         };
-        let row = SchemaBuilder::new_struct()
+        let required = REQUIRED.into_iter().zip([&key, &value]).filter(|(_, column)| column.was_required());
+        let row = required
+            .fold(SchemaBuilder::new_struct(), |row, (name, _)| row.parameter(name, "true"))
             .name("connect.node.Record")
             .field("topic", schema::STRING.clone())
             .field("partition", schema::INT32.clone())
@@ -193,11 +208,13 @@ impl EnvelopeWriter {
 /// Turns rows back into records.
 pub struct EnvelopeReader {
     json: JsonText,
+    /// The last schemas of the key and value columns, each with its required form.
+    required: [Option<(SchemaRef, SchemaRef)>; 2],
 }
 
 impl EnvelopeReader {
     pub fn new() -> Result<Self> {
-        Ok(EnvelopeReader { json: JsonText::new()? })
+        Ok(EnvelopeReader { json: JsonText::new()?, required: [None, None] })
     }
 
     /// Returns whether a row has exactly the columns of a stored record.
@@ -228,9 +245,21 @@ impl EnvelopeReader {
             kafka_partition: partition,
             kafka_offset: integer(row, "offset")?,
             timestamp: integer(row, "timestamp")?,
-            key: self.data(row, KEY)?,
-            value: self.data(row, VALUE)?,
+            key: self.original(row, 0)?,
+            value: self.original(row, 1)?,
         })
+    }
+
+    /// Returns the key (0) or the value (1) with its original schema. A schema registry would take the optional schema
+    /// of the column for another one.
+    fn original(&mut self, row: &Value, index: usize) -> Result<SchemaAndValue> {
+        let data = self.data(row, [KEY, VALUE][index])?;
+        let was_required = matches!(row, Value::Struct(row) if row.schema().parameters().contains_key(REQUIRED[index]));
+        let Some(stored) = data.schema.as_ref().filter(|_| was_required) else { return Ok(data) };
+        let cached = self.required[index].take().filter(|(cached, _)| cached == stored);
+        let schemas = cached.unwrap_or_else(|| (stored.clone(), SchemaBuilder::like(stored).build()));
+        let (_, required) = self.required[index].insert(schemas);
+        Ok(SchemaAndValue::new(required.clone(), with_schema(&data.value, required)?))
     }
 
     fn data(&mut self, row: &Value, [plain, base64, json]: [&str; 3]) -> Result<SchemaAndValue> {

@@ -39,6 +39,8 @@ impl Format {
     pub fn from_path(path: &str, is_archived: bool) -> Option<Format> {
         let (stem, _) = split_compression(path);
         match stem.rsplit_once('.')?.1.to_ascii_lowercase().as_str() {
+            // A file of Confluent's sinks may have a single line, whose value may be an array.
+            "json" if is_archived => Format::from_name("jsonl"),
             "json" => Some(Format::Json(None)),
             "ndjson" => Format::from_name("jsonl"),
             "tsv" => Some(Format::Csv),
@@ -80,7 +82,11 @@ impl ReadOptions {
                 let options = JsonReadOptions { layout, long_numbers_as_strings: self.long_numbers_as_strings };
                 text::json_reader(input, &options, position)
             }
-            Format::Csv => text::csv_reader(input, &self.csv, position),
+            Format::Csv => {
+                let is_tsv = split_compression(path).0.to_ascii_lowercase().ends_with(".tsv");
+                let delimiter = self.csv.delimiter.or(is_tsv.then_some(b'\t'));
+                text::csv_reader(input, &CsvReadOptions { delimiter, ..self.csv }, position)
+            }
             Format::AivenCsv => text::bytes_reader(input, &BytesReadOptions::default(), position),
             Format::Bytes => {
                 // The first value may itself be compressed, so the name decides.

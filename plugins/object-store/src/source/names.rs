@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// Matches the names of our own sink and of Confluent's. Those of the HDFS sink also have the last offset.
+/// Matches the names of our own sink and of Confluent's. The HDFS sink's names also have the last offset.
 pub const SINK_NAMES: &str =
     r"(?:^|/)(?<topic>[A-Za-z0-9._-]+)\+(?<partition>[0-9]+)\+(?<offset>[0-9]+)(?:\+[0-9]+)?(?:\.[^/]*)?$";
 /// Matches Aiven's default names. It would also match `sales-2026-12.csv`, so it is used only for Aiven's files.

@@ -25,12 +25,14 @@ pub struct Status {
     pub pending_files: AtomicU64,
     pub skipped_rows: AtomicU64,
     pub skipped_files: AtomicU64,
+    pub reordered_files: AtomicU64,
 }
 
 impl PluginMetrics for Status {
     fn read(&self) -> Vec<Metric> {
-        let [pending, rows, files] =
-            [&self.pending_files, &self.skipped_rows, &self.skipped_files].map(|count| count.load(Relaxed) as f64);
+        let [pending, rows, files, reordered] =
+            [&self.pending_files, &self.skipped_rows, &self.skipped_files, &self.reordered_files]
+                .map(|count| count.load(Relaxed) as f64);
         vec![
             Metric::gauge(
                 "kafka_connect_object_store_pending_files",
@@ -42,6 +44,11 @@ impl PluginMetrics for Status {
                 "kafka_connect_object_store_skipped_files_total",
                 "Invalid, changed or deleted files.",
                 files,
+            ),
+            Metric::counter(
+                "kafka_connect_object_store_reordered_files_total",
+                "Archived files that were opened after later records of their partition had been delivered.",
+                reordered,
             ),
         ]
     }
@@ -94,7 +101,10 @@ impl Reader {
         let listing = self.list()?;
         self.check(&listing, history)?;
         let mut missing_input = (listing.total == 0).then(|| {
-            format!("{} has no file to read; check store.url, format and file.path.regex", self.remote.url(""))
+            format!(
+                "{} has no file to read; check format, file.path.regex, and that store.url is a directory",
+                self.remote.url("")
+            )
         });
         let sequences = listing.into_sequences();
         self.load_offsets(&sequences, &mut history.files)?;

@@ -40,7 +40,7 @@ impl<'a> RecordReader<'a> {
                 return Err(unequal_lengths());
             }
         }
-        // The byte offset is that of the first file. The others find the row by its number.
+        // The byte offset applies to the first file. The others find the row by its number.
         let positions = std::iter::once(position).chain([Position { row: position.row, ..Position::default() }; 2]);
         let readers = set.files().zip(positions).map(|(file, at)| open(file, at)).collect::<Result<_, _>>()?;
         let envelopes = EnvelopeReader::new().map_err(|error| ReadError::InvalidFile(error.to_string()))?;

@@ -56,6 +56,8 @@ pub struct SequenceReader<'a> {
     open: Vec<OpenFile<'a>>,
     batch: Vec<SourceRecord>,
     batch_bytes: usize,
+    /// A lower bound of the highest original offset that has been delivered.
+    highest_offset: Option<i64>,
 }
 
 impl<'a> SequenceReader<'a> {
@@ -65,7 +67,16 @@ impl<'a> SequenceReader<'a> {
         status: &'a Status,
         progress: &'a mut HashMap<String, Progress>,
     ) -> Self {
-        SequenceReader { settings, remote, status, progress, open: Vec::new(), batch: Vec::new(), batch_bytes: 0 }
+        SequenceReader {
+            settings,
+            remote,
+            status,
+            progress,
+            open: Vec::new(),
+            batch: Vec::new(),
+            batch_bytes: 0,
+            highest_offset: None,
+        }
     }
 
     /// Reads the files from the given positions. If one of them changes, the rest is left to the next scan.
@@ -84,6 +95,9 @@ impl<'a> SequenceReader<'a> {
             {
                 if self.open.iter().map(OpenFile::memory).sum::<u64>() < OPEN_FILES_BYTES {
                     waiting.next();
+                    if self.highest_offset.is_some_and(|highest| first_offset(set) < highest) {
+                        self.report_reordering(set, &mut has_warned);
+                    }
                     self.open_file(set, position).or_else(|error| self.abandon(set, error))?;
                     continue;
                 }
@@ -94,6 +108,17 @@ impl<'a> SequenceReader<'a> {
             }
             let Some((_, index)) = first else { return Ok(()) };
             self.deliver_next(index)?;
+        }
+    }
+
+    fn report_reordering(&self, set: &FileSet, has_warned: &mut bool) {
+        self.status.reordered_files.fetch_add(1, Relaxed);
+        if !std::mem::replace(has_warned, true) {
+            tracing::warn!(
+                file = self.remote.url(set.path()),
+                "files overlap and their rows have no offsets, so records are restored out of order; in a compacted \
+                 topic, a key may end up with an older value or tombstone"
+            );
         }
     }
 
@@ -113,7 +138,9 @@ impl<'a> SequenceReader<'a> {
         let file = &mut self.open[index];
         let (set, position) = (file.set, file.reader.position());
         let mut record = std::mem::take(&mut file.next);
-        record.kafka_offset = None;
+        // Each row has a higher offset than the one before it.
+        let lowest_possible = first_offset(set).saturating_add_unsigned(position.row.saturating_sub(1));
+        self.highest_offset = self.highest_offset.max(record.kafka_offset.take().or(Some(lowest_possible)));
         let following = next_valid(&mut file.reader, set, self.settings, self.remote, self.status);
         let progress = Progress { version: Some(set.version()), position, is_done: matches!(following, Ok(None)) };
         if let Some(known) = self.progress.get_mut(set.path()) {

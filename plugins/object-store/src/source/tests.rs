@@ -67,7 +67,7 @@ impl Fixture {
         }
         let missing_input = runner.finish().await.unwrap().0.missing_input();
         let skipped = (status.skipped_rows.load(Relaxed), status.skipped_files.load(Relaxed));
-        Outcome { records, error, skipped, missing_input }
+        Outcome { records, error, skipped, reordered_files: status.reordered_files.load(Relaxed), missing_input }
     }
 
     /// Replaces all offsets with those that were committed after these records.
@@ -84,6 +84,7 @@ struct Outcome {
     error: Option<String>,
     /// The numbers of skipped rows and files.
     skipped: (u64, u64),
+    reordered_files: u64,
     missing_input: Option<String>,
 }
 

@@ -1,6 +1,8 @@
 //! Restores the files that the encoders of the sinks write.
 
-use connect_api::{Bytes, Header, SchemaAndValue, SinkRecord, TimestampType, TopicPartition, schema};
+use connect_api::{
+    Bytes, Header, SchemaAndValue, SchemaBuilder, SinkRecord, Struct, TimestampType, TopicPartition, schema,
+};
 
 use super::*;
 use crate::content::ContentFamily;
@@ -122,6 +124,35 @@ async fn merges_the_directories_of_a_partition_by_offset() {
         fixture.archive(ContentFamily::Own, &sink, &stem, &text_records(offsets));
     }
     fixture.assert_restores(&RECORDS, &text_records([8, 9, 10, 11, 12, 13, 100])).await;
+}
+
+#[tokio::test]
+async fn overlapping_files_without_offsets_are_reported() {
+    for (second, expected) in [("b/t+0+1.jsonl", 1), ("b/t+0+3.jsonl", 0)] {
+        let fixture = Fixture::new();
+        fixture.write("a/t+0+0.jsonl", "1\n2\n3\n");
+        fixture.write(second, "4\n");
+        let outcome = fixture.run(&[]).await;
+        assert_eq!(outcome.reordered_files, expected, "{second}");
+        assert_eq!(numbers(&outcome.records()), [1, 2, 3, 4]);
+    }
+}
+
+#[tokio::test]
+async fn typed_formats_restore_required_and_optional_schemas() {
+    let order = SchemaBuilder::new_struct().name("shop.Order").field("id", schema::INT32.clone()).build();
+    let value = SchemaAndValue::new(order.clone(), Struct::from_values(order, vec![7.into()]).unwrap());
+    for format in ["avro", "parquet"] {
+        for key in [string("k".to_owned()), bytes(Some(b"k"))] {
+            let fixture = Fixture::new();
+            let records = [record(0, key.clone(), value.clone(), vec![]), record(1, key, SchemaAndValue::NULL, vec![])];
+            fixture.archive(ContentFamily::Own, &[&RECORDS[..], &[("format", format)]].concat(), "t+3+0", &records);
+            let restored = fixture.run(&RECORDS).await.records();
+            let data = |record: &Record| (record.key.clone(), record.value.clone());
+            let restored: Vec<_> = restored.iter().map(|record| data(record)).collect();
+            assert_eq!(restored, records.each_ref().map(data), "{format}");
+        }
+    }
 }
 
 #[tokio::test]

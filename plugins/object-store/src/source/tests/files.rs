@@ -65,6 +65,24 @@ async fn reads_csv_as_spreadsheets_save_it() {
 }
 
 #[tokio::test]
+async fn tsv_files_are_split_only_at_tabs() {
+    let fixture = Fixture::new();
+    fixture.write("a.TSV", "id\tcity, state, country\n1\tAustin, TX, US\n");
+    let records = fixture.run(&[]).await.records();
+    assert_eq!(member(&records[0].value.value, "city, state, country"), Some(&Value::from("Austin, TX, US")));
+}
+
+#[tokio::test]
+async fn a_single_line_with_an_array_is_one_value_only_in_an_archive() {
+    let fixture = Fixture::new();
+    fixture.write("export.json", "[1, 2]");
+    assert_eq!(numbers(&fixture.run(&[]).await.records()), [1, 2]);
+    fixture.write("t+0+0.json", "[1, 2]\n");
+    let values: Vec<_> = fixture.run(&[]).await.records().iter().map(|record| record.value.value.to_string()).collect();
+    assert_eq!(values, ["[1, 2]"]);
+}
+
+#[tokio::test]
 async fn invalid_rows_and_files_follow_the_tolerance() {
     let fixture = Fixture::new();
     fixture.write("a.jsonl", "1\n{oops\n2\n");
