@@ -183,7 +183,7 @@ impl Container {
         }
     }
 
-    /// Returns a reader of the plain text. Its memory does not depend on the compression ratio: Zstandard refuses
+    /// Returns a reader of the plain text. Its memory does not depend on the compression ratio: Zstandard rejects
     /// windows above 128 MiB, and the other formats have small windows or bounded blocks.
     pub(crate) fn decompress(self, file: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
         Ok(match self {

@@ -20,7 +20,7 @@ pub trait RecordEncoder: Send {
     /// keys or headers are stored in files of their own.
     fn extensions(&self) -> &[String];
 
-    /// Returns whether a record is to be left out without an error, as with `behavior.on.null.values=ignore`.
+    /// Returns whether a record is skipped without an error, as with `behavior.on.null.values=ignore`.
     fn ignores(&self, record: &SinkRecord) -> bool;
 
     /// Starts a set of files for a record, in the order of [`RecordEncoder::extensions`]. It does not write the record.

@@ -1,6 +1,6 @@
 //! Stores the Connect schema in a file's key-value metadata, as JSON.
 //!
-//! `JsonConverter`'s notation is not used, because it changes some default values and has no room for the options.
+//! `JsonConverter`'s notation is not used, because it changes some default values and cannot hold the options.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

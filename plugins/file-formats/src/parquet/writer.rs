@@ -25,7 +25,7 @@ use crate::infer::{self, Inference};
 use crate::{FileWriter, WriteError, WriterFactory};
 
 const CACHED_PLANS: usize = 32;
-/// An upper estimate of the heap bytes behind the metadata of a column chunk, mainly its minimum and maximum.
+/// An upper estimate of the heap bytes used by the metadata of a column chunk, mainly its minimum and maximum.
 const CHUNK_METADATA_HEAP_BYTES: usize = 256;
 
 /// Creates Parquet files. Its files share one inferred schema for rows without a schema, so use a factory per topic.

@@ -24,7 +24,7 @@ const FORMER_COMPRESSION: &str = "output_compression";
 const AVRO_CODEC: &str = "avro.codec";
 const PARQUET_OPTIONS: &str = "connect.parquet.";
 
-/// A part of a record. The order is that of the members of a JSON object, which Java takes from a hash table.
+/// A part of a record. The variants are in JSON member order, which Java takes from a hash table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Field {
     Headers,
