@@ -172,6 +172,27 @@ fn cluster() -> (Cluster, Arc<dyn Backend>) {
     (cluster, backend)
 }
 
+/// Like a broker that does not know the producer yet, the mock accepts any sequence number.
+#[tokio::test]
+async fn rejected_batch_is_not_acknowledged_by_the_success_of_the_next() {
+    let (cluster, backend) = cluster();
+    let unbatched = ClientSettings::from([("batch.size".to_owned(), "1".to_owned())]);
+    let writer = backend.writer(&unbatched, 1 << 20).unwrap();
+    write_with(&*writer).await.unwrap();
+    // The delay keeps both batches in flight at once.
+    cluster.broker_round_trip_time(1, Duration::from_millis(500)).unwrap();
+    cluster.request_errors(Api::Produce, &[RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION]);
+    assert_eq!(writer.send(&[record(), record()]).unwrap(), 2);
+    writer.flush(TIMEOUT).await.unwrap();
+    let mut acks = Vec::new();
+    writer.take_acks(&mut acks);
+    let is_reported = matches!(
+        acks[..],
+        [Ack::Failed { sequence: 1, error: BackendError::Retriable(_) }, Ack::Delivered { first: 2, offset: 1, .. }]
+    );
+    assert!(is_reported, "{acks:?}");
+}
+
 #[tokio::test]
 async fn oversized_batch_is_retried_smaller_unless_single_record() {
     let (cluster, backend) = cluster();

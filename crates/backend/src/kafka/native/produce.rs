@@ -20,6 +20,8 @@ use crate::{BackendError, Header, ProducerRecord, Result};
 
 /// librdkafka's value for letting the partitioner choose the partition.
 const ANY_PARTITION: i32 = -1;
+/// The offset in the delivery report of a record that no broker has acknowledged.
+const NO_OFFSET: i64 = -1001;
 /// Maximum number of records passed to librdkafka in one call.
 const MAX_RECORDS_PER_CALL: usize = 1000;
 
@@ -98,8 +100,16 @@ impl Delivery<'_> {
     /// Returns the delivery error, if any, classified for `operation`.
     pub(in crate::kafka) fn error(&self, operation: Operation) -> Option<BackendError> {
         let code = AnyCode::from_message(self.0);
-        (code != Code::RD_KAFKA_RESP_ERR_NO_ERROR)
-            .then(|| error_from_code(code, operation, &format!("writing to {}-{}", self.topic(), self.0.partition), ""))
+        let context = || format!("writing to {}-{}", self.topic(), self.0.partition);
+        if code != Code::RD_KAFKA_RESP_ERR_NO_ERROR {
+            return Some(error_from_code(code, operation, &context(), ""));
+        }
+        // If a batch fails and the next one succeeds, librdkafka concludes from their sequence numbers that the first
+        // was stored too, and reports it without an offset. That is wrong for a producer's first batch to a partition,
+        // where brokers accept any sequence number (KAFKA-15591).
+        (self.offset() == NO_OFFSET).then(|| {
+            BackendError::Retriable(format!("{}: the broker rejected a batch but accepted a later one", context()))
+        })
     }
 }
 
