@@ -7,9 +7,13 @@ from pathlib import Path
 from typing import Any
 
 from common import request  # type: ignore[import-not-found]
+from confluent_kafka import Producer  # type: ignore[import-not-found]
 from orders import Orders
 from seaweedfs import SeaweedFS
 from worker import Worker  # type: ignore[import-not-found]
+
+# Keeps the producer's queue below its default limit.
+RECORDS_PER_FLUSH = 90_000
 
 # The samples of each figure, by side.
 Results = dict[str, dict[str, list[float]]]
@@ -38,20 +42,21 @@ class Bench:
         topic = f"orders-{orders.count}-{orders.item_bytes}-{partitions}"
         if topic not in self.topics:
             create_topic(self.node, self.broker.address, topic, partitions)
-            self.produce(topic, orders)
+            self.produce(topic, partitions, orders)
             self.topics.add(topic)
         return topic
 
-    def produce(self, topic: str, orders: Orders) -> None:
-        settings = self.work / "producer.properties"
-        # Choose a partition for each record, so that all partitions get data from the start.
-        settings.write_text("sticky.partitioning.linger.ms=0\nlinger.ms=500\n")
-        connection = ["--bootstrap-servers", self.broker.address, "--command-config", str(settings)]
-        with subprocess.Popen([self.node, "topics", *connection, "produce", topic], stdin=subprocess.PIPE) as producer:
-            assert producer.stdin
-            producer.stdin.writelines(orders.lines())
-        if producer.returncode:
-            raise RuntimeError(f"cannot fill the topic {topic}")
+    def produce(self, topic: str, partitions: int, orders: Orders) -> None:
+        failures = []
+        settings = {"bootstrap.servers": self.broker.address, "linger.ms": 500, "delivery.report.only.error": True}
+        producer = Producer({**settings, "on_delivery": lambda error, _: failures.append(error)})
+        for number, line in enumerate(orders.lines()):
+            producer.produce(topic, line, partition=number % partitions)
+            if number % RECORDS_PER_FLUSH == 0:
+                producer.flush()
+        producer.flush()
+        if failures:
+            raise RuntimeError(f"cannot fill the topic {topic}: {failures[0]}")
 
     def worker(self, side: str, name: str) -> Any:
         # Aiven's sink keeps all records on the heap until the next offset commit.

@@ -47,7 +47,7 @@ class Orders:
 
     def lines(self) -> Iterator[bytes]:
         for number, customer, item, price, changed in map(self.row, range(self.count)):
-            line = f'{{"id":{number},"customer":{customer},"item":"{item}","price":{price},"changed":{changed}}}\n'
+            line = f'{{"id":{number},"customer":{customer},"item":"{item}","price":{price},"changed":{changed}}}'
             yield line.encode()
 
     def verify(self, files: Iterable[tuple[str, bytes]], file_format: str, compression: str) -> dict[str, int]:
