@@ -9,7 +9,7 @@ const PROGRAM: &str = "connect_node";
 
 /// The components that are separate crates. Each logs under the target `connect_<name>`, for which
 /// `connect_node::<name>` is an alias.
-const CRATES: [&str; 34] = [
+const CRATES: [&str; 35] = [
     "access",
     "backend",
     "backoff",
@@ -33,6 +33,7 @@ const CRATES: [&str; 34] = [
     "kubernetes",
     "login",
     "metrics",
+    "mirror",
     "pipeline",
     "object_store",
     "postgres_cdc",
@@ -64,6 +65,7 @@ const JAVA_ALIASES: &[(&str, &[&str])] = &[
     ("org.apache.kafka.connect", &[PROGRAM]),
     ("org.apache.kafka.connect.converters", &["connect_converters"]),
     ("org.apache.kafka.connect.file", &["connect_basic"]),
+    ("org.apache.kafka.connect.mirror", &["connect_mirror"]),
     (
         "org.apache.kafka.connect.runtime",
         &[

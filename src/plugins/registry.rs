@@ -40,6 +40,11 @@ const JDBC_PLUGINS: &[Plugin] = &[];
 const CDC_PLUGINS: &[Plugin] = connect_postgres_cdc::PLUGINS;
 #[cfg(not(feature = "changes"))]
 const CDC_PLUGINS: &[Plugin] = &[];
+/// The MirrorMaker connectors, if the feature is enabled.
+#[cfg(feature = "mirror")]
+const MIRROR_PLUGINS: &[Plugin] = connect_mirror::PLUGINS;
+#[cfg(not(feature = "mirror"))]
+const MIRROR_PLUGINS: &[Plugin] = &[];
 /// Alternative class names of built-in plugins. Short names are first matched against the primary class names only, so
 /// that an alternative name does not make them ambiguous.
 #[cfg(feature = "sql")]
@@ -91,7 +96,7 @@ impl Registry {
         let schema_registry_plugins = connect_schema_registry::PLUGINS;
         let converters =
             [connect_converters::PLUGINS, connect_converters::headers::PLUGINS, schema_registry_plugins].concat();
-        let connectors = [connect_basic::PLUGINS, JDBC_PLUGINS, CDC_PLUGINS].concat();
+        let connectors = [connect_basic::PLUGINS, JDBC_PLUGINS, CDC_PLUGINS, MIRROR_PLUGINS].concat();
         Registry::new([&converters[..], &connectors[..], connect_transforms::PLUGINS].concat())
     }
 

@@ -4,6 +4,7 @@
 use connect_api::Props;
 
 use crate::plugins::{InstalledPlugin, LookupError, PluginCategory, Registry};
+use crate::runtime::mirror;
 use connect_config::connector::{CONNECTOR_VERSION, prefers_java_plugin};
 use connect_config::runtime::PluginRuntime;
 
@@ -15,9 +16,14 @@ pub fn find<'a>(registry: &'a Registry, props: &Props) -> Result<&'a InstalledPl
 }
 
 /// Selects the requested implementation and version of `plugin`'s class, falling back to `plugin`. The jar is selected
-/// if `plugin.runtime=java` or a setting starts with `java.`.
+/// if `plugin.runtime=java` or a setting starts with `java.`. For MirrorMaker, it is selected unless
+/// `plugin.runtime=native`: its jar is on the class path of every worker that has Java, and an upgrade must not change
+/// what runs there.
 pub fn choose<'a>(registry: &'a Registry, plugin: &'a InstalledPlugin, props: &Props) -> &'a InstalledPlugin {
-    let wants_jar = prefers_java_plugin(props) || runtime(registry, props) == PluginRuntime::Java;
+    let runtime = runtime(registry, props);
+    let wants_jar = prefers_java_plugin(props)
+        || runtime == PluginRuntime::Java
+        || runtime == PluginRuntime::Auto && mirror::is_built_in(plugin);
     let jar = if wants_jar { jar_implementation(registry, plugin) } else { None };
     registry.select_version_or_keep(jar.unwrap_or(plugin), props.get(CONNECTOR_VERSION))
 }

@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 use crate::plugins::{InstalledPlugin, PluginFactory, Registry};
 use crate::runtime::connector_plugin;
 use crate::runtime::executor::RunnerResult;
+use crate::runtime::mirror;
 use crate::runtime::panics;
 use crate::runtime::plugin_runtime::{default_converters, select};
 use crate::runtime::prepared::{PreparedRunner, UnitChannels};
@@ -102,6 +103,7 @@ pub fn prepare(
     let found = found.map_err(|error| Failure::from_message(Phase::Configure, error.to_string()))?;
     let selected = select(registry, found, config.settings(), default_converters(worker));
     selected.check(config.settings()).map_err(|error| Failure::new(Phase::Configure, &error))?;
+    mirror::check_stored_logins(worker, selected.plugin, config.settings())?;
     let plugin = selected.plugin.clone();
     let plugin_status = selected.log_and_describe(registry, config.settings());
     let kill_handle = KillHandle::default();

@@ -16,6 +16,7 @@ pub(crate) mod iceberg;
 pub(crate) mod java_chain;
 pub(crate) mod java_task;
 pub(crate) mod lease;
+pub(crate) mod mirror;
 pub mod panics;
 pub mod plugin_runtime;
 pub(crate) mod prepared;

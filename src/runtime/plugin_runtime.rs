@@ -16,7 +16,7 @@ use connect_java_host::JavaRuntime;
 use crate::plugins::{InstalledPlugin, PluginFactory, Registry};
 use crate::runtime::chain_plugins::{ChainPlugin, chain_plugins, first_jar_only, is_available_in_jvm};
 use crate::runtime::connector_plugin::{self, jar_implementation};
-use crate::runtime::panics;
+use crate::runtime::{mirror, panics};
 use connect_config::WorkerConfig;
 use connect_config::connector::{CONNECTOR_VERSION, JAVA_SETTINGS};
 use connect_config::providers::hide;
@@ -105,6 +105,7 @@ pub fn select<'a>(
         let plugin = registry.select_version_or_keep(jar, props.get(CONNECTOR_VERSION));
         return PluginSelection { plugin, rejection: Some(rejection), java_chain: None };
     }
+    let defaults = if mirror::is_built_in(plugin) { mirror::DEFAULT_CONVERTERS } else { defaults };
     PluginSelection { plugin, rejection: None, java_chain: select_chain(registry, props, defaults) }
 }
 

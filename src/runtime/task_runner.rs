@@ -20,6 +20,7 @@ use crate::runtime::executor::{self, RunnerResult};
 use crate::runtime::java_chain;
 use crate::runtime::java_task::JavaTask;
 use crate::runtime::lease::Lease;
+use crate::runtime::mirror;
 use crate::runtime::panics::{self, Caught};
 use crate::runtime::plugin_runtime::{default_converters, select};
 use crate::runtime::prepared::{PreparedRunner, UnitChannels};
@@ -112,6 +113,8 @@ pub fn prepare(
     let selected = select(&deps.registry, plugin, &inputs.connector_props, default_converters(&deps.config));
     selected.check(&inputs.connector_props).map_err(|error| Failure::new(Phase::Configure, &error))?;
     let plugin = selected.plugin;
+    mirror::check_stored_logins(&deps.config, plugin, &inputs.props)?;
+    mirror::apply_default_converters(plugin, &mut inputs.connector_props);
     let plugin_status = selected.log_and_describe(&deps.registry, &inputs.connector_props);
     let tap = control.phase.tap();
     let java = plugin.java.as_ref();

@@ -20,6 +20,7 @@ use crate::runtime::clients;
 use crate::runtime::connector_plugin::{self, jar_implementation};
 use crate::runtime::connector_runner;
 use crate::runtime::deps::Deps;
+use crate::runtime::mirror;
 use crate::runtime::plugin_runtime::{ChainReason, PluginSelection, select};
 use crate::runtime::references;
 use crate::runtime::sink_groups::may_be_sink;
@@ -210,6 +211,11 @@ fn check_logins(deps: &Deps, props: &Props, checked: &mut ConfigInfos) {
         if let Err(error) = clients::check_login(&deps.config, *client, props) {
             checked.replace_errors(&error.setting, vec![error.to_string()]);
         }
+    }
+    if let Ok(plugin) = connector_plugin::find(&deps.registry, props)
+        && let Err(error) = mirror::check_logins(&deps.config, plugin, props)
+    {
+        checked.replace_errors(&error.setting, vec![error.to_string()]);
     }
 }
 

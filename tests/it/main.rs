@@ -37,6 +37,8 @@ mod limits;
 mod listeners;
 mod loggers;
 mod logins;
+#[cfg(feature = "mirror")]
+mod mirror;
 mod monitoring;
 mod no_transactions;
 mod offset_changes;

@@ -18,6 +18,11 @@ const CONNECTOR_CLASS: &str = "connector.class";
 
 const OVERRIDE_PREFIXES: [&str; 3] = ["producer.override.", "consumer.override.", "admin.override."];
 
+const MIRROR_PACKAGE: &str = "org.apache.kafka.connect.mirror.";
+
+/// The prefixes of MirrorMaker's own clients. Each may follow `source.` or `target.`.
+const MIRROR_PREFIXES: [&str; 4] = ["cluster.", "producer.", "consumer.", "admin."];
+
 /// The endings of the Kafka client settings that name files or classes.
 const FILE_AND_CLASS_ENDINGS: [&str; 9] = [
     ".location",
@@ -64,7 +69,7 @@ impl Submission<'_> {
     /// Checks what must not even be resolved: settings for administrators, and references to files.
     pub fn check_unresolved(&self, references: &[FileReference<'_>]) -> Result<(), Forbidden> {
         for name in self.config.keys().filter(|name| !self.is_unchanged(name)) {
-            if let Some(reason) = admin_only_reason(name) {
+            if let Some(reason) = admin_only_reason(self.class, name) {
                 return Err(needs_admin(name, reason));
             }
         }
@@ -157,8 +162,14 @@ impl Submission<'_> {
     }
 }
 
-fn admin_only_reason(name: &str) -> Option<&'static str> {
-    let client_setting = OVERRIDE_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix));
+fn admin_only_reason(class: &str, name: &str) -> Option<&'static str> {
+    let client_setting = OVERRIDE_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix)).or_else(|| {
+        let name = ["source.", "target."].iter().find_map(|cluster| name.strip_prefix(cluster)).unwrap_or(name);
+        MIRROR_PREFIXES
+            .iter()
+            .find_map(|prefix| name.strip_prefix(prefix))
+            .filter(|_| class.starts_with(MIRROR_PACKAGE))
+    });
     // Some plugins create Kafka clients of their own, from settings with other prefixes.
     let is_login = client_setting.is_some_and(|setting| setting.starts_with("sasl."))
         || name.ends_with("sasl.jaas.config")

@@ -419,6 +419,58 @@ pub struct TopicRights {
     pub alter_configs: bool,
 }
 
+/// The value of one topic setting, and where it comes from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicSetting {
+    pub value: String,
+    pub source: SettingSource,
+}
+
+/// Where the value of a topic setting comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SettingSource {
+    /// It is set on the topic.
+    Topic,
+    /// It was set on a broker, or on all brokers, while they were running.
+    DynamicBroker,
+    /// It is in the broker's properties file.
+    StaticBroker,
+    /// It is Kafka's default.
+    Default,
+}
+
+/// The settings of a topic that can be read and changed, by name.
+pub type TopicSettings = BTreeMap<String, TopicSetting>;
+
+/// An access control entry for a topic with a literal name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TopicAcl {
+    pub topic: String,
+    pub principal: String,
+    pub host: String,
+    pub operation: TopicOperation,
+    /// Whether the entry allows the operation or denies it.
+    pub allows: bool,
+}
+
+/// An operation on a topic that an ACL can allow or deny.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TopicOperation {
+    All,
+    Read,
+    Write,
+    Create,
+    Delete,
+    Alter,
+    Describe,
+    DescribeConfigs,
+    AlterConfigs,
+}
+
+fn needs_kafka<T>(what: &str) -> Result<T> {
+    Err(BackendError::Rejected(format!("{what} is supported only with Kafka")))
+}
+
 /// Admin operations on topics, groups and the cluster.
 #[async_trait]
 pub trait TopicAdmin: Send + Sync {
@@ -481,5 +533,36 @@ pub trait TopicAdmin: Send + Sync {
     /// Returns the error that [`TopicAdmin::create_topic`] would return, and creates nothing.
     async fn dry_run_create_topic(&self, _topic: &NewTopic) -> Result<()> {
         Ok(())
+    }
+
+    /// Returns the settings of these topics with their sources. Each topic has its own result.
+    async fn topic_settings(&self, _names: &[String]) -> Result<BTreeMap<String, Result<TopicSettings>>> {
+        needs_kafka("reading the sources of topic settings")
+    }
+
+    /// Changes these settings of a topic and leaves the others unchanged. `None` restores the default.
+    async fn change_topic_settings(&self, _name: &str, _changes: &BTreeMap<String, Option<String>>) -> Result<()> {
+        needs_kafka("restoring the defaults of topic settings")
+    }
+
+    /// Increases a topic's partition count to `total`.
+    async fn add_partitions(&self, name: &str, total: i32) -> Result<()> {
+        self.alter_topic(name, Some(total), &BTreeMap::new()).await
+    }
+
+    /// Returns the names of all visible consumer groups.
+    async fn list_consumer_groups(&self) -> Result<Vec<String>> {
+        needs_kafka("listing consumer groups")
+    }
+
+    /// Returns the ACLs of all topics with literal names. The result is also empty if the brokers have no authorizer or
+    /// deny the request, because the Kafka client discards those errors.
+    async fn topic_acls(&self) -> Result<Vec<TopicAcl>> {
+        needs_kafka("listing ACLs")
+    }
+
+    /// Creates ACLs. If some cannot be created, the others still are.
+    async fn create_topic_acls(&self, _acls: &[TopicAcl]) -> Result<()> {
+        needs_kafka("creating ACLs")
     }
 }

@@ -12,7 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::record_age::{Clocks, OldestRecord, RecordAge};
 
-/// How far a sink task is behind, over all of its partitions.
+/// How far a task is behind, over all of its partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TaskLag {
     /// The number of offsets between the task's positions and the ends of the partitions.

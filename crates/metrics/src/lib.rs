@@ -321,9 +321,14 @@ impl TaskMetrics {
         self.lags.set_oldest(partition, oldest);
     }
 
-    /// Returns the lag of a sink, or `None` if it is not known for any partition. Call [`Metrics::refresh`] first.
+    /// Returns the lag of a sink, or `None` if it is not known for any partition. Call [`Metrics::refresh`] first. A
+    /// source has a lag only if its plugin reports one.
     pub fn lag(&self) -> Option<TaskLag> {
-        self.lags.total(self.is_running(), Clocks::now())
+        match self.kind {
+            TaskKind::Sink => self.lags.total(self.is_running(), Clocks::now()),
+            TaskKind::Source => self.reported_lag(),
+            TaskKind::Uninstantiated => None,
+        }
     }
 
     fn is_running(&self) -> bool {

@@ -4,11 +4,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use connect_api::{Metric, PluginMetrics};
 use prometheus::proto::{MetricFamily, MetricType};
 
-use super::{TaskKey, TaskMetrics, family, label, sample, task_labels};
+use super::{TaskKey, TaskLag, TaskMetrics, family, label, sample, task_labels};
+
+/// The gauges with which a source task reports its lag, for its health, the command line and the web UI.
+const SOURCE_LAG_RECORDS: &str = "kafka_connect_source_task_lag_records";
+const SOURCE_LAG_SECONDS: &str = "kafka_connect_source_task_lag_seconds";
 
 /// The metric sources that a task and its converters have registered.
 #[derive(Default)]
@@ -50,6 +55,14 @@ impl TaskMetrics {
     pub fn publish_converter(&self, is_key: bool, metrics: Arc<dyn PluginMetrics>) {
         let slot = if is_key { &self.plugin_metrics.key_converter } else { &self.plugin_metrics.value_converter };
         _ = slot.set(metrics);
+    }
+
+    /// Returns the lag that the plugin reports in its own metrics, if any.
+    pub(super) fn reported_lag(&self) -> Option<TaskLag> {
+        let metrics = self.has_current_plugin_metrics().then(|| self.plugin_metrics.read())?;
+        let value = |name: &str| metrics.iter().find(|metric| metric.name == name).map(|metric| metric.value);
+        let age = value(SOURCE_LAG_SECONDS).and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+        Some(TaskLag { records: value(SOURCE_LAG_RECORDS)? as u64, age })
     }
 }
 
@@ -126,6 +139,18 @@ mod tests {
         assert_eq!(plugin_lines(&metrics).len(), 3, "a paused task exposes no plugin metrics");
         drop(tasks);
         assert!(plugin_lines(&metrics).is_empty());
+    }
+
+    #[test]
+    fn source_has_the_lag_that_its_plugin_reports() {
+        let metrics = Metrics::new();
+        let task = metrics.register_task("c", 0, TaskKind::Source);
+        assert_eq!(task.lag(), None);
+        let lag = [(SOURCE_LAG_RECORDS, 7.0), (SOURCE_LAG_SECONDS, 1.5)];
+        task.publish(Arc::new(FixedMetrics(lag.map(|(name, value)| Metric::gauge(name, "Lag.", value)).into())));
+        assert_eq!(task.lag(), Some(TaskLag { records: 7, age: Some(Duration::from_millis(1500)) }));
+        task.set_state(TaskState::Paused);
+        assert_eq!(task.lag(), None);
     }
 
     #[test]

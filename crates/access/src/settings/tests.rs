@@ -56,6 +56,18 @@ fn jvm_settings_logins_files_and_classes_need_admin() {
 }
 
 #[test]
+fn mirror_maker_clients_are_limited_like_overrides() {
+    let (fixture, class) = (Fixture::new(), "org.apache.kafka.connect.mirror.MirrorSourceConnector");
+    for name in ["source.cluster.sasl.mechanism", "target.admin.ssl.truststore.location", "consumer.sasl.mechanism"] {
+        assert!(fixture.check(class, &format!("{name}=a"), None).unwrap_err().0.contains("the role admin"), "{name}");
+        assert_eq!(fixture.check("x", &format!("{name}=a"), None), Ok(()));
+    }
+    for name in ["source.cluster.bootstrap.servers", "replication.policy.class", "offset-syncs.topic.location"] {
+        assert_eq!(fixture.check(class, &format!("{name}=a"), None), Ok(()));
+    }
+}
+
+#[test]
 fn files_must_be_in_the_allowed_paths() {
     let fixture = Fixture::new();
     let users = [

@@ -14,7 +14,7 @@ use super::native::Client;
 use super::producers::Producers;
 use crate::{
     BackendError, BrokersDescription, CommittedOffsets, FoundTopic, GroupDescription, NewTopic, OffsetAndMetadata,
-    Result, TopicAdmin, TopicDescription, TopicRights,
+    Result, TopicAcl, TopicAdmin, TopicDescription, TopicRights, TopicSettings,
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,6 +24,8 @@ const INITIAL_REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Polling interval while waiting for a new topic to become visible or for offsets to become stable. Brokers send no
 /// notification for either.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// The maximum number of topics or ACLs in one request.
+const ITEMS_PER_REQUEST: usize = 500;
 
 /// Phrases in librdkafka log lines that report a failed connection attempt.
 const CONNECTION_FAILURE_PHRASES: [&str; 3] = ["Connect to ", "Failed to resolve ", "Connection setup timed out"];
@@ -245,7 +247,9 @@ impl TopicAdmin for KafkaAdmin {
     }
 
     async fn set_topic_setting(&self, name: &str, setting: &str, value: &str) -> Result<()> {
-        self.client.get()?.set_topic_setting(name, setting, value, REQUEST_TIMEOUT).await
+        let change = BTreeMap::from([(setting.to_owned(), Some(value.to_owned()))]);
+        let what = format!("setting {setting}={value} on topic {name}");
+        self.client.get()?.change_topic_settings(name, &change, what, REQUEST_TIMEOUT).await
     }
 
     async fn delete_topic(&self, name: &str) -> Result<()> {
@@ -273,6 +277,39 @@ impl TopicAdmin for KafkaAdmin {
 
     async fn dry_run_create_topic(&self, topic: &NewTopic) -> Result<()> {
         self.client.get()?.dry_run_create_topic(topic, REQUEST_TIMEOUT).await
+    }
+
+    async fn topic_settings(&self, names: &[String]) -> Result<BTreeMap<String, Result<TopicSettings>>> {
+        let mut settings = BTreeMap::new();
+        for names in names.chunks(ITEMS_PER_REQUEST) {
+            settings.extend(self.client.get()?.settings_with_sources(names, REQUEST_TIMEOUT).await?);
+        }
+        Ok(settings)
+    }
+
+    async fn change_topic_settings(&self, name: &str, changes: &BTreeMap<String, Option<String>>) -> Result<()> {
+        let what = format!("changing the settings of topic {name}");
+        self.client.get()?.change_topic_settings(name, changes, what, REQUEST_TIMEOUT).await
+    }
+
+    async fn add_partitions(&self, name: &str, total: i32) -> Result<()> {
+        self.client.get()?.add_partitions(name, total, REQUEST_TIMEOUT).await
+    }
+
+    async fn list_consumer_groups(&self) -> Result<Vec<String>> {
+        self.client.get()?.list_consumer_groups(REQUEST_TIMEOUT).await
+    }
+
+    async fn topic_acls(&self) -> Result<Vec<TopicAcl>> {
+        self.client.get()?.topic_acls(REQUEST_TIMEOUT).await
+    }
+
+    async fn create_topic_acls(&self, acls: &[TopicAcl]) -> Result<()> {
+        let mut result = Ok(());
+        for acls in acls.chunks(ITEMS_PER_REQUEST) {
+            result = result.and(self.client.get()?.create_topic_acls(acls, REQUEST_TIMEOUT).await);
+        }
+        result
     }
 }
 

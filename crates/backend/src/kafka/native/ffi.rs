@@ -56,6 +56,8 @@ unsafe extern "C" {
     pub(super) fn rd_kafka_fatal_error(client: *mut rd::rd_kafka_t, text: *mut c_char, text_bytes: usize) -> AnyCode;
     pub(super) fn rd_kafka_topic_result_error(result: *const rd::rd_kafka_topic_result_t) -> AnyCode;
     pub(super) fn rd_kafka_ConfigResource_error(resource: *const rd::rd_kafka_ConfigResource_t) -> AnyCode;
+    /// The source is an integer for the same reason: a broker may report one that the enum lacks.
+    pub(super) fn rd_kafka_ConfigEntry_source(entry: *const rd::rd_kafka_ConfigEntry_t) -> c_int;
     pub(super) fn rd_kafka_metadata(
         client: *mut rd::rd_kafka_t,
         all_topics: c_int,

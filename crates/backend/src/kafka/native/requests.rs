@@ -1,6 +1,8 @@
 //! Sends admin requests through librdkafka. Each request gets its own response queue, so that the response can be
 //! awaited without blocking a thread.
 
+mod acls;
+mod catalog;
 mod inspect;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -478,33 +480,38 @@ impl Client {
         Ok(settings)
     }
 
-    /// Sets one setting of a topic.
-    pub(in crate::kafka) async fn set_topic_setting(
+    /// Changes settings of a topic. `None` restores the default.
+    pub(in crate::kafka) async fn change_topic_settings(
         &self,
         name: &str,
-        setting: &str,
-        value: &str,
+        changes: &BTreeMap<String, Option<String>>,
+        what: String,
         timeout: Duration,
     ) -> Result<()> {
-        let (op, what) =
-            (Op::RD_KAFKA_ADMIN_OP_INCREMENTALALTERCONFIGS, format!("setting {setting}={value} on topic {name}"));
+        let op = Op::RD_KAFKA_ADMIN_OP_INCREMENTALALTERCONFIGS;
         let pending = PendingRequest::start(self, op, what.clone(), timeout, |options, queue| {
             let topic = c_string("the topic name", name)?;
-            let (setting, value) = (c_string("the setting name", setting)?, c_string("the setting value", value)?);
             let kind = rd::rd_kafka_ResourceType_t::RD_KAFKA_RESOURCE_TOPIC;
-            let set_operation = rd::rd_kafka_AlterConfigOpType_t::RD_KAFKA_ALTER_CONFIG_OP_TYPE_SET;
             // SAFETY: all arguments are valid during the calls, which copy any data that they retain.
             unsafe {
                 let resource = rd::rd_kafka_ConfigResource_new(kind, topic.as_ptr());
                 let resource = Owned::new(resource, rd::rd_kafka_ConfigResource_destroy)?;
-                let error = rd::rd_kafka_ConfigResource_add_incremental_config(
-                    resource.ptr(),
-                    setting.as_ptr(),
-                    set_operation,
-                    value.as_ptr(),
-                );
-                if let Some(error) = take_error(error, Operation::Request, &what) {
-                    return Err(error);
+                for (setting, value) in changes {
+                    let setting = c_string("the setting name", setting)?;
+                    let value = value.as_deref().map(|value| c_string("the setting value", value)).transpose()?;
+                    let operation = match value {
+                        Some(_) => rd::rd_kafka_AlterConfigOpType_t::RD_KAFKA_ALTER_CONFIG_OP_TYPE_SET,
+                        None => rd::rd_kafka_AlterConfigOpType_t::RD_KAFKA_ALTER_CONFIG_OP_TYPE_DELETE,
+                    };
+                    let error = rd::rd_kafka_ConfigResource_add_incremental_config(
+                        resource.ptr(),
+                        setting.as_ptr(),
+                        operation,
+                        value.as_deref().map_or(ptr::null(), CStr::as_ptr),
+                    );
+                    if let Some(error) = take_error(error, Operation::Request, &what) {
+                        return Err(error);
+                    }
                 }
                 rd::rd_kafka_IncrementalAlterConfigs(self.ptr(), &mut resource.ptr(), 1, options.ptr(), queue);
             }

@@ -1,0 +1,153 @@
+//! Runs the periodic work of connectors and tasks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connect_api::{ConnectorContext, Result, async_trait};
+use connect_backend::{NewTopic, TopicAdmin};
+use futures_util::FutureExt;
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+use tracing::Instrument;
+
+use crate::clients::in_cluster;
+
+/// The first and the longest delay before failed work is repeated.
+const RETRY_DELAY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+
+/// The maximum number of admin requests that one job has in flight.
+pub const CONCURRENT_REQUESTS: usize = 16;
+
+/// A background job, which ends when this handle is dropped.
+pub struct Job(AbortHandle);
+
+impl Job {
+    pub fn spawn(work: impl Future<Output = ()> + Send + 'static) -> Job {
+        Job(tokio::spawn(work.in_current_span().boxed()).abort_handle())
+    }
+
+    /// Runs `work` now and then at an interval. Errors are logged after `failure`.
+    pub fn repeat<F: Future<Output = Result<()>> + Send>(
+        interval: Duration,
+        failure: &'static str,
+        work: impl Fn() -> F + Send + 'static,
+    ) -> Job {
+        Job::spawn(async move {
+            loop {
+                let error = work().await.err();
+                error.iter().for_each(|error| tracing::warn!(%error, "{failure}"));
+                let is_transient = error.is_some_and(|error| error.is_retriable());
+                tokio::time::sleep(if is_transient { interval.min(RETRY_DELAY.1) } else { interval }).await;
+            }
+        })
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// The work that a connector divides among its tasks.
+#[derive(Debug, Default)]
+pub struct Work {
+    /// Partitions or groups, in the form of the task configuration and in a stable order.
+    pub items: Vec<String>,
+    /// What could not be prepared, and is tried again soon.
+    pub problems: Vec<String>,
+    /// Why there are no items, if the user should know.
+    pub missing_input: Option<String>,
+}
+
+/// Finds a connector's work, and creates the topics that it needs.
+#[async_trait]
+pub trait Discovery: Send + 'static {
+    async fn discover(&mut self) -> Result<Work>;
+}
+
+/// Runs a discovery now and then at an interval, and has the tasks reconfigured when the work changes. The receiver
+/// holds `None` until the first attempt has ended.
+pub fn watch_work(
+    mut discovery: impl Discovery,
+    interval: Option<Duration>,
+    context: ConnectorContext,
+) -> (Job, watch::Receiver<Option<Vec<String>>>) {
+    let (sender, receiver) = watch::channel(None);
+    let job = Job::spawn(async move {
+        let mut retry_delay = RETRY_DELAY.0;
+        loop {
+            // Running tasks are left alone while a cluster is unreachable.
+            let work = discovery.discover().await.unwrap_or_else(|error| Work {
+                items: sender.borrow().clone().unwrap_or_default(),
+                problems: vec![error.to_string()],
+                missing_input: None,
+            });
+            let problem = summarize(&work.problems);
+            problem.iter().for_each(|problem| tracing::warn!("{problem}; retrying"));
+            context.set_missing_input(problem.as_deref().or(work.missing_input.as_deref()));
+            if sender.borrow().as_ref() != Some(&work.items) {
+                sender.send_replace(Some(work.items));
+                context.request_task_reconfiguration();
+            }
+            let delay = match (problem, interval) {
+                (Some(_), _) => {
+                    let delay = interval.map_or(retry_delay, |interval| interval.min(retry_delay));
+                    retry_delay = RETRY_DELAY.1.min(retry_delay * 2);
+                    delay
+                }
+                (None, Some(interval)) => {
+                    retry_delay = RETRY_DELAY.0;
+                    interval
+                }
+                (None, None) => return,
+            };
+            tokio::time::sleep(delay).await;
+        }
+    });
+    (job, receiver)
+}
+
+/// Returns the first problem and the number of others.
+pub fn summarize(problems: &[String]) -> Option<String> {
+    match problems {
+        [] => None,
+        [only] => Some(only.clone()),
+        [first, rest @ ..] => Some(format!("{first} (and {} more)", rest.len())),
+    }
+}
+
+/// One of MirrorMaker's own topics, which are compacted and have one partition.
+pub struct InternalTopic {
+    pub admin: Arc<dyn TopicAdmin>,
+    pub cluster_alias: String,
+    pub name: String,
+    /// The name and the value of the setting for the replication factor.
+    pub replication_factor: (&'static str, i16),
+}
+
+impl InternalTopic {
+    /// Creates the topic unless it exists, and returns the problem if that fails.
+    pub async fn ensure(&self) -> Option<String> {
+        let (setting, replication_factor) = self.replication_factor;
+        let config = BTreeMap::from([("cleanup.policy".to_owned(), "compact".to_owned())]);
+        let topic = NewTopic { name: self.name.clone(), partitions: 1, replication_factor, config };
+        let ensured = async {
+            // This request fails sooner than the others, and says why the brokers are unreachable.
+            self.admin.cluster_id().await?;
+            match self.admin.find_topics(std::slice::from_ref(&self.name)).await?.is_empty() {
+                true => self.admin.create_topic(&topic).await,
+                false => Ok(()),
+            }
+        };
+        ensured.await.err().map(|error| creation_problem(&self.cluster_alias, error, setting))
+    }
+}
+
+/// Describes why a topic could not be created. `setting` is the one for its replication factor.
+pub fn creation_problem(cluster_alias: &str, error: connect_backend::BackendError, setting: &str) -> String {
+    let has_too_few_brokers = matches!(error, connect_backend::BackendError::TooFewBrokers(_));
+    let error = in_cluster(cluster_alias)(error);
+    if has_too_few_brokers { format!("{setting} is too high for {error}") } else { error.to_string() }
+}

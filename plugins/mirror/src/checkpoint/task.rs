@@ -1,0 +1,279 @@
+//! Implements the checkpoint connector's task.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use connect_api::{
+    ConnectError, Props, Result, SourceRecord, SourceTask, SourceTaskContext, TopicPartition, async_trait,
+};
+use connect_backend::{Backend, BackendError, Isolation, OffsetAndMetadata};
+use futures_util::future::join_all;
+use tokio::time::Instant;
+
+use super::ASSIGNED_GROUPS;
+use super::group_sync::{self, Group, GroupPartition};
+use super::history::{SyncHistory, Translation};
+use super::topic_reader::TopicReader;
+use crate::background::CONCURRENT_REQUESTS;
+use crate::clients::{Cluster, in_cluster};
+use crate::filter::Filter;
+use crate::formats::{Checkpoint, OffsetSync};
+use crate::policy::ReplicationPolicy;
+use crate::settings::Settings;
+use crate::{definition, now_ms, offsets};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+
+#[derive(Default)]
+pub struct MirrorCheckpointTask(Option<Box<Checkpointer>>);
+
+/// The state of a started task.
+struct Checkpointer {
+    translator: Translator,
+    /// The task's groups, sorted by name.
+    groups: Vec<(String, Group)>,
+    /// Reads the checkpoints of earlier runs. `None` once that is done.
+    earlier_checkpoints: Option<TopicReader>,
+    offset_syncs: TopicReader,
+    offset_syncs_alias: String,
+    emit: Option<Round>,
+    sync: Option<Round>,
+    poll_timeout: Duration,
+    missing_input: Option<String>,
+}
+
+struct Translator {
+    source: Arc<dyn Backend>,
+    target: Arc<dyn Backend>,
+    policy: ReplicationPolicy,
+    topic_filter: Filter,
+    /// The offset syncs by source partition.
+    histories: HashMap<TopicPartition, SyncHistory>,
+}
+
+/// A periodic pass over the groups. It takes a few groups per poll, so that no poll is long.
+struct Round {
+    interval: Duration,
+    due_at: Instant,
+    /// The index of the next group.
+    next: usize,
+}
+
+impl Round {
+    fn new(interval: Duration) -> Round {
+        Round { interval, due_at: Instant::now(), next: 0 }
+    }
+
+    fn is_due(&self) -> bool {
+        self.due_at <= Instant::now()
+    }
+
+    fn take<'a, T>(&mut self, groups: &'a mut [T]) -> &'a mut [T] {
+        let range = self.next..groups.len().min(self.next + CONCURRENT_REQUESTS);
+        self.next = range.end;
+        if self.next == groups.len() {
+            *self = Round { due_at: Instant::now() + self.interval, ..Round::new(self.interval) };
+        }
+        &mut groups[range]
+    }
+}
+
+impl Translator {
+    /// Returns the group's offsets in the partitions that are being copied.
+    async fn committed(&self, group: &str) -> connect_backend::Result<Vec<(TopicPartition, OffsetAndMetadata)>> {
+        let offsets = self.source.committed_offsets();
+        let mut ids: Vec<TopicPartition> = offsets.all(group).await?.into_iter().map(|(id, _)| id).collect();
+        ids.retain(|id| self.histories.contains_key(id) && self.topic_filter.selects(&id.topic));
+        let committed = offsets.committed_with_metadata(group, &ids).await?;
+        Ok(ids.into_iter().zip(committed).filter_map(|(id, offset)| Some((id, offset?))).collect())
+    }
+
+    /// Translates a group's offsets, and returns the checkpoints that have changed.
+    async fn checkpoints(&self, name: &str, group: &mut Group) -> Vec<Checkpoint> {
+        let warn =
+            |alias: &str, error| tracing::warn!(group = name, "cannot translate offsets: {}", in_cluster(alias)(error));
+        let committed = self.committed(name).await.unwrap_or_else(|error| {
+            warn(&self.policy.source_alias, error);
+            Vec::new()
+        });
+        let (mut translated, mut too_old) = (Vec::new(), BTreeMap::new());
+        for (id, offset) in committed {
+            let remote = TopicPartition::new(self.policy.remote_topic(&id.topic), id.partition);
+            let previous = group.get(&remote).map(|state| state.translation);
+            match self.histories[&id].translate(offset.offset, previous) {
+                Some(translation) => translated.push((remote, translation, offset.metadata)),
+                None => drop(too_old.insert(remote, offset)),
+            }
+        }
+        // Without a checkpoint, a consumer would apply `auto.offset.reset`, whose default skips all existing records.
+        match self.start_offsets(too_old.keys().cloned().collect()).await {
+            Ok(starts) => translated.extend(too_old.into_iter().zip(starts).map(|((remote, offset), downstream)| {
+                (remote, Translation { upstream: offset.offset, downstream }, offset.metadata)
+            })),
+            Err(error) => warn(&self.policy.target_alias, error),
+        }
+        let mut checkpoints = Vec::new();
+        for (partition, translation, metadata) in translated {
+            let previous = group.get(&partition);
+            if previous.is_some_and(|previous| previous.is_current && previous.translation == translation) {
+                continue;
+            }
+            let synced = previous.and_then(|previous| previous.synced);
+            group.insert(
+                partition.clone(),
+                GroupPartition { translation, metadata: metadata.clone(), is_current: true, synced },
+            );
+            let Translation { upstream, downstream } = translation;
+            checkpoints.push(Checkpoint { group: name.to_owned(), partition, upstream, downstream, metadata });
+        }
+        checkpoints
+    }
+
+    async fn start_offsets(&self, remote: Vec<TopicPartition>) -> connect_backend::Result<Vec<i64>> {
+        let reader = self.target.reader(&Default::default(), Isolation::ReadCommitted)?;
+        let starts = reader.beginning_offsets(&remote, REQUEST_TIMEOUT);
+        starts.await
+    }
+}
+
+impl Checkpointer {
+    fn new(settings: &Settings) -> Result<Checkpointer> {
+        let (clients, policy) = (settings.clients(), &settings.policy);
+        let groups: BTreeMap<_, _> =
+            settings.assigned(ASSIGNED_GROUPS)?.map(|name| (name.to_owned(), Group::new())).collect();
+        let (cluster, topic) = settings.offset_syncs_topic();
+        Ok(Checkpointer {
+            translator: Translator {
+                source: clients.admin(Cluster::Source)?,
+                target: clients.admin(Cluster::Target)?,
+                policy: policy.clone(),
+                topic_filter: settings.topic_filter()?,
+                histories: HashMap::new(),
+            },
+            groups: groups.into_iter().collect(),
+            earlier_checkpoints: Some(TopicReader::new(
+                &clients.consumer(Cluster::Target)?,
+                policy.checkpoints_topic(),
+            )?),
+            offset_syncs: TopicReader::new(&clients.consumer(cluster)?, topic)?,
+            offset_syncs_alias: if cluster == Cluster::Source { &policy.source_alias } else { &policy.target_alias }
+                .clone(),
+            emit: settings.interval("emit.checkpoints").map(Round::new),
+            sync: settings.interval("sync.group.offsets").map(Round::new),
+            poll_timeout: settings.poll_timeout(),
+            missing_input: None,
+        })
+    }
+
+    async fn poll(&mut self) -> Result<Vec<SourceRecord>> {
+        if self.earlier_checkpoints.is_some() {
+            return self.load_checkpoints().await.map(|()| Vec::new());
+        }
+        let is_due = [&self.emit, &self.sync].into_iter().flatten().any(Round::is_due);
+        let wait = if is_due && self.offset_syncs.has_caught_up { Duration::ZERO } else { self.poll_timeout };
+        self.load_offset_syncs(wait).await?;
+        if !self.offset_syncs.has_caught_up {
+            return Ok(Vec::new());
+        }
+        let translator = &self.translator;
+        // Both kinds of round get a turn, even if one of them takes longer than its interval.
+        let groups = self.emit.as_mut().filter(|round| round.is_due()).map(|round| round.take(&mut self.groups));
+        let requests: Vec<_> =
+            groups.into_iter().flatten().map(|(name, group)| translator.checkpoints(name, group)).collect();
+        let checkpoints = join_all(requests).await;
+        if let Some(round) = self.sync.as_mut().filter(|round| round.is_due()) {
+            let groups = round.take(&mut self.groups);
+            let requests: Vec<_> =
+                groups.iter_mut().map(|(name, group)| group_sync::sync(&*translator.target, name, group)).collect();
+            for error in join_all(requests).await.into_iter().filter_map(|result| result.err()) {
+                tracing::warn!(
+                    "cannot commit translated offsets: {}",
+                    in_cluster(&translator.policy.target_alias)(error)
+                );
+            }
+        }
+        let (topic, now) = (translator.policy.checkpoints_topic(), now_ms());
+        let record = |checkpoint: Checkpoint| {
+            let partition = offsets::checkpoint_partition(&checkpoint.group, &checkpoint.partition);
+            offsets::internal_record(partition, &topic, checkpoint.encode(), now)
+        };
+        Ok(checkpoints.into_iter().flatten().map(record).collect())
+    }
+
+    /// Reads more of the earlier checkpoints. They only make translations more precise, so the task can do without them.
+    async fn load_checkpoints(&mut self) -> Result<()> {
+        let Some(reader) = &mut self.earlier_checkpoints else { return Ok(()) };
+        let groups = &mut self.groups;
+        let read = reader.read(self.poll_timeout, |key, value| {
+            let Some(Checkpoint { group, partition, upstream, downstream, metadata }) = Checkpoint::decode(key, value)
+            else {
+                return tracing::warn!("skipping a malformed record in the checkpoints topic");
+            };
+            if let Ok(index) = groups.binary_search_by(|(name, _)| name.cmp(&group)) {
+                let translation = Translation { upstream, downstream };
+                let state = GroupPartition { translation, metadata, is_current: false, synced: Some(downstream) };
+                groups[index].1.insert(partition, state);
+            }
+        });
+        match read.await {
+            Ok(()) if !reader.has_caught_up => return Ok(()),
+            Ok(()) | Err(BackendError::UnknownPartition(_)) => {}
+            Err(error) if error.is_retriable() => return Err(in_cluster(&self.translator.policy.target_alias)(error)),
+            Err(error) => tracing::warn!(%error, "cannot read the earlier checkpoints; new ones may be further behind"),
+        }
+        self.earlier_checkpoints = None;
+        Ok(())
+    }
+
+    async fn load_offset_syncs(&mut self, wait: Duration) -> Result<()> {
+        let histories = &mut self.translator.histories;
+        let read = self.offset_syncs.read(wait, |key, value| match OffsetSync::decode(key, value) {
+            Some((partition, sync)) => histories.entry(partition).or_default().add(sync),
+            None => tracing::warn!("skipping a malformed record in the offset syncs topic"),
+        });
+        let result = read.await;
+        self.missing_input = None;
+        let Err(error) = result else { return Ok(()) };
+        self.translator.histories.clear();
+        if !matches!(error, BackendError::UnknownPartition(_)) {
+            return Err(in_cluster(&self.offset_syncs_alias)(error));
+        }
+        self.missing_input = Some(format!(
+            "topic {} does not exist in cluster {}; run a MirrorSourceConnector with the same aliases, separator and \
+             offset-syncs.topic.location",
+            self.offset_syncs.topic, self.offset_syncs_alias
+        ));
+        tokio::time::sleep(self.poll_timeout).await;
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl SourceTask for MirrorCheckpointTask {
+    async fn initialize(&mut self, _context: SourceTaskContext) -> Result<()> {
+        Ok(())
+    }
+
+    async fn start(&mut self, props: Props) -> Result<()> {
+        self.0 = Some(Box::new(Checkpointer::new(&Settings::parse(&definition::CHECKPOINT, props)?)?));
+        Ok(())
+    }
+
+    async fn poll(&mut self) -> Result<Vec<SourceRecord>> {
+        self.0.as_mut().ok_or_else(|| ConnectError::fatal("the task was not started"))?.poll().await
+    }
+
+    fn poll_interval(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn missing_input(&self) -> Option<String> {
+        self.0.as_ref()?.missing_input.clone()
+    }
+
+    async fn stop(&mut self) -> Result<()> {
+        self.0 = None;
+        Ok(())
+    }
+}

@@ -1,0 +1,99 @@
+use connect_api::testing::{MemoryOffsets, SourceRunner};
+use connect_api::{TopicPartition, Value};
+use connect_backend::{GroupDescription, OffsetAndMetadata, ProducerRecord};
+
+use super::*;
+use crate::formats::{Checkpoint, OffsetSync};
+use crate::testing::{TestCluster, config};
+
+const SYNCS: &str = "mm2-offset-syncs.b.internal";
+const CHECKPOINTS: &str = "a.checkpoints.internal";
+
+struct Fixture {
+    source: TestCluster,
+    target: TestCluster,
+}
+
+type Runner = SourceRunner<MirrorCheckpointTask>;
+
+impl Fixture {
+    /// Creates the clusters, with offset syncs for the upstream offsets 100, 200 and 300.
+    async fn new() -> Fixture {
+        let (source, target) = (TestCluster::new(), TestCluster::new());
+        source.create(SYNCS, 1).await;
+        target.create("a.t", 1).await;
+        target.create(CHECKPOINTS, 1).await;
+        let records = [(100, 10), (200, 20), (300, 30)].map(|(upstream, downstream)| {
+            let (key, value) = OffsetSync { upstream, downstream }.encode(&TopicPartition::new("t", 0));
+            ProducerRecord::keyed(SYNCS, key, Some(value))
+        });
+        source.write(&records).await;
+        Fixture { source, target }
+    }
+
+    async fn start(&self) -> Runner {
+        let settings = [
+            (ASSIGNED_GROUPS, "g"),
+            ("emit.checkpoints.interval.seconds", "1"),
+            ("sync.group.offsets.enabled", "true"),
+            ("sync.group.offsets.interval.seconds", "1"),
+        ];
+        let config = config(&self.source, &self.target, settings);
+        SourceRunner::start(MirrorCheckpointTask::default(), config, &MemoryOffsets::default()).await.unwrap()
+    }
+
+    /// Commits an offset in the source cluster. Returns the downstream offsets of the new checkpoints, and the group's
+    /// offset in the target cluster.
+    async fn commit(&self, runner: &mut Runner, offset: i64) -> (Vec<i64>, Option<i64>) {
+        let committed = [(TopicPartition::new("t", 0), OffsetAndMetadata::new(offset, "note"))];
+        self.source.backend.committed_offsets().commit_with_metadata("g", &committed).await.unwrap();
+        let mut downstream = Vec::new();
+        for _ in 0..6 {
+            for record in runner.poll().await.unwrap() {
+                let (Value::Bytes(key), Value::Bytes(value)) = (&record.key.value, &record.value.value) else {
+                    panic!("{record:?}");
+                };
+                let checkpoint = Checkpoint::decode(key, value).unwrap();
+                assert_eq!((&*checkpoint.partition.topic, &*checkpoint.metadata), ("a.t", "note"));
+                downstream.push(checkpoint.downstream);
+                self.target
+                    .write(&[ProducerRecord::keyed(record.topic.clone(), key.clone(), Some(value.clone()))])
+                    .await;
+            }
+        }
+        let synced = self.target.backend.committed_offsets().all("g").await.unwrap();
+        (downstream, synced.first().map(|(_, offset)| *offset))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn checkpoints_follow_the_group_in_both_directions() {
+    let fixture = Fixture::new().await;
+    let mut runner = fixture.start().await;
+    assert_eq!(fixture.commit(&mut runner, 250).await, (vec![21], Some(21)));
+    assert_eq!(fixture.commit(&mut runner, 260).await, (vec![], Some(21)));
+    assert_eq!(fixture.commit(&mut runner, 301).await, (vec![31], Some(31)));
+    assert_eq!(fixture.commit(&mut runner, 100).await, (vec![10], Some(10)));
+    assert_eq!(fixture.commit(&mut runner, 5).await, (vec![0], Some(0)), "no offset sync is old enough");
+}
+
+#[tokio::test(start_paused = true)]
+async fn checkpoint_survives_a_restart_after_compaction() {
+    let fixture = Fixture::new().await;
+    fixture.commit(&mut fixture.start().await, 250).await;
+    fixture.source.hooks().compact(SYNCS);
+    assert_eq!(fixture.commit(&mut fixture.start().await, 260).await, (vec![21], Some(21)));
+    assert_eq!(fixture.commit(&mut fixture.start().await, 240).await, (vec![0], Some(0)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn offsets_of_consumers_in_the_target_are_not_moved_back() {
+    let fixture = Fixture::new().await;
+    let mut runner = fixture.start().await;
+    let active = GroupDescription { state: "Stable".into(), protocol_type: "consumer".into(), members: 1 };
+    fixture.target.hooks().set_group("g", Some(active));
+    assert_eq!(fixture.commit(&mut runner, 150).await, (vec![11], None));
+    fixture.target.hooks().set_group("g", None);
+    fixture.target.backend.committed_offsets().commit("g", &[(TopicPartition::new("a.t", 0), 25)]).await.unwrap();
+    assert_eq!(fixture.commit(&mut runner, 250).await, (vec![21], Some(25)));
+}

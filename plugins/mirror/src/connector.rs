@@ -1,0 +1,164 @@
+//! Implements the three connectors. Each finds its work in the background and divides it among its tasks.
+
+use std::time::Duration;
+
+use connect_api::{
+    ConfigDef, ConfigValue, Connector, ConnectorContext, ExactlyOnceSupport, Props, Result, SourceConnector,
+    SourceOffsetChange, async_trait,
+};
+use connect_backend::Isolation;
+use connect_config::ClientKind;
+use tokio::sync::watch;
+
+use crate::background::{Job, watch_work};
+use crate::clients::{ClientProps, Cluster};
+use crate::settings::Settings;
+use crate::{checkpoint, definition, heartbeat, offsets, source};
+
+/// The upper limit for `admin.timeout.ms`, which keeps `task_configs` within the worker's timeout for callbacks.
+const DISCOVERY_WAIT_MAX_MS: i64 = 120_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Source,
+    Checkpoint,
+    Heartbeat,
+}
+
+pub struct MirrorConnector {
+    kind: Kind,
+    /// `None` unless the connector is started and enabled.
+    running: Option<Running>,
+}
+
+struct Running {
+    settings: Settings,
+    items: watch::Receiver<Option<Vec<String>>>,
+    _jobs: Vec<Job>,
+}
+
+impl MirrorConnector {
+    pub fn new(kind: Kind) -> Self {
+        MirrorConnector { kind, running: None }
+    }
+
+    /// Returns the errors that the definition does not find, each after the name of its setting.
+    fn other_errors(&self, props: &Props) -> Vec<(String, String)> {
+        let is = |name: &str, value: &str| props.get(name).is_some_and(|text| text.trim().eq_ignore_ascii_case(value));
+        let error = |name: &str, reason: &str| (name.to_owned(), format!("{name}: {reason}"));
+        let mut errors: Vec<_> = ClientProps::all(props).filter_map(|client| client.translate().err()).collect();
+        if self.kind == Kind::Source && is("exactly.once.support", "required") && !reads_committed(props) {
+            let reason = "set source.consumer.isolation.level=read_committed, or aborted records would be copied too";
+            errors.push(error("exactly.once.support", reason));
+        }
+        if self.kind == Kind::Checkpoint && !is("enabled", "false") {
+            let needed = ["emit.checkpoints.enabled", "emit.offset-syncs.enabled"];
+            let reason = "the checkpoint connector cannot work if this is false; enable it or delete the connector";
+            errors.extend(needed.into_iter().filter(|name| is(name, "false")).map(|name| error(name, reason)));
+            for value in definition::TOPICS.validate(props) {
+                errors.extend(value.errors.into_iter().map(|message| (value.name.clone(), message)));
+            }
+        }
+        errors
+    }
+}
+
+fn reads_committed(props: &Props) -> bool {
+    ClientProps::new(props, Cluster::Source, ClientKind::Consumer).isolation() == Isolation::ReadCommitted
+}
+
+#[async_trait]
+impl Connector for MirrorConnector {
+    fn config(&self) -> ConfigDef {
+        match self.kind {
+            Kind::Source => definition::SOURCE.clone(),
+            Kind::Checkpoint => definition::CHECKPOINT.clone(),
+            Kind::Heartbeat => definition::HEARTBEAT.clone(),
+        }
+    }
+
+    fn validate(&self, props: &Props) -> Vec<ConfigValue> {
+        let mut values = self.config().validate(props);
+        for (name, message) in self.other_errors(props) {
+            match values.iter_mut().find(|value| value.name == name) {
+                Some(value) if value.errors.contains(&message) => {}
+                Some(value) => value.errors.push(message),
+                None => values.push(ConfigValue { errors: vec![message], ..ConfigValue::new(name) }),
+            }
+        }
+        values
+    }
+
+    async fn start(&mut self, context: ConnectorContext, props: Props) -> Result<()> {
+        let settings = Settings::parse(&self.config(), props)?;
+        let is_enabled = settings.parsed.bool("enabled");
+        let mut jobs = Vec::new();
+        let (job, items) = match self.kind {
+            Kind::Source if is_enabled => {
+                jobs = source::start_sync_jobs(&settings)?;
+                watch_work(source::TopicDiscovery::new(&settings)?, settings.interval("refresh.topics"), context)
+            }
+            Kind::Checkpoint if is_enabled && settings.interval("emit.checkpoints").is_some() => {
+                watch_work(checkpoint::GroupDiscovery::new(&settings)?, settings.interval("refresh.groups"), context)
+            }
+            // As in Kafka, heartbeats are also written for a direction that is not enabled.
+            Kind::Heartbeat if settings.interval("emit.heartbeats").is_some() => {
+                watch_work(heartbeat::HeartbeatSetup::new(&settings)?, None, context)
+            }
+            _ => return Ok(()),
+        };
+        jobs.push(job);
+        self.running = Some(Running { settings, items, _jobs: jobs });
+        Ok(())
+    }
+
+    async fn task_configs(&mut self, tasks_max: usize) -> Result<Vec<Props>> {
+        let Some(Running { settings, items, .. }) = &mut self.running else { return Ok(Vec::new()) };
+        // An empty result would stop the running tasks, so wait for the first discovery. If that takes longer, it
+        // requests a reconfiguration when it ends.
+        let wait_ms = settings.parsed.long("admin.timeout.ms").clamp(0, DISCOVERY_WAIT_MAX_MS).unsigned_abs();
+        _ = tokio::time::timeout(Duration::from_millis(wait_ms), items.wait_for(Option::is_some)).await;
+        let items = items.borrow().clone().unwrap_or_default();
+        Ok(match self.kind {
+            Kind::Source => divide(&settings.props, source::ASSIGNED_PARTITIONS, &items, tasks_max),
+            Kind::Checkpoint => divide(&settings.props, checkpoint::ASSIGNED_GROUPS, &items, tasks_max),
+            Kind::Heartbeat => vec![settings.props.clone()],
+        })
+    }
+
+    async fn stop(&mut self) -> Result<()> {
+        self.running = None;
+        Ok(())
+    }
+}
+
+/// Assigns the items to the tasks in turn, which spreads the partitions of a busy topic over all of them.
+fn divide(connector: &Props, setting: &str, items: &[String], tasks_max: usize) -> Vec<Props> {
+    let task_count = tasks_max.min(items.len());
+    let task_config = |index: usize| {
+        let assigned: Vec<&str> = items.iter().skip(index).step_by(task_count).map(String::as_str).collect();
+        let mut config = connector.clone();
+        config.extend([(setting.to_owned(), assigned.join(",")), ("task.index".to_owned(), index.to_string())]);
+        config
+    };
+    (0..task_count).map(task_config).collect()
+}
+
+#[async_trait]
+impl SourceConnector for MirrorConnector {
+    fn exactly_once_support(&self, props: &Props) -> ExactlyOnceSupport {
+        match self.kind {
+            Kind::Source if reads_committed(props) => ExactlyOnceSupport::Supported,
+            Kind::Source => ExactlyOnceSupport::Unsupported,
+            Kind::Checkpoint | Kind::Heartbeat => ExactlyOnceSupport::Unknown,
+        }
+    }
+
+    async fn alter_offsets(&mut self, _props: &Props, changes: &[SourceOffsetChange]) -> Result<bool> {
+        changes.iter().try_for_each(|change| offsets::check_change(self.kind, change))?;
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests;

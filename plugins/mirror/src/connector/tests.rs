@@ -1,0 +1,92 @@
+use connect_api::testing::{ConnectorRequests, MemoryOffsets, SourceRunner, props};
+
+use super::*;
+use crate::definition::IDENTITY_POLICY;
+use crate::heartbeat::MirrorHeartbeatTask;
+use crate::testing::{TestCluster, config};
+
+fn rejected<const N: usize>(kind: Kind, settings: [(&str, &str); N]) -> Vec<String> {
+    let mut settings = props(settings);
+    settings.insert("source.cluster.alias".into(), "a".into());
+    let values = MirrorConnector::new(kind).validate(&settings);
+    values.into_iter().filter(|value| !value.errors.is_empty()).map(|value| value.name).collect()
+}
+
+async fn start(kind: Kind, config: Props) -> MirrorConnector {
+    let mut connector = MirrorConnector::new(kind);
+    connector.start(ConnectorRequests::new(&MemoryOffsets::default()).context(), config).await.unwrap();
+    connector
+}
+
+async fn assignments(connector: &mut MirrorConnector, tasks_max: usize) -> Vec<String> {
+    let configs = connector.task_configs(tasks_max).await.unwrap();
+    configs.iter().map(|config| format!("{}:{}", config["task.index"], config[source::ASSIGNED_PARTITIONS])).collect()
+}
+
+#[test]
+fn invalid_settings_are_reported_under_their_full_names() {
+    for (kind, name, value) in [
+        (Kind::Source, "replication.policy.class", "x.Policy"),
+        (Kind::Source, "config.property.filter.class", "x.Filter"),
+        (Kind::Source, "replication.policy.separator", ""),
+        (Kind::Source, "topics", "("),
+        (Kind::Source, "exactly.once.support", "required"),
+        (Kind::Source, "source.cluster.bootstrap.servers", "no-port:x"),
+        (Kind::Checkpoint, "group.filter.class", "x.Filter"),
+        (Kind::Checkpoint, "topics.exclude", "("),
+        (Kind::Checkpoint, "emit.checkpoints.enabled", "false"),
+        (Kind::Heartbeat, "forwarding.admin.class", "x.Admin"),
+    ] {
+        assert_eq!(rejected(kind, [(name, value)]), [name]);
+    }
+    let isolation = "source.consumer.isolation.level";
+    assert_eq!(rejected(Kind::Source, [("source.cluster.bootstrap.servers", "a:1"), (isolation, "x")]), [isolation]);
+    assert!(rejected(Kind::Source, [("exactly.once.support", "required"), (isolation, "read_committed")]).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn selected_partitions_are_assigned_in_turn() {
+    let (source, target) = (TestCluster::new(), TestCluster::new());
+    for (topic, partitions) in [("t", 3), ("heartbeats", 1), ("b.t", 1), ("other", 1)] {
+        source.create(topic, partitions).await;
+    }
+    target.create("a.t", 3).await;
+    target.create("a.heartbeats", 1).await;
+    let mut connector = start(Kind::Source, config(&source, &target, [("topics", "t,b.t")])).await;
+    assert_eq!(assignments(&mut connector, 3).await, ["0:heartbeats-0,t-2", "1:t-0", "2:t-1"]);
+    assert!(source.backend.admin().list_topics().await.unwrap().contains_key("mm2-offset-syncs.b.internal"));
+
+    let mut disabled = start(Kind::Source, config(&source, &target, [("enabled", "false")])).await;
+    assert!(assignments(&mut disabled, 3).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn topic_is_not_copied_into_itself() {
+    let cluster = TestCluster::new();
+    cluster.create("t", 1).await;
+    let config = config(&cluster, &cluster, [("replication.policy.class", IDENTITY_POLICY)]);
+    let work = crate::background::Discovery::discover(
+        &mut source::TopicDiscovery::new(&Settings::parse(&definition::SOURCE, config).unwrap()).unwrap(),
+    )
+    .await
+    .unwrap();
+    assert!(work.items.is_empty() && work.problems[0].contains("into itself"), "{work:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn heartbeats_are_written_at_the_interval_even_if_not_enabled() {
+    let (source, target) = (TestCluster::new(), TestCluster::new());
+    let config = config(&source, &target, [("enabled", "false"), ("emit.heartbeats.interval.seconds", "5")]);
+    let mut configs = start(Kind::Heartbeat, config).await.task_configs(4).await.unwrap();
+    assert_eq!(configs.len(), 1);
+    let topic = target.backend.admin().describe_topic("heartbeats").await.unwrap().unwrap();
+    assert_eq!(topic.setting("cleanup.policy"), Some("compact"));
+    let offsets = MemoryOffsets::default();
+    let mut runner = SourceRunner::start(MirrorHeartbeatTask::default(), configs.remove(0), &offsets).await.unwrap();
+    let mut counts = Vec::new();
+    for _ in 0..3 {
+        counts.push(runner.poll().await.unwrap().len());
+        tokio::time::advance(Duration::from_secs(3)).await;
+    }
+    assert_eq!(counts, [1, 0, 1]);
+}

@@ -1,0 +1,156 @@
+//! Holds a task's position in one source partition, and decides whether that position is still valid.
+
+use std::fmt;
+use std::sync::Arc;
+
+use connect_api::{
+    ByteString, Bytes, FieldMap, FieldMapTemplate, Header, Record, SchemaAndValue, SchemaRef, SourcePartition,
+    SourceRecord, TopicPartition, Value,
+};
+use connect_backend::{ConsumerRecord, StartOffset};
+
+use crate::offsets;
+use crate::policy::ReplicationPolicy;
+
+pub struct Partition {
+    pub id: TopicPartition,
+    pub source_partition: SourcePartition,
+    remote_topic: ByteString,
+    /// Creates the source offsets, which include `topic_id`.
+    offset_template: FieldMapTemplate,
+    /// The ID of the topic that `next` refers to, if known.
+    topic_id: Option<u128>,
+    /// The next offset to read, or `None` if reading has not started.
+    pub next: Option<i64>,
+    /// Where to start if `next` is `None`.
+    initial: StartOffset,
+    /// The offset at which the last source offset that the worker was given would resume.
+    reported: Option<i64>,
+    /// Whether the reader has this partition. It does not while the partition does not exist.
+    pub is_assigned: bool,
+}
+
+/// Why a task cannot continue at its position in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DataLoss {
+    /// Retention or a user has deleted the records from `next` up to `start`.
+    Deleted { next: i64, start: i64 },
+    /// The log lost its records from `from` on, after those up to `next` had been copied.
+    Truncated { next: i64, from: Option<i64> },
+    /// The topic is a different one with the same name.
+    Recreated,
+}
+
+impl DataLoss {
+    /// Compares a position with the first offset and the end offset of its partition.
+    pub fn from_range(next: i64, start: i64, end: i64) -> Option<DataLoss> {
+        if next < start {
+            return Some(DataLoss::Deleted { next, start });
+        }
+        // This may also be a recreated topic, so the end is not necessarily where the logs diverge.
+        (next > end).then_some(DataLoss::Truncated { next, from: None })
+    }
+
+    /// Returns where to continue so that no existing record is skipped. `None` is the start of the log.
+    pub fn resume_at(self) -> Option<i64> {
+        match self {
+            DataLoss::Deleted { start, .. } => Some(start),
+            DataLoss::Truncated { from, .. } => from,
+            DataLoss::Recreated => None,
+        }
+    }
+}
+
+impl fmt::Display for DataLoss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            DataLoss::Deleted { next, start } => {
+                write!(f, "lost offsets {next} to {} to retention or deletion before they were copied", start - 1)
+            }
+            DataLoss::Truncated { next, from: Some(from) } => {
+                write!(f, "was truncated to offset {from} after it had been copied up to offset {}", next - 1)
+            }
+            DataLoss::Truncated { next, from: None } => {
+                write!(f, "was truncated or recreated after it had been copied up to offset {}", next - 1)
+            }
+            DataLoss::Recreated => f.write_str("belongs to a topic that was deleted and recreated"),
+        }
+    }
+}
+
+impl Partition {
+    pub fn new(id: TopicPartition, policy: &ReplicationPolicy, initial: StartOffset) -> Partition {
+        Partition {
+            source_partition: offsets::source_partition(&policy.source_alias, &id),
+            remote_topic: policy.remote_topic(&id.topic).into(),
+            id,
+            offset_template: offsets::offset_template(None),
+            topic_id: None,
+            next: None,
+            initial,
+            reported: None,
+            is_assigned: false,
+        }
+    }
+
+    /// Continues after a committed offset.
+    pub fn restore(&mut self, offset: &FieldMap) {
+        (self.next, self.topic_id) = offsets::resume_position(offset);
+        self.reported = self.next;
+    }
+
+    pub fn start_offset(&self) -> StartOffset {
+        self.next.map_or(self.initial, StartOffset::At)
+    }
+
+    /// Returns whether the position refers to an earlier topic than the one with this ID. Old brokers report 0.
+    pub fn is_recreated(&self, topic_id: u128) -> bool {
+        topic_id != 0 && self.topic_id.is_some_and(|known| known != topic_id)
+    }
+
+    pub fn set_topic_id(&mut self, topic_id: u128) {
+        self.topic_id = Some(topic_id).filter(|id| *id != 0).or(self.topic_id);
+        self.offset_template = offsets::offset_template(self.topic_id);
+    }
+
+    pub fn accept(&mut self, loss: DataLoss) {
+        (self.next, self.initial) = (loss.resume_at(), StartOffset::Beginning);
+    }
+
+    /// Returns whether the position has moved without a record, for example past a transaction marker. If the stored
+    /// offset stayed behind, retention would later seem to have deleted records that were not copied.
+    pub fn has_unreported_position(&self) -> bool {
+        self.next > Some(0) && self.next != self.reported
+    }
+
+    /// Returns the source offset for such a position.
+    pub fn take_unreported_position(&mut self) -> Option<FieldMap> {
+        let next = self.next.filter(|_| self.has_unreported_position())?;
+        self.reported = Some(next);
+        Some(self.offset_template.with(next - 1))
+    }
+
+    /// Converts the next record of this partition, without copying its bytes.
+    #[inline]
+    pub fn copy(&mut self, record: ConsumerRecord, schema: &SchemaRef) -> SourceRecord {
+        let data = |bytes: Option<Bytes>| SchemaAndValue {
+            schema: Some(schema.clone()),
+            value: bytes.map_or(Value::Null, Value::Bytes),
+        };
+        self.next = Some(record.offset + 1);
+        self.reported = self.next;
+        SourceRecord {
+            source_partition: self.source_partition.clone(),
+            source_offset: Arc::new(self.offset_template.with(record.offset)),
+            record: Record {
+                topic: self.remote_topic.clone(),
+                kafka_partition: Some(self.id.partition),
+                kafka_offset: None,
+                key: data(record.key),
+                value: data(record.value),
+                timestamp: Some(record.timestamp).filter(|timestamp| *timestamp >= 0),
+                headers: record.headers.into_iter().map(|(key, value)| Header { key, value: data(value) }).collect(),
+            },
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Copies the settings and ACLs of the source topics to their remote topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use connect_api::{ConnectError, Result};
+use connect_backend::{SettingSource, TopicAcl, TopicOperation, TopicSetting, TopicSettings};
+
+use super::topics::Replication;
+use crate::background::{Job, summarize};
+use crate::clients::in_cluster;
+use crate::filter::Patterns;
+use crate::policy::ReplicationPolicy;
+use crate::settings::{Settings, patterns};
+
+/// How many topics have their settings compared at a time.
+const TOPICS_PER_ROUND: usize = 200;
+
+/// Starts the jobs that are enabled.
+pub fn start_sync_jobs(settings: &Settings) -> Result<Vec<Job>> {
+    let replication = Arc::new(Replication::new(settings)?);
+    let for_settings = settings.interval("sync.topic.configs").map(|interval| {
+        let replication = replication.clone();
+        Job::repeat(interval, "cannot copy topic settings", move || sync_settings(replication.clone()))
+    });
+    let for_acls = settings
+        .interval("sync.topic.acls")
+        .map(|interval| Job::repeat(interval, "cannot copy topic ACLs", move || sync_acls(replication.clone())));
+    Ok(for_settings.into_iter().chain(for_acls).collect())
+}
+
+/// Decides which settings a remote topic takes from its source topic.
+pub struct SettingsFilter {
+    excluded: Patterns,
+    uses_source_defaults: bool,
+}
+
+impl SettingsFilter {
+    pub fn new(settings: &Settings) -> Result<Self> {
+        Ok(SettingsFilter {
+            excluded: patterns(&settings.parsed, "config.properties.exclude")?,
+            uses_source_defaults: settings.parsed.string("use.defaults.from") == "source",
+        })
+    }
+
+    /// Returns the settings that follow the source topic, each with its value, or `None` for the target's default.
+    fn wanted<'a>(&'a self, source: &'a TopicSettings) -> impl Iterator<Item = (&'a String, Option<&'a String>)> {
+        source.iter().filter(|(name, _)| !self.excluded.matches(name)).filter_map(|(name, setting)| {
+            match setting.source {
+                SettingSource::StaticBroker => None,
+                SettingSource::Default if !self.uses_source_defaults => Some((name, None)),
+                _ => Some((name, Some(&setting.value))),
+            }
+        })
+    }
+
+    pub fn for_new_topic(&self, source: &TopicSettings) -> BTreeMap<String, String> {
+        self.wanted(source).filter_map(|(name, value)| Some((name.clone(), value?.clone()))).collect()
+    }
+
+    /// Returns the changes that bring a remote topic up to date.
+    fn changes(&self, source: &TopicSettings, remote: &TopicSettings) -> BTreeMap<String, Option<String>> {
+        let is_on_topic = |setting: &&TopicSetting| setting.source == SettingSource::Topic;
+        let current = |name: &str| remote.get(name).filter(is_on_topic).map(|setting| &setting.value);
+        // Brokers of another version may not know a setting, and would reject all changes because of it.
+        let changed = self.wanted(source).filter(|(name, value)| remote.contains_key(*name) && current(name) != *value);
+        changed.map(|(name, value)| (name.clone(), value.cloned())).collect()
+    }
+}
+
+async fn sync_settings(replication: Arc<Replication>) -> Result<()> {
+    let Replication { source, target, policy, settings_filter, .. } = &*replication;
+    let (in_source, in_target) = (in_cluster(&policy.source_alias), in_cluster(&policy.target_alias));
+    let (topics, existing) = replication.list_topics().await?;
+    let topics: Vec<String> =
+        topics.into_keys().filter(|topic| existing.contains_key(&policy.remote_topic(topic))).collect();
+    let mut problems = Vec::new();
+    for topics in topics.chunks(TOPICS_PER_ROUND) {
+        let remote_topics: BTreeSet<String> = topics.iter().map(|topic| policy.remote_topic(topic)).collect();
+        let mut remote_settings = target.topic_settings(&Vec::from_iter(remote_topics)).await.map_err(&in_target)?;
+        for (topic, settings) in source.topic_settings(topics).await.map_err(&in_source)? {
+            let remote = policy.remote_topic(&topic);
+            let Some(current) = remote_settings.remove(&remote) else { continue };
+            let synced = async {
+                let changes = settings_filter.changes(&settings.map_err(&in_source)?, &current.map_err(&in_target)?);
+                if !changes.is_empty() {
+                    target.change_topic_settings(&remote, &changes).await.map_err(&in_target)?;
+                    tracing::info!(topic = remote, ?changes, "updated the settings of a remote topic");
+                }
+                Ok(())
+            };
+            problems.extend(synced.await.err().map(|error: ConnectError| error.to_string()));
+        }
+    }
+    summarize(&problems).map_or(Ok(()), |problem| Err(ConnectError::fatal(problem)))
+}
+
+async fn sync_acls(replication: Arc<Replication>) -> Result<()> {
+    let Replication { source, target, policy, .. } = &*replication;
+    let acls = source.topic_acls().await.map_err(in_cluster(&policy.source_alias))?;
+    let acls = acls.into_iter().filter(|acl| replication.copies(&acl.topic));
+    let mut missing: BTreeSet<TopicAcl> = acls.filter_map(|acl| remote_acl(policy, acl)).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    for acl in target.topic_acls().await.map_err(in_cluster(&policy.target_alias))? {
+        missing.remove(&acl);
+    }
+    target.create_topic_acls(&Vec::from_iter(missing)).await.map_err(in_cluster(&policy.target_alias))
+}
+
+/// Returns the equivalent of an ACL for the remote topic, to which only MirrorMaker should write.
+fn remote_acl(policy: &ReplicationPolicy, acl: TopicAcl) -> Option<TopicAcl> {
+    let operation = match acl.operation {
+        TopicOperation::Write if acl.allows => return None,
+        TopicOperation::All if acl.allows => TopicOperation::Read,
+        operation => operation,
+    };
+    Some(TopicAcl { topic: policy.remote_topic(&acl.topic), operation, ..acl })
+}
+
+#[cfg(test)]
+mod tests {
+    use connect_api::testing::props;
+
+    use super::*;
+    use crate::definition::SOURCE;
+
+    fn settings(use_defaults_from: &str) -> Settings {
+        Settings::parse(&SOURCE, props([("source.cluster.alias", "a"), ("use.defaults.from", use_defaults_from)]))
+            .unwrap()
+    }
+
+    fn topic(settings: &[(&str, &str, SettingSource)]) -> TopicSettings {
+        let setting =
+            |&(name, value, source): &(&str, &str, _)| (name.into(), TopicSetting { value: value.into(), source });
+        settings.iter().map(setting).collect()
+    }
+
+    #[test]
+    fn only_differing_settings_are_changed() {
+        use SettingSource::{Default, DynamicBroker, StaticBroker, Topic};
+        let source = topic(&[
+            ("same", "1", Topic),
+            ("changed", "1", Topic),
+            ("dynamic", "1", DynamicBroker),
+            ("static", "1", StaticBroker),
+            ("removed", "1", Default),
+            ("default", "1", Default),
+            ("min.insync.replicas", "1", Topic),
+            ("unknown", "1", Default),
+        ]);
+        let remote = topic(&[
+            ("same", "1", Topic),
+            ("changed", "2", Topic),
+            ("dynamic", "2", Default),
+            ("static", "2", Topic),
+            ("removed", "2", Topic),
+            ("default", "2", StaticBroker),
+            ("min.insync.replicas", "2", Topic),
+        ]);
+        let changes = |from| {
+            let changes = SettingsFilter::new(&settings(from)).unwrap().changes(&source, &remote);
+            changes
+                .iter()
+                .map(|(name, value)| format!("{name}={}", value.as_deref().unwrap_or("-")))
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(changes("target"), ["changed=1", "dynamic=1", "removed=-"]);
+        assert_eq!(changes("source"), ["changed=1", "default=1", "dynamic=1", "removed=1"]);
+        let created = SettingsFilter::new(&settings("target")).unwrap().for_new_topic(&source);
+        assert_eq!(created, props([("same", "1"), ("changed", "1"), ("dynamic", "1")]));
+    }
+
+    #[test]
+    fn remote_acls_never_allow_writes() {
+        use TopicOperation::{All, Describe, Read, Write};
+        let policy = settings("target").policy;
+        let acl = |topic: &str, operation, allows| TopicAcl {
+            topic: topic.into(),
+            principal: "User:u".into(),
+            host: "*".into(),
+            operation,
+            allows,
+        };
+        for (operation, allows, expected) in [
+            (Write, true, None),
+            (All, true, Some(Read)),
+            (Describe, true, Some(Describe)),
+            (Write, false, Some(Write)),
+            (All, false, Some(All)),
+        ] {
+            let expected = expected.map(|operation| acl("a.t", operation, allows));
+            assert_eq!(remote_acl(&policy, acl("t", operation, allows)), expected);
+        }
+    }
+}

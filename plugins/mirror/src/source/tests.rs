@@ -1,0 +1,142 @@
+use std::ops::Range;
+use std::time::Duration;
+
+use connect_api::testing::{MemoryOffsets, SourceRunner};
+use connect_api::{Result, SourceRecord, Value};
+use connect_backend::ProducerRecord;
+
+use super::*;
+use crate::testing::{TestCluster, config};
+
+struct Fixture {
+    source: TestCluster,
+    offsets: MemoryOffsets,
+}
+
+type Runner = SourceRunner<MirrorSourceTask>;
+
+fn records(numbers: Range<i64>) -> Vec<ProducerRecord> {
+    numbers.map(|number| ProducerRecord::keyed("t", "key", Some(number.to_string().into()))).collect()
+}
+
+impl Fixture {
+    /// Creates the topic `t` with ten records, and copies them.
+    async fn copied() -> (Fixture, Runner) {
+        let fixture = Fixture { source: TestCluster::new(), offsets: MemoryOffsets::default() };
+        fixture.source.create("t", 1).await;
+        fixture.source.write(&records(0..10)).await;
+        let mut runner = fixture.start("fail").await;
+        assert_eq!(values(&mut runner).await.unwrap(), Vec::from_iter(0..10));
+        (fixture, runner)
+    }
+
+    async fn start(&self, on_data_loss: &str) -> Runner {
+        let settings = [(ASSIGNED_PARTITIONS, "t-0"), ("behavior.on.data.loss", on_data_loss)];
+        let config = config(&self.source, &TestCluster::new(), settings);
+        SourceRunner::start(MirrorSourceTask::default(), config, &self.offsets).await.unwrap()
+    }
+
+    async fn recreate(&self, numbers: Range<i64>) {
+        self.source.backend.admin().delete_topic("t").await.unwrap();
+        self.source.create("t", 1).await;
+        self.source.write(&records(numbers)).await;
+    }
+
+    /// Checks that a new task fails with this message, and that it copies these values once it may continue.
+    async fn assert_loss(&self, message: &str, remaining: Range<i64>) {
+        let error = values(&mut self.start("fail").await).await.unwrap_err();
+        assert!(error.message().contains(message) && !error.is_retriable(), "{error}");
+        let mut runner = self.start("warn").await;
+        assert_eq!(values(&mut runner).await.unwrap(), Vec::from_iter(remaining));
+        assert_eq!(metric(&runner, "kafka_connect_mirror_data_losses_total"), 1.0);
+        assert!(values(&mut self.start("fail").await).await.unwrap().is_empty());
+    }
+}
+
+/// Polls for longer than the monitor's interval, and commits.
+async fn poll(runner: &mut Runner) -> Result<Vec<SourceRecord>> {
+    let mut records = Vec::new();
+    for _ in 0..15 {
+        records.extend(runner.poll().await?);
+    }
+    runner.commit().await.map(|()| records)
+}
+
+async fn values(runner: &mut Runner) -> Result<Vec<i64>> {
+    let number = |record: &SourceRecord| match &record.value.value {
+        Value::Bytes(bytes) => str::from_utf8(bytes).unwrap().parse().unwrap(),
+        other => panic!("{other:?}"),
+    };
+    Ok(poll(runner).await?.iter().map(number).collect())
+}
+
+fn metric(runner: &Runner, name: &str) -> f64 {
+    runner.metrics().iter().find(|metric| metric.name == name).unwrap().value
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_keep_their_content_and_a_new_task_resumes() {
+    let (fixture, _) = Fixture::copied().await;
+    let headers = vec![("h".into(), Some("1".into())), ("h".into(), None)];
+    let tombstone = ProducerRecord { headers, timestamp: Some(7), ..ProducerRecord::keyed("t", "", None) };
+    fixture.source.write(&[tombstone]).await;
+    let mut runner = fixture.start("fail").await;
+    let [record] = &poll(&mut runner).await.unwrap()[..] else { panic!("expected one record") };
+    assert_eq!((&*record.topic, record.kafka_partition, record.timestamp), ("a.t", Some(0), Some(7)));
+    assert_eq!((&record.key.value, &record.value.value), (&Value::Bytes("".into()), &Value::Null));
+    let headers: Vec<_> = record.headers.iter().map(|header| header.value.value.clone()).collect();
+    assert_eq!(headers, [Value::Bytes("1".into()), Value::Null]);
+    assert_eq!(record.source_offset.get("offset"), Some(&Value::Int64(10)));
+    assert_eq!(metric(&runner, "kafka_connect_source_task_lag_records"), 0.0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retention_of_uncopied_records_is_reported() {
+    let (fixture, _) = Fixture::copied().await;
+    fixture.source.write(&records(10..20)).await;
+    fixture.source.hooks().truncate_before("t", 0, 15);
+    fixture.assert_loss("partition t-0 in cluster a lost offsets 10 to 14", 15..20).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn shortened_log_is_reported() {
+    let (fixture, _) = Fixture::copied().await;
+    fixture.source.hooks().truncate_from("t", 0, 4);
+    fixture.assert_loss("was truncated or recreated", 0..4).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn recreated_topic_is_reported_even_if_it_is_longer() {
+    let (fixture, mut running) = Fixture::copied().await;
+    fixture.recreate(100..130).await;
+    assert!(values(&mut running).await.unwrap_err().message().contains("deleted and recreated"));
+    fixture.assert_loss("deleted and recreated", 100..130).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleted_topic_is_counted_without_failing_the_task() {
+    let (fixture, mut runner) = Fixture::copied().await;
+    fixture.source.backend.admin().delete_topic("t").await.unwrap();
+    assert!(values(&mut runner).await.unwrap().is_empty());
+    assert_eq!(metric(&runner, "kafka_connect_mirror_data_losses_total"), 1.0);
+    fixture.recreate(100..103).await;
+    assert!(values(&mut runner).await.unwrap_err().message().contains("deleted and recreated"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn compaction_and_expired_transaction_markers_are_no_loss() {
+    let (fixture, _) = Fixture::copied().await;
+    fixture.source.write(&records(10..20)).await;
+    fixture.source.hooks().compact("t");
+    let timeout = Duration::from_secs(1);
+    let writer = fixture.source.backend.transactional_writer(&Default::default(), "id", timeout).await.unwrap();
+    writer.begin().unwrap();
+    writer.send(&records(20..21)).await.unwrap();
+    writer.commit(timeout).await.unwrap();
+    assert_eq!(values(&mut fixture.start("fail").await).await.unwrap(), [19, 20]);
+
+    // The marker has offset 21.
+    fixture.source.write(&records(22..23)).await;
+    fixture.source.hooks().truncate_before("t", 0, 22);
+    assert_eq!(values(&mut fixture.start("fail").await).await.unwrap(), [22]);
+}

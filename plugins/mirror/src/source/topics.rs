@@ -1,0 +1,204 @@
+//! Finds the topics to copy, and creates their remote topics and partitions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use connect_api::{Result, async_trait};
+use connect_backend::{BackendError, NewTopic, TopicAdmin, TopicSettings};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt, stream};
+
+use super::sync::SettingsFilter;
+use crate::background::{CONCURRENT_REQUESTS, Discovery, InternalTopic, Work, creation_problem};
+use crate::clients::{Cluster, in_cluster};
+use crate::filter::Filter;
+use crate::policy::ReplicationPolicy;
+use crate::settings::Settings;
+
+/// Partition counts by topic.
+type Topics = BTreeMap<String, i32>;
+
+/// The two clusters of a source connector, and the rules for what is copied.
+pub struct Replication {
+    pub source: Arc<dyn TopicAdmin>,
+    pub target: Arc<dyn TopicAdmin>,
+    pub policy: ReplicationPolicy,
+    pub settings_filter: SettingsFilter,
+    topic_filter: Filter,
+    copies_heartbeats: bool,
+}
+
+impl Replication {
+    pub fn new(settings: &Settings) -> Result<Self> {
+        Ok(Replication {
+            source: settings.clients().admin(Cluster::Source)?.admin(),
+            target: settings.clients().admin(Cluster::Target)?.admin(),
+            policy: settings.policy.clone(),
+            settings_filter: SettingsFilter::new(settings)?,
+            topic_filter: settings.topic_filter()?,
+            copies_heartbeats: settings.parsed.bool("heartbeats.replication.enabled"),
+        })
+    }
+
+    pub fn copies(&self, topic: &str) -> bool {
+        let is_selected =
+            self.topic_filter.selects(topic) || self.copies_heartbeats && self.policy.is_heartbeats(topic);
+        is_selected && !self.policy.is_internal(topic) && !self.policy.came_from_target(topic)
+    }
+
+    /// Returns the source topics to copy, and all topics of the target cluster.
+    pub async fn list_topics(&self) -> Result<(Topics, Topics)> {
+        let list = async |admin: &dyn TopicAdmin| {
+            // This request fails sooner than the next, and says why the brokers are unreachable.
+            admin.cluster_id().await?;
+            admin.list_topics().await
+        };
+        let mut source = list(&*self.source).await.map_err(in_cluster(&self.policy.source_alias))?;
+        source.retain(|topic, _| self.copies(topic));
+        Ok((source, list(&*self.target).await.map_err(in_cluster(&self.policy.target_alias))?))
+    }
+}
+
+pub struct TopicDiscovery {
+    replication: Replication,
+    replication_factor: i16,
+    offset_syncs: Option<InternalTopic>,
+    /// Whether transformations may send the records to other topics than the remote ones.
+    may_reroute: bool,
+    /// The source topics at the last discovery.
+    known: Topics,
+}
+
+/// How many partitions of a topic can be copied, and why not all of them.
+type Prepared = (i32, Option<String>);
+
+impl TopicDiscovery {
+    pub fn new(settings: &Settings) -> Result<Self> {
+        let replication = Replication::new(settings)?;
+        let (cluster, name) = settings.offset_syncs_topic();
+        let (admin, alias) = match cluster {
+            Cluster::Source => (&replication.source, &settings.policy.source_alias),
+            Cluster::Target => (&replication.target, &settings.policy.target_alias),
+        };
+        let setting = "offset-syncs.topic.replication.factor";
+        let replication_factor = (setting, settings.parsed.short(setting));
+        let offset_syncs =
+            InternalTopic { admin: admin.clone(), cluster_alias: alias.clone(), name, replication_factor };
+        Ok(TopicDiscovery {
+            offset_syncs: settings.parsed.bool("emit.offset-syncs.enabled").then_some(offset_syncs),
+            replication,
+            // The definition limits the range.
+            replication_factor: settings.parsed.int("replication.factor") as i16,
+            may_reroute: settings.has_transformations(),
+            known: Topics::new(),
+        })
+    }
+
+    /// Returns the topics that would be their own remote topics. Copying one would never end. Topic IDs are compared
+    /// because separate clusters that were set up from the same template can have the same cluster ID.
+    async fn own_copies(&self, source: &Topics, target: &Topics) -> Result<Vec<String>> {
+        let Replication { policy, .. } = &self.replication;
+        let names = source.keys().filter(|topic| target.contains_key(*topic) && policy.remote_topic(topic) == **topic);
+        let mut names: Vec<String> = names.cloned().collect();
+        if names.is_empty() || self.may_reroute {
+            return Ok(Vec::new());
+        }
+        let source = self.replication.source.find_topics(&names).await.map_err(in_cluster(&policy.source_alias))?;
+        let target = self.replication.target.find_topics(&names).await.map_err(in_cluster(&policy.target_alias))?;
+        names.retain(|name| source.get(name).is_some_and(|topic| topic.id != 0 && target.get(name) == Some(topic)));
+        Ok(names)
+    }
+
+    async fn create(
+        &self,
+        topic: &str,
+        partitions: i32,
+        settings: Option<connect_backend::Result<TopicSettings>>,
+    ) -> Prepared {
+        let Replication { target, policy, settings_filter, .. } = &self.replication;
+        let config = match settings {
+            Some(Ok(settings)) => settings_filter.for_new_topic(&settings),
+            // With default settings, the copy of a compacted topic would lose records to retention.
+            Some(Err(error)) => return (0, Some(in_cluster(&policy.source_alias)(error).to_string())),
+            None => return (0, Some(format!("cluster {} did not describe topic {topic}", policy.source_alias))),
+        };
+        let name = policy.remote_topic(topic);
+        let remote = NewTopic { name: name.clone(), partitions, replication_factor: self.replication_factor, config };
+        let Err(error) = target.create_topic(&remote).await else {
+            tracing::info!(topic = name, partitions, "created a remote topic");
+            return (partitions, None);
+        };
+        // The topic may well exist if the admin client may not see it. The producer has a login of its own.
+        let is_rejected = |error: &BackendError| matches!(error, BackendError::Rejected(_));
+        let is_hidden =
+            is_rejected(&error) && target.find_topics(&[name]).await.is_err_and(|error| is_rejected(&error));
+        let problem = creation_problem(&policy.target_alias, error, "replication.factor");
+        if is_hidden || self.may_reroute {
+            tracing::warn!(topic, problem, "cannot create the remote topic; assuming that the records can be written");
+            return (partitions, None);
+        }
+        (0, Some(problem))
+    }
+
+    async fn grow(&self, topic: &str, partitions: i32, existing: i32) -> Prepared {
+        let Replication { target, policy, .. } = &self.replication;
+        let name = policy.remote_topic(topic);
+        if existing >= partitions {
+            return (partitions, None);
+        }
+        match target.add_partitions(&name, partitions).await {
+            Ok(()) => {
+                tracing::info!(topic = name, partitions, "added partitions to a remote topic");
+                (partitions, None)
+            }
+            Err(error) => (existing, Some(in_cluster(&policy.target_alias)(error).to_string())),
+        }
+    }
+}
+
+#[async_trait]
+impl Discovery for TopicDiscovery {
+    /// Leaves out the partitions that are missing in the target cluster, because one of them would block its task.
+    async fn discover(&mut self) -> Result<Work> {
+        let (mut source, target) = self.replication.list_topics().await?;
+        for topic in self.known.keys().filter(|topic| !source.contains_key(*topic)) {
+            tracing::warn!(topic, "the source topic was deleted or is no longer visible; its remote topic is kept");
+        }
+        self.known = source.clone();
+        let policy = &self.replication.policy;
+        let mut work = Work::default();
+        if source.keys().all(|topic| policy.is_heartbeats(topic)) {
+            let alias = &policy.source_alias;
+            work.missing_input = Some(format!("no topic in cluster {alias} matches the setting topics"));
+        }
+        for topic in self.own_copies(&source, &target).await? {
+            work.problems
+                .push(format!("topic {topic} would be copied into itself; check both clusters' bootstrap.servers"));
+            source.remove(&topic);
+        }
+        if let Some(offset_syncs) = &self.offset_syncs {
+            work.problems.extend(offset_syncs.ensure().await);
+        }
+        let existing = |topic: &str| target.get(&policy.remote_topic(topic)).copied();
+        let new_topics: Vec<String> = source.keys().filter(|topic| existing(topic).is_none()).cloned().collect();
+        let mut settings = match new_topics.is_empty() {
+            true => BTreeMap::new(),
+            false => {
+                self.replication.source.topic_settings(&new_topics).await.map_err(in_cluster(&policy.source_alias))?
+            }
+        };
+        let mut requests: Vec<BoxFuture<'_, Prepared>> = Vec::new();
+        for (topic, &partitions) in &source {
+            requests.push(match existing(topic) {
+                Some(existing) => self.grow(topic, partitions, existing).boxed(),
+                None => self.create(topic, partitions, settings.remove(topic)).boxed(),
+            });
+        }
+        let prepared: Vec<Prepared> = stream::iter(requests).buffered(CONCURRENT_REQUESTS).collect().await;
+        for (topic, (partitions, problem)) in source.keys().zip(prepared) {
+            work.items.extend((0..partitions).map(|partition| format!("{topic}-{partition}")));
+            work.problems.extend(problem);
+        }
+        Ok(work)
+    }
+}

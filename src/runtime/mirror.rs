@@ -1,0 +1,55 @@
+//! Holds the worker's rules for the built-in MirrorMaker connectors. They differ from other built-in connectors in three
+//! ways: Kafka's JARs take precedence, the worker's converters do not apply, and they have Kafka clients of their own.
+
+use connect_api::{ConnectError, Props};
+use connect_config::WorkerConfig;
+use connect_converters::byte_array::CLASS as BYTE_ARRAY_CONVERTER;
+use connect_login::ConfigError;
+use connect_pipeline::{Failure, Phase};
+
+use crate::plugins::InstalledPlugin;
+use crate::runtime::plugin_runtime::DefaultConverters;
+
+const PACKAGE: &str = "org.apache.kafka.connect.mirror.";
+
+/// The default converters of the built-in connectors, which leave keys, values and headers unchanged.
+pub const DEFAULT_CONVERTERS: DefaultConverters<'static> = [Some((BYTE_ARRAY_CONVERTER, None)); 3];
+
+/// Returns whether a plugin is a MirrorMaker connector that does not come from a JAR.
+pub fn is_built_in(plugin: &InstalledPlugin) -> bool {
+    plugin.class.starts_with(PACKAGE) && plugin.java.is_none()
+}
+
+/// Selects [`DEFAULT_CONVERTERS`] where a built-in MirrorMaker connector names no converter.
+pub fn apply_default_converters(plugin: &InstalledPlugin, connector: &mut Props) {
+    if is_built_in(plugin) {
+        for setting in ["key.converter", "value.converter", "header.converter"] {
+            connector.entry(setting.to_owned()).or_insert_with(|| BYTE_ARRAY_CONVERTER.to_owned());
+        }
+    }
+}
+
+/// Applies the rules for connectors' logins to the clients of a built-in MirrorMaker connector or task.
+#[cfg(feature = "mirror")]
+pub fn check_logins(worker: &WorkerConfig, plugin: &InstalledPlugin, props: &Props) -> Result<(), ConfigError> {
+    if !is_built_in(plugin) {
+        return Ok(());
+    }
+    let logins = crate::logins::WorkerLogins::new(worker);
+    connect_mirror::clients::ClientProps::all(props).try_for_each(|client| {
+        // These clients inherit nothing, so the connector has chosen all of their settings.
+        let checked = logins.check(&worker.client, &client.props, &client.props);
+        checked.map_err(|error| ConfigError { setting: client.full_name(&error.setting), ..error })
+    })
+}
+
+#[cfg(not(feature = "mirror"))]
+pub fn check_logins(_: &WorkerConfig, _: &InstalledPlugin, _: &Props) -> Result<(), ConfigError> {
+    Ok(())
+}
+
+/// Like [`check_logins`], for a stored configuration. The worker's settings may have changed since it was validated.
+pub fn check_stored_logins(worker: &WorkerConfig, plugin: &InstalledPlugin, props: &Props) -> Result<(), Failure> {
+    let checked = check_logins(worker, plugin, props);
+    checked.map_err(|error| Failure::new(Phase::Configure, &ConnectError::config(error.to_string())))
+}
