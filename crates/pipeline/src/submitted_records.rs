@@ -16,6 +16,17 @@ use connect_api::{FieldMap, SourceOffset, SourcePartition};
 
 use connect_storage::offset_store::OffsetEntry;
 
+/// The number of slots that keep their buffers while they are empty. A task that works through the backlogs of a
+/// thousand partitions would otherwise keep a large buffer for each.
+const BUFFERED_SLOTS: u32 = 16;
+
+/// Frees a slot's empty buffer, unless the slot is one of the [`BUFFERED_SLOTS`].
+pub(super) fn release_if_empty<T>(buffer: &mut VecDeque<T>, slot: u32) {
+    if slot >= BUFFERED_SLOTS && buffer.is_empty() {
+        *buffer = VecDeque::new();
+    }
+}
+
 /// Identifies a submitted record by the slot of its source partition and its ordinal in that slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SubmissionId {
@@ -67,6 +78,9 @@ pub struct SubmittedRecords {
     /// Slots by source partition content. Rarely consulted, because almost every record carries the same `Arc` as the
     /// previous one and is matched through `last_slot`.
     by_content: HashMap<String, u32>,
+    /// Slots by the address of the `Arc` that they hold. This spares a task that alternates between partitions the cost
+    /// of `by_content`. An `Arc` is entered when it is seen again, because some tasks create one for each record.
+    by_address: HashMap<usize, u32>,
     /// The slot of the most recently submitted record.
     last_slot: Option<u32>,
     /// Unused slots.
@@ -104,6 +118,7 @@ impl SubmittedRecords {
             partition.prefix_offset = partition.window.pop_front().map(|(_, offset)| offset);
             partition.first_ordinal += 1;
         }
+        release_if_empty(&mut partition.window, submission_id.partition);
     }
 
     /// Returns the offsets of the acknowledged prefixes that are not durable yet. Changes no state, so a failed write
@@ -131,6 +146,7 @@ impl SubmittedRecords {
             partition.durable_count = *covered;
             if partition.is_done() {
                 self.by_content.remove(&content_key(&partition.source_partition));
+                self.by_address.remove(&address(&partition.source_partition));
                 self.free.push(*index);
                 self.last_slot = self.last_slot.filter(|last| last != index);
             }
@@ -148,6 +164,11 @@ impl SubmittedRecords {
         {
             return last;
         }
+        if let Some(&index) = self.by_address.get(&address(partition)) {
+            self.last_slot = Some(index);
+            return index;
+        }
+        let used_slots = self.by_content.len();
         let (partitions, free) = (&mut self.partitions, &mut self.free);
         let index = *self.by_content.entry(content_key(partition)).or_insert_with(|| {
             free.pop().unwrap_or_else(|| {
@@ -162,10 +183,20 @@ impl SubmittedRecords {
             })
         });
         // Keep this `Arc`, since the next record probably carries the same one and can then be matched by pointer.
-        self.partitions[index as usize].source_partition = partition.clone();
+        let previous = std::mem::replace(&mut self.partitions[index as usize].source_partition, partition.clone());
+        let was_in_use = self.by_content.len() == used_slots;
+        if was_in_use && Arc::ptr_eq(&previous, partition) {
+            self.by_address.insert(address(partition), index);
+        } else if was_in_use && !self.by_address.is_empty() {
+            self.by_address.remove(&address(&previous));
+        }
         self.last_slot = Some(index);
         index
     }
+}
+
+fn address(partition: &SourcePartition) -> usize {
+    Arc::as_ptr(partition).addr()
 }
 
 /// Returns a key that depends only on the partition's content, not on its field order.
@@ -220,6 +251,20 @@ mod tests {
         assert_eq!(committable(&records), [("b".into(), 7)]);
         records.acknowledge(stuck);
         assert_eq!(committable(&records), [("a".into(), 1), ("b".into(), 7)]);
+    }
+
+    #[test]
+    fn address_is_forgotten_when_its_slot_changes() {
+        let mut records = SubmittedRecords::default();
+        let (a, b) = (partition("a"), partition("b"));
+        let ids = [&a, &b, &a, &b, &a].map(|partition| records.submit(partition, offset(1)));
+        assert_eq!((ids.map(|id| id.partition), records.by_address.len()), ([0, 1, 0, 1, 0], 2));
+        let equal = records.submit(&partition("a"), offset(2));
+        assert_eq!((equal.partition, records.by_address.len()), (0, 1));
+        ids.into_iter().chain([equal]).for_each(|id| records.acknowledge(id));
+        records.mark_durable(&records.committable());
+        let reused = [&partition("c"), &b].map(|partition| records.submit(partition, offset(3)).partition);
+        assert_eq!(reused, [1, 0]);
     }
 
     #[test]

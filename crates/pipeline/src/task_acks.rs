@@ -4,13 +4,13 @@
 //! Record numbers are keyed by [`SubmissionId`], which does not change when a record is resent. This state is not
 //! created for tasks that do not want acknowledgements.
 
-use std::collections::HashMap;
+use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use connect_api::{Acknowledgements, RecordMetadata};
 
-use super::submitted_records::SubmissionId;
+use super::submitted_records::{SubmissionId, release_if_empty};
 
 /// The limit on the size of stored records whose acknowledgements are deferred until their transaction commits. A Java
 /// task's JVM retains these records until they are acknowledged, and stops calling `poll` at twice this size.
@@ -19,13 +19,52 @@ const DEFERRED_BYTES_MAX: u64 = 8 << 20;
 /// possibly long topic and offset.
 const RECORD_OVERHEAD_BYTES: u64 = 300;
 
+/// Maps submission ids to record numbers, with one window for each source partition's slot. Ordinals are consecutive,
+/// so this needs no hashing.
+#[derive(Default)]
+struct RecordNumbers(Vec<Window>);
+
+#[derive(Default)]
+struct Window {
+    first_ordinal: u64,
+    /// The numbers by ordinal. `None` is a record that has been removed, or an offset that was submitted without one.
+    numbers: VecDeque<Option<u64>>,
+}
+
+impl RecordNumbers {
+    /// Adds a record. The ordinals of a slot must increase.
+    fn insert(&mut self, SubmissionId { partition, ordinal }: SubmissionId, number: u64) {
+        if self.0.len() <= partition as usize {
+            self.0.resize_with(partition as usize + 1, Window::default);
+        }
+        let window = &mut self.0[partition as usize];
+        if window.numbers.is_empty() {
+            window.first_ordinal = ordinal;
+        }
+        while window.first_ordinal + (window.numbers.len() as u64) < ordinal {
+            window.numbers.push_back(None);
+        }
+        window.numbers.push_back(Some(number));
+    }
+
+    fn remove(&mut self, SubmissionId { partition, ordinal }: SubmissionId) -> Option<u64> {
+        let window = self.0.get_mut(partition as usize)?;
+        let number = window.numbers.get_mut(ordinal.checked_sub(window.first_ordinal)? as usize)?.take();
+        while window.numbers.pop_front_if(|number| number.is_none()).is_some() {
+            window.first_ordinal += 1;
+        }
+        release_if_empty(&mut window.numbers, partition);
+        number
+    }
+}
+
 /// Collects acknowledgements and reports them to the task.
 pub struct TaskAcks {
     task: Arc<dyn Acknowledgements>,
     /// The number to assign to the next record that the task returns.
     next_number: u64,
     /// The numbers of the in-flight records.
-    numbers: HashMap<SubmissionId, u64>,
+    numbers: RecordNumbers,
     /// Acknowledgements not yet reported to the task.
     pending_acks: Vec<(u64, RecordMetadata)>,
     /// Skipped records not yet reported to the task.
@@ -41,7 +80,7 @@ impl TaskAcks {
         TaskAcks {
             task,
             next_number: 0,
-            numbers: HashMap::new(),
+            numbers: RecordNumbers::default(),
             pending_acks: Vec::new(),
             pending_skips: Vec::new(),
             deferred_bytes: 0,
@@ -51,18 +90,20 @@ impl TaskAcks {
     /// Assigns a number to the next record. `submission_id` is `None` if the record is not sent, for example because a
     /// transformation dropped it.
     pub fn register(&mut self, submission_id: Option<SubmissionId>) {
-        self.numbers.extend(submission_id.map(|submission_id| (submission_id, self.next_number)));
+        if let Some(submission_id) = submission_id {
+            self.numbers.insert(submission_id, self.next_number);
+        }
         self.next_number += 1;
     }
 
     /// Records that Kafka has stored a record.
     pub fn mark_stored(&mut self, submission_id: SubmissionId, metadata: RecordMetadata) {
-        self.pending_acks.extend(self.numbers.remove(&submission_id).map(|number| (number, metadata)));
+        self.pending_acks.extend(self.numbers.remove(submission_id).map(|number| (number, metadata)));
     }
 
     /// Records that an in-flight record was skipped.
     pub fn mark_skipped(&mut self, submission_id: SubmissionId) {
-        self.pending_skips.extend(self.numbers.remove(&submission_id));
+        self.pending_skips.extend(self.numbers.remove(submission_id));
     }
 
     /// Accounts for stored records whose acknowledgements will be reported later.
@@ -189,5 +230,18 @@ mod tests {
             acks.notify();
         }
         assert_eq!(*recorder.0.lock().unwrap(), [[(PANIC_AT, 0)], [(PANIC_AT + 1, 0)]]);
+    }
+
+    #[test]
+    fn record_numbers_tolerate_gaps_and_any_order() {
+        let (mut numbers, id) = (RecordNumbers::default(), |partition, ordinal| SubmissionId { partition, ordinal });
+        for (number, submission_id) in [id(20, 5), id(0, 0), id(20, 6), id(20, 9)].into_iter().enumerate() {
+            numbers.insert(submission_id, number as u64);
+        }
+        let removed = [id(20, 9), id(20, 7), id(20, 5), id(20, 5), id(21, 0), id(20, 6), id(0, 0)];
+        assert_eq!(removed.map(|id| numbers.remove(id)), [Some(3), None, Some(0), None, None, Some(2), Some(1)]);
+        assert_eq!(numbers.0[20].numbers.capacity(), 0);
+        numbers.insert(id(20, 1 << 40), 4);
+        assert_eq!(numbers.remove(id(20, 1 << 40)), Some(4));
     }
 }
