@@ -13,7 +13,7 @@ use crate::support::broker::Broker;
 use crate::support::node::{Setup, WAIT_TIMEOUT, lines};
 
 const TOPIC: &str = "truncated";
-const SEGMENT: &str = "00000000000000000000.log";
+pub const SEGMENT: &str = "00000000000000000000.log";
 
 fn values(prefix: &str, offsets: Range<i64>) -> Vec<String> {
     offsets.map(|offset| format!("{prefix}{offset}")).collect()
@@ -24,10 +24,10 @@ async fn write(setup: &Setup, values: Vec<String>) {
     setup.write(&values.into_iter().map(record).collect::<Vec<_>>()).await;
 }
 
-/// Restarts the broker with only the first `bytes` of the log.
-async fn truncate(broker: &Broker, bytes: u64) {
+/// Restarts the broker with only the first `bytes` of the topic's log.
+pub async fn truncate(broker: &Broker, topic: &str, bytes: u64) {
     broker.stop();
-    for entry in fs::read_dir(broker.log_directory(TOPIC)).unwrap() {
+    for entry in fs::read_dir(broker.log_directory(topic)).unwrap() {
         let path = entry.unwrap().path();
         match path.extension().and_then(|extension| extension.to_str()) {
             Some("log") => fs::File::options().write(true).open(path).unwrap().set_len(bytes).unwrap(),
@@ -79,7 +79,7 @@ async fn sink_rewinds_to_truncation_point_after_log_regrows() {
         read_to(&mut **reader, &partition, 10).await.unwrap();
     }
 
-    truncate(&broker, surviving_bytes).await;
+    truncate(&broker, TOPIC, surviving_bytes).await;
     // Both readers are at offset 10. The first finds a log that ends before it, and the second one that ends after it.
     for (reader, offsets) in readers.iter_mut().zip([5..7, 7..15]) {
         write(&setup, values("new", offsets)).await;

@@ -251,6 +251,15 @@ pub trait RecordReader: Send {
     /// position moves past it only with the end-of-partition event.
     fn position(&self, partition: &TopicPartition) -> Option<i64>;
 
+    /// Returns the leader epoch of the last record that was read from the partition, if the backend has epochs.
+    fn leader_epoch(&self, _partition: &TopicPartition) -> Option<i32> {
+        None
+    }
+
+    /// Sets the leader epoch of the record before the offset at which the partition was just assigned. The reader then
+    /// also detects a truncation that happened before the assignment, even if the log has grown again.
+    fn restore_leader_epoch(&mut self, _partition: &TopicPartition, _epoch: i32) {}
+
     /// Returns the partition's end offset as of the last read, without sending a request.
     fn known_end(&self, _partition: &TopicPartition) -> Option<i64> {
         None

@@ -30,7 +30,7 @@ fn describe(mut group: Vec<&Assessment>) -> Option<Problem> {
     let first = summaries().next()?;
     let cause = match summaries().filter_map(|summary| summary.lag_ms).max() {
         Some(lag_ms) if first.health == Health::Behind && group.len() > 1 => {
-            format!("{} sinks are up to {} behind", group.len(), describe_duration(lag_ms))
+            format!("{} connectors are up to {} behind", group.len(), describe_duration(lag_ms))
         }
         _ => first.reason.clone().unwrap_or_default(),
     };

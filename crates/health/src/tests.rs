@@ -110,7 +110,7 @@ fn problems_are_grouped_by_root_cause() {
         [
             ("invoices has the wrong password", "invoices taxes".to_owned(), 3, SuggestedAction::RestartFailed),
             ("the disk is full", "disk".to_owned(), 1, SuggestedAction::RestartFailed),
-            ("2 sinks are up to 14 minutes behind", "slow slower".to_owned(), 2, SuggestedAction::ShowConnectors),
+            ("2 connectors are up to 14 minutes behind", "slow slower".to_owned(), 2, SuggestedAction::ShowConnectors),
         ]
     );
     assert_eq!((overview.counts.total, overview.counts.failed, overview.counts.degraded()), (7, 3, 2));

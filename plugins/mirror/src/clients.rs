@@ -17,6 +17,9 @@ const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 /// The default size of a fetch response. A response is decompressed as a whole, so this bounds a task's memory.
 const FETCH_BYTES: &str = "4194304";
 
+/// The default `linger.ms` for offset syncs. They are not urgent, and a busy task writes thousands per second.
+const LINGER_MS: &str = "100";
+
 /// One of the two clusters of a connector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cluster {
@@ -129,7 +132,8 @@ impl<'a> Clients<'a> {
     }
 
     pub fn writer(&self, cluster: Cluster, max_bytes: usize) -> Result<Arc<dyn RecordWriter>> {
-        let client = self.open(cluster, ClientKind::Producer)?;
+        let mut client = self.open(cluster, ClientKind::Producer)?;
+        client.settings.entry("linger.ms".into()).or_insert_with(|| LINGER_MS.into());
         client.backend.writer(&client.settings, max_bytes).map_err(connect_error)
     }
 

@@ -96,7 +96,8 @@ impl Connector for MirrorConnector {
         let (job, items) = match self.kind {
             Kind::Source if is_enabled => {
                 jobs = source::start_sync_jobs(&settings)?;
-                watch_work(source::TopicDiscovery::new(&settings)?, settings.interval("refresh.topics"), context)
+                let discovery = source::TopicDiscovery::new(&settings, context.offset_storage_reader())?;
+                watch_work(discovery, settings.interval("refresh.topics"), context)
             }
             Kind::Checkpoint if is_enabled && settings.interval("emit.checkpoints").is_some() => {
                 watch_work(checkpoint::GroupDiscovery::new(&settings)?, settings.interval("refresh.groups"), context)

@@ -14,6 +14,15 @@ use crate::formats::KeyAndValue;
 const OFFSET: &str = "offset";
 /// The ID of the topic that an offset belongs to, in hexadecimal. Kafka's connector ignores the field.
 const TOPIC_ID: &str = "private.topic.id";
+/// The leader epoch of the record at the offset, or of a later one. Kafka's connector ignores this field too.
+const LEADER_EPOCH: &str = "private.leader.epoch";
+
+/// What is known about the log that an offset refers to. It reveals a log that was replaced while no task was running.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LogIdentity {
+    pub topic_id: Option<u128>,
+    pub leader_epoch: Option<i32>,
+}
 
 pub fn source_partition(cluster: &str, partition: &TopicPartition) -> SourcePartition {
     let fields = FieldMap::new().with("cluster", cluster);
@@ -29,19 +38,23 @@ pub fn heartbeat_partition(source_alias: &str, target_alias: &str) -> SourcePart
 }
 
 /// Returns the template for the offsets of a topic. Its variable is the offset of the last record that was copied.
-pub fn offset_template(topic_id: Option<u128>) -> FieldMapTemplate {
+pub fn offset_template(log: LogIdentity) -> FieldMapTemplate {
     let mut fields = FieldMap::new().with(OFFSET, Value::Null);
-    if let Some(id) = topic_id {
+    if let Some(id) = log.topic_id {
         fields = fields.with(TOPIC_ID, format!("{id:x}"));
+    }
+    if let Some(epoch) = log.leader_epoch {
+        fields = fields.with(LEADER_EPOCH, epoch);
     }
     fields.template(OFFSET)
 }
 
-/// Returns the next offset to read after a stored source offset, and the ID of its topic.
-pub fn resume_position(offset: &FieldMap) -> (Option<i64>, Option<u128>) {
+/// Returns the next offset to read after a stored source offset, and the log that it refers to.
+pub fn resume_position(offset: &FieldMap) -> (Option<i64>, LogIdentity) {
     let last = offset.get(OFFSET).and_then(Value::as_i64).filter(|last| *last >= 0);
     let topic_id = offset.get(TOPIC_ID).and_then(Value::as_str).and_then(|id| u128::from_str_radix(id, 16).ok());
-    (last.map(|last| last.saturating_add(1)), topic_id)
+    let leader_epoch = last.and(offset.get(LEADER_EPOCH)).and_then(|epoch| i32::try_from(epoch.as_i64()?).ok());
+    (last.map(|last| last.saturating_add(1)), LogIdentity { topic_id, leader_epoch })
 }
 
 /// Returns a checkpoint or heartbeat for the only partition of its topic. The offset of these records is always 0.
@@ -102,10 +115,11 @@ mod tests {
 
     #[test]
     fn reading_resumes_after_the_stored_offset() {
-        let offset = offset_template(Some(u128::MAX)).with(299_i64);
-        assert_eq!(resume_position(&offset), (Some(300), Some(u128::MAX)));
+        let log = LogIdentity { topic_id: Some(u128::MAX), leader_epoch: Some(3) };
+        let offset = offset_template(log).with(299_i64);
+        assert_eq!(resume_position(&offset), (Some(300), log));
         assert_eq!(offset.without_private(), FieldMap::new().with("offset", 299_i64));
-        assert_eq!(resume_position(&offset_template(None).with(-1_i64)), (None, None));
+        assert_eq!(resume_position(&FieldMap::new().with("offset", -1_i64)), (None, LogIdentity::default()));
     }
 
     #[test]

@@ -22,6 +22,14 @@ impl ReplicationPolicy {
         if self.keeps_name(topic) { topic.to_owned() } else { [&self.source_alias, &self.separator, topic].concat() }
     }
 
+    /// Returns the source topic that a topic in the target cluster would be the copy of.
+    pub fn source_topic<'a>(&self, remote: &'a str) -> Option<&'a str> {
+        match self.keeps_name(remote) {
+            true => Some(remote),
+            false => remote.strip_prefix(&self.source_alias)?.strip_prefix(&self.separator),
+        }
+    }
+
     /// Returns the topic for offset syncs. It is named after the cluster that it is *not* in.
     pub fn offset_syncs_topic(&self, other_alias: &str) -> String {
         ["mm2-offset-syncs", other_alias, "internal"].join(&self.internal_separator)

@@ -9,6 +9,8 @@ use crate::definition::{IDENTITY_POLICY, TOPICS};
 use crate::filter::{Filter, Patterns};
 use crate::policy::ReplicationPolicy;
 
+const BYTE_ARRAY_CONVERTER: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
+
 /// The range of intervals. The minimum prevents a busy loop, and the maximum an overflow of the clock.
 const INTERVAL_SECONDS: (u64, u64) = (1, 10 * 365 * 86_400);
 /// The range of `consumer.poll.timeout.ms`. A task can be paused only between polls.
@@ -75,6 +77,13 @@ impl Settings {
             ConnectError::config(format!("{name} is missing from the task's configuration; restart the connector"))
         })?;
         Ok(list.split(',').map(str::trim).filter(|element| !element.is_empty()))
+    }
+
+    /// Returns whether the records reach the producer without a transformation or a change of format.
+    pub fn passes_bytes_through(&self) -> bool {
+        let keeps_bytes = |setting: &str| self.props.get(setting).is_none_or(|class| class == BYTE_ARRAY_CONVERTER);
+        !self.has_transformations()
+            && ["key.converter", "value.converter", "header.converter"].into_iter().all(keeps_bytes)
     }
 
     /// Returns whether the connector has transformations, which may drop records or send them elsewhere.

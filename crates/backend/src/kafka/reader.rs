@@ -39,6 +39,8 @@ struct AssignedPartition {
     /// reassigned in this state, because that would repeat the error.
     failed: bool,
     epoch: LeaderEpoch,
+    /// The partition's index in the last batch that had its records. It saves a search through all partitions.
+    batch_index: u32,
 }
 
 /// A step in truncation detection; see [`LeaderEpoch`]. The partition's remaining messages in the batch are discarded.
@@ -55,7 +57,7 @@ impl AssignedPartition {
             StartOffset::At(offset) => Some(offset),
             StartOffset::Beginning | StartOffset::End => None,
         };
-        AssignedPartition { position, paused: false, failed: false, epoch: LeaderEpoch::Unknown }
+        AssignedPartition { position, paused: false, failed: false, epoch: LeaderEpoch::Unknown, batch_index: 0 }
     }
 }
 
@@ -199,11 +201,6 @@ impl KafkaReader {
         self.assigned.iter().map(offset).collect()
     }
 
-    /// Returns the leader epoch of the partition's last record.
-    pub(super) fn leader_epoch(&self, partition: &TopicPartition) -> Option<i32> {
-        self.assigned.get(partition)?.epoch.get()
-    }
-
     /// Inherits the leader epochs from the previous reader of these partitions.
     pub(super) fn inherit_epochs(&mut self, epoch_of: impl Fn(&TopicPartition) -> Option<i32>) {
         for (partition, assigned) in &mut self.assigned {
@@ -303,10 +300,12 @@ fn deliver(
                     continue;
                 }
                 state.position = Some(last.offset() + 1);
-                let partition_index = batch.partition_index(&partition);
+                if batch.partitions.get(state.batch_index as usize) != Some(&partition) {
+                    state.batch_index = batch.partition_index(&partition);
+                }
                 match blocks {
                     Some(blocks) => batch.packed.push(PackedRecords::pack(run, partition, blocks)),
-                    None => copy::append_records(run, partition_index, batch),
+                    None => copy::append_records(run, state.batch_index, batch),
                 }
             }
             (MessageKind::EndOfPartition, Some((state, partition))) => {
@@ -432,6 +431,16 @@ impl RecordReader for KafkaReader {
 
     fn position(&self, partition: &TopicPartition) -> Option<i64> {
         self.assigned.get(partition)?.position
+    }
+
+    fn leader_epoch(&self, partition: &TopicPartition) -> Option<i32> {
+        self.assigned.get(partition)?.epoch.get()
+    }
+
+    fn restore_leader_epoch(&mut self, partition: &TopicPartition, epoch: i32) {
+        if let Some(assigned) = self.assigned.get_mut(partition) {
+            assigned.epoch = LeaderEpoch::Detached(epoch);
+        }
     }
 
     fn known_end(&self, partition: &TopicPartition) -> Option<i64> {

@@ -43,7 +43,7 @@ impl UpstreamReader for KafkaReader {
     }
 
     fn leader_epoch(&self, partition: &TopicPartition) -> Option<i32> {
-        KafkaReader::leader_epoch(self, partition)
+        RecordReader::leader_epoch(self, partition)
     }
 }
 
@@ -70,7 +70,7 @@ impl SharedReader {
     fn create_upstream(&self, positions: &Positions) -> Result<(Box<dyn UpstreamReader>, Arc<Notify>)> {
         let mut upstream = KafkaReader::pooled(Arc::clone(&self.pool), self.offset_fetcher.clone())?;
         upstream.assign(&to_start_offsets(positions))?;
-        upstream.inherit_epochs(|partition| self.own_reader.leader_epoch(partition));
+        upstream.inherit_epochs(|partition| RecordReader::leader_epoch(&self.own_reader, partition));
         let wake = upstream.wake();
         Ok((Box::new(upstream), wake))
     }

@@ -1,6 +1,7 @@
 use connect_api::testing::{ConnectorRequests, MemoryOffsets, SourceRunner, props};
 
 use super::*;
+use crate::background::Discovery;
 use crate::definition::IDENTITY_POLICY;
 use crate::heartbeat::MirrorHeartbeatTask;
 use crate::testing::{TestCluster, config};
@@ -65,11 +66,9 @@ async fn topic_is_not_copied_into_itself() {
     let cluster = TestCluster::new();
     cluster.create("t", 1).await;
     let config = config(&cluster, &cluster, [("replication.policy.class", IDENTITY_POLICY)]);
-    let work = crate::background::Discovery::discover(
-        &mut source::TopicDiscovery::new(&Settings::parse(&definition::SOURCE, config).unwrap()).unwrap(),
-    )
-    .await
-    .unwrap();
+    let offsets = ConnectorRequests::new(&MemoryOffsets::default()).context().offset_storage_reader();
+    let settings = Settings::parse(&definition::SOURCE, config).unwrap();
+    let work = source::TopicDiscovery::new(&settings, offsets).unwrap().discover().await.unwrap();
     assert!(work.items.is_empty() && work.problems[0].contains("into itself"), "{work:?}");
 }
 

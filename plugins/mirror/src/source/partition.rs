@@ -9,17 +9,17 @@ use connect_api::{
 };
 use connect_backend::{ConsumerRecord, StartOffset};
 
-use crate::offsets;
+use crate::offsets::{self, LogIdentity};
 use crate::policy::ReplicationPolicy;
 
 pub struct Partition {
     pub id: TopicPartition,
     pub source_partition: SourcePartition,
     remote_topic: ByteString,
-    /// Creates the source offsets, which include `topic_id`.
+    /// Creates the source offsets, which include `log`.
     offset_template: FieldMapTemplate,
-    /// The ID of the topic that `next` refers to, if known.
-    topic_id: Option<u128>,
+    /// The log that `next` refers to.
+    log: LogIdentity,
     /// The next offset to read, or `None` if reading has not started.
     pub next: Option<i64>,
     /// Where to start if `next` is `None`.
@@ -84,8 +84,8 @@ impl Partition {
             source_partition: offsets::source_partition(&policy.source_alias, &id),
             remote_topic: policy.remote_topic(&id.topic).into(),
             id,
-            offset_template: offsets::offset_template(None),
-            topic_id: None,
+            offset_template: offsets::offset_template(LogIdentity::default()),
+            log: LogIdentity::default(),
             next: None,
             initial,
             reported: None,
@@ -95,7 +95,9 @@ impl Partition {
 
     /// Continues after a committed offset.
     pub fn restore(&mut self, offset: &FieldMap) {
-        (self.next, self.topic_id) = offsets::resume_position(offset);
+        let (next, log) = offsets::resume_position(offset);
+        self.set_log(log);
+        self.next = next;
         self.reported = self.next;
     }
 
@@ -105,16 +107,30 @@ impl Partition {
 
     /// Returns whether the position refers to an earlier topic than the one with this ID. Old brokers report 0.
     pub fn is_recreated(&self, topic_id: u128) -> bool {
-        topic_id != 0 && self.topic_id.is_some_and(|known| known != topic_id)
+        topic_id != 0 && self.log.topic_id.is_some_and(|known| known != topic_id)
     }
 
     pub fn set_topic_id(&mut self, topic_id: u128) {
-        self.topic_id = Some(topic_id).filter(|id| *id != 0).or(self.topic_id);
-        self.offset_template = offsets::offset_template(self.topic_id);
+        self.set_log(LogIdentity { topic_id: Some(topic_id).filter(|id| *id != 0).or(self.log.topic_id), ..self.log });
+    }
+
+    pub fn leader_epoch(&self) -> Option<i32> {
+        self.log.leader_epoch
+    }
+
+    pub fn set_leader_epoch(&mut self, leader_epoch: Option<i32>) {
+        self.set_log(LogIdentity { leader_epoch, ..self.log });
+    }
+
+    fn set_log(&mut self, log: LogIdentity) {
+        if log != self.log {
+            (self.log, self.offset_template) = (log, offsets::offset_template(log));
+        }
     }
 
     pub fn accept(&mut self, loss: DataLoss) {
         (self.next, self.initial) = (loss.resume_at(), StartOffset::Beginning);
+        self.set_leader_epoch(None);
     }
 
     /// Returns whether the position has moved without a record, for example past a transaction marker. If the stored
@@ -127,14 +143,17 @@ impl Partition {
     pub fn take_unreported_position(&mut self) -> Option<FieldMap> {
         let next = self.next.filter(|_| self.has_unreported_position())?;
         self.reported = Some(next);
+        // The marker may belong to a later epoch than the last record. With that record's epoch, the log would seem to
+        // have been truncated.
+        self.set_leader_epoch(None);
         Some(self.offset_template.with(next - 1))
     }
 
     /// Converts the next record of this partition, without copying its bytes.
     #[inline]
-    pub fn copy(&mut self, record: ConsumerRecord, schema: &SchemaRef) -> SourceRecord {
+    pub fn copy(&mut self, record: ConsumerRecord, schema: Option<&SchemaRef>) -> SourceRecord {
         let data = |bytes: Option<Bytes>| SchemaAndValue {
-            schema: Some(schema.clone()),
+            schema: schema.cloned(),
             value: bytes.map_or(Value::Null, Value::Bytes),
         };
         self.next = Some(record.offset + 1);

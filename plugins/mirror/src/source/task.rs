@@ -41,8 +41,9 @@ struct Copier {
     /// For each entry of `batch.partitions`, its index in `partitions`.
     indexes: Vec<usize>,
     partitions: Vec<Partition>,
-    /// The task has its own schema, because tasks would contend for the reference count of a shared one.
-    schema: SchemaRef,
+    /// The schema of keys, values and headers, unless no plugin would look at it. The task has its own, because tasks
+    /// would contend for the reference count of a shared one.
+    schema: Option<SchemaRef>,
     progress: Arc<SharedProgress>,
     sync_writer: Option<SyncWriter>,
     monitor: Monitor,
@@ -105,7 +106,8 @@ impl Copier {
             batch: ReadBatch::default(),
             indexes: Vec::new(),
             partitions,
-            schema: SchemaBuilder::new(SchemaType::Bytes).optional().build(),
+            schema: (!settings.passes_bytes_through())
+                .then(|| SchemaBuilder::new(SchemaType::Bytes).optional().build()),
             sync_writer: emits_syncs.then(|| SyncWriter::new(settings)).transpose()?,
             monitor: Monitor::start(&consumer, progress.clone())?,
             consumer,
@@ -168,11 +170,14 @@ impl Copier {
         }
         let mut progress = self.progress.lock();
         for records in self.batch.records.chunk_by(|one, next| one.partition_index == next.partition_index) {
-            progress.add(self.indexes[records[0].partition_index as usize], records);
+            let index = self.indexes[records[0].partition_index as usize];
+            progress.add(index, records);
+            let partition = &mut self.partitions[index];
+            partition.set_leader_epoch(self.reader.leader_epoch(&partition.id));
         }
         drop(progress);
         let copy = |record: connect_backend::ConsumerRecord| {
-            self.partitions[self.indexes[record.partition_index as usize]].copy(record, &self.schema)
+            self.partitions[self.indexes[record.partition_index as usize]].copy(record, self.schema.as_ref())
         };
         let records = self.batch.records.drain(..).map(copy).collect();
         for (id, end) in &self.batch.ends {
@@ -220,7 +225,14 @@ impl Copier {
         if !kept.is_empty() {
             self.reader.seek(&kept).await.map_err(fatal)?;
         }
-        self.reader.add(&added).map_err(fatal)
+        self.reader.add(&added).map_err(fatal)?;
+        for (id, _) in &added {
+            let partition = &self.partitions[self.index_of(id)?];
+            if let Some(epoch) = partition.leader_epoch().filter(|_| !partition.has_unreported_position()) {
+                self.reader.restore_leader_epoch(id, epoch);
+            }
+        }
+        Ok(())
     }
 
     /// Updates the partitions to match the topics that exist, and returns the changes that the reader needs.

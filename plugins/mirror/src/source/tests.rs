@@ -1,11 +1,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use connect_api::testing::{MemoryOffsets, SourceRunner};
+use connect_api::testing::{ConnectorRequests, MemoryOffsets, SourceRunner};
 use connect_api::{Result, SourceRecord, Value};
 use connect_backend::ProducerRecord;
 
 use super::*;
+use crate::definition::SOURCE;
+use crate::settings::Settings;
 use crate::testing::{TestCluster, config};
 
 struct Fixture {
@@ -121,6 +123,17 @@ async fn deleted_topic_is_counted_without_failing_the_task() {
     assert_eq!(metric(&runner, "kafka_connect_mirror_data_losses_total"), 1.0);
     fixture.recreate(100..103).await;
     assert!(values(&mut runner).await.unwrap_err().message().contains("deleted and recreated"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_connector_finds_the_topics_that_were_deleted_after_being_copied() {
+    let (fixture, _) = Fixture::copied().await;
+    let settings = Settings::parse(&SOURCE, config(&fixture.source, &TestCluster::new(), [])).unwrap();
+    let offsets = ConnectorRequests::new(&fixture.offsets).context().offset_storage_reader();
+    let discovery = TopicDiscovery::new(&settings, offsets).unwrap();
+    let target = [("a.t".into(), 2), ("a.never-copied".into(), 1), ("t".into(), 1)].into();
+    assert_eq!(discovery.deleted_topics(&[].into(), &target).await.unwrap(), ["t"]);
+    assert!(discovery.deleted_topics(&[("t".into(), 1)].into(), &target).await.unwrap().is_empty());
 }
 
 #[tokio::test(start_paused = true)]

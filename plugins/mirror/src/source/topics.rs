@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use connect_api::{Result, async_trait};
+use connect_api::{OffsetStorageReader, Result, TopicPartition, async_trait};
 use connect_backend::{BackendError, NewTopic, TopicAdmin, TopicSettings};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
@@ -12,6 +12,7 @@ use super::sync::SettingsFilter;
 use crate::background::{CONCURRENT_REQUESTS, Discovery, InternalTopic, Work, creation_problem};
 use crate::clients::{Cluster, in_cluster};
 use crate::filter::Filter;
+use crate::offsets;
 use crate::policy::ReplicationPolicy;
 use crate::settings::Settings;
 
@@ -65,15 +66,16 @@ pub struct TopicDiscovery {
     offset_syncs: Option<InternalTopic>,
     /// Whether transformations may send the records to other topics than the remote ones.
     may_reroute: bool,
-    /// The source topics at the last discovery.
-    known: Topics,
+    stored_offsets: Arc<dyn OffsetStorageReader>,
+    /// The source topics at the last discovery, if there was one.
+    known: Option<Topics>,
 }
 
 /// How many partitions of a topic can be copied, and why not all of them.
 type Prepared = (i32, Option<String>);
 
 impl TopicDiscovery {
-    pub fn new(settings: &Settings) -> Result<Self> {
+    pub fn new(settings: &Settings, stored_offsets: Arc<dyn OffsetStorageReader>) -> Result<Self> {
         let replication = Replication::new(settings)?;
         let (cluster, name) = settings.offset_syncs_topic();
         let (admin, alias) = match cluster {
@@ -90,8 +92,32 @@ impl TopicDiscovery {
             // The definition limits the range.
             replication_factor: settings.parsed.int("replication.factor") as i16,
             may_reroute: settings.has_transformations(),
-            known: Topics::new(),
+            stored_offsets,
+            known: None,
         })
+    }
+
+    /// Returns the topics that have disappeared since the last discovery. For the first one, those are the missing topics
+    /// that have both a remote topic and a stored offset.
+    pub(super) async fn deleted_topics(&self, source: &Topics, target: &Topics) -> Result<Vec<String>> {
+        if let Some(known) = &self.known {
+            return Ok(known.keys().filter(|topic| !source.contains_key(*topic)).cloned().collect());
+        }
+        let (policy, mut ids) = (&self.replication.policy, Vec::new());
+        for (remote, partitions) in target {
+            let topic = policy.source_topic(remote);
+            if let Some(topic) = topic.filter(|topic| self.replication.copies(topic) && !source.contains_key(*topic)) {
+                ids.extend((0..*partitions).map(|partition| TopicPartition::new(topic, partition)));
+            }
+        }
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let keys: Vec<_> = ids.iter().map(|id| offsets::source_partition(&policy.source_alias, id)).collect();
+        let copied = ids.iter().zip(self.stored_offsets.offsets(&keys).await?).filter(|(_, offset)| offset.is_some());
+        let mut topics: Vec<String> = copied.map(|(id, _)| id.topic.to_string()).collect();
+        topics.dedup();
+        Ok(topics)
     }
 
     /// Returns the topics that would be their own remote topics. Copying one would never end. Topic IDs are compared
@@ -161,10 +187,10 @@ impl Discovery for TopicDiscovery {
     /// Leaves out the partitions that are missing in the target cluster, because one of them would block its task.
     async fn discover(&mut self) -> Result<Work> {
         let (mut source, target) = self.replication.list_topics().await?;
-        for topic in self.known.keys().filter(|topic| !source.contains_key(*topic)) {
+        for topic in self.deleted_topics(&source, &target).await? {
             tracing::warn!(topic, "the source topic was deleted or is no longer visible; its remote topic is kept");
         }
-        self.known = source.clone();
+        self.known = Some(source.clone());
         let policy = &self.replication.policy;
         let mut work = Work::default();
         if source.keys().all(|topic| policy.is_heartbeats(topic)) {
