@@ -26,6 +26,7 @@ use connect_converters::json::{JsonConverter, SCHEMA_CONTENT_CONFIG, SCHEMAS_ENA
 use connect_converters::simple_header::{self, SimpleHeaderConverter};
 use connect_gossip::{GossipKeys, TestEndpoint};
 use connect_json::{Json, NameCache};
+use connect_mirror::formats::{Checkpoint, OffsetSync};
 use connect_postgres_cdc::connector::decode_key;
 use connect_postgres_cdc::stream;
 use connect_schema_registry::{avro, json_schema, protobuf};
@@ -73,6 +74,7 @@ pub const ALL: &[Decoder] = &[
     Decoder { name: "replay_progress", decode: replay_progress, allowance: BASE_ALLOWANCE },
     Decoder { name: "history", decode: history, allowance: BASE_ALLOWANCE },
     Decoder { name: "offset_file", decode: offsets, allowance: BASE_ALLOWANCE },
+    Decoder { name: "mirror_topics", decode: mirror_topics, allowance: BASE_ALLOWANCE },
     Decoder { name: "gossip", decode: gossip, allowance: BASE_ALLOWANCE },
     Decoder { name: "properties", decode: settings, allowance: BASE_ALLOWANCE },
     Decoder { name: "pem", decode: pem, allowance: BASE_ALLOWANCE },
@@ -244,6 +246,13 @@ fn history(input: &[u8]) {
 
 fn offsets(input: &[u8]) {
     _ = offset_file::decode(Path::new("connect.offsets"), &Bytes::copy_from_slice(input));
+}
+
+/// The first byte is the length of the key, because keys contain NUL bytes.
+fn mirror_topics(input: &[u8]) {
+    if let Some((key, value)) = input.split_first().and_then(|(length, rest)| rest.split_at_checked((*length).into())) {
+        _ = (OffsetSync::decode(key, value), Checkpoint::decode(key, value));
+    }
 }
 
 /// Treats the input both as a raw datagram and as a message to encrypt (seal) and decrypt (open).

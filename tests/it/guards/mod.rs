@@ -14,6 +14,7 @@
 
 mod access;
 mod leases;
+mod mirror;
 mod records;
 mod sinks;
 mod switches;
@@ -41,7 +42,9 @@ struct Guard {
 }
 
 fn guards() -> impl Iterator<Item = &'static Guard> {
-    records::GUARDS.iter().chain(sinks::GUARDS).chain(table::GUARDS).chain(leases::GUARDS).chain(access::GUARDS)
+    [records::GUARDS, sinks::GUARDS, table::GUARDS, leases::GUARDS, access::GUARDS, mirror::GUARDS]
+        .into_iter()
+        .flatten()
 }
 
 /// The timeout for one test.

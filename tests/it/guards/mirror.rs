@@ -1,0 +1,34 @@
+//! Mutation tests for the built-in MirrorMaker.
+
+use super::Guard;
+
+pub(super) const GUARDS: &[Guard] = &[
+    Guard {
+        name: "a recreated source topic is not read from the offset of its predecessor",
+        file: "plugins/mirror/src/source/task.rs",
+        guard: "_ if partition.is_recreated(topic.id) =>",
+        removed: "_ if partition.is_recreated(topic.id) && false =>",
+        test: "mirror::source::tests::recreated_topic_is_reported_even_if_it_is_longer",
+    },
+    Guard {
+        name: "a mirroring task fails if source records were deleted before it copied them",
+        file: "plugins/mirror/src/source/task.rs",
+        guard: "Some(summary) if self.fails_on_data_loss =>",
+        removed: "Some(summary) if self.fails_on_data_loss && false =>",
+        test: "mirror::source::tests::retention_of_uncopied_records_is_reported",
+    },
+    Guard {
+        name: "a topic is not mirrored back to the cluster that it came from",
+        file: "plugins/mirror/src/source/topics.rs",
+        guard: " && !self.policy.came_from_target(topic)",
+        removed: "",
+        test: "mirror::connector::tests::selected_partitions_are_assigned_in_turn",
+    },
+    Guard {
+        name: "an earlier checkpoint is not kept for a group that has rewound",
+        file: "plugins/mirror/src/checkpoint/history.rs",
+        guard: "previous.upstream <= upstream && ",
+        removed: "",
+        test: "mirror::checkpoint::history::tests::previous_checkpoint_is_kept_only_while_it_is_safe",
+    },
+];
