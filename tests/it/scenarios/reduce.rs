@@ -54,7 +54,8 @@ impl CompareMode {
 
 /// Returns whether every Kafka Connect worker has this plugin class.
 fn is_core(class: &str) -> bool {
-    class.starts_with("org.apache.kafka.connect.") && !class.starts_with("org.apache.kafka.connect.mirror.")
+    class.starts_with("org.apache.kafka.connect.")
+        && (cfg!(feature = "mirror") || !class.starts_with("org.apache.kafka.connect.mirror."))
 }
 
 /// Filters a list of class names or `type class` strings down to the classes that every worker has.
@@ -264,10 +265,7 @@ mod tests {
     fn plugin_list_may_have_extra_but_no_missing_entries() {
         let entry = |class: &str| json!({"class": class, "type": "sink", "version": "1"});
         let body = json!([entry("x.Own"), entry("org.apache.kafka.connect.file.FileStreamSinkConnector")]);
-        let known = json!([
-            "sink org.apache.kafka.connect.file.FileStreamSinkConnector",
-            "source org.apache.kafka.connect.mirror.M"
-        ]);
+        let known = json!(["sink org.apache.kafka.connect.file.FileStreamSinkConnector", "source com.example.Other"]);
         let types = json!({"types": ["sink"]});
         check(CompareMode::Plugins, body.clone(), types.clone(), known, &[]);
         let more = json!(["sink org.apache.kafka.connect.New"]);
