@@ -4,10 +4,16 @@
 //! and uploads them. A [`FileReader`] decodes rows from an [`Input`].
 
 pub mod avro;
+mod compression;
+pub mod infer;
 pub mod parquet;
 mod reader;
+mod stream;
+#[cfg(test)]
+mod testing;
 pub mod text;
 mod writer;
 
+pub use compression::Compression;
 pub use reader::{FileReader, Input, Position, ReadError};
 pub use writer::{FileWriter, WriteError, WriterFactory};
