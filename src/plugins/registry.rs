@@ -106,7 +106,8 @@ impl Registry {
         let schema_registry_plugins = connect_schema_registry::PLUGINS;
         let converters =
             [connect_converters::PLUGINS, connect_converters::headers::PLUGINS, schema_registry_plugins].concat();
-        let connectors = [connect_basic::PLUGINS, JDBC_PLUGINS, CDC_PLUGINS, OBJECT_STORE_PLUGINS, MIRROR_PLUGINS].concat();
+        let connectors =
+            [connect_basic::PLUGINS, JDBC_PLUGINS, CDC_PLUGINS, OBJECT_STORE_PLUGINS, MIRROR_PLUGINS].concat();
         Registry::new([&converters[..], &connectors[..], connect_transforms::PLUGINS].concat())
     }
 

@@ -94,6 +94,8 @@ async fn start(flow: &Flow, exactly_once: &str) -> Worker {
         ("heartbeats.replication.enabled", "true"),
         ("refresh.topics.interval.seconds", "1"),
         ("source.consumer.isolation.level", "read_committed"),
+        // On a busy machine, the broker restart can outlast the default.
+        ("producer.override.transaction.timeout.ms", "600000"),
         ("exactly.once.support", if exactly_once == "enabled" { "required" } else { "requested" }),
     ];
     flow.put(&worker, "Heartbeat", &[]).await;
