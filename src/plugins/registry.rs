@@ -175,7 +175,15 @@ impl Registry {
         let classes =
             self.installed().filter(move |plugin| plugin.factory.category() == category).map(|plugin| &*plugin.class);
         let names = classes.flat_map(move |class| std::iter::once(class).chain(category.aliases(class)));
-        names.filter(move |name| self.find_installed(category, name).is_ok_and(InstalledPlugin::can_run))
+        names.filter(move |name| self.find_installed(category, name).is_ok_and(|plugin| self.advertises(plugin)))
+    }
+
+    /// A built-in class that gives way to JARs is not advertised, so that its connectors stay on the workers that have
+    /// the JAR. If no worker has it, they are assigned to any worker.
+    fn advertises(&self, plugin: &InstalledPlugin) -> bool {
+        let plugin = self.apply_jar_first(plugin, self.runtime);
+        let is_fallback = !plugin.in_jar && self.runtime != PluginRuntime::Native && gives_way_to_jar(&plugin.class);
+        plugin.can_run() && !is_fallback
     }
 
     /// Returns the compiled-in plugins in registration order.

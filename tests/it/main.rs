@@ -41,6 +41,8 @@ mod logins;
 mod mirror;
 mod monitoring;
 mod no_transactions;
+#[cfg(all(feature = "s3", feature = "azure", feature = "hdfs"))]
+mod object_store;
 mod offset_changes;
 mod openapi;
 mod own_worker;
