@@ -1,5 +1,5 @@
-//! Holds the worker's rules for the built-in MirrorMaker connectors. They differ from other built-in connectors in three
-//! ways: Kafka's JARs take precedence, the worker's converters do not apply, and they have Kafka clients of their own.
+//! Holds the worker's rules for the built-in MirrorMaker connectors. They differ from other built-in connectors in two
+//! ways: the worker's converters do not apply, and they have Kafka clients of their own.
 
 use connect_api::{ConnectError, Props};
 use connect_config::WorkerConfig;

@@ -15,7 +15,8 @@ pub const IDENTITY_POLICY: &str = "org.apache.kafka.connect.mirror.IdentityRepli
 const ALIAS_BYTES_MAX: usize = 249;
 
 /// Kafka lists these client settings for each connector, although only their prefixed forms have an effect.
-const SECURITY_SETTINGS: &str = "security.protocol ssl.protocol ssl.provider ssl.cipher.suites ssl.enabled.protocols ssl.keystore.type \
+const SECURITY_SETTINGS: &str = "security.protocol ssl.protocol ssl.provider ssl.cipher.suites \
+    ssl.enabled.protocols ssl.keystore.type \
     ssl.keystore.location ssl.keystore.password ssl.key.password ssl.keystore.key ssl.keystore.certificate.chain \
     ssl.truststore.certificates ssl.truststore.type ssl.truststore.location ssl.truststore.password \
     ssl.keymanager.algorithm ssl.trustmanager.algorithm ssl.endpoint.identification.algorithm \

@@ -56,8 +56,8 @@ impl Discovery for GroupDiscovery {
                     // The task's configuration has the groups in a comma-separated list.
                     Ok(_) if group.is_empty() || group.contains(',') || group.trim() != group => {
                         work.problems.push(format!(
-                            "group {group:?} gets no checkpoints, because its name is empty or has a comma or surrounding \
-                             spaces; rename it or add it to groups.exclude"
+                            "group {group:?} gets no checkpoints, because its name is empty or has a comma or \
+                             surrounding spaces; rename it or add it to groups.exclude"
                         ));
                     }
                     Ok(_) => work.items.push(group.clone()),

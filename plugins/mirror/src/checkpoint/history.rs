@@ -48,8 +48,8 @@ impl SyncHistory {
         self.0 = kept;
     }
 
-    /// Translates a group's offset. `previous` is the group's last checkpoint, which is kept if it is better: the offset
-    /// sync behind it may since have been thinned out or compacted away. Returns `None` if the offset is too old.
+    /// Translates a group's offset. `previous` is the group's last checkpoint, which is kept if it is better: its
+    /// offset sync may since have been thinned out or compacted away. Returns `None` if the offset is too old.
     pub fn translate(&self, upstream: i64, previous: Option<Translation>) -> Option<Translation> {
         let index = self.0.partition_point(|sync| sync.upstream < upstream);
         let (last_consumed, first_unconsumed) = (self.0[..index].last(), self.0.get(index));

@@ -201,7 +201,7 @@ impl Checkpointer {
         Ok(checkpoints.into_iter().flatten().map(record).collect())
     }
 
-    /// Reads more of the earlier checkpoints. They only make translations more precise, so the task can do without them.
+    /// Reads more of the earlier checkpoints. They only make translations more precise, so they are optional.
     async fn load_checkpoints(&mut self) -> Result<()> {
         let Some(reader) = &mut self.earlier_checkpoints else { return Ok(()) };
         let groups = &mut self.groups;

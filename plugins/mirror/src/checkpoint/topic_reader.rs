@@ -26,8 +26,8 @@ impl TopicReader {
         Ok(TopicReader { admin, reader, batch: ReadBatch::default(), topic, is_assigned: false, has_caught_up: false })
     }
 
-    /// Passes the keys and values of the next records to `on_record`. After an error, reading starts over. That includes
-    /// [`BackendError::UnknownPartition`] if the topic does not exist.
+    /// Passes the keys and values of the next records to `on_record`. After an error, reading starts over. That
+    /// includes [`BackendError::UnknownPartition`] if the topic does not exist.
     pub async fn read(
         &mut self,
         wait: Duration,

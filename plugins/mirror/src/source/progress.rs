@@ -120,8 +120,8 @@ impl Progress {
         Some(state.end?.saturating_sub(state.next?).max(0).unsigned_abs())
     }
 
-    /// Queues an offset sync for the last stored record of each partition, so that a group which has consumed everything
-    /// is translated to the end.
+    /// Queues an offset sync for the last stored record of each partition, so that a group which has consumed
+    /// everything is translated to the end.
     pub fn queue_pending_syncs(&mut self) {
         for (index, state) in self.partitions.iter_mut().enumerate() {
             if let Some(sync) = state.pending_sync.take_if(|_| self.syncs.len() < QUEUED_SYNCS_MAX) {

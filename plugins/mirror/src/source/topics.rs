@@ -97,8 +97,8 @@ impl TopicDiscovery {
         })
     }
 
-    /// Returns the topics that have disappeared since the last discovery. For the first one, those are the missing topics
-    /// that have both a remote topic and a stored offset.
+    /// Returns the topics that have disappeared since the last discovery. For the first one, those are the missing
+    /// topics that have both a remote topic and a stored offset.
     pub(super) async fn deleted_topics(&self, source: &Topics, target: &Topics) -> Result<Vec<String>> {
         if let Some(known) = &self.known {
             return Ok(known.keys().filter(|topic| !source.contains_key(*topic)).cloned().collect());
