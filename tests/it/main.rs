@@ -41,6 +41,8 @@ mod logins;
 mod mirror;
 mod monitoring;
 mod no_transactions;
+#[cfg(feature = "object-store")]
+mod object_restore;
 #[cfg(all(feature = "s3", feature = "azure", feature = "hdfs"))]
 mod object_store;
 mod offset_changes;
