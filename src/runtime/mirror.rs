@@ -3,6 +3,7 @@
 
 use connect_api::{ConnectError, Props};
 use connect_config::WorkerConfig;
+use connect_config::connector::{CONNECTOR_VERSION, ConfigInfos};
 use connect_converters::byte_array::CLASS as BYTE_ARRAY_CONVERTER;
 use connect_login::ConfigError;
 use connect_pipeline::{Failure, Phase};
@@ -11,6 +12,7 @@ use crate::plugins::InstalledPlugin;
 use crate::runtime::plugin_runtime::DefaultConverters;
 
 const PACKAGE: &str = "org.apache.kafka.connect.mirror.";
+const CONVERTER_SETTINGS: [&str; 3] = ["key.converter", "value.converter", "header.converter"];
 
 /// The default converters of the built-in connectors, which leave keys, values and headers unchanged.
 pub const DEFAULT_CONVERTERS: DefaultConverters<'static> = [Some((BYTE_ARRAY_CONVERTER, None)); 3];
@@ -23,8 +25,19 @@ pub fn is_built_in(plugin: &InstalledPlugin) -> bool {
 /// Selects [`DEFAULT_CONVERTERS`] where a built-in MirrorMaker connector names no converter.
 pub fn apply_default_converters(plugin: &InstalledPlugin, connector: &mut Props) {
     if is_built_in(plugin) {
-        for setting in ["key.converter", "value.converter", "header.converter"] {
+        for setting in CONVERTER_SETTINGS {
             connector.entry(setting.to_owned()).or_insert_with(|| BYTE_ARRAY_CONVERTER.to_owned());
+        }
+    }
+}
+
+/// Removes the values that a validation result took from the worker. Its converters do not apply, and Kafka's
+/// connectors report none of these values either, because they define the common settings themselves.
+pub fn clear_inherited_values(plugin: &InstalledPlugin, props: &Props, infos: &mut ConfigInfos) {
+    for info in infos.configs.iter_mut().filter(|_| is_built_in(plugin)) {
+        let name = info.value.name.as_str();
+        if (name == CONNECTOR_VERSION || CONVERTER_SETTINGS.contains(&name)) && !props.contains_key(name) {
+            info.value.value = None;
         }
     }
 }

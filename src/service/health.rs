@@ -27,6 +27,7 @@ use super::errors::connector_not_found;
 use super::observe::Gathered;
 use super::{HerderResult, RequestContext};
 use crate::runtime::wall_clock::wall_clock_ms;
+use crate::runtime::{connector_plugin, mirror};
 
 /// Replaces text that may quote a record, for callers who may not see records.
 const WITHHELD: &str = "[withheld: it may contain record content, which needs the records grant]";
@@ -103,6 +104,9 @@ impl RequestContext {
     pub(super) async fn connector_health(&self, caller: &Caller, name: &str) -> HerderResult<ConnectorHealth> {
         let entry = self.state.connector(name).ok_or_else(|| connector_not_found(name))?;
         let mut config = non_null_settings(&entry.config);
+        if let Ok(plugin) = connector_plugin::find(&self.deps.registry, &config) {
+            mirror::apply_default_converters(plugin, &mut config);
+        }
         config.entry("value.converter".into()).or_insert_with(|| self.deps.config.value_converter.class.clone());
         let holders: BTreeSet<&str> =
             self.statuses.tasks(name).map(|(_, status)| &*status.reported.worker_id).collect();

@@ -266,6 +266,7 @@ pub fn validate_blocking(
         can_define_transaction_boundaries,
     };
     let mut infos = validate_connector(described, &props, &null_setting_names(config), &available, worker);
+    mirror::clear_inherited_values(plugin, &props, &mut infos);
     available.validate_java_chain(&props, &mut infos)?;
     // Report a `plugin.runtime` that this worker cannot honour. A malformed value has already been reported by the
     // setting's definition.

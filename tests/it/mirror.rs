@@ -202,7 +202,11 @@ async fn records_offsets_and_heartbeats_reach_the_target() {
         worker.eventually(&format!("{connector} has a lag of {lag}"), has_lag).await;
     }
     assert!(metric(&worker, "held", "kafka_connect_source_task_lag_seconds").await >= Some(5.0));
-    let describe = tokio::process::Command::new(binary()).args(["describe", "held", "--url", worker.url()]).output();
-    let text = String::from_utf8(describe.await.unwrap().stdout).unwrap();
-    assert!(text.contains("lag ") && text.contains("3 records"), "{text}");
+    let is_described = async || {
+        let describe =
+            tokio::process::Command::new(binary()).args(["describe", "held", "--url", worker.url()]).output();
+        let text = String::from_utf8(describe.await.unwrap().stdout).unwrap();
+        text.contains("lag ") && text.contains("3 records") && text.contains("ByteArrayConverter")
+    };
+    worker.eventually("the command line shows the lag and the converter", is_described).await;
 }
