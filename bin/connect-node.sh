@@ -1,6 +1,7 @@
 #!/bin/sh
-# Starts connect-node with the command lines of Kafka's scripts: connect-standalone.sh and connect-distributed.sh are
-# this file under other names. Runs it in the foreground, or with -daemon in the background, as Kafka's scripts do.
+# Starts connect-node with the command lines of Kafka's scripts: connect-standalone.sh, connect-distributed.sh and
+# connect-mirror-maker.sh are this file under other names. Runs it in the foreground, or with -daemon in the background,
+# as Kafka's scripts do.
 #
 # Environment:
 #   CONNECT_NODE_BIN  the program. Without it: connect-node beside this file, then of target/release or target/debug
@@ -18,12 +19,15 @@ command_name=${0##*/}
 case $command_name in
 *standalone*) mode=standalone ;;
 *distributed*) mode=distributed ;;
-*) fail "call it as connect-standalone.sh or connect-distributed.sh" ;;
+*mirror-maker*) mode=mirror ;;
+*) fail "call it as connect-standalone.sh, connect-distributed.sh or connect-mirror-maker.sh" ;;
 esac
 
 usage() {
     if [ "$mode" = standalone ]; then
         echo "USAGE: $0 [-daemon] connect-standalone.properties [connector1.properties connector2.json ...]" >&2
+    elif [ "$mode" = mirror ]; then
+        echo "USAGE: $0 [-daemon] mm2.properties [--clusters ALIAS ...]" >&2
     else
         echo "USAGE: $0 [-daemon] connect-distributed.properties" >&2
     fi
@@ -42,7 +46,7 @@ done
 here=$(cd "$(dirname "$file")" && pwd -P)
 
 daemon=false
-name=connect$(printf '%s' "$mode" | sed 's/^s/S/; s/^d/D/')
+name=connect$(printf '%s' "$mode" | sed 's/^s/S/; s/^d/D/; s/^m/M/')
 while [ $# -gt 0 ]; do
     case $1 in
     -daemon) daemon=true ;;

@@ -80,6 +80,8 @@ pub struct Node {
 enum StorageMode {
     /// In the group's internal topics.
     Cluster,
+    /// Like `Cluster`, for one flow of `connect-node mirror`.
+    MirrorFlow,
     /// In memory, with source offsets in this file.
     Standalone(Arc<FileOffsetStore>),
     /// For a dead letter queue replay: in memory, with offsets in the group's offset topic.
@@ -89,7 +91,7 @@ enum StorageMode {
 impl StorageMode {
     fn into_parts(self) -> (Option<Arc<FileOffsetStore>>, Option<Arc<Replay>>) {
         match self {
-            StorageMode::Cluster => (None, None),
+            StorageMode::Cluster | StorageMode::MirrorFlow => (None, None),
             StorageMode::Standalone(offset_file) => (Some(offset_file), None),
             StorageMode::Replay(replay) => (None, Some(replay)),
         }
@@ -131,6 +133,13 @@ impl Node {
         Node::start_with(config, Some(cluster), StorageMode::Cluster, registry)
     }
 
+    /// Starts the worker of a MirrorMaker flow. Several of them have the same settings, so it takes the first free
+    /// ports from the configured ones upwards. Its REST API is read-only unless the settings define users or roles.
+    #[doc(hidden)]
+    pub fn start_mirror_flow(config: WorkerConfig, registry: Registry) -> Result<Node> {
+        Node::start_with(config, None, StorageMode::MirrorFlow, registry)
+    }
+
     /// Starts a standalone worker. Its internal topics are in memory, and its source offsets are in a file that it
     /// locks exclusively.
     #[doc(hidden)]
@@ -163,9 +172,9 @@ impl Node {
         check_converters(&config, &registry)?;
         let certificates = ListenerCertificates::read(&mut config.rest)?;
         let access_files = AccessFiles::load(&config.rest)?;
-        let listeners = listeners::listen_all(&config)?;
+        let listeners = open_listeners(&mut config, &mode, &access_files)?;
         let address = listeners.first().context("`listeners` must not be empty")?.socket.local_addr()?;
-        let is_distributed = matches!(mode, StorageMode::Cluster);
+        let is_distributed = matches!(mode, StorageMode::Cluster | StorageMode::MirrorFlow);
         let has_peers = is_distributed && !connect_backend::is_single_process(&config.bootstrap_servers);
         let identity = listeners::advertised_identity(&config, &listeners, has_peers)?;
         let metrics = Metrics::new();
@@ -266,7 +275,16 @@ impl Node {
         !self.actors.is_finished()
     }
 
-    async fn wait_until_stopped(&self) {
+    /// Waits until the worker has begun to shut down, or has stopped.
+    #[cfg(feature = "mirror")]
+    pub(crate) async fn wait_until_stopping(&self) {
+        tokio::select! {
+            () = self.shutdown.requested() => {}
+            () = self.wait_until_stopped() => {}
+        }
+    }
+
+    pub(crate) async fn wait_until_stopped(&self) {
         let mut alive = self.alive.clone();
         // No value is ever sent, so this waits for the channel to close.
         while alive.changed().await.is_ok() {}
@@ -306,6 +324,15 @@ fn log_config_notices(config: &WorkerConfig) {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
+}
+
+fn open_listeners(config: &mut WorkerConfig, mode: &StorageMode, access: &AccessFiles) -> Result<Vec<BoundListener>> {
+    if !matches!(mode, StorageMode::MirrorFlow) {
+        return listeners::listen_all(config);
+    }
+    let listeners = listeners::listen_on_free_ports(config)?;
+    access::restrict_if_open(&access.control, &config.rest, &listeners)?;
+    Ok(listeners)
 }
 
 /// Returns the backend for data topics and the backend for internal topics, which may be the same.
@@ -408,7 +435,9 @@ fn start_actors(
     stopped: StopReasonCell,
 ) -> Result<(JoinHandle<()>, watch::Receiver<()>)> {
     let (alive_sender, alive) = watch::channel(());
+    let caller_span = tracing::Span::current();
     let actors = thread::Builder::new().name("actors".into()).spawn(move || {
+        let _caller = caller_span.entered();
         // Dropped when the thread finishes, even if it panics.
         let _alive_sender = alive_sender;
         run_actors(deps, shared, stopped);

@@ -4,6 +4,8 @@ pub mod dlq;
 mod doctor;
 pub mod evict;
 pub mod hand_back;
+#[cfg(feature = "mirror")]
+mod mirror;
 pub mod plugin_table;
 pub(crate) mod program;
 pub mod quickstart;

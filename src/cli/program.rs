@@ -20,6 +20,8 @@ use crate::cli::dlq;
 use crate::cli::doctor;
 use crate::cli::evict;
 use crate::cli::hand_back;
+#[cfg(feature = "mirror")]
+use crate::cli::mirror;
 use crate::cli::plugin_table;
 use crate::cli::quickstart;
 use crate::cli::standalone;
@@ -48,7 +50,7 @@ const INVALID_GROUP_CONFIG: &str =
     "this command needs the configuration of the group's workers, but this is not a valid worker configuration";
 
 /// How error messages refer to the setting that selects a worker's port.
-const LISTENERS_SETTING: &str = "the `listeners` setting";
+pub(super) const LISTENERS_SETTING: &str = "the `listeners` setting";
 
 /// The PID of a container's init process. Linux does not terminate that process on a signal that it has no handler for.
 const INIT_PID: u32 = 1;
@@ -87,6 +89,9 @@ enum Command {
         /// Connector configurations, one per file: a properties file, or JSON in the format of POST /connectors.
         connectors: Vec<PathBuf>,
     },
+    /// Copy topics between Kafka clusters, like Kafka's connect-mirror-maker.sh and with the same file. No Java needed.
+    #[cfg(feature = "mirror")]
+    Mirror(mirror::Arguments),
     #[command(flatten)]
     Operate(connect_commands::Command),
     /// Check a running cluster, a worker configuration before its first start, or a migration from Java workers.
@@ -123,6 +128,8 @@ impl Command {
     fn handles_signals(&self) -> bool {
         match self {
             Command::Distributed { .. } | Command::Standalone { .. } | Command::Quickstart(_) => true,
+            #[cfg(feature = "mirror")]
+            Command::Mirror(arguments) => !arguments.hand_back,
             Command::Dlq(arguments) => arguments.starts_worker(),
             _ => false,
         }
@@ -185,6 +192,8 @@ impl Program {
                 logging::init_for_worker(filter.as_deref())?;
                 self.run_standalone(&worker_properties, &connectors)
             }
+            #[cfg(feature = "mirror")]
+            Command::Mirror(arguments) => self.run_mirror(&arguments, filter.as_deref()),
             Command::Leave { hand_back: _, worker_properties } => {
                 logging::init(filter.as_deref().or(Some("warn")))?;
                 let config = read_group_config(worker_properties.as_deref())?;
@@ -253,6 +262,18 @@ impl Program {
         connectors.outcome().and(result)
     }
 
+    #[cfg(feature = "mirror")]
+    fn run_mirror(self, arguments: &mirror::Arguments, filter: Option<&str>) -> Result<()> {
+        if arguments.hand_back {
+            logging::init(filter.or(Some("warn")))?;
+            return mirror::hand_back(arguments, &self.registry);
+        }
+        logging::init_for_worker(filter)?;
+        let settings = arguments.mm2_properties.display();
+        tracing::info!(version = self.version, %settings, "starting {}", self.name);
+        mirror::run(arguments, &self.registry)
+    }
+
     /// Logs the version and the main settings at startup.
     fn log_startup(&self, bootstrap_servers: &str, group: Option<&str>, config_file: Option<&Path>) {
         let settings = config_file.map_or("the environment".into(), Path::to_string_lossy);
@@ -295,7 +316,7 @@ fn exit_on_signals() -> io::Result<()> {
 }
 
 /// Adds a remedy to an error from binding the REST listener. `setting` names the option that selects the port.
-fn add_listen_hint(error: anyhow::Error, setting: &str) -> anyhow::Error {
+pub(super) fn add_listen_hint(error: anyhow::Error, setting: &str) -> anyhow::Error {
     let text = error.to_string();
     // Errors for other listeners already name their own settings.
     if !text.contains("cannot listen on") || text.contains("cluster.listener") {
@@ -320,7 +341,7 @@ fn add_listen_hint(error: anyhow::Error, setting: &str) -> anyhow::Error {
 }
 
 /// Opens a worker's backend for a command that does not start a worker.
-fn open_worker_backend(config: &WorkerConfig) -> Result<Arc<dyn backend::Backend>> {
+pub(super) fn open_worker_backend(config: &WorkerConfig) -> Result<Arc<dyn backend::Backend>> {
     logins::enable_for_worker(config)?;
     Ok(backend::open(&config.bootstrap_servers, &clients::connection_settings(config)?)?)
 }
@@ -393,7 +414,7 @@ fn ignore_broken_pipe(outcome: Result<()>) -> Result<()> {
 
 /// Prints a message about a completed action. Write errors are ignored, because the action has happened even if the
 /// pipe is closed.
-fn print_line(message: &str) {
+pub(super) fn print_line(message: &str) {
     drop(writeln!(io::stdout(), "{message}"));
 }
 

@@ -1,5 +1,6 @@
 //! Loads the access file and the users files, and reloads them when they change.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail};
 use connect_access::oidc::{self, Issuer};
 use connect_access::settings::AllowedPaths;
-use connect_access::{AccessControl, InvalidEntry, Rules, Users};
+use connect_access::{ANONYMOUS, AccessControl, InvalidEntry, Rules, Users};
 use connect_config::worker::rest::{Authentication, ClientAuth, OidcConfig, RestConfig, password_file};
 use connect_config::{environment, settings_file, text};
 use futures_util::FutureExt;
@@ -189,11 +190,35 @@ impl WatchedFile {
     }
 }
 
+/// Makes a REST API without users or roles read-only. If other machines can reach it, only its health and metrics
+/// remain.
+pub(super) fn restrict_if_open(
+    control: &AccessControl,
+    config: &RestConfig,
+    listeners: &[BoundListener],
+) -> Result<()> {
+    if control.has_roles() || config.access.users_file.is_some() || config.authentication != Authentication::Open {
+        return Ok(());
+    }
+    let role = if public_address(listeners).is_some() { "monitor" } else { "view" };
+    let rules = Rules::parse(&[(ANONYMOUS.to_owned(), role.to_owned())].into());
+    control.set_rules(rules.map_err(|invalid| anyhow!(invalid.reason))?);
+    tracing::info!(
+        "clients of the REST API have the role {role}; set access.file to allow more (docs/guides/mirror.md)"
+    );
+    Ok(())
+}
+
+/// Returns the address of a listener that other machines can reach.
+fn public_address(listeners: &[BoundListener]) -> Option<SocketAddr> {
+    let mut addresses = listeners.iter().filter_map(|listener| listener.socket.local_addr().ok());
+    addresses.find(|address| !address.ip().to_canonical().is_loopback())
+}
+
 /// Warns if other machines can reach a REST API that has no roles.
 pub(super) fn warn_if_unrestricted(control: &AccessControl, listeners: &[BoundListener]) {
-    let mut addresses = listeners.iter().filter_map(|listener| listener.socket.local_addr().ok());
     if !control.has_roles()
-        && let Some(address) = addresses.find(|address| !address.ip().to_canonical().is_loopback())
+        && let Some(address) = public_address(listeners)
     {
         tracing::warn!(
             %address,

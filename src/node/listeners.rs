@@ -15,6 +15,9 @@ use connect_config::worker::{Listener, MetricsListener, RestListener, Scheme};
 /// The listen backlog. The kernel also caps it at `net.core.somaxconn`.
 const BACKLOG: i32 = 4096;
 
+/// How many ports a search for a free one may skip.
+const SKIPPED_PORTS_MAX: usize = 1000;
+
 /// A bound REST listener.
 pub struct BoundListener {
     pub socket: TcpListener,
@@ -31,6 +34,24 @@ pub fn listen_all(config: &WorkerConfig) -> Result<Vec<BoundListener>> {
         socket.map(|socket| BoundListener { socket, scheme: *scheme, endpoints })
     };
     with_endpoints(config).into_iter().map(open).collect()
+}
+
+/// Like [`listen_all`], but while a port is in use, adds one to the ports of `listeners` in `config`. The advertised
+/// port and the ports for metrics follow them.
+pub fn listen_on_free_ports(config: &mut WorkerConfig) -> Result<Vec<BoundListener>> {
+    let is_in_use = |error: &io::Error| error.kind() == io::ErrorKind::AddrInUse;
+    for _ in 0..SKIPPED_PORTS_MAX {
+        match listen_all(config) {
+            Err(error) if error.downcast_ref().is_some_and(is_in_use) => {}
+            result => return result,
+        }
+        let rest = config.listeners.iter_mut().map(|listener| &mut listener.address.port);
+        let metrics = config.metrics_listeners.iter_mut().map(|listener| &mut listener.address.port);
+        for port in rest.chain(metrics).chain(&mut config.rest_advertised_port).filter(|port| **port != 0) {
+            *port = port.saturating_add(1);
+        }
+    }
+    listen_all(config)
 }
 
 /// Binds the listeners that replace a Java worker's metrics exporter. A failure is only logged, because the same

@@ -103,15 +103,20 @@ impl Signals {
 
     /// See [`Node::run_until_signal`].
     pub(crate) fn run(self, node: Node) -> Result<()> {
-        let Signals { runtime, mut streams } = self;
-        let shutdown_timeout = node.graceful_timeout + EXTRA_SHUTDOWN_TIME;
-        runtime.block_on(wait_for_shutdown(
-            async || streams.next().await,
-            node.wait_until_stopped(),
-            &node.shutdown,
-            shutdown_timeout,
-        ))?;
+        self.wait(node.wait_until_stopped(), &node.shutdown, node.graceful_timeout)?;
         node.wait()
+    }
+
+    /// Runs `ended`, and requests `shutdown` when a signal arrives. Fails if the process must exit without waiting.
+    pub(crate) fn wait(
+        self,
+        ended: impl Future<Output = ()>,
+        shutdown: &Shutdown,
+        graceful_timeout: Duration,
+    ) -> Result<()> {
+        let Signals { runtime, mut streams } = self;
+        let shutdown_timeout = graceful_timeout + EXTRA_SHUTDOWN_TIME;
+        runtime.block_on(wait_for_shutdown(async || streams.next().await, ended, shutdown, shutdown_timeout))
     }
 }
 

@@ -42,6 +42,18 @@ pub fn clear_inherited_values(plugin: &InstalledPlugin, props: &Props, infos: &m
     }
 }
 
+/// The entry in [`WorkerConfig::props`] that lists the brokers from [`trust_brokers`]. It is not a setting for users.
+#[cfg(feature = "mirror")]
+const TRUSTED_BROKERS: &str = "(brokers of the mirror flow)";
+
+/// Exempts the clients of these brokers from [`check_logins`]. The file of `connect-node mirror` comes from the
+/// operator, so the logins in it are as trusted as a worker's own.
+#[cfg(feature = "mirror")]
+pub fn trust_brokers<'a>(worker: &mut WorkerConfig, brokers: impl IntoIterator<Item = &'a str>) {
+    let trusted = worker.props.entry(TRUSTED_BROKERS.to_owned()).or_default();
+    trusted.extend(brokers.into_iter().flat_map(|broker| [broker, ","]));
+}
+
 /// Applies the rules for connectors' logins to the clients of a built-in MirrorMaker connector or task.
 #[cfg(feature = "mirror")]
 pub fn check_logins(worker: &WorkerConfig, plugin: &InstalledPlugin, props: &Props) -> Result<(), ConfigError> {
@@ -49,7 +61,11 @@ pub fn check_logins(worker: &WorkerConfig, plugin: &InstalledPlugin, props: &Pro
         return Ok(());
     }
     let logins = crate::logins::WorkerLogins::new(worker);
+    let trusted = worker.props.get(TRUSTED_BROKERS).map(|brokers| brokers.split(',').collect());
     connect_mirror::clients::ClientProps::all(props).try_for_each(|client| {
+        if trusted.as_ref().is_some_and(|trusted| connect_config::worker::brokers(&client.props).is_subset(trusted)) {
+            return Ok(());
+        }
         // These clients inherit nothing, so the connector has chosen all of their settings.
         let checked = logins.check(&worker.client, &client.props, &client.props);
         checked.map_err(|error| ConfigError { setting: client.full_name(&error.setting), ..error })

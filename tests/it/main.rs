@@ -39,6 +39,8 @@ mod loggers;
 mod logins;
 #[cfg(feature = "mirror")]
 mod mirror;
+#[cfg(feature = "mirror")]
+mod mirror_command;
 mod monitoring;
 mod no_transactions;
 #[cfg(feature = "object-store")]

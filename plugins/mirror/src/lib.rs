@@ -12,6 +12,7 @@ mod background;
 mod checkpoint;
 pub mod clients;
 mod connector;
+pub mod dedicated;
 mod definition;
 mod filter;
 pub mod formats;

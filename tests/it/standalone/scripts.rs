@@ -24,6 +24,7 @@ fn invalid_command_lines_are_rejected() {
         ("connect-standalone", &["-daemon"], "connector1.properties"),
         ("connect-distributed.sh", &["a.properties", "b.properties"], "/no/such/program"),
         ("connect-distributed", &["--help"], "USAGE"),
+        ("connect-mirror-maker.sh", &["-daemon"], "mm2.properties [--clusters"),
         ("connect-standalone.sh", &["-x", "a.properties"], "unknown option -x"),
         ("connect-standalone.sh", &["a.properties"], "/no/such/program"),
         ("connect-node.sh", &["a.properties"], "connect-standalone.sh"),
