@@ -40,12 +40,17 @@ const JDBC_PLUGINS: &[Plugin] = &[];
 const CDC_PLUGINS: &[Plugin] = connect_postgres_cdc::PLUGINS;
 #[cfg(not(feature = "changes"))]
 const CDC_PLUGINS: &[Plugin] = &[];
+/// The MirrorMaker connectors, if the feature is enabled.
+#[cfg(feature = "mirror")]
+const MIRROR_PLUGINS: &[Plugin] = connect_mirror::PLUGINS;
+#[cfg(not(feature = "mirror"))]
+const MIRROR_PLUGINS: &[Plugin] = &[];
 /// The object store connectors, if the feature is enabled.
 #[cfg(feature = "object-store")]
 const OBJECT_STORE_PLUGINS: &[Plugin] = connect_object_store::PLUGINS;
 #[cfg(not(feature = "object-store"))]
 const OBJECT_STORE_PLUGINS: &[Plugin] = &[];
-/// Built-in classes that give way to JARs, unless `plugin.runtime=native` is set.
+/// The object store classes that give way to JARs.
 #[cfg(feature = "object-store")]
 const JAR_FIRST_CLASS_NAMES: &[&str] = connect_object_store::JAR_FIRST_CLASS_NAMES;
 #[cfg(not(feature = "object-store"))]
@@ -101,7 +106,8 @@ impl Registry {
         let schema_registry_plugins = connect_schema_registry::PLUGINS;
         let converters =
             [connect_converters::PLUGINS, connect_converters::headers::PLUGINS, schema_registry_plugins].concat();
-        let connectors = [connect_basic::PLUGINS, JDBC_PLUGINS, CDC_PLUGINS, OBJECT_STORE_PLUGINS].concat();
+        let connectors =
+            [connect_basic::PLUGINS, JDBC_PLUGINS, CDC_PLUGINS, OBJECT_STORE_PLUGINS, MIRROR_PLUGINS].concat();
         Registry::new([&converters[..], &connectors[..], connect_transforms::PLUGINS].concat())
     }
 
@@ -339,7 +345,7 @@ impl Registry {
 
 /// Returns whether a built-in class gives way to a JAR, unless `plugin.runtime=native` is set.
 fn gives_way_to_jar(class: &str) -> bool {
-    JAR_FIRST_CLASS_NAMES.contains(&class)
+    JAR_FIRST_CLASS_NAMES.contains(&class) || MIRROR_PLUGINS.iter().any(|plugin| plugin.class == class)
 }
 
 /// Returns `found`, or searches `plugins` if the name was unknown.

@@ -20,6 +20,7 @@ use crate::runtime::clients;
 use crate::runtime::connector_plugin::{self, jar_implementation};
 use crate::runtime::connector_runner;
 use crate::runtime::deps::Deps;
+use crate::runtime::mirror;
 use crate::runtime::plugin_runtime::{ChainReason, PluginSelection, select};
 use crate::runtime::references;
 use crate::runtime::sink_groups::may_be_sink;
@@ -211,6 +212,11 @@ fn check_logins(deps: &Deps, props: &Props, checked: &mut ConfigInfos) {
             checked.replace_errors(&error.setting, vec![error.to_string()]);
         }
     }
+    if let Ok(plugin) = connector_plugin::find(&deps.registry, props)
+        && let Err(error) = mirror::check_logins(&deps.config, plugin, props)
+    {
+        checked.replace_errors(&error.setting, vec![error.to_string()]);
+    }
 }
 
 /// Returns the worker settings that validation depends on.
@@ -260,6 +266,7 @@ pub fn validate_blocking(
         can_define_transaction_boundaries,
     };
     let mut infos = validate_connector(described, &props, &null_setting_names(config), &available, worker);
+    mirror::clear_inherited_values(plugin, &props, &mut infos);
     available.validate_java_chain(&props, &mut infos)?;
     // Report a `plugin.runtime` that this worker cannot honour. A malformed value has already been reported by the
     // setting's definition.

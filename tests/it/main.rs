@@ -37,6 +37,10 @@ mod limits;
 mod listeners;
 mod loggers;
 mod logins;
+#[cfg(feature = "mirror")]
+mod mirror;
+#[cfg(feature = "mirror")]
+mod mirror_command;
 mod monitoring;
 mod no_transactions;
 #[cfg(feature = "object-store")]
