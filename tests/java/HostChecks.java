@@ -13,6 +13,8 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
+import java.util.Random;
 import java.util.concurrent.ExecutionException;
 
 import javax.net.ssl.SSLHandshakeException;
@@ -40,11 +42,36 @@ public final class HostChecks {
         blame();
         records();
         zeroTimeoutIsIgnored();
+        inFlightBehavesLikeMap();
         System.out.println("done");
     }
 
     private static void check(boolean holds, Object what) {
         if (!holds) System.out.println("failed: " + what);
+    }
+
+    /** Adds numbers with gaps, and removes them out of order, twice, or without having added them. */
+    private static void inFlightBehavesLikeMap() {
+        InFlight<Long> actual = new InFlight<>();
+        Map<Long, Long> expected = new HashMap<>();
+        Random random = new Random(1);
+        // The numbers pass the range of an int.
+        long next = Integer.MAX_VALUE - 5_000L;
+        for (int round = 0; round < 100; round++) {
+            for (int i = random.nextInt(5 * round + 1); i > 0; i--) {
+                next += random.nextInt(100) == 0 ? 200 : 1;
+                actual.add(next, next);
+                expected.put(next, next);
+            }
+            for (int i = 0; i < 500; i++) {
+                long number = next + 100 - random.nextInt(2_000);
+                check(Objects.equals(actual.remove(number), expected.remove(number)), "in flight: " + number);
+            }
+            if (round % 10 == 9) {
+                expected.forEach((number, value) -> check(value.equals(actual.remove(number)), "left: " + number));
+                expected.clear();
+            }
+        }
     }
 
     // ---- whose fault an exception is ----
@@ -170,7 +197,7 @@ public final class HostChecks {
         int size = 8 + 8 + 1 + 4 + 4 + (value == null ? 0 : value.length) + 4;
         Out frame = new Out().clear().i32(1).text("orders").i32(3).i32(1).i32(-1).i32(size);
         ByteBuffer payload = frame.i64(7).i64(1234).u8(1).bytes((byte[]) null).bytes(value).i32(0).part();
-        try (Chain<SinkRecord> chain = new Chain<>(new Loaders(), new Settings(all), new Meters(Map.of()))) {
+        try (Chain<SinkRecord> chain = new Chain<>(null, new Loaders(), new Settings(all), new Meters(Map.of()))) {
             return new SinkRecords(chain, null).read(new In(payload)).get(0);
         }
     }

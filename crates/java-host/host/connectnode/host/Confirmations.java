@@ -2,8 +2,6 @@ package connectnode.host;
 
 import java.lang.reflect.Method;
 import java.util.ArrayDeque;
-import java.util.HashMap;
-import java.util.Map;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.TimeUnit;
 
@@ -37,7 +35,9 @@ final class Confirmations {
         /** Where transformations have sent it; null where they have dropped it. */
         private final String topic;
         private final int bytes;
-        private RecordMetadata metadata;
+        /** Negative if the record was dropped, or if the worker continues without it. */
+        private int partition = -1;
+        private long offset;
         private boolean done;
 
         Entry(SourceRecord record, String topic, int bytes) {
@@ -47,20 +47,26 @@ final class Confirmations {
             done = topic == null;
         }
 
-        /** Below zero: the worker goes on without the record, as if it were dropped. */
         void acknowledge(int partition, long offset) {
-            if (partition >= 0) {
-                long timestamp = record.timestamp() == null ? -1 : record.timestamp();
-                metadata = new RecordMetadata(new TopicPartition(topic, partition), offset, 0, timestamp, -1, -1);
-            }
+            this.partition = partition;
+            this.offset = offset;
             done = true;
+        }
+
+        /** Built only for the call, so that the lock is not held for it and the collector never has to copy it. */
+        RecordMetadata metadata() {
+            if (partition < 0) {
+                return null;
+            }
+            long timestamp = record.timestamp() == null ? -1 : record.timestamp();
+            return new RecordMetadata(new TopicPartition(topic, partition), offset, 0, timestamp, -1, -1);
         }
     }
 
     private final SourceTask task;
     private final ExecutorService thread = Threads.turns("commitRecord");
     private final ArrayDeque<Entry> inOrder = new ArrayDeque<>();
-    private final Map<Long, Entry> sent = new HashMap<>();
+    private final InFlight<Entry> sent = new InFlight<>();
     private long bytes;
     private boolean closed;
     /** How many calls have ended, whether one more is under way, and since when. */
@@ -91,7 +97,7 @@ final class Confirmations {
 
     synchronized void sent(long number, SourceRecord record, String topic, int size) {
         Entry entry = new Entry(record, topic, size + ENTRY_BYTES);
-        sent.put(number, entry);
+        sent.add(number, entry);
         add(entry);
     }
 
@@ -126,7 +132,7 @@ final class Confirmations {
     private void confirm() {
         for (Entry entry = next(); entry != null; entry = next()) {
             try {
-                task.commitRecord(entry.record, entry.metadata);
+                task.commitRecord(entry.record, entry.metadata());
             } catch (Throwable error) {
                 // As in Kafka's worker: the record is in Kafka, and the task goes on.
                 Failure.haltIfBroken(error);

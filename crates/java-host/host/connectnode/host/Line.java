@@ -3,6 +3,7 @@ package connectnode.host;
 import java.io.EOFException;
 import java.io.IOException;
 import java.net.StandardProtocolFamily;
+import java.net.StandardSocketOptions;
 import java.net.UnixDomainSocketAddress;
 import java.nio.ByteBuffer;
 import java.nio.channels.SocketChannel;
@@ -19,6 +20,11 @@ import org.apache.kafka.connect.errors.ConnectException;
  */
 final class Line implements AutoCloseable {
     private static final String PROTOCOL = "1";
+    /**
+     * The requested size of the socket's send buffer; the OS may cap it. A batch that fits is written without waiting
+     * for the worker. Memory is used only while data is buffered.
+     */
+    private static final int SEND_BUFFER_BYTES = 1 << 20;
 
     private final SocketChannel channel;
     private final ByteBuffer head = Buffers.allocate(5);
@@ -27,6 +33,7 @@ final class Line implements AutoCloseable {
     /** Connects and says hello. The control line has the number 0. */
     Line(Path socket, int number) throws IOException {
         channel = SocketChannel.open(StandardProtocolFamily.UNIX);
+        channel.setOption(StandardSocketOptions.SO_SNDBUF, SEND_BUFFER_BYTES);
         channel.connect(UnixDomainSocketAddress.of(socket));
         Map<String, String> about = new LinkedHashMap<>();
         about.put("protocol", PROTOCOL);
