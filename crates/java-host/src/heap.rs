@@ -1,8 +1,8 @@
 //! Chooses the default heap options of a JVM.
 
-use std::fs;
 use std::path::Path;
 use std::sync::LazyLock;
+use std::{fs, iter};
 
 const MIB: u64 = 1 << 20;
 
@@ -15,7 +15,22 @@ const USUAL_HEAP_MIB: u64 = 256;
 /// The default initial heap size. The JVM does not start with a lower maximum.
 const MIN_HEAP_MIB: u64 = 64;
 
-/// The collector of a shared JVM. Unlike the serial collector, G1 shrinks the heap without a full collection, which
+/// The default collector. It enlarges the young generation while collections take too much time, so a quiet connector
+/// stays small and a busy one is fast. The serial collector sizes it by the live data alone, and spends a third of a
+/// busy connector's CPU time on copying the records in flight. G1 needs more memory and more CPU time.
+const PARALLEL: &str = "-XX:+UseParallelGC";
+
+/// Options for [`PARALLEL`], each with the text of the configured options that replace it.
+const PARALLEL_OPTIONS: [(&str, &str); 3] = [
+    // A worker may run many JVMs, and each would otherwise start a thread per core.
+    ("-XX:ParallelGCThreads=1", "ParallelGCThreads"),
+    // Grow until collections take 5% of the time. The JVM's default of 1% would nearly always use the maximum size.
+    ("-XX:GCTimeRatio=19", "GCTimeRatio"),
+    // Grow by a fifth per collection instead of doubling, so that a plugin's startup does not count as load.
+    ("-XX:YoungGenerationSizeSupplement=0", "YoungGenerationSizeSupplement"),
+];
+
+/// The collector of a shared JVM. Unlike the default collector, G1 shrinks the heap without a full collection, which
 /// would pause every connector.
 const G1: &str = "-XX:+UseG1GC";
 
@@ -68,15 +83,27 @@ fn memory_limit(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     mounts.lines().filter_map(limit_of_mount).min()
 }
 
+/// Returns the garbage collector options for a JVM whose `configured` options select no collector.
+pub fn default_collector_options(configured: &[&str]) -> Vec<&'static str> {
+    iter::once(PARALLEL).chain(unless_configured(PARALLEL_OPTIONS, configured)).collect()
+}
+
+fn unless_configured<const N: usize>(
+    defaults: [(&'static str, &'static str); N],
+    configured: &[&str],
+) -> impl Iterator<Item = &'static str> {
+    let is_configured =
+        |text: &str| configured.iter().any(|option| option.starts_with("-XX:") && option.contains(text));
+    defaults.into_iter().filter(move |(_, text)| !is_configured(text)).map(|(option, _)| option)
+}
+
 /// Returns the garbage collector options to add for a shared JVM. `configured` has all options that the user set, and
 /// `collector` is the one among them that selects the collector.
 pub fn shared_jvm_options(configured: &[&str], collector: Option<&str>) -> Vec<String> {
     if collector.is_some_and(|collector| collector != G1) {
         return Vec::new();
     }
-    let is_configured =
-        |text: &str| configured.iter().any(|option| option.starts_with("-XX:") && option.contains(text));
-    let shrink = SHRINK_OPTIONS.into_iter().filter(|(_, text)| !is_configured(text)).map(|(option, _)| option);
+    let shrink = unless_configured(SHRINK_OPTIONS, configured);
     collector.is_none().then_some(G1).into_iter().chain(shrink).map(str::to_owned).collect()
 }
 
@@ -123,6 +150,13 @@ mod tests {
         assert_eq!(limit(groups, &mounts("/docker/abc"), &[(top, "500")]), Some(500));
         let host = [(top, "9223372036854771712"), ("/sys/fs/cgroup/memory/docker/abc/memory.limit_in_bytes", "600")];
         assert_eq!(limit(groups, &mounts("/"), &host), Some(600));
+    }
+
+    #[test]
+    fn configured_options_replace_defaults_of_parallel_collector() {
+        let (threads, growth) = ("-XX:ParallelGCThreads=1", "-XX:YoungGenerationSizeSupplement=0");
+        assert_eq!(default_collector_options(&["-DGCTimeRatio=1"]), [PARALLEL, threads, "-XX:GCTimeRatio=19", growth]);
+        assert_eq!(default_collector_options(&["-XX:GCTimeRatio=4"]), [PARALLEL, threads, growth]);
     }
 
     #[test]

@@ -47,12 +47,9 @@ const CONFLICTING_HEAP_OPTIONS: [&str; 7] = ["-Xmn", "-XX:NewSize", "@", "-XX:VM
 /// the maximum is below the initial size. For example, the worker sets `-Xms2g` and the connector sets `-Xmx1g`.
 const SMALL_INITIAL_HEAP: &str = "-Xms16m";
 
-/// The default garbage collector, chosen because it uses the least memory.
-const DEFAULT_COLLECTOR: &str = "-XX:+UseSerialGC";
-
 /// Options that select a garbage collector. The JVM does not start if it is given two.
 const COLLECTORS: [&str; 6] = [
-    DEFAULT_COLLECTOR,
+    "-XX:+UseSerialGC",
     "-XX:+UseParallelGC",
     "-XX:+UseG1GC",
     "-XX:+UseZGC",
@@ -309,7 +306,8 @@ fn all_options<'a>(from_env: &[String], from_worker: &'a [String], from_connecto
     let env_has_collector = from_env.iter().any(|option| COLLECTORS.contains(&option.as_str()));
     let collector = configured_options().rfind(|option| COLLECTORS.contains(option));
     if collector.is_none() && !env_has_collector {
-        options.push(DEFAULT_COLLECTOR);
+        let configured: Vec<&str> = from_env.iter().map(String::as_str).chain(configured_options()).collect();
+        options.extend(heap::default_collector_options(&configured));
     }
     if initial_heap_source.or(max_heap_source).is_none() {
         options.extend(last_source(&CONFLICTING_HEAP_OPTIONS).is_none().then_some(DEFAULT_INITIAL_HEAP));
@@ -338,18 +336,25 @@ mod tests {
 
     use super::*;
 
+    fn with_defaults(expected: &str) -> String {
+        let collector = heap::default_collector_options(&[]).join(" ");
+        expected.replace("DEFAULT_HEAP", heap::default_max_heap()).replace("DEFAULT_GC", &collector)
+    }
+
     #[test]
     fn later_options_win_and_only_one_collector_is_passed() {
         let defaults = ["-Xshare:auto", "-XX:+ExitOnOutOfMemoryError"];
         for (worker, connector, expected) in [
-            ("", "", "-XX:+UseSerialGC -XX:InitialHeapSize=64m DEFAULT_HEAP"),
-            ("-Da=1", "-Da=2", "-XX:+UseSerialGC -XX:InitialHeapSize=64m DEFAULT_HEAP -Da=1 -Da=2"),
-            ("", "-Xmn128m", "-XX:+UseSerialGC DEFAULT_HEAP -Xmn128m"),
-            ("-Xmx1g", "-Xmx2g", "-XX:+UseSerialGC -Xmx1g -Xmx2g"),
-            ("-XX:MaxRAMPercentage=50", "", "-XX:+UseSerialGC -XX:MaxRAMPercentage=50"),
-            ("-Xms2g -Xmx2g", "", "-XX:+UseSerialGC -Xms2g -Xmx2g"),
-            ("-Xms2g -Xmx2g", "-Xmx1g", "-XX:+UseSerialGC -Xms2g -Xmx2g -Xmx1g -Xms16m"),
-            ("-Xms2g -Xmx2g", "-Xms1g -Xmx1g", "-XX:+UseSerialGC -Xms2g -Xmx2g -Xms1g -Xmx1g"),
+            ("", "", "DEFAULT_GC -XX:InitialHeapSize=64m DEFAULT_HEAP"),
+            ("-Da=1", "-Da=2", "DEFAULT_GC -XX:InitialHeapSize=64m DEFAULT_HEAP -Da=1 -Da=2"),
+            ("", "-Xmn128m", "DEFAULT_GC DEFAULT_HEAP -Xmn128m"),
+            ("-Xmx1g", "-Xmx2g", "DEFAULT_GC -Xmx1g -Xmx2g"),
+            ("-XX:MaxRAMPercentage=50", "", "DEFAULT_GC -XX:MaxRAMPercentage=50"),
+            ("-Xms2g -Xmx2g", "", "DEFAULT_GC -Xms2g -Xmx2g"),
+            ("-Xms2g -Xmx2g", "-Xmx1g", "DEFAULT_GC -Xms2g -Xmx2g -Xmx1g -Xms16m"),
+            ("-Xms2g -Xmx2g", "-Xms1g -Xmx1g", "DEFAULT_GC -Xms2g -Xmx2g -Xms1g -Xmx1g"),
+            ("-Xmx1g", "-XX:+UseSerialGC", "-Xmx1g -XX:+UseSerialGC"),
+            ("-Xmx1g", "-XX:+UseParallelGC", "-Xmx1g -XX:+UseParallelGC"),
             ("-XX:+UseG1GC -Da=1", "-XX:+UseZGC", "-XX:InitialHeapSize=64m DEFAULT_HEAP -Da=1 -XX:+UseZGC"),
             (
                 "-XX:+UnlockExperimentalVMOptions -XX:+UseEpsilonGC",
@@ -361,7 +366,7 @@ mod tests {
             let (worker, connector) = (split(worker), split(connector));
             let options = all_options(&[], &worker, &connector);
             assert_eq!(options[..2], defaults);
-            assert_eq!(options[2..].join(" "), expected.replace("DEFAULT_HEAP", heap::default_max_heap()));
+            assert_eq!(options[2..].join(" "), with_defaults(expected));
         }
     }
 
@@ -369,14 +374,14 @@ mod tests {
     fn environment_options_replace_defaults() {
         for (variable, text, connector, expected) in [
             ("JAVA_TOOL_OPTIONS", "-Da=1 -XX:+UseG1GC", "-Da=2", "-XX:InitialHeapSize=64m DEFAULT_HEAP -Da=2"),
-            ("JDK_JAVA_OPTIONS", "-XX:MaxRAMPercentage=50", "-Da=2", "-XX:+UseSerialGC -Da=2"),
-            ("JAVA_TOOL_OPTIONS", "-Xms2g -Xmx2g", "-Xmx1g", "-XX:+UseSerialGC -Xmx1g -Xms16m"),
-            ("_JAVA_OPTIONS", "'-Xmx48m'", "-Da=2", "-XX:+UseSerialGC DEFAULT_HEAP -Da=2"),
-            ("KAFKA_HEAP_OPTS", "-Xmx4g", "-Da=2", "-XX:+UseSerialGC -XX:InitialHeapSize=64m DEFAULT_HEAP -Da=2"),
+            ("JDK_JAVA_OPTIONS", "-XX:MaxRAMPercentage=50", "-Da=2", "DEFAULT_GC -Da=2"),
+            ("JAVA_TOOL_OPTIONS", "-Xms2g -Xmx2g", "-Xmx1g", "DEFAULT_GC -Xmx1g -Xms16m"),
+            ("_JAVA_OPTIONS", "'-Xmx48m'", "-Da=2", "DEFAULT_GC DEFAULT_HEAP -Da=2"),
+            ("KAFKA_HEAP_OPTS", "-Xmx4g", "-Da=2", "DEFAULT_GC -XX:InitialHeapSize=64m DEFAULT_HEAP -Da=2"),
         ] {
             let from_env = options_from_env(&[(variable.to_owned(), text.to_owned())].into());
             let connector = connector.split(' ').map(str::to_owned).collect::<Vec<_>>();
-            let expected = expected.replace("DEFAULT_HEAP", heap::default_max_heap());
+            let expected = with_defaults(expected);
             assert_eq!(all_options(&from_env, &[], &connector)[2..].join(" "), expected, "{variable}");
         }
     }
@@ -394,7 +399,7 @@ mod tests {
         };
         let command = launcher.command(&["-Dsaid=a \"b\"".to_owned()], "a.Main");
         let arguments: Vec<_> = command.get_args().skip(2).map(|argument| argument.to_str().unwrap()).collect();
-        assert_eq!(arguments, ["-XX:+UseSerialGC", "-Xmx1g", "-cp", "a.jar", "a.Main"]);
+        assert_eq!(arguments.join(" "), with_defaults("DEFAULT_GC -Xmx1g -cp a.jar a.Main"));
         let variables: Vec<_> = command.get_envs().map(|(_, text)| text.unwrap().to_str().unwrap()).collect();
         let quoted = r#""-Dsaid=a "'"'"b"'"'"""#;
         assert_eq!(variables, [&*format!("-Da=1 \"-Dpassword=hunter2\" {quoted}"), "-Db=2"]);

@@ -10,8 +10,8 @@ const WORKER_MIB: (usize, usize) = (34, 130);
 /// How many idle tasks take one MiB (`bench/idle`: 47 MiB for 1,000 sinks).
 const TASKS_PER_MIB: usize = 21;
 
-/// A JVM with one connector (`bench/java-plugins`: 983 MiB for a worker with ten), and with a busy one.
-const JVM_MIB: (usize, usize) = (95, 300);
+/// A JVM with one connector (`bench/java-plugins`: 983 MiB for ten), and with a busy one (`bench/real-plugins`).
+const JVM_MIB: (usize, usize) = (95, 500);
 
 /// The peak of a JVM that connectors share (`bench/shared-jvm`).
 const SHARED_JVM_PEAK_MIB: usize = 714;
