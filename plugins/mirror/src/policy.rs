@@ -55,7 +55,10 @@ impl ReplicationPolicy {
 
     /// Returns whether a topic's records have passed through the target cluster, so that copying them would be a loop.
     pub fn came_from_target(&self, topic: &str) -> bool {
-        self.hops(topic).any(|(alias, _)| alias == self.target_alias)
+        // Compare prefixes instead of single hops, because an alias such as `us.east` may contain the separator.
+        let prefix = [self.target_alias.as_str(), &self.separator].concat();
+        let mut names = std::iter::once(topic).chain(self.hops(topic).map(|(_, name)| name));
+        names.any(|name| !self.keeps_name(name) && name.strip_prefix(&prefix).is_some_and(|rest| !rest.is_empty()))
     }
 
     fn keeps_name(&self, topic: &str) -> bool {
@@ -96,6 +99,19 @@ mod tests {
         assert!(!policy.came_from_target("bb.t") && !policy.came_from_target("b."));
         assert!(policy.is_heartbeats("heartbeats") && policy.is_heartbeats("c.d.heartbeats"));
         assert!(!policy.is_heartbeats("my-heartbeats") && !policy.is_heartbeats("heartbeats.x"));
+    }
+
+    #[test]
+    fn loops_are_detected_if_an_alias_contains_the_separator() {
+        for (is_identity, separator, alias) in [(false, ".", "us.east"), (false, "-", "us-east"), (true, ".", "b.c")] {
+            let back = ReplicationPolicy { target_alias: alias.into(), ..policy(is_identity, separator, separator) };
+            let forward = ReplicationPolicy { source_alias: alias.into(), target_alias: "a".into(), ..back.clone() };
+            let remote = forward.remote_topic("heartbeats");
+            assert!(back.came_from_target(&remote), "{remote}");
+            assert!(back.came_from_target(&["c", &remote].join(separator)), "{remote} through a third cluster");
+            assert!(!back.came_from_target(&format!("x{remote}")), "{remote}");
+            assert_eq!(back.came_from_target(&[alias, "orders"].join(separator)), !is_identity);
+        }
     }
 
     #[test]

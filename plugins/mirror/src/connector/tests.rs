@@ -73,6 +73,16 @@ async fn topic_is_not_copied_into_itself() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn remote_topic_is_not_copied_again_within_one_cluster() {
+    let cluster = TestCluster::new();
+    for topic in ["t", "a.t", "a.u", "a.a.u"] {
+        cluster.create(topic, 1).await;
+    }
+    let mut connector = start(Kind::Source, config(&cluster, &cluster, [])).await;
+    assert_eq!(assignments(&mut connector, 1).await, ["0:a.u-0,t-0"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn heartbeats_are_written_at_the_interval_even_if_not_enabled() {
     let (source, target) = (TestCluster::new(), TestCluster::new());
     let config = config(&source, &target, [("enabled", "false"), ("emit.heartbeats.interval.seconds", "5")]);

@@ -120,12 +120,14 @@ impl TopicDiscovery {
         Ok(topics)
     }
 
-    /// Returns the topics that would be their own remote topics. Copying one would never end. Topic IDs are compared
-    /// because separate clusters that were set up from the same template can have the same cluster ID.
+    /// Returns the source topics that this connector also writes to, because both clusters are the same. Copying one
+    /// would never end. Topic IDs are compared because separate clusters that were set up from the same template can
+    /// have the same cluster ID.
     async fn own_copies(&self, source: &Topics, target: &Topics) -> Result<Vec<String>> {
         let Replication { policy, .. } = &self.replication;
-        let names = source.keys().filter(|topic| target.contains_key(*topic) && policy.remote_topic(topic) == **topic);
-        let mut names: Vec<String> = names.cloned().collect();
+        let remote_topics = source.keys().map(|topic| policy.remote_topic(topic));
+        let mut names: Vec<String> =
+            remote_topics.filter(|name| source.contains_key(name) && target.contains_key(name)).collect();
         if names.is_empty() || self.may_reroute {
             return Ok(Vec::new());
         }
@@ -184,7 +186,7 @@ impl TopicDiscovery {
 
 #[async_trait]
 impl Discovery for TopicDiscovery {
-    /// Leaves out the partitions that are missing in the target cluster, because one of them would block its task.
+    /// Skips the partitions that are missing in the target cluster, because one of them would block its task.
     async fn discover(&mut self) -> Result<Work> {
         let (mut source, target) = self.replication.list_topics().await?;
         for topic in self.deleted_topics(&source, &target).await? {
@@ -198,8 +200,12 @@ impl Discovery for TopicDiscovery {
             work.missing_input = Some(format!("no topic in cluster {alias} matches the setting topics"));
         }
         for topic in self.own_copies(&source, &target).await? {
-            work.problems
-                .push(format!("topic {topic} would be copied into itself; check both clusters' bootstrap.servers"));
+            if policy.remote_topic(&topic) == topic {
+                work.problems
+                    .push(format!("topic {topic} would be copied into itself; check both clusters' bootstrap.servers"));
+            } else {
+                tracing::info!(topic, "skipping a topic that this connector writes to");
+            }
             source.remove(&topic);
         }
         if let Some(offset_syncs) = &self.offset_syncs {
