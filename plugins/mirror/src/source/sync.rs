@@ -16,6 +16,9 @@ use crate::settings::{Settings, patterns};
 /// How many topics have their settings compared at a time.
 const TOPICS_PER_ROUND: usize = 200;
 
+/// The topic name of an ACL that applies to all topics.
+const ALL_TOPICS: &str = "*";
+
 /// Starts the jobs that are enabled.
 pub fn start_sync_jobs(settings: &Settings) -> Result<Vec<Job>> {
     let replication = Arc::new(Replication::new(settings)?);
@@ -98,8 +101,11 @@ async fn sync_settings(replication: Arc<Replication>) -> Result<()> {
 async fn sync_acls(replication: Arc<Replication>) -> Result<()> {
     let Replication { source, target, policy, .. } = &*replication;
     let acls = source.topic_acls().await.map_err(in_cluster(&policy.source_alias))?;
-    let acls = acls.into_iter().filter(|acl| replication.copies(&acl.topic));
-    let mut missing: BTreeSet<TopicAcl> = acls.filter_map(|acl| remote_acl(policy, acl)).collect();
+    if acls.is_empty() {
+        return Ok(());
+    }
+    let topics = source.list_topics().await.map_err(in_cluster(&policy.source_alias))?;
+    let mut missing = remote_acls(policy, acls, |topic| replication.copies(topic), |topic| topics.contains_key(topic));
     if missing.is_empty() {
         return Ok(());
     }
@@ -107,6 +113,26 @@ async fn sync_acls(replication: Arc<Replication>) -> Result<()> {
         missing.remove(&acl);
     }
     target.create_topic_acls(&Vec::from_iter(missing)).await.map_err(in_cluster(&policy.target_alias))
+}
+
+/// Returns the ACLs for the target cluster. They allow access only to remote topics: under the identity policy, an ACL
+/// for all topics, or for a topic that the source does not have, would expose the target's own topics.
+fn remote_acls(
+    policy: &ReplicationPolicy,
+    acls: Vec<TopicAcl>,
+    is_selected: impl Fn(&str) -> bool,
+    exists: impl Fn(&str) -> bool,
+) -> BTreeSet<TopicAcl> {
+    let (wildcards, mut named): (Vec<_>, Vec<_>) = acls.into_iter().partition(|acl| acl.topic == ALL_TOPICS);
+    named.retain(|acl| is_selected(&acl.topic) && (!acl.allows || exists(&acl.topic)));
+    let mut remote: BTreeSet<TopicAcl> = named.into_iter().filter_map(|acl| remote_acl(policy, acl)).collect();
+    // A denial for all topics must also override the copied permissions. These never include writing, and a source
+    // cluster may well deny that to MirrorMaker itself.
+    let allowed: BTreeSet<String> = remote.iter().filter(|acl| acl.allows).map(|acl| acl.topic.clone()).collect();
+    for denial in wildcards.iter().filter(|acl| !acl.allows && acl.operation != TopicOperation::Write) {
+        remote.extend(allowed.iter().map(|topic| TopicAcl { topic: topic.clone(), ..denial.clone() }));
+    }
+    remote
 }
 
 /// Returns the equivalent of an ACL for the remote topic, to which only MirrorMaker should write.
@@ -170,6 +196,38 @@ mod tests {
         assert_eq!(changes("source"), ["changed=1", "default=1", "dynamic=1", "removed=1"]);
         let created = SettingsFilter::new(&settings("target")).unwrap().for_new_topic(&source);
         assert_eq!(created, props([("same", "1"), ("changed", "1"), ("dynamic", "1")]));
+    }
+
+    #[test]
+    fn remote_acls_allow_no_more_than_the_source_does() {
+        use TopicOperation::{All, Delete, Read, Write};
+        let acl = |topic: &str, principal: &str, operation, allows| TopicAcl {
+            topic: topic.into(),
+            principal: principal.into(),
+            host: "*".into(),
+            operation,
+            allows,
+        };
+        let source = vec![
+            acl("*", "User:admin", All, true),
+            acl("*", "User:admin", Delete, true),
+            acl("*", "User:banned", All, false),
+            acl("*", "User:mirror", Write, false),
+            acl("t", "User:*", Read, true),
+            acl("excluded", "User:u", Read, true),
+            acl("missing", "User:u", Read, true),
+            acl("missing", "User:v", Read, false),
+        ];
+        for is_identity in [false, true] {
+            let policy = ReplicationPolicy { is_identity, ..settings("target").policy };
+            let expected = [
+                acl(&policy.remote_topic("t"), "User:*", Read, true),
+                acl(&policy.remote_topic("t"), "User:banned", All, false),
+                acl(&policy.remote_topic("missing"), "User:v", Read, false),
+            ];
+            let remote = remote_acls(&policy, source.clone(), |topic| topic != "excluded", |topic| topic != "missing");
+            assert_eq!(remote, BTreeSet::from(expected));
+        }
     }
 
     #[test]
