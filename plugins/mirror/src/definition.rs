@@ -194,7 +194,7 @@ fn source() -> Vec<ConfigKey> {
 fn checkpoint() -> Vec<ConfigKey> {
     let mut keys = vec![
         patterns("groups", ".*", "The consumer groups whose offsets to translate, as names or regular expressions."),
-        patterns("groups.exclude", "console-consumer-.*,connect-.*,__.*", "The groups to leave out, despite `groups`."),
+        patterns("groups.exclude", "console-consumer-.*,connect-.*,__.*", "The groups to skip, despite `groups`."),
         class("group.filter.class", &["org.apache.kafka.connect.mirror.DefaultGroupFilter"], "Selects the groups."),
         replication_factor("checkpoints.topic.replication.factor", Type::Short, 3, "the checkpoints topic"),
     ];

@@ -1,5 +1,5 @@
 //! Implements MirrorMaker 2, which copies topics and consumer group offsets from a *source* cluster to a *target*
-//! cluster. Class names, settings, offsets and internal topics are those of Apache Kafka, so either implementation can
+//! cluster. Class names, settings, offsets and internal topics match Apache Kafka's, so either implementation can
 //! continue where the other stopped.
 //!
 //! * `source` copies records. It also writes *offset syncs*, which say where the copy of a record was stored.

@@ -1,4 +1,4 @@
-//! Defines the source partitions and offsets of the connectors. The order of the fields is that of Kafka's hash maps,
+//! Defines the source partitions and offsets of the connectors. The field order matches Kafka's hash maps,
 //! because Kafka Connect looks up a source partition by its serialized bytes.
 
 use std::sync::Arc;

@@ -77,7 +77,7 @@ impl Connector for ObjectStoreSinkConnector {
 
 #[async_trait]
 impl SinkConnector for ObjectStoreSinkConnector {
-    /// Changes the offsets in the commit logs, which take precedence over those of the consumer group.
+    /// Changes the offsets in the commit logs, which take precedence over the consumer group's offsets.
     async fn alter_offsets(&mut self, props: &Props, offsets: &BTreeMap<TopicPartition, Option<i64>>) -> Result<bool> {
         let settings = self.class.parse(props)?;
         sink::alter_offsets(settings, offsets).await?;

@@ -80,7 +80,7 @@ pub struct StagedFile {
     /// The staging path that was passed to [`Store::start_upload`].
     pub staging: String,
     pub size: u64,
-    /// What else the store needs to publish the file, such as the ID of a multipart upload and those of its parts.
+    /// What else the store needs to publish the file, such as the IDs of a multipart upload and its parts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub receipt: Vec<String>,
 }

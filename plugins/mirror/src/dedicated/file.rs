@@ -169,7 +169,7 @@ fn split_scope<'a>(aliases: &[String], name: &'a str) -> (Scope, &'a str) {
     scoped.unwrap_or((Scope::TopLevel, name))
 }
 
-/// Describes where a setting is. The name is left out if it may be a secret that was pasted on its own line.
+/// Describes where a setting is. The name is omitted if it may be a secret that was pasted on its own line.
 fn location(name: &str, line: usize) -> String {
     let plain_name = name.replace("->", ".");
     match names::printable(&plain_name, None) == plain_name {

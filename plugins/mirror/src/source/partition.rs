@@ -134,7 +134,7 @@ impl Partition {
     }
 
     /// Returns whether the position has moved without a record, for example past a transaction marker. If the stored
-    /// offset stayed behind, retention would later seem to have deleted records that were not copied.
+    /// offset did not move, retention would later seem to have deleted records that were not copied.
     pub fn has_unreported_position(&self) -> bool {
         self.next > Some(0) && self.next != self.reported
     }

@@ -41,7 +41,7 @@ struct Copier {
     /// For each entry of `batch.partitions`, its index in `partitions`.
     indexes: Vec<usize>,
     partitions: Vec<Partition>,
-    /// The schema of keys, values and headers, unless no plugin would look at it. The task has its own, because tasks
+    /// The schema of keys, values and headers, unless no plugin would read it. The task has its own, because tasks
     /// would contend for the reference count of a shared one.
     schema: Option<SchemaRef>,
     progress: Arc<SharedProgress>,

@@ -12,7 +12,7 @@ use super::escape::{MAX_SEGMENT_BYTES, check_length};
 use super::{Escaping, Layout, TimeBuckets, TimeSource, TopicsDir, fields};
 use crate::store::FileInfo;
 
-/// The room that a file name needs for an extension such as `.snappy.parquet`.
+/// The bytes of a file name that are reserved for an extension such as `.snappy.parquet`.
 const EXTENSION_BYTES: usize = 16;
 
 /// One step of the path below a topic's directory.

@@ -1,6 +1,6 @@
 //! Keeps text from records from changing the structure of a path.
 //!
-//! A byte is escaped as `%` and two hexadecimal digits, as in Hive. `%` itself is always escaped, so different texts
+//! A byte is escaped as `%` and two hexadecimal digits, as in Hive. `%` itself is always escaped, so different inputs
 //! never give the same result.
 
 use std::fmt::Write;
@@ -42,7 +42,7 @@ impl Escaping {
         out.push_str(self.null);
     }
 
-    /// Appends a text that may be a whole segment of a path, and therefore must not be empty.
+    /// Appends a string that may be a whole segment of a path, and therefore must not be empty.
     pub fn push_name(&self, text: &str, out: &mut String) {
         if text.is_empty() { out.push_str(EMPTY) } else { self.push(text, out) }
     }

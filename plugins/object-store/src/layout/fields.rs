@@ -56,7 +56,7 @@ pub fn push_field(record_value: &Value, name: &str, escaping: Escaping, out: &mu
 
 /// Appends a key as Java's `toString` writes it, except that bytes are read as text.
 pub fn push_key(key: &Value, escaping: Escaping, out: &mut String) {
-    // Inside a container, a text must not look like the container's own punctuation.
+    // Inside a container, a string must not look like the container's own punctuation.
     let inner = escaping.and(",=[]{}");
     let separator = |index: usize, separator: &'static str| if index == 0 { "" } else { separator };
     match key {

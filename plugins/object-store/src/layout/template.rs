@@ -13,7 +13,7 @@ use super::{Escaping, Layout, TimeSource, fields, normalize};
 /// an escaped value contains control characters.
 const OFFSET_MARK: &str = "\u{1}";
 const PADDED_OFFSET_MARK: &str = "\u{2}";
-/// The room that a file name needs for an offset and an extension.
+/// The bytes of a file name that are reserved for an offset and an extension.
 const OFFSET_AND_EXTENSION_BYTES: usize = 32;
 const VARIABLES: &str = "{{topic}}, {{partition}}, {{start_offset}}, {{key}} and {{timestamp:unit=yyyy}}. partition \
                          and start_offset accept :padding=true, and the units are yyyy, MM, dd and HH";
@@ -180,7 +180,7 @@ pub struct TemplateLayout {
 }
 
 impl TemplateLayout {
-    /// Returns whether the record's topic, partition and offset may also be those of a record from another Kafka
+    /// Returns whether the record may share its topic, partition and offset with a record from another Kafka
     /// partition. That happens if transformations merge topics, and when a dead letter queue is replayed.
     fn is_ambiguous(&self, record: &SinkRecord) -> bool {
         let original = &record.original;

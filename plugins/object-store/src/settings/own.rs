@@ -24,7 +24,7 @@ const MAX_RECORDS: &str = "file.max.records";
 const PART_SIZE: &str = "part.size";
 const RETRY_BACKOFF: &str = "retry.backoff.ms";
 
-/// The values of `partition.time`. Each unit adds a directory to those of the one before it.
+/// The values of `partition.time`. Each unit adds one directory level to the previous unit.
 const TIME_UNITS: [&str; 5] = ["none", "year", "month", "day", "hour"];
 const TIME_DIRECTORIES: [&str; 4] = ["'year'=yyyy", "'month'=MM", "'day'=dd", "'hour'=HH"];
 const MS_PER_HOUR: i64 = 3_600_000;

@@ -136,7 +136,7 @@ impl Batch {
 
     /// Frees memory without ending the files, by encoding their rows and uploading what is large enough for a part.
     pub(super) fn upload_parts(&mut self, rules: &FileRules, uploader: &Uploader) -> io::Result<()> {
-        // The upload of a file that may be replaced could collide with that of the previous batch.
+        // The upload of a file that may be replaced could collide with the previous batch's upload.
         if rules.layout.keeps_only_latest() {
             return Ok(());
         }

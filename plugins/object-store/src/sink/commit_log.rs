@@ -141,7 +141,7 @@ pub(super) struct CommitLog {
     head: LogName,
     /// Files that can be deleted once the head is confirmed and published.
     obsolete: Vec<String>,
-    /// The staging paths in the head until they are published. Whoever adopts the head needs them.
+    /// The staging paths in the head until they are published. The task that adopts the head needs them.
     unpublished: BTreeSet<String>,
     /// False after the store has denied a deletion.
     may_delete: bool,

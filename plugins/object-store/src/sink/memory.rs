@@ -1,7 +1,7 @@
 //! Shares one memory budget among the sink tasks of a worker.
 //!
 //! Half of the budget is for open files, and half for data that is being uploaded. A task may use more than an equal
-//! share while the others leave room. It can always use its share, so a sink whose store is down cannot block another.
+//! share while memory is available. It can always use its share, so a sink whose store is down cannot block another.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;

@@ -28,7 +28,7 @@ pub(super) struct OpenFiles {
     /// The memory of all open files.
     buffered: usize,
     has_warned_about_memory: bool,
-    /// The earliest deadline of a batch. It may be that of a batch that has ended since.
+    /// The earliest deadline of a batch. That batch may already have ended.
     next_deadline: Option<i64>,
     deadline_changed: Arc<Notify>,
     /// The group of the current record, kept for its capacity.

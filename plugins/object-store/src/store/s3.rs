@@ -69,7 +69,7 @@ pub(super) fn parse(settings: Settings<'_>, location: &Location<'_>) -> Parsed<C
     let endpoint = endpoint.map(|endpoint| endpoint.endpoint()).transpose()?;
     let region = settings.first(&["s3.region", "aws.s3.region", "aws_s3_region"]);
     let region = region.map(|region| region.identifier("region")).transpose()?;
-    // Neither an IP address nor a wildcard certificate allows every bucket name in front of it.
+    // Neither an IP address nor a wildcard certificate allows every bucket name as a subdomain.
     let fits_host = bucket.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
         && endpoint.as_ref().is_none_or(|endpoint| endpoint.domain().is_some());
     let prefers_path = endpoint.is_some() || settings.family == StoreFamily::ConfluentS3;

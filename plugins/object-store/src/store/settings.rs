@@ -60,7 +60,7 @@ impl Value<'_> {
         url.ok_or_else(|| self.invalid("must be an http:// or https:// URL without a user name, a password or a query"))
     }
 
-    /// Returns a name that becomes part of a URL, such as that of a bucket or a region.
+    /// Returns a name that becomes part of a URL, such as a bucket or region name.
     pub fn identifier(&self, what: &str) -> Parsed<String> {
         let is_valid = self.text.starts_with(|c: char| c.is_ascii_alphanumeric())
             && self.text.len() <= 255

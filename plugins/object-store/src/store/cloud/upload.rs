@@ -67,7 +67,7 @@ impl CloudStore {
         let no_receipt = || permanent(format!("{} was staged by another kind of store", self.url(&file.path)));
         let (upload, parts) = file.receipt.split_first().ok_or_else(no_receipt)?;
         if !self.session.service().has_upload_ids {
-            // The parts cannot be aborted, so the marker stands in for the upload.
+            // The parts cannot be aborted, so the marker represents the upload.
             self.get(&file.staging, Some(0..0)).await?;
         }
         let ids = parts.iter().map(|id| PartId { content_id: id.clone() }).collect();

@@ -75,7 +75,7 @@ impl HdfsSettings {
         let url = if self.host.is_empty() { format!("{url}/") } else { url.to_owned() };
         let mut builder = ClientBuilder::new().with_url(url).with_config(overrides);
         if let Some(directory) = &self.config_directory {
-            // The client would silently go on with its defaults.
+            // The client would silently fall back to its defaults.
             if !Path::new(directory).is_dir() {
                 return Err(HdfsError::InvalidArgument(format!(
                     "{directory} is not a directory; check hadoop.conf.dir"

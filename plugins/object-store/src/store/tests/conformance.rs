@@ -163,7 +163,7 @@ async fn discarding(store: &dyn Store, is_file_system: bool, missing_upload: Sto
     }
     assert_eq!(store.get("kept/file", None).await.unwrap(), "old");
 
-    // A former owner that goes on writing does not bring the staging path back.
+    // A former owner that keeps writing does not bring the staging path back.
     let upload = store.start_upload("kept/frozen", "log/frozen").await.unwrap();
     store.discard("log/frozen").await.unwrap();
     let _ = upload.write_part(0, "late".into()).await;
