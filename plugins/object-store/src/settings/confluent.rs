@@ -148,7 +148,7 @@ fn delimiter<'a>(config: &'a ParsedConfig, name: &str) -> Result<&'a str, Settin
     if delimiter == "/" || !(delimiter.is_empty() || delimiter.contains(is_forbidden)) {
         return Ok(delimiter);
     }
-    Err(invalid(name, "different files could get the same path. Use /, or a text without digits, slashes and %"))
+    Err(invalid(name, "different files could get the same path. Use /, or a string without digits, slashes and %"))
 }
 
 fn capture_groups(config: &ParsedConfig) -> Result<Option<Regex>, SettingError> {

@@ -71,7 +71,7 @@ fn describe(action: &str, path: &Path, error: &io::Error) -> StoreError {
         ErrorKind::FileTooLarge => (Permanent, "; configure smaller files"),
         ErrorKind::UnexpectedEof => (Permanent, "; check that no other program changes the file"),
         ErrorKind::NotADirectory | ErrorKind::IsADirectory | ErrorKind::AlreadyExists => {
-            (Permanent, "; move the file or directory that is in the way")
+            (Permanent, "; check that the store is a directory, and move any file that is in the way")
         }
         _ => (Transient, ""),
     };
