@@ -204,7 +204,7 @@ mod tests {
         assert!(notify(&[]).is_empty(), "no new acknowledgements");
         assert!(notify(&[(submission_id(0, 1), 72)]).is_empty(), "a duplicate acknowledgement is ignored");
         assert_eq!(notify(&[(submission_id(1, 0), 73), (submission_id(1, 1), 74)]), [[(2, 73), (4, 74)]]);
-        assert!(acks.numbers.is_empty(), "reported records are forgotten");
+        assert!(acks.numbers.0.iter().all(|window| window.numbers.is_empty()), "reported records are forgotten");
     }
 
     #[test]
