@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use connect_node::object_store::store::{Store, StoreFamily, StoreSettings};
+use connect_node::object_store::store::{FileInfo, Store, StoreErrorKind, StoreFamily, StoreSettings};
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 
 use crate::support::object_stores::{self, ACCOUNT, BUCKET, ObjectStoreServer, SECRET, ServerKind};
-use crate::support::process::free_port;
+use crate::support::process::{WAIT_TIMEOUT, free_port};
 use crate::support::unique;
 
 /// The default directory of the commit logs.
@@ -169,9 +169,20 @@ impl Destination {
         root.path().join(&self.directory)
     }
 
+    /// Retries transient errors, because moto occasionally responds with status 500 while the sink is writing.
+    async fn list(&self, directory: &str) -> Vec<FileInfo> {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        loop {
+            match self.store.list(directory, None).await {
+                Err(error) if error.kind == StoreErrorKind::Transient && Instant::now() < deadline => {}
+                result => return result.unwrap(),
+            }
+        }
+    }
+
     /// Returns the sizes of the visible files.
     pub async fn list_files(&self) -> BTreeMap<String, u64> {
-        let files = self.store.list("", None).await.unwrap().into_iter();
+        let files = self.list("").await.into_iter();
         files.filter(|file| !file.path.starts_with(LOG_DIRECTORY)).map(|file| (file.path, file.size)).collect()
     }
 
@@ -190,7 +201,7 @@ impl Destination {
     /// Returns the staging files, and the paths of the multipart uploads that hold data. A crash can leave an empty
     /// multipart upload, which only a lifecycle rule removes.
     pub async fn leftovers(&self) -> Vec<String> {
-        let logs = self.store.list(LOG_DIRECTORY.trim_end_matches('/'), None).await.unwrap();
+        let logs = self.list(LOG_DIRECTORY.trim_end_matches('/')).await;
         assert!(!logs.is_empty(), "the commit logs are not in {LOG_DIRECTORY}");
         let mut paths: Vec<_> =
             logs.into_iter().map(|file| file.path).filter(|path| path.contains("/uploads/")).collect();
