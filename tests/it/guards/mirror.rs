@@ -25,6 +25,13 @@ pub(super) const GUARDS: &[Guard] = &[
         test: "mirror::connector::tests::selected_partitions_are_assigned_in_turn",
     },
     Guard {
+        name: "checkpoints point to the old copies while records are copied again",
+        file: "plugins/mirror/src/checkpoint/history.rs",
+        guard: "self.before_rewind = self.syncs.clone();",
+        removed: "",
+        test: "mirror::checkpoint::history::tests::translation_never_skips_an_unconsumed_record",
+    },
+    Guard {
         name: "an earlier checkpoint is not kept for a group that has rewound",
         file: "plugins/mirror/src/checkpoint/history.rs",
         guard: "previous.upstream <= upstream && ",

@@ -16,43 +16,65 @@ pub struct Translation {
     pub downstream: i64,
 }
 
-/// A selection of a partition's offset syncs, in which both offsets increase.
+/// A selection of a partition's offset syncs. In each list, both offsets increase.
 #[derive(Debug, Default)]
-pub struct SyncHistory(Vec<OffsetSync>);
+pub struct SyncHistory {
+    syncs: Vec<OffsetSync>,
+    /// The offset syncs from before the source task went back in the partition, until it has caught up again. Some
+    /// records have no new copy until then, so a group that started at the new copies could miss them.
+    before_rewind: Vec<OffsetSync>,
+}
 
 impl SyncHistory {
     pub fn add(&mut self, sync: OffsetSync) {
         // The remote topic was recreated or truncated, so the earlier copies may be gone.
-        if self.0.last().is_some_and(|last| sync.downstream <= last.downstream && sync != *last) {
-            self.0.clear();
+        if self.syncs.last().is_some_and(|last| sync.downstream <= last.downstream && sync != *last) {
+            *self = SyncHistory::default();
+        }
+        match self.recopies_until() {
+            Some(until) if sync.upstream >= until => self.before_rewind = Vec::new(),
+            None if self.syncs.last().is_some_and(|last| sync.upstream < last.upstream) => {
+                self.before_rewind = self.syncs.clone();
+            }
+            _ => {}
         }
         // If records are copied again, their new copies replace the old ones.
-        self.0.truncate(self.0.partition_point(|old| old.upstream < sync.upstream));
-        self.0.push(sync);
-        if self.0.len() >= SYNCS_MAX {
+        self.syncs.truncate(self.syncs.partition_point(|old| old.upstream < sync.upstream));
+        self.syncs.push(sync);
+        if self.syncs.len() >= SYNCS_MAX {
             self.thin_out(sync.upstream);
         }
+    }
+
+    /// Returns the offset that the source task had reached before it went back, unless it has caught up.
+    pub fn recopies_until(&self) -> Option<i64> {
+        self.before_rewind.last().map(|sync| sync.upstream)
     }
 
     /// Drops each offset sync whose neighbours are close to each other compared with their distance from the newest. A
     /// group that fails over therefore repeats at most half as many records as it is behind.
     fn thin_out(&mut self, newest: i64) {
         let mut kept: Vec<OffsetSync> = Vec::new();
-        for (index, sync) in self.0.iter().enumerate().rev() {
-            let neighbours = index.checked_sub(1).map(|older| &self.0[older]).zip(kept.last());
+        for (index, sync) in self.syncs.iter().enumerate().rev() {
+            let neighbours = index.checked_sub(1).map(|older| &self.syncs[older]).zip(kept.last());
             if neighbours.is_none_or(|(older, newer)| newer.upstream - older.upstream > (newest - newer.upstream) / 2) {
                 kept.push(*sync);
             }
         }
         kept.reverse();
-        self.0 = kept;
+        self.syncs = kept;
     }
 
     /// Translates a group's offset. `previous` is the group's last checkpoint, which is kept if it is better: its
     /// offset sync may since have been thinned out or compacted away. Returns `None` if the offset is too old.
-    pub fn translate(&self, upstream: i64, previous: Option<Translation>) -> Option<Translation> {
-        let index = self.0.partition_point(|sync| sync.upstream < upstream);
-        let (last_consumed, first_unconsumed) = (self.0[..index].last(), self.0.get(index));
+    ///
+    /// `end` is the end offset of the source partition, if known. It tells whether the source task went back because
+    /// the partition was truncated or recreated, in which case the old copies are of records that no longer exist.
+    pub fn translate(&self, upstream: i64, previous: Option<Translation>, end: Option<i64>) -> Option<Translation> {
+        let is_recopying = self.recopies_until().is_some_and(|until| end.is_none_or(|end| until < end));
+        let syncs = if is_recopying { &self.before_rewind } else { &self.syncs };
+        let index = syncs.partition_point(|sync| sync.upstream < upstream);
+        let (last_consumed, first_unconsumed) = (syncs[..index].last(), syncs.get(index));
         let downstream = match first_unconsumed {
             Some(sync) if sync.upstream == upstream => Some(sync.downstream),
             _ => last_consumed.map(|sync| sync.downstream + 1),
@@ -77,7 +99,7 @@ mod tests {
 
     fn translate(history: &SyncHistory, upstream: i64, previous: Option<(i64, i64)>) -> Option<i64> {
         let previous = previous.map(|(upstream, downstream)| Translation { upstream, downstream });
-        history.translate(upstream, previous).map(|translation| translation.downstream)
+        history.translate(upstream, previous, None).map(|translation| translation.downstream)
     }
 
     #[test]
@@ -99,9 +121,18 @@ mod tests {
     }
 
     #[test]
+    fn old_copies_are_used_until_the_task_has_caught_up() {
+        let mut history =
+            history(&[(0, 0), (500, 500), (1000, 1000), (0, 1001), (600, 1601), (100, 1602), (700, 2202)]);
+        assert_eq!([550, 900].map(|offset| translate(&history, offset, None)), [Some(501), Some(501)]);
+        history.add(OffsetSync { upstream: 1000, downstream: 2502 });
+        assert_eq!([550, 900].map(|offset| translate(&history, offset, None)), [Some(1603), Some(2203)]);
+    }
+
+    #[test]
     fn thinning_bounds_both_memory_and_repeated_records() {
         let history = history(&(0..20_000).map(|index| (index * 100, index * 100)).collect::<Vec<_>>());
-        assert!(history.0.len() < SYNCS_MAX);
+        assert!(history.syncs.len() < SYNCS_MAX);
         for offset in (0..2_000_000).step_by(997) {
             let repeated = offset - translate(&history, offset, None).unwrap();
             assert!((0..=100.max((2_000_000 - offset) / 2)).contains(&repeated), "{offset}: {repeated}");
@@ -117,26 +148,32 @@ mod tests {
             let source: Vec<i64> = (0..1500).filter(|_| random.u8(..10) > 0).collect();
             // The downstream offset of each source record's latest copy.
             let mut copies = vec![0; source.len()];
-            let (mut next, mut downstream) = (0, 0);
+            // `synced` is the number of records that the offset syncs are known to cover.
+            let (mut next, mut synced, mut downstream) = (0, 0, 0);
             let (mut history, mut checkpoint, mut group) = (SyncHistory::default(), None, 0);
             while next < source.len() {
                 downstream += random.i64(1..3);
                 copies[next] = downstream;
                 if random.u8(..3) > 0 {
                     history.add(OffsetSync { upstream: source[next], downstream });
+                    synced = synced.max(next + 1);
                 }
                 next += 1;
                 match random.u16(..1000) {
                     0..5 => next -= random.usize(..=next.min(50)),
-                    5 => history.0 = history.0.last().copied().into_iter().collect(),
+                    5 => {
+                        let syncs = history.syncs.last().copied().into_iter().collect();
+                        history = SyncHistory { syncs, ..SyncHistory::default() };
+                        synced = 0;
+                    }
                     6..10 => group = random.i64(0..=group),
                     10..100 => group += random.i64(0..25),
                     _ => continue,
                 }
-                // While records are copied again, their new copies are still to come.
                 let first_unconsumed = source.partition_point(|offset| *offset < group);
-                let limit = if first_unconsumed < next { copies[first_unconsumed] } else { downstream + 1 };
-                checkpoint = history.translate(group, checkpoint);
+                let unconsumed = copies.get(first_unconsumed..next.max(synced)).unwrap_or_default();
+                let limit = unconsumed.iter().copied().min().unwrap_or(downstream + 1);
+                checkpoint = history.translate(group, checkpoint, None);
                 assert!(checkpoint.is_none_or(|it| it.downstream <= limit), "seed {seed}: {checkpoint:?} > {limit}");
                 translations += usize::from(checkpoint.is_some());
             }

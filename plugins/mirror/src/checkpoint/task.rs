@@ -97,11 +97,16 @@ impl Translator {
             warn(&self.policy.source_alias, error);
             Vec::new()
         });
+        let rewound = committed.iter().map(|(id, _)| id).filter(|id| self.histories[id].recopies_until().is_some());
+        let ends = self.end_offsets(rewound.cloned().collect()).await.unwrap_or_else(|error| {
+            warn(&self.policy.source_alias, error);
+            HashMap::new()
+        });
         let (mut translated, mut too_old) = (Vec::new(), BTreeMap::new());
         for (id, offset) in committed {
             let remote = TopicPartition::new(self.policy.remote_topic(&id.topic), id.partition);
             let previous = group.get(&remote).map(|state| state.translation);
-            match self.histories[&id].translate(offset.offset, previous) {
+            match self.histories[&id].translate(offset.offset, previous, ends.get(&id).copied()) {
                 Some(translation) => translated.push((remote, translation, offset.metadata)),
                 None => drop(too_old.insert(remote, offset)),
             }
@@ -128,6 +133,13 @@ impl Translator {
             checkpoints.push(Checkpoint { group: name.to_owned(), partition, upstream, downstream, metadata });
         }
         checkpoints
+    }
+
+    async fn end_offsets(&self, ids: Vec<TopicPartition>) -> connect_backend::Result<HashMap<TopicPartition, i64>> {
+        let reader = self.source.reader(&Default::default(), Isolation::ReadUncommitted)?;
+        let ends = reader.end_offsets(&ids, REQUEST_TIMEOUT);
+        let ends = ends.await?;
+        Ok(ids.into_iter().zip(ends).collect())
     }
 
     async fn start_offsets(&self, remote: Vec<TopicPartition>) -> connect_backend::Result<Vec<i64>> {

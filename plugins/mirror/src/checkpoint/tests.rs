@@ -87,6 +87,18 @@ async fn checkpoint_survives_a_restart_after_compaction() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn old_copies_are_used_after_a_rewind_but_not_after_a_truncation() {
+    for (source_records, expected) in [(301, 21), (300, 32)] {
+        let fixture = Fixture::new().await;
+        fixture.source.create("t", 1).await;
+        fixture.source.write(&vec![ProducerRecord::keyed("t", "key", None); source_records]).await;
+        let (key, value) = OffsetSync { upstream: 150, downstream: 31 }.encode(&TopicPartition::new("t", 0));
+        fixture.source.write(&[ProducerRecord::keyed(SYNCS, key, Some(value))]).await;
+        assert_eq!(fixture.commit(&mut fixture.start().await, 250).await, (vec![expected], Some(expected)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn offsets_of_consumers_in_the_target_are_not_moved_back() {
     let fixture = Fixture::new().await;
     let mut runner = fixture.start().await;
