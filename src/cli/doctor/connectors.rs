@@ -12,7 +12,7 @@ use crate::plugins::{InstalledPlugin, LookupError, PluginCategory, PluginFactory
 use crate::runtime::chain_plugins::{ChainPlugin, is_available_in_jvm};
 use crate::runtime::plugin_runtime::{PluginSelection, default_converters, select};
 use crate::runtime::unsupported::unsupported_setting;
-use crate::runtime::{clients, connector_runner, panics};
+use crate::runtime::{clients, connector_runner, mirror, panics};
 use crate::service::checks::plugins::{referenced, usable};
 use crate::service::validation::validate_blocking;
 
@@ -91,6 +91,7 @@ fn settings_errors(worker: &Worker, selected: &PluginSelection, kind: ConnectorK
         used_clients(kind, settings).iter().map(|client| clients::check_policy(config, *client, settings).err()),
     );
     let mut errors: Vec<String> = errors.into_iter().flatten().map(|error| error.to_string()).collect();
+    errors.extend(mirror::check_logins(config, selected.plugin, settings).err().map(|error| error.to_string()));
     errors.extend(unsupported_setting(config, settings, kind == ConnectorKind::Sink));
     errors.extend(match kind {
         ConnectorKind::Sink => TopicSubscription::from_props(settings).err().map(|error| error.to_string()),
@@ -123,5 +124,39 @@ fn jvm_key(worker: &Worker, name: &str, plugin: &InstalledPlugin, settings: &Pro
         JavaProcess::Shared => format!("shared {options}"),
         JavaProcess::Plugin => format!("plugin {location} {options}"),
         _ => format!("connector {name}"),
+    }
+}
+
+#[cfg(all(test, feature = "mirror"))]
+mod tests {
+    use connect_api::testing::props;
+    use connect_config::WorkerConfig;
+
+    use super::*;
+    use crate::plugins::Registry;
+
+    #[test]
+    fn mirror_connector_is_blocked_by_a_login_that_the_worker_does_not_allow() {
+        let converter = "org.apache.kafka.connect.storage.StringConverter";
+        let config =
+            props([("bootstrap.servers", "b:1"), ("key.converter", converter), ("value.converter", converter)]);
+        let config = WorkerConfig::from_props(config).unwrap();
+        let worker = Worker { config, is_standalone: false, registry: Registry::built_in() };
+        let mut settings = props([
+            ("name", "mirror"),
+            ("connector.class", "MirrorSourceConnector"),
+            ("source.cluster.alias", "a"),
+            ("source.cluster.bootstrap.servers", "a:1"),
+            ("target.cluster.bootstrap.servers", "b:1"),
+        ]);
+        let reasons = |settings: &Props| examine(&worker, "mirror", settings).err().map(|it| it.reasons.join("; "));
+        assert_eq!(reasons(&settings), None);
+        settings.extend(props([
+            ("source.cluster.security.protocol", "SASL_SSL"),
+            ("source.cluster.sasl.mechanism", "OAUTHBEARER"),
+            ("source.cluster.sasl.login.callback.handler.class", "x.Handler"),
+        ]));
+        let reasons = reasons(&settings).unwrap();
+        assert!(reasons.contains("source.cluster.sasl.login.callback.handler.class"), "{reasons}");
     }
 }
