@@ -46,7 +46,8 @@ pub(crate) fn worker_key() -> ConfigKey {
     let documentation = "Selects the implementation of a class that is available both built in and in a JAR. \
                          `native` uses the built-in class, and `java` uses the JAR. `auto` uses the built-in class, \
                          unless that class rejects the configuration or the connector sets `java.options` or \
-                         `java.process`. Connectors can override this setting.";
+                         `java.process`. For MirrorMaker and the object store sinks, `auto` uses the JAR. Connectors \
+                         can override this setting.";
     ConfigKey::new(PLUGIN_RUNTIME, Type::String, Importance::Low, documentation)
         .default_value("auto")
         .validator(Validator::one_of_ignoring_case(&VALUES))

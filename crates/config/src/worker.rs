@@ -140,7 +140,7 @@ pub struct WorkerConfig {
     pub task_callback_timeout: Duration,
     /// The time without progress after which a task reports in its status what it is waiting for.
     pub task_stall_report: Duration,
-    /// The age of a sink's oldest unwritten record above which the sink is behind.
+    /// The age of a task's oldest pending record above which the task is behind.
     pub health_lag_max: Duration,
     /// The memory that all object store sinks of the worker share for open files and uploads, in bytes.
     pub object_store_memory: usize,

@@ -172,7 +172,7 @@ fn define_timeouts(definition: ConfigDef) -> ConfigDef {
             key(
                 "health.lag.max.ms",
                 60_000,
-                "The age of a sink's oldest unwritten record above which its health is `behind`, in milliseconds.",
+                "The age of a task's oldest pending record above which its health is `behind`, in milliseconds.",
             )
             .validator(Validator::at_least(1)),
         )
