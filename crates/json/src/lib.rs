@@ -69,6 +69,11 @@ impl Json {
         reader::read(bytes, None)
     }
 
+    /// Like [`Json::read`], but faster for a series of documents with the same field names.
+    pub fn read_cached(bytes: &Bytes, names: &mut NameCache) -> Result<Option<Json>, ReadError> {
+        reader::read(bytes, Some(names))
+    }
+
     /// Parses a document directly into schemaless Connect data. Equivalent to [`Json::read`] followed by
     /// [`Json::into_value`].
     pub fn read_value(bytes: &Bytes, names: &mut NameCache) -> Result<Option<Value>, ReadError> {

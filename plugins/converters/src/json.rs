@@ -176,7 +176,10 @@ impl JsonConverter {
             return Ok(SchemaAndValue { schema: None, value: value.unwrap_or_default() });
         }
         let (schema, payload) = match &self.fixed_schema {
-            Some(schema) => (Some(schema.clone()), read_json(bytes)?),
+            Some(schema) => {
+                let json = Json::read_cached(&*to_utf8(bytes)?, self.read_name_cache.get_or_insert_default());
+                (Some(schema.clone()), json.map_err(invalid_json_error)?.unwrap_or_default())
+            }
             None => self.read_envelope(&*to_utf8(bytes)?)?,
         };
         let value = match &schema {
