@@ -27,6 +27,12 @@ pub trait Layout: Send + Sync {
     /// record. The error says why the record has no valid path.
     fn group(&self, record: &SinkRecord, now: i64, group: &mut String) -> Result<(), String>;
 
+    /// Returns whether two records from one Kafka partition are known to have the same group at the same time. This
+    /// is much cheaper than [`Layout::group`], and may return `false` if unsure.
+    fn has_same_group(&self, _one: &SinkRecord, _other: &SinkRecord) -> bool {
+        false
+    }
+
     /// Returns the path, without an extension, of the file that starts with `first`.
     fn stem(&self, group: &str, first: &SinkRecord, now: i64) -> String;
 

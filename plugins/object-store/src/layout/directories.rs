@@ -124,6 +124,13 @@ impl Layout for DirectoryLayout {
         check_length(&group[start..], 0)
     }
 
+    fn has_same_group(&self, one: &SinkRecord, other: &SinkRecord) -> bool {
+        matches!(self.levels[..], [] | [Level::KafkaPartition])
+            && one.topic == other.topic
+            && one.kafka_partition == other.kafka_partition
+            && one.value.value.is_null() == other.value.value.is_null()
+    }
+
     fn stem(&self, group: &str, first: &SinkRecord, _now: i64) -> String {
         let FileNames { delimiter, offset_width, .. } = &self.names;
         let TopicPartition { topic, partition } = &first.original;

@@ -241,6 +241,11 @@ impl Layout for TemplateLayout {
         check_length(&group[start..], OFFSET_AND_EXTENSION_BYTES + origin_bytes)
     }
 
+    fn has_same_group(&self, one: &SinkRecord, other: &SinkRecord) -> bool {
+        let varies = |part: &Part| matches!(part, Part::Key | Part::Year | Part::Month | Part::Day | Part::Hour);
+        !self.template.0.iter().any(varies) && one.topic == other.topic && one.kafka_partition == other.kafka_partition
+    }
+
     fn stem(&self, group: &str, first: &SinkRecord, _now: i64) -> String {
         let (offset, original) = (first.original_offset, &first.original);
         let origin = if self.is_ambiguous(first) {

@@ -73,6 +73,42 @@ fn default_paths() {
 }
 
 #[test]
+fn records_with_different_groups_are_never_said_to_have_the_same() {
+    let changes: [fn(&mut SinkRecord); 7] = [
+        |_| {},
+        |record| record.topic = "renamed".into(),
+        |record| record.kafka_partition = Some(4),
+        |record| record.key.value = "other".into(),
+        |record| record.value.value = map(&[("a", "other".into())]),
+        |record| record.value.value = Value::Null,
+        |record| record.timestamp = Some(0),
+    ];
+    let by_hour = "file.name.template={{topic}}-{{partition}}-{{start_offset}}-{{timestamp:unit=HH}}";
+    let layouts: [(SinkClass, &[&str], bool); 7] = [
+        (Own, &[], true),
+        (AivenS3, &[], true),
+        (ConfluentS3, &["behavior.on.null.values=write", "store.kafka.keys=true"], true),
+        (ConfluentS3, &[FIELD, "partition.field.name=a"], false),
+        (ConfluentS3, &[HOURLY, "timestamp.extractor=Record"], false),
+        (AivenS3, &["file.name.template={{topic}}/{{key}}"], false),
+        (AivenS3, &[by_hour, "file.name.timestamp.source=event"], false),
+    ];
+    for (class, settings, is_constant) in layouts {
+        let (layout, first) = (layout(class, settings).0, record(map(&[("a", "b".into())])));
+        let group = |record: &SinkRecord| {
+            let mut group = String::new();
+            layout.group(record, now(), &mut group).map(|()| group)
+        };
+        assert_eq!(layout.has_same_group(&first, &first), is_constant, "{settings:?}");
+        for (index, change) in changes.iter().enumerate() {
+            let mut other = first.clone();
+            change(&mut other);
+            assert!(!layout.has_same_group(&first, &other) || group(&first) == group(&other), "{settings:?}: {index}");
+        }
+    }
+}
+
+#[test]
 fn confluent_delimiters_and_padding() {
     let settings = ["topics.dir=/a/b/", "directory.delim=_", "file.delim=#", "filename.offset.zero.pad.width=0"];
     assert_eq!(path(ConfluentS3, &settings, &keyed("k")), "a/b_orders_partition=3_orders#3#42.json");

@@ -14,6 +14,7 @@ use super::batch::{FileRules, PlacedRecord};
 use super::memory::MemoryAccount;
 use super::partition::PartitionWriter;
 use super::rotation;
+use crate::layout::Layout;
 
 /// The longest sleep of the timer while a file is waiting, which limits the delay after a change of the system clock.
 const SLEEP_MAX: Duration = Duration::from_secs(10);
@@ -31,8 +32,25 @@ pub(super) struct OpenFiles {
     /// The earliest deadline of a batch. That batch may already have ended.
     next_deadline: Option<i64>,
     deadline_changed: Arc<Notify>,
-    /// The group of the current record, kept for its capacity.
+}
+
+/// Finds the groups of consecutive records from one Kafka partition, which usually all have the same.
+#[derive(Default)]
+struct GroupCache<'a> {
     group: String,
+    /// The record that `group` belongs to.
+    record: Option<&'a SinkRecord>,
+}
+
+impl<'a> GroupCache<'a> {
+    fn find(&mut self, record: &'a SinkRecord, now: i64, layout: &dyn Layout) -> std::result::Result<&str, String> {
+        if !self.record.take().is_some_and(|cached| layout.has_same_group(cached, record)) {
+            self.group.clear();
+            layout.group(record, now, &mut self.group)?;
+        }
+        self.record = Some(record);
+        Ok(&self.group)
+    }
 }
 
 /// Applies `errors.tolerance` to the records that cannot be written.
@@ -71,7 +89,6 @@ impl OpenFiles {
             has_warned_about_memory: false,
             next_deadline: None,
             deadline_changed: Arc::default(),
-            group: String::new(),
         }
     }
 
@@ -83,9 +100,9 @@ impl OpenFiles {
             let Some(writer) = self.partitions.get_mut(partition) else {
                 return Err(ConnectError::config(format!("received a record of {partition}, which is not open")));
             };
-            let before = writer.batch().memory();
+            let (before, mut groups) = (writer.batch().memory(), GroupCache::default());
             let written = run.iter().try_for_each(|record| {
-                write_record(writer, record, now, &mut self.rules, &mut self.rejections, &mut self.group)
+                write_record(writer, record, now, &mut self.rules, &mut self.rejections, &mut groups)
             });
             self.buffered = self.buffered - before + writer.batch().memory();
             if let Some(deadline) = writer.batch().deadline()
@@ -152,19 +169,19 @@ impl OpenFiles {
     }
 }
 
-fn write_record(
+fn write_record<'a>(
     writer: &mut PartitionWriter,
-    record: &SinkRecord,
+    record: &'a SinkRecord,
     now: i64,
     rules: &mut FileRules,
     rejections: &mut Rejections,
-    group: &mut String,
+    groups: &mut GroupCache<'a>,
 ) -> Result<()> {
     if writer.is_duplicate(record)? {
         return Ok(());
     }
     if !rules.encoder.ignores(record) {
-        let written = match place(record, now, rules, group) {
+        let written = match place(record, now, rules, groups) {
             Ok(placed) => writer.write(&placed, rules, rejections.reported)?,
             Err(reason) => Err(reason),
         };
@@ -175,14 +192,13 @@ fn write_record(
     Ok(())
 }
 
-fn place<'a>(
+fn place<'a, 'b>(
     record: &'a SinkRecord,
     now: i64,
     rules: &FileRules,
-    group: &'a mut String,
-) -> std::result::Result<PlacedRecord<'a>, String> {
-    group.clear();
-    rules.layout.group(record, now, group)?;
+    groups: &'b mut GroupCache<'a>,
+) -> std::result::Result<PlacedRecord<'b>, String> {
+    let group = groups.find(record, now, &*rules.layout)?;
     let time = rules.rotation.interval.map(|_| rules.layout.record_time(record, now)).transpose()?;
     Ok(PlacedRecord { record, group, time, now })
 }
