@@ -36,6 +36,7 @@ def parse_options() -> argparse.Namespace:
     add("--rounds", type=int, default=1, help="runs of each scenario (default: %(default)s)")
     add("--records", type=int, default=2_000_000, help="records in the comparison with Java (default: %(default)s)")
     add("--memory-records", type=int, default=250_000, help="records in the smaller memory run (default: %(default)s)")
+    add("--budget", type=int, metavar="MIB", help="object.store.memory.bytes in MiB (default: the worker's default)")
     add("--node", default=str(ROOT / "target/release/connect-node"), help="the binary to measure")
     add("--json", default=str(ROOT / "target/object-store.json"), help="the output file for all samples")
     options = parser.parse_args()
@@ -62,8 +63,8 @@ def main() -> None:
         broker.create_topic = functools.partial(create_topic, options.node, broker.address)
         servers.enter_context(broker)
         sides = ["node", "java"] if options.plugin else ["node"]
-        bench = Bench(options.node, work, broker, store, sides, options.records, options.memory_records)
-        facts = {"records": options.records, "memory_records": options.memory_records}
+        bench = Bench(options.node, work, broker, store, sides, options.records, options.memory_records, options.budget)
+        facts = {"records": options.records, "memory_records": options.memory_records, "budget_mib": options.budget}
         rounds.measure(options, bench, SCENARIOS, facts)
 
 

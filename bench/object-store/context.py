@@ -35,6 +35,7 @@ class Bench:
     sides: list[str]
     records: int
     memory_records: int
+    budget_mib: int | None
     topics: set[str] = field(default_factory=set)
 
     def topic(self, orders: Orders, partitions: int) -> str:
@@ -61,6 +62,8 @@ class Bench:
     def worker(self, side: str, name: str) -> Any:
         # Aiven's sink keeps all records on the heap until the next offset commit.
         settings = {"offset.flush.interval.ms": "1000"}
+        if side == "node" and self.budget_mib:
+            settings["object.store.memory.bytes"] = str(self.budget_mib << 20)
         plugins = {"plugin.path": str(self.work / "plugins")} if side == "java" else {}
         return Worker(self, side, name, settings | plugins)
 
