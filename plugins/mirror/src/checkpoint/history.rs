@@ -23,6 +23,8 @@ pub struct SyncHistory {
     /// The offset syncs from before the source task went back in the partition, until it has caught up again. Some
     /// records have no new copy until then, so a group that started at the new copies could miss them.
     before_rewind: Vec<OffsetSync>,
+    /// Whether the source partition is known to still have the records of `before_rewind`.
+    is_rewind_confirmed: bool,
 }
 
 impl SyncHistory {
@@ -31,12 +33,13 @@ impl SyncHistory {
         if self.syncs.last().is_some_and(|last| sync.downstream <= last.downstream && sync != *last) {
             *self = SyncHistory::default();
         }
-        match self.recopies_until() {
-            Some(until) if sync.upstream >= until => self.before_rewind = Vec::new(),
-            None if self.syncs.last().is_some_and(|last| sync.upstream < last.upstream) => {
+        if self.syncs.last().is_some_and(|last| sync.upstream < last.upstream) {
+            if !self.is_recopying() {
                 self.before_rewind = self.syncs.clone();
             }
-            _ => {}
+            self.is_rewind_confirmed = false;
+        } else if self.before_rewind.last().is_some_and(|last| sync.upstream >= last.upstream) {
+            self.before_rewind = Vec::new();
         }
         // If records are copied again, their new copies replace the old ones.
         self.syncs.truncate(self.syncs.partition_point(|old| old.upstream < sync.upstream));
@@ -46,9 +49,22 @@ impl SyncHistory {
         }
     }
 
-    /// Returns the offset that the source task had reached before it went back, unless it has caught up.
-    pub fn recopies_until(&self) -> Option<i64> {
-        self.before_rewind.last().map(|sync| sync.upstream)
+    /// Returns whether the source task has gone back and has not caught up yet.
+    pub fn is_recopying(&self) -> bool {
+        !self.before_rewind.is_empty()
+    }
+
+    /// Returns whether [`SyncHistory::set_source_end`] must be called before offsets are translated.
+    pub fn needs_source_end(&self) -> bool {
+        self.is_recopying() && !self.is_rewind_confirmed
+    }
+
+    /// Forgets the old copies if the source task went back because its partition was truncated or recreated.
+    pub fn set_source_end(&mut self, end: i64) {
+        if self.before_rewind.last().is_some_and(|last| last.upstream >= end) {
+            self.before_rewind = Vec::new();
+        }
+        self.is_rewind_confirmed = true;
     }
 
     /// Drops each offset sync whose neighbours are close to each other compared with their distance from the newest. A
@@ -67,12 +83,8 @@ impl SyncHistory {
 
     /// Translates a group's offset. `previous` is the group's last checkpoint, which is kept if it is better: its
     /// offset sync may since have been thinned out or compacted away. Returns `None` if the offset is too old.
-    ///
-    /// `end` is the end offset of the source partition, if known. It tells whether the source task went back because
-    /// the partition was truncated or recreated, in which case the old copies are of records that no longer exist.
-    pub fn translate(&self, upstream: i64, previous: Option<Translation>, end: Option<i64>) -> Option<Translation> {
-        let is_recopying = self.recopies_until().is_some_and(|until| end.is_none_or(|end| until < end));
-        let syncs = if is_recopying { &self.before_rewind } else { &self.syncs };
+    pub fn translate(&self, upstream: i64, previous: Option<Translation>) -> Option<Translation> {
+        let syncs = if self.is_recopying() { &self.before_rewind } else { &self.syncs };
         let index = syncs.partition_point(|sync| sync.upstream < upstream);
         let (last_consumed, first_unconsumed) = (syncs[..index].last(), syncs.get(index));
         let downstream = match first_unconsumed {
@@ -99,7 +111,7 @@ mod tests {
 
     fn translate(history: &SyncHistory, upstream: i64, previous: Option<(i64, i64)>) -> Option<i64> {
         let previous = previous.map(|(upstream, downstream)| Translation { upstream, downstream });
-        history.translate(upstream, previous, None).map(|translation| translation.downstream)
+        history.translate(upstream, previous).map(|translation| translation.downstream)
     }
 
     #[test]
@@ -127,6 +139,17 @@ mod tests {
         assert_eq!([550, 900].map(|offset| translate(&history, offset, None)), [Some(501), Some(501)]);
         history.add(OffsetSync { upstream: 1000, downstream: 2502 });
         assert_eq!([550, 900].map(|offset| translate(&history, offset, None)), [Some(1603), Some(2203)]);
+    }
+
+    #[test]
+    fn copies_of_a_recreated_topic_replace_those_of_the_old_one() {
+        let mut history = history(&[(0, 0), (9000, 9000), (0, 9001), (500, 9501)]);
+        assert!(history.needs_source_end());
+        history.set_source_end(501);
+        assert_eq!((history.is_recopying(), translate(&history, 400, None)), (false, Some(9002)));
+        history.add(OffsetSync { upstream: 100, downstream: 9502 });
+        history.set_source_end(501);
+        assert_eq!((history.needs_source_end(), translate(&history, 101, None)), (false, Some(9002)));
     }
 
     #[test]
@@ -173,7 +196,7 @@ mod tests {
                 let first_unconsumed = source.partition_point(|offset| *offset < group);
                 let unconsumed = copies.get(first_unconsumed..next.max(synced)).unwrap_or_default();
                 let limit = unconsumed.iter().copied().min().unwrap_or(downstream + 1);
-                checkpoint = history.translate(group, checkpoint, None);
+                checkpoint = history.translate(group, checkpoint);
                 assert!(checkpoint.is_none_or(|it| it.downstream <= limit), "seed {seed}: {checkpoint:?} > {limit}");
                 translations += usize::from(checkpoint.is_some());
             }

@@ -97,25 +97,28 @@ impl Translator {
             warn(&self.policy.source_alias, error);
             Vec::new()
         });
-        let rewound = committed.iter().map(|(id, _)| id).filter(|id| self.histories[id].recopies_until().is_some());
-        let ends = self.end_offsets(rewound.cloned().collect()).await.unwrap_or_else(|error| {
-            warn(&self.policy.source_alias, error);
-            HashMap::new()
-        });
-        let (mut translated, mut too_old) = (Vec::new(), BTreeMap::new());
-        for (id, offset) in committed {
+        let (mut translated, mut maybe_deleted) = (Vec::new(), BTreeMap::new());
+        for (id, offset) in committed.into_iter().filter(|(id, _)| !self.histories[id].needs_source_end()) {
             let remote = TopicPartition::new(self.policy.remote_topic(&id.topic), id.partition);
-            let previous = group.get(&remote).map(|state| state.translation);
-            match self.histories[&id].translate(offset.offset, previous, ends.get(&id).copied()) {
-                Some(translation) => translated.push((remote, translation, offset.metadata)),
-                None => drop(too_old.insert(remote, offset)),
+            let (history, previous) = (&self.histories[&id], group.get(&remote).map(|state| state.translation));
+            match history.translate(offset.offset, previous) {
+                Some(translation) if !history.is_recopying() => translated.push((remote, translation, offset.metadata)),
+                // The offset is older than all offset syncs, or it translates to an old copy.
+                translation => {
+                    let translation = translation.unwrap_or(Translation { upstream: offset.offset, downstream: 0 });
+                    maybe_deleted.insert(remote, (translation, offset.metadata));
+                }
             }
         }
-        // Without a checkpoint, a consumer would apply `auto.offset.reset`, whose default skips all existing records.
-        match self.start_offsets(too_old.keys().cloned().collect()).await {
-            Ok(starts) => translated.extend(too_old.into_iter().zip(starts).map(|((remote, offset), downstream)| {
-                (remote, Translation { upstream: offset.offset, downstream }, offset.metadata)
-            })),
+        // Without a checkpoint inside the log, a consumer would apply `auto.offset.reset`, whose default skips all
+        // existing records.
+        match self.start_offsets(maybe_deleted.keys().cloned().collect()).await {
+            Ok(starts) => {
+                for ((remote, (translation, metadata)), start) in maybe_deleted.into_iter().zip(starts) {
+                    let downstream = translation.downstream.max(start);
+                    translated.push((remote, Translation { downstream, ..translation }, metadata));
+                }
+            }
             Err(error) => warn(&self.policy.target_alias, error),
         }
         let mut checkpoints = Vec::new();
@@ -135,11 +138,24 @@ impl Translator {
         checkpoints
     }
 
-    async fn end_offsets(&self, ids: Vec<TopicPartition>) -> connect_backend::Result<HashMap<TopicPartition, i64>> {
+    /// Gives the end offsets of their source partitions to the histories that need them.
+    async fn check_rewinds(&mut self) -> connect_backend::Result<()> {
+        let unchecked = self.histories.iter().filter(|(_, history)| history.needs_source_end());
+        let mut ids: Vec<TopicPartition> = unchecked.map(|(id, _)| id.clone()).collect();
+        if ids.is_empty() {
+            return Ok(());
+        }
+        // One missing partition would fail the request for all.
+        let topics = self.source.admin().list_topics().await?;
+        let is_missing = |id: &mut TopicPartition| topics.get(&*id.topic).is_none_or(|count| id.partition >= *count);
+        let missing: Vec<_> = ids.extract_if(.., is_missing).map(|id| (id, 0)).collect();
         let reader = self.source.reader(&Default::default(), Isolation::ReadUncommitted)?;
         let ends = reader.end_offsets(&ids, REQUEST_TIMEOUT);
         let ends = ends.await?;
-        Ok(ids.into_iter().zip(ends).collect())
+        for (id, end) in ids.into_iter().zip(ends).chain(missing) {
+            self.histories.entry(id).and_modify(|history| history.set_source_end(end));
+        }
+        Ok(())
     }
 
     async fn start_offsets(&self, remote: Vec<TopicPartition>) -> connect_backend::Result<Vec<i64>> {
@@ -187,6 +203,12 @@ impl Checkpointer {
         self.load_offset_syncs(wait).await?;
         if !self.offset_syncs.has_caught_up {
             return Ok(Vec::new());
+        }
+        if self.emit.as_ref().is_some_and(Round::is_due)
+            && let Err(error) = self.translator.check_rewinds().await
+        {
+            let error = in_cluster(&self.translator.policy.source_alias)(error);
+            tracing::warn!("cannot translate offsets in partitions that are being copied again: {error}");
         }
         let translator = &self.translator;
         // Both kinds of round get a turn, even if one of them takes longer than its interval.

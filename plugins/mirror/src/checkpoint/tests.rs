@@ -88,8 +88,10 @@ async fn checkpoint_survives_a_restart_after_compaction() {
 
 #[tokio::test(start_paused = true)]
 async fn old_copies_are_used_after_a_rewind_but_not_after_a_truncation() {
-    for (source_records, expected) in [(301, 21), (300, 32)] {
+    for (source_records, target_start, expected) in [(301, 0, 21), (301, 25, 25), (300, 0, 32)] {
         let fixture = Fixture::new().await;
+        fixture.target.write(&vec![ProducerRecord::keyed("a.t", "key", None); 32]).await;
+        fixture.target.hooks().truncate_before("a.t", 0, target_start);
         fixture.source.create("t", 1).await;
         fixture.source.write(&vec![ProducerRecord::keyed("t", "key", None); source_records]).await;
         let (key, value) = OffsetSync { upstream: 150, downstream: 31 }.encode(&TopicPartition::new("t", 0));
