@@ -151,7 +151,9 @@ mod tests {
         ]);
         let reasons = |settings: &Props| examine(&worker, "mirror", settings).err().map(|it| it.reasons.join("; "));
         assert_eq!(reasons(&settings), None);
+        let login = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
         settings.extend(props([
+            ("source.cluster.sasl.jaas.config", login),
             ("source.cluster.security.protocol", "SASL_SSL"),
             ("source.cluster.sasl.mechanism", "OAUTHBEARER"),
             ("source.cluster.sasl.login.callback.handler.class", "x.Handler"),
