@@ -52,6 +52,7 @@ const STEPS: [Step; 12] = [
 
 /// The indexes of the steps after which the test acts.
 const BREAKING_STEP: usize = 2;
+const HISTORY_STEP: usize = 8;
 const ROLLBACK_STEP: usize = 9;
 const REPLAY_STEP: usize = 10;
 
@@ -73,6 +74,9 @@ async fn follow_tour(kills_worker: bool) {
     let mut urls: Vec<String> = group.workers.iter().map(|worker| worker.url().to_owned()).collect();
     let blocks = shell_blocks("docs/guides/operate.md");
     assert_eq!(blocks.len(), STEPS.len());
+    // If the source was on the killed worker, it sends its uncommitted orders again. Those that arrive after the
+    // rollback fill their gaps without a replay.
+    let last_step_with_gaps = if kills_worker { HISTORY_STEP } else { ROLLBACK_STEP };
     let mut survivor = 0;
     for (index, (block, step)) in blocks.iter().zip(&STEPS).enumerate() {
         assert!(block.contains(step.command), "block {index} of the page has changed: {block}");
@@ -88,7 +92,7 @@ async fn follow_tour(kills_worker: bool) {
                 survivor = (victim + 1) % urls.len();
                 group.workers[victim].kill().await;
             }
-            ROLLBACK_STEP => {
+            _ if index == last_step_with_gaps => {
                 group.workers[survivor].eventually("orders are missing", async || !gaps(&database).is_empty()).await;
             }
             REPLAY_STEP => assert_nothing_is_lost(&group.workers[survivor], &prefix, &database).await,
