@@ -243,7 +243,8 @@ fn java_arguments(lib: &Path, heap: &'static str, class: &str) -> Vec<String> {
 }
 
 /// Returns the properties of a small node that starts quickly. The short session timeout speeds up leader failover and
-/// lets a killed broker re-register under its ID sooner.
+/// lets a killed broker re-register under its ID sooner. The initial task delay postpones the periodic retention check,
+/// which would delete the records of any test that uses old timestamps and happens to be running.
 fn server_properties(
     directory: &Path,
     spec: &NodeSpec,
@@ -299,6 +300,7 @@ fn server_properties(
          broker.heartbeat.interval.ms=500\n\
          num.network.threads=2\n\
          num.io.threads=4\n\
+         log.initial.task.delay.ms=86400000\n\
          log.cleaner.dedupe.buffer.size=4194304\n\
          {properties}",
         directory.join("data").display()

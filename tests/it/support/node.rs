@@ -203,6 +203,8 @@ impl Setup {
     pub async fn create_topic(&self, name: &str, partitions: i32) {
         let topic = NewTopic { name: name.into(), partitions, replication_factor: 1, config: Props::new() };
         self.backend().admin().create_topic(&topic).await.unwrap();
+        // Waits for the leaders. One that is not ready can reject a writer's first batch and accept its second.
+        self.count(name).await;
     }
 
     /// Writes records directly to the backend and waits until they are stored.

@@ -330,7 +330,13 @@ impl Worker {
         let written = async || {
             let reply = self.call("PUT", &format!("/connectors/{name}/config"), Some(&config)).await;
             let reply = reply.unwrap_or_else(|error| panic!("{error}\n{}", self.log_tail()));
-            assert!(matches!(reply.status, 200 | 201 | 409 | 503), "{name}: {reply:?}\n{}", self.log_tail());
+            // A commit can time out on a busy broker. The request is idempotent, so it is safe to repeat.
+            let is_in_doubt = reply.status == 500 && reply.body.json().to_string().contains("may or may not have been");
+            assert!(
+                matches!(reply.status, 200 | 201 | 409 | 503) || is_in_doubt,
+                "{name}: {reply:?}\n{}",
+                self.log_tail()
+            );
             reply.status < 400
         };
         self.eventually(&format!("{name} is created"), written).await;
