@@ -36,14 +36,15 @@ fn run(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Returns a Cargo command that uses this test's target directory. The copies lack the workspace's per-package profile
-/// settings, so the first of them builds the dependencies again.
+/// Returns a Cargo command that uses this test's target directory and the workspace's profile for dependencies, so that
+/// those with the same features are not built again.
 fn cargo(directory: &Path, arguments: &[&str]) -> Command {
     let mut cargo = Command::new(std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned()));
     let target =
         Path::new(env!("CARGO_BIN_EXE_connect-node")).ancestors().nth(2).expect("the binary is in target/debug");
     cargo.current_dir(directory).args(arguments).env("CARGO_TARGET_DIR", target);
     cargo.env("CARGO_PROFILE_DEV_DEBUG", "0");
+    cargo.env("CARGO_PROFILE_DEV_DEBUG_ASSERTIONS", "false");
     cargo.env("CARGO_PROFILE_DEV_BUILD_OVERRIDE_DEBUG", "0");
     // Do not run Clippy on the dependencies, even if this test runs under it.
     cargo.env_remove("RUSTC_WORKSPACE_WRAPPER");
