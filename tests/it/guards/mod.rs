@@ -15,6 +15,7 @@
 mod access;
 mod leases;
 mod mirror;
+mod object_store;
 mod records;
 mod sinks;
 mod switches;
@@ -42,9 +43,17 @@ struct Guard {
 }
 
 fn guards() -> impl Iterator<Item = &'static Guard> {
-    [records::GUARDS, sinks::GUARDS, table::GUARDS, leases::GUARDS, access::GUARDS, mirror::GUARDS]
-        .into_iter()
-        .flatten()
+    [
+        records::GUARDS,
+        sinks::GUARDS,
+        table::GUARDS,
+        leases::GUARDS,
+        access::GUARDS,
+        mirror::GUARDS,
+        object_store::GUARDS,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// The timeout for one test.
@@ -165,6 +174,7 @@ fn build_tests(copy: &Path) -> Tests {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["test", "--workspace", "--lib", "--no-run", "--message-format=json-render-diagnostics"]);
     cargo.args(cfg!(feature = "failpoints").then_some("--features=failpoints"));
+    cargo.args(cfg!(feature = "kerberos").then_some("--features=kerberos"));
     cargo.current_dir(copy).env("CARGO_TARGET_DIR", target).env("RUSTC_WORKSPACE_WRAPPER", wrapper);
     cargo.env_remove("CARGO_MANIFEST_DIR");
     let built = cargo.stderr(Stdio::inherit()).output().expect("cannot run cargo");
