@@ -18,6 +18,8 @@ const TOPICS_PER_ROUND: usize = 200;
 
 /// The topic name of an ACL that applies to all topics.
 const ALL_TOPICS: &str = "*";
+/// The principal of an ACL that applies to everyone.
+const ALL_USERS: &str = "User:*";
 
 /// Starts the jobs that are enabled.
 pub fn start_sync_jobs(settings: &Settings) -> Result<Vec<Job>> {
@@ -126,13 +128,25 @@ fn remote_acls(
     let (wildcards, mut named): (Vec<_>, Vec<_>) = acls.into_iter().partition(|acl| acl.topic == ALL_TOPICS);
     named.retain(|acl| is_selected(&acl.topic) && (!acl.allows || exists(&acl.topic)));
     let mut remote: BTreeSet<TopicAcl> = named.into_iter().filter_map(|acl| remote_acl(policy, acl)).collect();
-    // A denial for all topics must also override the copied permissions. These never include writing, and a source
-    // cluster may well deny that to MirrorMaker itself.
-    let allowed: BTreeSet<String> = remote.iter().filter(|acl| acl.allows).map(|acl| acl.topic.clone()).collect();
-    for denial in wildcards.iter().filter(|acl| !acl.allows && acl.operation != TopicOperation::Write) {
-        remote.extend(allowed.iter().map(|topic| TopicAcl { topic: topic.clone(), ..denial.clone() }));
+    // A denial for all topics must also override the copied permissions. Other denials are not copied, because a source
+    // cluster may well deny changes to MirrorMaker itself.
+    let permissions: Vec<TopicAcl> = remote.iter().filter(|acl| acl.allows).cloned().collect();
+    for denial in wildcards.iter().filter(|acl| !acl.allows) {
+        let overridden = permissions.iter().filter(|permission| overrides(denial, permission));
+        remote.extend(overridden.map(|permission| TopicAcl { topic: permission.topic.clone(), ..denial.clone() }));
     }
     remote
+}
+
+/// Returns whether a denial takes away anything that a copied permission grants or implies.
+fn overrides(denial: &TopicAcl, permission: &TopicAcl) -> bool {
+    use TopicOperation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read};
+    let principals = [&*denial.principal, &*permission.principal];
+    let covers_operation = match (denial.operation, permission.operation) {
+        (All, _) | (Describe, Read | Delete | Alter) | (DescribeConfigs, AlterConfigs) => true,
+        (denied, permitted) => denied == permitted,
+    };
+    covers_operation && (principals[0] == principals[1] || principals.contains(&ALL_USERS))
 }
 
 /// Returns the equivalent of an ACL for the remote topic, to which only MirrorMaker should write.
@@ -200,7 +214,7 @@ mod tests {
 
     #[test]
     fn remote_acls_allow_no_more_than_the_source_does() {
-        use TopicOperation::{All, Delete, Read, Write};
+        use TopicOperation::{All, Alter, Delete, Describe, Read, Write};
         let acl = |topic: &str, principal: &str, operation, allows| TopicAcl {
             topic: topic.into(),
             principal: principal.into(),
@@ -213,7 +227,10 @@ mod tests {
             acl("*", "User:admin", Delete, true),
             acl("*", "User:banned", All, false),
             acl("*", "User:mirror", Write, false),
+            acl("*", "User:mirror", Alter, false),
+            acl("*", "User:u", Describe, false),
             acl("t", "User:*", Read, true),
+            acl("t", "User:owner", Alter, true),
             acl("excluded", "User:u", Read, true),
             acl("missing", "User:u", Read, true),
             acl("missing", "User:v", Read, false),
@@ -222,7 +239,9 @@ mod tests {
             let policy = ReplicationPolicy { is_identity, ..settings("target").policy };
             let expected = [
                 acl(&policy.remote_topic("t"), "User:*", Read, true),
+                acl(&policy.remote_topic("t"), "User:owner", Alter, true),
                 acl(&policy.remote_topic("t"), "User:banned", All, false),
+                acl(&policy.remote_topic("t"), "User:u", Describe, false),
                 acl(&policy.remote_topic("missing"), "User:v", Read, false),
             ];
             let remote = remote_acls(&policy, source.clone(), |topic| topic != "excluded", |topic| topic != "missing");
