@@ -38,4 +38,11 @@ pub(super) const GUARDS: &[Guard] = &[
         removed: "",
         test: "mirror::checkpoint::history::tests::previous_checkpoint_is_kept_only_while_it_is_safe",
     },
+    Guard {
+        name: "a checkpoint does not point to records that retention has deleted",
+        file: "plugins/mirror/src/checkpoint/task.rs",
+        guard: "translation.downstream.max(start)",
+        removed: "translation.downstream",
+        test: "mirror::checkpoint::tests::checkpoints_follow_the_retention_of_the_remote_topic",
+    },
 ];

@@ -50,6 +50,8 @@ struct Translator {
     topic_filter: Filter,
     /// The offset syncs by source partition.
     histories: HashMap<TopicPartition, SyncHistory>,
+    /// The log start offsets of the remote partitions, as of the beginning of this round of checkpoints.
+    remote_starts: HashMap<TopicPartition, i64>,
 }
 
 /// A periodic pass over the groups. It takes a few groups per poll, so that no poll is long.
@@ -91,39 +93,15 @@ impl Translator {
 
     /// Translates a group's offsets, and returns the checkpoints that have changed.
     async fn checkpoints(&self, name: &str, group: &mut Group) -> Vec<Checkpoint> {
-        let warn =
-            |alias: &str, error| tracing::warn!(group = name, "cannot translate offsets: {}", in_cluster(alias)(error));
         let committed = self.committed(name).await.unwrap_or_else(|error| {
-            warn(&self.policy.source_alias, error);
+            tracing::warn!(group = name, "cannot translate offsets: {}", in_cluster(&self.policy.source_alias)(error));
             Vec::new()
         });
-        let (mut translated, mut maybe_deleted) = (Vec::new(), BTreeMap::new());
-        for (id, offset) in committed.into_iter().filter(|(id, _)| !self.histories[id].needs_source_end()) {
-            let remote = TopicPartition::new(self.policy.remote_topic(&id.topic), id.partition);
-            let (history, previous) = (&self.histories[&id], group.get(&remote).map(|state| state.translation));
-            match history.translate(offset.offset, previous) {
-                Some(translation) if !history.is_recopying() => translated.push((remote, translation, offset.metadata)),
-                // The offset is older than all offset syncs, or it translates to an old copy.
-                translation => {
-                    let translation = translation.unwrap_or(Translation { upstream: offset.offset, downstream: 0 });
-                    maybe_deleted.insert(remote, (translation, offset.metadata));
-                }
-            }
-        }
-        // Without a checkpoint inside the log, a consumer would apply `auto.offset.reset`, whose default skips all
-        // existing records.
-        match self.start_offsets(maybe_deleted.keys().cloned().collect()).await {
-            Ok(starts) => {
-                for ((remote, (translation, metadata)), start) in maybe_deleted.into_iter().zip(starts) {
-                    let downstream = translation.downstream.max(start);
-                    translated.push((remote, Translation { downstream, ..translation }, metadata));
-                }
-            }
-            Err(error) => warn(&self.policy.target_alias, error),
-        }
         let mut checkpoints = Vec::new();
-        for (partition, translation, metadata) in translated {
+        for (id, OffsetAndMetadata { offset, metadata, .. }) in committed {
+            let partition = self.remote_partition(&id);
             let previous = group.get(&partition);
+            let Some(translation) = self.translate(&id, offset, previous.map(|it| it.translation)) else { continue };
             if previous.is_some_and(|previous| previous.is_current && previous.translation == translation) {
                 continue;
             }
@@ -138,6 +116,21 @@ impl Translator {
         checkpoints
     }
 
+    /// Translates an offset to one inside the remote log. Without such a checkpoint, a consumer would apply
+    /// `auto.offset.reset`, whose default skips all existing records.
+    fn translate(&self, id: &TopicPartition, upstream: i64, previous: Option<Translation>) -> Option<Translation> {
+        let history = self.histories.get(id).filter(|history| !history.needs_source_end())?;
+        let translation = history.translate(upstream, previous);
+        let Some(&start) = self.remote_starts.get(&self.remote_partition(id)) else { return translation };
+        // There is no translation if the offset is older than all offset syncs.
+        let translation = translation.unwrap_or(Translation { upstream, downstream: start });
+        Some(Translation { downstream: translation.downstream.max(start), ..translation })
+    }
+
+    fn remote_partition(&self, id: &TopicPartition) -> TopicPartition {
+        TopicPartition::new(self.policy.remote_topic(&id.topic), id.partition)
+    }
+
     /// Gives the end offsets of their source partitions to the histories that need them.
     async fn check_rewinds(&mut self) -> connect_backend::Result<()> {
         let unchecked = self.histories.iter().filter(|(_, history)| history.needs_source_end());
@@ -145,10 +138,7 @@ impl Translator {
         if ids.is_empty() {
             return Ok(());
         }
-        // One missing partition would fail the request for all.
-        let topics = self.source.admin().list_topics().await?;
-        let is_missing = |id: &mut TopicPartition| topics.get(&*id.topic).is_none_or(|count| id.partition >= *count);
-        let missing: Vec<_> = ids.extract_if(.., is_missing).map(|id| (id, 0)).collect();
+        let missing = remove_missing(&*self.source, &mut ids).await?.into_iter().map(|id| (id, 0));
         let reader = self.source.reader(&Default::default(), Isolation::ReadUncommitted)?;
         let ends = reader.end_offsets(&ids, REQUEST_TIMEOUT);
         let ends = ends.await?;
@@ -158,11 +148,27 @@ impl Translator {
         Ok(())
     }
 
-    async fn start_offsets(&self, remote: Vec<TopicPartition>) -> connect_backend::Result<Vec<i64>> {
+    async fn refresh_remote_starts(&mut self) -> connect_backend::Result<()> {
+        // The old values are too high if a remote topic has been recreated.
+        self.remote_starts.clear();
+        let selected = self.histories.keys().filter(|id| self.topic_filter.selects(&id.topic));
+        let mut ids = selected.map(|id| self.remote_partition(id)).collect();
+        remove_missing(&*self.target, &mut ids).await?;
         let reader = self.target.reader(&Default::default(), Isolation::ReadCommitted)?;
-        let starts = reader.beginning_offsets(&remote, REQUEST_TIMEOUT);
-        starts.await
+        let starts = reader.beginning_offsets(&ids, REQUEST_TIMEOUT);
+        let starts = starts.await?;
+        self.remote_starts.extend(ids.into_iter().zip(starts));
+        Ok(())
     }
+}
+
+/// Removes and returns the partitions that do not exist, because one of them would fail an offset request for all.
+async fn remove_missing(
+    cluster: &dyn Backend,
+    ids: &mut Vec<TopicPartition>,
+) -> connect_backend::Result<Vec<TopicPartition>> {
+    let topics = cluster.admin().list_topics().await?;
+    Ok(ids.extract_if(.., |id| topics.get(&*id.topic).is_none_or(|count| id.partition >= *count)).collect())
 }
 
 impl Checkpointer {
@@ -178,6 +184,7 @@ impl Checkpointer {
                 policy: policy.clone(),
                 topic_filter: settings.topic_filter()?,
                 histories: HashMap::new(),
+                remote_starts: HashMap::new(),
             },
             groups: groups.into_iter().collect(),
             earlier_checkpoints: Some(TopicReader::new(
@@ -204,18 +211,9 @@ impl Checkpointer {
         if !self.offset_syncs.has_caught_up {
             return Ok(Vec::new());
         }
-        if self.emit.as_ref().is_some_and(Round::is_due)
-            && let Err(error) = self.translator.check_rewinds().await
-        {
-            let error = in_cluster(&self.translator.policy.source_alias)(error);
-            tracing::warn!("cannot translate offsets in partitions that are being copied again: {error}");
-        }
-        let translator = &self.translator;
         // Both kinds of round get a turn, even if one of them takes longer than its interval.
-        let groups = self.emit.as_mut().filter(|round| round.is_due()).map(|round| round.take(&mut self.groups));
-        let requests: Vec<_> =
-            groups.into_iter().flatten().map(|(name, group)| translator.checkpoints(name, group)).collect();
-        let checkpoints = join_all(requests).await;
+        let checkpoints = self.next_checkpoints().await;
+        let translator = &self.translator;
         if let Some(round) = self.sync.as_mut().filter(|round| round.is_due()) {
             let groups = round.take(&mut self.groups);
             let requests: Vec<_> =
@@ -232,7 +230,26 @@ impl Checkpointer {
             let partition = offsets::checkpoint_partition(&checkpoint.group, &checkpoint.partition);
             offsets::internal_record(partition, &topic, checkpoint.encode(), now)
         };
-        Ok(checkpoints.into_iter().flatten().map(record).collect())
+        Ok(checkpoints.into_iter().map(record).collect())
+    }
+
+    /// Returns the changed checkpoints of the next few groups, if a round of checkpoints is due.
+    async fn next_checkpoints(&mut self) -> Vec<Checkpoint> {
+        let Some(round) = self.emit.as_mut().filter(|round| round.is_due()) else { return Vec::new() };
+        let translator = &mut self.translator;
+        if let Err(error) = translator.check_rewinds().await {
+            let error = in_cluster(&translator.policy.source_alias)(error);
+            tracing::warn!("cannot translate offsets in partitions that are being copied again: {error}");
+        }
+        if round.next == 0
+            && let Err(error) = translator.refresh_remote_starts().await
+        {
+            let error = in_cluster(&translator.policy.target_alias)(error);
+            tracing::warn!("cannot check whether checkpoints point to deleted records: {error}");
+        }
+        let groups = round.take(&mut self.groups);
+        let requests: Vec<_> = groups.iter_mut().map(|(name, group)| translator.checkpoints(name, group)).collect();
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
     /// Reads more of the earlier checkpoints. They only make translations more precise, so they are optional.

@@ -101,6 +101,22 @@ async fn old_copies_are_used_after_a_rewind_but_not_after_a_truncation() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn checkpoints_follow_the_retention_of_the_remote_topic() {
+    for (committed, before_retention) in [(5, 0), (150, 11)] {
+        let fixture = Fixture::new().await;
+        fixture.target.write(&vec![ProducerRecord::keyed("a.t", "key", None); 32]).await;
+        // A missing remote topic must not affect the others.
+        let (key, value) = OffsetSync { upstream: 1, downstream: 1 }.encode(&TopicPartition::new("deleted", 0));
+        fixture.source.write(&[ProducerRecord::keyed(SYNCS, key, Some(value))]).await;
+        let mut runner = fixture.start().await;
+        for (start, expected) in [(0, before_retention), (13, 13), (25, 25)] {
+            fixture.target.hooks().truncate_before("a.t", 0, start);
+            assert_eq!(fixture.commit(&mut runner, committed).await, (vec![expected], Some(expected)));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn offsets_of_consumers_in_the_target_are_not_moved_back() {
     let fixture = Fixture::new().await;
     let mut runner = fixture.start().await;
