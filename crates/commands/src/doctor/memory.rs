@@ -13,8 +13,8 @@ const TASKS_PER_MIB: usize = 21;
 /// A JVM with one connector (`bench/java-plugins`: 983 MiB for ten), and with a busy one (`bench/real-plugins`).
 const JVM_MIB: (usize, usize) = (95, 500);
 
-/// The peak of a JVM that connectors share (`bench/shared-jvm`).
-const SHARED_JVM_PEAK_MIB: usize = 714;
+/// The peak of a JVM that connectors share (`bench/shared-jvm`: 1,308 MiB for a worker with ten in one JVM).
+const SHARED_JVM_PEAK_MIB: usize = 1150;
 
 /// What each further connector adds to a JVM (`bench/java-plugins`: 175 MiB for a worker with ten in one JVM).
 const SHARING_CONNECTOR_MIB: usize = 5;
@@ -85,6 +85,12 @@ mod tests {
             assert!(estimate.idle_mib.abs_diff(measured) <= measured / 10, "{estimate:?}, but measured {measured}");
             assert!(estimate.busy_mib > estimate.idle_mib);
         }
+    }
+
+    #[test]
+    fn the_busy_estimate_covers_the_measured_peak_of_a_shared_jvm() {
+        let estimate = estimate(&loads(10, |_| Some("shared".into())), 1);
+        assert!(estimate.busy_mib >= 1308, "{estimate:?}");
     }
 
     #[test]
