@@ -7,7 +7,7 @@
 #   CONNECT_NODE_BIN  the program. Without it: connect-node beside this file, then of target/release or target/debug
 #                     of a source tree, then in PATH
 #   LOG_DIR           where -daemon writes the log; `logs` beside the directory of this file unless set
-#   CONNECT_NODE_LOG  levels of the log: docs/guides/deploy.md
+#   CONNECT_NODE_LOG  levels of the log: docs/guides/monitor.md
 set -eu
 
 fail() {
