@@ -45,4 +45,11 @@ pub(super) const GUARDS: &[Guard] = &[
         removed: "translation.downstream",
         test: "mirror::checkpoint::tests::checkpoints_follow_the_retention_of_the_remote_topic",
     },
+    Guard {
+        name: "a rewind reaches the target although the last checkpoint was never committed",
+        file: "plugins/mirror/src/checkpoint/task.rs",
+        guard: ".or_else(|| group.get(&partition)?.synced)",
+        removed: "",
+        test: "mirror::checkpoint::tests::offset_moves_back_after_a_restart_between_a_checkpoint_and_its_commit",
+    },
 ];

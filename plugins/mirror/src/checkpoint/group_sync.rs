@@ -31,20 +31,36 @@ impl GroupPartition {
     }
 }
 
+/// A group's offsets in the target cluster.
+pub type Committed = BTreeMap<TopicPartition, i64>;
+
+pub async fn committed(target: &dyn Backend, name: &str) -> Result<Committed> {
+    Ok(target.committed_offsets().all(name).await?.into_iter().collect())
+}
+
+/// Regards each offset that equals its checkpoint as MirrorMaker's own.
+fn recognize_synced(group: &mut Group, committed: &Committed) {
+    for (_, state) in group.iter_mut().filter(|(id, state)| committed.get(*id) == Some(&state.translation.downstream)) {
+        state.synced = Some(state.translation.downstream);
+    }
+}
+
 pub async fn sync(target: &dyn Backend, name: &str, group: &mut Group) -> Result<()> {
-    let offsets = target.committed_offsets();
-    let committed: BTreeMap<_, _> = offsets.all(name).await?.into_iter().collect();
-    let changed = group.iter().filter(|(id, state)| state.replaces(committed.get(*id).copied()));
+    let before = committed(target, name).await?;
+    recognize_synced(group, &before);
+    let changed = group.iter().filter(|(id, state)| state.replaces(before.get(*id).copied()));
     let changes: Vec<_> = changed
         .map(|(id, state)| (id.clone(), OffsetAndMetadata::new(state.translation.downstream, &*state.metadata)))
         .collect();
     // The brokers reject the commit while the group has members, so it cannot interfere with a consumer.
-    if let Err(error) = offsets.commit_with_metadata(name, &changes).await {
-        let is_active = target.admin().describe_group(name).await?.is_some_and(|group| group.members > 0);
-        return if is_active { Ok(()) } else { Err(error) };
+    if let Err(error) = target.committed_offsets().commit_with_metadata(name, &changes).await {
+        if target.admin().describe_group(name).await?.is_some_and(|group| group.members > 0) {
+            return Ok(());
+        }
+        // If only some partitions were rejected, such as those of a deleted topic, the others have been stored.
+        recognize_synced(group, &committed(target, name).await?);
+        return Err(error);
     }
-    for (id, offset) in changes {
-        group.entry(id).and_modify(|state| state.synced = Some(offset.offset));
-    }
+    recognize_synced(group, &changes.into_iter().map(|(id, offset)| (id, offset.offset)).collect());
     Ok(())
 }

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::ASSIGNED_GROUPS;
-use super::group_sync::{self, Group, GroupPartition};
+use super::group_sync::{self, Committed, Group, GroupPartition};
 use super::history::{SyncHistory, Translation};
 use super::topic_reader::TopicReader;
 use crate::background::CONCURRENT_REQUESTS;
@@ -35,6 +35,8 @@ struct Checkpointer {
     groups: Vec<(String, Group)>,
     /// Reads the checkpoints of earlier runs. `None` once that is done.
     earlier_checkpoints: Option<TopicReader>,
+    /// The offsets that `groups` had in the target cluster at the start. Kept only until the checkpoints are read.
+    initial_offsets: Vec<Committed>,
     offset_syncs: TopicReader,
     offset_syncs_alias: String,
     emit: Option<Round>,
@@ -191,6 +193,7 @@ impl Checkpointer {
                 &clients.consumer(Cluster::Target)?,
                 policy.checkpoints_topic(),
             )?),
+            initial_offsets: Vec::new(),
             offset_syncs: TopicReader::new(&clients.consumer(cluster)?, topic)?,
             offset_syncs_alias: if cluster == Cluster::Source { &policy.source_alias } else { &policy.target_alias }
                 .clone(),
@@ -203,7 +206,11 @@ impl Checkpointer {
 
     async fn poll(&mut self) -> Result<Vec<SourceRecord>> {
         if self.earlier_checkpoints.is_some() {
-            return self.load_checkpoints().await.map(|()| Vec::new());
+            match self.sync.is_some() && self.initial_offsets.len() < self.groups.len() {
+                true => self.load_initial_offsets().await?,
+                false => self.load_checkpoints().await?,
+            }
+            return Ok(Vec::new());
         }
         let is_due = [&self.emit, &self.sync].into_iter().flatten().any(Round::is_due);
         let wait = if is_due && self.offset_syncs.has_caught_up { Duration::ZERO } else { self.poll_timeout };
@@ -252,19 +259,36 @@ impl Checkpointer {
         join_all(requests).await.into_iter().flatten().collect()
     }
 
+    /// Reads the offsets of the next few groups in the target cluster.
+    async fn load_initial_offsets(&mut self) -> Result<()> {
+        let Translator { target, policy, .. } = &self.translator;
+        let groups = self.groups[self.initial_offsets.len()..].iter().take(CONCURRENT_REQUESTS);
+        let requests: Vec<_> = groups.map(|(name, _)| group_sync::committed(&**target, name)).collect();
+        for result in join_all(requests).await {
+            self.initial_offsets.push(match result {
+                Err(error) if error.is_retriable() => return Err(in_cluster(&policy.target_alias)(error)),
+                // Every attempt to sync this group logs the error.
+                result => result.unwrap_or_default(),
+            });
+        }
+        Ok(())
+    }
+
     /// Reads more of the earlier checkpoints. They only make translations more precise, so they are optional.
     async fn load_checkpoints(&mut self) -> Result<()> {
         let Some(reader) = &mut self.earlier_checkpoints else { return Ok(()) };
-        let groups = &mut self.groups;
+        let (groups, initial_offsets) = (&mut self.groups, &self.initial_offsets);
         let read = reader.read(self.poll_timeout, |key, value| {
             let Some(Checkpoint { group, partition, upstream, downstream, metadata }) = Checkpoint::decode(key, value)
             else {
                 return tracing::warn!("skipping a malformed record in the checkpoints topic");
             };
             if let Ok(index) = groups.binary_search_by(|(name, _)| name.cmp(&group)) {
-                let translation = Translation { upstream, downstream };
-                let state = GroupPartition { translation, metadata, is_current: false, synced: Some(downstream) };
-                groups[index].1.insert(partition, state);
+                let (group, translation) = (&mut groups[index].1, Translation { upstream, downstream });
+                // Not every checkpoint gets committed, so the offset may come from any of them.
+                let committed = initial_offsets.get(index).and_then(|offsets| offsets.get(&partition).copied());
+                let synced = committed.filter(|it| *it == downstream).or_else(|| group.get(&partition)?.synced);
+                group.insert(partition, GroupPartition { translation, metadata, is_current: false, synced });
             }
         });
         match read.await {
@@ -273,7 +297,7 @@ impl Checkpointer {
             Err(error) if error.is_retriable() => return Err(in_cluster(&self.translator.policy.target_alias)(error)),
             Err(error) => tracing::warn!(%error, "cannot read the earlier checkpoints; new ones may be further behind"),
         }
-        self.earlier_checkpoints = None;
+        (self.earlier_checkpoints, self.initial_offsets) = (None, Vec::new());
         Ok(())
     }
 

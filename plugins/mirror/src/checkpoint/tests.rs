@@ -32,11 +32,15 @@ impl Fixture {
     }
 
     async fn start(&self) -> Runner {
+        self.start_with_sync_interval("1").await
+    }
+
+    async fn start_with_sync_interval(&self, seconds: &str) -> Runner {
         let settings = [
             (ASSIGNED_GROUPS, "g"),
             ("emit.checkpoints.interval.seconds", "1"),
             ("sync.group.offsets.enabled", "true"),
-            ("sync.group.offsets.interval.seconds", "1"),
+            ("sync.group.offsets.interval.seconds", seconds),
         ];
         let config = config(&self.source, &self.target, settings);
         SourceRunner::start(MirrorCheckpointTask::default(), config, &MemoryOffsets::default()).await.unwrap()
@@ -87,6 +91,17 @@ async fn checkpoint_survives_a_restart_after_compaction() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn offset_moves_back_after_a_restart_between_a_checkpoint_and_its_commit() {
+    for (uncommitted, checkpoint) in [(100, 10), (301, 31)] {
+        let fixture = Fixture::new().await;
+        let mut runner = fixture.start_with_sync_interval("3600").await;
+        assert_eq!(fixture.commit(&mut runner, 250).await, (vec![21], Some(21)));
+        assert_eq!(fixture.commit(&mut runner, uncommitted).await, (vec![checkpoint], Some(21)));
+        assert_eq!(fixture.commit(&mut fixture.start().await, 100).await, (vec![10], Some(10)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn old_copies_are_used_after_a_rewind_but_not_after_a_truncation() {
     for (source_records, target_start, expected) in [(301, 0, 21), (301, 25, 25), (300, 0, 32)] {
         let fixture = Fixture::new().await;
@@ -126,4 +141,5 @@ async fn offsets_of_consumers_in_the_target_are_not_moved_back() {
     fixture.target.hooks().set_group("g", None);
     fixture.target.backend.committed_offsets().commit("g", &[(TopicPartition::new("a.t", 0), 25)]).await.unwrap();
     assert_eq!(fixture.commit(&mut runner, 250).await, (vec![21], Some(25)));
+    assert_eq!(fixture.commit(&mut fixture.start().await, 150).await, (vec![11], Some(25)));
 }
