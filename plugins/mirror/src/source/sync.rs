@@ -102,9 +102,13 @@ async fn sync_settings(replication: Arc<Replication>) -> Result<()> {
 
 async fn sync_acls(replication: Arc<Replication>) -> Result<()> {
     let Replication { source, target, policy, .. } = &*replication;
-    let acls = source.topic_acls().await.map_err(in_cluster(&policy.source_alias))?;
+    let mut acls = source.topic_acls().await.map_err(in_cluster(&policy.source_alias))?;
     if acls.is_empty() {
         return Ok(());
+    }
+    let source_id = source.cluster_id().await.map_err(in_cluster(&policy.source_alias))?;
+    if source_id == target.cluster_id().await.map_err(in_cluster(&policy.target_alias))? {
+        remove_own_copies(policy, &mut acls);
     }
     let topics = source.list_topics().await.map_err(in_cluster(&policy.source_alias))?;
     let mut missing = remote_acls(policy, acls, |topic| replication.copies(topic), |topic| topics.contains_key(topic));
@@ -115,6 +119,13 @@ async fn sync_acls(replication: Arc<Replication>) -> Result<()> {
         missing.remove(&acl);
     }
     target.create_topic_acls(&Vec::from_iter(missing)).await.map_err(in_cluster(&policy.target_alias))
+}
+
+/// Removes the ACLs that an earlier round created, if both clusters are the same. Each round would copy them again.
+fn remove_own_copies(policy: &ReplicationPolicy, acls: &mut Vec<TopicAcl>) {
+    let copy = |acl: &TopicAcl| Some(policy.remote_topic(&acl.topic)).filter(|remote| *remote != acl.topic);
+    let remote_topics: BTreeSet<String> = acls.iter().filter_map(copy).collect();
+    acls.retain(|acl| !remote_topics.contains(&acl.topic));
 }
 
 /// Returns the ACLs for the target cluster. They allow access only to remote topics: under the identity policy, an ACL
@@ -246,6 +257,22 @@ mod tests {
             ];
             let remote = remote_acls(&policy, source.clone(), |topic| topic != "excluded", |topic| topic != "missing");
             assert_eq!(remote, BTreeSet::from(expected));
+        }
+    }
+
+    #[test]
+    fn acls_are_not_copied_again_within_one_cluster() {
+        let denial = |topic: &str| TopicAcl {
+            topic: topic.into(),
+            principal: "User:u".into(),
+            host: "*".into(),
+            operation: TopicOperation::Read,
+            allows: false,
+        };
+        for (is_identity, expected) in [(false, &["t", "a.u"][..]), (true, &["t", "a.t", "a.u"])] {
+            let mut acls = Vec::from(["t", "a.t", "a.u"].map(denial));
+            remove_own_copies(&ReplicationPolicy { is_identity, ..settings("target").policy }, &mut acls);
+            assert_eq!(Vec::from_iter(acls.iter().map(|acl| &*acl.topic)), expected);
         }
     }
 
