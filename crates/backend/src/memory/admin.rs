@@ -154,6 +154,10 @@ impl TopicAdmin for MemoryAdmin {
 
     async fn find_topics(&self, names: &[String]) -> Result<BTreeMap<String, FoundTopic>> {
         let query = |state: &mut State| {
+            if let Some(remaining) = state.faults.stale_lookups.checked_sub(1) {
+                state.faults.stale_lookups = remaining;
+                return Some(Ok(BTreeMap::new()));
+            }
             let found = names.iter().filter_map(|name| {
                 let topic = state.topics.get(name.as_str())?;
                 let (id, partitions) = (topic.id.into(), topic.partitions.len() as i32);

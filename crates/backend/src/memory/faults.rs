@@ -44,6 +44,8 @@ pub(super) struct FaultState {
     pub lose_acks: usize,
     /// For each request kind, the number of upcoming requests to fail and the error to use.
     pub failing: Vec<(Request, usize, BackendError)>,
+    /// The number of upcoming topic lookups that find nothing.
+    pub stale_lookups: usize,
     /// The partition that has no leader.
     pub leaderless: Option<TopicPartition>,
     /// The topic for which reads are denied.
@@ -145,6 +147,11 @@ impl Faults {
                 faults.failing.push((request, count, error));
             }
         });
+    }
+
+    /// Makes the next `count` calls of `find_topics` find nothing, like a broker whose metadata is outdated.
+    pub fn miss_topics(&self, count: usize) {
+        self.set(|faults| faults.stale_lookups = count);
     }
 
     /// Makes a partition leaderless. Any start or end offset request that includes it fails as a whole.

@@ -21,7 +21,8 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 pub type FoundTopics = BTreeMap<String, FoundTopic>;
 
 pub struct Monitor {
-    /// The result of the last check. It counts as changed only if it differs from the one before.
+    /// The result of the last check. Every check counts as a change, because the task may have received a different,
+    /// outdated response in between.
     pub topics: watch::Receiver<std::result::Result<FoundTopics, String>>,
     _job: Job,
 }
@@ -36,9 +37,7 @@ impl Monitor {
                 if let Ok(found) = &found {
                     update_ends(&mut *reader, found, &progress).await;
                 }
-                if *sender.borrow() != found {
-                    drop(sender.send_replace(found));
-                }
+                drop(sender.send_replace(found));
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
         });

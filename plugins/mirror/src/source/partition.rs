@@ -26,6 +26,8 @@ pub struct Partition {
     initial: StartOffset,
     /// The offset at which the last source offset that the worker was given would resume.
     reported: Option<i64>,
+    /// The position from a stored offset that this connector did not write. A transaction marker may be there.
+    foreign_position: Option<i64>,
     /// Whether the reader has this partition. It does not while the partition does not exist.
     pub is_assigned: bool,
 }
@@ -35,6 +37,9 @@ pub struct Partition {
 pub enum DataLoss {
     /// Retention or a user has deleted the records from `next` up to `start`.
     Deleted { next: i64, start: i64 },
+    /// The offset right after the last record that Java copied has been deleted. Java stores no offset for transaction
+    /// markers, so this is what an idle transactional topic looks like once its records have expired.
+    LikelyMarker { offset: i64 },
     /// The log lost its records from `from` on, after those up to `next` had been copied.
     Truncated { next: i64, from: Option<i64> },
     /// The topic is a different one with the same name.
@@ -42,19 +47,16 @@ pub enum DataLoss {
 }
 
 impl DataLoss {
-    /// Compares a position with the first offset and the end offset of its partition.
-    pub fn from_range(next: i64, start: i64, end: i64) -> Option<DataLoss> {
-        if next < start {
-            return Some(DataLoss::Deleted { next, start });
-        }
-        // This may also be a recreated topic, so the end is not necessarily where the logs diverge.
-        (next > end).then_some(DataLoss::Truncated { next, from: None })
+    /// Returns whether the loss fails the task, unless the user has accepted losses in advance.
+    pub fn is_fatal(self) -> bool {
+        !matches!(self, DataLoss::LikelyMarker { .. })
     }
 
     /// Returns where to continue so that no existing record is skipped. `None` is the start of the log.
     pub fn resume_at(self) -> Option<i64> {
         match self {
             DataLoss::Deleted { start, .. } => Some(start),
+            DataLoss::LikelyMarker { offset } => Some(offset + 1),
             DataLoss::Truncated { from, .. } => from,
             DataLoss::Recreated => None,
         }
@@ -66,6 +68,9 @@ impl fmt::Display for DataLoss {
         match *self {
             DataLoss::Deleted { next, start } => {
                 write!(f, "lost offsets {next} to {} to retention or deletion before they were copied", start - 1)
+            }
+            DataLoss::LikelyMarker { offset } => {
+                write!(f, "no longer has offset {offset}, which was not copied but was probably a transaction marker")
             }
             DataLoss::Truncated { next, from: Some(from) } => {
                 write!(f, "was truncated to offset {from} after it had been copied up to offset {}", next - 1)
@@ -89,6 +94,7 @@ impl Partition {
             next: None,
             initial,
             reported: None,
+            foreign_position: None,
             is_assigned: false,
         }
     }
@@ -99,6 +105,19 @@ impl Partition {
         self.set_log(log);
         self.next = next;
         self.reported = self.next;
+        self.foreign_position = next.filter(|_| log.topic_id.is_none());
+    }
+
+    /// Compares the position with the first offset and the end offset of the partition.
+    pub fn loss_in_range(&self, start: i64, end: i64) -> Option<DataLoss> {
+        match self.next? {
+            next if next == start - 1 && self.foreign_position == self.next => {
+                Some(DataLoss::LikelyMarker { offset: next })
+            }
+            next if next < start => Some(DataLoss::Deleted { next, start }),
+            // This may also be a recreated topic, so the end is not necessarily where the logs diverge.
+            next => (next > end).then_some(DataLoss::Truncated { next, from: None }),
+        }
     }
 
     pub fn start_offset(&self) -> StartOffset {

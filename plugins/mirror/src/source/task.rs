@@ -21,7 +21,7 @@ use crate::settings::Settings;
 use crate::{definition, now_ms};
 
 /// The default of `max.poll.records`. A batch of this size stays in the CPU caches on its way to the producer.
-const BATCH_RECORDS: usize = 2000;
+const BATCH_RECORDS: usize = 1000;
 /// The default with `read_committed`. With exactly-once delivery, each batch costs a transaction.
 const COMMITTED_BATCH_RECORDS: usize = 10_000;
 /// The minimum time between two repairs, in case an error persists.
@@ -267,7 +267,7 @@ impl Copier {
     }
 
     async fn find_losses(&mut self, topics: &FoundTopics) -> Result<Vec<(usize, DataLoss)>> {
-        let (mut losses, mut positions) = (Vec::new(), Vec::new());
+        let (mut losses, mut to_check) = (Vec::new(), Vec::new());
         let Some(repair) = &self.repair else { return Ok(losses) };
         for (index, partition) in self.partitions.iter().enumerate() {
             let Some(topic) = topic_of(topics, &partition.id) else { continue };
@@ -276,11 +276,11 @@ impl Copier {
                 (Some(next), Some((id, from))) if *id == partition.id => {
                     losses.push((index, DataLoss::Truncated { next, from: *from }));
                 }
-                (Some(next), _) if repair.is_out_of_range => positions.push((index, next)),
+                (Some(_), _) if repair.is_out_of_range => to_check.push(index),
                 _ => {}
             }
         }
-        let ids: Vec<_> = positions.iter().map(|(index, _)| self.partitions[*index].id.clone()).collect();
+        let ids: Vec<_> = to_check.iter().map(|index| self.partitions[*index].id.clone()).collect();
         // An open transaction must not make the log seem shorter than it is.
         let reader = self.consumer.reader(Isolation::ReadUncommitted)?;
         let in_source = in_cluster(&self.progress.policy.source_alias);
@@ -288,8 +288,8 @@ impl Copier {
         let starts = starts.await.map_err(&in_source)?;
         let ends = reader.end_offsets(&ids, REQUEST_TIMEOUT);
         let ends = ends.await.map_err(&in_source)?;
-        for ((index, next), (start, end)) in positions.into_iter().zip(starts.into_iter().zip(ends)) {
-            losses.extend(DataLoss::from_range(next, start, end).map(|loss| (index, loss)));
+        for (index, (start, end)) in to_check.into_iter().zip(starts.into_iter().zip(ends)) {
+            losses.extend(self.partitions[index].loss_in_range(start, end).map(|loss| (index, loss)));
         }
         Ok(losses)
     }
@@ -300,10 +300,10 @@ impl Copier {
         let describe = |(index, loss): &(usize, DataLoss)| {
             format!("partition {} in cluster {alias} {loss}", self.partitions[*index].id)
         };
-        let descriptions: Vec<String> = losses.iter().map(describe).collect();
-        descriptions.iter().for_each(|description| tracing::warn!("{description}"));
+        losses.iter().map(describe).for_each(|description| tracing::warn!("{description}"));
         self.progress.lock().data_losses += losses.len() as u64;
-        match summarize(&descriptions) {
+        let fatal: Vec<String> = losses.iter().filter(|(_, loss)| loss.is_fatal()).map(describe).collect();
+        match summarize(&fatal) {
             Some(summary) if self.fails_on_data_loss => Err(ConnectError::fatal(format!(
                 "{summary}. To continue with the records that exist, set behavior.on.data.loss=warn, or stop the \
                  connector and change or delete the offset of the partition"

@@ -2,8 +2,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use connect_api::testing::{ConnectorRequests, MemoryOffsets, SourceRunner};
-use connect_api::{Result, SourceRecord, Value};
-use connect_backend::ProducerRecord;
+use connect_api::{FieldMap, Result, SourceRecord, TopicPartition, Value};
+use connect_backend::{ProducerRecord, memory};
 
 use super::*;
 use crate::definition::SOURCE;
@@ -98,6 +98,38 @@ async fn retention_of_uncopied_records_is_reported() {
     fixture.source.write(&records(10..20)).await;
     fixture.source.hooks().truncate_before("t", 0, 15);
     fixture.assert_loss("partition t-0 in cluster a lost offsets 10 to 14", 15..20).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_expired_offset_is_tolerated_only_after_an_offset_from_java() {
+    for (is_from_java, start, fails) in [(true, 11, false), (true, 12, true), (false, 11, true)] {
+        let (fixture, _) = Fixture::copied().await;
+        if is_from_java {
+            let partition = crate::offsets::source_partition("a", &TopicPartition::new("t", 0));
+            fixture.offsets.set(partition, FieldMap::new().with("offset", 9_i64).into());
+        }
+        fixture.source.write(&records(10..13)).await;
+        fixture.source.hooks().truncate_before("t", 0, start);
+        if fails {
+            fixture.assert_loss("lost offsets 10 to", start..13).await;
+        } else {
+            let mut runner = fixture.start("fail").await;
+            assert_eq!(values(&mut runner).await.unwrap(), [11, 12]);
+            assert_eq!(metric(&runner, "kafka_connect_mirror_data_losses_total"), 1.0);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn partition_is_read_again_after_a_broker_wrongly_reported_it_missing() {
+    let (fixture, _) = Fixture::copied().await;
+    let mut runner = fixture.start("warn").await;
+    assert!(values(&mut runner).await.unwrap().is_empty());
+    // The retention makes the task look up its topics, between two checks of its monitor.
+    fixture.source.write(&records(10..20)).await;
+    fixture.source.hooks().truncate_before("t", 0, 15);
+    memory::faults(&fixture.source.name).miss_topics(1);
+    assert_eq!(values(&mut runner).await.unwrap(), Vec::from_iter(15..20));
 }
 
 #[tokio::test(start_paused = true)]
