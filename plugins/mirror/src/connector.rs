@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::background::{Job, watch_work};
 use crate::clients::{ClientProps, Cluster};
-use crate::settings::Settings;
+use crate::settings::{Settings, removed_settings};
 use crate::{checkpoint, definition, heartbeat, offsets, source};
 
 /// The upper limit for `admin.timeout.ms`, which keeps `task_configs` within the worker's timeout for callbacks.
@@ -47,6 +47,7 @@ impl MirrorConnector {
         let is = |name: &str, value: &str| props.get(name).is_some_and(|text| text.trim().eq_ignore_ascii_case(value));
         let error = |name: &str, reason: &str| (name.to_owned(), format!("{name}: {reason}"));
         let mut errors: Vec<_> = ClientProps::all(props).filter_map(|client| client.translate().err()).collect();
+        errors.extend(removed_settings(props));
         if self.kind == Kind::Source && is("exactly.once.support", "required") && !reads_committed(props) {
             let reason = "set source.consumer.isolation.level=read_committed, or aborted records would be copied too";
             errors.push(error("exactly.once.support", reason));

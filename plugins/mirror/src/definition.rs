@@ -50,6 +50,13 @@ pub static HEARTBEAT: LazyLock<ConfigDef> = LazyLock::new(|| define([common(), h
 /// The checkpoint connector reads these settings too, but does not list them in Kafka.
 pub static TOPICS: LazyLock<ConfigDef> = LazyLock::new(|| define([topics()]));
 
+/// Returns why a setting is rejected, if it is one of the lists that Kafka 4 no longer reads. Guessing would either
+/// copy what must stay private, or stop copying what is needed.
+pub fn removed_setting_error(name: &str) -> Option<String> {
+    let list = name.strip_suffix(".blacklist").filter(|it| ["topics", "groups", "config.properties"].contains(it))?;
+    Some(format!("Kafka 3 applies this setting, but Kafka 4 ignores it; rename it to {list}.exclude, or remove it"))
+}
+
 fn define<const N: usize>(parts: [Vec<ConfigKey>; N]) -> ConfigDef {
     parts.into_iter().flatten().fold(ConfigDef::new(), ConfigDef::define)
 }
@@ -99,7 +106,7 @@ fn replication_factor(name: &str, setting_type: Type, default: i16, topics: &str
 }
 
 fn common() -> Vec<ConfigKey> {
-    let name_part = || Validator::text("1 to 249 bytes long", |text| (1..=ALIAS_BYTES_MAX).contains(&text.len()));
+    let name_part = || Validator::text("at most 249 bytes long", |text| text.len() <= ALIAS_BYTES_MAX);
     let source_alias = "The name of the source cluster. It is the prefix of the remote topics.";
     let mut keys = vec![
         key("enabled", Type::Boolean, true, "Whether to copy topics and offsets. Heartbeats are written either way."),

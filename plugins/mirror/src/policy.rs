@@ -10,7 +10,7 @@ pub struct ReplicationPolicy {
     pub target_alias: String,
     /// Whether topics other than heartbeats keep their names.
     pub is_identity: bool,
-    /// What follows an alias in the name of a remote topic. Not empty.
+    /// What follows an alias in the name of a remote topic. It may be empty, and so may the aliases.
     pub separator: String,
     /// The separator in the names of internal topics.
     pub internal_separator: String,
@@ -40,8 +40,10 @@ impl ReplicationPolicy {
     }
 
     /// Returns whether a topic holds heartbeats, from this cluster or from one further upstream.
+    /// As in Kafka, none does if the separator is empty. Heartbeats that keep their name would circle between clusters.
     pub fn is_heartbeats(&self, topic: &str) -> bool {
-        self.hops(topic).last().map_or(topic, |(_, original)| original) == HEARTBEATS_TOPIC
+        let original = self.hops(topic).last().map_or(topic, |(_, original)| original);
+        original == HEARTBEATS_TOPIC && !self.separator.is_empty()
     }
 
     /// Returns whether a topic belongs to Kafka or to MirrorMaker. Such a topic is never copied.
@@ -58,17 +60,20 @@ impl ReplicationPolicy {
         // Compare prefixes instead of single hops, because an alias such as `us.east` may contain the separator.
         let prefix = [self.target_alias.as_str(), &self.separator].concat();
         let mut names = std::iter::once(topic).chain(self.hops(topic).map(|(_, name)| name));
-        names.any(|name| !self.keeps_name(name) && name.strip_prefix(&prefix).is_some_and(|rest| !rest.is_empty()))
+        let has_prefix = |name: &str| name.strip_prefix(&prefix).is_some_and(|rest| !rest.is_empty());
+        !prefix.is_empty() && names.any(|name| !self.keeps_name(name) && has_prefix(name))
     }
 
     fn keeps_name(&self, topic: &str) -> bool {
-        self.is_identity && !topic.ends_with(HEARTBEATS_TOPIC)
+        let has_empty_prefix = self.source_alias.is_empty() && self.separator.is_empty();
+        has_empty_prefix || self.is_identity && !topic.ends_with(HEARTBEATS_TOPIC)
     }
 
     /// Returns the clusters that a topic's name says it came from, nearest first, each with the topic's name there.
     fn hops<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         let split = |topic: &'a str| {
-            topic.split_once(&self.separator).filter(|(_, rest)| !rest.is_empty() && !self.keeps_name(topic))
+            let can_split = !self.separator.is_empty() && !self.keeps_name(topic);
+            topic.split_once(&self.separator).filter(|(_, rest)| can_split && !rest.is_empty())
         };
         std::iter::successors(split(topic), move |(_, rest)| split(rest))
     }
@@ -119,6 +124,30 @@ mod tests {
         let policy = policy(true, ".", ".");
         assert_eq!(["b.t", "heartbeats"].map(|topic| policy.remote_topic(topic)), ["b.t", "a.heartbeats"]);
         assert!(!policy.came_from_target("b.t") && policy.came_from_target("c.b.heartbeats"));
+    }
+
+    #[test]
+    fn empty_alias_and_separator_keep_all_names() {
+        for target_alias in ["", "b"] {
+            let (source_alias, target_alias) = (String::new(), target_alias.into());
+            let policy = ReplicationPolicy { source_alias, target_alias, ..policy(false, "", "") };
+            for topic in ["books", "heartbeats"] {
+                assert_eq!((&*policy.remote_topic(topic), policy.source_topic(topic)), (topic, Some(topic)));
+                assert!(!policy.came_from_target(topic) && !policy.is_heartbeats(topic) && !policy.is_internal(topic));
+            }
+            assert_eq!(policy.checkpoints_topic(), "checkpointsinternal");
+            assert!(policy.is_internal("checkpointsinternal") && policy.is_internal(&policy.offset_syncs_topic("b")));
+        }
+    }
+
+    #[test]
+    fn loops_are_detected_by_the_alias_if_the_separator_is_empty() {
+        let default = policy(false, "", "");
+        assert_eq!(default.remote_topic("t"), "at");
+        assert!(default.came_from_target("bt") && !default.came_from_target("tb"));
+        assert!(!ReplicationPolicy { target_alias: String::new(), ..default }.came_from_target("t"));
+        let identity = policy(true, "", "");
+        assert!(identity.came_from_target("bheartbeats") && !identity.came_from_target("books"));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use connect_api::{ConfigDef, ConnectError, ParsedConfig, Props, Result};
 
 use crate::clients::{Clients, Cluster};
-use crate::definition::{IDENTITY_POLICY, TOPICS};
+use crate::definition::{IDENTITY_POLICY, TOPICS, removed_setting_error};
 use crate::filter::{Filter, Patterns};
 use crate::policy::ReplicationPolicy;
 
@@ -27,6 +27,10 @@ pub struct Settings {
 impl Settings {
     pub fn parse(definition: &ConfigDef, props: Props) -> Result<Settings> {
         let parsed = definition.parse(&props)?;
+        // A configuration that a Java worker has stored is not validated again.
+        if let Some((_, message)) = removed_settings(&props).next() {
+            return Err(ConnectError::config(message));
+        }
         let separator = parsed.string("replication.policy.separator");
         let has_one_separator = parsed.bool("replication.policy.internal.topic.separator.enabled");
         let policy = ReplicationPolicy {
@@ -90,6 +94,11 @@ impl Settings {
     pub fn has_transformations(&self) -> bool {
         self.props.get("transforms").is_some_and(|aliases| !aliases.trim().is_empty())
     }
+}
+
+/// Returns the name of each setting that Kafka 3 and Kafka 4 treat differently, and an error message for it.
+pub fn removed_settings(props: &Props) -> impl Iterator<Item = (String, String)> {
+    props.keys().filter_map(|name| Some((name.clone(), format!("{name}: {}", removed_setting_error(name)?))))
 }
 
 pub fn patterns(parsed: &ParsedConfig, name: &str) -> Result<Patterns> {

@@ -29,7 +29,8 @@ fn invalid_settings_are_reported_under_their_full_names() {
     for (kind, name, value) in [
         (Kind::Source, "replication.policy.class", "x.Policy"),
         (Kind::Source, "config.property.filter.class", "x.Filter"),
-        (Kind::Source, "replication.policy.separator", ""),
+        (Kind::Source, "replication.policy.separator", &"-".repeat(250)),
+        (Kind::Source, "topics.blacklist", "private"),
         (Kind::Source, "topics", "("),
         (Kind::Source, "exactly.once.support", "required"),
         (Kind::Source, "source.cluster.bootstrap.servers", "no-port:x"),
@@ -43,6 +44,14 @@ fn invalid_settings_are_reported_under_their_full_names() {
     let isolation = "source.consumer.isolation.level";
     assert_eq!(rejected(Kind::Source, [("source.cluster.bootstrap.servers", "a:1"), (isolation, "x")]), [isolation]);
     assert!(rejected(Kind::Source, [("exactly.once.support", "required"), (isolation, "read_committed")]).is_empty());
+}
+
+#[tokio::test]
+async fn stored_blacklist_fails_the_connector() {
+    let config = config(&TestCluster::new(), &TestCluster::new(), [("topics.blacklist", "private")]);
+    let context = ConnectorRequests::new(&MemoryOffsets::default()).context();
+    let error = MirrorConnector::new(Kind::Source).start(context, config).await.unwrap_err();
+    assert!(error.message().contains("rename it to topics.exclude"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,6 +6,7 @@ use connect_config::settings_file::RawSettings;
 
 use super::flow::{Flow, is_shared_connector_setting};
 use super::warnings;
+use crate::definition::removed_setting_error;
 
 pub(super) const CLUSTERS: &str = "clusters";
 pub(super) const INTERNAL_REST: &str = "dedicated.mode.enable.internal.rest";
@@ -180,14 +181,10 @@ fn location(name: &str, line: usize) -> String {
 
 fn entry_error(entry: &Entry) -> Option<String> {
     let is_flag = [ENABLED, HEARTBEATS_ENABLED, INTERNAL_REST].contains(&entry.name.as_str());
-    let reason = match entry.name.strip_suffix(".blacklist") {
-        _ if matches!(entry.scope, Scope::Cluster(_)) => return None,
-        // Guessing would either copy what must stay private, or stop copying what is needed.
-        Some(list @ ("topics" | "groups" | "config.properties")) => {
-            format!("Kafka 3 applies this setting, but Kafka 4 ignores it; rename it to {list}.exclude, or remove it")
-        }
+    let reason = match entry.scope {
+        Scope::Cluster(_) => return None,
         _ if is_flag && entry.as_flag().is_none() => "must be true or false, with nothing after it".to_owned(),
-        _ => return None,
+        _ => removed_setting_error(&entry.name)?,
     };
     Some(format!("{}: {reason}", entry.location))
 }

@@ -31,6 +31,10 @@ const KAFKA_WORKER_PREFIXES: &str = "config.providers config.storage. offset.sto
 const OWN_WORKER_PREFIXES: &str =
     "listeners rest. response.http. access. ui. cluster.secret health. history.enable history.required java. plugin.";
 
+/// The settings of a cluster that are not copied to the connectors, whose configurations are stored in other clusters
+/// too. They protect connect-node's workers, and Kafka does not have them.
+const PRIVATE_PREFIXES: &str = "cluster.secret access.";
+
 /// The settings that select a Java class in place of a part of the connectors.
 const CLASS_SETTINGS: [&str; 5] = [
     "replication.policy.class",
@@ -171,7 +175,9 @@ fn cluster_settings<'a>(file: &'a MirrorFile, cluster: &'a Scope) -> impl Iterat
 
 /// Adds a cluster's settings to a connector's. `role` is `source.` or `target.`.
 fn add_cluster(connector: &mut DerivedSettings, role: &str, file: &MirrorFile, alias: &str) {
-    for (prefix, entry) in cluster_settings(file, &Scope::Cluster(alias.to_owned())) {
+    let cluster = Scope::Cluster(alias.to_owned());
+    let settings = cluster_settings(file, &cluster).filter(|(_, entry)| !has_prefix(&entry.name, PRIVATE_PREFIXES));
+    for (prefix, entry) in settings {
         let is_for_one_client = !prefix.is_empty() || CLIENT_PREFIXES.iter().any(|kind| entry.name.starts_with(kind));
         connector.copy(&[role, if is_for_one_client { prefix } else { "cluster." }].concat(), entry);
     }

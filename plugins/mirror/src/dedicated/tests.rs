@@ -72,6 +72,22 @@ fn targets_select_flows_and_other_clusters_need_no_brokers() {
 }
 
 #[test]
+fn aliases_and_separator_may_be_empty() {
+    let flow = flows("replication.policy.separator =\nsource.cluster.alias =\ntarget.cluster.alias =").remove(0);
+    for connector in &flow.connectors {
+        assert_settings(&connector.settings, &["source.cluster.alias=", "replication.policy.separator="]);
+        assert_eq!(connector.errors(&connector.settings.props), Vec::<String>::new());
+    }
+}
+
+#[test]
+fn worker_secrets_are_not_stored_with_the_connectors() {
+    let flow = flows("A.cluster.secret = hush\nB.cluster.secret = hush").remove(0);
+    assert_settings(&flow.worker, &["cluster.secret=hush"]);
+    assert!(flow.connectors.iter().flat_map(|connector| connector.settings.props.values()).all(|it| it != "hush"));
+}
+
+#[test]
 fn flow_settings_override_top_level_settings() {
     let flows = flows("topics = a.*\ntasks.max = 4\nA->B.topics = b.*\nA->B.producer.override.linger.ms = 9");
     let expected = ["enabled=true", "topics=b.*", "tasks.max=4", "producer.override.linger.ms=9"];
