@@ -27,6 +27,8 @@ struct Flow {
     target_alias: String,
     topic: String,
     partitions: usize,
+    /// Whether the test's settings make the remote topic keep the source topic's name.
+    keeps_name: bool,
 }
 
 impl Flow {
@@ -35,7 +37,7 @@ impl Flow {
         let [source_alias, target_alias, topic] = ["a", "b", "events"].map(unique);
         let (source, target) = (Setup::on(source), Setup::on(target));
         source.create_topic(&topic, partitions as i32).await;
-        Flow { source, target, source_alias, target_alias, topic, partitions }
+        Flow { source, target, source_alias, target_alias, topic, partitions, keeps_name: false }
     }
 
     async fn on_shared_broker(partitions: usize) -> Flow {
@@ -79,7 +81,7 @@ impl Flow {
     }
 
     fn remote_topic(&self) -> String {
-        format!("{}.{}", self.source_alias, self.topic)
+        if self.keeps_name { self.topic.clone() } else { format!("{}.{}", self.source_alias, self.topic) }
     }
 
     /// Returns records with these numbers, which go to the partitions in turn.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Flow;
 use crate::support::broker::{Broker, BrokerOptions, run_kafka_tool};
+use crate::support::node::settings;
 use connect_node::backend::{SettingSource, TopicAcl, TopicOperation};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
@@ -98,4 +99,36 @@ async fn partitions_settings_and_acls_follow_the_source() {
     assert!(entries.contains(&"(principal=User:owner, host=*, operation=READ, permissionType=ALLOW)"), "{listed}");
     assert!(entries.contains(&"(principal=User:intruder, host=*, operation=READ, permissionType=DENY)"), "{listed}");
     assert!(!worker.log().contains("-password"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn login_that_the_worker_does_not_allow_is_rejected_and_not_started() {
+    const HANDLER: &str = "source.cluster.sasl.login.callback.handler.class";
+    let flow = Flow::on_shared_broker(1).await;
+    let login = [
+        ("source.cluster.security.protocol", "SASL_PLAINTEXT"),
+        ("source.cluster.sasl.mechanism", "OAUTHBEARER"),
+        (
+            "source.cluster.sasl.jaas.config",
+            "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
+        ),
+        (HANDLER, "x.Handler"),
+    ];
+    let mut lenient = flow.start_worker(&[("connector.client.config.override.login.handlers", "x.Handler")]).await;
+    flow.put(&lenient, "Source", &login).await;
+    lenient.terminate().await;
+
+    let mut strict = lenient.new_peer(&flow.target.bootstrap, &[]);
+    strict.start();
+    strict.ready().await;
+    let has_failed = async || {
+        let status = strict.get("/connectors/Source/status").await;
+        let connector = &status.body.json()["connector"];
+        connector["state"] == "FAILED" && connector["trace"].to_string().contains("override.login.handlers")
+    };
+    strict.eventually("the stored connector fails", has_failed).await;
+    let config = settings(&[&flow.config("MirrorSourceConnector")[..], &login].concat());
+    let reply = strict.call("PUT", "/connectors/new/config", Some(&config)).await.unwrap();
+    assert!(reply.status == 400 && reply.body.json().to_string().contains(HANDLER), "{reply:?}");
 }
