@@ -1,9 +1,9 @@
-//! Holds the worker's rules for the built-in MirrorMaker connectors. They differ from other built-in connectors in two
-//! ways: the worker's converters do not apply, and they have Kafka clients of their own.
+//! Holds the worker's rules for the built-in MirrorMaker connectors. Unlike for other built-in connectors, the
+//! worker's converters do not apply, the producer's buffer is smaller, and they have Kafka clients of their own.
 
 use connect_api::{ConnectError, Props};
-use connect_config::WorkerConfig;
 use connect_config::connector::{CONNECTOR_VERSION, ConfigInfos};
+use connect_config::{ClientKind, WorkerConfig};
 use connect_converters::byte_array::CLASS as BYTE_ARRAY_CONVERTER;
 use connect_login::ConfigError;
 use connect_pipeline::{Failure, Phase};
@@ -13,6 +13,13 @@ use crate::runtime::plugin_runtime::DefaultConverters;
 
 const PACKAGE: &str = "org.apache.kafka.connect.mirror.";
 const CONVERTER_SETTINGS: [&str; 3] = ["key.converter", "value.converter", "header.converter"];
+
+/// The unacknowledged bytes per task with an untuned producer. A task that catches up always fills this buffer, and a
+/// record in it takes about ten times its size in memory. An untuned Java producer has no more than this on the wire.
+const UNTUNED_BUFFER_BYTES: usize = 2 << 20;
+/// Whoever sets one of these has tuned the producer for a distant cluster or for large batches, which need more.
+const PRODUCER_TUNING: [&str; 5] =
+    ["buffer.memory", "batch.size", "linger.ms", "max.request.size", "send.buffer.bytes"];
 
 /// The default converters of the built-in connectors, which leave keys, values and headers unchanged.
 pub const DEFAULT_CONVERTERS: DefaultConverters<'static> = [Some((BYTE_ARRAY_CONVERTER, None)); 3];
@@ -29,6 +36,15 @@ pub fn apply_default_converters(plugin: &InstalledPlugin, connector: &mut Props)
             connector.entry(setting.to_owned()).or_insert_with(|| BYTE_ARRAY_CONVERTER.to_owned());
         }
     }
+}
+
+/// Returns the limit for a task's unacknowledged bytes, if it differs from `buffer.memory`.
+pub fn buffer_bytes(worker: &WorkerConfig, plugin: &InstalledPlugin, connector: &Props) -> Option<usize> {
+    let is_tuned = || {
+        let producer = worker.client_props_of(ClientKind::Producer, connector);
+        PRODUCER_TUNING.iter().any(|setting| producer.contains_key(*setting))
+    };
+    (is_built_in(plugin) && !is_tuned()).then_some(UNTUNED_BUFFER_BYTES)
 }
 
 /// Removes the values that a validation result took from the worker. Its converters do not apply, and Kafka's
@@ -81,4 +97,40 @@ pub fn check_logins(_: &WorkerConfig, _: &InstalledPlugin, _: &Props) -> Result<
 pub fn check_stored_logins(worker: &WorkerConfig, plugin: &InstalledPlugin, props: &Props) -> Result<(), Failure> {
     let checked = check_logins(worker, plugin, props);
     checked.map_err(|error| Failure::new(Phase::Configure, &ConnectError::config(error.to_string())))
+}
+
+#[cfg(all(test, feature = "mirror"))]
+mod tests {
+    use connect_api::testing::props;
+
+    use super::*;
+    use crate::plugins::Registry;
+    use crate::runtime::connector_plugin;
+
+    #[test]
+    fn only_an_untuned_mirror_producer_gets_the_small_buffer() {
+        let registry = Registry::built_in();
+        for (class, in_worker, in_connector, expected) in [
+            ("MirrorSourceConnector", "acks", "compression.type", Some(UNTUNED_BUFFER_BYTES)),
+            ("MirrorSourceConnector", "linger.ms", "compression.type", None),
+            ("MirrorSourceConnector", "acks", "buffer.memory", None),
+            ("FileStreamSource", "acks", "compression.type", None),
+        ] {
+            let value = |setting| match setting {
+                "acks" => "all",
+                "compression.type" => "lz4",
+                _ => "100000",
+            };
+            let worker = props([
+                ("bootstrap.servers", "b:1"),
+                ("key.converter", BYTE_ARRAY_CONVERTER),
+                ("value.converter", BYTE_ARRAY_CONVERTER),
+                (&format!("producer.{in_worker}"), value(in_worker)),
+            ]);
+            let overridden = format!("producer.override.{in_connector}");
+            let connector = props([("connector.class", class), (&overridden, value(in_connector))]);
+            let plugin = connector_plugin::find(&registry, &connector).unwrap();
+            assert_eq!(buffer_bytes(&WorkerConfig::from_props(worker).unwrap(), plugin, &connector), expected);
+        }
+    }
 }

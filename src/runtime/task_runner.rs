@@ -152,7 +152,8 @@ pub fn prepare(
             }
             let task = construct(|| {
                 let task = java.as_ref().map_or_else(|| make(), |java| java.source())?;
-                Ok((task.blocking(), task))
+                let buffer_bytes = mirror::buffer_bytes(&deps.config, plugin, &inputs.connector_props);
+                Ok(NewSourceTask { blocking: task.blocking(), task, buffer_bytes })
             })?;
             prepare_source(task, inputs, chain_location, deps, offsets, lease, control)?
         }
@@ -193,8 +194,16 @@ fn count_filtered_in_jvm(control: &Control, metrics: &TaskMetrics, chain_locatio
     }
 }
 
+/// A source task that has been created but not initialized.
+struct NewSourceTask {
+    task: Box<dyn SourceTask>,
+    blocking: bool,
+    /// Replaces the default of `buffer.memory`, for at-least-once delivery.
+    buffer_bytes: Option<usize>,
+}
+
 fn prepare_source(
-    (blocking, task): (bool, Box<dyn SourceTask>),
+    NewSourceTask { task, blocking, buffer_bytes }: NewSourceTask,
     inputs: TaskInputs,
     chain_location: Chain<()>,
     deps: &Arc<Deps>,
@@ -206,7 +215,8 @@ fn prepare_source(
     let registration = register_metrics(deps, &id, TaskKind::Source, &connector_props);
     let metrics = registration.metrics();
     count_filtered_in_jvm(&control, &metrics, &chain_location, TaskKind::Source);
-    let (delivery, transactions) = source_delivery(deps, &id, &connector_props, task_set, metrics.clone())?;
+    let (delivery, transactions) =
+        source_delivery(deps, &id, &connector_props, task_set, buffer_bytes, metrics.clone())?;
     let creation = topic_creation(deps, &connector_props).map_err(|error| Failure::new(Phase::Configure, &error))?;
     let skipped_records = control.phase.skipped.clone();
     let (errors, queue) = error_handling::for_source(deps, &id, &connector_props, metrics.clone(), skipped_records)
@@ -274,6 +284,7 @@ fn source_delivery(
     id: &ConnectorTaskId,
     connector: &Props,
     task_set: Option<TaskSetRef>,
+    buffer_bytes: Option<usize>,
     metrics: Arc<TaskMetrics>,
 ) -> Result<(Arc<Delivery>, Option<InitTransactions>), Failure> {
     let config_failure = |error: ConnectError| Failure::new(Phase::Configure, &error);
@@ -288,7 +299,8 @@ fn source_delivery(
         return Ok((delivery, Some(opener)));
     }
     let backend = clients::target_cluster(deps, connector).map_err(config_failure)?.backend;
-    let (settings, max_bytes) = (deps.client_settings.shared(client.settings), client.max_bytes);
+    let (settings, max_bytes) =
+        (deps.client_settings.shared(client.settings), buffer_bytes.unwrap_or(client.max_bytes));
     let make_writer = Box::new(move || backend.writer(&settings, max_bytes));
     Ok((Delivery::new(make_writer, metrics).map_err(producer_failure)?, None))
 }
