@@ -322,17 +322,18 @@ impl ProducerState {
                 let mut bytes = 0;
                 inbox.update(|state| {
                     for delivery in run {
-                        bytes += delivery.size();
+                        let size = delivery.size();
+                        bytes += size;
                         let sequence = delivery.tag() as u64 & SEQUENCE_MASK;
                         let Some(error) = delivery.error(self.operation) else {
-                            state.mark_delivered(sequence, delivery.size(), delivery.partition(), delivery.offset());
+                            state.mark_delivered(sequence, size, delivery.partition(), delivery.offset());
                             continue;
                         };
-                        let error = self.refine_error(error, delivery.size());
+                        let error = self.refine_error(error, size);
                         if error.is_retriable() || matches!(error, BackendError::BatchTooLarge(_)) {
                             state.mark_resend_needed();
                         }
-                        state.mark_failed(sequence, delivery.size(), error);
+                        state.mark_failed(sequence, size, error);
                     }
                 });
                 self.budget.release(bytes);
