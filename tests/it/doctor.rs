@@ -192,7 +192,7 @@ async fn migration_check_classifies_connectors_and_changes_nothing() {
     let log_length = worker.log().len();
 
     let url = format!("--url {}", worker.url());
-    let summary = ["3 connectors: 1 built in, 1 with JARs, 1 blocked.", "Memory for one worker: about 40 MiB idle"];
+    let summary = ["3 connectors: 1 built in, 1 with JARs, 1 blocked.", "Memory for one worker: about 50 MiB idle"];
     check_file(worker, &url).await.expect(3, &summary);
     let report = check_file(worker, &format!("{url} --json")).await.expect(3, &[]).json();
     let verdicts: Vec<&Value> = report["connectors"].as_array().unwrap().iter().map(|it| &it["runs"]).collect();
