@@ -15,9 +15,9 @@ const PACKAGE: &str = "org.apache.kafka.connect.mirror.";
 const CONVERTER_SETTINGS: [&str; 3] = ["key.converter", "value.converter", "header.converter"];
 
 /// The unacknowledged bytes per task with an untuned producer. A task that catches up always fills this buffer, and a
-/// record in it takes about ten times its size in memory. An untuned Java producer has no more than this on the wire.
+/// record in it takes about ten times its size in memory. An untuned Java producer rarely has more on the wire.
 const UNTUNED_BUFFER_BYTES: usize = 2 << 20;
-/// Whoever sets one of these has tuned the producer for a distant cluster or for large batches, which need more.
+/// A producer with one of these settings is probably tuned for a distant cluster or large batches, which need more.
 const PRODUCER_TUNING: [&str; 5] =
     ["buffer.memory", "batch.size", "linger.ms", "max.request.size", "send.buffer.bytes"];
 

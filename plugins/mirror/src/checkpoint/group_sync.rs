@@ -57,7 +57,7 @@ pub async fn sync(target: &dyn Backend, name: &str, group: &mut Group) -> Result
         if target.admin().describe_group(name).await?.is_some_and(|group| group.members > 0) {
             return Ok(());
         }
-        // If only some partitions were rejected, such as those of a deleted topic, the others have been stored.
+        // If only some partitions were rejected, for example in a deleted topic, the others have been stored.
         recognize_synced(group, &committed(target, name).await?);
         return Err(error);
     }
