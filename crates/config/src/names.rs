@@ -44,7 +44,8 @@ pub fn printable_path(path: &str) -> Cow<'_, str> {
 fn is_plausible_name(name: &str, length: usize) -> bool {
     let is_name_char = |c: char| c.is_alphanumeric() || matches!(c, '.' | '_' | '-' | '$');
     length <= MAX_CHARS
-        && name.chars().all(is_name_char)
+        // MirrorMaker names a replication flow `source->target`.
+        && name.splitn(2, "->").flat_map(str::chars).all(is_name_char)
         && !name.starts_with('-')
         && !name.split('.').any(looks_like_token)
 }
@@ -72,6 +73,7 @@ mod tests {
             "connector.class.Outer$Inner",
             "fields.gr\u{f6}\u{df}e.type",
             "s3.sse.kms.key-id",
+            "primary->backup.topics",
         ] {
             assert_eq!(printable(name, Some(7)), name);
         }
@@ -84,6 +86,7 @@ mod tests {
             ("eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJtZSJ9.c2lnbmF0dXJl", 50),
             ("p@ssword", 8),
             ("a/b+c", 5),
+            ("pass>word", 9),
             (&*"a.".repeat(51), 102),
         ] {
             assert_eq!(printable(secret, None), format!("({length} characters)"));
