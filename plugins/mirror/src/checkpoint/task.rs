@@ -35,8 +35,9 @@ struct Checkpointer {
     groups: Vec<(String, Group)>,
     /// Reads the checkpoints of earlier runs. `None` once that is done.
     earlier_checkpoints: Option<TopicReader>,
-    /// The offsets that `groups` had in the target cluster at the start. Kept only until the checkpoints are read.
-    initial_offsets: Vec<Committed>,
+    /// The offsets that `groups` had in the target cluster at the start, or `None` for a group that could not be read.
+    /// Kept only until the checkpoints are read.
+    initial_offsets: Vec<Option<Committed>>,
     offset_syncs: TopicReader,
     offset_syncs_alias: String,
     emit: Option<Round>,
@@ -207,7 +208,7 @@ impl Checkpointer {
     async fn poll(&mut self) -> Result<Vec<SourceRecord>> {
         if self.earlier_checkpoints.is_some() {
             match self.sync.is_some() && self.initial_offsets.len() < self.groups.len() {
-                true => self.load_initial_offsets().await?,
+                true => self.load_initial_offsets().await,
                 false => self.load_checkpoints().await?,
             }
             return Ok(Vec::new());
@@ -259,19 +260,13 @@ impl Checkpointer {
         join_all(requests).await.into_iter().flatten().collect()
     }
 
-    /// Reads the offsets of the next few groups in the target cluster.
-    async fn load_initial_offsets(&mut self) -> Result<()> {
-        let Translator { target, policy, .. } = &self.translator;
+    /// Reads the offsets of the next few groups in the target cluster. A group that cannot be read, for example because
+    /// of a hanging transaction, must not hold up the others. Every attempt to sync it logs the error.
+    async fn load_initial_offsets(&mut self) {
+        let target = &*self.translator.target;
         let groups = self.groups[self.initial_offsets.len()..].iter().take(CONCURRENT_REQUESTS);
-        let requests: Vec<_> = groups.map(|(name, _)| group_sync::committed(&**target, name)).collect();
-        for result in join_all(requests).await {
-            self.initial_offsets.push(match result {
-                Err(error) if error.is_retriable() => return Err(in_cluster(&policy.target_alias)(error)),
-                // Every attempt to sync this group logs the error.
-                result => result.unwrap_or_default(),
-            });
-        }
-        Ok(())
+        let requests: Vec<_> = groups.map(|(name, _)| group_sync::committed(target, name)).collect();
+        self.initial_offsets.extend(join_all(requests).await.into_iter().map(|result| result.ok()));
     }
 
     /// Reads more of the earlier checkpoints. They only make translations more precise, so they are optional.
@@ -285,8 +280,10 @@ impl Checkpointer {
             };
             if let Ok(index) = groups.binary_search_by(|(name, _)| name.cmp(&group)) {
                 let (group, translation) = (&mut groups[index].1, Translation { upstream, downstream });
-                // Not every checkpoint gets committed, so the offset may come from any of them.
-                let committed = initial_offsets.get(index).and_then(|offsets| offsets.get(&partition).copied());
+                // Not every checkpoint gets committed, so the offset may come from any of them. If the offset is
+                // unknown, the last checkpoint is the most likely one.
+                let offsets = initial_offsets.get(index).and_then(Option::as_ref);
+                let committed = offsets.map_or(Some(downstream), |offsets| offsets.get(&partition).copied());
                 let synced = committed.filter(|it| *it == downstream).or_else(|| group.get(&partition)?.synced);
                 group.insert(partition, GroupPartition { translation, metadata, is_current: false, synced });
             }

@@ -1,6 +1,7 @@
 use connect_api::testing::{MemoryOffsets, SourceRunner};
 use connect_api::{TopicPartition, Value};
-use connect_backend::{GroupDescription, OffsetAndMetadata, ProducerRecord};
+use connect_backend::memory::{self, Request};
+use connect_backend::{BackendError, GroupDescription, OffsetAndMetadata, ProducerRecord};
 
 use super::*;
 use crate::formats::{Checkpoint, OffsetSync};
@@ -99,6 +100,26 @@ async fn offset_moves_back_after_a_restart_between_a_checkpoint_and_its_commit()
         assert_eq!(fixture.commit(&mut runner, uncommitted).await, (vec![checkpoint], Some(21)));
         assert_eq!(fixture.commit(&mut fixture.start().await, 100).await, (vec![10], Some(10)));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn checkpoints_continue_while_the_group_cannot_be_read_in_the_target() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.commit(&mut fixture.start().await, 250).await, (vec![21], Some(21)));
+    let fail_reads = |count| {
+        let error = BackendError::Retriable("the coordinator is not available".into());
+        memory::faults(&fixture.target.name).fail_requests(Request::Committed, count, error);
+    };
+    fixture.source.backend.committed_offsets().commit("g", &[(TopicPartition::new("t", 0), 100)]).await.unwrap();
+    fail_reads(usize::MAX);
+    let mut runner = fixture.start().await;
+    let mut checkpoints = 0;
+    for _ in 0..6 {
+        checkpoints += runner.poll().await.unwrap().len();
+    }
+    assert_eq!(checkpoints, 1);
+    fail_reads(0);
+    assert_eq!(fixture.commit(&mut runner, 100).await, (vec![], Some(10)));
 }
 
 #[tokio::test(start_paused = true)]
