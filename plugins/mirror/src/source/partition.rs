@@ -26,7 +26,7 @@ pub struct Partition {
     initial: StartOffset,
     /// The offset at which the last source offset that the worker was given would resume.
     reported: Option<i64>,
-    /// The position from a stored offset that this connector did not write. A transaction marker may be there.
+    /// The position from a stored offset that has no log identity, such as Java's. A transaction marker may be there.
     foreign_position: Option<i64>,
     /// Whether the reader has this partition. It does not while the partition does not exist.
     pub is_assigned: bool,
@@ -105,7 +105,7 @@ impl Partition {
         self.set_log(log);
         self.next = next;
         self.reported = self.next;
-        self.foreign_position = next.filter(|_| log.topic_id.is_none());
+        self.foreign_position = next.filter(|_| log == LogIdentity::default());
     }
 
     /// Compares the position with the first offset and the end offset of the partition.

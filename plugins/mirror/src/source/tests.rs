@@ -102,11 +102,18 @@ async fn retention_of_uncopied_records_is_reported() {
 
 #[tokio::test(start_paused = true)]
 async fn one_expired_offset_is_tolerated_only_after_an_offset_from_java() {
-    for (is_from_java, start, fails) in [(true, 11, false), (true, 12, true), (false, 11, true)] {
+    let from_java = FieldMap::new().with("offset", 9_i64);
+    let from_old_broker = from_java.clone().with("private.leader.epoch", 0);
+    for (replacement, start, fails) in [
+        (Some(&from_java), 11, false),
+        (Some(&from_java), 12, true),
+        (Some(&from_old_broker), 11, true),
+        (None, 11, true),
+    ] {
         let (fixture, _) = Fixture::copied().await;
-        if is_from_java {
+        if let Some(offset) = replacement {
             let partition = crate::offsets::source_partition("a", &TopicPartition::new("t", 0));
-            fixture.offsets.set(partition, FieldMap::new().with("offset", 9_i64).into());
+            fixture.offsets.set(partition, offset.clone().into());
         }
         fixture.source.write(&records(10..13)).await;
         fixture.source.hooks().truncate_before("t", 0, start);
