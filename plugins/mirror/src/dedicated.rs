@@ -7,6 +7,7 @@
 mod derived;
 mod file;
 mod flow;
+mod offset_syncs;
 mod warnings;
 
 pub use derived::DerivedSettings;

@@ -5,7 +5,7 @@ use connect_config::names;
 use connect_config::settings_file::RawSettings;
 
 use super::flow::{Flow, is_shared_connector_setting};
-use super::warnings;
+use super::{offset_syncs, warnings};
 use crate::definition::removed_setting_error;
 
 pub(super) const CLUSTERS: &str = "clusters";
@@ -78,9 +78,9 @@ impl MirrorFile {
         if errors.is_empty() { Ok(file) } else { Err(errors.join("; ")) }
     }
 
-    /// Returns a warning for each setting that has no effect.
+    /// Returns a warning for each setting that has no effect, and for flows that share their offset syncs.
     pub fn warnings(&self) -> Vec<String> {
-        warnings::find(self)
+        [warnings::find(self), offset_syncs::warnings(self)].concat()
     }
 
     /// Returns the flows into `targets`, or into all clusters if that is empty. The flows that copy records come first.
@@ -118,6 +118,13 @@ impl MirrorFile {
 
     pub(super) fn in_scope<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = &'a Entry> {
         self.entries.iter().filter(move |entry| entry.scope == *scope)
+    }
+
+    /// Returns a flow's own value of a setting, or else the top-level one, with its references resolved.
+    pub(super) fn flow_value(&self, source: &str, target: &str, name: &str) -> Option<&str> {
+        let find = |scope: Scope| self.entries.iter().find(|entry| entry.name == name && entry.scope == scope);
+        let entry = find(Scope::Flow(source.to_owned(), target.to_owned())).or_else(|| find(Scope::TopLevel))?;
+        Some(&entry.resolved)
     }
 
     pub(super) fn flag(&self, scope: &Scope, name: &str) -> Option<bool> {

@@ -254,6 +254,30 @@ fn settings_without_effect_are_reported() {
 }
 
 #[test]
+fn flows_that_share_an_offset_syncs_topic_are_reported() {
+    let (fan_out, fan_in) =
+        ("A->C.enabled = true\ntarget.cluster.alias =", "C->B.enabled = true\nsource.cluster.alias =");
+    let in_target = "offset-syncs.topic.location = target";
+    for (lines, expected) in [
+        ("enabled = true".to_owned(), None),
+        (fan_out.to_owned(), Some("A->B and A->C share an offset syncs topic in cluster A")),
+        (format!("{fan_out}\nA->C.target.cluster.alias = C"), None),
+        (format!("{fan_out}\nemit.offset-syncs.enabled = false"), None),
+        (format!("{fan_out}\n{in_target}"), None),
+        (fan_in.to_owned(), None),
+        (format!("{fan_in}\n{in_target}"), Some("A->B and C->B share an offset syncs topic in cluster B")),
+        (
+            format!("B->A.enabled = true\nB->A.{in_target}"),
+            Some("A->B and B->A share an offset syncs topic in cluster A"),
+        ),
+    ] {
+        let warnings = parse(&format!("{BASE}clusters = A, B, C\n{lines}")).unwrap().warnings();
+        assert_eq!(warnings.len(), usize::from(expected.is_some()), "{lines}: {warnings:?}");
+        assert!(expected.is_none_or(|expected| warnings[0].contains(expected)), "{lines}: {warnings:?}");
+    }
+}
+
+#[test]
 fn the_example_file_is_valid() {
     let file = parse(include_str!("../../../../config/connect-mirror-maker.properties")).unwrap();
     assert_eq!(file.warnings(), Vec::<String>::new());
