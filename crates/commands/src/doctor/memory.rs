@@ -11,7 +11,7 @@ const WORKER_MIB: (usize, usize) = (43, 130);
 const TASKS_PER_MIB: usize = 16;
 
 /// A JVM with one connector (`bench/java-plugins`: 983 MiB for ten), and with a busy one (`bench/real-plugins`).
-const JVM_MIB: (usize, usize) = (95, 500);
+const JVM_MIB: (usize, usize) = (95, 650);
 
 /// The peak of a JVM that connectors share (`bench/shared-jvm`: 1,308 MiB for a worker with ten in one JVM).
 const SHARED_JVM_PEAK_MIB: usize = 1150;
@@ -88,9 +88,11 @@ mod tests {
     }
 
     #[test]
-    fn the_busy_estimate_covers_the_measured_peak_of_a_shared_jvm() {
-        let estimate = estimate(&loads(10, |_| Some("shared".into())), 1);
-        assert!(estimate.busy_mib >= 1308, "{estimate:?}");
+    fn the_busy_estimate_covers_the_measured_peaks() {
+        for (connectors, measured) in [(1, 765), (10, 1308)] {
+            let estimate = estimate(&loads(connectors, |_| Some("one JVM".into())), 1);
+            assert!(estimate.busy_mib >= measured, "{estimate:?}, but measured {measured}");
+        }
     }
 
     #[test]
