@@ -25,6 +25,17 @@ async fn check_cluster(worker: &Worker) -> Run {
     run(worker.directory(), &format!("doctor --url {}", worker.url())).await
 }
 
+/// Waits for gossip first, because the checks also pass on a worker that does not know of the others yet.
+async fn wait_until_checks_pass(group: &WorkerGroup) {
+    for (index, worker) in group.workers.iter().enumerate() {
+        worker
+            .eventually("the workers hear each other", async || !group.gossip_peers(index).await.contains(&false))
+            .await;
+    }
+    let first = &group.workers[0];
+    first.eventually("the checks pass", async || check_cluster(first).await.code == 0).await;
+}
+
 async fn create_topic(backend: &dyn Backend, name: String, partitions: i32, policy: &str) {
     let config = BTreeMap::from([("cleanup.policy".to_owned(), policy.to_owned())]);
     backend.admin().create_topic(&NewTopic { name, partitions, replication_factor: 1, config }).await.unwrap();
@@ -35,7 +46,7 @@ async fn running_cluster_is_checked_from_any_worker() {
     let other_converter = vec![("value.converter", "JsonConverter")];
     let group = WorkerGroup::start_with(&[vec![], other_converter]).await;
     let [first, second] = &group.workers[..] else { unreachable!() };
-    first.eventually("the workers hear each other", async || check_cluster(first).await.code == 0).await;
+    wait_until_checks_pass(&group).await;
     let passed = ["workers", "brokers", "transactions", "plugins", "gossip", "internal topics", "history", "clocks"];
     let run = check_cluster(second).await.expect(0, &["warn  value.converter is Json on"]);
     let ok_line = run.stdout.lines().next().unwrap();
@@ -105,7 +116,7 @@ async fn frozen_worker_and_unreachable_brokers_are_named() {
 
     let group = WorkerGroup::start(2).await;
     let [first, second] = &group.workers[..] else { unreachable!() };
-    first.eventually("the workers hear each other", async || check_cluster(first).await.code == 0).await;
+    wait_until_checks_pass(&group).await;
     // Let the second worker's cached response expire.
     tokio::time::sleep(Duration::from_millis(1100)).await;
     second.signal("STOP").await;
