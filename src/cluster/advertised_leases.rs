@@ -1,10 +1,5 @@
 //! Computes how long a worker may still be running a unit after another worker has taken the unit over.
 //!
-//! A *unit* is a connector or a task. A worker *claims* a unit by writing the unit's *ownership record* (its last
-//! status record), and is then its *holder*. An *incarnation* is one period of a worker's membership, from joining
-//! until it leaves or is evicted. A *lease* is a worker's time-limited permission to run units, renewed by reading the
-//! internal topics to their end. The *fence timeout* (`worker.fence.timeout.ms`) is the maximum duration of a lease.
-//!
 //! Each member advertises a lease duration in its record (see `lease_tuning`) and never exceeds it (see `own_lease`).
 //! Before taking over a unit from an ended incarnation, a worker waits for the last duration that the incarnation
 //! advertised, instead of the full fence timeout.

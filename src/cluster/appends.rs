@@ -1,8 +1,5 @@
-//! Tracks this worker's unacknowledged appends in order to detect stale leaders. A stale leader is a broker that has
-//! lost the leadership of a partition. It still returns end offsets, but cannot acknowledge a write.
-//!
-//! A *unit* is a connector or a task. A *lease* is a worker's time-limited permission to run units, renewed by reading
-//! the internal topics to their end.
+//! Tracks this worker's unacknowledged appends in order to detect stale leaders. A stale leader still returns end
+//! offsets, but cannot acknowledge a write.
 //!
 //! The lease for a partition expires a fixed time after the oldest unacknowledged append to it began (see `lease`).
 //! Appends are tracked per partition, because one status partition that rejects writes must not stop the units of the

@@ -1,10 +1,8 @@
 //! Assigns units to a set of workers, each of which can run every unit. The algorithm is a variant of rendezvous
 //! hashing that avoids moving running units.
 //!
-//! A *unit* is a connector or a task. A unit's *holder* is the worker that has claimed it, and its *owner* is the
-//! worker that this module selects. An *incarnation* is one period of a worker's membership. A member's *load* is its
-//! number of units, and its *share* is the mean load rounded down. A member is *unsettled* from when it joins until it
-//! first holds its share.
+//! A member's *load* is its number of units, and its *share* is the mean load rounded down. A member is *unsettled*
+//! from when it joins until it first holds its share.
 //!
 //! Plain bounded-load rendezvous hashing moves unrelated units, because every added unit shifts the bound. In a
 //! measurement with 5 members, 146 of 499 additions moved other units. This algorithm therefore takes the current

@@ -1,11 +1,6 @@
 //! Implements the reconfiguration barrier, which ensures that two task sets of one connector never run at the same
 //! time.
 //!
-//! A *unit* is a connector or a task. A *task set* is one generation of a connector's tasks. To *fold* is to apply the
-//! records of the config topic in order. A worker *claims* a unit by writing the unit's *ownership record* (its last
-//! status record), and is then its *holder*. A *lease* is a worker's time-limited permission to run units, renewed by
-//! reading the internal topics to their end.
-//!
 //! When a worker folds the commit record of a new task set, it stops and releases its units of the old set. This
 //! includes claims that have not started yet, and units that it will own again in the new set. Otherwise two workers
 //! that own the same units in both sets would wait for each other forever.

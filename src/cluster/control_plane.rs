@@ -1,9 +1,8 @@
 //! Implements the reconciliation loop, which decides when this worker claims, starts, stops and releases each unit.
 //!
-//! A *unit* is a connector or a task. It is *wanted* if the config topic says that it needs an owner, and *due* if it
-//! must be reconciled in the next pass. An *orphan* is a unit that has a status but is no longer wanted. The *caller*
-//! is the code that drives the control plane. To *fold* is to apply the records of the config topic in order. The crate
-//! documentation defines claim, holder, owner, lease, incarnation and task set.
+//! A unit is *wanted* if the config topic says that it needs an owner, and *due* if it must be reconciled in the next
+//! pass. An *orphan* is a unit that has a status but is no longer wanted. The *caller* is the code that drives the
+//! control plane.
 //!
 //! Start, restart, failover and task set changes all use the same logic. Whenever something that concerns a unit
 //! changes, the control plane compares the unit's assignment, its ownership record and its local state, and takes the

@@ -1,9 +1,5 @@
 //! Decides which members this worker watches, and when it evicts them.
 //!
-//! A *unit* is a connector or a task. An *incarnation* is one period of a worker's membership, from joining until it
-//! leaves or is evicted. A *lease* is a worker's time-limited permission to run units, renewed by reading the internal
-//! topics to their end.
-//!
 //! * *Watched members*: each worker regularly probes its successors in the ring of worker IDs, so every member is
 //!   watched by a few others. A successor that gossip has *lost* (no longer reports as alive) is watched but does not
 //!   count towards that number, so that simultaneous failures are detected in parallel.

@@ -1,9 +1,6 @@
 //! Implements the read lease, which lets a worker act only while its view of the config and status topics (the *log*)
 //! is younger than the fence timeout F (`worker.fence.timeout.ms`).
 //!
-//! A *unit* is a connector or a task. A worker *claims* a unit by writing the unit's *ownership record* (its last
-//! status record), and is then its *holder*.
-//!
 //! # Obtaining a lease
 //!
 //! The worker regularly requests the end offsets of the config topic and of all status partitions from their leaders.

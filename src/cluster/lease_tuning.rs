@@ -1,9 +1,5 @@
 //! Chooses this worker's lease duration: as short as its brokers and its machine allow.
 //!
-//! A *unit* is a connector or a task. A *lease* is a worker's time-limited permission to run units, renewed by reading
-//! the internal topics to their end. The *fence timeout* (`worker.fence.timeout.ms`) is the maximum duration of a
-//! lease. A member is *settled* once it has held its fair share of the units.
-//!
 //! After a worker dies, the others wait for its lease to expire before they run its units (see `advertised_leases`). To
 //! speed up failover, a settled worker advertises half the fence timeout, as long as it renews its view of the log fast
 //! enough.

@@ -1,9 +1,5 @@
 //! Defines the value types for workers, incarnations, units and ownership records.
 //!
-//! A *unit* is a connector or a task. An *incarnation* is one period of a worker's membership, from joining until it
-//! leaves or is evicted. A worker *claims* a unit by writing the unit's *ownership record* (its last status record),
-//! and is then its *holder*. To *fold* is to apply the records of the config topic in order.
-//!
 //! This module contains no decision logic. The stores encode and decode these values, and the rest of the crate acts on
 //! them.
 

@@ -1,8 +1,5 @@
 //! Manages this worker's membership of the group: joining, eviction and rejoining, draining and leaving.
 //!
-//! A *unit* is a connector or a task. To *fold* is to apply the records of the config topic in order. A *lease* is a
-//! worker's time-limited permission to run units, renewed by reading the internal topics to their end.
-//!
 //! A member is a worker whose last `worker-*` record has a value. A tombstone removes it, regardless of which worker
 //! wrote the tombstone. A process recognizes its own record by a nonce, and the offset of its `joined` record is its
 //! incarnation. A join with an unknown outcome is never resent. The next attempt uses a new nonce, and whichever of the

@@ -1,11 +1,6 @@
 //! Computes the lease duration that this worker must use. Each worker advertises its duration in its member record in
 //! the config topic, and must never exceed a duration that another worker may be relying on.
 //!
-//! A *lease* is a worker's time-limited permission to run units, renewed by reading the internal topics to their end. A
-//! *stale leader* is a broker that has lost the leadership of a partition but still serves reads. An *incarnation* is
-//! one period of a worker's membership, from joining until it leaves or is evicted. The *fence timeout*
-//! (`worker.fence.timeout.ms`) is the maximum lease duration.
-//!
 //! * A *shorter* duration applies as soon as it is written. Other workers may read the record long before this worker
 //!   does, especially if this worker reads the config topic from a stale leader.
 //! * Only one change is in flight at a time. Until a written duration has been read back, this worker repeats it in

@@ -1,10 +1,4 @@
-//! Implements the ownership protocol, which decides which worker may run a unit. A unit's last status record is its
-//! *ownership record* and names its holder.
-//!
-//! A *unit* is a connector or a task. The *owner* of a unit is the worker that the assignment selects for it. An
-//! *incarnation* is one period of a worker's membership, from joining until it leaves or is evicted. A *lease* is a
-//! worker's time-limited permission to run units, renewed by reading the internal topics to their end. To *fold* is to
-//! apply the records of the config topic in order.
+//! Implements the ownership protocol, which decides which worker may run a unit.
 //!
 //! 1. *Claim*: the unit's owner writes a claim if the unit is free or its holder's incarnation has ended.
 //! 2. *Read back*: a claim is valid only after its writer has read it back, and only while it is the last record. If

@@ -1,8 +1,6 @@
 //! Restricts each unit to the members that have its plugins: its connector plugin and its *chain* (converters,
 //! transformations and predicates).
 //!
-//! A *unit* is a connector or a task. The *owner* of a unit is the worker that the assignment selects for it.
-//!
 //! Units that can run on the same set of members form a *pool*. Each pool is [assigned](super::assignment)
 //! independently. Each plugin of a unit excludes the members that lack it, unless that would exclude all of them. In
 //! that case the unit is assigned anyway, and the worker that runs it reports the missing plugin.

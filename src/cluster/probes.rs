@@ -1,4 +1,4 @@
-//! Probes another worker (a *member* of the group) to find out whether it is alive, before it is evicted.
+//! Probes another member to find out whether it is alive, before it is evicted.
 //!
 //! One failed connection proves little: the cause may be a proxy, a full backlog or a process that is shutting down. An
 //! unresponsive member is therefore probed again, and then indirectly through other members, to distinguish a broken
@@ -94,7 +94,7 @@ pub(super) struct ProbeOptions<'a> {
     pub(super) is_late: bool,
 }
 
-/// The probe state of the other members, by incarnation (one period of a worker's membership).
+/// The probe state of the other members, by incarnation.
 #[derive(Default)]
 pub(super) struct Probes {
     probes: BTreeMap<Incarnation, ProbeState>,

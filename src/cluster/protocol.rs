@@ -1,12 +1,5 @@
 //! Defines the inputs ([`Event`]) and outputs ([`Action`]) of the control plane.
 //!
-//! The *control plane* is the state machine through which workers agree on where each connector and task runs. A *unit*
-//! is a connector or a task. To *fold* is to apply the records of the config topic in order. A worker *claims* a unit
-//! by writing the unit's *ownership record* (its last status record), and is then its *holder*. An *incarnation* is one
-//! period of a worker's membership, from joining until it leaves or is evicted. A *lease* is a worker's time-limited
-//! permission to run units, renewed by reading the internal topics to their end. The *barrier* delays a connector's new
-//! tasks until all its old tasks have stopped.
-//!
 //! | Action | Resulting event |
 //! |---|---|
 //! | `FetchEndOffsets` | `EndOffsets` or `EndOffsetsFailed` |

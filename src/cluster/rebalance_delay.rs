@@ -1,9 +1,6 @@
 //! Implements `scheduled.rebalance.max.delay.ms`, the time for which the units of a lost worker wait for it to return.
 //! The default is five minutes in Kafka Connect and 0 here.
 //!
-//! A *unit* is a connector or a task. An *incarnation* is one period of a worker's membership, from joining until it
-//! leaves or is evicted.
-//!
 //! A unit waits only if it is still held by an incarnation that has ended. A unit that was released is free
 //! immediately. All waits end when any worker joins, and the new worker fills its share from the waiting units first
 //! (as in Java's `IncrementalCooperativeAssignor.handleLostAssignments`). A worker that has just joined therefore never

@@ -1,8 +1,6 @@
 //! Tracks ownership records whose writers had applied (*folded*) more of the config topic than this worker has.
 //!
-//! An *ownership record* is the last status record of a unit (a connector or a task). It contains the config topic
-//! offset that its writer had reached. A *stale leader* is a broker that has lost the leadership of a partition but
-//! still serves reads.
+//! An ownership record contains the config topic offset that its writer had reached.
 //!
 //! The worker normally catches up within milliseconds. It never does if the status topic was kept while the config
 //! topic was recreated or copied from another cluster. A record is therefore considered *foreign* (written for another

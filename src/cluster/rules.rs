@@ -1,11 +1,5 @@
 //! Defines test-only switches that disable individual protocol rules, to prove that the tests fail without each rule.
 //!
-//! A *unit* is a connector or a task. A worker *claims* a unit by writing the unit's *ownership record* (its last
-//! status record), and is then its *holder*. A *lease* is a worker's time-limited permission to run units, renewed by
-//! reading the internal topics to their end. To *fold* is to apply the records of the config topic in order. A *stale
-//! leader* is a broker that has lost the leadership of a partition but still serves reads. The *barrier* delays a
-//! connector's new tasks until all its old tasks have stopped.
-//!
 //! Each rule is a method that returns whether the rule is enabled. In normal builds it always returns `true`. The
 //! simulator's tests enable the switches through the `switches` Cargo feature.
 

@@ -1,10 +1,5 @@
 //! Tests that drive a single control plane step by step and check the actions that each event produces. They also cover
 //! rules that the random simulation is unlikely to exercise.
-//!
-//! A *unit* is a connector or a task. To *fold* is to apply the records of the config topic in order. A worker *claims*
-//! a unit by writing the unit's *ownership record* (its last status record), and is then its *holder*. An *incarnation*
-//! is one period of a worker's membership, from joining until it leaves or is evicted. A *lease* is a worker's
-//! time-limited permission to run units, renewed by reading the internal topics to their end.
 
 mod advertised_leases;
 mod costs;

@@ -1,10 +1,5 @@
 //! Stores the state of all known units, with indexes that find the units to reconcile.
 //!
-//! A *unit* is a connector or a task. A *task set* is one generation of a connector's tasks. A worker *claims* a unit
-//! by writing the unit's *ownership record* (its last status record), and is then its *holder*. The *owner* of a unit
-//! is the worker that the assignment selects for it. To *fold* is to apply the records of the config topic in order.
-//! The *barrier* delays a connector's new tasks until all its old tasks have stopped.
-//!
 //! Reconciling every unit after every event would take quadratic time when many units start or stop together. A unit is
 //! therefore *due* for reconciliation only when one of its inputs has changed:
 //!

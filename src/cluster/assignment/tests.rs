@@ -1,5 +1,5 @@
-//! Tests that the assignment of units (connectors and tasks) to workers is balanced and moves as few units as possible.
-//! The `assignment` module defines the terms owner, holder, home, share and settled.
+//! Tests that the assignment of units to workers is balanced and moves as few units as possible. The `assignment`
+//! module defines the terms home, share and settled.
 
 mod reference;
 

@@ -1,8 +1,7 @@
 //! Handles ownership records that refer to offsets beyond the end of the config topic. Such *foreign* records were not
 //! written for this config topic: either the topic was recreated, or the records came from another cluster.
 //!
-//! A *unit* is a connector or a task. Its *ownership record* is its last status record, which names the worker that has
-//! claimed it (the *holder*) and how far that worker had read the config topic.
+//! A unit's ownership record names its holder and says how far that worker had read the config topic.
 //!
 //! A worker ignores foreign records. But a valid record looks foreign too if the config topic is read from a stale
 //! leader (a broker that has lost the leadership), and gossip does not reveal that. Two rules keep a wrong diagnosis

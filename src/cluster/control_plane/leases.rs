@@ -1,9 +1,5 @@
 //! Computes which leases this worker has and when they expire.
 //!
-//! A *unit* is a connector or a task. A *lease* is a worker's time-limited permission to run units, renewed by reading
-//! the internal topics to their end. The *fence timeout* (`worker.fence.timeout.ms`) is the maximum duration of a
-//! lease.
-//!
 //! Each renewal sets two limits:
 //!
 //! * The control plane may make decisions for one fence timeout. `has_lease` and `is_leased` test this limit.

@@ -1,8 +1,5 @@
-//! Lets a starting worker skip the startup wait, by learning from a member how long ago a task set (one generation of a
-//! connector's tasks) or a claim (a worker's hold on a connector or task) was last replaced.
-//!
-//! A *lease* is a worker's time-limited permission to run units, renewed by reading the internal topics to their end.
-//! The *fence timeout* (`worker.fence.timeout.ms`) is the maximum duration of a lease.
+//! Lets a starting worker skip the startup wait, by learning from a member how long ago a task set or a claim was last
+//! replaced.
 //!
 //! After reading that a task set or a claim was replaced, a worker waits until no lease can be based on an older view:
 //! it must catch up with end offsets requested slightly more than one fence timeout later. A starting worker reads the

@@ -1,11 +1,8 @@
 //! Builds read-only reports on the control plane. They show operators each unit's owner, holder and wait reason, and
 //! let callers confirm that a connector's tasks have stopped. Reports never change any state.
 //!
-//! A *unit* is a connector or a task. The *owner* of a unit is the worker that the assignment selects for it. A worker
-//! *claims* a unit by writing the unit's *ownership record* (its last status record), and is then its *holder*. An
-//! *incarnation* is one period of a worker's membership, from joining until it leaves or is evicted. To *fold* is to
-//! apply the records of the config topic in order. A unit is *wanted* if it needs an owner. All connectors and tasks
-//! are wanted, even paused ones, except for the tasks of a stopped connector.
+//! A unit is *wanted* if it needs an owner. All connectors and tasks are wanted, even paused ones, except for the tasks
+//! of a stopped connector.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,5 @@
-//! Tests that units (connectors and tasks) are assigned to workers that have their plugins. A unit's *chain* is its
-//! converters, transformations and predicates.
+//! Tests that units are assigned to workers that have their plugins. A unit's *chain* is its converters,
+//! transformations and predicates.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

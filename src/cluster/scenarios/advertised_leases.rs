@@ -1,10 +1,5 @@
 //! Tests for advertised leases that are shorter than the fence timeout, from the side of the holder and of the worker
 //! that takes over.
-//!
-//! A *unit* is a connector or a task. A *lease* is a worker's time-limited permission to run units, renewed by reading
-//! the internal topics to their end. The *fence timeout* (`worker.fence.timeout.ms`) is the maximum duration of a
-//! lease. A worker *claims* a unit by writing the unit's *ownership record* (its last status record), and is then its
-//! *holder*. To *fold* is to apply the records of the config topic in order.
 
 use super::*;
 

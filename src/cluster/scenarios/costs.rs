@@ -1,5 +1,4 @@
-//! Tests that the control plane's cost of handling an event does not grow with the number of units (connectors and
-//! tasks).
+//! Tests that the control plane's cost of handling an event does not grow with the number of units.
 
 use super::*;
 

@@ -1,7 +1,4 @@
 //! Tests that a worker probes the right members of the group, and evicts only those that have failed.
-//!
-//! An *incarnation* is one period of a worker's membership, from joining until it leaves or is evicted. A *lease* is a
-//! worker's time-limited permission to run units, renewed by reading the internal topics to their end.
 
 use super::*;
 use crate::protocol::Peer;

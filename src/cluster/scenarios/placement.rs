@@ -1,8 +1,7 @@
 //! Tests for how many units a worker claims, and for where units go when workers leave or plugins differ.
 //!
-//! A *unit* is a connector or a task. A worker *claims* a unit by writing the unit's *ownership record* (its last
-//! status record), and is then its *holder*. A unit's *home* is the worker that it returns to when that worker rejoins.
-//! A *chain* is a connector's transformations, predicates and converters.
+//! A unit's *home* is the worker that it returns to when that worker rejoins. A *chain* is a connector's
+//! transformations, predicates and converters.
 
 use super::*;
 use crate::assignment::highest_scoring;

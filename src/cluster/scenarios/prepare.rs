@@ -1,10 +1,6 @@
 //! Tests for `Action::PrepareUnit`, which lets a worker prepare a start while it waits for the previous holder's lease
 //! to expire.
 //!
-//! A *unit* is a connector or a task. A worker *claims* a unit by writing the unit's *ownership record* (its last
-//! status record), and is then its *holder*. A *lease* is a worker's time-limited permission to run units, renewed by
-//! reading the internal topics to their end.
-//!
 //! `held(incarnation, claim)` is a claim record. Its holder is dead unless the test adds a member with that
 //! incarnation. `Scenario::fold` delivers the next config topic record, which reflects the scenario's `members` and
 //! `wanted` units.

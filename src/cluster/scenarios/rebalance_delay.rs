@@ -1,5 +1,4 @@
-//! Tests for `scheduled.rebalance.max.delay.ms`, the time for which the units (connectors and tasks) of a lost worker
-//! wait for it to return.
+//! Tests for `scheduled.rebalance.max.delay.ms`, the time for which the units of a lost worker wait for it to return.
 
 use super::*;
 

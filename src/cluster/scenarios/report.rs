@@ -1,8 +1,4 @@
 //! Tests for control plane reports, mainly for the reasons that they give why a unit is not running.
-//!
-//! A *unit* is a connector or a task. The *owner* of a unit is the worker that the assignment selects for it. A worker
-//! *claims* a unit by writing the unit's *ownership record* (its last status record), and is then its *holder*. To
-//! *fold* is to apply the records of the config topic in order.
 
 use super::super::assignment::highest_scoring;
 use super::super::control_plane::{ClusterReport, UnitPage};

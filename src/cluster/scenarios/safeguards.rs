@@ -1,10 +1,5 @@
 //! Tests for the safeguards against unwritable partitions, statuses from another cluster, and members with incompatible
 //! settings.
-//!
-//! A *unit* is a connector or a task. A worker *claims* a unit by writing the unit's *ownership record* (its last
-//! status record), and is then its *holder*. A *lease* is a worker's time-limited permission to run units, renewed by
-//! reading the internal topics to their end. A *stale leader* is a broker that has lost the leadership of a partition
-//! but still serves reads.
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! Provides a naive reference implementation of the assignment of units (connectors and tasks) to workers. It follows
-//! the `assignment` module documentation and caches nothing. The real implementation must produce the same result.
+//! Provides a naive reference implementation of the assignment of units to workers. It follows the `assignment` module
+//! documentation and caches nothing. The real implementation must produce the same result.
 
 use super::*;
 
