@@ -16,9 +16,9 @@ pub struct NodeMetadata {
     /// The config topic offset of the worker's `joined` record, which identifies this period of its membership. `None`
     /// until the worker has read that record back.
     pub incarnation: Option<i64>,
-    /// Whether the worker holds a lease, the time-limited permission to run connectors and tasks.
+    /// Whether the worker holds a lease.
     pub leased: bool,
-    /// The number of units (connectors and tasks) that the worker runs.
+    /// The number of units that the worker runs.
     pub load: u32,
     /// The worker's software version.
     pub version: String,

@@ -1,4 +1,4 @@
-//! Decides which failures and recoveries of units (connectors and tasks) become entries.
+//! Decides which failures and recoveries of units become entries.
 //!
 //! Every worker sees all statuses, and records the events for those that it wrote itself. A unit that is restarted
 //! again and again yields one failure per cause in ten minutes, and no recovery unless it keeps running.

@@ -1,5 +1,5 @@
 //! Decodes the batch frames of a Java source task into records, and fills in the offsets that the frames omit. The
-//! frames come from the host, the Java program that runs plugins in a child JVM.
+//! frames come from the host.
 //!
 //! A frame starts with a list of source partitions, each encoded as a map of fields and followed by the offset of its
 //! last record in this frame. The records follow: `i64` sequence number (counted from 0 across all frames of this task

@@ -2,8 +2,7 @@
 //! cached, so most worker starts do not launch a JVM. The cache directory also holds a class data sharing archive that
 //! all JVMs use.
 //!
-//! "The host" is the Java program that connect-node runs in each JVM to load plugins. A location is a jar or directory
-//! in `plugin.path` whose plugins share a class loader.
+//! A location is a jar or directory in `plugin.path` whose plugins share a class loader.
 
 mod archive;
 mod cache;

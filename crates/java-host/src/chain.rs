@@ -1,5 +1,4 @@
-//! Describes a connector's chain (its converters, transformations and predicates) as properties for the host, the Java
-//! program that runs plugins in a child JVM.
+//! Describes a connector's chain (its converters, transformations and predicates) as properties for the host.
 
 use connect_api::{ConnectError, Props, Result};
 

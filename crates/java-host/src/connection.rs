@@ -1,5 +1,4 @@
-//! Manages the connection to one unit (a connector or task) in a JVM. The other end is the host, the Java program that
-//! runs plugins.
+//! Manages the connection to one unit in a JVM. The other end is the host.
 //!
 //! A callback is a method that the worker calls on the unit, such as `poll` or `put`. A background task owns the
 //! socket, so callbacks can be cancelled at any time without losing a frame or leaving one half written. The background

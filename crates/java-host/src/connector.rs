@@ -1,5 +1,4 @@
-//! Implements the worker-side proxy for a Java connector. Each call is forwarded to the host, the Java program that
-//! runs the connector in a child JVM. A "unit" is a running connector or task.
+//! Implements the worker-side proxy for a Java connector. Each call is forwarded to the host.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

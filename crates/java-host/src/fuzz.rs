@@ -1,5 +1,5 @@
-//! Provides the entry point for fuzz tests. It decodes any frame that the host (the Java program that runs plugins)
-//! could send, using the production decoders and no JVM.
+//! Provides the entry point for fuzz tests. It decodes any frame that the host could send, using the production
+//! decoders and no JVM.
 
 use bytes::{Buf, Bytes};
 use connect_api::Result;

@@ -1,5 +1,5 @@
 //! Moves a connector out of a shared JVM (`java.process=shared`) after it has terminated that JVM. This module tracks
-//! the units (connectors and tasks) in each shared JVM and evaluates its exit. `placement` decides who moves.
+//! the units in each shared JVM and evaluates its exit. `placement` decides who moves.
 //!
 //! An exit is evaluated once, by the first unit that notices it, so the decision precedes every restart.
 

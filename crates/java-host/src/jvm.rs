@@ -1,8 +1,7 @@
 //! Manages one JVM that runs plugins, and the Unix socket that the JVM connects to. The JVM opens one control
 //! connection, plus one connection for each connector and task. The process exits when its [`Jvm`] is dropped.
 //!
-//! A JVM's owner is the connector, plugin or validator that it was started for. "The host" is the Java program that the
-//! JVM runs.
+//! A JVM's owner is the connector, plugin or validator that it was started for.
 
 use std::fs::{self, DirBuilder};
 use std::io;

@@ -1,5 +1,5 @@
-//! Shares JVMs between units (connectors and tasks). The first caller that needs a JVM starts it while the others wait.
-//! The JVM exits when its last user drops it.
+//! Shares JVMs between units. The first caller that needs a JVM starts it while the others wait. The JVM exits when its
+//! last user drops it.
 
 use std::borrow::Cow;
 use std::collections::HashMap;

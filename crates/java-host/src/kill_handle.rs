@@ -1,5 +1,5 @@
-//! Kills the JVM of a unit (a connector or task) that hangs. Several units may share a JVM, so this module also tracks
-//! which of them still need it. A unit is "overdue" once it has missed its deadline for stopping.
+//! Kills the JVM of a unit that hangs. Several units may share a JVM, so this module also tracks which of them still
+//! need it. A unit is "overdue" once it has missed its deadline for stopping.
 
 use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering};

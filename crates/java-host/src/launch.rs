@@ -1,7 +1,6 @@
 //! Builds the command that starts a JVM: the `java` executable, its options and its class path.
 //!
-//! The JVM runs the host, connect-node's Java program that loads plugins. The "archive" is a class data sharing
-//! archive, which speeds up JVM startup.
+//! The JVM runs the host. The "archive" is a class data sharing archive, which speeds up JVM startup.
 
 mod inherited;
 mod libs;

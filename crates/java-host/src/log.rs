@@ -1,8 +1,8 @@
 //! Forwards a JVM's output, both plugin logs and the JVM's own messages, to the worker's log. Each line is logged in
-//! the span of its unit (connector or task), so it has the same fields as other log events.
+//! the span of its unit, so it has the same fields as other log events.
 //!
-//! The host (the Java program that runs plugins) starts each line with `\u{1}`. The level, unit, logger and message
-//! follow, separated by `\u{1f}`. Line breaks in the message are encoded as `\u{2}`.
+//! The host starts each line with `\u{1}`. The level, unit, logger and message follow, separated by `\u{1f}`. Line
+//! breaks in the message are encoded as `\u{2}`.
 
 use std::collections::{HashMap, VecDeque};
 use std::io::{BufRead, BufReader, ErrorKind, Read};

@@ -99,8 +99,8 @@ impl ProcessExit {
         }
     }
 
-    /// Describes the exit for `unit`, a connector or task that was running in this JVM. The text has no final period.
-    /// Returns `None` if `unit` is known to have caused the exit. Only the other units are restarted automatically.
+    /// Describes the exit for `unit`, which was running in this JVM. The text has no final period. Returns `None` if
+    /// `unit` is known to have caused the exit. Only the other units are restarted automatically.
     ///
     /// This is never called for a unit that hung, because the worker has already abandoned that unit.
     pub fn describe_loss(&self, unit: &str) -> Option<String> {
@@ -150,7 +150,7 @@ fn out_of_memory_hint(report: &str) -> &'static str {
     if report.contains("native thread") { THREADS_HINT } else { HEAP_HINT }
 }
 
-/// The exit code that the host (the Java program that runs plugins) uses when a plugin has exhausted the heap.
+/// The exit code that the host uses when a plugin has exhausted the heap.
 const HOST_OOM_EXIT_CODE: i32 = 70;
 /// The JVM's own exit code under `-XX:+ExitOnOutOfMemoryError`.
 const JVM_OOM_EXIT_CODE: i32 = 3;

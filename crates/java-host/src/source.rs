@@ -1,5 +1,5 @@
 //! Implements the worker-side proxy for a Java source task. Each call is sent as a request to the JVM that runs the
-//! task. "The runner" is the worker's loop that polls the task and sends its records to Kafka.
+//! task.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Starts and stops a unit (a connector or task) in a JVM. The unit is run by the host, the Java program in that JVM. A
-//! chain is a task's converters and transformations, and a location is the jar or directory that contains a plugin.
+//! Starts and stops a unit in a JVM. The unit is run by the host. A location is the jar or directory that contains a
+//! plugin.
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
-//! Encodes and decodes the frames that the worker exchanges with the host, the Java program that runs plugins in a
-//! child JVM (see the `host` directory). Both sides come from the same build, so a malformed frame is a bug and closes
-//! the connection. A unit is a connector or task, and a chain is a task's converters and transformations.
+//! Encodes and decodes the frames that the worker exchanges with the host (see the `host` directory). Both sides come
+//! from the same build, so a malformed frame is a bug and closes the connection.
 //!
 //! A frame is a `u32` length of the remaining bytes, a `u8` kind, and a payload, all little-endian. `text` and `bytes`
 //! start with an `i32` length, -1 for null. A list starts with an `i32` count. `props` is a list of names and values.

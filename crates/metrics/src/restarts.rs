@@ -1,5 +1,5 @@
-//! Exposes per-connector metrics for automatic restarts (`restart.policy`). A unit is a connector instance or one of
-//! its tasks. A unit's circuit breaker opens when it has failed too often, which stops its restarts.
+//! Exposes per-connector metrics for automatic restarts (`restart.policy`). A unit's circuit breaker opens when it has
+//! failed too often, which stops its restarts.
 
 use std::collections::BTreeMap;
 

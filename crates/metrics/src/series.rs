@@ -1,5 +1,4 @@
-//! Defines the name, help text and value of each metric. In the help text, a unit is a connector instance or one of
-//! its tasks.
+//! Defines the name, help text and value of each metric.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;

@@ -1,8 +1,7 @@
-//! Implements the control channel between a runner and its actor. The runner is the loop that drives one unit (a
-//! connector or task), and the actor supervises it. The actor sends directives, and the runner sends reports back.
+//! Implements the control channel between a runner and the actor that supervises it. The actor sends directives, and
+//! the runner sends reports back.
 //!
-//! A runner may process records and commit offsets only while the worker holds a lease, which is its time-limited
-//! permission to run units.
+//! A runner may process records and commit offsets only while the worker holds a lease.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

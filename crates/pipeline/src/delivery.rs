@@ -1,5 +1,5 @@
 //! Sends a source task's records to Kafka and tracks which source offsets may be committed. This state is shared by the
-//! task's runner (the loop that polls the task) and its offset committer (which writes the offsets).
+//! task's runner and its offset committer (which writes the offsets).
 //!
 //! Records wait in the outbox, an ordered queue, until Kafka acknowledges them.
 //!
@@ -623,10 +623,9 @@ impl Delivery {
         }
     }
 
-    /// Removes the records that the client has queued but not sent. This is called when the worker's lease (its
-    /// permission to run tasks) has expired. Later calls to [`Delivery::process_acks_and_send`] resend them in order.
-    /// Transactional records are not removed: they are invisible until committed, and a new holder of the task aborts
-    /// the transaction.
+    /// Removes the records that the client has queued but not sent. This is called when the worker's lease has expired.
+    /// Later calls to [`Delivery::process_acks_and_send`] resend them in order. Transactional records are not removed:
+    /// they are invisible until committed, and a new holder of the task aborts the transaction.
     pub(super) fn purge(&self) {
         let inner = self.lock();
         if inner.transactions.is_none() {

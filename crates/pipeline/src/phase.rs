@@ -1,5 +1,5 @@
-//! Defines the phases of a runner (the loop that drives a connector or task), and the failure that ends it. Phases are
-//! used to detect hangs and to say where an error occurred.
+//! Defines the phases of a runner, and the failure that ends it. Phases are used to detect hangs and to say where an
+//! error occurred.
 
 use std::fmt;
 use std::time::Duration;
@@ -35,7 +35,7 @@ phases! {
     Idle "idle" false,
     /// The task's connector is paused.
     Paused "paused" false,
-    /// Waiting for the worker to regain its lease, the time-limited permission to run tasks.
+    /// Waiting for the worker to regain its lease.
     Suspended "suspended" false,
     /// `config` or `validate`. These are called for a REST request, not by a runner.
     Validate "validate" true,

@@ -1,5 +1,5 @@
-//! Publishes the state of a runner (the loop that drives a connector or task) to the rest of the worker: its current
-//! phase, the reasons why it is stalled, and its first failure.
+//! Publishes the state of a runner to the rest of the worker: its current phase, the reasons why it is stalled, and its
+//! first failure.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};

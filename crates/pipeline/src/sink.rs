@@ -2,8 +2,8 @@
 //! to the task's `put`, and commits their offsets.
 //!
 //! The runner follows a directive (run, pause, suspend or stop) from the actor that supervises it. It is suspended
-//! while the worker has no lease, the time-limited permission to run tasks. "The group" is the task's consumer group,
-//! and a dead letter is the copy of a bad record that goes to the dead letter queue.
+//! while the worker has no lease. "The group" is the task's consumer group, and a dead letter is the copy of a bad
+//! record that goes to the dead letter queue.
 //!
 //! The central invariant: an offset is committed only after `put` has accepted every earlier record and a later
 //! `pre_commit` has reported the offset as durable. A record counts as "put" once `put` has accepted it.

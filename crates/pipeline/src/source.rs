@@ -2,8 +2,8 @@
 //! After Kafka acknowledges the records, their offsets are written and the task is told so (the "upstream commit").
 //!
 //! The runner follows a directive (run, pause, suspend or stop) from the actor that supervises it. It is suspended
-//! while the worker has no lease, the time-limited permission to run tasks. A chain is a task's transformations and
-//! converters, and it is "remote" if it runs in another process.
+//! while the worker has no lease. A chain is a task's transformations and converters, and it is "remote" if it runs in
+//! another process.
 //!
 //! The central invariant: an offset is written only once its record and all earlier records of the same source
 //! partition are acknowledged, and the task is notified (`commit_record`, `commit`) only after the offset is durable.

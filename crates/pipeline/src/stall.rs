@@ -1,7 +1,7 @@
 //! Explains why a task that has work to do is making no progress.
 //!
-//! The task's runner (the loop that drives it) reports when each stall reason starts and ends, and publishes its phase,
-//! which identifies the current callback. Nothing is tracked per record. [`stall`] reduces this to at most one cause.
+//! The task's runner reports when each stall reason starts and ends, and publishes its phase, which identifies the
+//! current callback. Nothing is tracked per record. [`stall`] reduces this to at most one cause.
 //!
 //! A long `poll` or a read that returns nothing is not reported, because it looks the same whether there is no data or
 //! something has hung.
@@ -22,7 +22,7 @@ const DETAIL_MAX_BYTES: usize = 256;
 /// The cause of a stall. If several apply, the first in declaration order is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StallCause {
-    /// The task is waiting for the worker to regain its lease, the time-limited permission to run tasks.
+    /// The task is waiting for the worker to regain its lease.
     Lease,
     /// A callback keeps failing and being retried.
     Retries(Phase),

@@ -1,8 +1,5 @@
-//! Defines the REST bodies for cluster membership and for the assignment of units (connector instances and tasks) to
-//! workers. Java workers do not have these endpoints.
-//!
-//! An incarnation is one period of a worker's membership, from joining until leaving or eviction. A lease is a worker's
-//! time-limited permission to run units, which it renews by reading the internal topics to their end.
+//! Defines the REST bodies for cluster membership and for the assignment of units to workers. Java workers do not have
+//! these endpoints.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,4 @@
-//! Defines the REST bodies for connector offsets and savepoints. A savepoint is a named snapshot of a connector's
-//! offsets.
+//! Defines the REST bodies for connector offsets and savepoints.
 //!
 //! Partitions and offsets are defined by the connector. They are kept as raw JSON so that numbers keep their exact
 //! formatting, which matters because a source partition is part of a record key.

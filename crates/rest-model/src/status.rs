@@ -1,4 +1,4 @@
-//! Defines the REST bodies for the runtime status of connector instances and tasks, which are together called units.
+//! Defines the REST bodies for the runtime status of connector instances and tasks.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,5 @@
-//! Executes the actions that a simulated worker's control plane requests, and simulates the units (connector instances
-//! and tasks) that the worker's process runs.
-//!
-//! A worker claims a unit by writing an ownership record to the status topic. A task set is one generation of a
-//! connector's task configurations. A history is one run of the simulation.
+//! Executes the actions that a simulated worker's control plane requests, and simulates the units that the worker's
+//! process runs.
 
 use std::sync::Arc;
 

@@ -1,8 +1,7 @@
-//! Checks the invariants of the cluster at every step and at the end of a history (one run of the simulation).
+//! Checks the invariants of the cluster at every step and at the end of a history.
 //!
-//! A unit is a connector instance or a task, and its holder is the worker that has claimed it. A task set is one
-//! generation of a connector's tasks. A unit is wanted if the config topic says that it should run. A process is misled
-//! while it reads from a stale partition leader and cannot know that yet.
+//! A unit is wanted if the config topic says that it should run. A process is misled while it reads from a stale
+//! partition leader and cannot know that yet.
 
 use std::collections::BTreeMap;
 

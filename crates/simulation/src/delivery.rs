@@ -1,6 +1,4 @@
-//! Contains the main loop, which advances a history (one run of the simulation) by delivering messages one at a time.
-//!
-//! A slot is the index of a partition: 0 is the config topic, and the status partitions follow.
+//! Contains the main loop, which advances a history by delivering messages one at a time.
 
 use super::clock::MS;
 use super::history::Violation;

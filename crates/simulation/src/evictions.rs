@@ -1,7 +1,4 @@
 //! Injects faults in which a live worker is evicted from the cluster but never reads the record that evicts it.
-//!
-//! A stale leader is a broker that has lost leadership of a partition but still serves reads. The fence timeout is the
-//! maximum duration of a worker's lease.
 
 use super::log::{ConfigRecord, MemberRecord};
 use super::messages::{CONFIG_SLOT, Message, ProcessId, Record};

@@ -1,6 +1,4 @@
-//! Defines the fault types, and chooses their frequency and severity for one history (one run of the simulation).
-//!
-//! A unit is a connector instance or a task. A task set is one generation of a connector's tasks.
+//! Defines the fault types, and chooses their frequency and severity for one history.
 
 use super::clock::{MS, Micros};
 use super::setup::{FaultFocus, SimulationSetup};

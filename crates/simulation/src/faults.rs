@@ -1,7 +1,4 @@
 //! Injects faults and simulates concurrent user requests.
-//!
-//! A unit is a connector instance or a task. A slot is the index of a partition: 0 is the config topic, and the status
-//! partitions follow. The fence timeout is the maximum duration of a worker's lease.
 
 use super::clock::{MS, Micros};
 use super::fault_profile::Fault;

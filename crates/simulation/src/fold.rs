@@ -1,7 +1,7 @@
 //! Folds the simulated config topic, that is, applies its records in order to get the current members and connectors.
 //!
-//! The connectors determine the wanted units: the connector instances and tasks that should run. A task set is one
-//! generation of a connector's tasks, and is identified by the offset at which it was committed.
+//! The connectors determine the wanted units, which are those that should run. A task set is identified by the offset
+//! at which it was committed.
 
 use std::collections::BTreeMap;
 

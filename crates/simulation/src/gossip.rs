@@ -1,5 +1,5 @@
 //! Simulates gossip and failure detection. Messages can be lost, delayed or duplicated, so a worker's view can be
-//! wrong. Times are given in multiples of the fence timeout, the maximum duration of a worker's lease.
+//! wrong. Times are given in multiples of the fence timeout.
 
 use super::messages::{Message, ProcessId, ProcessMessage};
 use super::world::World;

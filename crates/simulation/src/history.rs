@@ -1,5 +1,4 @@
-//! Defines the output of the simulation: the event log of one history (the run for one seed), and statistics over many
-//! histories. A unit is a connector instance or a task.
+//! Defines the output of the simulation: the event log of one history, and statistics over many histories.
 
 use std::fmt::{self, Write};
 
@@ -72,8 +71,7 @@ pub struct SimulationStats {
     /// The time until every unit was running exactly once. It counts from when the effects of the last fault had worn
     /// off, which is several seconds after that fault.
     pub units_healed_ms: u64,
-    /// The time from the same instant until every worker was also a settled member, meaning that it had received its
-    /// share of the units.
+    /// The time from the same instant until every worker was also a settled member.
     pub healed_ms: u64,
 }
 

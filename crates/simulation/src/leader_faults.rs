@@ -4,8 +4,6 @@
 //! Such a worker can detect the problem only when gossip shows that others have read further. It then stops renewing
 //! its lease, which expires within one lease duration. Until that time has passed, the worker is *misled*: it is exempt
 //! from the invariants that depend on that partition.
-//!
-//! A slot is the index of a partition: 0 is the config topic, and the status partitions follow.
 
 use super::clock::Micros;
 use super::messages::{CONFIG_SLOT, Message, ProcessId, ProcessMessage, SLOTS, status_slot_of};

@@ -5,6 +5,9 @@
 //! simulated: drifting clocks, compacted topics, lagging readers, slow and lost messages, workers that crash, freeze,
 //! leave and join, and connectors that are created, changed and deleted. docs/internals/simulator.md lists what is
 //! checked and what is not simulated.
+//!
+//! A *slot* is the index of a partition in arrays that cover both topics: 0 is the config topic, and the status
+//! partitions follow. A *stale leader* is a broker that has lost the leadership of a partition but still serves reads.
 
 mod actions;
 mod checks;

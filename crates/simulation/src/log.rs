@@ -1,7 +1,4 @@
 //! Simulates a compacted topic partition, and defines the records of the config and status topics.
-//!
-//! A unit is a connector instance or a task, and its ownership record says which worker has claimed it. An incarnation
-//! is one period of a worker's membership. A task set is one generation of a connector's tasks.
 
 use std::collections::BTreeSet;
 

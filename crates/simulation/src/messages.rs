@@ -1,6 +1,4 @@
-//! Defines the messages that drive a history (one run of the simulation), and the records and writes that they carry.
-//!
-//! A slot is the index of a partition in arrays that cover both topics. A unit is a connector instance or a task.
+//! Defines the messages that drive a history, and the records and writes that they carry.
 
 use super::clock::Micros;
 use super::log::{ConfigRecord, StatusRecord, TaskSet};

@@ -1,5 +1,4 @@
-//! Maps between the names of units (connector instances and tasks) and the unit numbers that the rest of this crate
-//! uses.
+//! Maps between the names of units and the unit numbers that the rest of this crate uses.
 
 use std::sync::Arc;
 

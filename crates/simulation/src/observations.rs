@@ -1,5 +1,5 @@
 //! Records what a simulated process has read and written. The simulation uses these observations to verify the reasons
-//! that the control plane gives for units (connector instances and tasks) that are not running.
+//! that the control plane gives for units that are not running.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

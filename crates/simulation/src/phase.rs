@@ -1,5 +1,4 @@
-//! Defines the phases of a history (one run of the simulation), and the single change that is made after the cluster
-//! has healed from the faults.
+//! Defines the phases of a history, and the single change that is made after the cluster has healed from the faults.
 
 use super::clock::Micros;
 

@@ -1,6 +1,5 @@
-//! Drives a history (one run of the simulation) through its phases: faults, healing, an idle period in which no action
-//! is allowed, one deliberate change, and a second idle period. The change must not move any unit (connector instance
-//! or task) unnecessarily.
+//! Drives a history through its phases: faults, healing, an idle period in which no action is allowed, one deliberate
+//! change, and a second idle period. The change must not move any unit unnecessarily.
 
 use super::clock::{MS, Micros};
 use super::messages::{ConditionalWrite, Message, ProcessId};
@@ -13,7 +12,7 @@ const CHECK_INTERVAL: Micros = 50 * MS;
 
 /// The minimum length of an idle period. It is long enough for all state about recent changes to expire.
 const MIN_IDLE_TIME: Micros = 2_000 * MS;
-/// A second minimum for an idle period, in fence timeouts (maximum lease durations). The longer minimum applies.
+/// A second minimum for an idle period, in fence timeouts. The longer minimum applies.
 const MIN_IDLE_FENCE_TIMEOUTS: u64 = 3;
 
 /// The number of fence timeouts after the last fault until frozen processes have resumed and late records have arrived.

@@ -1,5 +1,5 @@
-//! Models a worker process: its control plane, its timer, its running units (connector instances and tasks), and the
-//! records and gossip that it has received.
+//! Models a worker process: its control plane, its timer, its running units, and the records and gossip that it has
+//! received.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use connect_cluster::{
 pub(super) struct RunningUnit {
     /// The number of the claim under which the unit runs.
     pub(super) claim: u64,
-    /// The task set (generation of the connector's tasks) for which the unit was started.
+    /// The task set for which the unit was started.
     pub(super) task_set: i64,
     /// The unit has lost its permission to do any work.
     pub(super) revoked: bool,

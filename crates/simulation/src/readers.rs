@@ -1,7 +1,4 @@
 //! Simulates topic readers. They deliver the existing records at startup, and then new records in batches.
-//!
-//! A slot is the index of a partition: 0 is the config topic, and the status partitions follow. A unit is a connector
-//! instance or a task.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,5 @@
 //! Defines switches with which tests disable individual safety rules of the cluster protocol, to prove that the
-//! simulation fails without each rule. The switches exist only in test builds. A unit is a connector instance or a
-//! task.
+//! simulation fails without each rule. The switches exist only in test builds.
 
 use connect_cluster::{ClusterReport, ControlPlane, ControlPlaneSettings, Millis, UnitPage};
 #[cfg(test)]

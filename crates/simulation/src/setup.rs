@@ -1,4 +1,4 @@
-//! Defines the size of a history (one run of the simulation), and the time limits derived from it.
+//! Defines the size of a history, and the time limits derived from it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(super) enum FaultFocus {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SimulationSetup {
     pub(super) workers: usize,
-    /// The maximum number of units (connector instances and tasks) before the final change.
+    /// The maximum number of units before the final change.
     pub(super) units: usize,
     /// The fence timeout of all workers, which is the maximum duration of a lease.
     pub(super) fence_ms: u64,

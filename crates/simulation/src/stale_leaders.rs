@@ -1,6 +1,5 @@
-//! Tracks the stale leaders that a simulated process uses or has used. A stale leader is a broker that has lost
-//! leadership of a partition but still serves reads. It is exposed once gossip shows that another worker has read
-//! beyond its end offset. A slot is the index of a partition.
+//! Tracks the stale leaders that a simulated process uses or has used. A stale leader is exposed once gossip shows that
+//! another worker has read beyond its end offset.
 
 use super::clock::Micros;
 use super::messages::{CONFIG_SLOT, SLOTS};

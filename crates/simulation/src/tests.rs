@@ -1,6 +1,5 @@
-//! Tests that the invariants hold over many histories (runs of the simulation), and that every safety rule is
-//! necessary: disabling the rule makes some history fail in a specific way. A unit is a connector instance or a task,
-//! and a task set is one generation of a connector's tasks.
+//! Tests that the invariants hold over many histories, and that every safety rule is necessary: disabling the rule
+//! makes some history fail in a specific way.
 
 use std::ops::Range;
 

@@ -1,11 +1,8 @@
-//! Verifies wait reasons. A control plane must report a correct reason for every unit (connector instance or task) that
-//! should run but is not running.
+//! Verifies wait reasons. A control plane must report a correct reason for every unit that should run but is not
+//! running.
 //!
 //! The expected reason is derived independently, from what the process has read, written and received. Two facts are
 //! known only to the control plane and are taken from its report: a unit's owner, and when the previous task set ended.
-//!
-//! A unit's owner is the worker that it is assigned to, and its holder is the worker that has claimed it in the status
-//! topic. A task set is one generation of a connector's tasks.
 
 use std::fmt::Write;
 

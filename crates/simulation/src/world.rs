@@ -1,6 +1,5 @@
-//! Holds the complete state of one history (one run of the simulation): true time, pending messages, topics and
-//! processes. The seed is the only source of randomness, so a seed always produces the same history. A unit is a
-//! connector instance or a task.
+//! Holds the complete state of one history: true time, pending messages, topics and processes. The seed is the only
+//! source of randomness, so a seed always produces the same history.
 //!
 //! The behaviour of [`World`] is split across the modules that contain an `impl World` block. The other types of this
 //! crate do not depend on `World`.

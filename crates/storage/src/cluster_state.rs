@@ -1,8 +1,7 @@
 //! Defines an immutable snapshot of the config topic that is cheap to clone. It corresponds to Java's
 //! `ClusterConfigState`, but also holds the cluster members.
 //!
-//! A task set is one generation of a connector's task configs. A commit is the `commit-NAME` record that completes a
-//! set, not a transaction commit. An incarnation is one period of a worker's membership.
+//! A commit is the `commit-NAME` record that completes a task set, not a transaction commit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

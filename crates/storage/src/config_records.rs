@@ -1,8 +1,6 @@
 //! Encodes and decodes the records of the config topic. Kafka Connect's own record types (`KafkaConfigBackingStore`)
 //! are byte-for-byte compatible with Java. connect-node adds `worker-<id>` for cluster membership, and `turn-<id>` for
 //! the queue of workers that wait for the write lock (the transactional id that all workers share).
-//!
-//! A unit is a connector instance or a task. An incarnation is one period of a worker's membership.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,9 +1,8 @@
 //! Implements the store for the config topic, which provides state snapshots and performs all writes.
 //!
-//! To fold a record is to apply it to the in-memory state. A checked write appends records only if a check accepts the
-//! current state. It requires the write lock, which is the transactional id that all workers share, or a write lease
-//! if transactions are unavailable. A delegated write is a checked write that the lock holder performs for another
-//! worker. An incarnation is one period of a worker's membership.
+//! A checked write appends records only if a check accepts the current state. It requires the write lock, which is the
+//! transactional id that all workers share, or a write lease if transactions are unavailable. A delegated write is a
+//! checked write that the lock holder performs for another worker.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -2,8 +2,7 @@
 //! preconditions and appends the records, and must do both in one transaction where a function says so. A plain append
 //! is a write without a transaction.
 //!
-//! A commit is the `commit-NAME` record that completes a task set, one generation of a connector's task configs. A unit
-//! is a connector instance or a task.
+//! A commit is the `commit-NAME` record that completes a task set.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -90,7 +89,7 @@ pub fn units_to_restart(
 }
 
 /// Returns the record that a worker appends, without a transaction, to join the cluster. Its offset becomes the
-/// incarnation, which identifies this period of membership. Any incarnation in `record` is ignored.
+/// incarnation. Any incarnation in `record` is ignored.
 pub fn member_joined(worker_id: &str, record: MemberRecord) -> ConfigRecord {
     let record = MemberRecord { state: MemberState::Joined, incarnation: None, settled: false, ..record };
     ConfigRecord::Member(worker_id.to_owned(), Some(record))

@@ -5,8 +5,6 @@
 //! after the task set changes: a hung task may hold records that a different task in the new set also reads, and could
 //! commit them later. All ids of the previous set are therefore fenced before any task of the new set starts reading. A
 //! `tasks-fencing-NAME` record then stores how many ids the next set must fence.
-//!
-//! A task set is one generation of a connector's task configs.
 
 use super::cluster_state::ClusterState;
 use super::config_records::ConfigRecord;

@@ -1,5 +1,5 @@
 //! Defines the liveness probes that a worker sends through the config topic when it cannot reach a member in any other
-//! way. A probe names an incarnation, which is one period of a worker's membership.
+//! way. A probe names an incarnation.
 //!
 //! The probe and the reply are tombstones for non-existent members: `worker-<incarnation> lives?` and
 //! `worker-<incarnation> lives`. They therefore change no state in readers of any version, and compaction removes them.

@@ -1,6 +1,6 @@
-//! Handles the *misplaced* status records of a unit (a connector instance or task). A record is misplaced if it is not
-//! in the unit's *home* partition, the partition that its key hashes to. Such records are left behind when the status
-//! topic gains partitions, and the order of records in different partitions is unknown.
+//! Handles the *misplaced* status records of a unit. A record is misplaced if it is not in the unit's *home* partition,
+//! the partition that its key hashes to. Such records are left behind when the status topic gains partitions, and the
+//! order of records in different partitions is unknown.
 //!
 //! A worker reads only the partitions that existed when it opened the topic. It uses the number of those
 //! partitions to map keys to partitions, and stops when it notices that the topic has grown. A record in the home
@@ -9,10 +9,10 @@
 //! A misplaced record was written by a worker that opened the topic before the topic grew. That worker might still
 //! be alive, and does not see the home partition.
 //!
-//! A claim is a record with which a worker takes the right to run a unit. A misplaced claim is valid until the unit is
-//! claimed in the home partition, and other workers wait for its holder as usual. When a claim in the home partition
-//! replaces the misplaced claim, the old holder may still run the unit, so the new holder waits for the fence timeout.
-//! The claiming worker deletes the misplaced record after writing its own claim.
+//! A misplaced claim is valid until the unit is claimed in the home partition, and other workers wait for its holder as
+//! usual. When a claim in the home partition replaces the misplaced claim, the old holder may still run the unit, so
+//! the new holder waits for the fence timeout. The claiming worker deletes the misplaced record after writing its own
+//! claim.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Stores savepoints, which are named snapshots of a connector's offsets that can be restored later.
+//! Stores savepoints, which can be restored later.
 //!
 //! They are stored in the offset topic or file as the offsets of a pseudo-connector. The pseudo-connector's name
 //! contains a control character, so it cannot collide with a real connector. Because savepoints look like ordinary

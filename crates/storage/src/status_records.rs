@@ -1,8 +1,7 @@
 //! Encodes and decodes the records of the status topic. The format is Kafka Connect's (`KafkaStatusBackingStore`), with
 //! additional fields that Java ignores.
 //!
-//! A unit is a connector instance or a task. Its last status doubles as its ownership record, which says whether a
-//! worker has claimed the unit and may run it.
+//! A unit's last status doubles as its ownership record.
 
 use bytes::Bytes;
 

@@ -1,8 +1,7 @@
-//! Implements the store for the status topic, which holds the state of each unit (connector instance or task).
+//! Implements the store for the status topic, which holds the state of each unit.
 //!
-//! A unit's last status is also its ownership record, which says whether a worker has claimed the unit. A unit's home
-//! partition is the partition that its key hashes to. A record in any other partition is misplaced, which happens after
-//! the topic has gained partitions. To fold a record is to apply it to the in-memory state.
+//! A unit's last status is also its ownership record. A unit's home partition is the partition that its key hashes to.
+//! A record in any other partition is misplaced, which happens after the topic has gained partitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,8 +2,7 @@
 //!
 //! The caller's runtime is not used, because its shutdown would wait for calls in flight, which take their full timeout
 //! while the brokers are down. This module's runtime is never shut down. It also reuses threads: a worker makes several
-//! calls per second to renew its lease (its right to run tasks), and spawning a thread for each call took a third of an
-//! idle worker's CPU.
+//! calls per second to renew its lease, and spawning a thread for each call took a third of an idle worker's CPU.
 
 use std::sync::LazyLock;
 

@@ -331,7 +331,7 @@ impl Backend for KafkaBackend {
     fn reader(&self, settings: &ClientSettings, isolation: Isolation) -> Result<Box<dyn RecordReader>> {
         let settings = client_config::consumer(&self.merged_settings(settings), isolation);
         // Each dedicated reader gets its own permit. There are few of them, and their offset requests must not wait for
-        // other readers. The worker needs these requests to renew its lease (its right to run tasks).
+        // other readers. The worker needs these requests to renew its lease.
         let offset_fetcher = self.offset_fetcher(isolation, Arc::new(Semaphore::new(1)));
         Ok(Box::new(KafkaReader::new(settings, offset_fetcher)))
     }

@@ -1,5 +1,4 @@
-//! Parses the `cluster.*` settings, which Kafka Connect does not have. They configure gossip, the UDP protocol that
-//! workers use to discover each other and detect failures.
+//! Parses the `cluster.*` settings, which Kafka Connect does not have. They configure gossip.
 
 use std::fmt;
 use std::path::Path;

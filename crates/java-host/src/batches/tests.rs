@@ -1,5 +1,4 @@
-//! Tests for the offsets that the batch decoder assigns to records. "The host" is the Java program that sends the
-//! batches.
+//! Tests for the offsets that the batch decoder assigns to records.
 
 use connect_api::FieldMap;
 

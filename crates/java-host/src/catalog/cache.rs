@@ -1,8 +1,7 @@
 //! Caches plugin scan results across worker starts, in one file per location. A JVM is launched only for locations
 //! whose jars are new or have changed.
 //!
-//! A location is a jar or directory in `plugin.path`. It is scanned by the host, the Java program that connect-node
-//! runs in each JVM to load plugins.
+//! A location is a jar or directory in `plugin.path`. It is scanned by the host.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};

@@ -1,5 +1,5 @@
 //! Parses the plugin descriptors that a scan of the plugin jars prints, one JSON object per line. The scan is done by
-//! the host, the Java program that connect-node runs in each JVM. The lines are cached verbatim.
+//! the host. The lines are cached verbatim.
 
 use std::collections::HashSet;
 

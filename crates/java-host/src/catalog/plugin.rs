@@ -7,7 +7,7 @@ use std::sync::Arc;
 use connect_api::ConfigDef;
 use connect_config::plugin_names::PluginCategory;
 
-/// The location name that the host (the Java program that scans and runs plugins) uses for the class path.
+/// The location name that the host uses for the class path.
 pub(super) const CLASS_PATH: &str = "classpath";
 
 /// The kind of a Java plugin.

@@ -1,5 +1,5 @@
 //! Scans new or changed plugin locations (the jars and directories in `plugin.path`). The scan runs in a JVM with the
-//! host, connect-node's Java program, which prints one descriptor line for each plugin that it finds.
+//! host, which prints one descriptor line for each plugin that it finds.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,4 +1,4 @@
-//! Tests for the connection to a connector or task. A fake replaces the host, the Java program at the other end.
+//! Tests for the connection to a connector or task. A fake replaces the host.
 
 use connect_api::testing::{ConnectorRequests, MemoryOffsets};
 use connect_api::{FieldMap, SinkTaskContext};

@@ -1,5 +1,5 @@
 //! Tests for starting and stopping a JVM. An `sh` process replaces the JVM, and the test itself opens the connections
-//! that the host (the Java program in the JVM) would open.
+//! that the host would open.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! Tests for the calls to a Java sink task. A fake replaces the host, the Java program that runs the task. The host
-//! "retains" converted records, so that a retried `put` need not send them again.
+//! Tests for the calls to a Java sink task. A fake replaces the host. The host "retains" converted records, so that a
+//! retried `put` need not send them again.
 
 use connect_api::Header;
 use connect_api::testing::sink_records;

@@ -1,5 +1,4 @@
-//! Tests for polling a Java source task. A fake replaces the host, the Java program that runs the task. "The runner" is
-//! the worker's loop that calls `poll`.
+//! Tests for polling a Java source task. A fake replaces the host.
 
 use connect_api::{FieldMap, TransactionEnd, Value};
 use futures_util::FutureExt;

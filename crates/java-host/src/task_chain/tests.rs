@@ -1,5 +1,4 @@
-//! Tests for sending records through converters and transformations in a JVM. A fake replaces the host, the Java
-//! program that runs them.
+//! Tests for sending records through converters and transformations in a JVM. A fake replaces the host.
 
 use connect_api::testing::sink_records;
 use connect_api::{ErrorKind, FieldMap, SchemaAndValue, SourceOffset, TopicPartition, Value, schema};

@@ -1,5 +1,5 @@
 //! Sends the records of a transactional source task, which commits records and their source offsets atomically. The
-//! "delivery" is the state that the task's runner (its polling loop) shares with its offset committer.
+//! "delivery" is the state that the task's runner shares with its offset committer.
 //!
 //! [`Transaction`] decides when a transaction may end. The commit runs in a spawned future, because the caller may be
 //! cancelled and a half-finished commit would leave the writer unusable. If a record or an offset fails, the whole

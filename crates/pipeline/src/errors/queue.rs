@@ -125,8 +125,7 @@ impl DeadLetterQueue {
         Ok(all_acked)
     }
 
-    /// Removes the records that are queued in the client, when the worker's lease (its permission to run tasks) has
-    /// expired. They are resent later.
+    /// Removes the records that are queued in the client, when the worker's lease has expired. They are resent later.
     pub(crate) fn purge(&self) {
         if self.may_have_unacked.load(Ordering::Acquire) {
             self.delivery.purge();

@@ -8,8 +8,7 @@
 //! The group's offsets are checked for external changes immediately before each commit, so that the commit does not
 //! overwrite them. The check follows the flush (`pre_commit`), because the flush may be slow.
 //!
-//! "The group" is the task's consumer group. The task "allows" an offset by returning it from `pre_commit`. The lease
-//! is the worker's time-limited permission to run tasks.
+//! "The group" is the task's consumer group. The task "allows" an offset by returning it from `pre_commit`.
 
 use std::future::{pending, ready};
 use std::sync::Arc;

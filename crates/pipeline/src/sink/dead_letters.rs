@@ -169,8 +169,8 @@ impl DeadLetterWriter {
         }
     }
 
-    /// Removes the dead letters that are queued in the client, when the worker's lease (its permission to run tasks)
-    /// has expired. They are resent later.
+    /// Removes the dead letters that are queued in the client, when the worker's lease has expired. They are resent
+    /// later.
     pub(super) fn purge(&self) {
         if let Some(queue) = &self.errors.queue {
             queue.purge();

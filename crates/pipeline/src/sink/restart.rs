@@ -82,7 +82,7 @@ impl SinkLoop {
     /// Stops the failed instance and starts a new one with the same partitions. This also happens while the task is
     /// paused.
     async fn restart_task(&mut self) -> Result<(), Failure> {
-        // Wait for the worker's lease (its permission to run tasks) first, because nothing can be committed without it.
+        // Wait for the worker's lease first, because nothing can be committed without it.
         if !self.wait_for_lease().await {
             return Ok(());
         }

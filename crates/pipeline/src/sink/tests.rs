@@ -1,6 +1,5 @@
-//! Tests for the sink task runner (the loop that drives a sink task), using the in-memory backend and paused time. The
-//! fixture's "script" controls the fake task and records its calls. The lease is the worker's time-limited permission
-//! to run tasks.
+//! Tests for the sink task runner, using the in-memory backend and paused time. The fixture's "script" controls the
+//! fake task and records its calls.
 
 mod error_handling;
 mod external_offsets;

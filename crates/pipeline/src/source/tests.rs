@@ -1,6 +1,5 @@
-//! Tests for the source task runner (the loop that drives a source task), using the in-memory backend and paused time.
-//! The lease is the worker's time-limited permission to run tasks. The fixture's "script" controls the fake task and
-//! records its calls.
+//! Tests for the source task runner, using the in-memory backend and paused time. The fixture's "script" controls the
+//! fake task and records its calls.
 
 mod errors;
 mod topics;

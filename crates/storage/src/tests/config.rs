@@ -199,7 +199,7 @@ async fn mutual_eviction_leaves_one_member() {
     assert_eq!(u8::from(left.is_ok()) + u8::from(right.is_ok()), 1, "{left:?} {right:?}");
     first.log().read_to_end(TIMEOUT).await.unwrap();
     assert_eq!(first.snapshot().members().len(), 1);
-    // An incarnation (one period of a worker's membership) that has ended can neither evict nor be evicted.
+    // An incarnation that has ended can neither evict nor be evicted.
     let again = first.evict(one, two, "silent").await.unwrap_err();
     assert!(matches!(again, CheckedWriteError::Rejected(NotEvicted::EvictorGone | NotEvicted::VictimGone)), "{again}");
 }

@@ -1,5 +1,5 @@
 //! Tests that pin the encoding of the records and fields that connect-node adds. Workers of different versions share
-//! these topics, so a change here needs a new format version. A unit is a connector instance or a task.
+//! these topics, so a change here needs a new format version.
 
 use super::super::config_records::{Commit, ConfigRecord, Fingerprint, RestartRequest, SessionKey, TargetState};
 use super::super::config_writes;

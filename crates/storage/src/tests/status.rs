@@ -1,5 +1,5 @@
-//! Tests for the status store. A unit is a connector instance or a task, and its last status says which worker has
-//! claimed it. A record is misplaced if it is not in the unit's home partition, the partition that the key hashes to.
+//! Tests for the status store. A record is misplaced if it is not in its unit's home partition, the partition that the
+//! key hashes to.
 
 use super::super::status_records::{StatusRecord, TopicUse, UnitId, UnitState};
 use super::super::status_store::StatusStore;

@@ -378,7 +378,7 @@ async fn unflushed_records_are_redelivered_without_the_bad_record() {
     fixture.stop().await;
 }
 
-/// Without a lease (the worker's permission to run tasks), another worker may already hold the task.
+/// Without a lease, another worker may already hold the task.
 #[tokio::test(start_paused = true)]
 async fn failed_task_is_not_replaced_without_a_lease() {
     for (in_put, calls) in [(true, &["open t-0"][..]), (false, &["open t-0", "flush t-0=1", "close t-0", "stop"])] {

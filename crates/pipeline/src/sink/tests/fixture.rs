@@ -1,8 +1,7 @@
-//! Provides the fixture for sink tests. It runs a sink task runner (the loop that drives a task) on the in-memory
-//! backend, with a scripted task that records its calls.
+//! Provides the fixture for sink tests. It runs a sink task runner on the in-memory backend, with a scripted task that
+//! records its calls.
 //!
-//! "Packed" records are still serialized, for a task that converts them itself. The lease is the worker's time-limited
-//! permission to run tasks.
+//! "Packed" records are still serialized, for a task that converts them itself.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -326,7 +326,7 @@ async fn task_waits_until_its_offset_is_readable() {
     run.stop().await.unwrap();
 }
 
-/// The task's worker has lost its lease (its permission to run tasks), and another worker runs the task.
+/// The task's worker has lost its lease, and another worker runs the task.
 #[tokio::test(start_paused = true)]
 async fn suspended_task_does_not_fence_the_new_owner() {
     let cluster = TestCluster::new("transactions-suspended".into(), 0).await;

@@ -1,4 +1,4 @@
-//! Tests for when an idle source task wakes up. The lease is the worker's time-limited permission to run tasks.
+//! Tests for when an idle source task wakes up.
 
 use super::*;
 
