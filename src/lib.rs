@@ -7,6 +7,12 @@
 //! Modules hidden from this documentation are internal and are described in ARCHITECTURE.md. They are public only for
 //! tests and may change without notice, except for the items listed in `docs/develop/library.md`.
 
+// The internal modules use the glossary in `docs/start/concepts.md`, and these terms:
+//
+// * The control plane is the state machine that decides which worker runs each unit (see `connect_cluster`).
+// * A runner is the loop that calls the plugin of one unit.
+// * A run is one start of a unit under a claim.
+
 mod allocator;
 pub mod logging;
 mod logins;

@@ -1,6 +1,5 @@
 //! Runs gossip for the herder: the cluster actor publishes this worker's metadata and reports which workers are alive.
-//! The herder is the actor that starts and stops this worker's connectors and tasks. The cluster actor stops with its
-//! herder, and is restarted if it crashes.
+//! The cluster actor stops with its herder, and is restarted if it crashes.
 //!
 //! The cluster actor makes no decisions. If gossip is unavailable, for example because the port is in use, dead workers
 //! are detected by probes alone.

@@ -1,5 +1,5 @@
-//! Implements the herder, the actor that starts and stops this worker's units (connectors and tasks). It feeds events
-//! to the control plane, the state machine that decides which worker runs each unit.
+//! Implements the herder, the actor that starts and stops this worker's units. It feeds events to the control plane,
+//! the state machine that decides which worker runs each unit.
 //!
 //! All decisions are made by the pure [`ControlPlane`]. The herder only passes it the records read from the internal
 //! topics and executes the resulting actions. It does not handle REST requests, apart from the queries that need its

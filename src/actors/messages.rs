@@ -1,6 +1,4 @@
-//! Defines the messages between actors. They control units (connectors and tasks), and never carry data records.
-//!
-//! A claim is a worker's recorded ownership of a unit, and a run is one start of the unit under that claim.
+//! Defines the messages between actors. They control units, and never carry data records.
 
 use std::sync::Arc;
 

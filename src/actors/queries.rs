@@ -1,6 +1,6 @@
 //! Defines the queries that the service layer, which handles REST requests, sends to the herder. They need the herder's
-//! own state: its local units (connectors and tasks), leases and append results. Everything else is read from the
-//! internal topics, which the herder makes available once they are open.
+//! own state: its local units, leases and append results. Everything else is read from the internal topics, which the
+//! herder makes available once they are open.
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
-//! Decides when a failed unit (a connector or a task) is restarted automatically and when to give up. This covers
-//! `restart.policy=on-failure` and the rule for units that lost their JVM. The logic is pure: time and randomness are
-//! passed in.
+//! Decides when a failed unit is restarted automatically and when to give up. This covers `restart.policy=on-failure`
+//! and the rule for units that lost their JVM. The logic is pure: time and randomness are passed in.
 //!
 //! There are two counters:
 //!

@@ -1,6 +1,5 @@
-//! Implements the status actor, which writes records to the status topic. The records of each unit (connector or task)
-//! are written one at a time and in order, so that its last record always reflects its latest state. The actor stops
-//! with its herder.
+//! Implements the status actor, which writes records to the status topic. The records of each unit are written one at a
+//! time and in order, so that its last record always reflects its latest state. The actor stops with its herder.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

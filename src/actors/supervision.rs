@@ -1,6 +1,4 @@
-//! Supervises the actors: detects the failure of each component, and decides when the component is restarted. A unit is
-//! a connector or a task, a runner is the loop that calls its plugin, and the herder is the actor that starts and stops
-//! units.
+//! Supervises the actors: detects the failure of each component, and decides when the component is restarted.
 //!
 //! A panic or error has the following effect in each component:
 //!

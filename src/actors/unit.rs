@@ -1,6 +1,5 @@
-//! Implements the actor for one unit, which is a connector or a task. The actor starts the unit's runner (the loop that
-//! calls the plugin), forwards commands to the runner and handles its exit. Connectors, source tasks and sink tasks
-//! share this lifecycle and differ only in their runner.
+//! Implements the actor for one unit. The actor starts the unit's runner, forwards commands to the runner and handles
+//! its exit. Connectors, source tasks and sink tasks share this lifecycle and differ only in their runner.
 //!
 //! A runner that does not return in time is abandoned: it can no longer write, and its thread counts as a zombie until
 //! it returns.

@@ -1,5 +1,5 @@
 //! Implements the worker actor, which supervises all other actors. It owns their factories, so every restart builds a
-//! fresh actor. The herder actor, not the worker actor, decides which units (connectors and tasks) run.
+//! fresh actor. The herder actor, not the worker actor, decides which units run.
 
 use std::collections::HashMap;
 use std::sync::Arc;

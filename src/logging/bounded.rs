@@ -1,5 +1,4 @@
-//! Limits the rate of log lines for each *unit* (a connector or a task), because a plugin may fail on every restart, or
-//! log in a loop.
+//! Limits the rate of log lines for each unit, because a plugin may fail on every restart, or log in a loop.
 //!
 //! Only a unit's INFO and WARN lines are limited, with one budget for each of the two levels. All other lines are
 //! always written. The lines of a Java plugin have separate budgets, so that they cannot displace the worker's lines

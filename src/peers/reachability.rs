@@ -47,7 +47,7 @@ pub enum Liveness {
     RequestPending,
 }
 
-/// The probe history of one incarnation (one period of a worker's membership).
+/// The probe history of one incarnation.
 #[derive(Debug, Clone, Copy, Default)]
 struct ProbeHistory {
     /// Whether the member has responded at its address.

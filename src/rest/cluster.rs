@@ -45,8 +45,8 @@ fn required<'a>(query: &'a Query, name: &'a str) -> Result<&'a str, ApiError> {
     value.ok_or_else(|| ApiError::bad_request(format!("the query parameter {name} is missing")))
 }
 
-/// Returns the members and, unless `?units=false`, one page of units (connectors and tasks). `?after=` is the name of
-/// the last unit on the previous page.
+/// Returns the members and, unless `?units=false`, one page of units. `?after=` is the name of the last unit on the
+/// previous page.
 pub(super) async fn view(call: ApiCall) -> ApiResult {
     let after = call.query.all("after").next().map(str::to_owned);
     let page = call.query.flag("units", true).then_some(UnitsPage { after });

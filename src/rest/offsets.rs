@@ -1,5 +1,4 @@
-//! Handles the offset endpoints (KIP-875) and the savepoint endpoints. A *savepoint* is a named copy of a connector's
-//! offsets that can be restored later. Kafka Connect has no savepoints.
+//! Handles the offset endpoints (KIP-875) and the savepoint endpoints. Kafka Connect has no savepoints.
 
 use warp::http::StatusCode;
 

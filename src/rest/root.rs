@@ -1,6 +1,4 @@
 //! Handles the endpoints that describe the worker itself: `/`, `/health` and `/openapi.json`.
-//!
-//! The *herder* is the actor that follows the internal topics and starts and stops this worker's connectors and tasks.
 
 use std::time::Duration;
 

@@ -1,6 +1,4 @@
 //! Describes what the offset committer needs to commit the offsets of one task.
-//!
-//! A task's *runner* is the loop that calls its plugin. Its *lease* is this worker's time-limited permission to run it.
 
 use std::sync::Arc;
 use std::time::Duration;

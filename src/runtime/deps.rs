@@ -29,7 +29,7 @@ pub struct Deps {
     /// is in memory.
     pub internal_backend: Arc<dyn Backend>,
     /// The file that replaces the offset topic in standalone mode. It is kept here so that it survives restarts of the
-    /// herder (the actor that manages connectors and tasks), because only one handle may have the file open.
+    /// herder, because only one handle may have the file open.
     pub offset_file: Option<Arc<FileOffsetStore>>,
     /// The connector-specific offset topics that are currently open.
     pub dedicated_offset_topics: DedicatedTopicCache,

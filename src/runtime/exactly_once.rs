@@ -4,14 +4,13 @@
 //! The workers decide who runs each task, as they do for other connectors. The transactional id adds fencing: a worker
 //! that keeps running a task after a takeover can no longer commit.
 //!
-//! A *task set* is one generation of a connector's tasks. Before the tasks of a new set start, one of them fences the
-//! ids of the previous set and records that in the config topic; see [`fencing`](connect_storage::fencing). The sets
-//! use the same ids. If two tasks fence concurrently, the slower one may therefore fence a new task that is already
-//! running, which then restarts.
+//! Before the tasks of a new task set start, one of them fences the ids of the previous set and records that in the
+//! config topic; see [`fencing`](connect_storage::fencing). The sets use the same ids. If two tasks fence concurrently,
+//! the slower one may therefore fence a new task that is already running, which then restarts.
 //!
 //! A dead worker leaves transactions open, and acquiring an id blocks until the brokers have aborted its transaction.
 //! The worker that takes over a task therefore acquires and releases the id early, while it has to wait anyway for the
-//! dead worker's lease (its time-limited permission to run tasks) to expire.
+//! dead worker's lease to expire.
 
 mod producers;
 

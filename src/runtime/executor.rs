@@ -2,8 +2,8 @@
 //! runtime, or gets its own named thread if the plugin blocks. A runner's result, error or panic is delivered as a
 //! single message.
 //!
-//! A *runner* is the loop that calls the plugin of one connector or task. A runner that does not stop in time is
-//! *abandoned*. If it still occupies a thread, that thread is reported as a *zombie*.
+//! A runner that does not stop in time is *abandoned*. If it still occupies a thread, that thread is reported as a
+//! zombie.
 
 mod thread_budget;
 

@@ -1,6 +1,5 @@
-//! Shares this worker's *lease*, its time-limited permission to run connectors and tasks (*units*), with the code that
-//! runs them. The herder (the actor that follows the internal topics) renews the lease. Each unit compares the expiry
-//! time with the clock itself, so that it stops even if the herder hangs.
+//! Shares this worker's lease with the code that runs its units. The herder renews the lease. Each unit compares the
+//! expiry time with the clock itself, so that it stops even if the herder hangs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

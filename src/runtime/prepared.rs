@@ -1,5 +1,4 @@
-//! Defines a runner that is ready to start, and the channels through which it writes. A *runner* is the loop that calls
-//! the plugin of one *unit* (a connector or a task).
+//! Defines a runner that is ready to start, and the channels through which it writes.
 
 use std::pin::Pin;
 use std::sync::Arc;

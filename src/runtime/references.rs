@@ -1,5 +1,5 @@
-//! Resolves the config provider references in the settings of a unit (a connector or a task) before it starts, watches
-//! the values that expire, and redacts the resolved values from its error messages.
+//! Resolves the config provider references in the settings of a unit before it starts, watches the values that expire,
+//! and redacts the resolved values from its error messages.
 //!
 //! Providers block, so they are called on blocking threads, with a timeout and a limit on concurrent calls.
 

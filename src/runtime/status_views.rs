@@ -7,7 +7,7 @@ use crate::runtime::zombies::Zombie;
 use connect_rest_model::{RestartView, SkippedView, StallView, ZombieView};
 use connect_storage::status_records::{RestartStatus, SkippedStatus, StallStatus, UnitId};
 
-/// Describes a zombie: a thread that is still blocked in the code of a plugin that the worker has abandoned.
+/// Describes a zombie.
 pub fn zombie_view(zombie: &Zombie) -> ZombieView {
     let task = match zombie.unit {
         UnitId::Connector(_) => None,

@@ -1,7 +1,6 @@
 //! Builds task runners from the plugin registry, the configuration and the backend.
 //!
-//! A *task runner* is the loop that moves records between one task's plugin and Kafka. A task's *chain* is its
-//! converters, transformations and predicates.
+//! A task's *chain* is its converters, transformations and predicates.
 
 use std::sync::Arc;
 

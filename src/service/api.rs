@@ -1,7 +1,4 @@
 //! Defines the operations that a worker offers to the REST API, and their parameter types.
-//!
-//! A *unit* is a connector or a task. A *savepoint* is a named copy of a connector's offsets. A worker's *lease* is its
-//! time-limited permission to run units.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

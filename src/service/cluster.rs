@@ -1,8 +1,5 @@
 //! Implements the cluster operations: health, the cluster view, manual evictions, and identity and reachability
 //! requests from other workers.
-//!
-//! The *herder* is the actor that follows the internal topics and starts and stops this worker's connectors and tasks.
-//! An *incarnation* is one period of a worker's membership, from joining until it leaves or is evicted.
 
 use super::ConnectService;
 use super::context::{BROKER_TIMEOUT, RequestContext};

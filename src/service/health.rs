@@ -1,7 +1,5 @@
 //! Serves the health, rates and logs of connectors. `connect_health` makes the decisions; this module supplies it with
 //! statuses from the topics, explanations from the herder, and measurements from all workers.
-//!
-//! The *herder* is the actor that follows the internal topics and starts and stops this worker's connectors and tasks.
 
 mod facts;
 mod logs;

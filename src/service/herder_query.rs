@@ -1,6 +1,4 @@
 //! Sends queries to the herder and turns a crash or a timeout into a request error.
-//!
-//! The *herder* is the actor that follows the internal topics and starts and stops this worker's connectors and tasks.
 
 use actix::{Addr, Handler, Message};
 

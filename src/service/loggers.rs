@@ -25,7 +25,7 @@ impl ConnectService {
     /// started are ignored.
     pub async fn follow_cluster_log_levels(self) {
         let mut herder_state = self.herder_state.clone();
-        // The next config topic offset to apply. It is kept when the herder (the actor that reads that topic) restarts.
+        // The next config topic offset to apply. It is kept when the herder restarts.
         let mut next_offset = None;
         loop {
             let read = |stores: &OpenStores| (stores.config.snapshots(), stores.initial_config_offset);

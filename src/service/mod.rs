@@ -3,8 +3,8 @@
 //!
 //! Each request runs to completion in its own task, even if the caller stops waiting, so cancellation cannot leave a
 //! write half done. It works on a `RequestContext`, which holds the internal topics and a snapshot of their state from
-//! when the request started. Information that only the herder (the actor that manages connectors and tasks) has, such
-//! as what is running on this worker, is fetched with the messages in `actors/queries.rs`.
+//! when the request started. Information that only the herder has, such as what is running on this worker, is fetched
+//! with the messages in `actors/queries.rs`.
 
 mod api;
 pub(crate) mod checks;

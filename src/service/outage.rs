@@ -1,7 +1,4 @@
 //! Makes requests fail fast while Kafka is unreachable, instead of letting them wait for the Kafka clients' timeouts.
-//!
-//! The *herder* is the actor that follows the internal topics and starts and stops this worker's connectors and tasks.
-//! A *lease* is a worker's time-limited permission to run units, renewed by reading the internal topics to their end.
 
 use std::time::Duration;
 

@@ -1,7 +1,4 @@
 //! Serves read requests for connectors and tasks from this worker's copy of the config and status topics.
-//!
-//! A *unit* is a connector or a task. The *herder* is the actor that follows the internal topics and starts and stops
-//! this worker's connectors and tasks.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Restarts connectors and tasks (*units*). A unit's *holder* is the worker that runs it.
+//! Restarts connectors and tasks.
 //!
 //! A restart request is written to the config topic, so it reaches the units' holders regardless of which worker
 //! received it. The outcome is read from the status topic. Each status records how far its writer had read the config

@@ -1,5 +1,4 @@
-//! Manages savepoints, which are named snapshots of a connector's offsets. Restoring a savepoint is an ordinary offset
-//! change (see `offset_changes`).
+//! Manages savepoints. Restoring a savepoint is an ordinary offset change (see `offset_changes`).
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};

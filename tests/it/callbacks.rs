@@ -1,8 +1,7 @@
 //! Tests that the worker survives every kind of fault in every callback of every plugin type. [`table::TABLE`] lists
 //! the expected outcomes, and docs/internals/callbacks.md is generated from it.
 //!
-//! A *unit* is a connector or a task. The worker *abandons* a callback that does not return in time. If that callback
-//! still occupies a thread, the thread is a *zombie*.
+//! The worker *abandons* a callback that does not return in time.
 
 mod leaks;
 mod offsets;

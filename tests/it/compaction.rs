@@ -1,8 +1,7 @@
 //! Tests that a worker which reads the three internal topics after log compaction reaches the same state as the other
 //! workers.
 //!
-//! A unit is a connector instance or a task. A pair is a file source and a file sink that copy numbered lines through
-//! one topic.
+//! A pair is a file source and a file sink that copy numbered lines through one topic.
 
 use std::sync::Arc;
 

@@ -1,7 +1,5 @@
 //! Tests for conditional REST requests (`If-Match`, `If-None-Match`) and PATCH, including races between two workers.
 //! Also tests `GET /cluster` and `connect-node evict`.
-//!
-//! An incarnation identifies one membership of a worker, and changes when the worker rejoins.
 
 use connect_test_size::rounds;
 use futures_util::future::join_all;

@@ -2,9 +2,8 @@
 //! copy files. No data may be lost, no unit may run on two workers at once, and units that do not have to move must not
 //! be restarted. bench/workers measures the same scenarios and more with release builds.
 //!
-//! A unit is a connector instance or a task. A pair is a file source and a file sink that copy numbered lines through
-//! one topic. The victim is the worker that a test makes fail. An incarnation identifies one membership of a worker,
-//! and changes when the worker rejoins.
+//! A pair is a file source and a file sink that copy numbered lines through one topic. The victim is the worker that a
+//! test makes fail.
 
 mod gossip;
 mod kafka;

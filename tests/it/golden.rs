@@ -1,5 +1,5 @@
 //! Tests that connect-node correctly decodes and folds the internal topic records of a Java worker, which are recorded
-//! in `tests/golden` (see its README). To fold records is to apply them in order to the in-memory state.
+//! in `tests/golden` (see its README).
 //!
 //! `CONNECT_NODE_GOLDEN` selects another directory with the same layout. Tests that do not name a file run on every
 //! `*.jsonl` file in it. The folded state is compared with `expected-<file>.json` if that file exists. Records whose

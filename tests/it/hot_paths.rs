@@ -1,5 +1,5 @@
 //! Tests that the instruction counts of the hot paths do not regress. A hot path is code that runs once per record,
-//! offset, config or unit (a connector instance or a task).
+//! offset, config or unit.
 //!
 //! Unlike wall-clock time, instruction counts do not depend on machine load, so a regression shows up in the commit
 //! that causes it. The test runs [`profiled_workload`] under callgrind and compares the counts with [`BASELINE_FILE`].

@@ -2,7 +2,7 @@
 //! keeps running, and that no record is lost or duplicated.
 //!
 //! The connectors are the fault-injecting test plugins in `support::faulty`. A worker is suspended when it cannot renew
-//! its lease (its time-limited permission to run tasks) through Kafka. Its tasks then wait.
+//! its lease through Kafka. Its tasks then wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

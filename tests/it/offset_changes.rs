@@ -1,5 +1,5 @@
-//! Tests for offset changes, their dry runs, and restoring savepoints (named copies of a connector's offsets). The
-//! scenarios recorded from Kafka Connect cover the remaining cases.
+//! Tests for offset changes, their dry runs, and restoring savepoints. The scenarios recorded from Kafka Connect cover
+//! the remaining cases.
 
 use std::fs;
 

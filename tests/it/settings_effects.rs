@@ -113,8 +113,8 @@ impl Backend for ClientIdRecorder {
     }
 }
 
-/// Gossip (the UDP messages between workers) runs only if the bootstrap address is a Kafka address. This worker has
-/// such an address, but an injected in-memory backend.
+/// Gossip runs only if the bootstrap address is a Kafka address. This worker has such an address, but an injected
+/// in-memory backend.
 #[tokio::test]
 async fn client_id_and_gossip_addresses_are_applied() {
     let seed = UdpSocket::bind("127.0.0.1:0").await.unwrap();

@@ -52,8 +52,7 @@ async fn blocked_put_is_reported_by_every_worker_until_it_returns() {
     let nodes = [setup.start().await, setup.start().await];
     let node = &nodes[0];
     let topic = filled_topic(node, "20").await;
-    // Wait until both workers have settled, which means that they no longer take tasks from each other. A task that
-    // moved in the middle of `put` would receive its records twice.
+    // Wait until both workers have settled. A task that moved in the middle of `put` would receive its records twice.
     let settled = async || {
         let cluster = node.get("/cluster").await;
         let members = cluster.body.json()["members"].as_array().cloned().unwrap_or_default();
@@ -179,8 +178,8 @@ async fn idle_or_slow_task_is_not_stalled() {
     }
 }
 
-/// A worker that cannot reach Kafka loses its lease (its permission to run tasks) and cannot write status records. It
-/// therefore reports the stall only in its own responses. By the time it can write again, the stall is over.
+/// A worker that cannot reach Kafka loses its lease and cannot write status records. It therefore reports the stall
+/// only in its own responses. By the time it can write again, the stall is over.
 #[tokio::test]
 async fn lease_stall_is_reported_by_own_worker() {
     let setup = setup();

@@ -1,6 +1,4 @@
 //! Tests that worker processes on a real broker share connectors, hand them over and take over from each other.
-//!
-//! A unit is a connector instance or a task. A worker has settled once it no longer takes units from other workers.
 
 mod addresses;
 mod upgrade;

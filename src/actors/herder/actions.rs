@@ -1,6 +1,5 @@
 //! Executes the actions that the control plane returns to the herder, such as writing to the internal topics, probing
-//! other workers, and starting or stopping units. A unit is a connector or a task, and the control plane is the state
-//! machine that decides which worker runs each unit.
+//! other workers, and starting or stopping units.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -163,8 +162,7 @@ impl Herder {
                 .map(|endpoint| endpoint.advertised.clone())
                 .unwrap_or_default(),
             listens_at: self.shared.identity.listens_at.clone(),
-            // `incarnation` is `None` only in the join record. All later records mark the worker as settled, which
-            // means that it has held its share of the units at least once.
+            // `incarnation` is `None` only in the join record. All later records mark the worker as settled.
             settled: incarnation.is_some(),
             respects_write_leases: true,
             node_version: env!("CARGO_PKG_VERSION").into(),

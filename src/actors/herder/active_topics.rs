@@ -2,8 +2,8 @@
 //! when the connector is deleted or a user resets the set (`service/topics.rs`).
 //!
 //! If a connector is recreated while the tasks of the deleted one are still stopping, this module never observes the
-//! deletion. Each record therefore names its task set (the version of the task configurations that its task ran with),
-//! and records from the deleted connector's task sets are ignored.
+//! deletion. Each record therefore names the task set that its task ran with, and records from the deleted connector's
+//! task sets are ignored.
 
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
 //! Tracks this worker's in-flight non-transactional appends to the config topic. The control plane needs the start time
-//! of the oldest one, because it does not renew this worker's lease (its permission to run connectors and tasks) while
-//! an append is stuck.
+//! of the oldest one, because it does not renew this worker's lease while an append is stuck.
 
 use std::collections::BTreeMap;
 

@@ -31,7 +31,7 @@ const MAX_CONCURRENT: usize = 32;
 const MIN_REMAINING_MS: u64 = 50;
 
 impl Herder {
-    /// Queues the early id acquisition for a unit (connector or task) that is claimed but is not allowed to start yet.
+    /// Queues the early id acquisition for a unit that is claimed but is not allowed to start yet.
     pub(super) fn prepare_unit(&mut self, unit: Arc<str>, claim: u64, context: &mut Context<Self>) {
         if self.deps.config.has_exactly_once_sources() {
             self.background.early_ids.waiting.push_back((unit, claim));

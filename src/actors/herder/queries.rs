@@ -1,5 +1,4 @@
-//! Answers the queries that the service layer, which handles REST requests, sends to the herder. A unit is a connector
-//! or a task. Its holder is the worker that has claimed it, and its owner is the worker that it is assigned to.
+//! Answers the queries that the service layer, which handles REST requests, sends to the herder.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Handles the reports that the herder receives from running units (connectors and tasks) and from the status actor,
-//! which writes to the status topic.
+//! Handles the reports that the herder receives from running units and from the status actor, which writes to the
+//! status topic.
 
 use actix::prelude::*;
 

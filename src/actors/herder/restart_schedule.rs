@@ -1,4 +1,4 @@
-//! Tracks when each failed unit (connector or task) is due to be restarted.
+//! Tracks when each failed unit is due to be restarted.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
-//! Decides whether to restart a failed unit (a connector or a task). The decision follows the connector's
-//! `restart.policy`. Even without a policy, a unit is restarted if another unit terminated the JVM that they share.
-//! After too many failures, a circuit breaker opens and stops the automatic restarts.
+//! Decides whether to restart a failed unit. The decision follows the connector's `restart.policy`. Even without a
+//! policy, a unit is restarted if another unit terminated the JVM that they share. After too many failures, a circuit
+//! breaker opens and stops the automatic restarts.
 //!
 //! Only the worker that has claimed the unit is involved. While a unit waits for its restart, it stays FAILED and stays
 //! claimed, just like a failed unit without a policy. Any event that ends the current run or requests a new one cancels

@@ -1,5 +1,4 @@
-//! Holds the herder's state for one running unit (a connector or a task). A claim is this worker's recorded ownership
-//! of the unit, and a run is one start of the unit under that claim.
+//! Holds the herder's state for one running unit.
 
 use tokio::time::Instant;
 

@@ -1,5 +1,4 @@
-//! Holds the state that is passed to each new herder, and therefore survives a herder crash. The herder is the actor
-//! that starts and stops this worker's connectors and tasks.
+//! Holds the state that is passed to each new herder, and therefore survives a herder crash.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
 //! Writes the task configurations that a connector generates to the config topic.
-//!
-//! A run is one start of a connector. A lease is this worker's time-limited permission to run the connector.
 
 use std::sync::Arc;
 

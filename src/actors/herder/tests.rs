@@ -1,5 +1,5 @@
-//! Tests for herder crashes and restarts. The herder is the actor that starts and stops a worker's units (connectors
-//! and tasks). Each test runs a complete in-memory worker without REST and accesses its actors directly.
+//! Tests for herder crashes and restarts. Each test runs a complete in-memory worker without REST and accesses its
+//! actors directly.
 
 mod cluster;
 mod early_fencing;

@@ -1,11 +1,9 @@
-//! Tracks the units (connectors and tasks) that run on this worker, and starts, stops and restarts them for the herder.
+//! Tracks the units that run on this worker, and starts, stops and restarts them for the herder.
 //!
 //! The topic state and the control plane are owned by the herder and passed in with each call.
 //!
-//! A claim is this worker's recorded ownership of a unit, and a run is one start of the unit under that claim. A lease
-//! is the time-limited permission to keep running. Sealing a stopped unit blocks further status writes and waits for
-//! those in flight. A hard stop commits no offsets and writes no status, because another worker may already hold the
-//! unit.
+//! Sealing a stopped unit blocks further status writes and waits for those in flight. A hard stop commits no offsets
+//! and writes no status, because another worker may already hold the unit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Derives the *wanted* units, which are the connectors and tasks that need an owner, from the config topic state. The
-//! functions are pure. The control plane, which assigns units to workers, identifies them by opaque names.
+//! Derives the *wanted* units, which are those that need an owner, from the config topic state. The functions are pure.
+//! The control plane, which assigns units to workers, identifies them by opaque names.
 
 use std::sync::Arc;
 

@@ -1,8 +1,5 @@
 //! Tracks the status topic writes that were sent to the status actor and have not completed yet.
 //!
-//! A unit is a connector or a task. An ownership record is a status record with which a worker claims or releases a
-//! unit. Each claim has a number.
-//!
 //! A unit that has stopped is *sealed* until its in-flight writes have finished, and may write no more statuses. The
 //! herder then removes the unit, so the seal is no longer needed.
 

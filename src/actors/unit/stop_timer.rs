@@ -1,9 +1,9 @@
 //! Decides when to kill a Java connector or task that has not stopped in time.
 //!
-//! Killing a unit (a connector or a task) kills its JVM, which restarts every other connector and task in that JVM.
-//! That can loop forever: a restarted connector reconfigures its tasks, which stops them again, and a slow task then
-//! gets the JVM killed again. The kill is therefore postponed while other units need the JVM, in two cases: the unit is
-//! still starting, or the previous JVM was recently killed because a unit did not stop in time.
+//! Killing a unit kills its JVM, which restarts every other connector and task in that JVM. That can loop forever: a
+//! restarted connector reconfigures its tasks, which stops them again, and a slow task then gets the JVM killed again.
+//! The kill is therefore postponed while other units need the JVM, in two cases: the unit is still starting, or the
+//! previous JVM was recently killed because a unit did not stop in time.
 //!
 //! The unit only reports its end once it has stopped or its JVM has exited, so it never overlaps with its next run.
 //! During worker shutdown, no unit needs the JVM past its own deadline, so nothing is postponed.

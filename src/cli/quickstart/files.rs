@@ -2,7 +2,7 @@
 //!
 //! If the cluster's connectors already use files in the directory, the quickstart continues with those. Otherwise it
 //! picks *fresh* files. This happens when the cluster was recreated, for example, or when the previous run used the
-//! embedded backend (a local directory) instead of Kafka.
+//! embedded backend instead of Kafka.
 //!
 //! * An output file is fresh if it is missing or empty. Any other file would get all lines a second time.
 //! * An input file is fresh if this cluster has not read it. From any other file, no lines would be sent.

@@ -1,8 +1,7 @@
 //! Creates the transactional producers of an exactly-once source. Acquiring a transactional id fences its previous
 //! holder.
 //!
-//! A *task set* is one generation of a connector's tasks. The producers of the previous set must be fenced before a
-//! task of the new set writes.
+//! The producers of the previous task set must be fenced before a task of the new set writes.
 
 use std::fmt;
 use std::sync::Arc;

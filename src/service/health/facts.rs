@@ -1,7 +1,4 @@
 //! Collects what this worker knows about connectors without asking its peers.
-//!
-//! A *unit* is a connector or a task. The *herder* is the actor that follows the internal topics and starts and stops
-//! this worker's units. An *incarnation* is one period of a worker's membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,6 +1,5 @@
 //! Tests that abandoned plugins leak no threads, file descriptors or memory, and do not prevent the process from
-//! exiting. The worker *abandons* a plugin whose callback does not return in time, and a thread that the callback still
-//! occupies is a *zombie*. Each test runs in a child process.
+//! exiting. The worker *abandons* a plugin whose callback does not return in time. Each test runs in a child process.
 
 use std::process::Stdio;
 use std::time::Duration;

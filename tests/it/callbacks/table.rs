@@ -1,7 +1,5 @@
 //! Lists the expected outcome of each fault in each plugin callback. The list drives both the tests and the table in
 //! docs/internals/callbacks.md.
-//!
-//! A *unit* is a connector or a task.
 
 use super::subject::Component;
 use crate::support::faulty::FaultKind;

@@ -1,8 +1,8 @@
-//! Tests for gossip (the UDP heartbeats between workers) that is blocked, lossy, delayed or uses the wrong key. The
-//! workers can still reach Kafka, and can still probe each other over TCP to check that a silent peer is alive.
+//! Tests for gossip that is blocked, lossy, delayed or uses the wrong key. The workers can still reach Kafka, and can
+//! still probe each other over TCP to check that a silent peer is alive.
 //!
-//! A unit is a connector instance or a task. A pair is a file source and a file sink that copy numbered lines through
-//! one topic. The victim is the worker that a test makes fail.
+//! A pair is a file source and a file sink that copy numbered lines through one topic. The victim is the worker that a
+//! test makes fail.
 
 use std::fs;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Tests for several workers dying at the same time, and for a worker dying right after it joins.
 //!
-//! A unit is a connector instance or a task. A pair is a file source and a file sink that copy numbered lines through
-//! one topic. A victim is a worker that a test kills.
+//! A pair is a file source and a file sink that copy numbered lines through one topic. A victim is a worker that a test
+//! kills.
 
 use crate::support::group::{WorkerGroup, count_moved, id};
 

@@ -1,7 +1,7 @@
 //! Runs the workload of the failover tests, and checks its output for lost, duplicated and reordered lines.
 //!
-//! A pair is a file source and a file sink that copy numbered lines through one topic. A unit is a connector instance
-//! or a task. An `observer` parameter is the index of the worker whose log is shown if a wait times out.
+//! A pair is a file source and a file sink that copy numbered lines through one topic. An `observer` parameter is the
+//! index of the worker whose log is shown if a wait times out.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,8 +1,8 @@
 //! Tests for `scheduled.rebalance.max.delay.ms`, which reserves a dead worker's units for a while in case the worker
 //! returns.
 //!
-//! A unit is a connector instance or a task. A pair is a file source and a file sink that copy numbered lines through
-//! one topic. The victim is the worker that a test makes fail.
+//! A pair is a file source and a file sink that copy numbered lines through one topic. The victim is the worker that a
+//! test makes fail.
 
 use crate::support::group::{Placement, WorkerGroup, id};
 

@@ -1,7 +1,5 @@
 //! Defines the workloads for records, offsets and configs whose instructions are counted. They are deterministic,
 //! because they never wait for another component.
-//!
-//! To fold records is to apply them in order to the in-memory state.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};

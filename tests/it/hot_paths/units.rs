@@ -1,6 +1,5 @@
 //! Defines the control plane workload whose instructions are counted. It simulates one of three workers, which claims
-//! its share of the units (connector instances and tasks). Later another worker leaves, and the simulated worker claims
-//! some of that worker's units.
+//! its share of the units. Later another worker leaves, and the simulated worker claims some of that worker's units.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

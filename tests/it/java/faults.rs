@@ -1,8 +1,7 @@
 //! Tests for Java plugins that throw, hang or terminate their JVM. The tables `EXCEPTIONS` and `JVM_FAULTS` are
 //! published in docs/internals/callbacks.md.
 //!
-//! A unit is a connector instance or a task. A `Probe` is a Java test connector whose plugins log the calls that they
-//! receive to a file, the journal.
+//! A `Probe` is a Java test connector whose plugins log the calls that they receive to a file, the journal.
 
 use std::fs::{self, File};
 use std::io::Write;

@@ -1,8 +1,8 @@
 //! Tests that the worker recovers when each kind of actor crashes under load. The table `CRASHES` also generates part
 //! of docs/internals/test-matrices.md.
 //!
-//! A failpoint is a named place in the code where a test can inject a fault. A unit is a connector instance or a task.
-//! A transfer copies numbered lines from a file through a topic to another file.
+//! A failpoint is a named place in the code where a test can inject a fault. A transfer copies numbered lines from a
+//! file through a topic to another file.
 
 use std::time::Instant;
 

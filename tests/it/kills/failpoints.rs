@@ -39,8 +39,7 @@ const LINES_PER_APPEND: usize = 200;
 const LINES_MAX: usize = 60_000;
 /// Interval between checks on a worker that is expected to die.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How long the worker is frozen. This is longer than its lease, the time for which it may run tasks without contacting
-/// Kafka.
+/// How long the worker is frozen. This is longer than its lease.
 const FREEZE_DURATION: Duration = Duration::from_millis(2500);
 /// An extra connector that is reconfigured repeatedly.
 const SPARE_CONNECTOR: &str = "spare";

@@ -1,7 +1,4 @@
 //! Runs a group of worker processes against a real broker, and writes the input files for their connectors.
-//!
-//! A unit is a connector instance or a task. An incarnation identifies one membership of a worker, and changes when the
-//! worker rejoins. A worker has settled once it no longer takes units from other workers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -188,8 +185,7 @@ impl WorkerGroup {
         heard.into_iter().map(|heard| heard == Some(true)).collect()
     }
 
-    /// Returns, for each worker, whether it has a lease (permission to run units) according to the gossip received by
-    /// worker `via`.
+    /// Returns, for each worker, whether it has a lease according to the gossip received by worker `via`.
     pub async fn lease_states(&self, via: usize) -> Vec<Option<bool>> {
         self.members(via, |member| member["leased"].as_bool()).await
     }

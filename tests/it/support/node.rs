@@ -302,8 +302,8 @@ impl TestNode {
         self.call("GET", path, None).await
     }
 
-    /// Waits until the worker has joined and holds a lease, its permission to run tasks. A worker that was starved of
-    /// CPU for a second briefly loses its lease.
+    /// Waits until the worker has joined and holds a lease. A worker that was starved of CPU for a second briefly loses
+    /// its lease.
     pub async fn ready(&self) {
         self.until("the worker is healthy", async || self.get("/health").await.status == 200).await;
     }

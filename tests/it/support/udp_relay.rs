@@ -1,5 +1,5 @@
-//! Runs UDP relays that can block, drop and delay gossip (the heartbeats between workers), with one relay per worker.
-//! Replies must pass through the relays too, so each datagram is forwarded from the address of the sender's relay.
+//! Runs UDP relays that can block, drop and delay gossip, with one relay per worker. Replies must pass through the
+//! relays too, so each datagram is forwarded from the address of the sender's relay.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -30,8 +30,8 @@ async fn hand_back_removes_killed_worker() {
     cluster.worker.put_config("source", &config).await;
     await_states(&cluster.worker, "source", &["RUNNING", "RUNNING"]).await;
 
-    // Wait for the last two records that a worker writes on its own: the session key, and the worker record that
-    // marks it as settled (it has received its share of the work).
+    // Wait for the last two records that a worker writes on its own: the session key, and the worker record that marks
+    // it as settled.
     let is_settled = async || {
         let rows = topics.config_raw().await;
         rows.iter().any(|row| row.key() == "session-key") && rows.iter().any(|row| row.json()["settled"] == true)

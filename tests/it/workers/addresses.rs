@@ -1,8 +1,7 @@
 //! Tests for workers that are unreachable at their advertised addresses, and for workers that advertise the same
 //! address.
 //!
-//! A unit is a connector instance or a task. A liveness response is a record that a worker writes to Kafka to show that
-//! it is alive when peers cannot reach it.
+//! A liveness response is a record that a worker writes to Kafka to show that it is alive when peers cannot reach it.
 
 use std::collections::BTreeSet;
 

@@ -3,8 +3,6 @@
 //!
 //! The future version is simulated by running this version on [`FutureVersionBackend`], which adds unknown fields to
 //! every record. It still reads like this version, so it must also tolerate its own records.
-//!
-//! A unit is a connector instance or a task.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

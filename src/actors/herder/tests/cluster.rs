@@ -1,5 +1,4 @@
-//! Tests for the cluster view, the reasons shown for units (connectors and tasks) that are waiting to run, and manual
-//! evictions of workers.
+//! Tests for the cluster view, the reasons shown for units that are waiting to run, and manual evictions of workers.
 
 use std::net::TcpListener;
 

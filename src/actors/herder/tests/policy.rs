@@ -1,5 +1,5 @@
-//! Tests for the restart policy of failed units (connectors and tasks). The configured backoffs last an hour, so the
-//! tests expire them explicitly.
+//! Tests for the restart policy of failed units. The configured backoffs last an hour, so the tests expire them
+//! explicitly.
 
 use connect_api::TimestampType;
 

@@ -1,5 +1,4 @@
-//! Tests that a connector ends up with its tasks, even if the worker that runs it missed intermediate state changes. A
-//! task set is one committed version of a connector's task configurations.
+//! Tests that a connector ends up with its tasks, even if the worker that runs it missed intermediate state changes.
 
 use super::*;
 use connect_backend::Isolation;

@@ -1,4 +1,4 @@
-//! Tests for deriving the wanted units (connectors and tasks) from the config topic state.
+//! Tests for deriving the wanted units from the config topic state.
 
 use std::collections::BTreeMap;
 
