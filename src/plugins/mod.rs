@@ -27,4 +27,4 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The versions of earlier releases. If a configuration pins a built-in plugin to one of these versions, the current
 /// version of the plugin runs instead.
-const EARLIER_RELEASES: &[&str] = &["0.1.0"];
+const EARLIER_RELEASES: &[&str] = &["0.1.0", "0.2.0"];
