@@ -29,7 +29,7 @@ const TRANSACTIONAL_ID: &str = "connect-cluster-workers";
 /// How many times each error is injected: more than once, but below the client's retry limit.
 const INJECTED_ERROR_COUNT: usize = 2;
 
-/// Codes that librdkafka does not define.
+/// Codes that librdkafka has no special handling for. It does not even define `TRANSACTIONAL_ID_NOT_FOUND`.
 const INCONSISTENT_TOPIC_ID: i32 = 103;
 const TRANSACTIONAL_ID_NOT_FOUND: i32 = 105;
 const TRANSACTION_ABORTABLE: i32 = 120;
@@ -81,7 +81,7 @@ impl RequestOutcome {
 
 /// For each code, runs the request against a cluster that returns the code [`INJECTED_ERROR_COUNT`] times, and asserts
 /// the expected outcome. An error message must contain `expected_name`. `broker_only_cases` holds codes that librdkafka
-/// does not define.
+/// only passes through.
 async fn assert_outcomes<T, F: Future<Output = Result<T>>>(
     api: Api,
     expected_name: &str,

@@ -26,7 +26,7 @@ pub(super) fn error_from_code(
     let standard_message = unsafe { CStr::from_ptr(ffi::rd_kafka_err2str(code)) }.to_string_lossy();
     let detail = if detail.is_empty() { &*standard_message } else { detail };
     let detail = match broker_only_code_name(code) {
-        // librdkafka prints unknown codes as `Err-120?`, including in its detail messages.
+        // librdkafka prints unknown codes as `Err-106?`, including in its detail messages.
         Some(name) => Cow::Owned(detail.replace(&*standard_message, name)),
         None => Cow::Borrowed(detail),
     };
@@ -144,10 +144,13 @@ mod tests {
                 "{error}"
             );
         }
-        let abortable = |operation| error_from_code(120, operation, "commit", "EndTxn failed: Err-120?");
-        let text = "commit: EndTxn failed: TRANSACTION_ABORTABLE";
-        assert!(matches!(abortable(Operation::Transact), BackendError::Retriable(found) if found == text));
-        assert!(matches!(abortable(Operation::Produce), BackendError::Rejected(found) if found == text));
+        let abortable = |operation| error_from_code(120, operation, "commit", "");
+        assert!(matches!(abortable(Operation::Transact), BackendError::Retriable(_)));
+        assert!(matches!(abortable(Operation::Produce), BackendError::Rejected(_)));
+
+        let undefined = error_from_code(105, Operation::Transact, "commit", "EndTxn failed: Err-105?");
+        let text = "commit: EndTxn failed: TRANSACTIONAL_ID_NOT_FOUND";
+        assert!(matches!(undefined, BackendError::Rejected(found) if found == text));
     }
 
     #[test]

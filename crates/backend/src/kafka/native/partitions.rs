@@ -140,8 +140,8 @@ mod tests {
         let list = PartitionList::new([(&partition, 7)]).unwrap();
         assert_eq!(list.elements(), [(partition.clone(), Ok(7))]);
         // SAFETY: the list is valid and has one element, whose code is a plain integer in C.
-        unsafe { (&raw mut (*(*list.ptr()).elems).err).cast::<i32>().write(133) };
-        assert_eq!(list.elements(), [(partition, Err(AnyCode::from(133)))]);
+        unsafe { (&raw mut (*(*list.ptr()).elems).err).cast::<i32>().write(106) };
+        assert_eq!(list.elements(), [(partition, Err(AnyCode::from(106)))]);
         let paused = list.check_elements("pausing");
         assert!(matches!(paused, Err(BackendError::Retriable(_))), "{paused:?}");
     }
