@@ -1,17 +1,15 @@
 //! Builds the key from fields of the value (Java: `ValueToKey`). A null value is an error, as is a struct that lacks
 //! one of the fields.
 
-use std::sync::Arc;
-
 use bytestring::ByteString;
 use connect_api::{
-    ConfigDef, ConfigKey, ConnectError, Importance, Plugin, Props, Record, Result, Schema, SchemaAndValue,
-    SchemaBuilder, SchemaRef, Transformation, Type, Validator, Value,
+    ConfigDef, ConfigKey, ConnectError, Importance, Plugin, Props, Record, Result, SchemaAndValue, SchemaBuilder,
+    SchemaRef, Transformation, Type, Validator, Value,
 };
 
 use crate::support::{
-    REPLACE_NULL, SchemaCache, build_struct, dedup_list_settings, map_get, or_default, replace_null_key, require_map,
-    require_struct,
+    FieldPath, FieldSyntax, REPLACE_NULL, SchemaCache, build_struct, dedup_list_settings, replace_null_key,
+    require_map, require_struct,
 };
 
 /// The plugin descriptor.
@@ -23,57 +21,71 @@ const PURPOSE: &str = "copying fields from value to key";
 
 fn definition() -> ConfigDef {
     let fields = ConfigKey::new(FIELDS, Type::List, Importance::High, "The fields of the value that form the key.");
-    ConfigDef::new().define(fields.validator(Validator::non_empty_list())).define(replace_null_key())
+
+    ConfigDef::new()
+        .define(fields.validator(Validator::non_empty_list()))
+        .define(replace_null_key())
+        .define(FieldSyntax::key())
 }
 
-/// The key schema and field mapping, computed once per value schema.
-struct KeyPlan {
-    schema: SchemaRef,
-    /// The index of each key field in the value.
-    source_indexes: Vec<usize>,
+/// A field of the key.
+struct KeyField {
+    /// The path as it is configured, even if it leads to a nested field.
+    name: ByteString,
+    /// The field's location in the value.
+    path: FieldPath,
 }
 
-impl KeyPlan {
-    fn new(value: &Schema, fields: &[ByteString]) -> Result<KeyPlan> {
-        let mut builder = SchemaBuilder::new_struct();
-        let mut source_indexes = Vec::with_capacity(fields.len());
-        for name in fields {
-            let Some((index, field)) = value.field(name) else {
-                return Err(ConnectError::data(format!("cannot build the key, because the value has no field {name}")));
-            };
-            builder = builder.field(name.clone(), field.schema.clone());
-            source_indexes.push(index);
-        }
-        Ok(KeyPlan { schema: builder.try_build()?, source_indexes })
+impl KeyField {
+    fn value_from(&self, value: &Value, replace_null: bool) -> Result<Value> {
+        let found = self.path.find(value, replace_null)?;
+        Ok(found.cloned().unwrap_or(Value::Null))
     }
+}
+
+fn key_schema(value_schema: &SchemaRef, fields: &[KeyField]) -> Result<SchemaRef> {
+    let mut builder = SchemaBuilder::new_struct();
+
+    for KeyField { name, path } in fields {
+        let Some(schema) = path.schema_from(value_schema)? else {
+            return Err(ConnectError::data(format!("cannot build the key, because the value has no field {name}")));
+        };
+        builder = builder.field(name.clone(), schema.clone());
+    }
+
+    builder.try_build()
 }
 
 #[derive(Default)]
 struct ValueToKey {
-    fields: Vec<ByteString>,
+    fields: Vec<KeyField>,
     replace_null: bool,
-    plans: SchemaCache<Arc<KeyPlan>>,
+    key_schemas: SchemaCache<SchemaRef>,
 }
 
 impl ValueToKey {
-    fn key(&mut self, value: &SchemaAndValue) -> Result<SchemaAndValue> {
-        if value.schema.is_none() {
-            let map = require_map(&value.value, PURPOSE)?;
-            let field = |name: &ByteString| {
-                let value = map_get(map, name).cloned().unwrap_or(Value::Null);
-                (Value::String(name.clone()), value)
-            };
-            let key: Vec<(Value, Value)> = self.fields.iter().map(field).collect();
-            return Ok(SchemaAndValue { schema: None, value: key.into() });
+    fn key_without_schema(&self, value: &Value) -> Result<SchemaAndValue> {
+        require_map(value, PURPOSE)?;
+
+        let mut entries = Vec::with_capacity(self.fields.len());
+        for field in &self.fields {
+            entries.push((Value::String(field.name.clone()), field.value_from(value, self.replace_null)?));
         }
-        let data = require_struct(&value.value, PURPOSE)?;
-        let plan =
-            self.plans.get_or_try_insert(data.schema(), || KeyPlan::new(data.schema(), &self.fields).map(Arc::new))?;
-        let value = |index: &usize| {
-            or_default(&data.schema().fields()[*index], &data.values()[*index], self.replace_null).clone()
-        };
-        let key = build_struct(&plan.schema, plan.source_indexes.iter().map(value).collect())?;
-        Ok(SchemaAndValue { schema: Some(plan.schema.clone()), value: key.into() })
+
+        Ok(SchemaAndValue { schema: None, value: entries.into() })
+    }
+
+    fn key_with_schema(&mut self, value: &Value) -> Result<SchemaAndValue> {
+        let value_schema = require_struct(value, PURPOSE)?.schema();
+        let schema = self.key_schemas.get_or_try_insert(value_schema, || key_schema(value_schema, &self.fields))?;
+
+        let mut values = Vec::with_capacity(self.fields.len());
+        for field in &self.fields {
+            values.push(field.value_from(value, self.replace_null)?);
+        }
+
+        let key = build_struct(&schema, values)?;
+        Ok(SchemaAndValue { schema: Some(schema), value: key.into() })
     }
 }
 
@@ -84,7 +96,11 @@ impl Transformation for ValueToKey {
 
     fn configure(&mut self, props: &Props) -> Result<()> {
         let config = definition().parse(&dedup_list_settings(props, &[FIELDS]))?;
-        self.fields = config.list(FIELDS).iter().map(|name| name.as_str().into()).collect();
+        let syntax = FieldSyntax::from_config(&config);
+
+        let parse_field =
+            |name: &String| Ok(KeyField { name: name.as_str().into(), path: FieldPath::parse(name, syntax)? });
+        self.fields = config.list(FIELDS).iter().map(parse_field).collect::<Result<_>>()?;
         self.replace_null = config.bool(REPLACE_NULL);
         Ok(())
     }
@@ -95,16 +111,54 @@ impl Transformation for ValueToKey {
     }
 
     fn apply_to(&mut self, record: &mut Record) -> Result<bool> {
-        record.key = self.key(&record.value)?;
+        let SchemaAndValue { schema, value } = &record.value;
+        record.key = match schema {
+            Some(_) => self.key_with_schema(value)?,
+            None => self.key_without_schema(value)?,
+        };
         Ok(true)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use connect_api::ErrorKind;
+    use connect_api::testing::props;
+    use connect_api::{ErrorKind, Struct, schema};
 
     use super::*;
+
+    fn key(fields: &str, syntax: &str, value: &SchemaAndValue) -> Result<SchemaAndValue> {
+        let mut transformation = ValueToKey::default();
+        transformation.configure(&props([(FIELDS, fields), ("field.syntax.version", syntax)]))?;
+
+        let record = transformation.apply(Record::new("t", value.clone()))?;
+        Ok(record.unwrap().key)
+    }
+
+    #[test]
+    fn nested_field_of_map_is_named_after_its_path() {
+        let inner = Value::from(vec![(Value::text("id"), Value::Int8(7))]);
+        let value = SchemaAndValue::new(None, Value::from(vec![(Value::text("user"), inner)]));
+
+        assert_eq!(key("user.id,no.id", "V2", &value).unwrap().value.to_string(), "{user.id=7, no.id=null}");
+        assert_eq!(key("user.id", "V1", &value).unwrap().value.to_string(), "{user.id=null}");
+    }
+
+    #[test]
+    fn nested_field_of_struct_keeps_its_schema() {
+        let inner = SchemaBuilder::new_struct().field("id", schema::INT8.clone()).build();
+        let outer = SchemaBuilder::new_struct().field("user", inner.clone()).build();
+        let user = Struct::new(inner).with("id", 7i8).unwrap();
+        let value = SchemaAndValue::new(outer.clone(), Struct::new(outer).with("user", user).unwrap());
+
+        let key_schema = SchemaBuilder::new_struct().field("user.id", schema::INT8.clone()).build();
+        let expected = Struct::new(key_schema.clone()).with("user.id", 7i8).unwrap();
+        assert_eq!(key("user.id", "V2", &value).unwrap(), SchemaAndValue::new(key_schema, expected));
+
+        assert_eq!(key("user.id", "V1", &value).unwrap_err().kind(), ErrorKind::Data);
+        assert_eq!(key("user.name", "V2", &value).unwrap_err().kind(), ErrorKind::Data);
+        assert_eq!(key("`user.id", "V2", &value).unwrap_err().kind(), ErrorKind::Config);
+    }
 
     #[test]
     fn duplicate_key_fields_are_ignored() {
