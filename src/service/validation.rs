@@ -4,14 +4,15 @@
 //! A *chain* is a connector's transformations, predicates and converters.
 
 mod java_chain;
+mod redaction;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use connect_api::config_def::HIDDEN;
 use connect_api::{ConfigDef, ConfigKey, ConfigValue, ConnectError, ExactlyOnceSupport, Props};
 use connect_java_host::{DiscoveredPlugin, JavaRuntime, KillHandle};
 
+use self::redaction::{redact_errors, redact_failure, restore_references};
 use super::errors::reference_error;
 use super::plugin_calls::{PluginCall, call_plugin, plugin_failure};
 use crate::plugins::{InstalledPlugin, LookupError, PluginCategory, PluginFactory, Registry};
@@ -31,7 +32,7 @@ use connect_config::connector::{
     PluginLookup, TopicCreationGroups, WorkerDefaults, invalid_topic_errors, java_definition, reject_missing_version,
     shared_definition, suspicious_values, unused_settings, used_clients, validate_connector, with_choices, with_labels,
 };
-use connect_config::providers::{ResolvedConfig, hide};
+use connect_config::providers::ResolvedConfig;
 use connect_config::runtime::{PLUGIN_RUNTIME, PluginRuntime};
 use connect_config::warnings;
 use connect_pipeline::{Failure, Phase, TopicSubscription};
@@ -90,11 +91,11 @@ pub async fn validate(deps: &Arc<Deps>, plugin: &str, config: RawConfig) -> Herd
             return Err(HerderError::BadRequest(reasons.join("; ")));
         }
         let resolved = with_resolved(&config, &values);
-        let mut checked = validate_blocking(&deps.registry, &worker_defaults(deps), &resolved)?;
-        checked.remove_follow_up_errors();
+        let mut checked = validate_resolved(deps, &resolved, &values)?;
+
         checked.warnings = unused_settings(&resolved, checked.configs.iter().map(|info| info.value.name.as_str()));
         checked.warnings.extend(suspicious_values(&config));
-        check_logins(deps, values.settings(), &mut checked);
+
         checked.configs.iter_mut().for_each(|info| restore_references(&mut info.value, &values));
         checked.replace_errors_in_bulk(problems);
         Ok(checked)
@@ -102,21 +103,23 @@ pub async fn validate(deps: &Arc<Deps>, plugin: &str, config: RawConfig) -> Herd
     .await
 }
 
+/// Validates a configuration whose references are resolved. No error contains a value from a config provider.
+fn validate_resolved(deps: &Deps, resolved: &RawConfig, values: &ResolvedConfig) -> HerderResult<ConfigInfos> {
+    let checked = validate_blocking(&deps.registry, &worker_defaults(deps), resolved);
+    let mut checked = checked.map_err(|error| redact_failure(error, values.provided()))?;
+
+    checked.remove_follow_up_errors();
+    check_logins(deps, values.settings(), &mut checked);
+    redact_errors(&mut checked, values.provided());
+
+    Ok(checked)
+}
+
 /// Returns the configuration with its references resolved, as plugins see it.
 fn with_resolved(config: &RawConfig, values: &ResolvedConfig) -> RawConfig {
     let mut config = config.clone();
     config.extend(values.settings().iter().map(|(name, value)| (name.clone(), Some(value.clone()))));
     config
-}
-
-/// Replaces resolved values with the original references, so that the response reveals no secrets.
-fn restore_references(setting: &mut ConfigValue, values: &ResolvedConfig) {
-    let unresolved = values.unresolved(&setting.name);
-    if let Some(value) = setting.value.as_mut().filter(|value| value.as_str() != HIDDEN) {
-        *value = unresolved.map_or_else(|| values.hide(value), str::to_owned);
-    }
-    setting.recommended_values.iter_mut().for_each(|value| *value = values.hide(value));
-    setting.errors.iter_mut().for_each(|error| *error = hide(error).into_owned());
 }
 
 /// Returns the setting definitions of any kind of plugin. For a connector, its own settings come before the common
@@ -175,33 +178,49 @@ fn errors_and_unused_settings(
     values: &ResolvedConfig,
 ) -> HerderResult<(Vec<String>, Vec<ConfigWarning>)> {
     let config = with_resolved(config, values);
-    let mut checked = validate_blocking(&deps.registry, &worker_defaults(deps), &config)?;
-    checked.remove_follow_up_errors();
+    let checked = validate_resolved(deps, &config, values)?;
     let unused = unused_settings(&config, checked.configs.iter().map(|info| info.value.name.as_str()));
-    check_logins(deps, values.settings(), &mut checked);
+
     let mut errors: Vec<String> = checked.errors().map(str::to_owned).collect();
     // A plugin's validation may accept a null setting, but a connector cannot be started with one.
     errors.extend(checked.missing_null_errors(&null_setting_names(&config)));
-    let props = non_null_settings(&config);
-    let is_sink = may_be_sink(&deps.registry, &props);
-    errors.extend(unsupported_setting(&deps.config, &props, is_sink));
+
+    for error in errors_for_write(deps, &non_null_settings(&config), errors.is_empty()) {
+        errors.push(values.provided().redact_any_error(&error));
+    }
+
+    Ok((errors, unused))
+}
+
+/// Returns the errors that reject a write, but that Java's validation endpoint does not report.
+fn errors_for_write(deps: &Deps, props: &Props, is_valid_so_far: bool) -> Vec<String> {
+    let is_sink = may_be_sink(&deps.registry, props);
+    let mut errors = Vec::from_iter(unsupported_setting(&deps.config, props, is_sink));
+
     let plugin = props
         .get(CONNECTOR_CLASS)
         .and_then(|class| deps.registry.find_installed(PluginCategory::Connector, class).ok());
     match plugin.map(|plugin| &plugin.factory) {
         Some(PluginFactory::Sink(..)) => {
-            errors.extend(invalid_topic_errors(&props));
-            // Check that `topics.regex` compiles here, because a pattern that is valid in Java may use unsupported
-            // syntax.
-            let regex_error = errors.is_empty().then(|| TopicSubscription::from_props(&props).err()).flatten();
-            errors.extend(regex_error.map(|error| error.to_string()));
+            errors.extend(invalid_topic_errors(props));
+
+            // A `topics.regex` that is valid in Java may use unsupported syntax.
+            if is_valid_so_far
+                && errors.is_empty()
+                && let Err(error) = TopicSubscription::from_props(props)
+            {
+                errors.push(error.to_string());
+            }
         }
         Some(PluginFactory::Source(..)) if deps.config.topic_creation_enable => {
-            errors.extend(TopicCreationGroups::from_props(&props).err().map(|error| error.to_string()));
+            if let Err(error) = TopicCreationGroups::from_props(props) {
+                errors.push(error.to_string());
+            }
         }
         _ => {}
     }
-    Ok((errors, unused))
+
+    errors
 }
 
 /// Adds an error for each of a connector's clients whose login is invalid or not allowed.

@@ -3,6 +3,7 @@
 
 mod jars;
 mod kubernetes;
+mod validation;
 
 use std::fs;
 use std::sync::Arc;

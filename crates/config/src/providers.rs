@@ -11,6 +11,7 @@
 
 mod files;
 mod java;
+mod provided;
 mod redaction;
 mod reference;
 mod remote;
@@ -35,6 +36,7 @@ use super::{loader, names, warnings};
 use files::{AllowedPaths, DirectoryProvider, FileProvider};
 use java::LazyJavaProvider;
 pub use java::{JavaProviderFactory, JavaProviderSpec, set_java_provider_factory};
+pub use provided::ProvidedValues;
 use redaction::register_secret;
 pub use redaction::{hide, register_literal_secrets};
 use reference::{Reference, references, replace_references};
@@ -288,11 +290,16 @@ impl Providers {
         if !self.are_referenced_by(unresolved) {
             return (unresolved.clone().into(), ResolveErrors::new());
         }
-        let (mut secrets, mut errors) = (Secrets::default(), ResolveErrors::new());
+
+        let mut secrets = Secrets::default();
+        let mut provided = ProvidedValues::default();
+        let mut errors = ResolveErrors::new();
+
         let mut value_of = |setting: &str, setting_text: &str, reference: Reference<'_>| match lookup_value(
             results, setting, reference,
         )? {
             Ok(value) => {
+                provided.insert(setting, reference.text, value);
                 if should_redact(value.trim(), setting, reference) {
                     secrets.insert(value.trim(), reference.text);
                     let is_new = register_secret(value, setting, reference);
@@ -318,7 +325,7 @@ impl Providers {
         };
         let settings = unresolved.iter().map(resolve_setting).collect();
         let ttl = results.values().filter_map(|result| result.as_ref().ok()?.ttl).min();
-        (ResolvedConfig { unresolved: unresolved.clone(), settings, secrets, ttl }, errors)
+        (ResolvedConfig { unresolved: unresolved.clone(), settings, secrets, provided, ttl }, errors)
     }
 
     /// Fetches all keys of a path in one call, so that a user name and password come from the same version of a file.

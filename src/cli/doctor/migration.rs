@@ -139,8 +139,15 @@ fn check_connector(
         reasons: vec![error.to_string()],
         remedy: "Run doctor on a worker's machine, with the worker's environment and config.providers".into(),
     })?;
+
     let settings = resolved.settings();
-    let runnable = connectors::examine(worker, name, settings)?;
+    let runnable = connectors::examine(worker, name, settings).map_err(|mut blocked| {
+        for reason in &mut blocked.reasons {
+            *reason = resolved.provided().redact_any_error(reason);
+        }
+        blocked
+    })?;
+
     let Some(logins) = logins else { return Ok(runnable) };
     // Most sources derive their topics from their data, so only those that name one are checked.
     let topics = settings.get(if runnable.kind == ConnectorKind::Sink { "topics" } else { "topic" });

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use connect_api::Props;
 
+use super::provided::ProvidedValues;
 use super::secrets::Secrets;
 
 /// Settings that every worker reads, even if it does not run the connector. They cannot contain references, because
@@ -31,6 +32,7 @@ pub struct ResolvedConfig {
     pub(super) unresolved: Props,
     pub(super) settings: Props,
     pub(super) secrets: Secrets,
+    pub(super) provided: ProvidedValues,
     pub(super) ttl: Option<Duration>,
 }
 
@@ -70,6 +72,11 @@ impl ResolvedConfig {
     /// Returns the resolved settings, as passed to plugins.
     pub fn settings(&self) -> &Props {
         &self.settings
+    }
+
+    /// Returns all values that came from config providers, whether or not they look like secrets.
+    pub fn provided(&self) -> &ProvidedValues {
+        &self.provided
     }
 
     /// Returns the time after which the first resolved value expires, if any does.
@@ -131,7 +138,7 @@ mod tests {
         let unresolved =
             props([("password", "${env:PASSWORD}"), ("tables", "${env:N}"), ("topic", " t"), ("name", "a")]);
         let settings = props([("password", "hunter2\n"), ("tables", "a,b"), ("topic", " t"), ("name", "a")]);
-        let connector = ResolvedConfig { unresolved, settings, secrets, ttl: None };
+        let connector = ResolvedConfig { unresolved, settings, secrets, ..ResolvedConfig::default() };
         let task = props([
             ("password", "hunter2"),
             ("url", "db://u:hunter2@h"),
