@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use twox_hash::XxHash3_64;
 
 use super::version::{RangeError, VersionRange, compare};
-use super::{EARLIER_RELEASES, VERSION};
+use super::{EARLIER_RELEASES, LATER_KAFKA_VERSIONS, VERSION};
 use super::{InstalledPlugin, LookupError, Plugin, PluginCategory};
 use connect_config::plugin_names::{search, search_task};
 use connect_config::runtime::PluginRuntime;
@@ -311,9 +311,8 @@ impl Registry {
         // If several plugins have the newest version, keep the first.
         let newest =
             matching.reduce(|best, next| if compare(&next.version, &best.version).is_gt() { next } else { best });
-        let pins_earlier_release =
-            || !plugin.in_jar && &*plugin.version == VERSION && EARLIER_RELEASES.iter().any(|old| range.contains(old));
-        newest.or_else(|| pins_earlier_release().then_some(plugin)).ok_or_else(|| VersionError::Missing {
+        let pins_equivalent_version = || equivalent_versions(plugin).iter().any(|version| range.contains(version));
+        newest.or_else(|| pins_equivalent_version().then_some(plugin)).ok_or_else(|| VersionError::Missing {
             class: plugin.class.to_string(),
             installed: self.versions(plugin).join(", "),
             wanted: wanted.to_owned(),
@@ -373,4 +372,17 @@ fn with_derived_header_converters(mut plugins: Vec<InstalledPlugin>) -> Vec<Inst
     let for_headers: Vec<_> = converters.filter_map(InstalledPlugin::as_header_converter).collect();
     plugins.extend(for_headers);
     plugins
+}
+
+/// Returns the other versions that a built-in plugin can stand in for.
+fn equivalent_versions(plugin: &InstalledPlugin) -> &'static [&'static str] {
+    if plugin.in_jar {
+        &[]
+    } else if &*plugin.version == VERSION {
+        EARLIER_RELEASES
+    } else if plugin.class.starts_with("org.apache.kafka.") {
+        LATER_KAFKA_VERSIONS
+    } else {
+        &[]
+    }
 }

@@ -187,6 +187,17 @@ fn built_in_plugin_pinned_to_earlier_release_is_accepted() {
 }
 
 #[test]
+fn built_in_kafka_plugin_accepts_a_pin_from_kafka_4_4() {
+    let registry = Registry::built_in();
+    let json = registry.find_installed(PluginCategory::Converter, "JsonConverter").unwrap();
+
+    for pinned in ["4.3.0", "4.4.0", "[4.4,)"] {
+        assert_eq!(version(registry.select_version(json, pinned)), Ok("4.3.0"), "{pinned}");
+    }
+    assert!(registry.select_version(json, "4.5.0").is_err());
+}
+
+#[test]
 fn plugins_have_individual_versions() {
     let plugin = |class| Plugin::converter(class, || unreachable!());
     let kafka_plugin = plugin("org.apache.kafka.Own");
