@@ -48,6 +48,10 @@ const TAIL_BYTES: u64 = 4096;
 /// Maximum time for the worker to become ready.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Printed before the copy's duration, which would otherwise be taken for the product's speed.
+const UNOPTIMIZED_NOTICE: &str = "This build is not optimized, so do not use it for measurements or in production.\n\
+                                  `bin/quickstart --release` makes an optimized build.\n\n";
+
 /// Options of the quickstart.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
@@ -122,7 +126,12 @@ async fn run_demo(
     output.with_context(|| format!("cannot write {}", files.output.display()))?;
     start_connector(node.service(), SOURCE, source_config(&files)).await?;
     start_connector(node.service(), SINK, sink_config(&files)).await?;
+
     print_intro(program, arguments, node, &files)?;
+    if cfg!(debug_assertions) {
+        write_stdout(UNOPTIMIZED_NOTICE)?;
+    }
+
     if !arguments.once {
         for (name, config) in shop::connectors(directory) {
             start_connector(node.service(), name, config).await?;

@@ -46,7 +46,9 @@ async fn repeated_runs_do_not_duplicate_lines() {
     let root = tempfile::tempdir().unwrap();
     let summary = format!("{LINES} lines in the input, {LINES} lines in the output, ");
     for _ in 0..2 {
-        assert!(run_once(root.path()).await.contains(&summary));
+        let stdout = run_once(root.path()).await;
+        assert!(stdout.contains(&summary), "{stdout}");
+        assert_eq!(stdout.contains("do not use it for measurements"), cfg!(debug_assertions), "{stdout}");
         assert_eq!(line_count(root.path(), "output.txt"), LINES);
     }
     // Start with empty topics, as when switching from the data directory to Kafka.
