@@ -10,7 +10,9 @@
   <packaging>pom</packaging>
 
   <properties>
-    <kafka.version>4.3.0</kafka.version>
+    <kafka.version>4.4.0</kafka.version>
+    <!-- The file and MirrorMaker connectors. They run with the newer libraries above. -->
+    <connectors.version>4.3.0</connectors.version>
   </properties>
 
   <dependencies>
@@ -23,12 +25,12 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-mirror</artifactId>
-      <version>${kafka.version}</version>
+      <version>${connectors.version}</version>
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-file</artifactId>
-      <version>${kafka.version}</version>
+      <version>${connectors.version}</version>
     </dependency>
   </dependencies>
 </project>

@@ -124,6 +124,7 @@ pub fn history(
         name: config.history.topic.clone(),
         replication_factor: config.config_storage.replication_factor.unwrap_or(-1),
         config: config.config_storage.settings.clone(),
+        may_create: config.may_create_internal_topics,
         reader: internal_client_settings(config, ClientKind::Consumer)?,
         writer: internal_client_settings(config, ClientKind::Producer)?,
     };

@@ -16,7 +16,6 @@ use crate::runtime::deps::Deps;
 use connect_backend::{Backend, Isolation};
 use connect_config::WorkerConfig;
 use connect_config::client_settings::ClientKind;
-use connect_config::worker::StorageTopic;
 use connect_storage::dedicated_offsets::DedicatedOffsetStore;
 use connect_storage::offset_store::{OffsetError, OffsetStore, TopicOffsetStore};
 use connect_storage::topic_log::{LogError, LogSettings};
@@ -70,25 +69,32 @@ fn dedicated_topic(deps: &Deps, connector: &Props) -> Option<String> {
     (!is_sink && !is_worker_topic).then(|| topic.to_owned())
 }
 
-/// Creates the topic with the settings of the worker's offset topic if it is missing, and opens it.
+/// Creates the topic with the settings of the worker's offset topic if it is missing and that is allowed, and opens it.
 async fn create_and_open(
     worker: &WorkerConfig,
     cluster: &TargetCluster,
     topic: &str,
 ) -> Result<TopicOffsetStore, OffsetError> {
-    let wanted = internal_topic_spec(TopicPurpose::ConnectorOffset, topic, &worker.offset_storage);
+    let wanted = internal_topic_spec(TopicPurpose::ConnectorOffset, topic, worker);
     create_or_check(&*cluster.backend.admin(), &wanted).await?;
     Ok(open_existing(cluster, worker, topic).await?)
 }
 
 /// Describes an internal topic according to the worker's settings. Unset values use the broker's defaults.
-pub fn internal_topic_spec(purpose: TopicPurpose, name: &str, settings: &StorageTopic) -> InternalTopic {
+pub fn internal_topic_spec(purpose: TopicPurpose, name: &str, worker: &WorkerConfig) -> InternalTopic {
+    let settings = match purpose {
+        TopicPurpose::Config => &worker.config_storage,
+        TopicPurpose::Offset | TopicPurpose::ConnectorOffset => &worker.offset_storage,
+        TopicPurpose::Status => &worker.status_storage,
+    };
+
     InternalTopic {
         purpose,
         name: name.to_owned(),
         partitions: settings.partitions.unwrap_or(BROKER_DEFAULT),
         replication_factor: settings.replication_factor.unwrap_or(BROKER_DEFAULT as i16),
         config: settings.settings.clone(),
+        may_create: worker.may_create_internal_topics,
     }
 }
 

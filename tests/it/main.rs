@@ -27,6 +27,7 @@ mod history;
 mod hot_paths;
 mod https;
 mod installed_plugins;
+mod internal_topics;
 mod java;
 mod jdbc;
 mod kafka_client;

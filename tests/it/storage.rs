@@ -55,6 +55,7 @@ impl Cluster {
                 partitions,
                 replication_factor: 1,
                 config: Default::default(),
+                may_create: true,
             };
             let found = create_or_check(&*cluster.backend.admin(), &topic).await.unwrap();
             assert_eq!((found.partitions, found.setting("cleanup.policy")), (partitions, Some("compact")));
@@ -316,6 +317,7 @@ async fn recreated_topic_is_detected(setup: Setup) {
         partitions: 1,
         replication_factor: 1,
         config: Default::default(),
+        may_create: true,
     };
     while admin.describe_topic(&name).await.unwrap().is_some() {
         assert!(Instant::now() < deadline);

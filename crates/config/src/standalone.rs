@@ -21,6 +21,7 @@ const PLACEHOLDER_GROUP_ID: &str = "connect-standalone";
 const DISTRIBUTED_SETTINGS: &[&str] = &[
     "group.id",
     "exactly.once.source.support",
+    "internal.topics.automatic.creation.enable",
     "worker.fence.timeout.ms",
     "scheduled.rebalance.max.delay.ms",
     "history.required",

@@ -119,6 +119,8 @@ pub struct WorkerConfig {
     pub metrics_listeners: Vec<MetricsListener>,
     /// Whether sources may use transactions.
     pub exactly_once_source: ExactlyOnceSource,
+    /// Whether missing internal topics are created, including the history topic and connectors' own offset topics.
+    pub may_create_internal_topics: bool,
     /// Whether source topics are created according to the connector's `topic.creation.*` settings.
     pub topic_creation_enable: bool,
     /// Whether the topics that each connector uses are tracked.
@@ -293,6 +295,7 @@ impl WorkerConfig {
                 "preparing" => ExactlyOnceSource::Preparing,
                 _ => ExactlyOnceSource::Disabled,
             },
+            may_create_internal_topics: config.bool("internal.topics.automatic.creation.enable"),
             topic_creation_enable: config.bool("topic.creation.enable"),
             topic_tracking_enable: config.bool("topic.tracking.enable"),
             topic_tracking_allow_reset: config.bool("topic.tracking.allow.reset"),

@@ -42,6 +42,8 @@ pub struct TopicSettings {
     pub replication_factor: i16,
     /// Topic settings at creation. The cleanup policy and the retention are overridden.
     pub config: BTreeMap<String, String>,
+    /// Whether the topic is created if it is missing.
+    pub may_create: bool,
     pub reader: ClientSettings,
     pub writer: ClientSettings,
 }
@@ -63,13 +65,21 @@ pub(crate) struct Reader {
 }
 
 impl Topic {
-    /// Creates the topic unless it exists. Writing to a missing topic could make the brokers create it with their
-    /// default retention.
+    /// Creates the topic unless it exists, or fails if that is not allowed. Writing to a missing topic could make the
+    /// brokers create it with their default retention.
     pub async fn create_if_missing(&self) -> Result<()> {
-        let (admin, TopicSettings { name, replication_factor, config, .. }) = (self.backend.admin(), &self.settings);
+        let admin = self.backend.admin();
+        let TopicSettings { name, replication_factor, config, may_create, .. } = &self.settings;
+
         if admin.describe_topic(name).await?.is_some() {
             return Ok(());
         }
+
+        if !may_create {
+            let reason = "it does not exist, and internal.topics.automatic.creation.enable is false";
+            return Err(BackendError::Rejected(reason.into()));
+        }
+
         let mut config = config.clone();
         config.extend(RETENTION.map(|(setting, value)| (setting.to_owned(), value.to_owned())));
         let topic = NewTopic { name: name.clone(), partitions: 1, replication_factor: *replication_factor, config };

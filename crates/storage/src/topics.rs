@@ -27,6 +27,10 @@ pub const TOPIC_CREATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for enough brokers for the replication factor. The brokers of a new cluster start one at a time.
 const ENOUGH_BROKERS_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long to wait for a topic that the worker may not create. A script may have created it a moment ago, and brokers
+/// learn of a new topic at different times.
+const MANUAL_CREATION_GRACE: Duration = Duration::from_secs(2);
+
 /// Delay between checks for a newly created topic.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -83,6 +87,8 @@ pub struct InternalTopic {
     pub replication_factor: i16,
     /// Topic settings at creation, from `config.storage.*` and so on. A `cleanup.policy` is ignored.
     pub config: BTreeMap<String, String>,
+    /// Whether the topic is created if it is missing.
+    pub may_create: bool,
 }
 
 /// An error from creating or validating an internal topic.
@@ -110,6 +116,17 @@ pub enum TopicError {
         /// The setting that holds the topic's name.
         setting: &'static str,
         found: i32,
+    },
+    /// The topic does not exist, and the worker may not create it.
+    #[error(
+        "topic {name} ({setting}) does not exist, and internal.topics.automatic.creation.enable is false; create \
+         the topic with {requirements}, or set internal.topics.automatic.creation.enable=true"
+    )]
+    CreationDisabled {
+        name: String,
+        /// The setting that holds the topic's name.
+        setting: &'static str,
+        requirements: &'static str,
     },
     /// The topic was created but did not appear in the metadata.
     #[error(
@@ -150,41 +167,80 @@ impl TopicError {
         match self {
             TopicError::Backend { error, .. } => error.is_retriable(),
             TopicError::Absent { .. } => true,
-            TopicError::Policy { .. } | TopicError::Partitions { .. } | TopicError::CreationRejected { .. } => false,
+            TopicError::Policy { .. }
+            | TopicError::Partitions { .. }
+            | TopicError::CreationDisabled { .. }
+            | TopicError::CreationRejected { .. } => false,
         }
     }
 }
 
-/// Creates the topic if it does not exist, and validates it.
+/// Creates the topic if it does not exist and that is allowed, and validates it.
 pub async fn create_or_check(admin: &dyn TopicAdmin, topic: &InternalTopic) -> Result<TopicDescription, TopicError> {
-    let (name, setting) = (topic.name.clone(), topic.purpose.setting());
-    let failed = |error| TopicError::Backend { name: name.clone(), setting, error };
-    if let Some(found) = admin.describe_topic(&topic.name).await.map_err(failed)? {
+    let grace = if topic.may_create { Duration::ZERO } else { MANUAL_CREATION_GRACE };
+    if let Some(found) = describe_within(admin, topic, grace).await? {
         let found = check(topic, found)?;
         ensure_compaction_lag(admin, topic, &found).await;
         return Ok(found);
     }
-    create(admin, &new_topic(topic)).await.map_err(|error| match error {
+
+    if !topic.may_create {
+        return Err(creation_disabled(topic));
+    }
+
+    let setting = topic.purpose.setting();
+    create(admin, &new_topic(topic)).await.map_err(|error| creation_failed(topic, error))?;
+    tracing::info!(topic = %topic.name, setting, "created");
+
+    // Validate the new topic too, because another worker may have created it with different settings.
+    match describe_within(admin, topic, TOPIC_CREATION_TIMEOUT).await? {
+        Some(found) => check(topic, found),
+        None => Err(TopicError::Absent { name: topic.name.clone(), setting }),
+    }
+}
+
+/// Describes the topic, waiting for up to `timeout` if it does not exist.
+async fn describe_within(
+    admin: &dyn TopicAdmin,
+    topic: &InternalTopic,
+    timeout: Duration,
+) -> Result<Option<TopicDescription>, TopicError> {
+    let deadline = Instant::now() + timeout;
+
+    loop {
+        let found = admin.describe_topic(&topic.name).await.map_err(|error| backend_failed(topic, error))?;
+        if found.is_some() || Instant::now() >= deadline {
+            return Ok(found);
+        }
+
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns the error for a missing topic that the worker may not create.
+pub fn creation_disabled(topic: &InternalTopic) -> TopicError {
+    let requirements = match topic.purpose {
+        TopicPurpose::Config => "one partition and cleanup.policy=compact",
+        TopicPurpose::Offset | TopicPurpose::ConnectorOffset | TopicPurpose::Status => "cleanup.policy=compact",
+    };
+
+    TopicError::CreationDisabled { name: topic.name.clone(), setting: topic.purpose.setting(), requirements }
+}
+
+fn creation_failed(topic: &InternalTopic, error: BackendError) -> TopicError {
+    match error {
         BackendError::Rejected(_) | BackendError::TooFewBrokers(_) => TopicError::CreationRejected {
-            name: name.clone(),
-            setting,
+            name: topic.name.clone(),
+            setting: topic.purpose.setting(),
             prefix: topic.purpose.creation_settings_prefix(),
             error,
         },
-        _ => failed(error),
-    })?;
-    tracing::info!(topic = %topic.name, setting, "created");
-    let deadline = Instant::now() + TOPIC_CREATION_TIMEOUT;
-    loop {
-        // Validate the new topic too, because another worker may have created it with different settings.
-        if let Some(found) = admin.describe_topic(&topic.name).await.map_err(failed)? {
-            return check(topic, found);
-        }
-        if Instant::now() >= deadline {
-            return Err(TopicError::Absent { name, setting });
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        _ => backend_failed(topic, error),
     }
+}
+
+fn backend_failed(topic: &InternalTopic, error: BackendError) -> TopicError {
+    TopicError::Backend { name: topic.name.clone(), setting: topic.purpose.setting(), error }
 }
 
 /// Creates the topic, waiting until there are enough brokers for its replicas, as a Java worker does.

@@ -61,9 +61,10 @@ impl From<TopicError> for OpenError {
         match &error {
             TopicError::Backend { error, .. } => OpenError::from_backend(error, text),
             TopicError::Absent { .. } => OpenError::Unavailable(text),
-            TopicError::Policy { .. } | TopicError::Partitions { .. } | TopicError::CreationRejected { .. } => {
-                OpenError::Unusable(text)
-            }
+            TopicError::Policy { .. }
+            | TopicError::Partitions { .. }
+            | TopicError::CreationDisabled { .. }
+            | TopicError::CreationRejected { .. } => OpenError::Unusable(text),
         }
     }
 }
@@ -94,7 +95,11 @@ pub async fn open_stores(deps: &Deps, worker_id: String) -> Result<Stores, OpenE
         if purpose == TopicPurpose::Offset && (deps.offset_file.is_some() || deps.replay.is_some()) {
             continue;
         }
-        create_or_check(&*admin, &internal_topic_spec(purpose, &topic.name, topic)).await?;
+
+        let mut wanted = internal_topic_spec(purpose, &topic.name, config);
+        // A replay keeps its config and status topics in memory, where nobody else could create them.
+        wanted.may_create |= deps.replay.is_some();
+        create_or_check(&*admin, &wanted).await?;
     }
     let checked = started_at.elapsed();
     let unusable = |error: connect_api::ConnectError| OpenError::Unusable(error.to_string());

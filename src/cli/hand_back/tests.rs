@@ -45,7 +45,7 @@ impl TestCluster {
 
     async fn make_topic(&self, purpose: TopicPurpose, name: &str) {
         let (name, config) = (name.to_owned(), Default::default());
-        let topic = InternalTopic { purpose, name, partitions: 1, replication_factor: 1, config };
+        let topic = InternalTopic { purpose, name, partitions: 1, replication_factor: 1, config, may_create: true };
         create_or_check(&*self.backend.admin(), &topic).await.unwrap();
     }
 

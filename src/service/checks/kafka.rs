@@ -7,7 +7,7 @@ use std::time::Duration;
 use connect_backend::{BackendError, NewTopic, TopicAdmin, TopicDescription};
 use connect_config::WorkerConfig;
 use connect_rest_model::{Check, CheckOutcome};
-use connect_storage::topics::{self, COMPACTION_LAG_MS, InternalTopic, TopicPurpose};
+use connect_storage::topics::{self, COMPACTION_LAG_MS, InternalTopic, TopicError, TopicPurpose};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 
@@ -108,7 +108,7 @@ pub async fn internal_topics(admin: &dyn TopicAdmin, config: &WorkerConfig, miss
         (TopicPurpose::Offset, &config.offset_storage),
         (TopicPurpose::Status, &config.status_storage),
     ];
-    let topics = topics.map(|(purpose, topic)| internal_topic_spec(purpose, &topic.name, topic));
+    let topics = topics.map(|(purpose, topic)| internal_topic_spec(purpose, &topic.name, config));
     let findings = join_all(topics.iter().map(|topic| internal_topic(admin, topic, missing).boxed())).await;
     Check::or_ok(INTERNAL_TOPICS, findings.into_iter().flatten())
 }
@@ -122,6 +122,7 @@ async fn internal_topic(admin: &dyn TopicAdmin, topic: &InternalTopic, missing: 
             let remedy = format!("Set {setting} and bootstrap.servers to the values that the cluster's workers use");
             return vec![failure((format!("topic {name} does not exist"), remedy))];
         }
+        Ok(None) if !topic.may_create => return vec![failure(topic_problem(&topics::creation_disabled(topic)))],
         Ok(None) => {
             let replication_setting = setting.replace(".topic", ".replication.factor");
             let problem = creation_problem(admin, &topics::new_topic(topic), &replication_setting).await;
@@ -131,9 +132,7 @@ async fn internal_topic(admin: &dyn TopicAdmin, topic: &InternalTopic, missing: 
     };
     let mut findings = Vec::new();
     if let Err(error) = topics::check(topic, found.clone()) {
-        let text = error.to_string();
-        let (message, remedy) = text.split_once("; ").unwrap_or((text.as_str(), "use a different topic"));
-        findings.push(failure((message.to_owned(), remedy.to_owned())));
+        findings.push(failure(topic_problem(&error)));
     }
     let (problem, may_alter) = rights(admin, name).await;
     findings.extend(problem.map(failure));
@@ -170,6 +169,11 @@ pub async fn history(admin: &dyn TopicAdmin, config: &WorkerConfig) -> Vec<Check
     let name = &config.history.topic;
     let problem = match admin.describe_topic(name).await {
         Ok(Some(_)) => rights(admin, name).await.0,
+        Ok(None) if !config.may_create_internal_topics => {
+            let message =
+                format!("topic {name} does not exist, and internal.topics.automatic.creation.enable is false");
+            Some((message, "Create it with one partition and a long retention.ms, or set history.enable=false".into()))
+        }
         Ok(None) => {
             // The worker falls back on the brokers' default if there are too few for the config topic's replicas.
             let topic = NewTopic { name: name.clone(), partitions: 1, replication_factor: -1, config: BTreeMap::new() };
@@ -219,6 +223,13 @@ async fn creation_problem(admin: &dyn TopicAdmin, topic: &NewTopic, replication_
         _ => NO_ANSWER_REMEDY.into(),
     };
     Some((format!("topic {} does not exist and cannot be created: {error}", topic.name), remedy))
+}
+
+fn topic_problem(error: &TopicError) -> Problem {
+    let text = error.to_string();
+    let (message, remedy) = text.split_once("; ").unwrap_or((&text, "use a different topic"));
+
+    (message.to_owned(), remedy.to_owned())
 }
 
 fn request_problem(topic: &str, error: &BackendError) -> Problem {

@@ -57,6 +57,7 @@ const SETTINGS_BY_TEST: &[(&str, &[&str])] = &[
         ],
     ),
     ("full_memory_budget_ends_files_early", &["object.store.memory.bytes"]),
+    ("worker_names_each_missing_topic_and_creates_none", &["internal.topics.automatic.creation.enable"]),
     ("history_can_be_moved_or_disabled", &["history.enable", "history.topic"]),
     ("required_history_refuses_changes_until_it_is_writable", &["history.required"]),
     ("topic_tracking_and_reset_can_be_disabled", &["topic.tracking.enable"]),

@@ -1,4 +1,4 @@
-//! Lists how each Java client setting (Kafka 4.3) is translated to librdkafka. Security settings are handled in
+//! Lists how each Java client setting (Kafka 4.4) is translated to librdkafka. Security settings are handled in
 //! `security` instead.
 
 use super::ClientKind;
@@ -101,9 +101,17 @@ pub fn rule(kind: ClientKind, name: &str) -> Option<&'static Rule> {
 const COMMON: &[Rule] = &[
     new_rule("bootstrap.servers", Action::Brokers),
     new_rule("bootstrap.controllers", Action::Rejected("clients can only connect to brokers, not to controllers")),
+    new_rule(
+        "bootstrap.resolve.timeout.ms",
+        Action::NoEffect("Kafka Connect ignores this setting too. Clients keep trying to resolve the brokers' names."),
+    ),
     new_rule("client.id", Action::Text),
     new_rule("client.dns.lookup", Action::OneOf(&["use_all_dns_ips", "resolve_canonical_bootstrap_servers_only"])),
     new_rule("enable.metrics.push", Action::Boolean),
+    new_rule(
+        "metadata.cluster.check.enable",
+        Action::NoEffect("librdkafka does not ask brokers to check for misrouted connections."),
+    ),
     new_rule("metadata.recovery.strategy", Action::OneOf(&["none", "rebootstrap"])),
     number_rule("metadata.recovery.rebootstrap.trigger.ms", &["metadata.recovery.rebootstrap.trigger.ms"], 0, INT_MAX),
     number_rule("metadata.max.age.ms", &["metadata.max.age.ms"], METADATA_AGE_MIN_MS, METADATA_AGE_MAX_MS),
@@ -140,6 +148,7 @@ const PRODUCER: &[Rule] = &[
     // Brokers guarantee idempotence for at most five in-flight requests.
     number_rule("max.in.flight.requests.per.connection", &["max.in.flight.requests.per.connection"], 1, 5),
     new_rule("buffer.memory", Action::BufferMemory),
+    new_rule("buffer.memory.allocation.strategy", Action::NoEffect("Memory is always allocated as records arrive.")),
     new_rule(
         "max.block.ms",
         Action::Ignored("a task waits for buffer space without a time limit, and can be stopped while it waits"),
@@ -161,6 +170,8 @@ const PRODUCER: &[Rule] = &[
     new_rule("partitioner.ignore.keys", Action::Fixed(&["false"], "records with a key are always partitioned by key")),
     new_rule("partitioner.adaptive.partitioning.enable", Action::NoEffect(PARTITIONER_NOTE)),
     new_rule("partitioner.availability.timeout.ms", Action::NoEffect(PARTITIONER_NOTE)),
+    new_rule("partitioner.rack.aware", Action::Fixed(&["false"], "records without a key go to partitions in any rack")),
+    new_rule("client.rack", Action::NoEffect(PARTITIONER_NOTE)),
     new_rule("interceptor.classes", Action::Ignored(INTERCEPTORS_NOTE)),
     new_rule("key.serializer", Action::NoEffect(SERIALIZERS_NOTE)),
     new_rule("value.serializer", Action::NoEffect(SERIALIZERS_NOTE)),

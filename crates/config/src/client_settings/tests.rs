@@ -242,7 +242,7 @@ fn login_module_must_match_mechanism() {
     }
 }
 
-/// One setting of a client as Java 4.3 defines it.
+/// One setting of a client as Java 4.4 defines it.
 #[derive(serde::Deserialize)]
 struct RecordedSetting {
     name: String,

@@ -232,6 +232,14 @@ fn define_connector_features(definition: ConfigDef) -> ConfigDef {
         )
         .define(
             key(
+                "internal.topics.automatic.creation.enable",
+                Type::Boolean,
+                "Whether the worker creates internal topics that are missing.",
+            )
+            .default_value(true),
+        )
+        .define(
+            key(
                 "topic.creation.enable",
                 Type::Boolean,
                 "Whether source connectors may create topics with topic.creation settings.",

@@ -71,6 +71,11 @@ pub const TABLE: &[WorkerSetting] = &[
         "status.storage.replication.factor",
         "Any other `status.storage.*` settings are applied to the topic when it is created.",
     ),
+    supported(
+        "internal.topics.automatic.creation.enable",
+        "Applies to the config, offset, status and history topics, and to a connector's own offsets topic. With \
+         `false`, [create them yourself](../guides/deploy.md#creating-the-internal-topics-yourself).",
+    ),
     supported("key.converter", "Configure the converter with `key.converter.*` settings."),
     supported("value.converter", "Configure the converter with `value.converter.*` settings."),
     supported("header.converter", "Configure the converter with `header.converter.*` settings."),

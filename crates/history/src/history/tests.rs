@@ -13,6 +13,7 @@ fn start(cluster: &str) -> Arc<History> {
         name: TOPIC.into(),
         replication_factor: 1,
         config: config(&[("cleanup.policy", "compact"), ("min.insync.replicas", "1")]),
+        may_create: true,
         reader: ClientSettings::new(),
         writer: ClientSettings::new(),
     };

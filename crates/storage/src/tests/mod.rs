@@ -118,7 +118,14 @@ fn create(state: &ClusterState, name: &str) -> std::result::Result<Vec<ConfigRec
 }
 
 fn internal_topic(purpose: TopicPurpose, name: &str, partitions: i32) -> InternalTopic {
-    InternalTopic { purpose, name: name.to_owned(), partitions, replication_factor: 1, config: Default::default() }
+    InternalTopic {
+        purpose,
+        name: name.to_owned(),
+        partitions,
+        replication_factor: 1,
+        config: Default::default(),
+        may_create: true,
+    }
 }
 
 fn log_settings(isolation: Isolation) -> LogSettings {

@@ -1,4 +1,4 @@
-//! Tests that the settings table matches the setting definitions recorded from Kafka 4.3, and that
+//! Tests that the settings table matches the setting definitions recorded from Kafka 4.4, and that
 //! docs/reference/worker-config.md is up to date with the table.
 
 use std::collections::{BTreeMap, BTreeSet};
