@@ -31,6 +31,8 @@ mod masking;
 mod media;
 mod metrics;
 mod offsets;
+#[cfg(test)]
+mod openapi;
 mod origin;
 mod plugins;
 mod responses;

@@ -48,7 +48,6 @@ mod object_restore;
 #[cfg(all(feature = "s3", feature = "azure", feature = "hdfs"))]
 mod object_store;
 mod offset_changes;
-mod openapi;
 mod own_worker;
 mod plugins;
 mod postgres_cdc;

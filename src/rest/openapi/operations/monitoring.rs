@@ -4,7 +4,7 @@ use connect_health::logs::LINES_MAX;
 use connect_rest_model::*;
 use serde_json::json;
 
-use crate::openapi::operation::{Operation, choice, flag, page_size, task_number, text, typed, unsigned};
+use crate::rest::openapi::operation::{Operation, choice, flag, page_size, task_number, text, typed, unsigned};
 
 pub fn health() -> Vec<Operation> {
     let names = json!({"type": "array", "items": text(), "maxItems": 50});

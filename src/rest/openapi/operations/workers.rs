@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use connect_rest_model::*;
 use serde_json::{Value, json};
 
-use crate::openapi::operation::{Body, Operation, choice, flag, text, typed};
+use crate::rest::openapi::operation::{Body, Operation, choice, flag, text, typed};
 
 pub fn worker() -> Vec<Operation> {
     vec![

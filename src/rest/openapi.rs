@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use connect_node::rest::{dry_run_endpoints, endpoints};
+use crate::rest::{dry_run_endpoints, endpoints};
 
 const DOCUMENT: &str = "docs/reference/openapi.json";
 
@@ -22,7 +22,7 @@ fn every_route_is_described_once() {
     let routes: BTreeSet<_> = endpoints().map(|(path, method, _)| format!("{method} {path}")).collect();
     let described: BTreeSet<_> = operations.iter().map(|operation| operation.route.to_owned()).collect();
     let unmatched: Vec<_> = routes.symmetric_difference(&described).collect();
-    assert!(unmatched.is_empty(), "src/rest/routes.rs and tests/it/openapi/operations/ differ in {unmatched:?}");
+    assert!(unmatched.is_empty(), "src/rest/routes.rs and src/rest/openapi/operations/ differ in {unmatched:?}");
     let ids: BTreeSet<_> = operations.iter().map(|operation| operation.id).collect();
     assert_eq!((operations.len(), ids.len()), (routes.len(), routes.len()), "a route or an id is repeated");
 }
@@ -43,8 +43,7 @@ fn document_is_up_to_date() {
     }
     assert!(
         std::env::var_os("CONNECT_NODE_WRITE_DOCS").is_some(),
-        "{DOCUMENT} is out of date; regenerate it with `CONNECT_NODE_WRITE_DOCS=1 cargo test --features failpoints \
-         --test it openapi::`"
+        "{DOCUMENT} is out of date; regenerate it with `CONNECT_NODE_WRITE_DOCS=1 cargo test --lib openapi::`"
     );
     fs::write(path, generated).unwrap();
 }

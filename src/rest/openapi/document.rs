@@ -1,13 +1,13 @@
 //! Assembles the document from the route table and the descriptions of the operations.
 
 use connect_access::Requirement;
-use connect_node::rest::{BODY_BYTES_MAX, BODY_READ_TIMEOUT, endpoints};
 use connect_rest_model::{APPLY_SET_BYTES_MAX, NOTE_BYTES_MAX};
 use serde_json::{Map, Value, json};
 
 use super::operation::{Operation, Request, Response, flag, reference, task_number, text};
 use super::operations;
 use super::schemas::{Direction, Schemas};
+use crate::rest::{BODY_BYTES_MAX, BODY_READ_TIMEOUT, endpoints};
 
 const INTRODUCTION: &str = "\
     The REST API of Kafka Connect, and the endpoints that connect-node adds to it. Any worker accepts any request.\n\n\
@@ -24,7 +24,7 @@ pub fn generate() -> Value {
     for (path, method, requirement) in endpoints() {
         let route = format!("{method} {path}");
         let operation = operations.iter().find(|operation| operation.route == route);
-        let operation = operation.unwrap_or_else(|| panic!("describe {route} in tests/it/openapi/operations/"));
+        let operation = operation.unwrap_or_else(|| panic!("describe {route} in src/rest/openapi/operations/"));
         paths[path][method.to_lowercase()] = operation_object(operation, path, requirement, &mut schemas);
     }
     let tags = operations::TAGS.map(|(name, description, _)| json!({"name": name, "description": description}));

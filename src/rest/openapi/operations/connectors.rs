@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use connect_rest_model::*;
 use serde_json::{Value, json};
 
-use crate::openapi::operation::{Body, Operation, flag, reference, text, typed};
+use crate::rest::openapi::operation::{Body, Operation, flag, reference, text, typed};
 
 const PRECONDITION_FAILED: &str = "The condition in the headers is not met. Nothing was changed.";
 const NO_TASK: &str = "The connector or the task does not exist.";

@@ -1,10 +1,10 @@
 //! Describes the endpoints that deal with records: the tap, dead letters and topics.
 
-use connect_node::service::{PAGE_RECORDS_MAX, TOPIC_RECORDS_MAX};
 use connect_rest_model::*;
 use serde_json::json;
 
-use crate::openapi::operation::{Operation, choice, flag, page_size, task_number, text, typed, unsigned};
+use crate::rest::openapi::operation::{Operation, choice, flag, page_size, task_number, text, typed, unsigned};
+use crate::service::{PAGE_RECORDS_MAX, TOPIC_RECORDS_MAX};
 
 const NO_QUEUE: &str = "The connector does not exist, or has no dead letter queue.";
 const NO_REPLAY: &str = "The connector does not exist, has no dead letter queue, or has had no replay.";
