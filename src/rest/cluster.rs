@@ -62,3 +62,6 @@ pub(super) async fn checks(call: ApiCall) -> ApiResult {
 pub(super) async fn evict(call: ApiCall) -> ApiResult {
     ok(&call.service().evict(call.name().into()).await?)
 }
+
+#[cfg(test)]
+pub(super) mod openapi;

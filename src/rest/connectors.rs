@@ -272,3 +272,6 @@ pub(super) async fn restart(call: ApiCall) -> ApiResult {
     mask.mask_status(&mut status);
     Ok(json(StatusCode::ACCEPTED, &status))
 }
+
+#[cfg(test)]
+pub(super) mod openapi;

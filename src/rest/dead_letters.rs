@@ -113,3 +113,6 @@ pub(super) async fn isolate_failure(call: ApiCall) -> ApiResult {
     let message = format!("The failed tasks of connector {} restart and write their records one by one", call.name());
     Ok(json(StatusCode::ACCEPTED, &MessageResponse { message }))
 }
+
+#[cfg(test)]
+pub(super) mod openapi;

@@ -60,3 +60,6 @@ fn parameter<T: FromStr>(query: &Query, name: &str, expected: &str) -> Result<Op
     let value = query.all(name).next().filter(|value| !value.is_empty());
     value.map(|value| value.parse().map_err(|_| invalid(value))).transpose()
 }
+
+#[cfg(test)]
+pub(super) mod openapi;

@@ -106,6 +106,9 @@ fn parse_rollback(body: &[u8]) -> Result<RollbackRequest, ApiError> {
 }
 
 #[cfg(test)]
+pub(super) mod openapi;
+
+#[cfg(test)]
 mod tests {
     use warp::http::HeaderValue;
 

@@ -27,3 +27,6 @@ pub(super) async fn set(call: ApiCall) -> ApiResult {
     }
     ok(&call.service().set_logger_level(call.name().into(), level).await?)
 }
+
+#[cfg(test)]
+pub(super) mod openapi;

@@ -93,6 +93,9 @@ fn accepts_gzip(headers: &HeaderMap) -> bool {
 }
 
 #[cfg(test)]
+pub(super) mod openapi;
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -97,3 +97,6 @@ pub(super) async fn delete_savepoint(call: ApiCall) -> ApiResult {
     call.service().delete_savepoint(call.name().into(), name).await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }
+
+#[cfg(test)]
+pub(super) mod openapi;

@@ -1,10 +1,11 @@
 //! Generates the OpenAPI document, and checks that the committed copy, which the worker embeds, is up to date.
 //!
 //! The route table supplies the paths, methods, roles and dry runs, and the types of `connect_rest_model` supply the
-//! bodies. `operations` describes the rest. `tests/openapi/run` checks the document against a running worker.
+//! bodies. Each handler module describes the rest in its own `openapi` module, and `operations` collects these. All of
+//! this is compiled only for tests. `tests/openapi/run` checks the document against a running worker.
 
 mod document;
-mod operation;
+pub(super) mod operation;
 mod operations;
 mod schemas;
 
@@ -22,7 +23,7 @@ fn every_route_is_described_once() {
     let routes: BTreeSet<_> = endpoints().map(|(path, method, _)| format!("{method} {path}")).collect();
     let described: BTreeSet<_> = operations.iter().map(|operation| operation.route.to_owned()).collect();
     let unmatched: Vec<_> = routes.symmetric_difference(&described).collect();
-    assert!(unmatched.is_empty(), "src/rest/routes.rs and src/rest/openapi/operations/ differ in {unmatched:?}");
+    assert!(unmatched.is_empty(), "the route table and the descriptions differ in {unmatched:?}");
     let ids: BTreeSet<_> = operations.iter().map(|operation| operation.id).collect();
     assert_eq!((operations.len(), ids.len()), (routes.len(), routes.len()), "a route or an id is repeated");
 }

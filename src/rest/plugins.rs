@@ -123,6 +123,9 @@ pub(super) fn validation_warning(warning: ConfigWarning) -> ValidationWarning {
 }
 
 #[cfg(test)]
+pub(super) mod openapi;
+
+#[cfg(test)]
 mod tests {
     use connect_api::ConnectError;
 

@@ -52,3 +52,6 @@ pub(super) async fn health(call: ApiCall) -> ApiResult {
 pub(super) async fn openapi(_: ApiCall) -> ApiResult {
     Ok(with_body(StatusCode::OK, JSON, Bytes::from_static(OPENAPI_DOCUMENT)))
 }
+
+#[cfg(test)]
+pub(super) mod openapi;

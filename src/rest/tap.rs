@@ -92,3 +92,6 @@ fn parse_trial(body: &[u8]) -> Result<Trial, ApiError> {
     };
     Ok(Trial { config, source })
 }
+
+#[cfg(test)]
+pub(super) mod openapi;

@@ -36,3 +36,6 @@ fn parse_task_id(call: &ApiCall) -> Result<u32, ApiError> {
         .and_then(|task| u32::try_from(task).ok())
         .ok_or_else(|| ApiError::not_found(format!("the connector {:?} has no task {text:?}", call.name())))
 }
+
+#[cfg(test)]
+pub(super) mod openapi;

@@ -79,3 +79,6 @@ pub(super) async fn produce(call: ApiCall) -> ApiResult {
     call.records()?.produce(call.name().into(), request).await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }
+
+#[cfg(test)]
+pub(super) mod openapi;

@@ -28,3 +28,6 @@ pub(super) async fn get(call: ApiCall) -> ApiResult {
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
 }
+
+#[cfg(test)]
+pub(super) mod openapi;

@@ -5,7 +5,7 @@ use connect_rest_model::{APPLY_SET_BYTES_MAX, NOTE_BYTES_MAX};
 use serde_json::{Map, Value, json};
 
 use super::operation::{Operation, Request, Response, flag, reference, task_number, text};
-use super::operations;
+use super::operations::{self, TAGS};
 use super::schemas::{Direction, Schemas};
 use crate::rest::{BODY_BYTES_MAX, BODY_READ_TIMEOUT, endpoints};
 
@@ -20,14 +20,18 @@ const INTRODUCTION: &str = "\
     supports HEAD, and OPTIONS lists the methods of a path.";
 
 pub fn generate() -> Value {
-    let (operations, mut schemas, mut paths) = (operations::all(), Schemas::new(), json!({}));
+    let operations = operations::all();
+    let mut schemas = Schemas::new();
+    let mut paths = json!({});
+
     for (path, method, requirement) in endpoints() {
         let route = format!("{method} {path}");
         let operation = operations.iter().find(|operation| operation.route == route);
-        let operation = operation.unwrap_or_else(|| panic!("describe {route} in src/rest/openapi/operations/"));
+        let operation = operation.unwrap_or_else(|| panic!("describe {route} in the openapi module of its handler"));
         paths[path][method.to_lowercase()] = operation_object(operation, path, requirement, &mut schemas);
     }
-    let tags = operations::TAGS.map(|(name, description, _)| json!({"name": name, "description": description}));
+
+    let tags: Vec<_> = TAGS.iter().map(|tag| json!({"name": tag.name, "description": tag.description})).collect();
     json!({
         "openapi": "3.1.0",
         "info": {

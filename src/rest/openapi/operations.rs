@@ -1,39 +1,88 @@
-//! Describes every endpoint in the route table.
-
-mod connectors;
-mod monitoring;
-mod records;
-mod workers;
+//! Collects the descriptions of the operations from the handler modules, and groups them by resource.
 
 use super::operation::Operation;
+use crate::rest::{cluster, connectors, dead_letters, health, history, loggers, metrics};
+use crate::rest::{offsets, plugins, root, tap, tasks, topics, whoami};
 
-/// The name of a tag, its description and its operations.
-type Tag = (&'static str, &'static str, fn() -> Vec<Operation>);
+/// A group of operations on one kind of resource.
+pub struct Tag {
+    pub name: &'static str,
+    pub description: &'static str,
+    /// The functions that describe the operations.
+    sources: &'static [fn() -> Vec<Operation>],
+}
 
-pub const TAGS: [Tag; 14] = [
-    ("Connectors", "Create, read, change and delete connectors.", connectors::configuration),
-    ("Lifecycle", "Read the status of connectors and tasks, and pause, stop or restart them.", connectors::lifecycle),
-    ("Offsets", "Read and change the offsets from which connectors resume.", connectors::offsets),
-    ("Savepoints", "Save and restore a connector's offsets.", connectors::savepoints),
-    ("Plugins", "List the installed plugins, and validate configurations.", connectors::plugins),
-    ("Health", "The health, rates and logs of connectors, gathered from all workers.", monitoring::health),
-    ("History", "Who changed what, and rollbacks.", monitoring::history),
-    ("Tap", "Records before and after each converter and transformation.", records::tap),
-    ("Dead letters", "Inspect and replay a connector's dead letter queue.", records::dead_letters),
-    ("Topics", "Manage, read and write Kafka topics.", records::topics),
-    ("Worker", "The responding worker.", workers::worker),
-    ("Loggers", "Change log levels at runtime. With `admin.listeners`, only those serve these.", workers::loggers),
-    ("Cluster", "The workers in the group.", workers::cluster),
-    ("Internal", "The endpoints that workers call on each other.", workers::internal),
+impl Tag {
+    pub fn operations(&self) -> Vec<Operation> {
+        let mut operations: Vec<Operation> = self.sources.iter().flat_map(|describe| describe()).collect();
+        for operation in &mut operations {
+            operation.tag = self.name;
+        }
+        operations
+    }
+}
+
+pub const TAGS: &[Tag] = &[
+    Tag {
+        name: "Connectors",
+        description: "Create, read, change and delete connectors.",
+        sources: &[connectors::openapi::configuration],
+    },
+    Tag {
+        name: "Lifecycle",
+        description: "Read the status of connectors and tasks, and pause, stop or restart them.",
+        sources: &[connectors::openapi::lifecycle, tasks::openapi::tasks, dead_letters::openapi::failure_isolation],
+    },
+    Tag {
+        name: "Offsets",
+        description: "Read and change the offsets from which connectors resume.",
+        sources: &[offsets::openapi::offsets, dead_letters::openapi::offset_lookup],
+    },
+    Tag {
+        name: "Savepoints",
+        description: "Save and restore a connector's offsets.",
+        sources: &[offsets::openapi::savepoints],
+    },
+    Tag {
+        name: "Plugins",
+        description: "List the installed plugins, and validate configurations.",
+        sources: &[plugins::openapi::plugins, connectors::openapi::check],
+    },
+    Tag {
+        name: "Health",
+        description: "The health, rates and logs of connectors, gathered from all workers.",
+        sources: &[health::openapi::health],
+    },
+    Tag { name: "History", description: "Who changed what, and rollbacks.", sources: &[history::openapi::history] },
+    Tag {
+        name: "Tap",
+        description: "Records before and after each converter and transformation.",
+        sources: &[tap::openapi::tap],
+    },
+    Tag {
+        name: "Dead letters",
+        description: "Inspect and replay a connector's dead letter queue.",
+        sources: &[dead_letters::openapi::dead_letters],
+    },
+    Tag { name: "Topics", description: "Manage, read and write Kafka topics.", sources: &[topics::openapi::topics] },
+    Tag {
+        name: "Worker",
+        description: "The responding worker.",
+        sources: &[root::openapi::worker, metrics::openapi::metrics, whoami::openapi::whoami],
+    },
+    Tag {
+        name: "Loggers",
+        description: "Change log levels at runtime. With `admin.listeners`, only those serve these.",
+        sources: &[loggers::openapi::loggers],
+    },
+    Tag { name: "Cluster", description: "The workers in the group.", sources: &[cluster::openapi::cluster] },
+    Tag {
+        name: "Internal",
+        description: "The endpoints that workers call on each other.",
+        sources: &[cluster::openapi::internal],
+    },
 ];
 
 pub fn all() -> Vec<Operation> {
-    let mut all = Vec::new();
-    for (tag, _, operations) in TAGS {
-        for mut operation in operations() {
-            operation.tag = tag;
-            all.push(operation);
-        }
-    }
-    all
+    TAGS.iter().flat_map(Tag::operations).collect()
 }

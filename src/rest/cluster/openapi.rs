@@ -1,57 +1,9 @@
-//! Describes the endpoints for the responding worker and for the group of workers.
-
-use std::collections::BTreeMap;
+//! Describes the endpoints for the group of workers, and those that workers call on each other.
 
 use connect_rest_model::*;
 use serde_json::{Value, json};
 
-use crate::rest::openapi::operation::{Body, Operation, choice, flag, text, typed};
-
-pub fn worker() -> Vec<Operation> {
-    vec![
-        Operation::new("GET /", "serverInfo", "Get the API version and the Kafka cluster id")
-            .returns(200, typed::<ServerInfo>(), "`version` is the Kafka Connect API version.")
-            .headers(&["Server"]),
-        Operation::new("GET /health", "healthCheck", "Check whether the worker is ready")
-            .returns(200, typed::<HealthResponse>(), "The worker is healthy.")
-            .returns(500, typed::<HealthResponse>(), "The worker is unhealthy.")
-            .returns(503, typed::<HealthResponse>(), "The worker is starting, or cannot reach Kafka.")
-            .fails(503, "The body is an error if the worker has too many connections, or cannot check a token."),
-        Operation::new("GET /metrics", "getMetrics", "Get the worker's metrics")
-            .details("Covers the connectors that the caller may monitor. Supports `Accept-Encoding: gzip`.")
-            .returns(200, Body::Other("text/plain"), "The metrics in the Prometheus text format."),
-        Operation::new("GET /openapi.json", "getOpenApiDocument", "Get this document").returns(
-            200,
-            Body::Literal(json!({"type": "object"})),
-            "The OpenAPI document.",
-        ),
-        Operation::new("GET /whoami", "whoAmI", "Get the caller's name and roles").returns(
-            200,
-            typed::<WhoAmI>(),
-            "The caller, and the ways to sign in.",
-        ),
-    ]
-}
-
-pub fn loggers() -> Vec<Operation> {
-    vec![
-        Operation::new("GET /admin/loggers", "listLoggers", "List the loggers").returns(
-            200,
-            typed::<BTreeMap<String, LoggerInfo>>(),
-            "The built-in loggers, and those that were set.",
-        ),
-        Operation::new("GET /admin/loggers/{logger}", "getLogger", "Get the level of a logger")
-            .returns(200, typed::<LoggerInfo>(), "The level.")
-            .fails(404, "The logger is not built in, and its level was never set."),
-        Operation::new("PUT /admin/loggers/{logger}", "setLevel", "Set the level of a logger and its descendants")
-            .details("The levels are `OFF`, `FATAL`, `ERROR`, `WARN`, `INFO`, `DEBUG`, `TRACE` and `ALL`.")
-            .query("scope", choice(&["worker", "cluster"]), "Whether to set the level here or on all running workers.")
-            .body(typed::<SetLoggerLevelRequest>(), json!({"level": "WARN"}))
-            .returns(200, typed::<Vec<String>>(), "The loggers whose level changed.")
-            .empty(204, "With `scope=cluster`: the workers apply the level asynchronously.")
-            .fails(404, "The level does not exist. Kafka Connect uses this status too."),
-    ]
-}
+use crate::rest::openapi::operation::{Body, Operation, flag, text, typed};
 
 pub fn cluster() -> Vec<Operation> {
     vec![
