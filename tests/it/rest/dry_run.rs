@@ -1,19 +1,16 @@
 //! Tests that a request with `?dryRun=true` never changes anything.
 
+use connect_node::rest::endpoints;
 use serde_json::{Value, json};
 
 use super::support::server;
 use crate::support::node::Setup;
 
-/// Returns every write route listed in the manual. A unit test keeps that list in sync with the route table.
+/// Returns the method and an example path of every write route.
 pub(super) fn write_routes() -> Vec<(&'static str, String)> {
-    let rows = include_str!("../../../docs/reference/rest-api.md").lines().filter_map(|line| {
-        let mut cells = line.strip_prefix("| `/")?.split(" | ");
-        Some((cells.next()?.trim_end_matches('`'), cells.next()?))
-    });
-    let routes: Vec<_> = rows
-        .filter(|(_, method)| *method != "GET")
-        .map(|(path, method)| (method, format!("/{}", path.replace("{task}", "0").replace(['{', '}'], ""))))
+    let routes: Vec<_> = endpoints()
+        .filter(|(_, method, _)| *method != "GET")
+        .map(|(path, method, _)| (method, path.replace("{task}", "0").replace(['{', '}'], "")))
         .collect();
     assert!(routes.len() > 15, "{routes:?}");
     routes
