@@ -1,10 +1,11 @@
-//! Generates the OpenAPI document, and checks that the committed copy, which the worker embeds, is up to date.
+//! Generates the OpenAPI document and the manual's list of endpoints, and checks that the committed copies are current.
 //!
 //! The route table supplies the paths, methods, roles and dry runs, and the types of `connect_rest_model` supply the
 //! bodies. Each handler module describes the rest in its own `openapi` module, and `operations` collects these. All of
 //! this is compiled only for tests. `tests/openapi/run` checks the document against a running worker.
 
 mod document;
+mod endpoints_page;
 pub(super) mod operation;
 mod operations;
 mod schemas;
@@ -13,9 +14,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use crate::rest::{dry_run_endpoints, endpoints};
-
-const DOCUMENT: &str = "docs/reference/openapi.json";
+use super::routes::{dry_run_endpoints, endpoints};
 
 #[test]
 fn every_route_is_described_once() {
@@ -37,14 +36,23 @@ fn every_dry_run_is_described() {
 
 #[test]
 fn document_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(DOCUMENT);
-    let generated = format!("{:#}\n", document::generate());
-    if fs::read_to_string(&path).unwrap() == generated {
+    assert_up_to_date("docs/reference/openapi.json", &format!("{:#}\n", document::generate()));
+}
+
+#[test]
+fn endpoints_page_is_up_to_date() {
+    assert_up_to_date("docs/reference/endpoints.md", &endpoints_page::generate());
+}
+
+/// Compares a file with its generated content, or updates it if `CONNECT_NODE_WRITE_DOCS` is set.
+fn assert_up_to_date(file: &str, generated: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+    // Writing an unchanged document would make Cargo rebuild the worker, which embeds it.
+    if fs::read_to_string(&path).is_ok_and(|committed| committed == generated) {
         return;
     }
-    assert!(
-        std::env::var_os("CONNECT_NODE_WRITE_DOCS").is_some(),
-        "{DOCUMENT} is out of date; regenerate it with `CONNECT_NODE_WRITE_DOCS=1 cargo test --lib openapi::`"
-    );
+
+    let may_write = std::env::var_os("CONNECT_NODE_WRITE_DOCS").is_some();
+    assert!(may_write, "{file} is out of date; regenerate it with `bin/regenerate api`");
     fs::write(path, generated).unwrap();
 }

@@ -19,7 +19,7 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The value of the `Server` header.
 const SERVER: &str = concat!("connect-node/", env!("CARGO_PKG_VERSION"));
 
-/// The OpenAPI document. `src/rest/openapi.rs` generates it, so that the worker does not need a schema generator.
+/// The OpenAPI document. A test in `rest::openapi` generates it, so that the worker needs no schema generator.
 const OPENAPI_DOCUMENT: &[u8] = include_bytes!("../../docs/reference/openapi.json");
 
 /// Returns the API version, the commit and the Kafka cluster id. Some tools reject fields that Java's response lacks,

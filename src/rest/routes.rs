@@ -219,7 +219,8 @@ pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static str, Requirem
 }
 
 /// Lists the path and method of every endpoint that supports `?dryRun=true`.
-pub fn dry_run_endpoints() -> impl Iterator<Item = (&'static str, &'static str)> {
+#[cfg(test)]
+pub(super) fn dry_run_endpoints() -> impl Iterator<Item = (&'static str, &'static str)> {
     ROUTES.iter().flat_map(|route| {
         let writes = route.endpoints.iter().filter(|(.., it)| matches!(it, Handler::Write { dry_run: Some(_), .. }));
         writes.map(|(method, ..)| (route.path, method.as_str()))
@@ -515,18 +516,6 @@ mod tests {
             assert!(error.status == StatusCode::NOT_FOUND && error.message.ends_with(end), "{}", error.message);
         }
         assert_eq!(status(Method::GET, "/connectors/orders%2F2024/config"), Ok(vec!["orders/2024".to_owned()]));
-    }
-
-    #[test]
-    fn manual_lists_every_endpoint() {
-        let rows = include_str!("../../docs/reference/rest-api.md").lines().filter_map(|line| {
-            let mut cells = line.strip_prefix("| `/")?.split(" | ");
-            Some(format!("/{} {}", cells.next()?.trim_end_matches('`'), cells.next()?))
-        });
-        let routes = ROUTES
-            .iter()
-            .flat_map(|route| route.endpoints.iter().map(move |(method, ..)| format!("{} {method}", route.path)));
-        assert_eq!(rows.collect::<Vec<_>>(), routes.collect::<Vec<_>>());
     }
 
     #[test]
