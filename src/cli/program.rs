@@ -1,6 +1,8 @@
 //! Provides the program's entry point, which parses the command line and dispatches to the subcommands. It is used by
 //! `main` and by programs with their own plugins.
 
+mod help;
+
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -165,8 +167,11 @@ impl Program {
         open_files::raise_limit();
         enable_java_config_providers();
         allocator::keep_memory_between_batches();
+
         let command = Arguments::command().name(self.name).version(self.version);
-        let arguments = Arguments::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit());
+        let matches = help::with_grouped_subcommands(command).get_matches();
+        let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+
         let name = self.name;
         match self.execute(arguments.command) {
             Ok(()) => ExitCode::SUCCESS,
