@@ -1,0 +1,35 @@
+//! Describes the endpoints for the health, rates and logs of connectors.
+
+use connect_health::logs::LINES_MAX;
+use connect_rest_model::*;
+use serde_json::json;
+
+use crate::rest::openapi::operation::{Operation, choice, flag, page_size, task_number, text, typed, unsigned};
+
+pub fn health() -> Vec<Operation> {
+    let names = json!({"type": "array", "items": text(), "maxItems": 50});
+    vec![
+        Operation::new("GET /overview", "getOverview", "Get the health of all connectors and workers")
+            .details("Covers the connectors that the caller may view. Workers that do not respond are in `missing`.")
+            .query("since", text(), "The `cursor` of an earlier response, to get only the rows that have changed.")
+            .query("connectors", flag(true), "Whether to return the rows.")
+            .returns(200, typed::<Overview>(), "The workers, the problems by cause, and one row per connector."),
+        Operation::new("GET /overview/series", "getClusterSeries", "Get the total rates of the last 30 minutes")
+            .query("connector", names, "The connectors whose own rates to add. Unknown names are ignored.")
+            .returns(200, typed::<ClusterSeries>(), "The rates."),
+        Operation::new("GET /connectors/{connector}/health", "getConnectorHealth", "Get the health of a connector")
+            .returns(200, typed::<ConnectorHealth>(), "The health, tasks, pipeline and errors.")
+            .needs_connector(),
+        Operation::new("GET /connectors/{connector}/series", "getConnectorSeries", "Get a connector's rates and lag")
+            .returns(200, typed::<ConnectorSeries>(), "The last 30 minutes.")
+            .needs_connector(),
+        Operation::new("GET /connectors/{connector}/logs", "getConnectorLogs", "Get a connector's recent log lines")
+            .query("cursor", text(), "The `cursor` of an earlier response. Without it, the newest lines are returned.")
+            .query("limit", page_size(200, LINES_MAX), "The maximum number of lines.")
+            .query("level", choice(&["trace", "debug", "info", "warn", "error"]), "The least severe level to return.")
+            .query("task", task_number(), "Return only the lines of this task.")
+            .query("wait", unsigned(), "The milliseconds to wait if there are no lines. The request ends within 10 s.")
+            .returns(200, typed::<ConnectorLogs>(), "The lines of all workers, ordered by time.")
+            .needs_connector(),
+    ]
+}
