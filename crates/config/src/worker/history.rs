@@ -21,14 +21,27 @@ pub struct HistoryConfig {
 pub(super) fn define(definition: ConfigDef) -> ConfigDef {
     let key = |name, setting_type, documentation| ConfigKey::new(name, setting_type, Importance::Low, documentation);
     definition
-        .define(key(ENABLE, Type::Boolean, "Whether the worker keeps the history of connectors.").default_value(true))
+        .define(
+            key(
+                ENABLE,
+                Type::Boolean,
+                "Whether the worker keeps the history of connectors. With `false`, it neither creates, writes nor \
+                 reads the history topic. It still numbers versions, and shows who wrote the current one.",
+            )
+            .default_value(true),
+        )
         .define(
             key(REQUIRED, Type::Boolean, "Whether changes are rejected while the history topic cannot be written.")
                 .default_value(false),
         )
         .define(
-            key(TOPIC, Type::String, "The history topic. By default, the name of the config topic plus `-history`.")
-                .optional(),
+            key(
+                TOPIC,
+                Type::String,
+                "The history topic, which must be the same on all workers of a group. By default, the name of the \
+                 config topic plus `-history`.",
+            )
+            .optional(),
         )
 }
 
