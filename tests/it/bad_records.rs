@@ -473,9 +473,9 @@ async fn documentation_matches_bad_record_outcomes() {
     fixture.node.stop().await;
     // In-memory clusters are kept until the process exits, so free the memory for other tests.
     fixture.setup.backend().admin().delete_topic(&fixture.large_input.topic).await.unwrap();
-    assert_generated("docs/guides/error-handling.md", "bad-records", &table::outcomes(&rows));
+    assert_generated("docs/reference/error-handling.md", "bad-records", &table::outcomes(&rows));
     assert_generated("docs/internals/test-matrices.md", "bad-record-diagnostics", &table::diagnostics(&rows));
-    assert_generated("docs/guides/error-handling.md", "bad-record-headers", &headers);
+    assert_generated("docs/reference/error-handling.md", "bad-record-headers", &headers);
 }
 
 /// The worker must create the topic itself. Brokers may have automatic topic creation disabled, and if it is enabled

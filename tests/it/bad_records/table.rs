@@ -1,5 +1,5 @@
-//! Renders the observed outcome of a bad record into the tables of docs/guides/error-handling.md. The functions here
-//! are pure, and their output does not depend on the number of records.
+//! Renders the observed outcome of a bad record into the tables of docs/reference/error-handling.md. The functions
+//! here are pure, and their output does not depend on the number of records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
