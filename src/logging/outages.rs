@@ -20,7 +20,7 @@ use tracing_subscriber::registry::LookupSpan;
 
 pub(super) const KAFKA_CLIENT_TARGET: &str = "librdkafka";
 
-/// Substrings of the messages for a connection that failed, was lost or timed out (librdkafka 2.12.1).
+/// Substrings of the messages for a connection that failed, was lost or timed out (librdkafka 2.16.0).
 const CONNECTION_ERROR_PATTERNS: [&str; 9] = [
     "Connect to ",
     "Connection setup timed out",

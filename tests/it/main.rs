@@ -49,6 +49,7 @@ mod object_restore;
 #[cfg(all(feature = "s3", feature = "azure", feature = "hdfs"))]
 mod object_store;
 mod offset_changes;
+mod old_message_format;
 mod own_worker;
 mod plugins;
 mod postgres_cdc;

@@ -56,7 +56,7 @@ fn assert_no_problems(problems: &[String]) {
     assert!(problems.is_empty(), "{} problems:\n{}", problems.len(), problems.join("\n"));
 }
 
-/// librdkafka 2.12.1 can crash in these functions while it looks up partition leaders.
+/// librdkafka 2.16.0 can crash in these functions while it looks up partition leaders.
 #[test]
 fn crashing_librdkafka_functions_are_not_used() {
     let mut problems = Vec::new();
@@ -64,7 +64,7 @@ fn crashing_librdkafka_functions_are_not_used() {
         for (number, line) in file.lines().filter(|(_, line)| !line.trim_start().starts_with("//")) {
             let mut words = line.split(|c: char| !c.is_alphanumeric() && c != '_');
             if let Some(name) = words.find(|word| matches!(*word, "rd_kafka_ListOffsets" | "rd_kafka_DeleteRecords")) {
-                problems.push(format!("{}:{number}: {name} can crash in librdkafka 2.12.1", file.path));
+                problems.push(format!("{}:{number}: {name} can crash in librdkafka 2.16.0", file.path));
             }
         }
     }

@@ -32,7 +32,7 @@ const CONNECTION_FAILURE_PHRASES: [&str; 3] = ["Connect to ", "Failed to resolve
 
 /// Adds a troubleshooting hint to a librdkafka connection error that has none.
 ///
-/// A broker that is contacted with the wrong security protocol just closes the connection. (librdkafka 2.12.1 has a
+/// A broker that is contacted with the wrong security protocol just closes the connection. (librdkafka 2.16.0 has a
 /// hint for this case but no longer detects it.) A server that is not a broker sends a response, and librdkafka
 /// misreads its first bytes as a length.
 fn with_hint(connection_error: &str, bootstrap_servers: &str) -> String {

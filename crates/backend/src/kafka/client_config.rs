@@ -319,13 +319,13 @@ fn isolation_setting(isolation: Isolation) -> [(&'static str, &'static str); 1] 
     [("isolation.level", level)]
 }
 
-/// Enforced settings that make the admin client connect to all brokers. With sparse connections, librdkafka 2.12.1
+/// Enforced settings that make the admin client connect to all brokers. With sparse connections, librdkafka 2.16.0
 /// skips the reconnect backoff on every broker state change while a request is waiting, which causes 1,400 attempts per
 /// second while the brokers are down. Closed connections are logged, because they are the only symptom of a listener
 /// that uses a different protocol.
 const ADMIN_ENFORCED: [(&str, &str); 2] = [("log.connection.close", "true"), ("enable.sparse.connections", "false")];
 
-/// Returns the settings for the admin client, which is a consumer with a group ID. Without a group, librdkafka 2.12.1
+/// Returns the settings for the admin client, which is a consumer with a group ID. Without a group, librdkafka 2.16.0
 /// dereferences a null pointer when a committed-offset request reaches a broker that is not (or not yet) the
 /// coordinator. The isolation level determines which end offsets the client returns.
 pub(super) fn admin(settings: &ClientSettings, isolation: Isolation) -> ClientSettings {

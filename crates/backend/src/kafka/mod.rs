@@ -18,17 +18,16 @@
 //! * Batching dominates performance. One call per batch moves five times as many records as one call per record, and a
 //!   future per produced record costs most of the throughput (`bench/backends`). The traits therefore work on batches
 //!   and acknowledge records by sequence number.
-//! * Two functions in version 2.12.1 have a use-after-free bug and must not be called. `native::offsets` lists them and
+//! * Two functions in version 2.16.0 have a use-after-free bug and must not be called. `native::offsets` lists them and
 //!   describes the alternative.
 //!
 //! # Build
 //!
 //! The features `ssl`, `zstd`, `libz-static` and `tokio` provide TLS, PLAIN, SCRAM, OAUTHBEARER with caller-supplied
 //! tokens, and gzip, snappy, lz4 and zstd compression. The `kerberos` feature adds GSSAPI and libsasl2. The
-//! `cmake-build` feature is off, because version 2.12.1 would then need curl's headers. The build uses the library's
-//! `configure` script instead, which does not need cmake. A fresh Debian 12 needs `gcc`, `g++` (required only by
-//! `configure`), `make`, `pkg-config` and `libssl-dev`. The binary links dynamically to libssl 3, libcrypto 3 and libc,
-//! and statically to zlib, zstd and lz4.
+//! `cmake-build` feature is off, so that the build uses the library's `configure` script and does not need cmake.
+//! A fresh Debian 12 needs `gcc`, `g++` (required only by `configure`), `make`, `pkg-config` and `libssl-dev`. The
+//! binary links dynamically to libssl 3, libcrypto 3 and libc, and statically to zlib, zstd and lz4.
 
 mod admin;
 mod attachments;

@@ -5,7 +5,7 @@
 //! another consumer in the pool, unless both are at the same position and can use a `shared_fetch`. The pool therefore
 //! has one consumer if no readers overlap, and two or three if all readers keep up with the same topic.
 //!
-//! Sharing relies on these behaviours of librdkafka 2.12.1:
+//! Sharing relies on these behaviours of librdkafka 2.16.0:
 //!
 //! * librdkafka keeps a version number for each partition, and increments it before a call that removes the partition
 //!   returns. Records prefetched under an older version are dropped when polled, even from another reader's queue.

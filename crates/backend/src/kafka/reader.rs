@@ -377,8 +377,8 @@ impl RecordReader for KafkaReader {
 
     fn resume(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         self.check_assigned(partitions)?;
-        // Reassign the partitions at explicit offsets. librdkafka (up to 2.13.1) skips one record when it resumes a
-        // partition that was paused at the end of its log.
+        // Reassign the partitions at explicit offsets. librdkafka would resume after the last message that was polled,
+        // but a truncation check discards messages.
         let paused = |partition: &&TopicPartition| {
             self.assigned.get(*partition).is_some_and(|state| state.paused && !state.failed)
         };

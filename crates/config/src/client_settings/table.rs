@@ -60,7 +60,7 @@ const fn number_rule(java: &'static str, names: &'static [&'static str], min: i6
 }
 
 const INT_MAX: i64 = i32::MAX as i64;
-/// The maximum metadata age. librdkafka 2.12.1 stores it as 32-bit microseconds, so one hour overflows and the client
+/// The maximum metadata age. librdkafka 2.16.0 stores it as 32-bit microseconds, so one hour overflows and the client
 /// immediately discards every partition leader.
 const METADATA_AGE_MAX_MS: i64 = INT_MAX / 1000;
 /// The minimum delay between requests or connection attempts. Java allows 0, which would make the client busy-loop.

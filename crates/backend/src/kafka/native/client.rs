@@ -159,8 +159,8 @@ extern "C" fn log(client: *const rd::rd_kafka_t, level: c_int, facility: *const 
         _ if RECOVERABLE_ERRORS.iter().any(|phrase| line.contains(phrase)) => {
             tracing::debug!(target: "librdkafka", "{facility}: {line}")
         }
-        // Logged on every connection attempt, many times per second. The cause is logged once in a separate line, and
-        // callers that wait for a response report it too.
+        // Every client repeats this each second. The cause is logged once in a separate line, and callers that wait for
+        // a response report it too.
         _ if line.ends_with(ALL_BROKERS_DOWN_SUFFIX) => tracing::debug!(target: "librdkafka", "{facility}: {line}"),
         0..=3 => tracing::error!(target: "librdkafka", "{facility}: {line}"),
         4 => tracing::warn!(target: "librdkafka", "{facility}: {line}"),
@@ -361,7 +361,7 @@ impl Client {
     }
 
     /// Checks the error code of a response from a group coordinator, and marks the client as stuck if the coordinator
-    /// has moved. librdkafka (at least up to 2.12.1) keeps using the old coordinator while that broker is up, and only
+    /// has moved. librdkafka (at least up to 2.16.0) keeps using the old coordinator while that broker is up, and only
     /// forgets it after minutes without requests.
     pub(super) fn mark_stuck_if_coordinator_moved(&self, code: AnyCode) {
         let is_moved = code == Code::RD_KAFKA_RESP_ERR_NOT_COORDINATOR;

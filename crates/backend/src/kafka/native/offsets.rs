@@ -1,7 +1,7 @@
 //! Fetches the start and end offsets of partitions.
 //!
 //! This uses the blocking `rd_kafka_offsets_for_times` because the asynchronous `rd_kafka_ListOffsets` crashes in
-//! librdkafka 2.12.1. `rd_kafka_ListOffsets` looks up leaders on the caller's thread (in
+//! librdkafka 2.16.0. `rd_kafka_ListOffsets` looks up leaders on the caller's thread (in
 //! `rd_kafka_topic_partition_list_query_leaders_async_worker`, which `rd_kafka_DeleteRecords` also uses). If some
 //! leaders are unknown, any metadata change lets the client's main thread resume the same operation and free it while
 //! the caller is still using it. A worker fetches offsets several times per second, so it hits this race during a

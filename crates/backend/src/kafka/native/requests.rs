@@ -31,7 +31,7 @@ const RESPONSE_GRACE: Duration = Duration::from_secs(5);
 /// The timeout given to librdkafka for coordinator requests. It is the maximum that librdkafka accepts, because it must
 /// never expire. The caller gives up earlier, and the client is then replaced.
 ///
-/// If the timeout expires while no coordinator is reachable, librdkafka (at least up to 2.12.1, issue 3663) frees the
+/// If the timeout expires while no coordinator is reachable, librdkafka (at least up to 2.16.0, issue 3663) frees the
 /// request. It still completes the request when the coordinator returns, and the process aborts on a failed assertion.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(3600);
 

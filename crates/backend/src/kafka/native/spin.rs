@@ -37,9 +37,7 @@ pub(super) unsafe fn prevent_busy_loop(config: *mut rd::rd_kafka_conf_t) {
     unsafe { rd::rd_kafka_conf_set_socket_cb(config, Some(socket)) };
 }
 
-/// Creates a socket like librdkafka's default callback, and marks the calling broker thread as a producer thread. An
-/// interceptor could also detect these threads, but librdkafka double-frees interceptors when it rejects a client's
-/// settings.
+/// Creates a socket like librdkafka's default callback, and marks the calling broker thread as a producer thread.
 pub(super) extern "C" fn socket(domain: c_int, kind: c_int, protocol: c_int, _: *mut c_void) -> c_int {
     EMPTY_POLLS.set(Some(0));
     // SAFETY: the call accepts any arguments.
