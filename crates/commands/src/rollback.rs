@@ -26,8 +26,8 @@ pub struct Arguments {
     /// version of a deleted connector.
     #[arg(long, value_name = "VERSION")]
     to: Option<u64>,
-    /// Read the value of a secret setting from a file. The history holds no secrets, so this is needed for those that
-    /// the current configuration lacks.
+    /// Read the value of a secret setting from a file. The history hides secrets, so this is needed for those that the
+    /// current configuration lacks.
     #[arg(long = "secret", value_name = "SETTING=FILE")]
     secrets: Vec<String>,
     /// The reason, for the history.

@@ -120,7 +120,7 @@ fn poll(client: &Client, names: &[String], goal: Goal) -> Result<(Settled, bool)
     if goal == Goal::Reconfigured && is_exact {
         let request = Request::get(&["connectors"]).query("expand", "change");
         let connectors: BTreeMap<String, ExpandedConnector> = client.fetch(&request)?;
-        // Release 0.2.0 reports no changes.
+        // The first 0.2.0 release reports no changes.
         is_exact = connectors.values().all(|connector| connector.change.is_some());
         let is_in_effect = |connector: &ExpandedConnector| connector.change.as_ref().is_none_or(|it| it.in_effect);
         current.retain(|name| connectors.get(name).is_some_and(is_in_effect));

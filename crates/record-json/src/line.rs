@@ -31,7 +31,7 @@ pub fn parse_line(line: &[u8], topic: &str) -> Result<Line, String> {
             Some(record) => Ok(Line::Record(record)),
             None => Ok(Line::Value(printed_record(topic, b"null", line))),
         },
-        // Release 0.2.0 also accepted the fields of a record as an array.
+        // The first 0.2.0 release also accepted the fields of a record as an array.
         Err(_) if is_json(line) => Ok(serde_json::from_slice(line)
             .map_or_else(|_| Line::Value(printed_record(topic, b"null", line)), Line::Record)),
         Err(error) => {

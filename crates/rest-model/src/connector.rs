@@ -65,7 +65,7 @@ pub struct ExpandedConnector {
     pub info: Option<ConnectorInfo>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<ConnectorStatus>,
-    /// Requested with `expand=change`. Java workers and release 0.2.0 never send it.
+    /// Requested with `expand=change`. Java workers and the first 0.2.0 release never send it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub change: Option<ChangeInfo>,
 }

@@ -131,7 +131,7 @@ pub struct TrialRequest {
     pub limit: Option<u32>,
 }
 
-/// Where a dry run takes its records from.
+/// Where a trial takes its records from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]

@@ -54,8 +54,8 @@ const VERSION_FIELDS: [&str; 3] = ["config", "target_state", "commit"];
 /// The JSON field that holds the records, if none of them has headers.
 const RECORDS_FIELD: &str = "records";
 
-/// The JSON field that holds the records otherwise. Release 0.2.0 would write them without their headers, but it ignores
-/// a request that lacks [`RECORDS_FIELD`].
+/// The JSON field that holds the records otherwise. The first 0.2.0 release would write them without their headers, but
+/// it ignores a request that lacks [`RECORDS_FIELD`].
 const RECORDS_WITH_HEADERS_FIELD: &str = "records_with_headers";
 
 /// Maximum number of pending requests. Additional requests are ignored, and their senders write directly.

@@ -252,8 +252,8 @@ async fn cancelled_delegation_is_not_written_later() {
     assert_eq!(names, ["b"]);
 }
 
-/// Release 0.1.0 executes no delegated writes. Release 0.2.0 ignores those whose records have headers, as every
-/// configuration has, so asking it would only add the requester's timeout to each write during a rolling upgrade.
+/// Release 0.1.0 executes no delegated writes. The first 0.2.0 release ignores those whose records have headers, as
+/// every configuration has, so asking it would only add the requester's timeout to each write during a rolling upgrade.
 #[tokio::test(start_paused = true)]
 async fn write_is_not_delegated_to_older_worker() {
     for lease_ms in [None, Some(500)] {
