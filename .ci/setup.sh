@@ -2,6 +2,7 @@
 # Functions that install what the CI scripts and bin/quickstart need. Source this file from the repository root.
 
 export NEXTEST_VERSION=0.9.132 CARGO_DENY_VERSION=0.19.0
+export MDBOOK_VERSION=0.5.2 LYCHEE_VERSION=0.23.0
 # Tools are installed here once and shared by all clones.
 export TOOL_CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/connect-node-ci
 
