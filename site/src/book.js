@@ -3,6 +3,7 @@
 import { posix } from 'node:path';
 import { toString as plainText } from 'mdast-util-to-string';
 import { INDEX, readParts, resolve, summary } from './contents.js';
+import { definitions } from './definitions.js';
 import { adapt, codeBlock, escapeText, links, parse, select } from './markdown.js';
 
 /** Highlighting a longer file makes its page slow. */
@@ -12,7 +13,7 @@ const IMAGE = /\.(gif|jpe?g|png|svg|webp)$/i;
 /**
  * `repository` has `kind(path)`, which is 'file', 'directory' or null, `read(path)` and `list(directory)`.
  * `manualPages` are the Markdown files in docs/. Returns the `problems` that must fail the build, the Markdown `sources`
- * by path, and the paths to copy unchanged as `copies`.
+ * by path, the paths to copy unchanged as `copies`, and the `definitions` for the search.
  */
 export function planBook(repository, manualPages) {
   const parts = readParts(parse(repository.read(INDEX)));
@@ -33,7 +34,7 @@ export function planBook(repository, manualPages) {
   sources.set('SUMMARY.md', summary(parts, unlisted, fileEntries));
 
   const copies = [...images, ...files.filter((path) => repository.kind(path) === 'file')];
-  return { problems, sources, copies };
+  return { problems, sources, copies, definitions: definitions(pages) };
 }
 
 /** Finds everything that can be reached from the index. */

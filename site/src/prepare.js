@@ -39,3 +39,4 @@ for (const path of book.copies) write(join(output, 'src', path), readFileSync(pa
 
 cpSync('site/book.toml', join(output, 'book.toml'));
 cpSync('site/theme', join(output, 'theme'), { recursive: true });
+write(join(output, 'theme/definitions.js'), `window.manualDefinitions = ${JSON.stringify(book.definitions)};\n`);
