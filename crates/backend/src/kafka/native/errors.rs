@@ -138,9 +138,9 @@ mod tests {
     #[test]
     fn broker_only_code_is_classified_and_named() {
         for operation in [Operation::Produce, Operation::Transact, Operation::Consume, Operation::Request] {
-            let error = error_from_code(103, operation, "asking", "");
+            let error = error_from_code(106, operation, "asking", "");
             assert!(
-                matches!(&error, BackendError::Retriable(text) if text == "asking: INCONSISTENT_TOPIC_ID"),
+                matches!(&error, BackendError::Retriable(text) if text == "asking: FETCH_SESSION_TOPIC_ID_ERROR"),
                 "{error}"
             );
         }
