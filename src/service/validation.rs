@@ -12,7 +12,7 @@ use std::time::Duration;
 use connect_api::{ConfigDef, ConfigKey, ConfigValue, ConnectError, ExactlyOnceSupport, Props};
 use connect_java_host::{DiscoveredPlugin, JavaRuntime, KillHandle};
 
-use self::redaction::{redact_errors, redact_failure, restore_references};
+use self::redaction::{redact_errors, redact_failure, redact_messages, restore_references};
 use super::errors::reference_error;
 use super::plugin_calls::{PluginCall, call_plugin, plugin_failure};
 use crate::plugins::{InstalledPlugin, LookupError, PluginCategory, PluginFactory, Registry};
@@ -106,11 +106,11 @@ pub async fn validate(deps: &Arc<Deps>, plugin: &str, config: RawConfig) -> Herd
 /// Validates a configuration whose references are resolved. No error contains a value from a config provider.
 fn validate_resolved(deps: &Deps, resolved: &RawConfig, values: &ResolvedConfig) -> HerderResult<ConfigInfos> {
     let checked = validate_blocking(&deps.registry, &worker_defaults(deps), resolved);
-    let mut checked = checked.map_err(|error| redact_failure(error, values.provided()))?;
+    let mut checked = checked.map_err(|error| redact_failure(error, values))?;
 
     checked.remove_follow_up_errors();
     check_logins(deps, values.settings(), &mut checked);
-    redact_errors(&mut checked, values.provided());
+    redact_errors(&mut checked, values);
 
     Ok(checked)
 }
@@ -185,9 +185,8 @@ fn errors_and_unused_settings(
     // A plugin's validation may accept a null setting, but a connector cannot be started with one.
     errors.extend(checked.missing_null_errors(&null_setting_names(&config)));
 
-    for error in errors_for_write(deps, &non_null_settings(&config), errors.is_empty()) {
-        errors.push(values.provided().redact_any_error(&error));
-    }
+    let more_errors = errors_for_write(deps, &non_null_settings(&config), errors.is_empty());
+    errors.extend(redact_messages(more_errors, values));
 
     Ok((errors, unused))
 }

@@ -36,7 +36,8 @@ use super::{loader, names, warnings};
 use files::{AllowedPaths, DirectoryProvider, FileProvider};
 use java::LazyJavaProvider;
 pub use java::{JavaProviderFactory, JavaProviderSpec, set_java_provider_factory};
-pub use provided::ProvidedValues;
+pub use provided::ErrorRedactor;
+use provided::ProvidedValue;
 use redaction::register_secret;
 pub use redaction::{hide, register_literal_secrets};
 use reference::{Reference, references, replace_references};
@@ -292,14 +293,19 @@ impl Providers {
         }
 
         let mut secrets = Secrets::default();
-        let mut provided = ProvidedValues::default();
+        let mut provided = Vec::new();
         let mut errors = ResolveErrors::new();
 
         let mut value_of = |setting: &str, setting_text: &str, reference: Reference<'_>| match lookup_value(
             results, setting, reference,
         )? {
             Ok(value) => {
-                provided.insert(setting, reference.text, value);
+                provided.push(ProvidedValue {
+                    setting: setting.to_owned(),
+                    reference: reference.text.to_owned(),
+                    text: value.to_owned(),
+                });
+
                 if should_redact(value.trim(), setting, reference) {
                     secrets.insert(value.trim(), reference.text);
                     let is_new = register_secret(value, setting, reference);

@@ -142,8 +142,9 @@ fn check_connector(
 
     let settings = resolved.settings();
     let runnable = connectors::examine(worker, name, settings).map_err(|mut blocked| {
+        let redactor = resolved.error_redactor();
         for reason in &mut blocked.reasons {
-            *reason = resolved.provided().redact_any_error(reason);
+            *reason = redactor.redact(None, reason);
         }
         blocked
     })?;

@@ -2,26 +2,57 @@
 
 use connect_api::ConfigValue;
 use connect_api::config_def::HIDDEN;
-use connect_config::connector::{ConfigInfo, ConfigInfos};
-use connect_config::providers::{ProvidedValues, ResolvedConfig, hide};
+use connect_config::connector::ConfigInfos;
+use connect_config::providers::{ResolvedConfig, hide};
 
 use crate::service::HerderError;
 
 /// Redacts the errors of all settings.
-pub(super) fn redact_errors(checked: &mut ConfigInfos, provided: &ProvidedValues) {
-    for ConfigInfo { definition, value } in &mut checked.configs {
-        for error in &mut value.errors {
-            let redacted = provided.redact_setting_error(&value.name, definition.as_ref(), error);
-            *error = hide(&redacted).into_owned();
+pub(super) fn redact_errors(checked: &mut ConfigInfos, values: &ResolvedConfig) {
+    if checked.errors().next().is_none() {
+        return;
+    }
+
+    let redactor = values.error_redactor();
+    for setting in checked.configs.iter_mut().map(|info| &mut info.value) {
+        let mut is_changed = false;
+        for error in &mut setting.errors {
+            let redacted = hide(&redactor.redact(Some(&setting.name), error)).into_owned();
+            is_changed |= redacted != *error;
+            *error = redacted;
+        }
+
+        // The errors for several elements of a list now read the same.
+        if is_changed {
+            setting.errors.dedup();
         }
     }
+
+    checked.error_count = checked.errors().count();
+}
+
+/// Redacts errors that are not attached to a setting.
+pub(super) fn redact_messages(mut errors: Vec<String>, values: &ResolvedConfig) -> Vec<String> {
+    if errors.is_empty() {
+        return errors;
+    }
+
+    let redactor = values.error_redactor();
+    for error in &mut errors {
+        *error = redactor.redact(None, error);
+    }
+
+    errors.dedup();
+    errors
 }
 
 /// Redacts an error that ended the validation, such as an exception from the plugin.
-pub(super) fn redact_failure(error: HerderError, provided: &ProvidedValues) -> HerderError {
+pub(super) fn redact_failure(error: HerderError, values: &ResolvedConfig) -> HerderError {
+    let redact = |message: &str| values.error_redactor().redact(None, message);
+
     match error {
-        HerderError::BadRequest(message) => HerderError::BadRequest(provided.redact_any_error(&message)),
-        HerderError::Internal(message) => HerderError::Internal(provided.redact_any_error(&message)),
+        HerderError::BadRequest(message) => HerderError::BadRequest(redact(&message)),
+        HerderError::Internal(message) => HerderError::Internal(redact(&message)),
         other => other,
     }
 }

@@ -7,14 +7,15 @@ use crate::support::process::Worker;
 use crate::support::unique;
 
 /// A setting, the variable that it references, the variable's invalid value, and the part that an error would quote.
-const CASES: [(&str, &str, &str, &str); 9] = [
+const CASES: [(&str, &str, &str, &str); 10] = [
     ("tasks.max", "WORD", "marzipan", "marzipan"),
     ("tasks.max", "NUMBER", "-004711", "4711"),
     ("tasks.max", "SHORT", "zq", "zq"),
     ("errors.tolerance", "CASE", "Nougat", "ougat"),
     ("value.converter", "CLASS", "com.example.Praline", "Praline"),
     ("topics", "LIST", "orders,truffle/1", "truffle"),
-    ("transforms", "ALIAS", "toffee,toffee", "toffee"),
+    ("transforms", "ALIASES", "toffee,toffee", "toffee"),
+    ("predicates", "ALIAS", "licorice", "licorice"),
     ("consumer.override.fetch.min.bytes", "CLIENT", "caramel", "caramel"),
     ("consumer.override.bootstrap.servers", "ADDRESS", "fudge.invalid:9092", "fudge"),
 ];

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use connect_api::Props;
 
-use super::provided::ProvidedValues;
+use super::provided::{ErrorRedactor, ProvidedValue};
 use super::secrets::Secrets;
 
 /// Settings that every worker reads, even if it does not run the connector. They cannot contain references, because
@@ -32,7 +32,8 @@ pub struct ResolvedConfig {
     pub(super) unresolved: Props,
     pub(super) settings: Props,
     pub(super) secrets: Secrets,
-    pub(super) provided: ProvidedValues,
+    /// All values that came from config providers, whether or not they look like secrets.
+    pub(super) provided: Vec<ProvidedValue>,
     pub(super) ttl: Option<Duration>,
 }
 
@@ -74,9 +75,9 @@ impl ResolvedConfig {
         &self.settings
     }
 
-    /// Returns all values that came from config providers, whether or not they look like secrets.
-    pub fn provided(&self) -> &ProvidedValues {
-        &self.provided
+    /// Returns the redactor for this config's validation errors.
+    pub fn error_redactor(&self) -> ErrorRedactor<'_> {
+        ErrorRedactor::new(&self.unresolved, &self.provided)
     }
 
     /// Returns the time after which the first resolved value expires, if any does.
