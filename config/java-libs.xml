@@ -10,9 +10,8 @@
   <packaging>pom</packaging>
 
   <properties>
-    <kafka.version>4.4.0</kafka.version>
-    <!-- The file and MirrorMaker connectors. They run with the newer libraries above. -->
-    <connectors.version>4.3.0</connectors.version>
+    <!-- One version for all: the 4.3 connectors below do not run with the other JARs of 4.4. -->
+    <kafka.version>4.3.0</kafka.version>
   </properties>
 
   <dependencies>
@@ -25,12 +24,12 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-mirror</artifactId>
-      <version>${connectors.version}</version>
+      <version>${kafka.version}</version>
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-file</artifactId>
-      <version>${connectors.version}</version>
+      <version>${kafka.version}</version>
     </dependency>
   </dependencies>
 </project>

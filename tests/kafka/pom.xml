@@ -12,7 +12,7 @@
 
   <properties>
     <kafka.version>4.4.0</kafka.version>
-    <!-- The file and MirrorMaker connectors. They run with the newer libraries above. -->
+    <!-- The file and MirrorMaker connectors. Once they match kafka.version, delete moved-classes. -->
     <connectors.version>4.3.0</connectors.version>
   </properties>
 
@@ -44,6 +44,14 @@
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-mirror</artifactId>
       <version>${connectors.version}</version>
+    </dependency>
+    <!-- The connectors use two classes that Kafka 4.4 moved to another package. -->
+    <dependency>
+      <groupId>connect-node.tests</groupId>
+      <artifactId>moved-classes</artifactId>
+      <version>0</version>
+      <scope>system</scope>
+      <systemPath>${project.basedir}/moved-classes/moved-classes.jar</systemPath>
     </dependency>
     <!-- Logs go to stderr without a configuration file. -->
     <dependency>
