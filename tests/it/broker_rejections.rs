@@ -295,7 +295,7 @@ async fn quota_throttles_source_without_failing_it() {
     let (name, client) = (topic(broker, "quota", 1, &[]).await, unique("slow"));
     let quota = format!("producer_byte_rate={BYTES_PER_SECOND}");
     let arguments = ["--alter", "--add-config", &quota, "--entity-type", "clients", "--entity-name", &client];
-    run_kafka_tool(broker.bootstrap(), "kafka.admin.ConfigCommand", &arguments).await;
+    run_kafka_tool(broker.bootstrap(), "org.apache.kafka.tools.ConfigCommand", &arguments).await;
     let files = FileWorker::start(broker.bootstrap(), &[]).await;
     // Send twice the allowed burst, in lines of 100 bytes.
     let count = 2 * WINDOW_SECONDS * BYTES_PER_SECOND / 100;
