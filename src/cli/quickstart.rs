@@ -48,6 +48,9 @@ const TAIL_BYTES: u64 = 4096;
 /// Maximum time for the worker to become ready.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// `bin/quickstart` sets this variable, because its build has neither optimization nor debug assertions.
+const IS_UNOPTIMIZED: bool = cfg!(debug_assertions) || option_env!("CONNECT_NODE_DEMO_BUILD").is_some();
+
 /// Printed before the copy's duration, which would otherwise be taken for the product's speed.
 const UNOPTIMIZED_NOTICE: &str = "This build is not optimized, so do not use it for measurements or in production.\n\
                                   `bin/quickstart --release` makes an optimized build.\n\n";
@@ -128,7 +131,7 @@ async fn run_demo(
     start_connector(node.service(), SINK, sink_config(&files)).await?;
 
     print_intro(program, arguments, node, &files)?;
-    if cfg!(debug_assertions) {
+    if IS_UNOPTIMIZED {
         write_stdout(UNOPTIMIZED_NOTICE)?;
     }
 
