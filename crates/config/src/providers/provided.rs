@@ -186,7 +186,7 @@ mod tests {
 
     const WITHHELD: &str = "failed validation. The reason is not shown";
 
-    /// Redacts an error of `setting`, in a config whose other `values` come from the references `${0}`, `${1}` and so on.
+    /// Redacts an error of `setting`, in a config whose `values` come from the references `${0}`, `${1}` and so on.
     fn redact(values: &[(&str, &str)], setting: &str, error: &str) -> String {
         let mut provided = Vec::new();
         let mut unresolved = Props::new();
