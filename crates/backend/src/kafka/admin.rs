@@ -355,6 +355,31 @@ mod tests {
         assert!(first.is_stuck() && !client.get().unwrap().is_stuck());
     }
 
+    /// The first commit after the outage would otherwise time out, and hold up its sink meanwhile.
+    #[tokio::test]
+    async fn client_with_a_coordinator_is_replaced_after_losing_all_brokers() {
+        let cluster = MockCluster::new(1).unwrap();
+        cluster.create_topic("t", 1, 1).unwrap();
+        let settings = ClientSettings::from([("bootstrap.servers".into(), cluster.bootstrap_servers())]);
+        let client = AdminClient::new(&settings, Isolation::ReadCommitted);
+        let admin = KafkaAdmin::new(&client, &Arc::new(Producers::new()));
+        let partitions = [TopicPartition::new("t", 0)];
+
+        let first = admin.group_client("g").unwrap();
+        assert_eq!(admin.committed("g", &partitions).await.unwrap(), [None]);
+        assert!(!first.is_stuck());
+
+        cluster.broker_down(1).unwrap();
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        while !first.is_stuck() {
+            assert!(Instant::now() < deadline, "the client did not notice the outage");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+
+        cluster.broker_up(1).unwrap();
+        assert_eq!(admin.committed("g", &partitions).await.unwrap(), [None]);
+    }
+
     /// Returns two clusters. Topic `t` has one partition in the first and two in the second.
     fn clusters() -> [MockCluster<'static, DefaultProducerContext>; 2] {
         [1, 2].map(|partitions| {

@@ -91,9 +91,16 @@ struct Diagnostics {
     failures: ClientFailures,
     /// Whether a broker has responded that it does not implement idempotent producers.
     is_producer_id_refused: AtomicBool,
+    /// Whether a coordinator request has completed, so that the client has cached a coordinator.
+    has_cached_coordinator: AtomicBool,
+    /// Whether the client has returned to its bootstrap servers since then.
+    has_stale_coordinator: AtomicBool,
     /// The source of the client's credentials, if they expire.
     login: Option<Arc<Login>>,
 }
+
+/// The end of a broker's name in connection errors, if it is one of the bootstrap servers.
+const BOOTSTRAP_BROKER_SUFFIX: &str = "/bootstrap: ";
 
 /// A client younger than this is not replaced when a coordinator moves.
 const MIN_CLIENT_AGE: Duration = Duration::from_secs(1);
@@ -146,6 +153,10 @@ extern "C" fn log(client: *const rd::rd_kafka_t, level: c_int, facility: *const 
             // Strip the thread name prefix.
             let text = line.split_once("]: ").map_or(&*line, |(_, text)| text);
             diagnostics.record_connection_error(text);
+
+            if text.contains(BOOTSTRAP_BROKER_SUFFIX) && diagnostics.has_cached_coordinator.load(Ordering::Relaxed) {
+                diagnostics.has_stale_coordinator.store(true, Ordering::Relaxed);
+            }
         }
     }
     if !client.is_null() && super::idempotence::is_producer_id_refusal(&facility, &line) {
@@ -347,13 +358,15 @@ impl Client {
         self.0.client.as_ptr()
     }
 
-    /// Returns whether the client must be replaced. There are two causes:
+    /// Returns whether the client must be replaced. There are three causes:
     ///
     /// * A coordinator request was abandoned but is still queued. Sending it late is pointless, and the client must be
     ///   destroyed before that request's own timeout expires.
     /// * The client keeps contacting a former coordinator; see [`Client::mark_stuck_if_coordinator_moved`].
+    /// * The client lost all brokers. librdkafka 2.16.0 then discards them and bootstraps again, but keeps them in its
+    ///   coordinator cache. The next request for each cached group would wait for a broker that never connects.
     pub(in crate::kafka) fn is_stuck(&self) -> bool {
-        self.0.stuck.load(Ordering::Relaxed)
+        self.0.stuck.load(Ordering::Relaxed) || self.0.diagnostics.has_stale_coordinator.load(Ordering::Relaxed)
     }
 
     pub(super) fn set_stuck(&self) {
@@ -364,6 +377,8 @@ impl Client {
     /// has moved. librdkafka (at least up to 2.16.0) keeps using the old coordinator while that broker is up, and only
     /// forgets it after minutes without requests.
     pub(super) fn mark_stuck_if_coordinator_moved(&self, code: AnyCode) {
+        self.0.diagnostics.has_cached_coordinator.store(true, Ordering::Relaxed);
+
         let is_moved = code == Code::RD_KAFKA_RESP_ERR_NOT_COORDINATOR;
         // While the coordinator is moving, a new client may be sent to the old one too. The minimum age prevents
         // replacing clients in a tight loop.
