@@ -324,13 +324,14 @@ mod tests {
 
     use super::*;
     use crate::kafka::KafkaBackend;
+    use crate::kafka::mock::mock_cluster;
     use crate::{Backend, ClientSettings, Isolation, kafka};
 
     /// Covers the librdkafka crash described in `client_config::admin`. A regression kills the test process with a
     /// signal.
     #[tokio::test]
     async fn coordinator_move_does_not_crash() {
-        let cluster = MockCluster::new(1).unwrap();
+        let cluster = mock_cluster(1);
         cluster.create_topic("t", 1, 1).unwrap();
         cluster.request_errors(RDKafkaApiKey::OffsetFetch, &[RD_KAFKA_RESP_ERR_NOT_COORDINATOR]);
         let backend = kafka::open(&cluster.bootstrap_servers(), &ClientSettings::new()).unwrap();
@@ -343,7 +344,7 @@ mod tests {
     /// to the old one, and no sink could commit.
     #[tokio::test]
     async fn client_stuck_on_old_coordinator_is_replaced() {
-        let cluster = MockCluster::new(1).unwrap();
+        let cluster = mock_cluster(1);
         cluster.create_topic("t", 1, 1).unwrap();
         // A client is replaced only after its first second, so inject enough errors to last longer than that.
         cluster.request_errors(RDKafkaApiKey::OffsetFetch, &[RD_KAFKA_RESP_ERR_NOT_COORDINATOR; 60]);
@@ -358,7 +359,7 @@ mod tests {
     /// The first commit after the outage would otherwise time out, and hold up its sink meanwhile.
     #[tokio::test]
     async fn client_with_a_coordinator_is_replaced_after_losing_all_brokers() {
-        let cluster = MockCluster::new(1).unwrap();
+        let cluster = mock_cluster(1);
         cluster.create_topic("t", 1, 1).unwrap();
         let settings = ClientSettings::from([("bootstrap.servers".into(), cluster.bootstrap_servers())]);
         let client = AdminClient::new(&settings, Isolation::ReadCommitted);
@@ -383,7 +384,7 @@ mod tests {
     /// Returns two clusters. Topic `t` has one partition in the first and two in the second.
     fn clusters() -> [MockCluster<'static, DefaultProducerContext>; 2] {
         [1, 2].map(|partitions| {
-            let cluster = MockCluster::new(1).unwrap();
+            let cluster = mock_cluster(1);
             cluster.create_topic("t", partitions, 1).unwrap();
             cluster
         })

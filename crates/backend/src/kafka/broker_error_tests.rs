@@ -17,6 +17,7 @@ use rdkafka::types::RDKafkaApiKey as Api;
 
 use super::native::push_mock_errors;
 use super::open;
+use crate::kafka::mock::mock_cluster;
 use crate::{
     Ack, Backend, BackendError, ClientSettings, Isolation, ProducerRecord, ReadBatch, RecordWriter, Result,
     StartOffset, TopicPartition, pipelined_writer,
@@ -90,6 +91,8 @@ async fn assert_outcomes<T, F: Future<Output = Result<T>>>(
     request: impl Fn(Arc<dyn Backend>, Box<dyn FnOnce()>) -> F,
 ) {
     let run_case = async |(code, expected): (i32, RequestOutcome)| {
+        // See `mock_cluster`.
+        openssl::init();
         let mock_owner: Rc<BaseProducer> =
             Rc::new(ClientConfig::new().set("test.mock.num.brokers", "1").create().unwrap());
         let cluster = mock_owner.client().mock_cluster().expect("the client has a mock cluster");
@@ -166,7 +169,7 @@ async fn produce_error_codes() {
 
 /// Returns a mock cluster with one topic, and a backend for it.
 fn cluster() -> (Cluster, Arc<dyn Backend>) {
-    let cluster = MockCluster::new(1).unwrap();
+    let cluster = mock_cluster(1);
     cluster.create_topic("orders", 1, 1).unwrap();
     let backend = open(&cluster.bootstrap_servers(), &ClientSettings::new()).unwrap();
     (cluster, backend)

@@ -36,9 +36,9 @@ impl LingerBypass {
 
 #[cfg(test)]
 mod tests {
-    use rdkafka::mocking::MockCluster;
 
     use super::*;
+    use crate::kafka::mock::mock_cluster;
     use crate::{ClientSettings, ProducerRecord};
 
     const TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,7 +59,7 @@ mod tests {
     /// Sends single records while `should_continue` returns `true` for the lowest acknowledgement latency so far, and
     /// returns that latency.
     async fn min_latency(settings: &ClientSettings, mut should_continue: impl FnMut(Duration) -> bool) -> Duration {
-        let cluster = MockCluster::new(1).unwrap();
+        let cluster = mock_cluster(1);
         cluster.create_topic("t", 1, 1).unwrap();
         let backend = crate::kafka::open(&cluster.bootstrap_servers(), &ClientSettings::new()).unwrap();
         let (writer, mut min_latency) = (backend.writer(settings, 1 << 20).unwrap(), Duration::MAX);

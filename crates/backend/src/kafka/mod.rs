@@ -44,6 +44,8 @@ mod fetch_buffer;
 mod linger;
 pub mod login;
 mod message_source;
+#[cfg(test)]
+mod mock;
 mod native;
 mod offset_fetcher;
 mod pool;

@@ -103,6 +103,7 @@ mod tests {
     use rdkafka::types::RDKafkaApiKey;
 
     use super::*;
+    use crate::kafka::mock::mock_cluster;
     use crate::{ClientSettings, Isolation};
 
     /// Timeout for requests that must succeed.
@@ -115,7 +116,7 @@ mod tests {
     /// Returns a cluster whose first broker leads the only partition of topic `t`, and a fetcher limited to one request
     /// at a time.
     fn cluster(brokers: i32) -> (Cluster, OffsetFetcher) {
-        let cluster = MockCluster::new(brokers).unwrap();
+        let cluster = mock_cluster(brokers);
         cluster.create_topic("t", 1, brokers).unwrap();
         cluster.partition_leader("t", 0, Some(1)).unwrap();
         let settings = ClientSettings::from([("bootstrap.servers".into(), cluster.bootstrap_servers())]);

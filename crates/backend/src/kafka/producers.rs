@@ -136,14 +136,14 @@ fn start_and_connect(settings: &ClientSettings) -> Result<Arc<Producer>> {
 
 #[cfg(test)]
 mod tests {
-    use rdkafka::mocking::MockCluster;
 
     use super::*;
+    use crate::kafka::mock::mock_cluster;
 
     #[test]
     fn prepared_producer_is_used_once_and_dropped_if_unused() {
         let producers = Producers::new();
-        let cluster = MockCluster::new(1).unwrap();
+        let cluster = mock_cluster(1);
         let servers = ClientSettings::from([("bootstrap.servers".to_owned(), cluster.bootstrap_servers())]);
         let settings_for = |id: &str| client_config::transactional(&servers, id);
         let prepared = producers.prepare(&settings_for("mine")).unwrap();

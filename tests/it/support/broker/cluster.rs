@@ -61,6 +61,10 @@ impl Cluster {
     }
 
     fn try_start(roles: NodeRoles, options: &BrokerOptions) -> Result<Cluster, String> {
+        // If the bare consumer in this module initialized OpenSSL, it would be cleaned up at process exit, while the
+        // threads of other clients still use it.
+        openssl::init();
+
         let lib = kafka_lib::jars()?;
         let replicas = roles.iter().filter(|(_, roles)| roles.contains("broker")).count();
         let mut last_error = String::new();

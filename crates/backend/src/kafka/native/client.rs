@@ -306,7 +306,7 @@ impl Client {
     /// Creates a client, which connects in the background.
     pub(in crate::kafka) fn new(kind: ClientKind, settings: &ClientSettings) -> Result<Client> {
         // Initialize OpenSSL first. Otherwise librdkafka would let it clean up at process exit while threads are still
-        // using TLS.
+        // using it for TLS or random numbers.
         openssl::init();
         let config = Config::new(kind, settings)?;
         let diagnostics = Box::new(Diagnostics { login: Login::for_client(settings)?, ..Diagnostics::default() });

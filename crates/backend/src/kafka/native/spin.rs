@@ -65,8 +65,7 @@ mod tests {
     use std::path::PathBuf;
     use std::time::{Duration, Instant};
 
-    use rdkafka::mocking::MockCluster;
-
+    use crate::kafka::mock::mock_cluster;
     use crate::{Ack, ClientSettings, ProducerRecord};
 
     /// The ID of the broker under test, which is also the number of brokers. No other test uses this many, so the name
@@ -92,7 +91,7 @@ mod tests {
     #[tokio::test]
     #[ignore = "slow: runs in .ci/full"]
     async fn waiting_for_responses_does_not_busy_loop() {
-        let cluster = MockCluster::new(BROKER).unwrap();
+        let cluster = mock_cluster(BROKER);
         cluster.create_topic("t", 1, 1).unwrap();
         cluster.partition_leader("t", 0, Some(BROKER)).unwrap();
         let backend = crate::kafka::open(&cluster.bootstrap_servers(), &ClientSettings::new()).unwrap();

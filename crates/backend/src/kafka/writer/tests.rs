@@ -1,8 +1,7 @@
 //! Tests for shared Kafka producers and their handles (each task's writer), against unreachable or mock brokers.
 
-use rdkafka::mocking::MockCluster;
-
 use super::*;
+use crate::kafka::mock::mock_cluster;
 use crate::kafka::{client_config, open};
 use crate::{Backend, BackendError};
 
@@ -76,7 +75,7 @@ async fn handles_with_same_settings_share_producer_until_it_fails() {
 #[tokio::test]
 async fn stalled_handles_do_not_block_others() {
     const TASK_BYTES: usize = 32 << 10;
-    let cluster = MockCluster::new(1).unwrap();
+    let cluster = mock_cluster(1);
     cluster.create_topic("t", 2, 1).unwrap();
     cluster.partition_leader("t", 0, None).unwrap();
     let setting = |name: &str, value: &str| (name.to_owned(), value.to_owned());
@@ -108,7 +107,7 @@ async fn stalled_handles_do_not_block_others() {
 /// A purge relies on pausing, so that records that return to the queue during the purge are not resent.
 #[tokio::test]
 async fn paused_producer_sends_nothing_until_resumed() {
-    let cluster = MockCluster::new(1).unwrap();
+    let cluster = mock_cluster(1);
     cluster.create_topic("t", 1, 1).unwrap();
     let settings = ClientSettings::from([("bootstrap.servers".into(), cluster.bootstrap_servers())]);
     let producer = Producer::start(&client_config::producer(&settings)).unwrap();
