@@ -374,7 +374,7 @@ fn with_derived_header_converters(mut plugins: Vec<InstalledPlugin>) -> Vec<Inst
     plugins
 }
 
-/// Returns the other versions that a built-in plugin can stand in for.
+/// Returns the other versions to which a configuration may pin this plugin.
 fn equivalent_versions(plugin: &InstalledPlugin) -> &'static [&'static str] {
     if plugin.in_jar {
         &[]

@@ -1,4 +1,4 @@
-//! Tests that the built-in transformations and predicates, and their settings, match those of Kafka 4.4.0.
+//! Tests that the built-in transformations and predicates, and their settings, match Kafka 4.4.0.
 
 use connect_api::{ConfigDef, PluginKind};
 use serde_json::{Value as Json, json};

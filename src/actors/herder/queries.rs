@@ -1,4 +1,4 @@
-//! Answers the queries that the service layer, which handles REST requests, sends to the herder.
+//! Responds to the queries that the service layer, which handles REST requests, sends to the herder.
 
 use std::sync::Arc;
 

@@ -97,7 +97,7 @@ pub async fn open_stores(deps: &Deps, worker_id: String) -> Result<Stores, OpenE
         }
 
         let mut wanted = internal_topic_spec(purpose, &topic.name, config);
-        // A replay keeps its config and status topics in memory, where nobody else could create them.
+        // A replay keeps its config and status topics in memory, where an operator cannot create them.
         wanted.may_create |= deps.replay.is_some();
         create_or_check(&*admin, &wanted).await?;
     }

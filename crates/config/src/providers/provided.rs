@@ -124,7 +124,7 @@ impl<'a> IndexedValue<'a> {
 
     fn is_related_to(&self, setting: Option<&str>, error: &str) -> bool {
         let own_setting = self.provided.setting.as_str();
-        // Plugins leave out prefixes such as `consumer.override.`, so only the last segment is compared.
+        // Plugins omit prefixes such as `consumer.override.`, so only the last segment is compared.
         let last_segment = own_setting.rsplit('.').next().unwrap_or(own_setting);
         let reason = setting.and_then(|setting| error.strip_prefix(setting)).unwrap_or(error);
 

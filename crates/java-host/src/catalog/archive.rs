@@ -1,5 +1,5 @@
 //! Creates and verifies a class data sharing (CDS) archive, which cuts JVM startup time by a third. It contains the
-//! classes that every JVM loads: those of Kafka and of the host.
+//! classes that every JVM loads: Kafka's and the host's.
 //!
 //! A dedicated JVM writes the archive on exit, while the worker is scanning jars and has no connectors yet. The JVM
 //! ignores an incompatible archive, but does not check for corruption and crashes on a damaged one. The file name
