@@ -13,6 +13,7 @@
 mod actions;
 mod active_topics;
 mod appends;
+mod copied_members;
 mod early_fencing;
 mod gossip;
 mod gossip_state;
@@ -20,6 +21,7 @@ mod liveness;
 mod offset_cleanup;
 mod offset_copies;
 mod open;
+mod promises;
 mod queries;
 mod reports;
 mod restart_schedule;
@@ -55,6 +57,7 @@ use connect_storage::status_store::StatusUpdate;
 use connect_storage::topic_log::LogError;
 
 use appends::InFlightAppends;
+use copied_members::CopiedMembers;
 use gossip_state::GossipState;
 use offset_copies::OffsetBackupSchedule;
 pub use shared::{HerderShared, StopReason, StopReasonCell};
@@ -81,6 +84,7 @@ pub struct Herder {
     /// The internal topics, once they are open.
     stores: Option<Stores>,
     topic_state: TopicState,
+    copied_members: CopiedMembers,
     units: RunningUnits,
     writes: StatusWrites,
     appends: InFlightAppends,
@@ -140,6 +144,9 @@ impl Herder {
             worker_id: (&*worker_id).into(),
             group_id: deps.config.group_id.as_str().into(),
             fence_ms: deps.config.worker_fence_timeout.as_millis() as u64,
+            extension_ms: lease_extension_ms(&deps, &shared),
+            session_ms: deps.config.session_timeout.as_millis() as u64,
+            address: Some(shared.identity.listens_at.as_str()).filter(|address| !address.is_empty()).map(Into::into),
             return_delay_ms: deps.config.scheduled_rebalance_max_delay.as_millis() as u64,
             members_max: NODES_MAX,
             nonce_seed: fastrand::u64(..),
@@ -154,6 +161,7 @@ impl Herder {
             timer: None,
             stores: None,
             topic_state: TopicState::default(),
+            copied_members: CopiedMembers::default(),
             units: RunningUnits::new(herder_number, deps.clone(), worker, address.clone().recipient(), worker_id),
             deps,
             writes: StatusWrites::default(),
@@ -235,15 +243,16 @@ impl Herder {
         let status_partition_count = self.topic_state.status_positions.len();
         let changes = |name: &String| wanted::changes(&before, &self.topic_state.state, name, status_partition_count);
         let changes = connectors.iter().flat_map(changes).collect();
-        let members = wanted::members(&self.topic_state.state);
-        if members != wanted::members(&before) {
+        let members = self.copied_members.real_members(&self.topic_state.state);
+        if members != self.copied_members.real_members(&before) {
             self.gossip_state.reachability.retain(&members);
             if let Some(stores) = &self.stores {
                 // A newly joined worker may already see, and write to, more partitions than this worker reads.
                 stores.status.log().request_partition_check();
             }
         }
-        self.step(Event::Folded { position, members, changes }, context);
+        let departures = self.topic_state.state.departures().clone();
+        self.step(Event::Folded { position, members, departures, changes }, context);
         let (units, mut unit_context) = self.split();
         for connector in connectors {
             units.apply_connector_change(connector, &mut unit_context);
@@ -285,8 +294,7 @@ impl Herder {
         self.step(Event::Shutdown { deadline: requested_at.plus(shutdown_timeout.as_millis() as u64) }, context);
     }
 
-    /// Returns whether a broker outage has outlasted the lease, so that all units are suspended and nothing can be
-    /// written or committed.
+    /// Returns whether a broker outage has outlasted the ordinary lease, so that nothing can be written or committed.
     fn is_cut_off(&self) -> bool {
         self.end_offsets_error.is_some() && !self.plane.is_following_log(lease::now())
     }
@@ -299,6 +307,11 @@ impl Herder {
         self.shared.stopped.set(stop);
         context.stop();
     }
+}
+
+/// Returns the lease extension. It is 0 for a worker without gossip, which keeps the internal topics itself.
+fn lease_extension_ms(deps: &Deps, shared: &HerderShared) -> u64 {
+    shared.identity.gossip.as_ref().map_or(0, |_| deps.config.lease_extension.as_millis() as u64)
 }
 
 /// Reschedules `timer` if its deadline has changed.

@@ -8,7 +8,7 @@ use actix::prelude::*;
 
 use super::herder::Herder;
 use crate::peers::probe::WorkerIdentity;
-use connect_cluster::Incarnation;
+use connect_cluster::{Incarnation, PromiseRequest};
 use connect_rest_model::{ClusterView, StallView};
 use connect_storage::config_records::ConfigRecord;
 use connect_storage::config_store::ConfigStore;
@@ -61,6 +61,11 @@ pub struct GetHealth;
 #[derive(Message)]
 #[rtype(result = "WorkerIdentity")]
 pub struct GetIdentity;
+
+/// Promises another worker not to start its units for a while. Returns whether the promise was made.
+#[derive(Message)]
+#[rtype(result = "bool")]
+pub struct GrantPromise(pub PromiseRequest);
 
 /// Returns this worker's incarnation, which identifies its current membership in the group, or `None` if it is not a
 /// member.

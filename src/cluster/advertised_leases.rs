@@ -118,6 +118,8 @@ mod tests {
             settled: true,
             fence_ms: None,
             lease_ms,
+            extension_ms: None,
+            address: None,
             group_id: None,
             plugins: None,
             chain_plugins: None,

@@ -8,6 +8,7 @@
 //! changes, the control plane compares the unit's assignment, its ownership record and its local state, and takes the
 //! next step to make them agree.
 
+mod extended_lease;
 mod foreign;
 mod leases;
 mod replacement_age;
@@ -16,25 +17,35 @@ mod report;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::admission::Admission;
 use super::advertised_leases::{AdvertisedLeases, wait_ms};
 use super::appends::{AppendKind, CONFIG_PARTITION, PendingAppends};
 use super::assignment::{ShareState, highest_scoring, home_of_claim};
 use super::barrier::{TaskSetTracker, is_quiet};
+use super::extension::Extension;
 use super::lease::Lease;
 use super::lease_tuning::LeaseTuner;
 use super::member::{Incarnation, Member, Millis, NO_SET, OwnershipFields, OwnershipRecord, WorkerId};
 use super::membership::{Membership, MembershipContext};
 use super::ownership::{LocalRun, LocalState, PendingWrite, StopMode, UnitState};
+use super::promises::Promises;
 use super::protocol::{Action, AppendFailure, Event, ExitReason, Token, WantedChange};
 use super::records_ahead::RecordsAhead;
 use super::rules::Rules;
 use super::units::UnitTable;
 
+pub use extended_lease::EXTENSION_MAX_MS;
 use leases::LeaseScope;
 pub use report::{ClusterReport, UnitPage, UnitReport, WaitReason};
 
-/// Delay before a failed status write is retried.
+/// Delay before a failed status write is retried. It doubles with each further failure of the unit's writes.
 const WRITE_RETRY_MS: u64 = 500;
+
+/// The longest delay before a failed status write is retried.
+const WRITE_RETRY_MAX_MS: u64 = 4_000;
+
+/// A worker writes no further claim while this many appends are in flight, so that slow brokers slow its claims down.
+const APPENDS_MAX: usize = 128;
 
 /// How long a second-choice owner (see `assignment`) waits for the preferred worker to claim a unit. This is several
 /// times the latency of a record between workers. Two conflicting claims cost a wasted start and one fence timeout.
@@ -56,6 +67,13 @@ pub struct ControlPlaneSettings {
     pub group_id: Arc<str>,
     /// `worker.fence.timeout.ms`: the maximum lease duration. Defaults to 1000.
     pub fence_ms: u64,
+    /// `worker.lease.extension.ms`: how long after the caught-up time an extended lease ends at the latest, or 0 for no
+    /// extension. At most [`EXTENSION_MAX_MS`].
+    pub extension_ms: u64,
+    /// `session.timeout.ms`: how long a member may be silent, or without a lease, before this worker evicts it.
+    pub session_ms: u64,
+    /// As in [`Member::address`].
+    pub address: Option<Arc<str>>,
     /// `scheduled.rebalance.max.delay.ms`: how long the units of a lost worker wait for it to return. Defaults to 0.
     /// Must be the same on all workers, or the worker with the shortest delay takes all such units.
     pub return_delay_ms: u64,
@@ -90,6 +108,12 @@ pub struct ControlPlane {
     advertised_leases: AdvertisedLeases,
     lease: Lease,
     lease_tuner: LeaseTuner,
+    extension: Extension,
+    promises: Promises,
+    admission: Admission,
+    /// When this worker last read that an incarnation ended.
+    last_departure_at: Option<Millis>,
+    has_legacy_member: bool,
     membership: Membership,
     sets: TaskSetTracker,
     units: UnitTable,
@@ -116,6 +140,8 @@ pub struct ControlPlane {
     last_claim: u64,
     /// The shared inputs of the last pass. All units become due when they change.
     last_inputs: SharedInputs,
+    /// For each status partition, whether this worker had a lease in the last pass, and whether its units could run.
+    last_leases: Vec<(bool, bool)>,
     /// Whether this worker has left the group or exited.
     ended: bool,
     /// The number of unit reconciliations so far.
@@ -129,9 +155,8 @@ struct SharedInputs {
     own_incarnation: Option<Incarnation>,
     leaving: bool,
     deadline_near: bool,
+    is_admitted: bool,
     members: Arc<[Member]>,
-    /// For each status partition, whether this worker has a lease for it.
-    leased: Vec<bool>,
 }
 
 /// The inputs of one reconciliation pass over the due units.
@@ -161,8 +186,13 @@ impl ControlPlane {
             advertised_leases: AdvertisedLeases::default(),
             lease: Lease::new(settings.fence_ms),
             lease_tuner: LeaseTuner::new(settings.fence_ms),
+            extension: Extension::new(settings.fence_ms, settings.extension_ms),
+            promises: Promises::default(),
+            admission: Admission::default(),
+            last_departure_at: None,
+            has_legacy_member: false,
             worker_id: settings.worker_id.clone(),
-            membership: Membership::new(&settings),
+            membership: Membership::new(&settings, rules),
             sets: TaskSetTracker::default(),
             units: UnitTable::new(settings.return_delay_ms),
             last_replacement_at: Millis(0),
@@ -178,6 +208,7 @@ impl ControlPlane {
             last_token: 0,
             last_claim: 0,
             last_inputs: SharedInputs::default(),
+            last_leases: Vec::new(),
             ended: false,
             #[cfg(any(test, feature = "switches"))]
             reconciliations: 0,
@@ -201,10 +232,19 @@ impl ControlPlane {
     /// Applies an event to the state.
     fn handle_event(&mut self, event: Event, now: Millis, actions: &mut Vec<Action>) -> Result<NextStep, ExitReason> {
         match event {
-            Event::Tick => {}
-            Event::Folded { position, members, changes } => {
+            Event::Tick | Event::EndOffsetsFailed { .. } => {}
+            Event::Folded { position, members, departures, changes } => {
                 self.position = self.position.max(position);
-                if *self.membership.members() != members {
+                let have_departures_changed = self.admission.set_departures(departures, now);
+                let have_members_changed = *self.membership.members() != members;
+
+                // A horizon record must be able to cover even the departure of a member that the caller has hidden.
+                if self.admission.departures().unconfirmed().last().is_some_and(|last| last.offset == position - 1) {
+                    self.promises.on_members_changed(&members, self.position, now);
+                }
+
+                if have_members_changed {
+                    self.record_member_changes(&members, now);
                     self.units.invalidate_assignment();
                     // If the reader was lagging, compaction may have removed records before it read them.
                     let is_complete = self.has_lease(LeaseScope::Config, now);
@@ -215,6 +255,10 @@ impl ControlPlane {
                 }
                 self.membership.set_members(members, now);
                 self.apply_wanted_changes(&changes, now);
+
+                if have_members_changed || have_departures_changed {
+                    self.update_extension(now);
+                }
             }
             Event::StatusRead { unit, parent_connector, partition, ownership } => {
                 self.handle_status_record(unit, parent_connector, partition, ownership, now, actions);
@@ -222,12 +266,13 @@ impl ControlPlane {
             }
             Event::Progress { config, status } => {
                 self.lease.update_positions(config, &status);
+                self.promises.on_progress(&status);
                 self.position = self.position.max(config);
             }
             Event::EndOffsets { token, config, status } => {
                 self.lease.handle_end_offsets(token, config, status).map_err(ExitReason::LogLost)?;
             }
-            Event::EndOffsetsFailed { token } => self.lease.discard_request(token),
+            Event::PromiseAnswered { token, is_granted } => self.extension.handle_response(token, is_granted),
             Event::OldestAppend(since) => self.oldest_caller_append = since,
             Event::WriteAbandoned { partition, since } => self.appends.mark_abandoned(partition, since),
             Event::ProbeCompleted { incarnation, result, replacement_age, .. } => {
@@ -238,12 +283,7 @@ impl ControlPlane {
             Event::Peers(peers) => {
                 let peers_to_use = peers.iter().filter(|_| self.rules.peer_positions());
                 self.lease.set_peer_positions(peers_to_use.map(|peer| (peer.config, &*peer.status)));
-                if self.membership.update_peers(&peers, now) {
-                    // This worker may be the one that is cut off, together with brokers that are now stale leaders.
-                    // Check that all partitions still acknowledge writes.
-                    let partitions = self.lease.partitions().map(Some).chain([CONFIG_PARTITION]);
-                    partitions.for_each(|partition| self.appends.suspect(partition, now));
-                }
+                self.membership.update_peers(&peers, now);
             }
             Event::JavaGroup { live } => self.membership.set_java_group_live(live),
             Event::Appended { token } => return self.handle_append_result(token, None, now),
@@ -292,6 +332,10 @@ impl ControlPlane {
         let (own_incarnation, until) = (self.membership.incarnation(), self.holder_runs_until(&unit, now));
         self.units.insert_if_absent(&unit, parent_connector.as_ref(), partition);
         self.record_replacement(&unit, ownership, now);
+
+        if let Some(replaced) = self.units.get(&unit).and_then(|state| state.replaced_by(ownership)) {
+            self.promises.on_claim_replaced(replaced.incarnation, partition);
+        }
         if let Some(Some(claim)) =
             self.units.change(&unit, |state| state.apply_record(ownership, own_incarnation, until))
         {
@@ -320,8 +364,11 @@ impl ControlPlane {
             AppendKind::Member if is_stored => self.membership.handle_append_ack(token, now),
             AppendKind::Member => self.membership.handle_append_failure(token, now),
             AppendKind::Unit(unit) => {
-                let retry_at = (!is_stored).then(|| now.plus(WRITE_RETRY_MS));
-                self.units.change(&unit, |state| state.complete_write(token, now, retry_at));
+                self.units.change(&unit, |state| {
+                    let delay_ms = connect_backoff::exponential_ms(WRITE_RETRY_MS, state.failures, WRITE_RETRY_MAX_MS);
+
+                    state.complete_write(token, now, (!is_stored).then(|| now.plus(delay_ms)));
+                });
             }
         }
         Ok(NextStep::Advance)
@@ -347,6 +394,13 @@ impl ControlPlane {
         let startup_wait_elapsed = !self.rules.startup_wait()
             || self.sets.startup_wait_elapsed(self.lease.all_caught_up_at(), self.fence_wait_ms);
         let previous_incarnation = self.membership.incarnation();
+        if self.membership.take_suspicious_loss(now) {
+            // This worker may be the one that is cut off, together with brokers that are now stale leaders. Check that
+            // all partitions still acknowledge writes.
+            let partitions = self.lease.partitions().map(Some).chain([CONFIG_PARTITION]);
+            partitions.for_each(|partition| self.appends.suspect(partition, now));
+        }
+
         // A non-member holds no units, and needs a lease in order to join.
         if previous_incarnation.is_none() {
             self.appends.clear_abandoned();
@@ -361,7 +415,9 @@ impl ControlPlane {
             has_share: self.share == ShareState::Held,
             startup_wait_elapsed,
             partitions_to_check,
-            lease_ms: self.lease_tuner.duration_ms(),
+            lease_ms: self.lease_tuner.duration_ms(self.membership.members().len()),
+            departures: self.admission.departures().unconfirmed(),
+            is_horizon_awaited: self.is_horizon_awaited(now),
         };
         let first_new_action = actions.len();
         let result = self.membership.advance(&context, now, &mut || next_token(&mut self.last_token), actions);
@@ -385,8 +441,14 @@ impl ControlPlane {
         if previous_incarnation.is_some() && previous_incarnation != self.membership.incarnation() {
             self.stop_all_hard(actions);
         }
+        if previous_incarnation != self.membership.incarnation() {
+            self.update_extension(now);
+        }
+
+        self.write_horizon(now, actions);
         self.ignore_foreign_records(now, actions);
         self.reconcile_due(now, actions);
+        self.request_promises(now, actions);
     }
 
     /// Reconciles the units that are due.
@@ -407,6 +469,12 @@ impl ControlPlane {
         for unit in &due {
             self.reconcile(unit, &pass, now, actions);
         }
+
+        while !self.is_claim_paced()
+            && let Some(unit) = self.units.take_paced()
+        {
+            self.reconcile(&unit, &pass, now, actions);
+        }
     }
 
     /// Marks units as due for reasons other than a change to the unit itself.
@@ -415,17 +483,22 @@ impl ControlPlane {
             own_incarnation: self.membership.incarnation(),
             leaving: self.membership.leaving(),
             deadline_near: self.membership.is_deadline_near(now),
+            is_admitted: self.admission.is_admitted(now),
             members: self.membership.members().clone(),
-            leased: self
-                .lease
-                .partitions()
-                .map(|partition| self.has_lease(LeaseScope::Status(partition), now))
-                .collect(),
         };
         self.units.set_own_incarnation(inputs.own_incarnation);
         if inputs != self.last_inputs || !self.rules.only_due() {
             self.last_inputs = inputs;
             self.units.mark_all_due();
+        }
+
+        // Leases come and go when the machine is busy, so a change must not cost time for every unit of the group.
+        let lease_state = |it| (self.has_lease(LeaseScope::Status(it), now), self.may_run(it, now));
+        let leases: Vec<(bool, bool)> = self.lease.partitions().map(lease_state).collect();
+
+        if leases != self.last_leases {
+            self.last_leases = leases;
+            self.units.mark_lease_dependent_due();
         }
         self.assign(now);
         self.units.mark_expired_due(now);
@@ -526,11 +599,14 @@ impl ControlPlane {
         // it does not close the barrier.
         let task_set = state.wanted.as_ref().map_or(commit, |unit| unit.task_set);
         let is_assigned = is_assigned_here(name, state, pass);
-        let local = state.local;
+        let (local, may_run) = (state.local, self.may_run(state.partition, now));
         match local {
             LocalState::Running(run) => {
                 let should_run = is_assigned && state.wanted.is_some() && run.task_set == task_set;
-                self.reconcile_running(name, run, should_run, leased, pass, actions);
+
+                // Close to the shutdown deadline, an extension does not help, because a commit needs the brokers.
+                let may_run = if pass.deadline_near { leased } else { may_run };
+                self.reconcile_running(name, run, should_run, may_run, pass, actions);
             }
             LocalState::Claiming { .. } if self.rules.read_back() && !state.has_read_own_writes(caught_up_at) => {}
             // The write completed and the reader has caught up since, but the claim was never read. Another record must
@@ -559,8 +635,12 @@ impl ControlPlane {
                     self.units.wait_for_barrier(name);
                 }
             }
-            LocalState::Idle if leased => self.reconcile_idle(name, pass, caught_up_at, task_set, now, actions),
+            LocalState::Idle if may_run => self.reconcile_idle(name, pass, caught_up_at, task_set, now, actions),
             LocalState::Idle | LocalState::Claiming { .. } | LocalState::Claimed { .. } => {}
+        }
+
+        if is_assigned && !leased {
+            self.units.wait_for_lease(name);
         }
     }
 
@@ -569,13 +649,13 @@ impl ControlPlane {
         name: &Arc<str>,
         run: LocalRun,
         should_run: bool,
-        leased: bool,
+        may_run: bool,
         pass: &ReconcilePass,
         actions: &mut Vec<Action>,
     ) {
         let (unit, claim) = (name.clone(), run.claim);
         let mut next = run;
-        match (leased, run.stop) {
+        match (may_run, run.stop) {
             (_, Some(StopMode::Hard)) => return,
             // The shutdown deadline is too close to wait for the lease to return.
             (false, _) if pass.deadline_near => {
@@ -612,7 +692,7 @@ impl ControlPlane {
                 || !self.rules.barrier()
                 || pass.barrier_open.get(connector).copied().unwrap_or(false)
         });
-        is_uncontested && pass.folded_as_far_as_writers && is_barrier_open
+        is_uncontested && pass.folded_as_far_as_writers && is_barrier_open && self.admission.is_admitted(now)
     }
 
     /// Starts the unit, or deletes its status if it is an orphan.
@@ -670,6 +750,11 @@ impl ControlPlane {
             }
             return;
         }
+        // An extended lease is enough for a release, but not for a claim.
+        if !self.has_lease(LeaseScope::Status(partition), now) {
+            return;
+        }
+
         let is_orphan = state.wanted.is_none();
         let needs_claim = !is_orphan
             || (self.rules.remove_orphans()
@@ -684,6 +769,10 @@ impl ControlPlane {
         if is_assigned && needs_claim && is_free && !self.has_folded_as_far_as_writer(state) {
             self.units.wait_for_fold(name);
         } else if is_assigned && needs_claim && is_free && now >= state.claim_at {
+            if self.is_claim_paced() {
+                return self.units.pace(name);
+            }
+
             self.last_claim += 1;
             let (claim, worker) = (self.last_claim, self.worker_id.digest());
             let home_worker = home_of_claim(&state.record, &pass.members, worker, self.share);
@@ -700,6 +789,10 @@ impl ControlPlane {
             };
             actions.push(Action::WriteClaim { token, unit, partition, fields });
         }
+    }
+
+    fn is_claim_paced(&self) -> bool {
+        self.appends.count() >= APPENDS_MAX
     }
 
     /// Marks a status write for this unit as in flight and returns its token.
@@ -736,7 +829,9 @@ impl ControlPlane {
         let lease = self.lease.next_expiry(now, |partition| self.oldest_append(partition));
         let assign = self.units.needs_assignment().then_some(self.assign_at);
         let membership = self.membership.next_deadline(now);
-        let due = [Some(self.lease.next_request_at()), lease, membership, self.units.next_deadline(), assign];
+        let extension = self.next_extension_deadline(now);
+        let due =
+            [Some(self.lease.next_request_at()), lease, extension, membership, self.units.next_deadline(), assign];
         due.into_iter().flatten().min()
     }
 
@@ -763,6 +858,12 @@ impl ControlPlane {
     /// simulator.
     pub fn override_lease_ms(&mut self, lease_ms: Option<u64>) {
         self.lease_tuner.set_override(lease_ms);
+    }
+
+    /// Overrides the duration of the promises that this worker asks for. The simulator uses this to give a small group
+    /// the long promises of a large one.
+    pub fn override_promise_ms(&mut self, promise_ms: u64) {
+        self.extension.set_override(promise_ms);
     }
 
     /// Returns the number of entries kept in memory.
@@ -817,7 +918,7 @@ fn membership_token(action: &Action) -> Option<Token> {
         Action::AppendJoined { token, .. }
         | Action::AppendDraining { token, .. }
         | Action::AppendSettled { token, .. }
-        | Action::AppendMemberTombstone { token }
+        | Action::AppendMemberTombstone { token, .. }
         | Action::AppendWriteCheck { token, .. }
         | Action::EvictMember { token, .. } => Some(*token),
         _ => None,

@@ -6,9 +6,13 @@
 //! * *Late members*: if a watched member's heartbeats are late, it is probed immediately, both directly and indirectly.
 //!   Probes of a dead machine run until they time out, so starting them early lets their timeouts run in parallel with
 //!   gossip's own detection delay. If the heartbeats resume, a failed probe counts as an ordinary failure.
-//! * *Failed members*: a member is evicted if it responds to neither direct nor indirect probes (see `probes`). It is
-//!   also evicted if it is alive but gossips that it has had no lease for [`MAX_TIME_WITHOUT_LEASE_MS`], because it
-//!   cannot run its units.
+//! * *Exited members*: a member that responds to neither direct nor indirect probes (see `probes`) is evicted at once
+//!   if there is evidence that its process has exited.
+//! * *Silent members*: without such evidence, it is evicted after the session timeout, in which neither a response nor
+//!   a timely heartbeat has arrived. So is a member that gossips for that long that it has no lease, because it cannot
+//!   run its units.
+//! * *Holding back*: the session timeout starts again when this worker was stalled or cut off from the log itself. It
+//!   doubles while gossip has lost half of the other members, because the cause is then probably on this side.
 //! * *Isolation*: a worker that has reached no member since the suspected member stopped responding is probably cut off
 //!   itself. It delays the eviction, so that the other workers, if they are alive, can evict it first. It never evicts
 //!   a member whose gossip still arrives, because then only its own outbound connections are broken.
@@ -19,9 +23,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::control_plane::ControlPlaneSettings;
 use super::member::{Incarnation, Member, Millis, WorkerId};
 use super::membership::MembershipContext;
-use super::probes::{Liveness, ProbeOptions, Probes};
+use super::probes::{Evidence, Liveness, ProbeOptions, Probes};
 use super::protocol::{Action, Peer, ProbeResult, Token};
 
 /// The number of ring successors that each member watches, not counting members that gossip has lost.
@@ -30,8 +35,9 @@ const WATCHED_SUCCESSORS: usize = 2;
 /// The number of probe rounds for a member that gossip has lost, if gossip has lost all other members too.
 const ROUNDS_WITHOUT_RELAYS: u32 = 2;
 
-/// How long a live member may be without a lease, while this worker has one, before it is evicted.
-const MAX_TIME_WITHOUT_LEASE_MS: u64 = 5_000;
+/// A gap between two steps counts as a stall of this worker if it exceeds the fence timeout by this much. Steps are
+/// normally less than one fence timeout apart.
+const STALL_MARGIN_MS: u64 = 1_000;
 
 /// The extra eviction delay for a worker that reaches none of several other members. It gives those members time to
 /// evict this worker first.
@@ -51,6 +57,9 @@ pub(super) enum Reachability {
 
 pub(super) struct FailureDetector {
     id: WorkerId,
+    session_ms: u64,
+    /// The gap between two steps that counts as a stall.
+    stall_ms: u64,
     /// All other members, in ring order.
     ring: Arc<[Member]>,
     watched: Arc<[Member]>,
@@ -63,18 +72,27 @@ pub(super) struct FailureDetector {
     live: BTreeMap<Incarnation, Option<Millis>>,
     /// The live incarnations whose heartbeats are late.
     late: BTreeSet<Incarnation>,
+    /// When each watched member's heartbeats were last seen to be on time.
+    heard_at: BTreeMap<Incarnation, Millis>,
     /// Members that gossip used to report as alive and no longer does.
     lost: BTreeSet<Incarnation>,
-    /// Whether this worker had a lease at the last check. Only a worker with a lease may evict.
-    was_leased: bool,
+    /// When each lost member was lost, until [`FailureDetector::take_suspicious_loss`] has reported it.
+    unreported_losses: BTreeMap<Incarnation, Millis>,
+    /// When the members were last checked, and when this worker last had a lease at such a check.
+    checked_at: Millis,
+    leased_at: Option<Millis>,
+    /// Since when this worker has been neither stalled nor cut off from the log. Earlier silence does not count.
+    attentive_since: Millis,
     /// Since when this worker has had a lease for all partitions.
     leased_since: Option<Millis>,
 }
 
 impl FailureDetector {
-    pub(super) fn new(id: WorkerId) -> Self {
+    pub(super) fn new(settings: &ControlPlaneSettings) -> Self {
         FailureDetector {
-            id,
+            id: settings.worker_id.clone(),
+            session_ms: settings.session_ms,
+            stall_ms: settings.fence_ms + STALL_MARGIN_MS,
             ring: Arc::new([]),
             watched: Arc::new([]),
             relays: Vec::new(),
@@ -83,20 +101,25 @@ impl FailureDetector {
             live: BTreeMap::new(),
             late: BTreeSet::new(),
             lost: BTreeSet::new(),
-            was_leased: false,
+            heard_at: BTreeMap::new(),
+            unreported_losses: BTreeMap::new(),
+            checked_at: Millis(0),
+            leased_at: None,
+            attentive_since: Millis(0),
             leased_since: None,
         }
     }
 
     pub(super) fn set_members(&mut self, members: &[Member]) {
         self.probes.retain(members);
+        self.heard_at.retain(|incarnation, _| members.iter().any(|member| member.incarnation == *incarnation));
         self.lost.retain(|incarnation| members.iter().any(|member| member.incarnation == *incarnation));
         self.ring = ring(&self.id, members);
         self.update_watched();
     }
 
-    /// Updates the members that gossip reports as alive. Returns whether gossip has just lost a member.
-    pub(super) fn update_peers(&mut self, peers: &[Peer], now: Millis) -> bool {
+    /// Updates the members that gossip reports as alive.
+    pub(super) fn update_peers(&mut self, peers: &[Peer], now: Millis) {
         let before = std::mem::take(&mut self.live);
         for peer in peers {
             let unleased_since = before.get(&peer.incarnation).copied().flatten().unwrap_or(now);
@@ -112,10 +135,29 @@ impl FailureDetector {
         for incarnation in &newly_lost {
             self.probes.suspect(*incarnation, now);
             self.lost.insert(*incarnation);
+            self.unreported_losses.insert(*incarnation, now);
         }
         self.lost.retain(|incarnation| !self.live.contains_key(incarnation));
         self.update_watched();
-        !newly_lost.is_empty()
+    }
+
+    /// Returns whether gossip has lost members in a way that suggests a network partition: half of them, or any for
+    /// half the session timeout. Each loss is reported once. A brief loss is not, because busy machines have many.
+    pub(super) fn take_suspicious_loss(&mut self, now: Millis) -> bool {
+        self.unreported_losses.retain(|incarnation, _| self.lost.contains(incarnation));
+
+        let is_suspicious = |since: &Millis| self.has_lost_half() || now.since(*since) >= self.session_ms / 2;
+        let has_suspicious_loss = self.unreported_losses.values().any(is_suspicious);
+
+        if has_suspicious_loss {
+            self.unreported_losses.clear();
+        }
+
+        has_suspicious_loss
+    }
+
+    fn has_lost_half(&self) -> bool {
+        2 * self.lost.len() >= self.ring.len()
     }
 
     fn update_watched(&mut self) {
@@ -160,7 +202,7 @@ impl FailureDetector {
 
     /// Probes the watched members on behalf of a worker that has not joined yet.
     pub(super) fn check_reachability(&mut self, now: Millis, actions: &mut Vec<Action>) -> Reachability {
-        self.was_leased = false;
+        self.leased_at = None;
         self.leased_since = None;
         let watched = self.watched.clone();
         if watched.is_empty() {
@@ -189,21 +231,20 @@ impl FailureDetector {
     /// Probes the watched members and requests the eviction of failed members. Only a worker with a lease evicts.
     pub(super) fn evict(
         &mut self,
-        context: &MembershipContext,
+        context: &MembershipContext<'_>,
         now: Millis,
         next_token: &mut impl FnMut() -> Token,
         actions: &mut Vec<Action>,
     ) {
-        if context.leased && !self.was_leased {
-            // Verdicts reached without a lease are unreliable, because this worker may have been the one that was cut
-            // off.
-            self.probes.forget_dead(now);
-        }
-        self.was_leased = context.leased;
-        self.leased_since = context.all_leased.then(|| self.leased_since.unwrap_or(now));
+        self.check_attention(context, now);
+
         let watched = self.watched.clone();
         for member in &*watched {
             let verdict = self.verdict(member, now, actions);
+
+            if self.is_on_time(member.incarnation) {
+                self.heard_at.insert(member.incarnation, now);
+            }
             if context.leased
                 && (self.has_lacked_lease_too_long(member.incarnation, now)
                     || self.is_dead(member.incarnation, verdict, now))
@@ -213,18 +254,59 @@ impl FailureDetector {
         }
     }
 
+    /// Discards what this worker concluded while it was stalled or cut off itself.
+    fn check_attention(&mut self, context: &MembershipContext<'_>, now: Millis) {
+        let was_stalled = now.since(std::mem::replace(&mut self.checked_at, now)) > self.stall_ms;
+        let cut_off_ms = self.stall_ms.max(self.session_ms / 2);
+        let was_cut_off = context.leased && self.leased_at.is_none_or(|at| now.since(at) > cut_off_ms);
+
+        if was_stalled || was_cut_off {
+            self.probes.forget_dead(now);
+            self.attentive_since = now;
+        }
+
+        if context.leased {
+            self.leased_at = Some(now);
+        }
+
+        self.leased_since = context.all_leased.then(|| self.leased_since.unwrap_or(now));
+    }
+
+    /// Returns whether the member's heartbeats arrive on time.
+    fn is_on_time(&self, incarnation: Incarnation) -> bool {
+        self.live.contains_key(&incarnation) && !self.late.contains(&incarnation)
+    }
+
     /// Returns whether the member is alive but has been without a lease for too long. Only time during which this
     /// worker had a lease for all partitions counts, so that a partition outage that affects all workers causes no
     /// evictions.
     fn has_lacked_lease_too_long(&self, incarnation: Incarnation, now: Millis) -> bool {
         let since = self.live.get(&incarnation).copied().flatten().zip(self.leased_since);
-        since.is_some_and(|(theirs, own)| now.since(theirs.max(own)) >= MAX_TIME_WITHOUT_LEASE_MS)
+        since.is_some_and(|(theirs, own)| now.since(theirs.max(own)) >= self.session_ms)
     }
 
     fn is_dead(&self, incarnation: Incarnation, verdict: Liveness, now: Millis) -> bool {
         let Liveness::Dead { since, silent_since } = verdict else { return false };
+        let has_exited = match self.probes.evidence(incarnation) {
+            Evidence::Gone => true,
+            // Proxies and firewalls also close connections.
+            Evidence::Disconnected => !self.is_on_time(incarnation),
+            Evidence::None => false,
+        };
+
+        if !has_exited && !self.has_session_expired(incarnation, silent_since, now) {
+            return false;
+        }
+
         let is_isolated = self.ring.len() > 1 && self.probes.last_contact().is_none_or(|at| at < silent_since);
         !is_isolated || (now.since(since) >= ISOLATED_EVICTION_DELAY_MS && !self.live.contains_key(&incarnation))
+    }
+
+    fn has_session_expired(&self, incarnation: Incarnation, silent_since: Millis, now: Millis) -> bool {
+        let heard_at = self.heard_at.get(&incarnation).copied().unwrap_or_default();
+        let timeouts = if self.lost.len() > 1 && self.has_lost_half() { 2 } else { 1 };
+
+        now.since(silent_since.max(heard_at).max(self.attentive_since)) >= timeouts * self.session_ms
     }
 
     /// Handles a rejected or failed eviction. Returns whether the token belonged to an eviction.

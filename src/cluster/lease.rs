@@ -48,9 +48,8 @@ pub(super) const APPEND_TIMEOUT_MS: u64 = 5_000;
 /// End offset requests per lease duration.
 const REQUESTS_PER_LEASE: u64 = 4;
 
-/// The maximum number of stored requests. Requests older than the fence timeout are dropped, so more than a few remain
-/// only if the clock jumped.
-const MAX_REQUESTS: usize = 16;
+/// The maximum number of stored requests. This covers the longest extended lease at the default request rate.
+const MAX_REQUESTS: usize = 512;
 
 /// An end offset that no reader can reach.
 const UNREACHABLE_OFFSET: i64 = i64::MAX;
@@ -107,9 +106,14 @@ impl Lease {
             return None;
         }
         (self.last_request_at, self.next_request_at) = (now, now.plus(self.interval_ms));
-        while self.requests.front().is_some_and(|request| now.since(request.sent_at) >= self.fence_ms) {
+        // A slow response still advances the caught-up time, from which an extended lease counts. So a request is kept
+        // until a later one has been satisfied.
+        let caught_up_at = self.all_caught_up_at();
+
+        while self.requests.front().is_some_and(|request| Some(request.sent_at) < caught_up_at) {
             self.requests.pop_front();
         }
+
         if self.requests.len() == MAX_REQUESTS {
             self.requests.pop_front();
         }
@@ -128,6 +132,10 @@ impl Lease {
         };
         // Bring the next request forward, so that the first unit does not wait for the longer idle interval.
         self.schedule_request_at(self.last_request_at.plus(self.interval_ms));
+    }
+
+    pub(super) fn fence_ms(&self) -> u64 {
+        self.fence_ms
     }
 
     /// Returns the interval between requests.
@@ -170,6 +178,11 @@ impl Lease {
                 *end = UNREACHABLE_OFFSET;
             }
         }
+        // Keep the end offsets that an earlier response to this request supplied.
+        for (end, earlier) in ends.iter_mut().zip(request.ends.iter().flatten()) {
+            *end = (*end).min(*earlier);
+        }
+
         request.ends = Some(ends);
         self.update_caught_up_times();
         Ok(())
@@ -189,11 +202,6 @@ impl Lease {
                 }
             }
         }
-    }
-
-    /// Discards a failed request.
-    pub(super) fn discard_request(&mut self, token: Token) {
-        self.requests.retain(|request| request.token != token);
     }
 
     /// Records that all records below these positions have been read and applied.
@@ -380,13 +388,26 @@ mod tests {
     }
 
     #[test]
-    fn unknown_or_failed_request_grants_no_lease() {
+    fn unknown_request_grants_no_lease() {
         let mut lease = with_request_at(0);
         lease.update_positions(9, &[9]);
+
         lease.handle_end_offsets(Token(7), 1, vec![1]).unwrap();
-        lease.discard_request(TOKEN);
-        lease.handle_end_offsets(TOKEN, 1, vec![1]).unwrap();
+
         assert_eq!(until(&lease, 0), None);
+    }
+
+    #[test]
+    fn slow_partition_is_renewed_by_late_response() {
+        let mut lease = with_request_at(0);
+        lease.update_positions(5, &[3, 7]);
+
+        lease.handle_end_offsets(TOKEN, 5, vec![3, i64::MAX]).unwrap();
+        assert_eq!((until(&lease, 0), until(&lease, 1)), (Some(1000), None));
+
+        lease.start_request(Millis(4_000), || Token(2));
+        lease.handle_end_offsets(TOKEN, i64::MAX, vec![i64::MAX, 7]).unwrap();
+        assert_eq!(lease.all_caught_up_at(), Some(Millis(0)));
     }
 
     #[test]

@@ -17,6 +17,10 @@ const PENALTY_FACTOR: u64 = 100;
 /// The cap on accumulated lateness, in fence timeouts. Without it, hours of lateness would take weeks to cancel.
 const MAX_LATE_FENCE_TIMEOUTS: u64 = 5;
 
+/// Larger groups always use the full fence timeout. There, a short lease costs more: it doubles the end offset requests
+/// of many workers, and each late renewal needs many promises (see `extension`).
+const SHORT_LEASE_MEMBERS_MAX: usize = 10;
+
 pub(super) struct LeaseTuner {
     fence_ms: u64,
     observed_at: Millis,
@@ -33,8 +37,12 @@ impl LeaseTuner {
     }
 
     /// Returns the lease duration that this worker should advertise, in milliseconds.
-    pub(super) fn duration_ms(&self) -> u64 {
-        let ms = if self.uses_full_timeout { self.fence_ms } else { self.short_ms() };
+    pub(super) fn duration_ms(&self, member_count: usize) -> u64 {
+        let ms = if self.uses_full_timeout || member_count > SHORT_LEASE_MEMBERS_MAX {
+            self.fence_ms
+        } else {
+            self.short_ms()
+        };
         self.override_ms.unwrap_or(ms)
     }
 
@@ -84,7 +92,7 @@ mod tests {
                 now += 25;
                 tuner.observe(Some(Millis(now - age)), INTERVAL, Millis(now));
             }
-            durations.push(tuner.duration_ms());
+            durations.push(tuner.duration_ms(1));
         }
         durations
     }
@@ -92,7 +100,7 @@ mod tests {
     #[test]
     fn uses_half_fence_timeout_while_responses_are_timely() {
         assert_eq!(durations(&[(130, 3_600_000), (370, 3_600_000)]), [500, 500]);
-        assert_eq!(LeaseTuner::new(1000).duration_ms(), 500, "the initial duration is short");
+        assert_eq!(LeaseTuner::new(1000).duration_ms(1), 500, "the initial duration is short");
     }
 
     #[test]
@@ -117,7 +125,7 @@ mod tests {
                 tuner.observe(Some(caught_up_at.plus(ms)), INTERVAL, caught_up_at.plus(ms));
             }
         }
-        tuner.duration_ms()
+        tuner.duration_ms(1)
     }
 
     #[test]
@@ -135,6 +143,6 @@ mod tests {
         // The renewal is late from 375 ms to 1000 ms. The rest of the 2000 ms counts as on time.
         assert_eq!(tuner.penalty, 625 * PENALTY_FACTOR - 1375);
         tuner.observe(None, INTERVAL, Millis(13_000));
-        assert_eq!(tuner.duration_ms(), 500, "no penalty accrues without a view");
+        assert_eq!(tuner.duration_ms(1), 500, "no penalty accrues without a view");
     }
 }

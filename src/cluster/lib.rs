@@ -33,17 +33,23 @@
 //!    before it starts the unit (`advertised_leases`). By then the previous holder has either read the new claim and
 //!    stopped, or lost its lease.
 //!
+//! While the log is slow, a started unit can keep running on an *extended lease*: every other member has promised not
+//! to start it, and waits for that promise to expire before a takeover (`control_plane::extended_lease`).
+//!
 //! A similar wait keeps two task sets of one connector from overlapping (`barrier`). Failure detection and assignment
 //! are not part of the argument: a wrong eviction or a disagreement about the owner only moves a unit.
 //!
 //! The argument assumes that clocks run at nearly the same rate and that end offsets come from the current partition
 //! leader. `lease` describes how stale leaders are detected.
 
+mod admission;
 mod advertised_leases;
 mod appends;
 mod assignment;
 mod barrier;
 mod control_plane;
+mod departures;
+mod extension;
 mod failure_detector;
 mod lease;
 mod lease_tuning;
@@ -53,6 +59,7 @@ mod own_lease;
 mod ownership;
 mod placement;
 mod probes;
+mod promises;
 mod protocol;
 mod rebalance_delay;
 mod records_ahead;
@@ -62,13 +69,16 @@ mod scenarios;
 mod units;
 
 pub use control_plane::{
-    ClusterReport, ControlPlane, ControlPlaneSettings, StateSize, UnitPage, UnitReport, WaitReason,
+    ClusterReport, ControlPlane, ControlPlaneSettings, EXTENSION_MAX_MS, StateSize, UnitPage, UnitReport, WaitReason,
 };
+pub use departures::{Departure, Departures, Horizon};
 pub use member::{
     Incarnation, Member, MemberState, Millis, NO_SET, Nonce, OwnershipFields, OwnershipRecord, Unit, WorkerId,
 };
 #[doc(hidden)]
 pub use membership::HARD_STOP_MARGIN_MS;
-pub use protocol::{Action, AppendFailure, Event, ExitReason, Peer, ProbeResult, ReplacementAge, Token, WantedChange};
+pub use protocol::{
+    Action, AppendFailure, Event, ExitReason, Peer, ProbeResult, PromiseRequest, ReplacementAge, Token, WantedChange,
+};
 #[doc(hidden)]
 pub use rules::Rules;

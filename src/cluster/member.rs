@@ -95,6 +95,12 @@ pub struct Member {
     /// The advertised lease duration in milliseconds. `None` if the member's version does not publish it, in which case
     /// the fence timeout applies.
     pub lease_ms: Option<u64>,
+    /// The member's `worker.lease.extension.ms`, or `None` for a *legacy worker*, whose version neither extends leases
+    /// nor waits for extended ones.
+    pub extension_ms: Option<u64>,
+    /// The machine and the port that the member's process has bound, if known. A process that binds them later proves
+    /// that the earlier one has exited.
+    pub address: Option<Arc<str>>,
     /// The member's `group.id`, if the record contains it.
     pub group_id: Option<Arc<str>>,
     /// The names and aliases of the connector plugins that the member has installed, or `None` if its version does not

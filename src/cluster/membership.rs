@@ -9,7 +9,8 @@
 //!   * It has read the config topic to its end, and the group has no Java workers.
 //!   * One of the members that it probes responds, or all of them are found dead. Without these probes, a worker that
 //!     is cut off would join and evict every member. An evicted worker that reaches no member waits longer.
-//!   * No lease can be based on a view older than its own (see `barrier`), or there are no other members.
+//!   * No lease can be based on a view older than its own (see `barrier`), or no other worker can have one: there
+//!     are no other members, and all departures are confirmed (see `departures`).
 //!   * No live process has its worker ID. If one has, the worker exits, unless that process is leaving. The record of a
 //!     dead process is overwritten.
 //! * *Becoming a member*: the worker acts as a member only after it has folded its own record, never on the
@@ -19,7 +20,8 @@
 //! * *Duplicate worker ID*: if a later incarnation with an unknown nonce appears under this worker's ID, this worker
 //!   stops all units and exits. Otherwise the two processes would evict each other in turn.
 //! * *Being evicted*: if its record disappears, the worker stops all units and rejoins with exponential backoff from 1
-//!   s to 60 s. Without backoff, two workers that cannot reach each other would evict each other endlessly.
+//!   s to 60 s. Without backoff, two workers that cannot reach each other would evict each other endlessly. An
+//!   eviction is final: if a late record names the ended incarnation again, the worker replaces it by joining anew.
 //! * *Evicting*: a worker with a lease evicts failed members (see `failure_detector`). It uses compare-and-append, so a
 //!   member that has rejoined in the meantime is not removed.
 //! * *Settling*: after holding its share of the units for half a second, a worker marks itself as settled and stops
@@ -34,6 +36,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::control_plane::ControlPlaneSettings;
+use super::departures::Departure;
 use super::failure_detector::{FailureDetector, Reachability};
 use super::member::{Incarnation, Member, MemberState, Millis, Nonce, WorkerId};
 use super::own_lease::OwnLease;
@@ -94,7 +97,7 @@ enum LeaveStep {
 }
 
 /// The control plane state that [`Membership::advance`] depends on.
-pub(super) struct MembershipContext {
+pub(super) struct MembershipContext<'a> {
     /// Whether this worker has a lease for the config topic.
     pub(super) leased: bool,
     /// Whether it also has a lease for all status partitions.
@@ -111,6 +114,10 @@ pub(super) struct MembershipContext {
     pub(super) partitions_to_check: Vec<Option<i32>>,
     /// The lease duration that this worker should advertise once it is settled.
     pub(super) lease_ms: u64,
+    /// The unconfirmed departures.
+    pub(super) departures: &'a [Departure],
+    /// Whether this worker should write a horizon record before it leaves (see `admission`).
+    pub(super) is_horizon_awaited: bool,
 }
 
 /// The progress of the record that marks this worker as settled.
@@ -126,11 +133,15 @@ enum Settling {
 
 /// This worker's membership state machine.
 pub(super) struct Membership {
+    rules: Rules,
     id: WorkerId,
+    address: Option<Arc<str>>,
     group_id: Arc<str>,
     nonce_seed: u64,
     join_attempts: u64,
     phase: Phase,
+    /// The incarnations of this process that have ended.
+    ended: BTreeSet<Incarnation>,
     members: Arc<[Member]>,
     detector: FailureDetector,
     /// Incarnations from other groups that did not respond to probes when this worker joined.
@@ -153,11 +164,14 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    pub(super) fn new(settings: &ControlPlaneSettings) -> Self {
+    pub(super) fn new(settings: &ControlPlaneSettings, rules: Rules) -> Self {
         let ControlPlaneSettings { fence_ms, nonce_seed, members_max, .. } = *settings;
         let id = settings.worker_id.clone();
         Membership {
-            detector: FailureDetector::new(id.clone()),
+            rules,
+            address: settings.address.clone(),
+            ended: BTreeSet::new(),
+            detector: FailureDetector::new(settings),
             group_id: settings.group_id.clone(),
             dead_foreign_members: BTreeSet::new(),
             evicted_at: None,
@@ -252,9 +266,14 @@ impl Membership {
         self.detector.handle_disconnect(incarnation, now);
     }
 
-    /// Updates the members that gossip reports as alive. Returns whether gossip has just lost a member.
-    pub(super) fn update_peers(&mut self, peers: &[Peer], now: Millis) -> bool {
-        self.detector.update_peers(peers, now)
+    /// Updates the members that gossip reports as alive.
+    pub(super) fn update_peers(&mut self, peers: &[Peer], now: Millis) {
+        self.detector.update_peers(peers, now);
+    }
+
+    /// See [`FailureDetector::take_suspicious_loss`].
+    pub(super) fn take_suspicious_loss(&mut self, now: Millis) -> bool {
+        self.detector.take_suspicious_loss(now)
     }
 
     pub(super) fn set_java_group_live(&mut self, live: bool) {
@@ -332,14 +351,30 @@ impl Membership {
         (1..=self.join_attempts).any(|attempt| self.nonce(attempt) == nonce)
     }
 
+    /// Returns the last record under this worker's ID, unless it is a late record of an ended incarnation.
     fn own_record(&self) -> Option<&Member> {
-        self.members.iter().find(|member| member.id == self.id)
+        let has_ended = |member: &Member| self.ended.contains(&member.incarnation) && self.rules.final_eviction();
+
+        self.members.iter().find(|member| member.id == self.id && !has_ended(member))
+    }
+
+    /// Returns whether a process that listened at this address has exited, or is this process.
+    fn is_own_address(&self, address: Option<&Arc<str>>) -> bool {
+        address.is_some() && address == self.address.as_ref()
+    }
+
+    /// Returns the members and unconfirmed departures, each with whether this process has taken over its address.
+    fn predecessors(&self, departures: &[Departure]) -> Vec<(Incarnation, bool)> {
+        let members = self.members.iter().map(|member| (member.incarnation, member.address.as_ref()));
+        let departed = departures.iter().map(|departure| (departure.incarnation, departure.address.as_ref()));
+
+        members.chain(departed).map(|(incarnation, address)| (incarnation, self.is_own_address(address))).collect()
     }
 
     /// Produces the membership actions that are due. An error means that the worker must exit.
     pub(super) fn advance(
         &mut self,
-        context: &MembershipContext,
+        context: &MembershipContext<'_>,
         now: Millis,
         next_token: &mut impl FnMut() -> Token,
         actions: &mut Vec<Action>,
@@ -352,7 +387,13 @@ impl Membership {
             actions.push(Action::CheckJavaGroup);
         }
         self.own_lease.tick(now);
+
+        let previous_incarnation = self.incarnation();
         self.read_own_record(context, now, actions)?;
+
+        if previous_incarnation != self.incarnation() {
+            self.ended.extend(previous_incarnation);
+        }
         // A worker that lost its lease to an unacknowledged write needs an acknowledged write to regain it, and may
         // have nothing else to write.
         let write_check =
@@ -385,7 +426,7 @@ impl Membership {
     /// Updates the phase from the last record under this worker's ID.
     fn read_own_record(
         &mut self,
-        context: &MembershipContext,
+        context: &MembershipContext<'_>,
         now: Millis,
         actions: &mut Vec<Action>,
     ) -> Result<(), ExitReason> {
@@ -440,7 +481,7 @@ impl Membership {
     /// Joins if this worker's ID is free, and either a member responds or no member is alive.
     fn try_join(
         &mut self,
-        context: &MembershipContext,
+        context: &MembershipContext<'_>,
         now: Millis,
         next_token: &mut impl FnMut() -> Token,
         actions: &mut Vec<Action>,
@@ -464,7 +505,11 @@ impl Membership {
         }
         let may_join = match self.detector.check_reachability(now, actions) {
             Reachability::Unknown => false,
-            Reachability::NoOtherMembers => true,
+            Reachability::NoOtherMembers => {
+                let are_all_gone = self.predecessors(context.departures).iter().all(|(_, is_gone)| *is_gone);
+
+                are_all_gone || context.startup_wait_elapsed || !self.rules.lone_startup_wait()
+            }
             Reachability::Reachable => {
                 self.check_fence_timeout()?;
                 if self.own_record().is_none() && self.members.len() >= self.members_max {
@@ -481,7 +526,10 @@ impl Membership {
             self.join_attempts += 1;
             let (token, nonce) = (next_token(), self.nonce(self.join_attempts));
             self.phase = Phase::Joining { token, written_at: None };
-            actions.push(Action::AppendJoined { token, nonce, lease_ms: self.fence_ms });
+
+            let predecessors = self.predecessors(context.departures).into_iter();
+            let confirms = predecessors.filter_map(|(incarnation, is_gone)| is_gone.then_some(incarnation)).collect();
+            actions.push(Action::AppendJoined { token, nonce, lease_ms: self.fence_ms, confirms });
         }
         Ok(())
     }
@@ -532,7 +580,7 @@ impl Membership {
     fn mark_settled(
         &mut self,
         incarnation: Incarnation,
-        context: &MembershipContext,
+        context: &MembershipContext<'_>,
         now: Millis,
         next_token: &mut impl FnMut() -> Token,
         actions: &mut Vec<Action>,
@@ -556,7 +604,7 @@ impl Membership {
     fn advertise_lease(
         &mut self,
         incarnation: Incarnation,
-        context: &MembershipContext,
+        context: &MembershipContext<'_>,
         now: Millis,
         actions: &mut Vec<Action>,
     ) {
@@ -576,7 +624,7 @@ impl Membership {
     fn start_leaving(
         &mut self,
         incarnation: Incarnation,
-        context: &MembershipContext,
+        context: &MembershipContext<'_>,
         next_token: &mut impl FnMut() -> Token,
         actions: &mut Vec<Action>,
     ) {
@@ -595,26 +643,28 @@ impl Membership {
         &mut self,
         incarnation: Incarnation,
         step: LeaveStep,
-        context: &MembershipContext,
+        context: &MembershipContext<'_>,
         now: Millis,
         next_token: &mut impl FnMut() -> Token,
         actions: &mut Vec<Action>,
     ) -> Result<(), ExitReason> {
         let is_ready = match step {
             LeaveStep::Draining(_) | LeaveStep::WritingTombstone(_) => false,
-            LeaveStep::Drained => context.active_unit.is_none(),
+            LeaveStep::Drained => {
+                context.active_unit.is_none() && (!context.is_horizon_awaited || self.is_deadline_near(now))
+            }
             LeaveStep::Retry(at) => now >= at,
             LeaveStep::Done => return self.finish(context, actions),
         };
         if is_ready {
             let token = next_token();
             self.phase = Phase::Leaving { incarnation, step: LeaveStep::WritingTombstone(token) };
-            actions.push(Action::AppendMemberTombstone { token });
+            actions.push(Action::AppendMemberTombstone { token, incarnation });
         }
         Ok(())
     }
 
-    fn finish(&mut self, context: &MembershipContext, actions: &mut Vec<Action>) -> Result<(), ExitReason> {
+    fn finish(&mut self, context: &MembershipContext<'_>, actions: &mut Vec<Action>) -> Result<(), ExitReason> {
         if context.active_unit.is_none() {
             self.phase = Phase::Ended;
             actions.push(Action::Left);

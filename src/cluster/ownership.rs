@@ -136,6 +136,8 @@ pub(super) struct UnitState {
     pub(super) claim_at: Millis,
     /// The earliest time of the next write after a failure.
     pub(super) retry_at: Millis,
+    /// The number of consecutive failed writes.
+    pub(super) failures: u32,
 }
 
 impl UnitState {
@@ -153,6 +155,7 @@ impl UnitState {
             written_at: None,
             claim_at: Millis(0),
             retry_at: Millis(0),
+            failures: 0,
         }
     }
 
@@ -216,6 +219,7 @@ impl UnitState {
         let Some(write) = self.writing.filter(|write| write.token == token) else { return };
         self.writing = None;
         self.written_at = Some(now);
+        self.failures = if retry_at.is_some() { self.failures.saturating_add(1) } else { 0 };
         if let Some(retry_at) = retry_at {
             self.retry_at = retry_at;
             // The claim may still be stored. In that case this worker reads it back in the `Idle` state and releases

@@ -12,6 +12,8 @@
 //! * The connection to the member has closed and the first direct probe failed. This usually means that its process has
 //!   exited.
 //!
+//! A dead verdict alone does not tell a slow process from one that has exited. [`Probes::evidence`] does.
+//!
 //! A wrong verdict only moves connectors and tasks to other workers. The ownership protocol (see `ownership`) ensures
 //! that none of them runs twice.
 
@@ -55,6 +57,17 @@ pub(super) enum Liveness {
     Dead { since: Millis, silent_since: Millis },
 }
 
+/// What suggests that an unresponsive member's process has exited.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Evidence {
+    /// The member is merely silent.
+    None,
+    /// Its connection was closed.
+    Disconnected,
+    /// A probe found that it is gone.
+    Gone,
+}
+
 /// The probes of one member that run concurrently.
 #[derive(Debug, Clone, Copy)]
 struct ProbeRound {
@@ -76,6 +89,8 @@ struct ProbeState {
     silent_since: Option<Millis>,
     /// Whether the connection to the member has closed since its last response.
     is_disconnected: bool,
+    /// Whether a probe has found the process gone since its last response.
+    is_gone: bool,
     round: Option<ProbeRound>,
     next_at: Millis,
     /// The token of the write that evicts the member, once its eviction has been requested.
@@ -134,10 +149,10 @@ impl Probes {
     /// Handles the result of one probe.
     pub(super) fn handle_result(&mut self, incarnation: Incarnation, result: ProbeResult, now: Millis) {
         if self.probes.get(&incarnation).is_some_and(|probe| probe.round.is_some()) {
-            if result != ProbeResult::NoResponse {
+            if matches!(result, ProbeResult::Alive | ProbeResult::NotReached) {
                 self.record_contact(incarnation, now);
             }
-            self.change(incarnation, |probe| probe.handle_result(result == ProbeResult::Alive, now), now);
+            self.change(incarnation, |probe| probe.handle_result(result, now), now);
         }
     }
 
@@ -168,6 +183,15 @@ impl Probes {
     /// Returns whether the current verdict on the member is `Alive`.
     pub(super) fn is_alive(&self, incarnation: Incarnation) -> bool {
         self.probes.get(&incarnation).is_some_and(|probe| probe.verdict == Liveness::Alive)
+    }
+
+    /// Returns the strongest evidence since the member's last response.
+    pub(super) fn evidence(&self, incarnation: Incarnation) -> Evidence {
+        match self.probes.get(&incarnation) {
+            Some(probe) if probe.is_gone => Evidence::Gone,
+            Some(probe) if probe.is_disconnected => Evidence::Disconnected,
+            _ => Evidence::None,
+        }
     }
 
     /// Discards the member's outdated results and pending probes, unless its eviction is in progress.
@@ -265,6 +289,7 @@ impl ProbeState {
             failures: 0,
             silent_since: None,
             is_disconnected: false,
+            is_gone: false,
             round: None,
             next_at,
             eviction: None,
@@ -315,14 +340,17 @@ impl ProbeState {
         DueProbes { direct, indirect }
     }
 
-    fn handle_result(&mut self, alive: bool, now: Millis) {
+    fn handle_result(&mut self, result: ProbeResult, now: Millis) {
         let Some(round) = &mut self.round else { return };
+        let alive = result == ProbeResult::Alive;
         round.pending -= 1;
         round.has_response |= alive;
         let round = *round;
         if alive {
             (self.verdict, self.failures, self.silent_since, self.is_disconnected) = (Liveness::Alive, 0, None, false);
+            self.is_gone = false;
         } else if !round.has_response {
+            self.is_gone |= result == ProbeResult::Gone;
             self.silent_since.get_or_insert(now);
         }
         if round.pending == 0 {

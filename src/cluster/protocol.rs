@@ -2,13 +2,14 @@
 //!
 //! | Action | Resulting event |
 //! |---|---|
-//! | `FetchEndOffsets` | `EndOffsets` or `EndOffsetsFailed` |
+//! | `FetchEndOffsets` | Any number of `EndOffsets`, or `EndOffsetsFailed` |
 //! | `CheckJavaGroup` | `JavaGroup`, or none if the request failed |
 //! | `Probe` | `ProbeCompleted` |
+//! | `RequestPromise` | `PromiseAnswered` |
 //! | Other `Append*`, `Write*`, `EvictMember` | `Appended` or `AppendFailed`, then `Folded` or `StatusRead` |
 //! | `StartUnit` | `UnitStopped`, eventually |
 //! | `StopUnit` | `UnitStopped` |
-//! | `AppendLease` | None. The action is repeated until the record is read back |
+//! | `AppendLease`, `AppendHorizon` | None. The action is repeated until the record is read back |
 //! | `PrepareUnit`, `SuspendUnit`, `ResumeUnit`, `Joined`, `Left`, `Exit`, `ForeignOwnershipRecords` | None |
 //!
 //! # Caller obligations
@@ -25,7 +26,7 @@
 //!    [`ReplacementAge`] could be applied to records that this worker has read but that member has not.
 //! 4. Read the clock for an event before executing the actions of that step. The lease is measured from the step that
 //!    produced [`Action::FetchEndOffsets`].
-//! 5. Report the result of every [`Action`] that has a token exactly once, and within a bounded time.
+//! 5. Report the result of every write and promise request that has a token exactly once, and within a bounded time.
 //! 6. Deliver [`Event::UnitStopped`] once per started claim, and only when the unit can no longer write: its code has
 //!    finished or its channels are closed, and none of its status writes is in flight. Until then, the caller may write
 //!    status records for the claim one at a time, using [`ownership_fields`](super::ControlPlane::ownership_fields). It
@@ -34,6 +35,7 @@
 
 use std::sync::Arc;
 
+use super::departures::{Departures, Horizon};
 use super::member::{Incarnation, Member, Millis, Nonce, OwnershipFields, OwnershipRecord, Unit, WorkerId};
 
 /// Correlates an action with its result. Never reused within a process.
@@ -55,7 +57,7 @@ pub struct Peer {
     pub incarnation: Incarnation,
     /// Whether the member's heartbeats are late, because it is busy or gossip is about to lose it.
     pub late: bool,
-    /// Whether the member has a lease.
+    /// Whether the member has a lease, which may be an extended one.
     pub leased: bool,
     /// The member's position in the config topic.
     pub config: i64,
@@ -73,6 +75,19 @@ pub struct ReplacementAge {
     pub status: Vec<i64>,
     /// A lower bound on the age, in milliseconds. The true age keeps growing while the response is in flight.
     pub for_ms: u64,
+}
+
+/// Asks another member to promise that it will not start the requester's units. See
+/// [`ControlPlane::grant_promise`](super::ControlPlane::grant_promise).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PromiseRequest {
+    pub from: Incarnation,
+    pub to: Incarnation,
+    pub duration_ms: u64,
+    /// The requester's position in the config topic.
+    pub config: i64,
+    /// The requester's position in each status partition, indexed by partition.
+    pub status: Vec<i64>,
 }
 
 /// Why an append is not known to have succeeded.
@@ -93,8 +108,10 @@ pub enum ProbeResult {
     Alive,
     /// The member that relayed the probe could not reach the target.
     NotReached,
-    /// There was no response, or a different process responded.
+    /// There was no response from the target, which may be slow or cut off.
     NoResponse,
+    /// There is evidence that the process has exited, such as a refused connection.
+    Gone,
 }
 
 /// An input to the control plane.
@@ -109,6 +126,8 @@ pub enum Event {
         position: i64,
         /// All workers whose last `worker-*` record has a value.
         members: Arc<[Member]>,
+        /// The ended incarnations that may still be running units.
+        departures: Arc<Departures>,
         /// Changes to the set of wanted units, which starts empty. The tasks of a stopped connector are not wanted. A
         /// stopped connector, a paused connector and paused tasks are wanted, because they need a holder to write their
         /// status. The status of an unwanted unit is deleted.
@@ -134,7 +153,8 @@ pub enum Event {
         /// Position in each status partition, indexed by partition.
         status: Vec<i64>,
     },
-    /// The response to [`Action::FetchEndOffsets`]. Each end offset uses the isolation level of that topic's reader.
+    /// The response to [`Action::FetchEndOffsets`]. Each end offset uses the isolation level of that topic's reader,
+    /// or is `i64::MAX` if it is not known. A later event with the same token may supply it.
     EndOffsets {
         /// The token of the request.
         token: Token,
@@ -169,6 +189,8 @@ pub enum Event {
         /// The member's replacement age, if the response included it.
         replacement_age: Option<ReplacementAge>,
     },
+    /// The result of [`Action::RequestPromise`]. A request without a response counts as refused.
+    PromiseAnswered { token: Token, is_granted: bool },
     /// There is a sign that this incarnation has failed, such as a lost connection. The control plane probes it.
     Suspected { incarnation: Incarnation },
     /// The other members that gossip reports as alive. Delivered whenever any of the information changes. It is only a
@@ -236,6 +258,9 @@ pub enum Action {
         /// The member that relays the probe, or `None` for a direct probe.
         via: Option<WorkerId>,
     },
+    /// Pass the request to [`ControlPlane::grant_promise`](super::ControlPlane::grant_promise) on another member. The
+    /// response must be authentic, and belong to this request.
+    RequestPromise { token: Token, worker: WorkerId, request: PromiseRequest },
     /// Append a `joined` record under this worker's ID. Must not be retried: the control plane reads the topic to find
     /// out whether it was stored.
     AppendJoined {
@@ -244,6 +269,8 @@ pub enum Action {
         nonce: Nonce,
         /// The lease duration to advertise, in milliseconds.
         lease_ms: u64,
+        /// Earlier incarnations at this process's address. The record [confirms](Departures::confirm) their departure.
+        confirms: Vec<Incarnation>,
     },
     /// Append a `draining` record under this worker's ID.
     AppendDraining {
@@ -280,8 +307,10 @@ pub enum Action {
         /// The status partition, or `None` for the config topic.
         partition: Option<i32>,
     },
-    /// Append a tombstone under this worker's ID.
-    AppendMemberTombstone { token: Token },
+    /// Append a horizon record.
+    AppendHorizon(Horizon),
+    /// Append a tombstone under this worker's ID, which [confirms](Departures::confirm) this incarnation's departure.
+    AppendMemberTombstone { token: Token, incarnation: Incarnation },
     /// Evict a member with compare-and-append: write its tombstone only if its record still has this incarnation.
     EvictMember {
         token: Token,

@@ -62,6 +62,36 @@ rules! {
     /// A worker joins existing members only after the startup wait. If disabled, a unit can run twice when a delayed
     /// release hides a claim from a worker that reads only the last record.
     startup_wait,
+    /// A worker that starts alone skips the startup wait only if every departure is confirmed. If disabled, a unit can
+    /// run twice, because an evicted worker may still have a lease.
+    lone_startup_wait,
+    /// An incarnation stays ended if a late record names it again. If disabled, an evicted incarnation runs units.
+    final_eviction,
+    /// A lease is extended only while every other member promises. This and each rule up to `horizon_waits_for_promises`
+    /// keep a unit from running twice.
+    promises,
+    /// An extended lease ends a fixed time after the caught-up time.
+    extension_limit,
+    /// A lease is not extended until the worker has caught up after a departure.
+    no_extension_after_departure,
+    /// A lease is not extended while a legacy worker is a member or may return.
+    no_extension_beside_legacy,
+    /// A takeover waits until this worker's promises to the previous holder have expired.
+    promise_wait,
+    /// A member gets a promise only if it has read the replacements of its claims.
+    promise_needs_replacements,
+    /// A member gets a promise only if it has read what this worker found at startup.
+    promise_needs_first_read,
+    /// A member gets a promise only if it has read the last change of the members.
+    promise_needs_members,
+    /// A new member starts units only once it is admitted.
+    admission,
+    /// The admission also waits for evicted incarnations.
+    admission_counts_departures,
+    /// Only an admitted member writes a horizon record.
+    horizon_needs_admission,
+    /// A horizon record is written only after the promises to workers below it have expired.
+    horizon_waits_for_promises,
     /// Only units whose inputs have changed are reconciled. If disabled, the result is the same but takes more work.
     only_due,
     /// A waiting claim is reconciled again when the caught-up time advances. If disabled, a unit can stay stopped

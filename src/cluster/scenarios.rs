@@ -3,6 +3,7 @@
 
 mod advertised_leases;
 mod costs;
+mod extended_leases;
 mod failure_detector;
 mod placement;
 mod prepare;
@@ -10,10 +11,12 @@ mod rebalance_delay;
 mod replacement_age;
 mod report;
 mod safeguards;
+mod slowness;
 
 use std::sync::Arc;
 
 use super::control_plane::{ControlPlane, ControlPlaneSettings, UnitPage};
+use super::departures::Departures;
 use super::member::*;
 use super::protocol::{Action, AppendFailure, Event, ProbeResult, Token, WantedChange};
 use super::rules::Rules;
@@ -32,6 +35,10 @@ const UNLEASED: bool = false;
 
 const ALIVE: ProbeResult = ProbeResult::Alive;
 const NO_RESPONSE: ProbeResult = ProbeResult::NoResponse;
+const GONE: ProbeResult = ProbeResult::Gone;
+
+const SESSION_MS: u64 = 10_000;
+const EXTENSION_MS: u64 = 35_000;
 
 /// A control plane under test, with a simulated clock and simulated topics. Its methods return the resulting actions as
 /// short strings (see `describe`).
@@ -40,6 +47,9 @@ struct Scenario {
     now: u64,
     nonce: Nonce,
     members: Vec<Member>,
+    departures: Departures,
+    /// The extension in this worker's own record. With `None`, it counts as a legacy worker and gets no extension.
+    own_extension_ms: Option<u64>,
     wanted: Vec<Unit>,
     /// The wanted units that have been delivered to the control plane.
     delivered: Vec<Unit>,
@@ -77,6 +87,8 @@ fn member(id: &str, incarnation: i64, nonce: Nonce) -> Member {
         settled: true,
         fence_ms: None,
         lease_ms: None,
+        extension_ms: None,
+        address: None,
         group_id: None,
         plugins: None,
         chain_plugins: None,
@@ -131,6 +143,9 @@ impl Scenario {
             worker_id: "me".into(),
             group_id: "ours".into(),
             fence_ms: 1000,
+            extension_ms: EXTENSION_MS,
+            session_ms: SESSION_MS,
+            address: Some("here".into()),
             return_delay_ms,
             members_max: 5,
             nonce_seed: 1,
@@ -140,6 +155,8 @@ impl Scenario {
             now: 0,
             nonce: Nonce(0),
             members: Vec::new(),
+            departures: Departures::default(),
+            own_extension_ms: None,
             wanted: Vec::new(),
             delivered: Vec::new(),
             config: 0,
@@ -170,14 +187,18 @@ impl Scenario {
     fn fold_own_record(&mut self, incarnation: i64) -> Vec<String> {
         let nonce = self.nonce;
         self.members.retain(|member| member.id != "me".into());
-        self.members.push(member("me", incarnation, nonce));
+        self.members.push(Member { extension_ms: self.own_extension_ms, ..member("me", incarnation, nonce) });
         self.config = incarnation;
         self.fold()
     }
 
     /// Returns a member that runs one unit under claim 1.
     fn running(name: &str, task_set: i64) -> Self {
-        let mut scenario = Self::joined();
+        Self::joined().run(name, task_set)
+    }
+
+    fn run(self, name: &str, task_set: i64) -> Self {
+        let mut scenario = self;
         scenario.wanted = vec![unit(name, task_set)];
         scenario.fold();
         scenario.ack(&format!("claim {name} #1"));
@@ -216,10 +237,18 @@ impl Scenario {
                 let via = via.map(|via| format!(" via {via}")).unwrap_or_default();
                 (format!("probe {worker} {incarnation}{via}"), None)
             }
-            Action::AppendJoined { token, nonce, lease_ms } => {
+            Action::RequestPromise { token, worker, request } => {
+                (format!("ask {worker} for {}", request.duration_ms), Some(token))
+            }
+            Action::AppendHorizon(horizon) => {
+                (format!("{} {}", if horizon.is_upgraded { "upgraded" } else { "horizon" }, horizon.position), None)
+            }
+            Action::AppendJoined { token, nonce, lease_ms, confirms } => {
                 assert_eq!(lease_ms, 1000, "an unsettled worker advertises the full fence timeout");
                 self.nonce = nonce;
-                ("join".into(), Some(token))
+
+                let confirmed: String = confirms.iter().map(|incarnation| format!(" after {incarnation}")).collect();
+                (format!("join{confirmed}"), Some(token))
             }
             Action::AppendDraining { token, .. } => ("draining".into(), Some(token)),
             Action::AppendSettled { token, .. } => ("settled".into(), Some(token)),
@@ -231,7 +260,7 @@ impl Scenario {
             Action::ForeignOwnershipRecords { unit, config_offset, units } => {
                 (format!("foreign {unit} @{config_offset} of {units}"), None)
             }
-            Action::AppendMemberTombstone { token } => ("gone".into(), Some(token)),
+            Action::AppendMemberTombstone { token, .. } => ("gone".into(), Some(token)),
             Action::EvictMember { token, worker, incarnation } => {
                 (format!("tombstone {worker} {incarnation}"), Some(token))
             }
@@ -297,7 +326,9 @@ impl Scenario {
         self.config += 1;
         let changes = changes(&self.delivered, &self.wanted);
         self.delivered = self.wanted.clone();
-        self.step(Event::Folded { position: self.config, members: self.members.clone().into(), changes })
+        let (members, departures) = (self.members.clone().into(), Arc::new(self.departures.clone()));
+
+        self.step(Event::Folded { position: self.config, members, departures, changes })
     }
 
     /// Delivers the next status record, followed by a progress event.

@@ -11,6 +11,7 @@
 //! | The caught-up time (see `lease`) or the fold position | The units that wait for it |
 //! | The newest task set of a connector | All tasks of the connector |
 //! | The unit's owner | The unit |
+//! | This worker's lease | Its active units, and the units that wait for a lease |
 //! | An input shared by all units | All units |
 //!
 //! Every change to a unit goes through [`UnitTable::change`], which maintains the indexes. An unnecessary
@@ -42,6 +43,10 @@ pub(super) struct UnitTable {
     waiting: BTreeSet<Name>,
     /// Units that will be claimed once more of the config topic is folded.
     awaiting_fold: BTreeSet<Name>,
+    /// Units that are assigned here, and were reconciled without a lease.
+    awaiting_lease: BTreeSet<Name>,
+    /// Units that will be claimed once fewer appends are in flight.
+    paced: BTreeSet<Name>,
     /// For each connector, the claimed units that a closed barrier blocked in their last reconciliation.
     blocked: BTreeMap<Name, BTreeSet<Name>>,
     /// Connectors whose barrier may have opened since the last pass.
@@ -149,6 +154,8 @@ impl UnitTable {
         self.reindex(name, &before, &IndexEntries::default());
         self.mark_due_with_barrier(name);
         self.due.remove(name);
+        self.awaiting_lease.remove(name);
+        self.paced.remove(name);
         self.unblock(name);
         if let Some(connector) = self.states.remove(name).and_then(|state| state.parent_connector)
             && let Some(names) = self.tasks_by_connector.get_mut(&connector)
@@ -344,6 +351,26 @@ impl UnitTable {
     pub(super) fn mark_awaiting_fold_due(&mut self) {
         let awaiting_fold = std::mem::take(&mut self.awaiting_fold);
         self.due.extend(awaiting_fold.into_iter().filter(|name| self.states.contains_key(name)));
+    }
+
+    /// Marks the unit to be reconciled again when this worker's lease changes.
+    pub(super) fn wait_for_lease(&mut self, name: &Name) {
+        self.awaiting_lease.insert(name.clone());
+    }
+
+    /// Marks the units that a change of this worker's lease can affect as due.
+    pub(super) fn mark_lease_dependent_due(&mut self) {
+        self.due.append(&mut self.awaiting_lease);
+        self.due.extend(self.active.iter().cloned());
+    }
+
+    /// Marks the unit to be reconciled again when another claim may be written.
+    pub(super) fn pace(&mut self, name: &Name) {
+        self.paced.insert(name.clone());
+    }
+
+    pub(super) fn take_paced(&mut self) -> Option<Name> {
+        self.paced.pop_first()
     }
 
     /// Returns the total number of index entries.

@@ -11,6 +11,7 @@
 //! the connection as idle. If the connection breaks during a probe, the probe is retried on a new connection.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -62,6 +63,8 @@ pub enum ProbeOutcome {
     Expected(WorkerIdentity),
     /// A worker with a different nonce responded: another worker, or the same one after it rejoined or restarted.
     OtherWorker(WorkerIdentity),
+    /// The machine refused the connection, so no process listens at the address.
+    Refused,
     /// There was no response, or it did not come from a worker.
     NoWorker,
 }
@@ -116,7 +119,8 @@ impl PeerConnections {
                 Ok(Ok(None)) => ProbeOutcome::NoWorker,
                 Ok(Err(error)) => {
                     tracing::debug!(url = probe.url, error = format!("{error:#}"), "failed to probe a worker");
-                    ProbeOutcome::NoWorker
+
+                    if is_refusal(&error) { ProbeOutcome::Refused } else { ProbeOutcome::NoWorker }
                 }
                 Err(_) => {
                     tracing::debug!(url = probe.url, "a worker did not respond to a probe in time");
@@ -125,6 +129,10 @@ impl PeerConnections {
             }
         }
     }
+}
+
+fn is_refusal(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }
 
 struct Probe {

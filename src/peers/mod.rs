@@ -7,4 +7,5 @@ pub mod gossip_tunnel;
 pub mod identity;
 pub mod observe;
 pub mod probe;
+pub mod promise;
 pub mod reachability;

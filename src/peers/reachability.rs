@@ -15,8 +15,7 @@ use connect_cluster::{Incarnation, Member, Millis};
 /// is less than the control plane's probe timeout.
 pub const LIVENESS_TIMEOUT_MS: u64 = 3_000;
 
-/// How long a liveness response stays valid. A member that is only reachable through the config topic is therefore
-/// found dead after about eight seconds, which is faster than Kafka Connect (`session.timeout.ms`, 10 s).
+/// How long a liveness response stays valid.
 pub const RESPONSE_VALID_MS: u64 = 5_000;
 
 /// How long an unanswered liveness request counts as evidence that the member is dead. The control plane probes several
@@ -114,6 +113,16 @@ impl Reachability {
                 Liveness::NeedsRequest
             }
         }
+    }
+
+    /// Returns whether the member has responded at its address, and has not been found unreachable since.
+    pub fn has_responded(&self, incarnation: Incarnation) -> bool {
+        self.0.get(&incarnation).is_some_and(|history| history.has_responded && !history.unreachable)
+    }
+
+    /// Returns whether the member is known to have been alive while its address did not lead to it.
+    pub fn has_wrong_address(&self, incarnation: Incarnation) -> bool {
+        self.0.get(&incarnation).is_some_and(|history| history.unreachable)
     }
 
     /// Records a liveness response, and returns whether a probe was waiting for it.

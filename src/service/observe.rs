@@ -3,6 +3,8 @@
 //! The worker that serves a request sends a query to the others with `POST /cluster/observe`. Nothing is gathered
 //! between requests, and gathered data never decides anything. A peer trusts every query that is sealed with the
 //! cluster's key, so the gathering worker must check the caller's rights first.
+//!
+//! The same endpoint serves the herder's requests for promises.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +15,11 @@ use futures_util::future::{BoxFuture, join_all};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::herder_query::query_herder;
 use super::{HerderError, HerderResult, RequestContext, health};
+use crate::actors::queries::GrantPromise;
 use crate::peers::observe::{Answer, SealedQuery};
+use crate::peers::promise::{PROMISE_KIND, PromiseQuery};
 use connect_gossip::EnvelopeKey;
 use connect_rest_model::MissingWorker;
 
@@ -28,6 +33,7 @@ const QUERIES: &[(&str, AnswerFn)] = &[
     query::<health::ReadClusterSeries>(),
     query::<connect_health::logs::LogQuery>(),
     query::<super::tap::TapQuery>(),
+    query::<PromiseQuery>(),
 ];
 
 /// A query that each worker serves from its own state. It must be safe to repeat. Workers of different versions
@@ -46,6 +52,17 @@ pub(super) trait Observation: Serialize + DeserializeOwned + Send + 'static {
 
     /// Runs on the queried worker. After an error, that worker is listed as missing, with the message.
     fn answer(self, context: RequestContext) -> impl Future<Output = HerderResult<Self::Answer>> + Send;
+}
+
+/// A repeated request only makes this worker wait longer before a takeover.
+impl Observation for PromiseQuery {
+    const KIND: &'static str = PROMISE_KIND;
+
+    type Answer = bool;
+
+    async fn answer(self, context: RequestContext) -> HerderResult<bool> {
+        query_herder(&context.stores.herder, GrantPromise(self.into())).await
+    }
 }
 
 /// The result of a query to several workers. Both lists are sorted by worker id.

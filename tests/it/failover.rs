@@ -13,6 +13,7 @@ mod multiple_failures;
 mod no_udp;
 pub mod pairs;
 mod rebalance_delay;
+mod slowness;
 
 use crate::kills::oracle::{ProgressSnapshot, check_file, check_topic};
 use crate::support::group::{Placement, WorkerGroup, count_moved};

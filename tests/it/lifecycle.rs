@@ -664,7 +664,7 @@ async fn exceeding_tasks_max_fails_unless_enforcement_is_disabled() {
 #[ignore = "slow: runs in .ci/full"]
 async fn broker_restart_loses_no_records() {
     let broker = Broker::start().await;
-    let setup = Setup::on(broker.bootstrap());
+    let setup = Setup::on(broker.bootstrap()).with("worker.lease.extension.ms", 2000);
     let (source, sink, topic) = (unique("outlives"), unique("outlives-sink"), unique("topic"));
     let node = setup.start().await;
     node.create(&source, &[("connector.class", SOURCE), ("topic", &topic), ("source.rate", "500")]).await;

@@ -109,6 +109,8 @@ fn member() -> MemberRecord {
         rest_url: "http://h/".into(),
         gossip_address: String::new(),
         listens_at: String::new(),
+        extension_ms: None,
+        origin: String::new(),
         settled: false,
         fence_ms: None,
         lease_ms: None,

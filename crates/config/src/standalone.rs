@@ -23,6 +23,8 @@ const DISTRIBUTED_SETTINGS: &[&str] = &[
     "exactly.once.source.support",
     "internal.topics.automatic.creation.enable",
     "worker.fence.timeout.ms",
+    "worker.lease.extension.ms",
+    "session.timeout.ms",
     "scheduled.rebalance.max.delay.ms",
     "history.required",
     "history.topic",

@@ -42,6 +42,10 @@ pub use metrics_listeners::MetricsListener;
 use metrics_listeners::MetricsListeners;
 pub use rest::RestConfig;
 
+/// Smaller values of `session.timeout.ms` are raised to this one instead of being rejected, as earlier releases ignored
+/// the setting.
+const SESSION_TIMEOUT_MIN_MS: i32 = 1_000;
+
 /// A converter class and its settings.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ConverterConfig {
@@ -135,6 +139,10 @@ pub struct WorkerConfig {
     /// Each worker publishes its actual lease duration, and other workers wait at least that long before they take over
     /// its tasks.
     pub worker_fence_timeout: Duration,
+    /// How long a worker may keep running tasks without the internal topics, if no other worker objects.
+    pub lease_extension: Duration,
+    /// How long another worker may be silent, or without a lease, before it is evicted.
+    pub session_timeout: Duration,
     /// How long the connectors and tasks of a lost worker stay unassigned in case it returns. Must be the same on all
     /// workers.
     pub scheduled_rebalance_max_delay: Duration,
@@ -302,6 +310,10 @@ impl WorkerConfig {
             client_override_policy: OverridePolicy::from_props(&props).map_err(ConnectError::config)?,
             client_override_login_handlers: config.list("connector.client.config.override.login.handlers").to_vec(),
             worker_fence_timeout: duration("worker.fence.timeout.ms"),
+            lease_extension: duration("worker.lease.extension.ms"),
+            session_timeout: Duration::from_millis(
+                config.int("session.timeout.ms").max(SESSION_TIMEOUT_MIN_MS).unsigned_abs().into(),
+            ),
             scheduled_rebalance_max_delay: Duration::from_millis(
                 config.int("scheduled.rebalance.max.delay.ms").unsigned_abs().into(),
             ),

@@ -40,12 +40,24 @@ impl World {
                 self.send(at, message);
             }
             Action::CheckJavaGroup => {
-                let at = self.arrival_time();
+                // The old version skips the startup wait whenever it starts alone, which is unsafe. A slow response
+                // makes it wait anyway.
+                let is_old_version = self.profile.is_old_version(self.processes[index].worker);
+                let at = self.arrival_time() + if is_old_version { 2 * self.fence_timeout() } else { 0 };
+
                 self.send(at, Message::To(pid, ProcessMessage::Event(Event::JavaGroup { live: false })));
             }
             Action::Probe { worker, incarnation, nonce, via } => {
                 let at = self.arrival_time();
                 self.send(at, Message::Probe { from: pid, worker, incarnation, nonce, via });
+            }
+            Action::RequestPromise { token, request, .. } => {
+                let at = self.arrival_time();
+                self.send(at, Message::RequestPromise(pid, token, request));
+            }
+            Action::AppendHorizon(horizon) => {
+                let record = Record::Config(ConfigRecord::Horizon(horizon));
+                self.append(pid, record, ProcessMessage::Event(Event::Tick), ProcessMessage::Event(Event::Tick));
             }
             Action::AppendJoined { .. }
             | Action::AppendDraining { .. }
@@ -105,57 +117,85 @@ impl World {
             Action::StopUnit { unit, claim, hard } => self.stop_unit(pid, &unit, claim, hard),
             Action::SuspendUnit { unit, .. } => self.set_unit_suspended(index, &unit, true),
             Action::ResumeUnit { unit, .. } => self.set_unit_suspended(index, &unit, false),
-            Action::Joined { .. } => self.phase.members_changed(self.now),
+            Action::Joined { incarnation } => self.on_joined(index, incarnation),
             Action::Left => self.terminate(index, "has left"),
             Action::Exit { reason } => self.terminate(index, &format!("exits: {reason}")),
         }
     }
 
-    fn write_own_member_record(&mut self, pid: ProcessId, action: &Action) {
-        let is_old_version = self.profile.is_old_version(self.processes[pid.index].worker);
-        let record = |state, nonce, incarnation: Option<Incarnation>, lease_ms| {
+    fn on_joined(&mut self, index: usize, incarnation: Incarnation) {
+        self.phase.members_changed(self.now);
+
+        if !self.processes[index].incarnations.insert(incarnation) {
+            self.fail(|_| format!("the ended incarnation {incarnation} is in use again"));
+        }
+    }
+
+    /// Returns a member record of this process that advertises no lease duration.
+    pub(super) fn member_record(&self, pid: ProcessId, nonce: Nonce, incarnation: Option<Incarnation>) -> MemberRecord {
+        let process = &self.processes[pid.index];
+
+        MemberRecord {
+            nonce,
+            incarnation,
+            state: MemberState::Joined,
             // A member is settled once it has received its share of the units. Only the record with which a worker
             // joins, which has no incarnation yet, says that it is not settled.
-            let settled = incarnation.is_some();
-            Some(MemberRecord {
-                nonce,
-                incarnation,
-                state,
-                settled,
-                lease_ms: Some(lease_ms).filter(|_| !is_old_version),
-            })
+            settled: incarnation.is_some(),
+            lease_ms: None,
+            extension_ms: Some(self.profile.extension_ms).filter(|_| !self.profile.is_old_version(process.worker)),
+            address: process.address,
+            confirms: None,
+        }
+    }
+
+    fn write_own_member_record(&mut self, pid: ProcessId, action: &Action) {
+        let worker = self.processes[pid.index].worker;
+        let is_old_version = self.profile.is_old_version(worker);
+        let record = |nonce, incarnation, lease_ms| MemberRecord {
+            lease_ms: Some(lease_ms).filter(|_| !is_old_version),
+            ..self.member_record(pid, nonce, incarnation)
         };
+        let with_value = |record| ConfigRecord::Worker(worker, Some(record));
+
         let (token, record) = match *action {
-            Action::AppendJoined { token, nonce, lease_ms } => {
+            Action::AppendJoined { token, nonce, lease_ms, ref confirms } => {
+                let record = MemberRecord { confirms: confirms.iter().max().copied(), ..record(nonce, None, lease_ms) };
                 self.processes[pid.index].nonces.push(nonce);
-                (token, record(MemberState::Joined, nonce, None, lease_ms))
+
+                (token, with_value(record))
             }
             Action::AppendDraining { token, incarnation, nonce, lease_ms } => {
-                (token, record(MemberState::Draining, nonce, Some(incarnation), lease_ms))
+                let record = record(nonce, Some(incarnation), lease_ms);
+
+                (token, with_value(MemberRecord { state: MemberState::Draining, ..record }))
             }
             Action::AppendSettled { token, incarnation, nonce, lease_ms } => {
-                (token, record(MemberState::Joined, nonce, Some(incarnation), lease_ms))
+                (token, with_value(record(nonce, Some(incarnation), lease_ms)))
             }
-            Action::AppendMemberTombstone { token } => (token, None),
+            Action::AppendMemberTombstone { token, .. } if is_old_version => {
+                (token, ConfigRecord::Worker(worker, None))
+            }
+            Action::AppendMemberTombstone { token, incarnation } => (token, ConfigRecord::Left(worker, incarnation)),
             // The caller passes no other actions.
             _ => return,
         };
+
         self.append_member(pid, token, record);
     }
 
     /// Writes a settled member's new lease duration. This does not count as activity, because it requires no reaction
     /// and may also happen in an idle cluster.
     fn advertise_lease(&mut self, pid: ProcessId, incarnation: Incarnation, nonce: Nonce, lease_ms: u64) {
-        let (state, incarnation, lease_ms) = (MemberState::Joined, Some(incarnation), Some(lease_ms));
-        let record = MemberRecord { nonce, incarnation, state, settled: true, lease_ms };
+        let record = MemberRecord { lease_ms: Some(lease_ms), ..self.member_record(pid, nonce, Some(incarnation)) };
         let record = Record::Config(ConfigRecord::Worker(self.processes[pid.index].worker, Some(record)));
         // The control plane expects no result, so deliver a harmless tick instead.
         self.append(pid, record, ProcessMessage::Event(Event::Tick), ProcessMessage::Event(Event::Tick));
     }
 
-    fn append_member(&mut self, pid: ProcessId, token: Token, record: Option<MemberRecord>) {
+    fn append_member(&mut self, pid: ProcessId, token: Token, record: ConfigRecord) {
         self.record_activity("writes a membership record");
-        let record = Record::Config(ConfigRecord::Worker(self.processes[pid.index].worker, record));
+        let record = Record::Config(record);
         // Sometimes acknowledge the record before it becomes readable, as Kafka does while an earlier transaction is
         // still open.
         if self.chance(self.profile.append_failure_rate / 2) {
@@ -174,6 +214,7 @@ impl World {
 
     fn append_status(&mut self, pid: ProcessId, unit: UnitNumber, ownership: OwnershipRecord, token: Token) {
         self.record_activity("writes an ownership record");
+        self.forbid_during_trouble("writes an ownership record");
         self.processes[pid.index].observations.record_write(unit, token);
         let record = Record::Status(StatusRecord { unit, ownership });
         self.append(
@@ -186,6 +227,7 @@ impl World {
 
     fn evict(&mut self, pid: ProcessId, token: Token, victim: &WorkerId, incarnation: Incarnation) {
         self.record_activity("evicts");
+        self.forbid_during_trouble("evicts another");
         let process = &self.processes[pid.index];
         let (Some(victim), Some(own_incarnation)) = (worker_number(victim), process.incarnation()) else {
             return self.fail(|_| "an eviction must come from a member and target a known worker".into());
@@ -198,7 +240,7 @@ impl World {
     /// stored after its writer has given up.
     fn append(&mut self, pid: ProcessId, record: Record, on_stored: ProcessMessage, on_lost: ProcessMessage) {
         if !self.chance(self.profile.append_failure_rate) {
-            let at = self.arrival_time();
+            let at = self.broker_arrival_time(pid);
             return self.send(at, Message::Append(record, Some((pid, on_stored))));
         }
         let at = self.arrival_time();

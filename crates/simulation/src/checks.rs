@@ -19,7 +19,7 @@ impl World {
         let active = |unit: UnitNumber| {
             world.processes.iter().filter_map(move |process| {
                 let running = process.running.get(&unit).filter(|running| process.is_active(unit, running, now))?;
-                Some((process, running.task_set))
+                (!world.may_have_stale_extension(process, unit)).then_some((process, running.task_set))
             })
         };
         let runners = active(unit).filter(|(process, _)| !world.is_overlap_excused(process, unit));
@@ -121,7 +121,8 @@ impl World {
     /// compaction, and that no accepted write is missing.
     pub(super) fn check_fold(&mut self, index: usize) {
         let process = &self.processes[index];
-        if process.fold != self.true_state {
+        if (&process.fold.members, &process.fold.connectors) != (&self.true_state.members, &self.true_state.connectors)
+        {
             let (worker, fold) = (process.worker, process.fold.clone());
             return self.fail(|world| format!("w{worker} reads {fold:?} instead of {:?}", world.true_state));
         }

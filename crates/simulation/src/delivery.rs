@@ -36,7 +36,8 @@ impl World {
                 let slot = record.slot();
                 let writer = reply.as_ref().map(|(pid, _)| *pid);
                 // A stale leader accepts no writes.
-                let unwritable_until = writer.map_or(0, |writer| self.unwritable_until(writer, slot));
+                let unwritable_until = writer
+                    .map_or(0, |writer| self.unwritable_until(writer, slot).max(self.unreachable_until(writer, slot)));
                 let no_leader_until = self.leaderless_until[slot].max(unwritable_until);
                 if no_leader_until > self.now {
                     // The Kafka client retries.
@@ -50,14 +51,14 @@ impl World {
                 }
             }
             Message::FetchEndOffsets(pid, token) => {
-                let at = self.arrival_time();
-                let event = match self.leaderless_until.iter().any(|until| *until > self.now) {
-                    true => Event::EndOffsetsFailed { token },
-                    false => {
-                        let end = |slot| self.end_seen_by(pid, slot) as i64;
-                        Event::EndOffsets { token, config: end(CONFIG_SLOT), status: (1..SLOTS).map(end).collect() }
-                    }
+                let at = self.broker_arrival_time(pid);
+                let end = |slot: usize| match self.leaderless_until[slot].max(self.unreachable_until(pid, slot)) {
+                    until if until > self.now => i64::MAX,
+                    _ => self.end_seen_by(pid, slot) as i64,
                 };
+                let event =
+                    Event::EndOffsets { token, config: end(CONFIG_SLOT), status: (1..SLOTS).map(end).collect() };
+
                 self.send(at, Message::To(pid, ProcessMessage::Event(event)));
             }
             Message::Probe { from, worker, incarnation, nonce, via } => {
@@ -65,10 +66,12 @@ impl World {
                 let age = (reply == ProbeResult::Alive && via.is_none()).then(|| self.replacement_age(nonce)).flatten();
                 self.deliver_probe_result(from, worker, incarnation, reply, age);
             }
+            Message::RequestPromise(from, token, request) => self.answer_promise_request(from, token, &request),
             Message::Commit(transaction) => self.commit(transaction),
             Message::Boot(worker) => self.boot(worker),
             Message::Compact(slot) => self.compact(slot),
             Message::InjectFault => self.inject_next_fault(),
+            Message::HiddenStep(victim, step) => self.take_hidden_step(victim, step),
             Message::CheckPhase => self.check_phase(),
         }
     }
@@ -77,6 +80,8 @@ impl World {
         if !self.is_up(pid) {
             return;
         }
+        self.starve(pid.index);
+
         let frozen_until = self.processes[pid.index].frozen_until;
         if frozen_until > self.now {
             // Deferred messages arrive in random order, but each reader still delivers its records in order.

@@ -33,7 +33,8 @@ impl World {
         // The late record advertises the longest lease duration.
         let lease_ms = member.lease_ms.map(|_| self.setup.fence_ms);
         let (nonce, state) = (member.nonce, member.state);
-        let late_record = MemberRecord { nonce, incarnation, state, settled: true, lease_ms };
+        let late_record = MemberRecord { state, lease_ms, ..self.member_record(pid, nonce, incarnation) };
+
         self.evicted_incarnations.extend(incarnation);
         self.store_record(Record::Config(ConfigRecord::Worker(worker, None)));
         for index in (0..self.processes.len()).filter(|index| *index != pid.index) {
@@ -43,7 +44,7 @@ impl World {
             }
         }
         self.store_record(Record::Config(ConfigRecord::Worker(worker, Some(late_record))));
-        let compacted_at = self.now + self.setup.compaction_lag() + self.rng.u64(1..=self.fence_timeout() / 2);
+        let compacted_at = self.now + self.compaction_lag() + self.rng.u64(1..=self.fence_timeout() / 2);
         self.processes[pid.index].stalled_until[CONFIG_SLOT] = compacted_at + 1;
         self.send(compacted_at, Message::Compact(CONFIG_SLOT));
     }

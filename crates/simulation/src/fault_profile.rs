@@ -36,6 +36,15 @@ pub(super) enum Fault {
     Isolate,
     /// A worker is evicted and restored by a late record, without reading the eviction.
     Return,
+    /// Workers cannot reach partitions, and their queued writes arrive afterwards.
+    Outage,
+    SlowBrokers,
+    /// Processes get CPU time only now and then.
+    SlowProcesses,
+    /// A live member is evicted.
+    Evict,
+    /// A worker cannot read the log while others start, leave and take its units.
+    HiddenTakeover,
     Create,
     Delete,
     Put,
@@ -48,7 +57,7 @@ pub(super) enum Fault {
 }
 
 /// All faults, with their relative weights.
-const FAULTS: [(Fault, u32); 24] = [
+const FAULTS: [(Fault, u32); 29] = [
     (Fault::Crash, 4),
     (Fault::CrashAll, 1),
     (Fault::Freeze, 10),
@@ -66,6 +75,11 @@ const FAULTS: [(Fault, u32); 24] = [
     (Fault::LeaseDuration, 6),
     (Fault::Isolate, 1),
     (Fault::Return, 1),
+    (Fault::Outage, 5),
+    (Fault::SlowBrokers, 2),
+    (Fault::SlowProcesses, 2),
+    (Fault::Evict, 2),
+    (Fault::HiddenTakeover, 1),
     (Fault::Create, 6),
     (Fault::Delete, 4),
     (Fault::Put, 8),
@@ -89,6 +103,18 @@ impl Fault {
         }
     }
 
+    /// Returns the fault's relative weight under [`FaultFocus::Outages`].
+    fn outage_focus_weight(self) -> u32 {
+        match self {
+            Fault::HiddenTakeover => 12,
+            Fault::Leave => 8,
+            Fault::Outage | Fault::Java | Fault::Crash | Fault::Evict => 3,
+            Fault::Cut | Fault::Stall | Fault::ExternalChange | Fault::LeaseDuration => 2,
+            Fault::SlowBrokers | Fault::SlowProcesses | Fault::Freeze | Fault::Compact | Fault::SecondProcess => 1,
+            _ => 0,
+        }
+    }
+
     /// Returns the fault's relative weight under [`FaultFocus::TaskSets`].
     fn task_set_focus_weight(self) -> u32 {
         match self {
@@ -101,6 +127,13 @@ impl Fault {
         }
     }
 }
+
+/// The lease extension in the histories that have one, in fence timeouts.
+const EXTENSION_FENCE_TIMEOUTS: u64 = 8;
+
+/// The longest session timeout, in fence timeouts. It is the ratio of the default settings. Other histories have
+/// shorter timeouts, so that they contain many evictions.
+const LONG_SESSION_FENCE_TIMEOUTS: u64 = 10;
 
 /// The fault rates of one history. Each history draws its own rates, because rare combinations of a few faults do not
 /// occur when every rate is at its maximum.
@@ -119,8 +152,16 @@ pub(super) struct FaultProfile {
     pub(super) gossip_loss_rate: u32,
     /// How long the units of a lost worker wait for it to return.
     pub(super) return_delay: Micros,
-    /// The number of workers that run an older version, which does not advertise lease durations. These are the workers
-    /// with the lowest numbers.
+    /// `worker.lease.extension.ms`.
+    pub(super) extension_ms: u64,
+    /// The duration of a promise.
+    pub(super) promise_ms: u64,
+    /// The longest time until a worker that has exited starts again.
+    pub(super) restart_delay: Micros,
+    /// `session.timeout.ms`.
+    pub(super) session_ms: u64,
+    /// The number of workers that run an older version, which neither advertises lease durations nor knows extended
+    /// leases. These are the workers with the lowest numbers.
     old_version_workers: usize,
     /// The mean time between two faults.
     mean_fault_interval: Micros,
@@ -132,6 +173,28 @@ impl FaultProfile {
         fn one_of<T: Copy>(rng: &mut fastrand::Rng, values: &[T]) -> T {
             values[rng.usize(0..values.len())]
         }
+        let extension_ms = EXTENSION_FENCE_TIMEOUTS * setup.fence_ms;
+        let long_session_ms = LONG_SESSION_FENCE_TIMEOUTS * setup.fence_ms;
+
+        if setup.focus == FaultFocus::Outages {
+            return FaultProfile {
+                normal_delay: one_of(rng, &[2, 10]) * setup.fence_ms * MS / 400,
+                slow_message_rate: one_of(rng, &[0, 0, 20]),
+                append_failure_rate: one_of(rng, &[0, 0, 40]),
+                probe_loss_rate: 0,
+                probe_hang_rate: 0,
+                gossip_loss_rate: 0,
+                return_delay: 0,
+                extension_ms: if rng.u8(0..4) == 0 { 0 } else { extension_ms },
+                promise_ms: one_of(rng, &[1, 4]) * setup.fence_ms,
+                restart_delay: one_of(rng, &[4, 20]) * setup.fence_timeout(),
+                session_ms: one_of(rng, &[setup.fence_ms, long_session_ms]),
+                old_version_workers: usize::from(rng.u8(0..8) == 0),
+                mean_fault_interval: one_of(rng, &[300, 800, 1_500]) * MS,
+                weights: FAULTS.map(|(fault, _)| fault.outage_focus_weight() * one_of(rng, &[0, 1, 1, 3])),
+            };
+        }
+
         if setup.focus == FaultFocus::Leases {
             return FaultProfile {
                 normal_delay: one_of(rng, &[2, 10]) * setup.fence_ms * MS / 400,
@@ -141,6 +204,10 @@ impl FaultProfile {
                 probe_hang_rate: 0,
                 gossip_loss_rate: 0,
                 return_delay: one_of(rng, &[0, 4]) * setup.fence_ms * MS,
+                extension_ms: 0,
+                promise_ms: setup.fence_ms,
+                restart_delay: 4 * setup.fence_timeout(),
+                session_ms: 0,
                 old_version_workers: 0,
                 mean_fault_interval: 100 * MS,
                 weights: FAULTS.map(|(fault, _)| fault.lease_focus_weight()),
@@ -155,6 +222,10 @@ impl FaultProfile {
                 probe_hang_rate: 0,
                 gossip_loss_rate: 0,
                 return_delay: 0,
+                extension_ms: 0,
+                promise_ms: setup.fence_ms,
+                restart_delay: 4 * setup.fence_timeout(),
+                session_ms: 0,
                 old_version_workers: 0,
                 mean_fault_interval: 150 * MS,
                 weights: FAULTS.map(|(fault, _)| fault.task_set_focus_weight()),
@@ -169,6 +240,10 @@ impl FaultProfile {
             probe_hang_rate: one_of(rng, &[0, 100]),
             gossip_loss_rate: one_of(rng, &[0, 300, 1000]),
             return_delay: one_of(rng, &[0, 0, 0, 4]) * setup.fence_ms * MS,
+            extension_ms: one_of(rng, &[0, extension_ms]),
+            promise_ms: one_of(rng, &[1, 4]) * setup.fence_ms,
+            restart_delay: 4 * setup.fence_timeout(),
+            session_ms: one_of(rng, &[0, setup.fence_ms, long_session_ms]),
             old_version_workers: one_of(rng, &[0, 0, 1, 2]),
             mean_fault_interval: one_of(rng, &[80, 150, 400]) * MS,
             weights,
@@ -178,6 +253,17 @@ impl FaultProfile {
     /// Returns whether the worker neither advertises a lease duration nor uses other workers' advertised durations.
     pub(super) fn is_old_version(&self, worker: usize) -> bool {
         worker < self.old_version_workers
+    }
+
+    pub(super) fn has_old_versions(&self) -> bool {
+        self.old_version_workers > 0
+    }
+
+    /// Returns whether the settings and versions are those with which slowness must do no harm.
+    pub(super) fn tolerates_slowness(&self, setup: &SimulationSetup) -> bool {
+        self.extension_ms > 0
+            && self.session_ms == LONG_SESSION_FENCE_TIMEOUTS * setup.fence_ms
+            && !self.has_old_versions()
     }
 
     /// Returns a random delay until the next fault.

@@ -23,8 +23,18 @@ impl World {
 
     fn seed_topics(&mut self) {
         let (worker, nonce) = (self.rng.usize(0..=self.setup.workers), Nonce(self.rng.u64(..)));
-        let (state, settled, lease_ms) = (MemberState::Joined, true, None);
-        let dead = MemberRecord { nonce, incarnation: None, state, settled, lease_ms };
+        // Workers of the old version can join only a group that had one before, as during an upgrade.
+        let extension_ms = if self.rng.u8(0..4) == 0 { self.profile.extension_ms } else { 0 };
+        let dead = MemberRecord {
+            nonce,
+            incarnation: None,
+            state: MemberState::Joined,
+            settled: true,
+            lease_ms: None,
+            extension_ms: Some(extension_ms).filter(|_| !self.profile.has_old_versions()),
+            address: 0,
+            confirms: None,
+        };
         self.store_record(Record::Config(ConfigRecord::Worker(worker, Some(dead))));
         while self.true_state.all_wanted().len() + 2 * (1 + MAX_TASKS as usize) <= self.setup.units {
             let connector = self.names.add_connector();
@@ -162,6 +172,11 @@ impl World {
             Fault::LeaseDuration => self.randomize_lease_duration(pid),
             Fault::Isolate => self.isolate(pid),
             Fault::Return => self.evict_and_restore_unnoticed(pid),
+            Fault::Outage => self.inject_outage(pid),
+            Fault::SlowBrokers => self.slow_down_brokers(pid),
+            Fault::SlowProcesses => self.slow_down_processes(pid),
+            Fault::Evict => self.evict_live_member(pid),
+            Fault::HiddenTakeover => self.hide_takeover(pid),
             Fault::Create => self.create_connector(pid),
             Fault::Delete => self.change_random_connector(pid, ConditionalWrite::Delete),
             Fault::Put => self.update_random_connector(pid),
@@ -206,7 +221,12 @@ impl World {
     }
 
     pub(super) fn compact(&mut self, slot: usize) {
-        let lag = self.setup.compaction_lag();
+        // Without the records of the old version, new workers would take the upgrade for complete.
+        if slot == CONFIG_SLOT && self.profile.has_old_versions() && self.profile.extension_ms > 0 {
+            return;
+        }
+
+        let lag = self.compaction_lag();
         let up = self.processes.iter().filter(|process| process.is_up());
         let read_by_all = up.map(|process| process.positions[slot]).min().unwrap_or(0);
         self.stats.compacted += match slot {

@@ -4,10 +4,11 @@
 //! at which it was committed.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use super::log::{ConfigRecord, TaskSet};
+use super::log::{ConfigRecord, MemberRecord, TaskSet};
 use super::names::{UnitNames, UnitNumber, connector_of, connector_unit, task_of, task_unit, worker_id};
-use connect_cluster::{Incarnation, Member, NO_SET, WantedChange};
+use connect_cluster::{Departure, Departures, Incarnation, Member, NO_SET, WantedChange};
 
 /// The state stored under a connector name, which may belong to a deleted connector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -40,18 +41,20 @@ pub(super) struct ConfigState {
     /// Keyed by worker number.
     pub(super) members: BTreeMap<usize, Member>,
     pub(super) connectors: BTreeMap<usize, ConnectorState>,
+    /// Unlike the other fields, this one depends on what compaction has removed.
+    pub(super) departures: Arc<Departures>,
 }
 
 impl ConfigState {
     /// Applies one record.
     pub(super) fn apply(&mut self, offset: i64, record: ConfigRecord) {
-        let Some(connector) = record.connector() else { return self.apply_member(offset, record) };
+        let Some(connector) = record.connector() else { return self.apply_membership_record(offset, record) };
         let state = self.connectors.entry(connector).or_default();
         match record {
             ConfigRecord::Connector(_, value) => state.config = value.map(|value| (offset, value)),
             ConfigRecord::Stopped(_, stopped) => state.stopped = stopped,
             ConfigRecord::Tasks(_, task_set) => state.task_set = Some((offset, task_set)),
-            ConfigRecord::Worker(..) | ConfigRecord::TestWrite => {}
+            ConfigRecord::Worker(..) | ConfigRecord::Left(..) | ConfigRecord::Horizon(_) | ConfigRecord::TestWrite => {}
         }
         // Drop empty entries, so that the state is the same whether or not compaction removed earlier records.
         if *state == ConnectorState::default() {
@@ -59,8 +62,28 @@ impl ConfigState {
         }
     }
 
-    fn apply_member(&mut self, offset: i64, record: ConfigRecord) {
-        let ConfigRecord::Worker(worker, record) = record else { return };
+    fn apply_membership_record(&mut self, offset: i64, record: ConfigRecord) {
+        let confirmed = match record {
+            ConfigRecord::Worker(worker, record) => {
+                self.apply_member(offset, worker, record);
+                record.and_then(|record| record.confirms)
+            }
+            ConfigRecord::Left(worker, incarnation) => {
+                self.apply_member(offset, worker, None);
+                Some(incarnation)
+            }
+            ConfigRecord::Horizon(horizon) => {
+                return Arc::make_mut(&mut self.departures).apply_horizon(horizon, offset);
+            }
+            _ => None,
+        };
+
+        if let Some(incarnation) = confirmed {
+            Arc::make_mut(&mut self.departures).confirm(incarnation);
+        }
+    }
+
+    fn apply_member(&mut self, offset: i64, worker: usize, record: Option<MemberRecord>) {
         let member = record.map(|record| Member {
             id: worker_id(worker),
             incarnation: record.incarnation.unwrap_or(Incarnation(offset)),
@@ -69,13 +92,22 @@ impl ConfigState {
             settled: record.settled,
             fence_ms: None,
             lease_ms: record.lease_ms,
+            extension_ms: record.extension_ms,
+            address: Some(record.address.to_string().into()),
             plugins: None,
             chain_plugins: None,
             group_id: None,
         });
-        match member {
-            Some(member) => _ = self.members.insert(worker, member),
-            None => _ = self.members.remove(&worker),
+        let next_incarnation = member.as_ref().map(|member| member.incarnation);
+        let previous = match member {
+            Some(member) => self.members.insert(worker, member),
+            None => self.members.remove(&worker),
+        };
+
+        if let Some(Member { incarnation, extension_ms, address, .. }) = previous
+            && Some(incarnation) != next_incarnation
+        {
+            Arc::make_mut(&mut self.departures).add(Departure { incarnation, offset, extension_ms, address });
         }
     }
 

@@ -60,6 +60,8 @@ pub struct SimulationStats {
     pub stops: usize,
     /// Units suspended.
     pub suspensions: usize,
+    /// Promises granted.
+    pub promises: usize,
     /// Deliberate changes, such as a new worker, made after the cluster has recovered from the faults.
     pub changes: usize,
     /// Changes in which a unit was started more than once, because two workers with different views claimed it.
@@ -89,6 +91,7 @@ impl SimulationStats {
         self.starts += other.starts;
         self.stops += other.stops;
         self.suspensions += other.suspensions;
+        self.promises += other.promises;
         self.changes += other.changes;
         self.conflicting_claims += other.conflicting_claims;
         self.reason_checks += other.reason_checks;

@@ -5,10 +5,11 @@
 //! its lease, which expires within one lease duration. Until that time has passed, the worker is *misled*: it is exempt
 //! from the invariants that depend on that partition.
 
-use super::clock::Micros;
+use super::clock::{MS, Micros};
 use super::messages::{CONFIG_SLOT, Message, ProcessId, ProcessMessage, SLOTS, status_slot_of};
 use super::names::UnitNumber;
 use super::process::Process;
+use super::setup::wait_ms;
 use super::stale_leaders::StaleLeader;
 use super::world::World;
 
@@ -84,6 +85,14 @@ impl World {
     /// Returns whether the process is exempt from the invariants that depend on these partitions.
     pub(super) fn is_misled(&self, process: &Process, slots: &[usize]) -> bool {
         process.stale_leaders.is_misled(slots, self.now, self.setup.longest_lease())
+    }
+
+    /// Returns whether the process may have an extended lease for this unit that counts from a stale leader's response.
+    pub(super) fn may_have_stale_extension(&self, process: &Process, unit: UnitNumber) -> bool {
+        let extension = wait_ms(self.profile.extension_ms) * MS;
+        let is_affected = |slot| process.stale_leaders.may_affect_lease(slot, self.now, extension);
+
+        self.profile.extension_ms > 0 && (is_affected(CONFIG_SLOT) || is_affected(status_slot_of(unit)))
     }
 
     /// Returns whether the process is excused for running this unit at the same time as another worker.

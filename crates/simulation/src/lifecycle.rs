@@ -21,17 +21,23 @@ impl World {
         let Some(index) = self.processes.iter().position(|process| !process.is_up()) else { return };
         self.last_generation += 1;
         self.stats.boots += 1;
-        let nonce_seed = self.rng.u64(..);
+        let (nonce_seed, address) = (self.rng.u64(..), self.next_address(worker));
+        let is_old_version = self.profile.is_old_version(worker);
         let settings = ControlPlaneSettings {
             worker_id: worker_id(worker),
             group_id: "simulated".into(),
             fence_ms: self.setup.fence_ms,
+            extension_ms: if is_old_version { 0 } else { self.profile.extension_ms },
+            session_ms: self.profile.session_ms,
+            address: Some(address.to_string().into()).filter(|_| !is_old_version),
             return_delay_ms: self.profile.return_delay / MS,
             members_max: usize::MAX,
             nonce_seed,
         };
         let generation = self.last_generation;
         self.processes[index] = Process::new(worker, generation, self.clocks[worker], settings, self.switches);
+        self.processes[index].address = address;
+        self.processes[index].override_promise_ms(self.profile.promise_ms);
         self.log_event(|_| format!("w{worker}/{generation} starts"));
         let pid = ProcessId { index, generation };
         self.inherit_stale_leaders(pid);
@@ -40,6 +46,17 @@ impl World {
         self.processes[index].is_read_scheduled = [true; SLOTS];
         let at = self.arrival_time();
         self.send(at, Message::To(pid, ProcessMessage::Opened(end_offsets)));
+    }
+
+    /// Returns the address of a worker's next process. It is often the previous one, if that is free.
+    fn next_address(&mut self, worker: usize) -> u64 {
+        let is_free = |address: &u64| !self.processes.iter().any(|it| it.is_up() && it.address == *address);
+        let previous = self.addresses.get(&worker).copied().filter(is_free);
+        let address = previous.filter(|_| self.rng.bool()).unwrap_or(self.last_generation);
+
+        self.addresses.insert(worker, address);
+
+        address
     }
 
     /// Ends the process, and schedules a restart if the worker should be running.
@@ -51,7 +68,7 @@ impl World {
             self.lose_connections(incarnation);
         }
         if self.should_run[worker] {
-            let at = self.now + self.rng.u64(0..4 * self.fence_timeout());
+            let at = self.now + self.rng.u64(0..self.profile.restart_delay);
             self.send(at, Message::Boot(worker));
         }
     }
@@ -71,7 +88,13 @@ impl World {
     }
 
     fn log_action(&mut self, index: usize, action: &Action) {
-        if !matches!(action, Action::FetchEndOffsets { .. } | Action::CheckJavaGroup | Action::Probe { .. }) {
+        if !matches!(
+            action,
+            Action::FetchEndOffsets { .. }
+                | Action::CheckJavaGroup
+                | Action::Probe { .. }
+                | Action::RequestPromise { .. }
+        ) {
             let (worker, generation) = (self.processes[index].worker, self.processes[index].generation);
             self.log_event(|_| format!("w{worker}/{generation}: {action:?}"));
         }
@@ -88,9 +111,6 @@ impl World {
     pub(super) fn tick(&mut self, index: usize, timer_id: u64) {
         if !self.processes[index].on_timer_fired(timer_id) {
             return;
-        }
-        if !self.processes[index].is_due(self.now) {
-            return self.set_timer(index);
         }
         self.step(index, Event::Tick);
         if self.processes[index].is_due(self.now) {

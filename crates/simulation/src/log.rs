@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::clock::Micros;
 use super::names::UnitNumber;
-use connect_cluster::{Incarnation, MemberState, Nonce, OwnershipRecord};
+use connect_cluster::{Horizon, Incarnation, MemberState, Nonce, OwnershipRecord};
 
 /// The fields of a member's record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,6 +16,12 @@ pub(super) struct MemberRecord {
     pub(super) settled: bool,
     /// The advertised lease duration, or `None` if an older version wrote the record.
     pub(super) lease_ms: Option<u64>,
+    /// The lease extension, or `None` if an older version wrote the record.
+    pub(super) extension_ms: Option<u64>,
+    /// The number of the address at which the process listens.
+    pub(super) address: u64,
+    /// The earlier incarnation at the same address, whose departure this record confirms.
+    pub(super) confirms: Option<Incarnation>,
 }
 
 /// A connector's task set.
@@ -32,6 +38,10 @@ pub(super) struct TaskSet {
 pub(super) enum ConfigRecord {
     /// A member record, by worker number. `None` is a tombstone.
     Worker(usize, Option<MemberRecord>),
+    /// The tombstone with which a worker leaves, and confirms the departure of this incarnation.
+    Left(usize, Incarnation),
+    /// A horizon record, which is a tombstone with a key of its own.
+    Horizon(Horizon),
     /// A connector configuration. The value counts the updates since creation, which makes a lost update detectable.
     /// `None` is a tombstone.
     Connector(usize, Option<u64>),
@@ -47,7 +57,9 @@ impl ConfigRecord {
     /// Returns the connector that the record belongs to, if any.
     pub(super) fn connector(&self) -> Option<usize> {
         match self {
-            ConfigRecord::Worker(..) | ConfigRecord::TestWrite => None,
+            ConfigRecord::Worker(..) | ConfigRecord::Left(..) | ConfigRecord::Horizon(_) | ConfigRecord::TestWrite => {
+                None
+            }
             ConfigRecord::Connector(connector, _)
             | ConfigRecord::Stopped(connector, _)
             | ConfigRecord::Tasks(connector, _) => Some(*connector),
@@ -75,16 +87,24 @@ impl Keyed for ConfigRecord {
 
     fn key(&self) -> (u8, usize) {
         match self {
-            ConfigRecord::Worker(id, _) => (0, *id),
+            ConfigRecord::Worker(id, _) | ConfigRecord::Left(id, _) => (0, *id),
             ConfigRecord::Connector(connector, _) => (1, *connector),
             ConfigRecord::Stopped(connector, _) => (2, *connector),
             ConfigRecord::Tasks(connector, _) => (3, *connector),
             ConfigRecord::TestWrite => (4, 0),
+            ConfigRecord::Horizon(horizon) => (5, horizon.position as usize),
         }
     }
 
     fn is_tombstone(&self) -> bool {
-        matches!(self, ConfigRecord::Worker(_, None) | ConfigRecord::Connector(_, None) | ConfigRecord::TestWrite)
+        matches!(
+            self,
+            ConfigRecord::Worker(_, None)
+                | ConfigRecord::Left(..)
+                | ConfigRecord::Horizon(_)
+                | ConfigRecord::Connector(_, None)
+                | ConfigRecord::TestWrite
+        )
     }
 }
 

@@ -1,9 +1,10 @@
 //! Defines the messages that drive a history, and the records and writes that they carry.
 
 use super::clock::Micros;
+use super::hidden_takeover::HiddenStep;
 use super::log::{ConfigRecord, StatusRecord, TaskSet};
 use super::names::{PARTITIONS, UnitNumber, partition_of};
-use connect_cluster::{Event, Incarnation, Nonce, Peer, Token, WorkerId};
+use connect_cluster::{Event, Incarnation, Nonce, Peer, PromiseRequest, Token, WorkerId};
 
 /// The slot of the config topic. Status partition `p` is slot `p + 1`.
 pub(super) const CONFIG_SLOT: usize = 0;
@@ -135,6 +136,8 @@ pub(super) enum Message {
         nonce: Nonce,
         via: Option<WorkerId>,
     },
+    /// A request for a promise.
+    RequestPromise(ProcessId, Token, PromiseRequest),
     /// A commit request that has already left its process.
     Commit(Transaction),
     /// Starts the worker with this number, unless it is running.
@@ -143,6 +146,8 @@ pub(super) enum Message {
     Compact(usize),
     /// Injects the next random fault.
     InjectFault,
+    /// Continues a sequence of faults around this process.
+    HiddenStep(ProcessId, HiddenStep),
     /// Runs the periodic check of the current phase.
     CheckPhase,
 }

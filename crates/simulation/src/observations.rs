@@ -19,10 +19,12 @@ pub(super) struct Observations {
     /// For each unit, the range of times at which its contested period may end. A unit is contested after a record has
     /// replaced a claim, for as long as the previous holder may still run it. The range is normally a single instant.
     /// It starts earlier if that holder is no longer a member and had advertised a lease shorter than the fence
-    /// timeout.
+    /// timeout, and ends later if the process has made that holder a promise.
     pub(super) contested: BTreeMap<UnitNumber, RangeInclusive<Millis>>,
     /// The shortest lease duration that each incarnation has advertised, if it is below the fence timeout.
     pub(super) advertised: BTreeMap<Incarnation, u64>,
+    /// When the promises to each incarnation have expired.
+    pub(super) promised: BTreeMap<Incarnation, Millis>,
     /// The highest config topic offset that the writer of any ownership record had reached, among the records read so
     /// far.
     pub(super) max_writer_offset: Option<i64>,

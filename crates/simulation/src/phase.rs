@@ -56,4 +56,17 @@ pub(super) enum Change {
     Delete,
     /// A connector needs a different number of tasks.
     Tasks,
+    /// One or all workers cannot reach the brokers for a while.
+    Outage,
+    /// The brokers take longer than a fence timeout to respond.
+    SlowBrokers,
+    /// A worker is frozen briefly.
+    Pause,
+}
+
+impl Change {
+    /// Returns whether this is passing trouble, which must have no effect.
+    pub(super) fn is_trouble(self) -> bool {
+        matches!(self, Change::Outage | Change::SlowBrokers | Change::Pause)
+    }
 }

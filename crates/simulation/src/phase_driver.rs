@@ -16,7 +16,7 @@ const MIN_IDLE_TIME: Micros = 2_000 * MS;
 const MIN_IDLE_FENCE_TIMEOUTS: u64 = 3;
 
 /// The number of fence timeouts after the last fault until frozen processes have resumed and late records have arrived.
-const FAULT_AFTERMATH_FENCE_TIMEOUTS: u64 = 12;
+const FAULT_AFTERMATH_FENCE_TIMEOUTS: u64 = 15;
 
 /// The probe timeout, with a margin. Until it has passed, a worker can still be evicted for being unresponsive during
 /// the faults.
@@ -41,7 +41,9 @@ impl World {
 
     /// Returns the maximum time until all units run, once the faults have stopped and all members are present.
     fn recovery_timeout(&self) -> Micros {
-        self.setup.recovery_timeout() + self.profile.return_delay
+        let longest_waits = (2 * self.profile.session_ms + self.profile.extension_ms) * MS;
+
+        self.setup.recovery_timeout() + self.profile.return_delay + longest_waits
     }
 
     /// Records a control plane action. Any action during an idle period fails the history.
@@ -56,6 +58,10 @@ impl World {
         match self.phase {
             Phase::Faults | Phase::Finished => {}
             Phase::Healing { started_at, since } => self.check_healing(started_at, since),
+            Phase::Changing { since, expected } if expected.change.is_trouble() && self.now < since => {
+                self.check_units_keep_running();
+                self.send(self.now + CHECK_INTERVAL, Message::CheckPhase);
+            }
             Phase::Changing { since, expected } => {
                 let problem = self.first_unit_problem().or_else(|| self.first_membership_problem());
                 match problem {
@@ -135,7 +141,7 @@ impl World {
         let expect = |change, units| ExpectedEffect { change, units };
         let running_units = self.processes[pid.index].running.len();
         let worker = self.processes[pid.index].worker;
-        let pick = self.rng.u8(0..8);
+        let pick = self.rng.u8(0..if self.profile.tolerates_slowness(&self.setup) { 14 } else { 8 });
         let expected = match (pick, connector) {
             (0, _) if has_several_workers => expect(Change::Leave, running_units),
             (1, _) if has_several_workers => expect(Change::Crash, running_units),
@@ -150,6 +156,9 @@ impl World {
                 self.desired_tasks.insert(connector, tasks);
                 expect(Change::Tasks, tasks.max(before) as usize)
             }
+            (8 | 9, _) => expect(Change::Outage, 0),
+            (10 | 11, _) => expect(Change::SlowBrokers, 0),
+            (12 | 13, _) => expect(Change::Pause, 0),
             (4 | 5, _) => {
                 let tasks = self.rng.u32(1..=MAX_TASKS);
                 let connector = self.names.add_connector();
@@ -189,6 +198,10 @@ impl World {
             (Change::Delete, Some(connector)) => self.submit_write(pid, ConditionalWrite::Delete(connector)),
             (Change::Tasks, Some(connector)) => self.notify_task_count_changed(connector),
             (Change::Delete | Change::Tasks, None) => {}
+            (Change::Outage | Change::SlowBrokers | Change::Pause, _) => {
+                let since = self.start_trouble(change, pid);
+                self.phase = Phase::Changing { since, expected: ExpectedEffect { change, units: 0 } };
+            }
         }
     }
 

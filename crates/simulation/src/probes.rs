@@ -8,7 +8,7 @@ use connect_cluster::{Event, Incarnation, Nonce, ProbeResult, ReplacementAge, Wo
 
 impl World {
     /// Returns whether the process at this index responds to the given worker.
-    fn is_reachable(&self, prober: usize, index: usize) -> bool {
+    pub(super) fn is_reachable(&self, prober: usize, index: usize) -> bool {
         let process = &self.processes[index];
         let worker = process.worker;
         process.frozen_until <= self.now && !self.is_cut(prober, worker) && !self.is_cut(worker, prober)
@@ -25,7 +25,12 @@ impl World {
         let prober = self.processes[from.index].worker;
         let can_reach_target = |prober| target.is_some_and(|target| self.is_reachable(prober, target));
         let Some(via) = via else {
-            return if can_reach_target(prober) { ProbeResult::Alive } else { ProbeResult::NoResponse };
+            return match target {
+                _ if can_reach_target(prober) => ProbeResult::Alive,
+                // The machine of every other exited process refuses connections. The rest have vanished.
+                None if nonce.0.is_multiple_of(2) => ProbeResult::Gone,
+                _ => ProbeResult::NoResponse,
+            };
         };
         let via = self.processes.iter().position(|process| process.is_up() && worker_id(process.worker) == *via);
         match via.filter(|via| self.is_reachable(prober, *via)) {
@@ -44,7 +49,8 @@ impl World {
         mut age: Option<ReplacementAge>,
     ) {
         if self.chance(self.profile.probe_loss_rate) {
-            (result, age) = (ProbeResult::NoResponse, None);
+            // A firewall can refuse connections to a live process.
+            (result, age) = (if self.rng.bool() { ProbeResult::Gone } else { ProbeResult::NoResponse }, None);
         }
         // Sometimes no result is delivered at all, so that the prober has to time out.
         if !self.is_up(from) || result == ProbeResult::NoResponse && self.chance(self.profile.probe_hang_rate) {

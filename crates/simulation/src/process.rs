@@ -11,9 +11,12 @@ use super::names::{PARTITIONS, UnitNumber, partition_of};
 use super::observations::Observations;
 use super::peer_table::PeerTable;
 use super::rules::RuleSwitches;
+use super::setup::wait_ms;
+use super::slowness::Slowness;
 use super::stale_leaders::StaleLeaders;
 use connect_cluster::{
     Action, ControlPlane, ControlPlaneSettings, Event, Incarnation, Member, Millis, Nonce, OwnershipRecord, Peer,
+    PromiseRequest,
 };
 
 /// A unit that has been started and not yet reported as stopped.
@@ -41,6 +44,8 @@ pub(super) struct Process {
     /// The worker number.
     pub(super) worker: usize,
     pub(super) generation: u64,
+    /// The number of the address at which the process listens.
+    pub(super) address: u64,
     pub(super) plane: Option<Box<ControlPlane>>,
     #[cfg(test)]
     shadow_plane: Option<Box<ControlPlane>>,
@@ -56,6 +61,7 @@ pub(super) struct Process {
     pub(super) stalled_until: [Micros; SLOTS],
     /// The time until which the process is frozen.
     pub(super) frozen_until: Micros,
+    pub(super) slowness: Slowness,
     /// The stale leaders that the process uses or has used.
     pub(super) stale_leaders: StaleLeaders,
     /// Whether a stale leader made the process treat valid ownership records as records of another cluster, so that its
@@ -68,6 +74,8 @@ pub(super) struct Process {
     pub(super) lease_deadlines: [Micros; PARTITIONS],
     /// The random numbers with which the process has joined, one per join.
     pub(super) nonces: Vec<Nonce>,
+    /// The incarnations that the process has had.
+    pub(super) incarnations: BTreeSet<Incarnation>,
     /// The ID of the latest timer. Timers with other IDs have been superseded.
     timer_id: u64,
     /// When the latest timer fires, or `Micros::MAX` if none is pending.
@@ -150,13 +158,39 @@ impl Process {
         Some(actions)
     }
 
+    /// Passes a promise request to the control plane, and returns whether it was granted.
+    pub(super) fn grant_promise(&mut self, request: &PromiseRequest, now: Micros) -> bool {
+        let now = self.local_time(now);
+
+        #[cfg(test)]
+        if let Some(shadow_plane) = &mut self.shadow_plane {
+            shadow_plane.grant_promise(request, now);
+        }
+
+        let is_granted = self.plane.as_mut().is_some_and(|plane| plane.grant_promise(request, now));
+
+        if is_granted {
+            let until = self.observations.promised.entry(request.from).or_default();
+            *until = now.plus(wait_ms(request.duration_ms)).max(*until);
+        }
+
+        is_granted
+    }
+
     /// Overrides the lease duration. `None` restores automatic tuning.
     pub(super) fn override_lease_ms(&mut self, lease_ms: Option<u64>) {
+        self.planes().for_each(|plane| plane.override_lease_ms(lease_ms));
+    }
+
+    pub(super) fn override_promise_ms(&mut self, promise_ms: u64) {
+        self.planes().for_each(|plane| plane.override_promise_ms(promise_ms));
+    }
+
+    fn planes(&mut self) -> impl Iterator<Item = &mut Box<ControlPlane>> {
         #[cfg(test)]
-        let planes = self.plane.iter_mut().chain(&mut self.shadow_plane);
+        return self.plane.iter_mut().chain(&mut self.shadow_plane);
         #[cfg(not(test))]
-        let planes = self.plane.iter_mut();
-        planes.for_each(|plane| plane.override_lease_ms(lease_ms));
+        self.plane.iter_mut()
     }
 
     /// Copies the control plane's lease deadlines into `lease_deadlines`. Task runners check the clock themselves, so a
@@ -223,7 +257,11 @@ impl Process {
             let advertised = self.observations.advertised.get(&held.incarnation).filter(|_| has_ended);
             let earliest = advertised.map_or(until, |lease_ms| self.local_time(now).plus(*lease_ms));
             let previous_earliest = self.observations.contested.get(&unit).map_or(earliest, |ends| *ends.start());
-            self.observations.contested.insert(unit, earliest.max(previous_earliest)..=until);
+            let previous_latest = self.observations.contested.get(&unit).map_or(until, |ends| *ends.end());
+            let promised = self.observations.promised.get(&held.incarnation).copied().unwrap_or(until);
+
+            let ends = earliest.max(previous_earliest)..=until.max(previous_latest).max(promised);
+            self.observations.contested.insert(unit, ends);
         }
         if let OwnershipRecord::ConnectNode(fields) = ownership {
             self.observations.max_writer_offset = self.observations.max_writer_offset.max(Some(fields.config_offset));
@@ -236,7 +274,7 @@ impl Process {
         Some(Peer {
             incarnation: plane.incarnation()?,
             late: false,
-            leased: plane.is_following_log(self.local_time(now)),
+            leased: plane.has_any_lease(self.local_time(now)),
             config: self.positions[CONFIG_SLOT] as i64,
             status: self.positions[1..].iter().map(|position| *position as i64).collect(),
         })

@@ -44,7 +44,7 @@ impl World {
             return;
         }
         let pid = ProcessId { index, generation: process.generation };
-        let at = self.arrival_time();
+        let at = self.broker_arrival_time(pid);
         self.send(at, Message::To(pid, ProcessMessage::Read(slot)));
     }
 
@@ -100,7 +100,9 @@ impl World {
                     let member_view = |(worker, member): (&usize, &Member)| {
                         let (plugins, lease_ms) =
                             (self.setup.published_plugins(*worker), member.lease_ms.filter(|_| !is_old_version));
-                        Member { plugins, lease_ms, ..member.clone() }
+                        let extension_ms = member.extension_ms.filter(|_| !is_old_version);
+
+                        Member { plugins, lease_ms, extension_ms, ..member.clone() }
                     };
                     process.members = process.fold.members.iter().map(member_view).collect();
                     process.observations.read_members(&process.members, self.setup.fence_ms);
@@ -116,7 +118,9 @@ impl World {
                 changes.extend(wanted_changes(&self.names, *connector, *before, after));
             }
             let members = process.members.clone();
-            self.step(pid.index, Event::Folded { position: offset as i64 + 1, members, changes });
+            let is_old_version = self.profile.is_old_version(process.worker);
+            let departures = if is_old_version { Default::default() } else { process.fold.departures.clone() };
+            self.step(pid.index, Event::Folded { position: offset as i64 + 1, members, departures, changes });
             for connector in std::mem::take(&mut before).into_keys() {
                 self.on_connector_changed(pid, connector);
             }
@@ -139,7 +143,7 @@ impl World {
     }
 
     fn read_ownership(&mut self, pid: ProcessId, number: UnitNumber, ownership: OwnershipRecord) {
-        let contested_ms = self.setup.compaction_lag() / MS;
+        let contested_ms = self.setup.takeover_wait() / MS;
         self.processes[pid.index].read_ownership(number, ownership, self.now, contested_ms);
         let (unit, parent_connector) = (self.names.name(number).clone(), self.names.parent_connector(number).cloned());
         let partition = partition_of(number) as i32;

@@ -15,6 +15,8 @@ pub(super) enum FaultFocus {
     TaskSets,
     /// Live workers are evicted without noticing, and change their lease durations in the meantime.
     Leases,
+    /// Workers lose the brokers and run on extended leases, while members come and go and late records arrive.
+    Outages,
 }
 
 /// The parameters of a history.
@@ -67,14 +69,18 @@ impl SimulationSetup {
         self.fence_timeout() * 21 / 20
     }
 
-    /// Returns the minimum age of a record before it may be compacted. It equals the time that a worker waits for
-    /// another worker's lease to expire, which is the lowest safe value of `min.compaction.lag.ms`.
-    pub(super) fn compaction_lag(&self) -> Micros {
-        (self.fence_ms * 21 / 20 + 50) * MS
+    /// Returns how long a worker waits for another worker's ordinary lease to expire.
+    pub(super) fn takeover_wait(&self) -> Micros {
+        wait_ms(self.fence_ms) * MS
     }
 
     /// Returns the maximum time until all units run, once the faults have stopped and all members are present.
     pub(super) fn recovery_timeout(&self) -> Micros {
         (10_000 + 10 * self.fence_ms) * MS
     }
+}
+
+/// Returns how long a worker waits for a lease or a promise of this duration to expire.
+pub(super) fn wait_ms(duration_ms: u64) -> u64 {
+    duration_ms + duration_ms.div_ceil(20) + 50
 }

@@ -17,6 +17,12 @@ const SET_CHANGES: SimulationSetup = SimulationSetup { focus: FaultFocus::TaskSe
 /// Like `SMALL`, with live workers that are evicted without noticing.
 const LEASES: SimulationSetup = SimulationSetup { focus: FaultFocus::Leases, ..SMALL };
 
+/// Like `SMALL`, with workers that run on extended leases.
+const OUTAGES: SimulationSetup = SimulationSetup { focus: FaultFocus::Outages, ..SMALL };
+
+/// Like `OUTAGES`, with two workers, so that a worker is often alone.
+const OUTAGES_OF_PAIR: SimulationSetup = SimulationSetup { workers: 2, ..OUTAGES };
+
 /// Like `SMALL`, with different plugins on each worker.
 const MIXED_PLUGINS: SimulationSetup = SimulationSetup { mixed_plugins: true, ..SMALL };
 
@@ -154,6 +160,57 @@ fn unit_runs_twice_if_longer_lease_applies_immediately() {
 #[test]
 fn unit_runs_twice_without_peer_positions() {
     assert_rule_needed(29..2_029, "two runners", |switches| switches.rules.peer_positions = false);
+}
+
+#[test]
+fn invariants_hold_during_outages() {
+    for setup in [OUTAGES, OUTAGES_OF_PAIR] {
+        let seeds = seeds(0..2_000, 40);
+        let histories = (seeds.end - seeds.start) as usize;
+
+        let stats = check_all(seeds, setup, RuleSwitches::ALL);
+
+        assert!(stats.promises > 10 * histories, "{stats:?}");
+    }
+}
+
+/// Defines a test for each rule of extended leases, with the setup and the first seed that show a unit running twice.
+macro_rules! extension_rule_tests {
+    ($($rule:ident: $setup:ident $first:literal,)*) => {
+        mod unit_runs_twice_without {
+            use super::*;
+
+            $(
+                #[test]
+                fn $rule() {
+                    let seeds = $first..$first + 20_000;
+
+                    assert_rule_needed_in($setup, seeds, "two runners", |switches| switches.rules.$rule = false);
+                }
+            )*
+        }
+    };
+}
+
+extension_rule_tests! {
+    promises: OUTAGES_OF_PAIR 0,
+    extension_limit: OUTAGES_OF_PAIR 0,
+    no_extension_after_departure: OUTAGES_OF_PAIR 0,
+    no_extension_beside_legacy: OUTAGES_OF_PAIR 0,
+    promise_wait: OUTAGES_OF_PAIR 0,
+    promise_needs_replacements: OUTAGES_OF_PAIR 0,
+    promise_needs_first_read: OUTAGES_OF_PAIR 0,
+    promise_needs_members: OUTAGES_OF_PAIR 0,
+    admission: OUTAGES_OF_PAIR 0,
+    admission_counts_departures: OUTAGES_OF_PAIR 0,
+    horizon_needs_admission: OUTAGES_OF_PAIR 0,
+    horizon_waits_for_promises: OUTAGES_OF_PAIR 0,
+    lone_startup_wait: OUTAGES_OF_PAIR 0,
+}
+
+#[test]
+fn ended_incarnation_returns_unless_eviction_is_final() {
+    assert_rule_needed(0..2_000, "is in use again", |switches| switches.rules.final_eviction = false);
 }
 
 #[test]

@@ -30,7 +30,9 @@ enum TransactionOutcome {
 impl World {
     /// Takes over the transactional ID and checks the precondition against the end of the topic.
     pub(super) fn begin_transaction(&mut self, mut transaction: Transaction) {
-        if let Some(until) = self.stale_until(transaction.pid, CONFIG_SLOT) {
+        let unreachable_until = Some(self.unreachable_until(transaction.pid, CONFIG_SLOT)).filter(|it| *it > self.now);
+
+        if let Some(until) = self.stale_until(transaction.pid, CONFIG_SLOT).max(unreachable_until) {
             return self.send(until, Message::To(transaction.pid, ProcessMessage::Begin(transaction)));
         }
         self.epoch += 1;

@@ -183,10 +183,19 @@ impl ReasonChecker<'_> {
                 self.is_free(unit) && observations.failed.contains(&unit) && self.has_deadline_within(*ms)
             }
             WaitReason::SecondChoice(ms) => self.is_free(unit) && eligible > 1 && self.has_deadline_within(*ms),
+            WaitReason::Paced => self.is_free(unit) && !observations.writing.is_empty(),
+            WaitReason::NotAdmitted(ms) => {
+                let own = self.plane.incarnation();
+                let members = members.values().map(|member| member.incarnation);
+                let departed = process.fold.departures.unconfirmed().iter().map(|departure| departure.incarnation);
+
+                self.is_own(unit) && members.chain(departed).any(|it| Some(it) < own) && self.has_deadline_within(*ms)
+            }
             WaitReason::ClaimNotRead => {
                 observations.claims.get(&unit).is_some_and(|claim| !self.is_own_claim(unit, *claim))
             }
-            WaitReason::NoLease => !self.leased[partition_of(unit)],
+            // An extended lease is not enough to claim or start a unit.
+            WaitReason::NoLease => !self.leased[partition_of(unit)] || !self.plane.is_leased(self.now),
             WaitReason::Contested(ms) => {
                 let is_expected_end =
                     observations.contested.get(&unit).is_some_and(|ends| ends.contains(&self.now.plus(*ms)));

@@ -17,7 +17,7 @@ use super::phase::Phase;
 use super::process::Process;
 use super::queue::EventQueue;
 use super::rules::RuleSwitches;
-use super::setup::SimulationSetup;
+use super::setup::{SimulationSetup, wait_ms};
 use connect_cluster::{Incarnation, OwnershipRecord};
 
 /// The state of one history.
@@ -42,6 +42,8 @@ pub(super) struct World {
     pub(super) next_status_write_id: u64,
     /// The clocks of the workers' machines.
     pub(super) clocks: Vec<Clock>,
+    /// The number of the address at which each worker listened last.
+    pub(super) addresses: BTreeMap<usize, u64>,
     /// Whether each worker should be running, by worker number.
     pub(super) should_run: Vec<bool>,
     /// The producer epoch of the shared transactional ID, which increases with each takeover.
@@ -93,6 +95,7 @@ impl World {
             last_generation: 0,
             next_status_write_id: 0,
             clocks,
+            addresses: BTreeMap::new(),
             should_run: vec![true; setup.workers],
             epoch: 0,
             desired_tasks: BTreeMap::new(),
@@ -135,6 +138,12 @@ impl World {
 
     pub(super) fn fence_timeout(&self) -> Micros {
         self.setup.fence_timeout()
+    }
+
+    /// Returns the minimum age of a record before it may be compacted. It equals the longest wait for another worker's
+    /// lease, which is the lowest safe value of `min.compaction.lag.ms`.
+    pub(super) fn compaction_lag(&self) -> Micros {
+        wait_ms(self.setup.fence_ms.max(self.profile.extension_ms)) * MS
     }
 
     /// Returns true with the given probability during the fault phase, and false afterwards.

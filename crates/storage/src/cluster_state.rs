@@ -13,7 +13,7 @@ use super::records::RawConfig;
 use super::replays::ReplayEntry;
 use super::shared_map::SharedMap;
 use super::write_lock_queue::WriteLockQueue;
-use connect_cluster::Incarnation;
+use connect_cluster::{Departures, Incarnation};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConnectorEntry {
@@ -100,6 +100,7 @@ pub(super) struct Inner {
     pub session_key: Option<Arc<WithOffset<SessionKey>>>,
     pub logger_levels: BTreeMap<Arc<str>, WithOffset<Arc<str>>>,
     pub members: BTreeMap<Arc<str>, Arc<MemberEntry>>,
+    pub departures: Arc<Departures>,
     pub write_lock_queue: WriteLockQueue,
     pub next_offset: i64,
     /// See [`ClusterState::last_change_end`].

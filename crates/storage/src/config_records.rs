@@ -156,6 +156,11 @@ pub struct MemberRecord {
     pub fence_ms: Option<u64>,
     /// The worker's advertised lease duration in milliseconds, if recorded.
     pub lease_ms: Option<u64>,
+    /// The worker's `worker.lease.extension.ms`. `None` if its version does not know extended leases.
+    pub extension_ms: Option<u64>,
+    /// The Kafka cluster id and the config topic that the worker uses, as `ID/TOPIC`. It shows whether the record is a
+    /// copy. Empty if not recorded.
+    pub origin: String,
     /// The connector class names and aliases that the worker can resolve, if recorded.
     pub plugins: Option<Arc<BTreeSet<String>>>,
     /// The converter, transformation and predicate names that the worker can resolve, each prefixed with its kind, if
@@ -168,6 +173,11 @@ pub struct MemberRecord {
 }
 
 impl MemberRecord {
+    /// Returns `listens_at`, if it is recorded.
+    pub fn address(&self) -> Option<Arc<str>> {
+        (!self.listens_at.is_empty()).then(|| self.listens_at.as_str().into())
+    }
+
     /// Returns whether this worker executes writes on behalf of other workers, including the headers of their records.
     /// Support was added in the same versions as the advertised lease duration and write leases, respectively.
     pub(super) fn supports_delegated_writes(&self) -> bool {
@@ -410,6 +420,8 @@ fn decode_member(value: &Object) -> Result<MemberRecord, Reason> {
         settled: value.get("settled") == Some(&Json::Boolean(true)),
         fence_ms: optional_int(value, "fence_ms")?.and_then(|ms| u64::try_from(ms).ok()),
         lease_ms: optional_int(value, "lease_ms")?.and_then(|ms| u64::try_from(ms).ok()),
+        extension_ms: optional_int(value, "extension_ms")?.and_then(|ms| u64::try_from(ms).ok()),
+        origin: optional_string(value, "origin")?.unwrap_or_default(),
         plugins: decode_plugins(value.get("plugins")),
         chain_plugins: decode_plugins(value.get("chain")),
         respects_write_leases: value.get("write_leases") == Some(&Json::Boolean(true)),
@@ -444,7 +456,10 @@ fn member_value(member: &MemberRecord) -> Object {
             value.insert(field, names.iter().map(|name| Json::from(name.as_str())).collect::<Vec<Json>>());
         }
     }
-    for (field, ms) in [("fence_ms", member.fence_ms), ("lease_ms", member.lease_ms)] {
+    let durations =
+        [("fence_ms", member.fence_ms), ("lease_ms", member.lease_ms), ("extension_ms", member.extension_ms)];
+
+    for (field, ms) in durations {
         if let Some(ms) = ms {
             value.insert(field, i64::try_from(ms).unwrap_or(i64::MAX));
         }
@@ -452,9 +467,12 @@ fn member_value(member: &MemberRecord) -> Object {
     if member.respects_write_leases {
         value.insert("write_leases", true);
     }
-    if !member.listens_at.is_empty() {
-        value.insert("listens_at", member.listens_at.as_str());
+    for (field, text) in [("listens_at", &member.listens_at), ("origin", &member.origin)] {
+        if !text.is_empty() {
+            value.insert(field, text.as_str());
+        }
     }
+
     value
         .with("group_id", member.group_id.as_str())
         .with("rest_url", member.rest_url.as_str())

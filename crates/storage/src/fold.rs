@@ -12,7 +12,7 @@ use super::cluster_state::{ClusterState, ConnectorEntry, Inner, MemberEntry, Tas
 use super::config_records::{Commit, ConfigRecord, Fingerprint, MemberRecord, is_write_lock_key};
 use super::records::RecordError;
 use super::write_lease::is_lease_key;
-use super::{isolation, replays};
+use super::{departures, isolation, replays};
 use connect_api::TimestampType;
 use connect_backend::{ConsumerRecord, ProducerRecord};
 
@@ -86,9 +86,13 @@ fn apply(state: &mut Inner, record: ConfigRecord, source: &ConsumerRecord) -> Op
         }
         ConfigRecord::Member(id, Some(mut record)) => {
             share_plugin_names(&mut record, state);
-            state.members.insert(id.into(), Arc::new(MemberEntry { record, offset }));
+            let previous = state.members.insert(id.as_str().into(), Arc::new(MemberEntry { record, offset }));
+            departures::apply(state, &id, previous.as_deref(), source);
         }
-        ConfigRecord::Member(id, None) => _ = state.members.remove(&*id),
+        ConfigRecord::Member(id, None) => {
+            let previous = state.members.remove(&*id);
+            departures::apply(state, &id, previous.as_deref(), source);
+        }
         ConfigRecord::WriteLock(worker, true) => state.write_lock_queue.enqueue(&worker),
         ConfigRecord::WriteLock(worker, false) => state.write_lock_queue.dequeue(&worker),
         ConfigRecord::WithHeader(record, ..) => return apply(state, *record, source),

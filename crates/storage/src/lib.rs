@@ -11,6 +11,7 @@ pub mod config_store;
 pub mod config_writes;
 pub mod dedicated_offsets;
 pub mod delegated_writes;
+pub mod departures;
 pub mod fencing;
 mod float_keys;
 pub mod fold;

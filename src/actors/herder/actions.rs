@@ -8,7 +8,7 @@ use std::time::Duration;
 use actix::prelude::*;
 
 use super::liveness::localhost_hint;
-use super::{BROKER_TIMEOUT, Herder, StopReason, wanted};
+use super::{BROKER_TIMEOUT, Herder, StopReason, lease_extension_ms, wanted};
 use crate::actors::shutdown::UNCLEAN_SHUTDOWN_NOTE;
 use crate::actors::status::WritePurpose;
 use crate::peers::identity::LocalIdentity;
@@ -20,6 +20,7 @@ use connect_cluster::{
 use connect_failpoints::Failpoint;
 use connect_storage::config_records::{ConfigRecord, MemberRecord};
 use connect_storage::config_writes;
+use connect_storage::departures::confirming;
 use connect_storage::status_records::{UnitId, UnitState};
 use connect_storage::topic_log::{CheckedWriteError, LogError};
 use connect_storage::warn_or_debug;
@@ -43,9 +44,14 @@ impl Herder {
             Action::Probe { worker, incarnation, nonce, via } => {
                 self.probe((worker, incarnation, nonce), via, context);
             }
-            Action::AppendJoined { token, nonce, lease_ms } => {
+            Action::RequestPromise { token, worker, request } => self.request_promise(token, worker, request, context),
+            Action::AppendHorizon(horizon) => self.append_horizon(horizon, context),
+            Action::AppendJoined { token, nonce, lease_ms, mut confirms } => {
                 let record = self.member_record(MemberState::Joined, nonce, None, lease_ms);
-                self.append(token, config_writes::member_joined(&self.shared.identity.worker_id, record), context);
+                let record = config_writes::member_joined(&self.shared.identity.worker_id, record);
+                confirms.extend(self.copied_members.incarnations());
+
+                self.append(token, confirming(record, &confirms), context);
             }
             Action::AppendDraining { token, incarnation, nonce, lease_ms } => {
                 let record = self.member_record(MemberState::Draining, nonce, Some(incarnation), lease_ms);
@@ -74,8 +80,10 @@ impl Herder {
                     herder.step(event, context);
                 }));
             }
-            Action::AppendMemberTombstone { token } => {
-                self.append(token, config_writes::member_tombstone(&self.shared.identity.worker_id), context);
+            Action::AppendMemberTombstone { token, incarnation } => {
+                let tombstone = config_writes::member_tombstone(&self.shared.identity.worker_id);
+
+                self.append(token, confirming(tombstone, &[incarnation]), context);
             }
             Action::EvictMember { token, worker, incarnation } => {
                 self.evict_member(token, worker, incarnation, context);
@@ -168,6 +176,8 @@ impl Herder {
             node_version: env!("CARGO_PKG_VERSION").into(),
             fence_ms: Some(self.deps.config.worker_fence_timeout.as_millis() as u64),
             lease_ms: Some(lease_ms),
+            extension_ms: Some(lease_extension_ms(&self.deps, &self.shared)),
+            origin: self.origin(),
             plugins,
             chain_plugins,
         }

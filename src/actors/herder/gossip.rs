@@ -88,7 +88,7 @@ impl Herder {
 
     /// Returns the gossip cluster name. It includes the Kafka cluster id, so that workers with the same settings do not
     /// gossip with each other if they use copies of the topics in different Kafka clusters.
-    fn cluster_name(&self) -> String {
+    pub(super) fn cluster_name(&self) -> String {
         let config = &self.deps.config;
         let kafka_cluster_id = self.stores.as_ref().map_or("", |stores| &*stores.cluster_id);
         format!("{}\n{}\n{kafka_cluster_id}", config.group_id, config.config_storage.name)
@@ -96,7 +96,7 @@ impl Herder {
 
     /// Returns the secret from which the gossip key is derived: the configured secret, or else the session key from the
     /// config topic.
-    fn gossip_secret(&self) -> Option<String> {
+    pub(super) fn gossip_secret(&self) -> Option<String> {
         let configured = self.deps.config.gossip.secret.clone();
         configured.or_else(|| self.topic_state.state.session_key().map(|key| key.value.key.clone()))
     }
@@ -159,7 +159,7 @@ impl Herder {
                 .map(|own_member| own_member.record.nonce.0)
                 .unwrap_or_default(),
             incarnation: own_incarnation.map(|incarnation| incarnation.0),
-            leased: self.plane.is_following_log(lease::now()),
+            leased: self.plane.has_any_lease(lease::now()),
             load: u32::try_from(self.units.running.len()).unwrap_or(u32::MAX),
             version: env!("CARGO_PKG_VERSION").into(),
             rest_url: self.shared.identity.rest_url.clone(),
@@ -179,7 +179,7 @@ impl Herder {
     pub(super) fn reports_lease(&self, member_incarnation: Incarnation) -> Option<bool> {
         self.gossip_state.actor.as_ref()?;
         if self.plane.incarnation() == Some(member_incarnation) {
-            return Some(self.plane.is_following_log(lease::now()));
+            return Some(self.plane.has_any_lease(lease::now()));
         }
         self.gossip_state.live_peers.iter().find(|peer| peer.incarnation == member_incarnation).map(|peer| peer.leased)
     }

@@ -43,6 +43,7 @@ impl Herder {
         result: ProbeOutcome,
         context: &mut Context<Self>,
     ) {
+        let is_gone = self.is_known_dead(&worker) || self.suggests_exit(&worker, incarnation, &result);
         let other_worker_responded = match result {
             ProbeOutcome::Expected(identity) => {
                 self.gossip_state.reachability.on_probe_succeeded(incarnation);
@@ -51,7 +52,7 @@ impl Herder {
             }
             // A restarted process with the same worker id does not count as another worker.
             ProbeOutcome::OtherWorker(identity) => identity.worker_id != *worker.0,
-            ProbeOutcome::NoWorker => false,
+            ProbeOutcome::Refused | ProbeOutcome::NoWorker => false,
         };
         let is_alive_in_gossip = self.gossip_state.live_peers.iter().any(|peer| peer.incarnation == incarnation);
         let liveness = match self.is_known_dead(&worker) {
@@ -64,7 +65,7 @@ impl Herder {
             ),
         };
         match liveness {
-            Liveness::Dead => self.report_unresponsive(worker, incarnation, context),
+            Liveness::Dead => self.report_unresponsive(worker, incarnation, is_gone, context),
             Liveness::Alive { should_warn } => {
                 if should_warn {
                     let url = self.topic_state.state.member(&worker.0).map(|member| &*member.record.rest_url);
@@ -79,8 +80,20 @@ impl Herder {
                 let result = ProbeResult::Alive;
                 self.step(Event::ProbeCompleted { worker, incarnation, result, replacement_age: None }, context);
             }
-            Liveness::NeedsRequest => self.request_liveness(worker, incarnation, context),
+            Liveness::NeedsRequest => self.request_liveness(worker, incarnation, is_gone, context),
             Liveness::RequestPending => {}
+        }
+    }
+
+    /// Returns whether a failed probe shows that the member's process has exited, as opposed to being slow.
+    fn suggests_exit(&self, worker: &WorkerId, incarnation: Incarnation, outcome: &ProbeOutcome) -> bool {
+        let reachability = &self.gossip_state.reachability;
+
+        match outcome {
+            ProbeOutcome::Refused => !reachability.has_wrong_address(incarnation),
+            // A member that has never responded may just not have read its own record yet.
+            ProbeOutcome::OtherWorker(other) => other.worker_id == *worker.0 && reachability.has_responded(incarnation),
+            ProbeOutcome::Expected(_) | ProbeOutcome::NoWorker => false,
         }
     }
 
@@ -97,17 +110,23 @@ impl Herder {
         member.is_some_and(|member| member.record.listens_at == identity.listens_at)
     }
 
-    fn report_unresponsive(&mut self, worker: WorkerId, incarnation: Incarnation, context: &mut Context<Self>) {
+    fn report_unresponsive(
+        &mut self,
+        worker: WorkerId,
+        incarnation: Incarnation,
+        is_gone: bool,
+        context: &mut Context<Self>,
+    ) {
         match *worker.0 == *self.shared.identity.worker_id {
             // This is normal after a kill. An info message would wrongly suggest that a second worker exists.
             true => tracing::debug!(%incarnation, "the previous incarnation of this worker is not responding"),
             false => tracing::info!(%worker, probed_by = "this worker", "a worker in this group is not responding"),
         }
-        let result = ProbeResult::NoResponse;
+        let result = if is_gone { ProbeResult::Gone } else { ProbeResult::NoResponse };
         self.step(Event::ProbeCompleted { worker, incarnation, result, replacement_age: None }, context);
     }
 
-    fn request_liveness(&self, worker: WorkerId, incarnation: Incarnation, context: &mut Context<Self>) {
+    fn request_liveness(&self, worker: WorkerId, incarnation: Incarnation, is_gone: bool, context: &mut Context<Self>) {
         let Some(config) = self.stores.as_ref().map(|stores| stores.config.clone()) else { return };
         let timeout = Duration::from_millis(LIVENESS_TIMEOUT_MS);
         let request = async move {
@@ -119,7 +138,7 @@ impl Herder {
             Ok(()) => {
                 let brokers_available = herder.end_offsets_error.is_none();
                 if herder.gossip_state.reachability.on_liveness_timeout(incarnation, brokers_available) {
-                    herder.report_unresponsive(worker, incarnation, context);
+                    herder.report_unresponsive(worker, incarnation, is_gone, context);
                 }
             }
             Err(error) => {

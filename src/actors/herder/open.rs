@@ -7,6 +7,7 @@ use actix::prelude::*;
 use futures_util::stream;
 use tokio::sync::mpsc;
 
+use super::copied_members::CopiedMembers;
 use super::stores::{OpenError, Stores, open_stores};
 use super::{Herder, StopReason, wanted};
 use crate::actors::queries::{HerderState, OpenStores};
@@ -90,6 +91,8 @@ impl Herder {
         };
         self.shared.herder_state.send_replace(HerderState { herder: Some(herder), stores: Ok(open_stores) });
         self.stores = Some(stores);
+        self.copied_members = CopiedMembers::find(&state, &self.origin());
+        self.remove_copied_members(context);
         self.step(Event::Tick, context);
         self.topic_state.statuses = statuses.clone();
         for (unit, status) in statuses.units() {
@@ -127,8 +130,8 @@ impl Herder {
             self.seal(unit, claim, context);
         }
         let (units, mut unit_context) = self.split();
-        for unit in units.running.keys() {
-            units.publish(unit, &mut unit_context);
+        for unit in units.running.keys().cloned().collect::<Vec<_>>() {
+            units.publish(&unit, &mut unit_context);
         }
     }
 }

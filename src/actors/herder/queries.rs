@@ -28,8 +28,7 @@ impl Handler<GetHealth> for Herder {
             return Err(message.into());
         }
         if !self.plane.is_leased(lease::now()) {
-            let reason = self.suspension_reason();
-            return Err(format!("suspended: {reason}; tasks will resume automatically"));
+            return self.health_without_lease();
         }
         // The remaining problems only change the message. If the check failed, a liveness probe would kill the worker
         // and its running units.
@@ -166,6 +165,20 @@ impl Herder {
     fn holder_stale_reason(&self, unit: &UnitReport, state: Option<UnitState>) -> Option<String> {
         let (holder, worker) = unit.holder.as_ref().filter(|_| state != Some(UnitState::Unassigned))?;
         holder_staleness(worker.as_ref(), self.is_alive_in_gossip(*holder), self.reports_lease(*holder))
+    }
+
+    /// Describes a worker whose view of the topics is old. On an extended lease it passes the check, because a
+    /// liveness probe would otherwise kill the worker and its running units.
+    fn health_without_lease(&self) -> Result<String, String> {
+        let (now, reason) = (lease::now(), self.suspension_reason());
+        let limit = self.plane.extension_limit(now);
+        let limit = limit.ok_or_else(|| format!("suspended: {reason}; tasks will resume automatically"))?;
+
+        Ok(format!(
+            "Worker keeps its tasks running but cannot start any: {reason}. Without a response, it suspends them in {} \
+             s.",
+            limit.since(now).div_ceil(1000)
+        ))
     }
 
     fn suspension_reason(&self) -> String {

@@ -29,6 +29,8 @@ pub(super) struct RunningUnit {
     pub(super) stopping: bool,
     /// Whether this is a hard stop. Another worker may hold the unit, so no more statuses may be written.
     pub(super) hard_stop: bool,
+    /// Whether the status has changed while the unit was suspended, and so has not been written.
+    pub(super) has_unwritten_status: bool,
     /// How many times the connector has generated task configurations. Only the latest ones are written.
     pub(super) task_configs_generation: u64,
     /// The offset of the latest commit or target state record that this run has handled, by generating task
@@ -82,6 +84,7 @@ impl RunningUnit {
             restart_after_stop: false,
             stopping: false,
             hard_stop: false,
+            has_unwritten_status: false,
             task_configs_generation: 0,
             tasks_requested_at,
             stalled: None,
@@ -103,12 +106,12 @@ impl RunningUnit {
         self.state.0 != UnitState::Unassigned || self.stalled.is_some()
     }
 
-    /// Sets or clears the stall, and returns whether the status changed. The status does not change if
-    /// [`Self::clear_lease_stall`] has already cleared the stall.
+    /// Sets or clears the stall, and returns whether the status record has to change.
     pub(super) fn set_stall(&mut self, stall: Option<&Stall>) -> bool {
-        let before = self.stall().cloned();
+        let before = self.recorded_stall().cloned();
         self.stalled = stall.map(|stall| Box::new(UnitStall::new(stall)));
-        self.stall() != before.as_ref()
+
+        self.recorded_stall() != before.as_ref()
     }
 
     pub(super) fn set_skipped(&mut self, SkippedSummary { count, last_at, dead_letter_topic }: SkippedSummary) {
@@ -116,8 +119,14 @@ impl RunningUnit {
         self.skipped = Some(Box::new(SkippedStatus { count, last_ms, dead_letter_topic }));
     }
 
-    /// Returns the stall for the status record. FAILED and paused units never count as stalled.
-    pub(super) fn stall(&self) -> Option<&StallStatus> {
+    /// Returns the stall for the status record. A missing lease is left out: it affects all units of the worker at
+    /// once, and other workers learn of it through gossip.
+    pub(super) fn recorded_stall(&self) -> Option<&StallStatus> {
+        self.stall().filter(|_| self.stalled.as_ref().is_some_and(|stalled| stalled.cause != StallCause::Lease))
+    }
+
+    /// Returns the stall. FAILED and paused units never count as stalled.
+    fn stall(&self) -> Option<&StallStatus> {
         let can_stall = matches!(self.state.0, UnitState::Running | UnitState::Unassigned);
         self.stalled.as_ref().filter(|_| can_stall).map(|stalled| &stalled.status)
     }

@@ -308,6 +308,7 @@ impl RunningUnits {
     pub(super) fn suspend(&mut self, unit: &UnitId, claim: u64, suspend: bool, context: &mut UnitContext<'_>) {
         if suspend { Failpoint::LeaseLost } else { Failpoint::LeaseBack }.hit();
         let Some(running) = self.running.get_mut(unit).filter(|running| running.run.claim == claim) else { return };
+        let has_unwritten_status = !suspend && std::mem::take(&mut running.has_unwritten_status);
         let command = if suspend { UnitCommand::Suspend } else { UnitCommand::Unsuspend };
         self.worker.control.do_send(ControlUnit { run: running.run.clone(), command });
         if suspend {
@@ -317,9 +318,8 @@ impl RunningUnits {
             self.suspended.remove(unit);
         }
         self.update_suspended_metric();
-        if !suspend {
-            // State changes could not be written while the lease was missing.
-            self.publish(unit, context);
+        if has_unwritten_status {
+            self.write_state(unit, context);
         }
     }
 
@@ -486,22 +486,26 @@ impl RunningUnits {
     }
 
     /// Writes the state of a unit, unless it would add nothing to the claim, which is also a status record.
-    pub(super) fn publish(&self, unit: &UnitId, context: &mut UnitContext<'_>) {
+    pub(super) fn publish(&mut self, unit: &UnitId, context: &mut UnitContext<'_>) {
         if self.running.get(unit).is_some_and(|running| running.has_status_to_report()) {
             self.write_state(unit, context);
         }
     }
 
     /// Writes the state of a unit, provided that its claim is still valid.
-    fn write_state(&self, unit: &UnitId, context: &mut UnitContext<'_>) {
-        let Some(running) = self.running.get(unit).filter(|running| !running.hard_stop) else { return };
-        if self.suspended.contains(unit) || context.writes.is_sealed(unit, running.run.claim) {
+    fn write_state(&mut self, unit: &UnitId, context: &mut UnitContext<'_>) {
+        let Some(running) = self.running.get_mut(unit).filter(|running| !running.hard_stop) else { return };
+        running.has_unwritten_status = self.suspended.contains(unit);
+
+        if running.has_unwritten_status || context.writes.is_sealed(unit, running.run.claim) {
             return;
         }
+
+        let running = &self.running[unit];
         let Some(fields) = context.plane.ownership_fields(&unit_name(unit)) else { return };
         let (state, trace) = running.state.clone();
         let restart = running.restart_state.status().cloned().map(Box::new);
-        let stall = running.stall().cloned().map(Box::new);
+        let stall = running.recorded_stall().cloned().map(Box::new);
         let skipped = running.skipped.clone();
         let mut record =
             StatusRecord { restart, stall, skipped, ..self.record(state, trace, unit, fields, context.topic_state) };

@@ -37,7 +37,8 @@ pub(super) fn connector_of_task(unit: &UnitId) -> Option<Arc<str>> {
     }
 }
 
-pub(super) fn members(state: &ClusterState) -> Arc<[Member]> {
+/// Returns the members whose records are at the accepted offsets.
+pub(super) fn members(state: &ClusterState, includes_record_at: impl Fn(i64) -> bool) -> Arc<[Member]> {
     let member = |(id, entry): (&str, &Arc<MemberEntry>)| Member {
         id: id.into(),
         incarnation: entry.incarnation(),
@@ -46,11 +47,13 @@ pub(super) fn members(state: &ClusterState) -> Arc<[Member]> {
         settled: entry.record.settled,
         fence_ms: entry.record.fence_ms,
         lease_ms: entry.record.lease_ms,
+        extension_ms: entry.record.extension_ms,
+        address: entry.record.address(),
         group_id: (!entry.record.group_id.is_empty()).then(|| entry.record.group_id.as_str().into()),
         plugins: entry.record.plugins.clone(),
         chain_plugins: entry.record.chain_plugins.clone(),
     };
-    state.members().map(member).collect()
+    state.members().filter(|(_, entry)| includes_record_at(entry.offset)).map(member).collect()
 }
 
 /// Returns the status topic partition that holds a unit's record.

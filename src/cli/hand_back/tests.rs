@@ -69,6 +69,8 @@ impl TestCluster {
             rest_url: url.into(),
             gossip_address: String::new(),
             listens_at: String::new(),
+            extension_ms: None,
+            origin: String::new(),
             settled: false,
             fence_ms: None,
             lease_ms: None,

@@ -20,6 +20,8 @@ fn member(number: usize, settled: bool, state: MemberState) -> Member {
         settled,
         fence_ms: None,
         lease_ms: None,
+        extension_ms: None,
+        address: None,
         group_id: None,
         plugins: None,
         chain_plugins: None,

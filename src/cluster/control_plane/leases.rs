@@ -6,6 +6,8 @@
 //! * Units may run for the lease duration that this worker advertises in its member record, which may be shorter.
 //!   `lease_deadline` returns this limit. Task runners check it against the clock themselves, so the control plane need
 //!   not act when only this limit has passed.
+//!
+//! An extended lease (see `extended_lease`) moves the second limit, and keeps units from being suspended at the first.
 
 use super::super::appends::CONFIG_PARTITION;
 use super::super::member::Millis;
@@ -31,6 +33,11 @@ impl ControlPlane {
     /// [`Action::StopUnit`](super::super::Action::StopUnit) requests a hard stop. The runners compare it with the clock
     /// themselves, so units stop on time even if the caller is stuck.
     pub fn lease_deadline(&self, partition: i32) -> Option<Millis> {
+        self.ordinary_deadline(partition).max(self.extension_end(partition))
+    }
+
+    /// Like [`lease_deadline`](Self::lease_deadline), without an extension.
+    pub(super) fn ordinary_deadline(&self, partition: i32) -> Option<Millis> {
         self.membership.incarnation()?;
         let until = self.lease_end(LeaseScope::Status(partition))?;
         let is_rule_enabled = self.rules.lease() && self.rules.advertised_lease();
@@ -48,6 +55,16 @@ impl ControlPlane {
     /// may be unwritable for every worker.
     pub fn is_following_log(&self, now: Millis) -> bool {
         self.membership.incarnation().is_some() && self.has_lease(LeaseScope::FollowingLog, now)
+    }
+
+    /// Like [`is_following_log`](Self::is_following_log), but also true while the lease is extended.
+    pub fn has_any_lease(&self, now: Millis) -> bool {
+        self.is_following_log(now) || self.extension_limit(now).is_some()
+    }
+
+    /// Returns whether the started units of this status partition need not be suspended.
+    pub(super) fn may_run(&self, partition: i32, now: Millis) -> bool {
+        self.has_lease(LeaseScope::Status(partition), now) || self.extension_end(partition) > Some(now)
     }
 
     pub(super) fn has_lease(&self, scope: LeaseScope, now: Millis) -> bool {
@@ -88,10 +105,12 @@ impl ControlPlane {
     pub(super) fn holder_runs_until(&self, unit: &str, now: Millis) -> Millis {
         let Some(held) = self.units.get(unit).and_then(|state| state.record.holder()) else { return now };
         // Without a config topic lease the advertised durations may be outdated, so wait for the full fence timeout.
-        match self.has_lease(LeaseScope::Config, now) {
+        let until = match self.has_lease(LeaseScope::Config, now) {
             true => self.advertised_leases.runs_until(held, now, self.fence_wait_ms),
             false => now.plus(self.fence_wait_ms),
-        }
+        };
+
+        if self.rules.promise_wait() { until.max(self.promises.expiry(held.incarnation)) } else { until }
     }
 }
 

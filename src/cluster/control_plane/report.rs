@@ -78,6 +78,10 @@ pub enum WaitReason {
     /// This worker owns the unit only because the preferred worker appears to be at its maximum load. That worker may
     /// disagree, so this one waits this many milliseconds before it claims the unit.
     SecondChoice(u64),
+    /// This worker has too many unacknowledged writes to claim another unit.
+    Paced,
+    /// This worker is a new member, and waits at most this many milliseconds for its admission (see `admission`).
+    NotAdmitted(u64),
     /// The claim was written but has not been read back.
     ClaimNotRead,
     /// This worker has no lease.
@@ -115,6 +119,12 @@ impl fmt::Display for WaitReason {
             WaitReason::SecondChoice(ms) => {
                 write!(f, "the preferred worker appears full but may still claim it for another {ms} ms")
             }
+            WaitReason::Paced => f.write_str("waiting for this worker's earlier claims to be acknowledged"),
+            WaitReason::NotAdmitted(ms) => write!(
+                f,
+                "a worker that has not seen this one join may still run it for up to {ms} ms \
+                 (worker.lease.extension.ms)"
+            ),
             WaitReason::ClaimNotRead => f.write_str("claim not read back"),
             WaitReason::NoLease => f.write_str("this worker has no lease"),
             WaitReason::Contested(ms) => write!(f, "contested for another {ms} ms: its last holder may still run it"),
@@ -175,6 +185,7 @@ impl ControlPlane {
         let is_stopped = |unit: &UnitState| unit.wanted.is_none() && self.is_unit_quiet(connector, offset, unit, now);
         self.position > offset
             && self.is_leased(now)
+            && self.admission.is_admitted(now)
             && self.has_folded_as_far_as_all_writers()
             && self.units.task_states(connector).all(is_stopped)
     }
@@ -239,6 +250,10 @@ impl ControlPlane {
         if let Some(until) = state.contested_until.filter(|until| now < *until) {
             return WaitReason::Contested(until.since(now));
         }
+        if let Some(at) = self.admission.admitted_at().filter(|at| now < *at) {
+            return WaitReason::NotAdmitted(at.since(now));
+        }
+
         if !self.has_folded_as_far_as_all_writers() {
             return WaitReason::ConfigTopicBehind;
         }
@@ -292,6 +307,7 @@ impl ControlPlane {
             // records of all units.
             Some(_) if !self.has_folded_as_far_as_writer(state) => WaitReason::ConfigTopicBehind,
             Some(_) if now < state.claim_at => WaitReason::SecondChoice(state.claim_at.since(now)),
+            Some(_) if self.is_claim_paced() => WaitReason::Paced,
             Some(_) => WaitReason::Due,
         })
     }

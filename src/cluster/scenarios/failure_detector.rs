@@ -1,4 +1,5 @@
-//! Tests that a worker probes the right members of the group, and evicts only those that have failed.
+//! Tests that a worker probes the right members of the group, and evicts only those that have failed. The failed
+//! probes here find the process gone. `slowness` has the tests for silent members.
 
 use super::*;
 use crate::protocol::Peer;
@@ -16,7 +17,7 @@ fn joins_once_a_neighbour_responds() {
     worker.members = ["a", "n", "o", "z"].map(|id| member(id, 3 + i64::from(id.as_bytes()[0]), Nonce(99))).into();
     worker.fold();
     assert_eq!(worker.catch_up(), ["probe n 113", "probe o 114"], "the successors in the ring are probed");
-    assert_eq!(worker.complete_probe("n", 113, NO_RESPONSE), NO_ACTIONS);
+    assert_eq!(worker.complete_probe("n", 113, GONE), NO_ACTIONS);
     assert_eq!(
         worker.complete_probe("o", 114, ALIVE),
         NO_ACTIONS,
@@ -29,13 +30,13 @@ fn joins_once_a_neighbour_responds() {
 
 impl Scenario {
     /// Fails the pending probe and its two retries. Returns the actions that follow the third failure.
-    fn fail_direct_probes(&mut self, id: &str, incarnation: i64) -> Vec<String> {
+    pub(super) fn fail_direct_probes(&mut self, id: &str, incarnation: i64) -> Vec<String> {
         let probe = format!("probe {id} {incarnation}");
         for _ in 0..2 {
-            assert_eq!(self.complete_probe(id, incarnation, NO_RESPONSE), NO_ACTIONS);
+            assert_eq!(self.complete_probe(id, incarnation, GONE), NO_ACTIONS);
             assert_eq!(self.wait(100), [probe.as_str()]);
         }
-        self.complete_probe(id, incarnation, NO_RESPONSE)
+        self.complete_probe(id, incarnation, GONE)
     }
 
     /// Fails all probes of the given members for one second. Returns the actions other than probes.
@@ -47,7 +48,7 @@ impl Scenario {
             output = Vec::new();
             for (id, incarnation) in ids {
                 if probes.iter().any(|probe| probe.starts_with(&format!("probe {id} "))) {
-                    output.extend(self.complete_probe(id, *incarnation, NO_RESPONSE));
+                    output.extend(self.complete_probe(id, *incarnation, GONE));
                 }
             }
             output.extend(self.wait(50));
@@ -57,7 +58,7 @@ impl Scenario {
 
     /// Delivers a gossip update with each live peer's incarnation and whether it has a lease, and acknowledges any
     /// write checks that it triggers.
-    fn gossip(&mut self, peers: &[(i64, bool)]) -> Vec<String> {
+    pub(super) fn gossip(&mut self, peers: &[(i64, bool)]) -> Vec<String> {
         let output = self.gossip_without_acks(peers);
         let (write_checks, mut others) =
             output.into_iter().partition::<Vec<_>, _>(|output| output.starts_with("nothing"));
@@ -77,7 +78,7 @@ impl Scenario {
     }
 
     /// Returns an idle member whose peers have all responded to probes.
-    fn with_peers(ids: &[(&str, i64)]) -> Self {
+    pub(super) fn with_peers(ids: &[(&str, i64)]) -> Self {
         let mut worker = Scenario::joined();
         worker.members.extend(ids.iter().map(|(id, incarnation)| member(id, *incarnation, Nonce(99))));
         worker.fold();
@@ -92,10 +93,10 @@ impl Scenario {
 fn overwrites_record_of_dead_process_with_same_id() {
     let mut worker = Scenario::new();
     worker.report_java_group(false);
-    worker.members = vec![member("me", 3, Nonce(99))];
+    worker.members = vec![Member { address: Some("here".into()), ..member("me", 3, Nonce(99)) }];
     worker.fold();
     worker.catch_up();
-    assert_eq!(worker.fail_direct_probes("me", 3), ["join"]);
+    assert_eq!(worker.fail_direct_probes("me", 3), ["join after 3"]);
     assert_eq!(worker.fold_own_record(INCARNATION), ["joined 7"]);
 }
 
@@ -108,7 +109,7 @@ fn evicts_dead_neighbour_only_after_joining() {
     worker.catch_up();
     assert_eq!(worker.fail_direct_probes("other", 3), NO_ACTIONS, "no member is alive");
     assert_eq!(worker.wait(1250), ["probe other 3", "join"], "a dead member is still probed in case it recovers");
-    worker.complete_probe("other", 3, NO_RESPONSE);
+    worker.complete_probe("other", 3, GONE);
     assert_eq!(
         worker.fold_own_record(INCARNATION),
         ["joined 7", "probe other 3"],
@@ -138,16 +139,13 @@ fn probes_indirectly_before_evicting() {
     let fail_direct_probes = |worker: &mut Scenario| {
         for _ in 0..2 {
             assert_eq!(
-                report_probe(worker, ProbeResult::NoResponse)
-                    .iter()
-                    .filter(|output| output.contains("probe n"))
-                    .count(),
+                report_probe(worker, ProbeResult::Gone).iter().filter(|output| output.contains("probe n")).count(),
                 0
             );
             worker.complete_probe("o", 21, ALIVE);
             assert!(worker.wait(100).contains(&"probe n 20".to_owned()));
         }
-        report_probe(worker, ProbeResult::NoResponse)
+        report_probe(worker, ProbeResult::Gone)
     };
     assert_eq!(worker.wait(1000), ["probe n 20", "probe o 21"]);
     worker.complete_probe("o", 21, ALIVE);
@@ -162,7 +160,7 @@ fn probes_indirectly_before_evicting() {
     worker.complete_probe("o", 21, ALIVE);
     assert_eq!(fail_direct_probes(&mut worker), ["probe n 20 via o", "probe n 20 via p"]);
     assert_eq!(report_probe(&mut worker, ProbeResult::NotReached), NO_ACTIONS);
-    assert_eq!(report_probe(&mut worker, ProbeResult::NoResponse), ["tombstone n 20"]);
+    assert_eq!(report_probe(&mut worker, ProbeResult::Gone), ["tombstone n 20"]);
 }
 
 impl Scenario {
@@ -190,7 +188,7 @@ fn member_lost_by_gossip_is_probed_directly_and_indirectly_together() {
         worker.complete_probe("o", 21, ALIVE);
         worker.complete_probe("p", 22, ALIVE);
         worker.report_probe_of_n(ProbeResult::NotReached);
-        worker.report_probe_of_n(ProbeResult::NoResponse);
+        worker.report_probe_of_n(ProbeResult::Gone);
         assert_eq!(worker.report_probe_of_n(ProbeResult::NotReached), ["tombstone n 20"]);
     }
 }
@@ -204,7 +202,7 @@ fn probes_of_late_member_count_when_gossip_loses_it() {
     let output = worker.gossip(&[(21, LEASED), (22, LEASED)]);
     assert!(output.iter().all(|output| !output.starts_with("probe n")), "{output:?}");
     worker.complete_probe("p", 22, ALIVE);
-    worker.report_probe_of_n(ProbeResult::NoResponse);
+    worker.report_probe_of_n(ProbeResult::Gone);
     worker.report_probe_of_n(ProbeResult::NotReached);
     assert_eq!(worker.report_probe_of_n(ProbeResult::NotReached), ["tombstone n 20"]);
 }
@@ -213,7 +211,7 @@ fn probes_of_late_member_count_when_gossip_loses_it() {
 fn late_member_is_not_evicted_after_one_failed_round() {
     let mut worker = Scenario::with_peers(&[("n", 20), ("o", 21), ("p", 22)]);
     worker.gossip_late(&[20]);
-    for result in [ProbeResult::NoResponse, ProbeResult::NotReached, ProbeResult::NotReached] {
+    for result in [ProbeResult::Gone, ProbeResult::NotReached, ProbeResult::NotReached] {
         let output = worker.report_probe_of_n(result);
         assert!(!output.contains(&"tombstone n 20".to_owned()), "{result:?}: {output:?}");
     }
@@ -240,7 +238,7 @@ fn one_successful_probe_prevents_eviction() {
     let mut worker = Scenario::with_peers(&[("n", 20), ("o", 21), ("p", 22)]);
     worker.gossip(&[(20, LEASED), (21, LEASED), (22, LEASED)]);
     worker.gossip(&[(21, LEASED), (22, LEASED)]);
-    for result in [ProbeResult::NotReached, ProbeResult::Alive, ProbeResult::NoResponse] {
+    for result in [ProbeResult::NotReached, ProbeResult::Alive, ProbeResult::Gone] {
         worker.report_probe_of_n(result);
         worker.complete_probe("o", 21, ALIVE);
     }
@@ -257,7 +255,7 @@ fn member_is_probed_again_when_it_becomes_watched_again() {
     worker.complete_probe("q", 23, ALIVE);
     // Each member gets one direct probe and two indirect probes.
     for (id, incarnation) in [("n", 20), ("p", 22)].into_iter().flat_map(|dead| [dead; 3]) {
-        worker.complete_probe(id, incarnation, NO_RESPONSE);
+        worker.complete_probe(id, incarnation, GONE);
     }
     let is_pending = |output: &str| worker.pending.iter().any(|(pending, _)| pending == output);
     assert!(is_pending("tombstone n 20") && !is_pending("tombstone p 22"), "{:?}", worker.pending);
@@ -281,7 +279,7 @@ fn probes_without_result_time_out() {
     worker.wait(1000);
     worker.gossip(&[(21, LEASED), (22, LEASED)]);
     worker.complete_probe("o", 21, ALIVE);
-    worker.report_probe_of_n(ProbeResult::NotReached);
+    worker.report_probe_of_n(GONE);
     worker.catch_up();
     let output: Vec<String> = (0..5).flat_map(|_| worker.wait(1000)).collect();
     assert!(output.contains(&"tombstone n 20".to_owned()), "{output:?}");
@@ -292,9 +290,9 @@ fn lost_member_is_probed_twice_without_relays() {
     let mut worker = Scenario::with_peers(&[("n", 20)]);
     worker.gossip(&[(20, LEASED)]);
     assert_eq!(worker.gossip(&[]), ["probe n 20"]);
-    assert_eq!(worker.report_probe_of_n(ProbeResult::NoResponse), NO_ACTIONS);
+    assert_eq!(worker.report_probe_of_n(ProbeResult::Gone), NO_ACTIONS);
     assert_eq!(worker.wait(100), ["probe n 20"]);
-    assert_eq!(worker.report_probe_of_n(ProbeResult::NoResponse), ["tombstone n 20"]);
+    assert_eq!(worker.report_probe_of_n(ProbeResult::Gone), ["tombstone n 20"]);
 }
 
 #[test]
@@ -302,7 +300,7 @@ fn failed_probe_triggers_probes_of_other_members() {
     let mut worker = Scenario::with_peers(&[("n", 20), ("o", 21)]);
     worker.now += 500;
     worker.step(Event::Suspected { incarnation: Incarnation(20) });
-    assert_eq!(worker.complete_probe("n", 20, NO_RESPONSE), ["probe o 21"]);
+    assert_eq!(worker.complete_probe("n", 20, GONE), ["probe o 21"]);
     assert_eq!(worker.complete_probe("o", 21, ALIVE), NO_ACTIONS);
 }
 
@@ -311,10 +309,10 @@ fn failed_probe_triggers_probes_of_other_members() {
 fn second_round_after_disconnect_includes_indirect_probes() {
     let mut worker = Scenario::with_peers(&[("n", 20), ("o", 21), ("p", 22)]);
     assert_eq!(worker.step(Event::Suspected { incarnation: Incarnation(20) }), ["probe n 20"]);
-    assert_eq!(worker.report_probe_of_n(ProbeResult::NoResponse), ["probe o 21"]);
+    assert_eq!(worker.report_probe_of_n(ProbeResult::Gone), ["probe o 21"]);
     assert_eq!(worker.wait(99), NO_ACTIONS, "the member may respond to the next probe");
     assert_eq!(worker.wait(1), ["probe n 20", "probe n 20 via o", "probe n 20 via p"]);
-    assert_eq!(worker.report_probe_of_n(ProbeResult::NoResponse), NO_ACTIONS);
+    assert_eq!(worker.report_probe_of_n(ProbeResult::Gone), NO_ACTIONS);
     assert_eq!(worker.report_probe_of_n(ProbeResult::NotReached), NO_ACTIONS);
     assert_eq!(worker.report_probe_of_n(ProbeResult::NotReached), ["tombstone n 20"]);
 }
@@ -323,16 +321,16 @@ fn second_round_after_disconnect_includes_indirect_probes() {
 fn disconnected_member_survives_if_relay_reaches_it() {
     let mut worker = Scenario::with_peers(&[("n", 20), ("o", 21), ("p", 22)]);
     worker.step(Event::Suspected { incarnation: Incarnation(20) });
-    worker.report_probe_of_n(ProbeResult::NoResponse);
+    worker.report_probe_of_n(ProbeResult::Gone);
     worker.wait(100);
-    for result in [ProbeResult::NoResponse, ProbeResult::Alive, ProbeResult::NotReached] {
+    for result in [ProbeResult::Gone, ProbeResult::Alive, ProbeResult::NotReached] {
         assert_eq!(worker.report_probe_of_n(result), NO_ACTIONS, "{result:?}");
     }
     worker.complete_probe("o", 21, ALIVE);
     let output = worker.wait(1000);
     assert!(output.contains(&"probe n 20".to_owned()), "{output:?}");
     assert!(
-        !worker.report_probe_of_n(ProbeResult::NoResponse).contains(&"probe n 20 via o".to_owned()),
+        !worker.report_probe_of_n(ProbeResult::Gone).contains(&"probe n 20 via o".to_owned()),
         "the member has responded since the disconnect"
     );
     assert!(!worker.wait(100).contains(&"probe n 20 via o".to_owned()), "three direct rounds come first again");
@@ -408,10 +406,10 @@ fn leased_worker_evicts_member_without_lease() {
     worker.now += 60_000;
     worker.gossip(&[(20, UNLEASED)]);
     worker.catch_up();
-    assert_eq!(respond_for_seconds(&mut worker, 4), NO_ACTIONS);
+    assert_eq!(respond_for_seconds(&mut worker, 9), NO_ACTIONS);
     worker.gossip(&[(20, LEASED)]);
     worker.gossip(&[(20, UNLEASED)]);
-    assert_eq!(respond_for_seconds(&mut worker, 4), NO_ACTIONS, "the member briefly had a lease");
+    assert_eq!(respond_for_seconds(&mut worker, 9), NO_ACTIONS, "the member briefly had a lease");
     assert_eq!(respond_for_seconds(&mut worker, 1), ["tombstone n 20"]);
 }
 
@@ -461,12 +459,12 @@ fn connected_worker_evicts_one_member_per_second() {
     let mut output = worker.complete_probe("p", 22, ALIVE);
     output.extend(worker.step(Event::Tick));
     for _ in 0..2 {
-        worker.complete_probe("n", 20, NO_RESPONSE);
-        worker.complete_probe("o", 21, NO_RESPONSE);
+        worker.complete_probe("n", 20, GONE);
+        worker.complete_probe("o", 21, GONE);
         worker.wait(100);
     }
-    worker.complete_probe("n", 20, NO_RESPONSE);
-    worker.complete_probe("o", 21, NO_RESPONSE);
+    worker.complete_probe("n", 20, GONE);
+    worker.complete_probe("o", 21, GONE);
     // Members that gossip has lost are the last choice as relays.
     let report_probe = |worker: &mut Scenario, id: &str, incarnation, result| {
         worker.step(Event::ProbeCompleted {
@@ -478,7 +476,7 @@ fn connected_worker_evicts_one_member_per_second() {
     };
     for (id, incarnation) in [("n", 20), ("o", 21)] {
         report_probe(&mut worker, id, incarnation, ProbeResult::NotReached);
-        report_probe(&mut worker, id, incarnation, ProbeResult::NoResponse);
+        report_probe(&mut worker, id, incarnation, ProbeResult::Gone);
     }
     let tombstones =
         |worker: &Scenario| worker.pending.iter().filter(|(output, _)| output.starts_with("tombstone")).count();

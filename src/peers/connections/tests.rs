@@ -67,7 +67,7 @@ async fn dead_process_is_suspected_immediately_and_fails_next_probe() {
     drop(worker);
     let nonce = timeout(WAIT_TIMEOUT, suspected.recv()).await.expect("the worker is suspected without a probe");
     assert_eq!(nonce, Some(NONCE));
-    assert_eq!(peers.probe(url, NONCE).await, ProbeOutcome::NoWorker);
+    assert_eq!(peers.probe(url, NONCE).await, ProbeOutcome::Refused);
     assert_eq!(drain_suspicions(peers, suspected).await, []);
 }
 

@@ -315,6 +315,8 @@ fn topics() -> Vec<Vec<u8>> {
         rest_url: "http://h:8083/".to_owned(),
         gossip_address: "h:7946".to_owned(),
         listens_at: String::new(),
+        extension_ms: None,
+        origin: String::new(),
         settled: true,
         fence_ms: Some(2_000),
         lease_ms: Some(1_000),

@@ -14,6 +14,9 @@ use super::{FAST_COMMITS, check_outage_and_rejoin};
 /// One broker listener per worker. Each advertises the port of a relay.
 const LISTENERS: [&str; 3] = ["ONE", "TWO", "THREE"];
 
+/// Shortens the time until a worker without Kafka suspends its tasks.
+const SHORT_EXTENSION: (&str, &str) = ("worker.lease.extension.ms", "3000");
+
 /// Waits until `/health` reports that the worker's tasks are suspended waiting for Kafka.
 async fn wait_until_suspended(worker: &Worker) {
     let suspended = async || {
@@ -37,7 +40,8 @@ async fn start_with_kafka_relays(broker: &Broker, relays: &[Relay; 3]) -> Worker
         relay.set_target(broker.listener_port(listener));
     }
     let servers = relays.each_ref().map(|relay| format!("127.0.0.1:{}", relay.port()));
-    let settings = servers.each_ref().map(|servers| vec![FAST_COMMITS, ("bootstrap.servers", &**servers)]);
+    let settings =
+        servers.each_ref().map(|servers| vec![FAST_COMMITS, SHORT_EXTENSION, ("bootstrap.servers", &**servers)]);
     WorkerGroup::start_on(broker.bootstrap(), &settings, |_, _| {}).await
 }
 
@@ -64,7 +68,8 @@ async fn worker_without_kafka_suspends_itself_and_rejoins() {
 #[ignore = "slow: runs in .ci/full"]
 async fn three_workers_recover_from_broker_restart() {
     let broker = Broker::start().await;
-    let group = WorkerGroup::start_on(broker.bootstrap(), &vec![vec![FAST_COMMITS]; 3], |_, _| {}).await;
+    let group =
+        WorkerGroup::start_on(broker.bootstrap(), &vec![vec![FAST_COMMITS, SHORT_EXTENSION]; 3], |_, _| {}).await;
     let (mut pairs, _) = PipelineGroup::start(group).await;
     let mut committed = Vec::new();
     for pair in 0..PAIRS {

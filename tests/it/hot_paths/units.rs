@@ -41,6 +41,8 @@ fn member(id: &str, incarnation: i64, nonce: Nonce) -> Member {
         settled: true,
         fence_ms: Some(FENCE_MS),
         lease_ms: None,
+        extension_ms: None,
+        address: None,
         group_id: None,
         plugins: None,
         chain_plugins: None,
@@ -70,6 +72,9 @@ impl SimulatedWorker {
             worker_id: "a:8083".into(),
             group_id: "counts".into(),
             fence_ms: FENCE_MS,
+            extension_ms: 0,
+            session_ms: 10_000,
+            address: None,
             return_delay_ms: 0,
             members_max: 10,
             nonce_seed: 1,
@@ -126,7 +131,12 @@ impl SimulatedWorker {
     /// Returns the event for the next record of the config topic.
     fn next_config_event(&mut self, changes: Vec<WantedChange>) -> Event {
         self.config_end += 1;
-        Event::Folded { position: self.config_end, members: self.members.clone().into(), changes }
+        Event::Folded {
+            departures: Default::default(),
+            position: self.config_end,
+            members: self.members.clone().into(),
+            changes,
+        }
     }
 
     /// Returns the event for the next record of the status topic.

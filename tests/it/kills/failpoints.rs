@@ -120,6 +120,13 @@ impl Victim {
         }
         let worker = &mut victim.transfer.worker;
         assert_eq!(worker.terminate().await.code(), Some(0), "{}", worker.log_tail());
+
+        if trigger == FailpointTrigger::Freeze {
+            // A lone worker would otherwise extend its lease beyond the freeze.
+            let properties = std::fs::read_to_string(worker.properties()).unwrap();
+            std::fs::write(worker.properties(), properties + "worker.lease.extension.ms=0\n").unwrap();
+        }
+
         victim
     }
 

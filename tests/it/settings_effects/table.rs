@@ -46,6 +46,8 @@ const SETTINGS_BY_TEST: &[(&str, &[&str])] = &[
     ("flush_and_callback_timeouts_are_applied", &["offset.flush.timeout.ms", "task.callback.timeout.ms"]),
     ("graceful_shutdown_timeout_is_applied", &["task.shutdown.graceful.timeout.ms"]),
     ("worker_with_mismatched_fence_timeout_exits", &["worker.fence.timeout.ms"]),
+    ("lone_worker_is_suspended_once_its_lease_extension_ends", &["worker.lease.extension.ms"]),
+    ("frozen_worker_keeps_its_tasks_for_the_session_timeout", &["session.timeout.ms"]),
     ("rejects_second_group_on_same_topics_without_affecting_first", &["group.id"]),
     // The next test has a single broker, which would reject the default replication factor of 3.
     (

@@ -113,6 +113,9 @@ fn define_converters(definition: ConfigDef) -> ConfigDef {
 /// (`min.compaction.lag.ms`).
 const FENCE_MAX_MS: i32 = 30_000;
 
+/// The upper bound for `worker.lease.extension.ms`, for the same reason.
+const LEASE_EXTENSION_MAX_MS: i32 = 45_000;
+
 /// The lower bound for `task.stall.report.ms`, which limits the write rate. Each report is a status topic record, and a
 /// task that stalls repeatedly can write two of them per interval.
 const STALL_REPORT_MIN_MS: i32 = 1_000;
@@ -136,10 +139,31 @@ fn define_timeouts(definition: ConfigDef) -> ConfigDef {
                 "worker.fence.timeout.ms",
                 1_000,
                 "The maximum lease duration, in milliseconds: how long a worker may keep running tasks after it \
-                 loses contact with Kafka. While the brokers respond promptly, the worker uses half of this value. \
+                 loses contact with both Kafka and another worker. It starts tasks only while Kafka responds within \
+                 this time. In a small group with prompt brokers, the worker uses half of this value. \
                  All workers in a group must use the same value; a worker with a different value is rejected.",
             )
             .validator(Validator::between(100, FENCE_MAX_MS)),
+        )
+        .define(
+            key(
+                "worker.lease.extension.ms",
+                35_000,
+                "How long a worker that is alone, or in contact with all other workers, keeps running tasks while \
+                 the internal topics are unreachable, in milliseconds. If all workers crash and are replaced at \
+                 other addresses, the new ones wait this long. 0 turns the extension off.",
+            )
+            .validator(Validator::between(0, LEASE_EXTENSION_MAX_MS)),
+        )
+        .define(
+            ConfigKey::new(
+                "session.timeout.ms",
+                Type::Int,
+                Importance::High,
+                "How long another worker may be silent, or unable to run its tasks, before this worker evicts it, in \
+                 milliseconds. Values below 1000 count as 1000. A worker whose process has exited is evicted at once.",
+            )
+            .default_value(10_000),
         )
         .define(
             ConfigKey::new(

@@ -168,7 +168,7 @@ pub const TABLE: &[WorkerSetting] = &[
     ignored("metric.reporters", &["", "org.apache.kafka.common.metrics.JmxReporter"], NO_JMX_NOTE),
     no_effect("auto.include.jmx.reporter", NO_JMX_NOTE),
     no_effect("metrics.context.", NO_JMX_NOTE),
-    no_effect("session.timeout.ms", NO_GROUP_NOTE),
+    supported("session.timeout.ms", "The workers measure it themselves, without a group coordinator."),
     no_effect("rebalance.timeout.ms", NO_GROUP_NOTE),
     no_effect("heartbeat.interval.ms", NO_GROUP_NOTE),
     no_effect("worker.sync.timeout.ms", NO_GROUP_NOTE),

@@ -272,6 +272,8 @@ fn joined(nonce: u64) -> MemberRecord {
         rest_url: "http://h:8083/".to_owned(),
         gossip_address: String::new(),
         listens_at: String::new(),
+        extension_ms: None,
+        origin: String::new(),
         settled: false,
         fence_ms: None,
         lease_ms: None,
@@ -355,6 +357,7 @@ fn comparable_state(state: &ClusterState) -> Inner {
     let mut inner = Inner::clone(&state.inner);
     (inner.next_offset, inner.last_change_end) = (0, 0);
     inner.deletions = Default::default();
+    inner.departures = Default::default();
     for (name, entry) in state.inner.connectors.iter() {
         let entry = ConnectorEntry { change: Change::default(), ..ConnectorEntry::clone(entry) };
         inner.connectors.insert(name.clone(), Arc::new(entry));

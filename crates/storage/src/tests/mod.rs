@@ -90,7 +90,7 @@ fn current_member() -> MemberRecord {
 }
 
 /// Returns the member record of an older worker version, which has no `lease_ms` and does not support delegated writes.
-fn member(nonce: u64) -> MemberRecord {
+pub(crate) fn member(nonce: u64) -> MemberRecord {
     MemberRecord {
         state: MemberState::Joined,
         nonce: Nonce(nonce),
@@ -99,6 +99,8 @@ fn member(nonce: u64) -> MemberRecord {
         rest_url: "http://h/".into(),
         gossip_address: "h:7".into(),
         listens_at: String::new(),
+        extension_ms: None,
+        origin: String::new(),
         settled: false,
         fence_ms: None,
         lease_ms: None,

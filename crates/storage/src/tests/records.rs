@@ -26,6 +26,8 @@ fn joined() -> MemberRecord {
         rest_url: "http://h:8083/".into(),
         gossip_address: "h:7946".into(),
         listens_at: String::new(),
+        extension_ms: None,
+        origin: String::new(),
         settled: false,
         fence_ms: None,
         lease_ms: None,

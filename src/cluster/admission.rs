@@ -1,0 +1,160 @@
+//! Decides when a new member may start units, and writes the horizon records that let other new members do so.
+//!
+//! A worker with an extended lease asks only the members that it knows for promises. A new member is therefore
+//! *admitted*, and starts units, only once every older incarnation with an extended lease must know of it. That is the
+//! case if any of these holds:
+//!
+//! * No older incarnation extends its leases, other than those whose departure is confirmed (see `departures`).
+//! * A horizon record covers its `joined` record. This is the usual case, and takes a few milliseconds.
+//! * It read its `joined` record longer ago than any extended lease lasts.
+//!
+//! Any admitted member can write a horizon record. Every extended lease depends on its promise, and it makes none to a
+//! worker that has missed a change of the members (see `promises`). So it only has to wait for its earlier promises.
+
+use std::sync::Arc;
+
+use super::advertised_leases::wait_ms;
+use super::departures::{Departures, Horizon};
+use super::member::{Incarnation, Member, Millis};
+use super::promises::Promises;
+use super::rules::Rules;
+
+/// The oldest member writes a horizon record at once. Each further member waits this much longer, in case the older
+/// ones are slow or dead.
+const WRITER_DELAY_MS: u64 = 500;
+
+/// The delay before a horizon record that has not been read back is written again.
+const RETRY_MS: u64 = 2_000;
+
+/// How long after the last legacy worker has left the upgrade counts as complete. This covers a restart or an eviction
+/// of that worker.
+const UPGRADE_DELAY_MS: u64 = 300_000;
+
+#[derive(Default)]
+pub(super) struct Admission {
+    departures: Arc<Departures>,
+    /// This worker's incarnation, and when it read its `joined` record.
+    joined: Option<(Incarnation, Millis)>,
+    /// When this incarnation is admitted, unless a record admits it earlier.
+    admitted_at: Option<Millis>,
+    /// Whether a member other than the oldest is beyond the horizon, and may be waiting for it.
+    has_new_member: bool,
+    /// The number of older members that can write horizon records.
+    rank: u64,
+    /// When this worker last read a change of the members, a new unconfirmed departure, and a legacy worker's departure.
+    changed_at: Millis,
+    departure_at: Millis,
+    legacy_departure_at: Millis,
+    /// The last horizon record that this worker wrote, and when.
+    written: Option<(Horizon, Millis)>,
+}
+
+impl Admission {
+    pub(super) fn departures(&self) -> &Departures {
+        &self.departures
+    }
+
+    /// Applies the folded departures. Returns whether they have changed.
+    pub(super) fn set_departures(&mut self, departures: Arc<Departures>, now: Millis) -> bool {
+        let previous = std::mem::replace(&mut self.departures, departures);
+        let last_offset = |departures: &Departures| departures.unconfirmed().last().map(|last| last.offset);
+
+        if last_offset(&self.departures) > last_offset(&previous) {
+            self.departure_at = now;
+        }
+
+        if self.departures.legacy_end() > previous.legacy_end() {
+            self.legacy_departure_at = now;
+        }
+
+        self.departures != previous
+    }
+
+    /// Must be called whenever the members, the departures or this worker's incarnation may have changed.
+    pub(super) fn update(&mut self, members: &[Member], own: Option<Incarnation>, now: Millis, rules: Rules) {
+        self.changed_at = now;
+
+        if self.joined.map(|(incarnation, _)| incarnation) != own {
+            self.joined = own.map(|own| (own, now));
+            self.admitted_at = None;
+        }
+
+        let Some((own, joined_at)) = self.joined else { return };
+
+        // An admission is final.
+        if !self.is_admitted(now) {
+            let extension_ms = self.longest_unaware_extension_ms(members, own, rules);
+            self.admitted_at = Some(extension_ms.map_or(now, |ms| joined_at.plus(wait_ms(ms))));
+        }
+
+        let oldest = members.iter().map(|member| member.incarnation).min();
+        let is_new = |incarnation| Some(incarnation) != oldest && !self.departures.is_below_horizon(incarnation);
+        let are_leases_extended = members.iter().any(|member| member.extension_ms > Some(0));
+        self.has_new_member = are_leases_extended && members.iter().any(|member| is_new(member.incarnation));
+
+        let writers = members.iter().filter(|member| member.extension_ms.is_some());
+        self.rank = writers.filter(|member| member.incarnation < own).count() as u64;
+    }
+
+    /// Returns the longest extension among the incarnations that may not know of `own`.
+    fn longest_unaware_extension_ms(&self, members: &[Member], own: Incarnation, rules: Rules) -> Option<u64> {
+        if self.departures.is_below_horizon(own) || !rules.admission() {
+            return None;
+        }
+
+        let members = members.iter().map(|member| (member.incarnation, member.extension_ms));
+        let departed = self.departures.unconfirmed().iter().filter(|_| rules.admission_counts_departures());
+        let departed = departed.map(|departure| (departure.incarnation, departure.extension_ms));
+        let older = members.chain(departed).filter(|(incarnation, _)| *incarnation < own);
+
+        older.filter_map(|(_, extension_ms)| extension_ms).max().filter(|ms| *ms > 0)
+    }
+
+    pub(super) fn is_admitted(&self, now: Millis) -> bool {
+        self.admitted_at.is_some_and(|at| at <= now)
+    }
+
+    /// Returns when this worker is admitted at the latest, or `None` if it is not a member.
+    pub(super) fn admitted_at(&self) -> Option<Millis> {
+        self.admitted_at
+    }
+
+    /// Returns whether a new member or a departure is not covered by a horizon record yet.
+    pub(super) fn needs_horizon(&self) -> bool {
+        self.has_new_member || !self.departures.unconfirmed().is_empty()
+    }
+
+    /// Returns the next horizon record that this worker has to write, and when. The time may be in the past.
+    pub(super) fn next_horizon(
+        &self,
+        promises: &Promises,
+        fence_wait_ms: u64,
+        rules: Rules,
+    ) -> Option<(Horizon, Millis)> {
+        let is_upgraded = !self.needs_horizon();
+        let horizon = Horizon { position: promises.required_config(), is_upgraded };
+
+        let needed_at = match is_upgraded {
+            true => self.departures.legacy_end().map(|_| self.legacy_departure_at.plus(UPGRADE_DELAY_MS))?,
+            false => self.changed_at,
+        };
+        let retry_at = self.written.filter(|(written, _)| *written == horizon).map(|(_, at)| at.plus(RETRY_MS));
+        let has_departures = !self.departures.unconfirmed().is_empty();
+
+        let limits = [
+            Some(needed_at),
+            retry_at,
+            Some(self.admitted_at?).filter(|_| rules.horizon_needs_admission()),
+            Some(promises.outdated_expiry()).filter(|_| rules.horizon_waits_for_promises()),
+            // A worker that starts alone relies on the record for the ordinary leases too.
+            Some(self.departure_at.plus(fence_wait_ms)).filter(|_| has_departures),
+        ];
+        let ready_at = limits.into_iter().flatten().max()?;
+
+        Some((horizon, ready_at.plus(self.rank * WRITER_DELAY_MS)))
+    }
+
+    pub(super) fn on_horizon_written(&mut self, horizon: Horizon, now: Millis) {
+        self.written = Some((horizon, now));
+    }
+}

@@ -1,0 +1,156 @@
+//! Connects the parts that keep units running while the log is slow or unreachable: `extension` asks for promises,
+//! `promises` grants them, and `admission` holds back the members that nobody asks yet.
+//!
+//! A unit that has started may run on an *extended lease* while all of these hold:
+//!
+//! * Every other member in this worker's view has promised not to start it.
+//! * The caught-up time of its partition is at most `worker.lease.extension.ms` old.
+//! * That time is at least one takeover wait after this worker read of the last departure. A former member makes no
+//!   promises, and could start a unit until its own lease ended.
+//! * The group has no *legacy worker*, and has had none for some minutes. Such a worker runs a version that does not
+//!   know extended leases, and so does not wait for them.
+
+use std::collections::BTreeSet;
+
+use super::super::member::{Incarnation, Member, Millis};
+use super::super::protocol::{Action, PromiseRequest};
+use super::{ControlPlane, LeaseScope, next_token};
+
+/// The longest extension and the longest promise. It keeps the wait for them below the compaction lag of one minute.
+pub const EXTENSION_MAX_MS: u64 = 45_000;
+
+/// A worker asks for promises when less than this fraction of its ordinary lease remains.
+const REMAINING_LEASE_DIVISOR: u64 = 3;
+
+impl ControlPlane {
+    /// Promises another member not to start its units for the requested time, if that is safe. Returns whether the
+    /// promise was made. Like an event, a request must not come between records and their progress event.
+    pub fn grant_promise(&mut self, request: &PromiseRequest, now: Millis) -> bool {
+        self.membership.incarnation() == Some(request.to)
+            && self.membership.is_member(request.from)
+            && request.duration_ms <= EXTENSION_MAX_MS
+            && self.promises.grant(request, now, self.rules)
+    }
+
+    /// Returns until when the units of all partitions may run on an extended lease if the other members keep
+    /// promising. Returns `None` unless they may do so now.
+    pub fn extension_limit(&self, now: Millis) -> Option<Millis> {
+        let limit = self.lease.partitions().map(|partition| self.extension_limit_of(partition)).min().flatten()?;
+
+        Some(limit).filter(|limit| now < *limit && now < self.extension.promised_until())
+    }
+
+    /// Returns when the extended lease for this status partition ends.
+    pub(super) fn extension_end(&self, partition: i32) -> Option<Millis> {
+        let limit = self.extension_limit_of(partition)?;
+
+        Some(if self.rules.promises() { limit.min(self.extension.promised_until()) } else { limit })
+    }
+
+    fn extension_limit_of(&self, partition: i32) -> Option<Millis> {
+        let has_legacy_worker = self.has_legacy_member || self.admission.departures().legacy_end().is_some();
+
+        let is_possible = self.extension.limit_ms() > 0
+            && self.membership.incarnation().is_some()
+            && !self.membership.has_java_workers()
+            && (!has_legacy_worker || !self.rules.no_extension_beside_legacy());
+        let caught_up_at = self.lease.caught_up_at(partition).filter(|_| is_possible)?;
+
+        let former_members_stopped_at = self.last_departure_at.map(|at| at.plus(self.fence_wait_ms));
+
+        if former_members_stopped_at > Some(caught_up_at) && self.rules.no_extension_after_departure() {
+            return None;
+        }
+
+        if !self.rules.extension_limit() {
+            return Some(Millis(u64::MAX));
+        }
+
+        // A stale leader keeps the caught-up time recent, but acknowledges no write.
+        let since = self.oldest_append(Some(partition)).map_or(caught_up_at, |since| since.min(caught_up_at));
+
+        Some(since.plus(self.extension.limit_ms()))
+    }
+
+    /// Applies a change of the members. Must be called before the membership learns of it.
+    pub(super) fn record_member_changes(&mut self, members: &[Member], now: Millis) {
+        let incarnations =
+            |members: &[Member]| -> BTreeSet<Incarnation> { members.iter().map(|it| it.incarnation).collect() };
+        let (before, after) = (incarnations(self.membership.members()), incarnations(members));
+
+        if before != after {
+            self.promises.on_members_changed(members, self.position, now);
+        }
+
+        if !before.is_subset(&after) {
+            self.last_departure_at = Some(now);
+        }
+
+        self.has_legacy_member = members.iter().any(|member| member.extension_ms.is_none());
+    }
+
+    /// Applies the current members, departures and incarnation.
+    pub(super) fn update_extension(&mut self, now: Millis) {
+        let (members, own_incarnation) = (self.membership.members(), self.membership.incarnation());
+
+        self.extension.set_members(members, own_incarnation);
+        self.admission.update(members, own_incarnation, now, self.rules);
+    }
+
+    /// Asks for the promises that are due.
+    pub(super) fn request_promises(&mut self, now: Millis, actions: &mut Vec<Action>) {
+        let is_due = self.promises_needed_at(now).is_some_and(|at| at <= now);
+        let Some(from) = self.membership.incarnation().filter(|_| is_due) else { return };
+        let Some((config, status)) = self.lease.positions().split_first() else { return };
+
+        for due in self.extension.start_requests(now, || next_token(&mut self.last_token)) {
+            let (to, duration_ms) = (due.incarnation, due.duration_ms);
+            let request = PromiseRequest { from, to, duration_ms, config: *config, status: status.to_vec() };
+
+            actions.push(Action::RequestPromise { token: due.token, worker: due.worker, request });
+        }
+    }
+
+    /// Returns from when on this worker needs promises, or `None` if they would not help.
+    fn promises_needed_at(&self, now: Millis) -> Option<Millis> {
+        self.units.any_active_unit()?;
+
+        let lease_ms = self.membership.lease_ms(self.rules).unwrap_or(self.lease.fence_ms());
+        let is_extensible = |partition: &i32| self.extension_limit_of(*partition).is_some_and(|limit| now < limit);
+        let ends = self.lease.partitions().filter(is_extensible).filter_map(|it| self.ordinary_deadline(it));
+
+        Some(Millis(ends.min()?.0.saturating_sub(lease_ms / REMAINING_LEASE_DIVISOR)))
+    }
+
+    /// Writes a horizon record if one is due. A worker that is not caught up may have missed another member's.
+    pub(super) fn write_horizon(&mut self, now: Millis, actions: &mut Vec<Action>) {
+        let next = self.admission.next_horizon(&self.promises, self.fence_wait_ms, self.rules);
+
+        if let Some((horizon, at)) = next
+            && at <= now
+            && self.has_lease(LeaseScope::Config, now)
+        {
+            self.admission.on_horizon_written(horizon, now);
+            actions.push(Action::AppendHorizon(horizon));
+        }
+    }
+
+    /// Returns whether other workers might have to wait for their admission if this one left now.
+    pub(super) fn is_horizon_awaited(&self, now: Millis) -> bool {
+        self.admission.is_admitted(now) && self.admission.needs_horizon()
+    }
+
+    /// Returns the next time at which a request, a horizon record, the admission or the end of an extension is due.
+    pub(super) fn next_extension_deadline(&self, now: Millis) -> Option<Millis> {
+        let request_at = match self.promises_needed_at(now) {
+            Some(at) if at <= now => self.extension.next_request_at(),
+            later => later.filter(|_| self.membership.members().len() > 1),
+        };
+        let horizon_at = self.admission.next_horizon(&self.promises, self.fence_wait_ms, self.rules).map(|(_, at)| at);
+        let ends = self.lease.partitions().map(|partition| self.extension_end(partition));
+
+        let future = ends.chain([request_at, horizon_at]).flatten().filter(|at| *at > now);
+
+        future.chain(self.admission.admitted_at().filter(|_| !self.last_inputs.is_admitted)).min()
+    }
+}

@@ -1,0 +1,257 @@
+//! Tests extended leases, the promises behind them, and the admission of new members.
+
+use super::*;
+use crate::control_plane::WaitReason;
+use crate::departures::{Departure, Horizon};
+use crate::protocol::PromiseRequest;
+
+const UNIT: &str = "connector-c";
+
+fn current_member(id: &str, incarnation: i64) -> Member {
+    Member { extension_ms: Some(EXTENSION_MS), ..member(id, incarnation, Nonce(99)) }
+}
+
+fn departure(incarnation: i64, address: &str) -> Departure {
+    let (incarnation, address) = (Incarnation(incarnation), Some(address.into()));
+
+    Departure { incarnation, offset: incarnation.0 + 1, extension_ms: Some(EXTENSION_MS), address }
+}
+
+fn without_probes(mut output: Vec<String>) -> Vec<String> {
+    output.retain(|action| !action.starts_with("probe"));
+    output
+}
+
+impl Scenario {
+    fn extending() -> Self {
+        Scenario { own_extension_ms: Some(EXTENSION_MS), ..Scenario::new() }
+    }
+
+    /// Returns a member that runs [`UNIT`], beside this many newer members.
+    fn beside(others: i64) -> Self {
+        let mut worker = Scenario::extending().join().run(UNIT, NO_SET);
+
+        worker.config = 20 + others;
+        worker.members.extend((0..others).map(|number| current_member(&format!("n{number}"), 20 + number)));
+        worker.fold();
+        worker.confirm_horizon();
+        worker.wait(250);
+
+        worker
+    }
+
+    /// Folds a horizon record that covers all earlier records.
+    fn confirm_horizon(&mut self) -> Vec<String> {
+        self.departures.apply_horizon(Horizon { position: self.config, is_upgraded: false }, self.config);
+
+        without_probes(self.fold())
+    }
+
+    /// Advances time without any response from the brokers.
+    fn wait_cut_off(&mut self, ms: u64) -> Vec<String> {
+        self.now += ms;
+
+        without_probes(self.step(Event::Tick))
+    }
+
+    fn answer(&mut self, request: &str, is_granted: bool) -> Vec<String> {
+        let token = self.token(request);
+
+        without_probes(self.step(Event::PromiseAnswered { token, is_granted }))
+    }
+
+    /// Asks this worker for a promise of two seconds, as the member `n0` at these positions.
+    fn grant(&mut self, config: i64, status: i64) -> bool {
+        let (from, to) = (Incarnation(20), Incarnation(INCARNATION));
+        let request = PromiseRequest { from, to, duration_ms: 2_000, config, status: vec![status] };
+
+        self.plane.grant_promise(&request, Millis(self.now))
+    }
+
+    /// Returns a worker that has joined alone after this departure, and has read its claim of [`UNIT`] back.
+    fn after_departure(departure: Departure) -> Self {
+        let mut worker = Scenario::extending();
+        worker.departures.add(departure);
+        worker.fold();
+        worker.report_java_group(false);
+
+        assert_eq!(worker.catch_up(), NO_ACTIONS, "the evicted worker may still have a lease");
+        assert_eq!(worker.wait(1_100), ["join"]);
+        worker.ack("join");
+        worker.fold_own_record(INCARNATION);
+
+        worker.wanted = vec![unit(UNIT, NO_SET)];
+        worker.fold();
+        worker.ack("claim connector-c #1");
+        assert_eq!(worker.read(UNIT, held(INCARNATION, 1)), NO_ACTIONS);
+
+        worker
+    }
+}
+
+#[test]
+fn lone_worker_runs_until_extension_limit() {
+    let mut worker = Scenario::beside(0);
+
+    assert_eq!(worker.wait_cut_off(EXTENSION_MS - 1), NO_ACTIONS);
+    assert_eq!(worker.plane.lease_deadline(0), Some(Millis(worker.now + 1)));
+    assert_eq!(worker.wait_cut_off(1), ["suspend connector-c #1"]);
+}
+
+#[test]
+fn unit_runs_only_while_every_member_promises() {
+    let mut worker = Scenario::beside(2);
+    assert_eq!(worker.wait_cut_off(666), NO_ACTIONS);
+
+    assert_eq!(worker.wait_cut_off(1), ["ask n0 for 1000", "ask n1 for 1000"]);
+    let asked_at = worker.now;
+    worker.now += 100;
+    worker.answer("ask n0 for 1000", true);
+    worker.answer("ask n1 for 1000", true);
+    assert_eq!(worker.plane.lease_deadline(0), Some(Millis(asked_at + 1_000)), "a promise counts from its request");
+
+    assert_eq!(worker.wait_cut_off(400), ["ask n0 for 1000", "ask n1 for 1000"]);
+    worker.answer("ask n0 for 1000", true);
+    worker.answer("ask n1 for 1000", false);
+
+    assert_eq!(worker.wait_cut_off(500)[0], "suspend connector-c #1");
+}
+
+#[test]
+fn extended_lease_starts_no_unit() {
+    let mut worker = Scenario::beside(0);
+    worker.wait_cut_off(5_000);
+
+    worker.wanted.push(unit("connector-d", NO_SET));
+
+    assert_eq!(worker.fold(), NO_ACTIONS);
+    assert_eq!(worker.catch_up(), ["claim connector-d #2"]);
+}
+
+#[test]
+fn large_group_gets_longer_promises_a_few_at_a_time() {
+    let mut worker = Scenario::beside(100);
+
+    let requests = worker.wait_cut_off(700);
+
+    assert_eq!((requests.len(), &*requests[0]), (32, "ask n0 for 10000"));
+    assert_eq!(worker.answer("ask n0 for 10000", true), ["ask n32 for 10000"]);
+}
+
+#[test]
+fn takeover_waits_for_own_promise() {
+    let mut worker = Scenario::beside(1);
+    worker.wanted.push(unit("connector-d", NO_SET));
+    worker.read("connector-d", held(20, 1));
+    worker.fold();
+    assert!(worker.grant(worker.config, worker.status));
+
+    worker.members.pop();
+    assert_eq!(worker.fold(), ["claim connector-d #2"]);
+    worker.ack("claim connector-d #2");
+    worker.read("connector-d", held(INCARNATION, 2));
+
+    assert!(!worker.grant(worker.config, worker.status), "the requester is no longer a member");
+    assert_eq!(worker.wait(2_149), NO_ACTIONS);
+    assert_eq!(worker.wait(1), ["start connector-d #2"]);
+}
+
+#[test]
+fn promise_is_refused_until_requester_has_read_replacement() {
+    let mut worker = Scenario::beside(1);
+    worker.read("connector-d", held(20, 1));
+
+    worker.read("connector-d", OwnershipRecord::Empty);
+
+    assert!(!worker.grant(worker.config, worker.status - 1));
+    assert!(worker.grant(worker.config, worker.status));
+}
+
+#[test]
+fn replacement_counts_for_holder_whose_join_is_read_later() {
+    let mut worker = Scenario::extending().join();
+    worker.read("connector-d", held(20, 1));
+    worker.read("connector-d", OwnershipRecord::Empty);
+
+    for (id, incarnation) in [("earlier", 19), ("n0", 20)] {
+        worker.config = incarnation;
+        worker.members.push(current_member(id, incarnation));
+        worker.fold();
+    }
+
+    assert!(!worker.grant(worker.config, worker.status - 1));
+    assert!(worker.grant(worker.config, worker.status));
+}
+
+#[test]
+fn leaving_worker_first_writes_horizon_for_recent_departure() {
+    let mut worker = Scenario::extending().join();
+    worker.departures.add(Departure { offset: worker.config, ..departure(3, "elsewhere") });
+    worker.fold();
+
+    assert_eq!(worker.step(Event::Shutdown { deadline: Millis(10_000) }), ["draining"]);
+    assert_eq!(worker.ack("draining"), NO_ACTIONS);
+
+    assert_eq!(worker.wait(1_100), ["horizon 9"]);
+    assert_eq!(worker.confirm_horizon(), ["gone"]);
+}
+
+#[test]
+fn horizon_follows_promises_to_members_that_missed_join() {
+    let mut worker = Scenario::beside(1);
+    let before_join = worker.config;
+    assert!(worker.grant(before_join, worker.status));
+
+    worker.members.push(current_member("o", before_join));
+    assert_eq!(without_probes(worker.fold()), NO_ACTIONS);
+
+    assert!(!worker.grant(before_join, worker.status));
+    assert_eq!(without_probes(worker.wait(2_149)), NO_ACTIONS);
+    assert_eq!(without_probes(worker.wait(1)), [format!("horizon {}", before_join + 1)]);
+    assert_eq!(without_probes(worker.wait(2_000)).len(), 1, "the record is repeated until it is read back");
+}
+
+#[test]
+fn worker_unknown_to_evicted_one_waits_for_extension_limit() {
+    let mut worker = Scenario::after_departure(departure(3, "elsewhere"));
+
+    let report = worker.plane.report_units(&[UNIT.into()], Millis(worker.now)).remove(0).unwrap();
+    assert_eq!(report.waiting, Some(WaitReason::NotAdmitted(36_800)));
+
+    assert_eq!(worker.wait(36_799), NO_ACTIONS);
+    assert_eq!(worker.wait(1), ["horizon 8", "start connector-c #1"]);
+}
+
+#[test]
+fn horizon_record_admits_new_member() {
+    let mut worker = Scenario::after_departure(departure(3, "elsewhere"));
+
+    assert_eq!(worker.confirm_horizon(), ["start connector-c #1"]);
+}
+
+#[test]
+fn restart_at_same_address_confirms_departure_without_waiting() {
+    let mut worker = Scenario::extending();
+    worker.departures.add(departure(3, "here"));
+    worker.fold();
+    worker.report_java_group(false);
+
+    assert_eq!(worker.catch_up(), ["join after 3"]);
+}
+
+#[test]
+fn lease_is_not_extended_until_upgrade_is_complete() {
+    let mut worker = Scenario::beside(0);
+    let is_extended = |worker: &Scenario| worker.plane.extension_limit(Millis(worker.now)).is_some();
+
+    worker.departures.add(Departure { extension_ms: None, ..departure(3, "elsewhere") });
+    worker.confirm_horizon();
+
+    assert_eq!(worker.wait(299_999), NO_ACTIONS);
+    assert!(!is_extended(&worker));
+    assert_eq!(worker.wait(1), ["upgraded 8"]);
+
+    worker.departures.apply_horizon(Horizon { position: 8, is_upgraded: true }, worker.config);
+    worker.fold();
+    assert!(is_extended(&worker));
+}
