@@ -2,12 +2,13 @@
 //! them. An acknowledgement reports either a delivery or a failure. All backends use this module. A "handle" is one
 //! task's `RecordWriter`. Several handles may share one Kafka producer, but each has its own [`Inbox`].
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use super::{Ack, BackendError, Result};
+use super::{Ack, BackendError, Result, SendPermit};
 
 /// The acknowledgements and in-flight limit of one writer handle.
 pub(super) struct Inbox {
@@ -30,6 +31,7 @@ pub(super) struct InboxState {
     /// The total size of those records.
     bytes: usize,
     revoked: bool,
+    permit: Option<Arc<dyn SendPermit>>,
     waits_for: WaitsFor,
     flush_waiters: usize,
     /// Set when capacity may have become available without an acknowledgement for this handle.
@@ -234,6 +236,22 @@ impl Inbox {
 
     pub(super) fn revoke(&self) {
         self.lock().revoked = true;
+    }
+
+    pub(super) fn set_permit(&self, permit: Arc<dyn SendPermit>) {
+        self.lock().permit = Some(permit);
+    }
+
+    /// Returns whether records are in flight although the handle's permit has expired.
+    pub(super) fn has_expired_records(&self) -> bool {
+        let state = self.lock();
+        state.in_flight > 0 && state.permit.as_ref().is_some_and(|permit| permit.has_expired())
+    }
+
+    /// Returns whether records are in flight although the handle is revoked.
+    pub(super) fn has_revoked_records(&self) -> bool {
+        let state = self.lock();
+        state.in_flight > 0 && state.revoked
     }
 
     /// Waits until nothing is in flight.

@@ -91,6 +91,17 @@ pub enum Isolation {
     ReadCommitted,
 }
 
+/// Limits when the records of a writer may be sent. The methods are called from any thread, including the client's own,
+/// and must not block.
+pub trait SendPermit: Send + Sync {
+    /// Returns whether new records may be passed to the writer. The caller of [`RecordWriter::send`] checks this.
+    fn is_valid(&self) -> bool;
+
+    /// Returns whether the records that the writer has already accepted must be discarded. Both this and
+    /// [`SendPermit::is_valid`] are false during a short lapse. An expired permit can become valid again.
+    fn has_expired(&self) -> bool;
+}
+
 /// Writes records in batches. Writes are acknowledged by all in-sync replicas, and are idempotent if the brokers allow
 /// it. Keyed records are partitioned with Java's murmur2 hash.
 ///
@@ -150,8 +161,14 @@ pub trait RecordWriter: Send + Sync {
     /// between may also be purged. A record never overtakes an earlier purged record of the same partition.
     fn purge(&self);
 
+    /// Makes the client purge its queue and close its connections if this handle has records in flight when `permit`
+    /// expires. Those records may or may not have been stored by then. The default implementation suits backends that
+    /// no other process can write to.
+    fn set_permit(&self, _permit: Arc<dyn SendPermit>) {}
+
     /// Closes this handle permanently. May be called from any thread. Unsent records are purged, and every later `send`
-    /// fails with [`BackendError::Revoked`].
+    /// fails with [`BackendError::Revoked`]. If records that were already sent get no response within a quarter of a
+    /// second, the client closes its connections, so that they cannot arrive much later.
     fn revoke(&self);
 }
 

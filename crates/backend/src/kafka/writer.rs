@@ -22,6 +22,14 @@
 //!
 //! A purge therefore repeats until nothing is in flight, and nothing is sent in the meantime: the handles are blocked,
 //! and every partition seen in a delivery report is paused.
+//!
+//! # Records that must not arrive late
+//!
+//! Another worker may take over the task of a handle that is revoked, or whose permit has expired. The purge then also
+//! cuts the connections (`native::connections`), which returns the requests in flight to the queue. A broker may have
+//! stored them already, so resending them can duplicate the records of any handle. A revoked handle's requests
+//! therefore get [`REVOKED_RESPONSE_WAIT`] to complete first. The permits of a worker's tasks expire together, and only
+//! after seconds, so an expiry cuts the connections at once.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -39,7 +47,7 @@ use super::linger::LingerBypass;
 use super::native::{Client, ClientKind, Delivery, Operation, PartitionList, ProduceOutcome, Queue, Scratch, Topic};
 use super::producers::Producers;
 use crate::inbox::Inbox;
-use crate::{Ack, BackendError, ClientSettings, ProducerRecord, RecordWriter, Result};
+use crate::{Ack, BackendError, ClientSettings, ProducerRecord, RecordWriter, Result, SendPermit};
 
 /// Number of tag bits that hold the sequence number. These bits are enough for nine years at a million records per
 /// second.
@@ -47,7 +55,7 @@ const SEQUENCE_BITS: u32 = 48;
 const SEQUENCE_MASK: u64 = (1 << SEQUENCE_BITS) - 1;
 /// Maximum number of open handles per producer, limited by the remaining tag bits.
 const MAX_HANDLES: usize = 1 << (usize::BITS - SEQUENCE_BITS);
-/// How long the report thread waits for reports before checking for shutdown. Shutdown also interrupts the wait.
+/// How long the report thread waits for reports before checking for expired permits. Shutdown interrupts the wait.
 const REPORT_WAIT: Duration = Duration::from_secs(1);
 /// The hint shown when records are stalled although the brokers are reachable. librdkafka retries silently in that
 /// case.
@@ -55,6 +63,9 @@ const STALL_HINT: &str = "no broker has reported an error; check that the partit
                           min.insync.replicas in-sync replicas";
 /// How often a running purge removes records that have returned to the queue.
 const PURGE_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a purge waits for the responses to a revoked handle's records before it cuts the connections. A takeover
+/// takes at least twice as long by default.
+const REVOKED_RESPONSE_WAIT: Duration = Duration::from_millis(250);
 /// Timeout of each blocking flush call. Such a call can keep running for this long after the async `flush` has
 /// returned.
 const FLUSH_CALL_TIMEOUT: Duration = Duration::from_millis(100);
@@ -78,7 +89,7 @@ struct ProducerState {
     operation: Operation,
     /// A record of at least this size is sent in its own batch.
     batch_bytes: usize,
-    handles: RwLock<Handles>,
+    handles: Arc<RwLock<Handles>>,
     budget: InFlightBudget,
     /// `None` if all records wait for `linger.ms`.
     linger_bypass: Option<LingerBypass>,
@@ -113,6 +124,12 @@ struct Handles {
     orphaned_slots: Vec<usize>,
 }
 
+impl Handles {
+    fn any(&self, predicate: impl Fn(&Inbox) -> bool) -> bool {
+        self.inboxes.iter().flatten().any(|inbox| predicate(inbox))
+    }
+}
+
 /// A producer shared by all handles with identical settings.
 pub(super) struct Producer {
     shared: Arc<ProducerState>,
@@ -128,11 +145,16 @@ impl Producer {
         let client = Client::new(ClientKind::Producer, &settings)?;
         let queue = Arc::new(client.main_queue()?);
         let is_transactional = settings.contains_key("transactional.id");
+
+        let handles = Arc::<RwLock<Handles>>::default();
+        let checked_handles = Arc::clone(&handles);
+        client.connections().set_expiry_check(move || checked_handles.read().any(Inbox::has_expired_records));
+
         let shared = Arc::new(ProducerState {
             client,
             operation: if is_transactional { Operation::Transact } else { Operation::Produce },
             batch_bytes: client_config::batch_bytes(&settings),
-            handles: RwLock::default(),
+            handles,
             budget: InFlightBudget::new(max_bytes),
             // Bypassing the linger does not help transactions: their records are invisible until the commit, which
             // flushes anyway.
@@ -198,6 +220,13 @@ impl ProducerState {
             // Queue capacity becomes available only now that the reports have been freed.
             self.wake_blocked_handles();
             self.client.fail_if_producer_id_refused();
+
+            // A broker thread may have cut the connections too. Only a purge restores them.
+            self.client.connections().cut_if_expired();
+            if self.client.connections().is_cut() && self.purge_requests.load(Ordering::SeqCst) == 0 {
+                self.purge();
+            }
+
             if self.linger_bypass.as_ref().is_some_and(LingerBypass::take_flush_due) {
                 self.client.flush_blocking(LINGER_BYPASS_TIMEOUT);
             }
@@ -230,17 +259,24 @@ impl ProducerState {
             let requested = self.purge_requests.load(Ordering::SeqCst);
             {
                 let _purge_guard = self.purge_gate.write();
+                let cut_at = Instant::now() + REVOKED_RESPONSE_WAIT;
                 let mut paused = PausedPartitions::default();
                 self.pause(&mut paused);
                 self.client.purge_queue();
                 while self.has_records_in_flight() && !self.is_shutting_down.load(Ordering::SeqCst) {
                     std::thread::sleep(PURGE_INTERVAL);
+
+                    if Instant::now() >= cut_at && self.has_unfenced_revoked_records() {
+                        self.client.connections().cut();
+                    }
+
                     // New reports may have added more partitions.
                     self.pause(&mut paused);
                     self.client.purge_queue();
                 }
                 // If the producer is shutting down, leave it paused so that the remaining records are not sent.
                 if !self.is_shutting_down.load(Ordering::SeqCst) {
+                    self.client.connections().restore();
                     self.resume(&paused);
                 }
             }
@@ -296,8 +332,12 @@ impl ProducerState {
 
     /// Returns whether any record is still awaiting its report.
     fn has_records_in_flight(&self) -> bool {
-        let handles = self.handles.read();
-        handles.inboxes.iter().flatten().any(|inbox| inbox.in_flight() > 0)
+        self.handles.read().any(|inbox| inbox.in_flight() > 0)
+    }
+
+    /// Returns whether a revoked handle's records could still become visible. Those of a transaction cannot.
+    fn has_unfenced_revoked_records(&self) -> bool {
+        matches!(self.operation, Operation::Produce) && self.handles.read().any(Inbox::has_revoked_records)
     }
 
     /// Returns a guard to hold while passing records to the client, or `None` during a purge.
@@ -678,6 +718,10 @@ impl RecordWriter for KafkaWriter {
 
     fn purge(&self) {
         self.producer.shared.purge();
+    }
+
+    fn set_permit(&self, permit: Arc<dyn SendPermit>) {
+        self.inbox.set_permit(permit);
     }
 
     fn revoke(&self) {

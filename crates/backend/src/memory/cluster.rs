@@ -282,6 +282,14 @@ impl State {
                 self.queue.push_front(queued);
                 break;
             }
+
+            if queued.inbox.has_expired_records() {
+                let client = Arc::clone(&queued.client);
+                self.queue.push_front(queued);
+                self.fail_queued(|queued| Arc::ptr_eq(&queued.client, &client), &BackendError::Purged);
+                continue;
+            }
+
             self.deliver(queued);
         }
         while !self.faults.hold_acks

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::cluster::{Client, Cluster, QueuedRecord};
 use crate::inbox::Inbox;
 use crate::rules::record_error;
-use crate::{Ack, BackendError, ProducerRecord, RecordWriter, Result};
+use crate::{Ack, BackendError, ProducerRecord, RecordWriter, Result, SendPermit};
 
 /// One task's writer. Writers with identical settings share a simulated producer (`client`).
 pub(super) struct MemoryWriter {
@@ -91,6 +91,10 @@ impl RecordWriter for MemoryWriter {
     fn purge(&self) {
         let mut state = self.cluster.lock();
         state.fail_queued(|queued| Arc::ptr_eq(&queued.client, &self.client), &BackendError::Purged);
+    }
+
+    fn set_permit(&self, permit: Arc<dyn SendPermit>) {
+        self.inbox.set_permit(permit);
     }
 
     fn revoke(&self) {

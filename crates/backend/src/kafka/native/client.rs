@@ -15,6 +15,7 @@ use rdkafka::bindings::rd_kafka_resp_err_t as Code;
 use tokio::sync::Notify;
 
 use super::codes::Operation;
+use super::connections::Connections;
 use super::errors::{check, error_from_code};
 use super::failures::{ClientFailures, is_auth_failure, reports_auth_failure};
 use super::ffi::{self, AnyCode};
@@ -83,7 +84,7 @@ pub(in crate::kafka) enum ClientKind {
     Admin,
 }
 
-/// Errors that librdkafka reports through callbacks on its own threads.
+/// Errors and sockets that librdkafka reports through callbacks on its own threads.
 #[derive(Default)]
 struct Diagnostics {
     /// The last connection error in the client's log. Request timeouts do not include this cause.
@@ -97,6 +98,17 @@ struct Diagnostics {
     has_stale_coordinator: AtomicBool,
     /// The source of the client's credentials, if they expire.
     login: Option<Arc<Login>>,
+    /// Only a producer's connections are tracked.
+    connections: Arc<Connections>,
+}
+
+/// Returns the connections of the client that a callback belongs to.
+///
+/// # Safety
+/// `opaque` must be the opaque pointer of a client from [`Client::new`] that outlives the result.
+pub(super) unsafe fn connections_of<'a>(opaque: *mut c_void) -> Option<&'a Arc<Connections>> {
+    // SAFETY: the pointer is the client's `Diagnostics`.
+    unsafe { opaque.cast::<Diagnostics>().as_ref() }.map(|diagnostics| &diagnostics.connections)
 }
 
 /// The end of a broker's name in connection errors, if it is one of the bootstrap servers.
@@ -356,6 +368,10 @@ impl Client {
 
     pub(super) fn ptr(&self) -> *mut rd::rd_kafka_t {
         self.0.client.as_ptr()
+    }
+
+    pub(in crate::kafka) fn connections(&self) -> &Connections {
+        &self.0.diagnostics.connections
     }
 
     /// Returns whether the client must be replaced. There are three causes:

@@ -93,3 +93,20 @@ pub(in crate::kafka) fn push_mock_errors<C: rdkafka::ClientContext>(
         rd::rd_kafka_mock_push_request_errors_array(brokers, api.into(), codes.len(), codes.as_ptr().cast());
     }
 }
+
+/// Makes the client's first mock broker process the next request of one type, but delay its response.
+#[cfg(test)]
+pub(in crate::kafka) fn delay_mock_response<C: rdkafka::ClientContext>(
+    client: &rdkafka::client::Client<C>,
+    api: rdkafka::types::RDKafkaApiKey,
+    delay_ms: c_int,
+) {
+    let (broker, count, no_error): (i32, usize, c_int) = (1, 1, 0);
+
+    // SAFETY: the client is valid and owns the mock cluster. One pair of an error code and a delay follows the count.
+    unsafe {
+        let brokers = rd::rd_kafka_handle_mock_cluster(client.native_ptr());
+        assert!(!brokers.is_null(), "the client has no mock cluster");
+        rd::rd_kafka_mock_broker_push_request_error_rtts(brokers, broker, api.into(), count, no_error, delay_ms);
+    }
+}

@@ -1,8 +1,9 @@
 //! Provides safe wrappers for the librdkafka functions that the `rdkafka` crate either lacks or exposes only with a
-//! per-record allocation. Except for `spin`, the wrappers only translate calls, and the modules above them decide what
-//! to do.
+//! per-record allocation. Except for `spin` and `connections`, the wrappers only translate calls, and the modules above
+//! them decide what to do.
 //!
 //! * `client`: a client and its queues.
+//! * `connections`: cutting a producer's connections, so that its records do not arrive late.
 //! * `codes`, `errors`: the classification of error codes and their conversion to backend errors.
 //! * `ffi`: functions that may return an error code unknown to librdkafka.
 //! * `failures`: authentication failures and other client-level errors.
@@ -19,6 +20,7 @@
 
 mod client;
 mod codes;
+mod connections;
 mod consume;
 mod errors;
 mod failures;
@@ -42,7 +44,7 @@ pub(super) use self::client::{Client, ClientKind, Queue};
 pub(super) use self::codes::Operation;
 pub(super) use self::consume::{Consumer, Message, MessageKind, MessageQueue};
 #[cfg(test)]
-pub(super) use self::ffi::push_mock_errors;
+pub(super) use self::ffi::{delay_mock_response, push_mock_errors};
 pub(super) use self::offsets::{ListOffsetsOutcome, OffsetSpec};
 pub(super) use self::partitions::PartitionList;
 pub(super) use self::produce::{Delivery, ProduceOutcome, Scratch, Topic};

@@ -9,6 +9,8 @@
 //! `poll`, so that these threads wait briefly after several empty polls. The wait does not delay the end of the loop,
 //! because every event that ends it also wakes `poll`. On all other threads the override behaves like the system's
 //! `poll`.
+//!
+//! The override is also the only code of ours that runs right before such a thread writes; see `connections`.
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_void};
@@ -56,6 +58,12 @@ unsafe extern "C" fn poll(files: *mut libc::pollfd, count: libc::nfds_t, timeout
     // SAFETY: guaranteed by the caller. `time` is valid, and no signal mask is passed.
     let ready = unsafe { libc::ppoll(files, count, if ms < 0 { ptr::null() } else { &time }, ptr::null()) };
     EMPTY_POLLS.set(empty_polls.map(|polls| if timeout_ms == 0 && ready == 0 { polls.saturating_add(1) } else { 0 }));
+
+    // SAFETY: a ready file implies at least one entry. A broker thread passes its socket first.
+    if empty_polls.is_some() && ready > 0 && unsafe { (*files).revents } & libc::POLLOUT != 0 {
+        super::connections::before_write();
+    }
+
     ready
 }
 

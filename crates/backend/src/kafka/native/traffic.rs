@@ -9,7 +9,7 @@ use std::ffi::{c_char, c_int, c_void};
 use parking_lot::Mutex;
 use rdkafka::bindings as rd;
 
-use super::client::ClientKind;
+use super::client::{ClientKind, connections_of};
 
 /// The value of `tcpi_state` for a connection that is open.
 const TCP_ESTABLISHED: u8 = 1;
@@ -97,8 +97,14 @@ unsafe extern "C" fn connect<const KIND: usize>(
     address: *const libc::sockaddr,
     length: c_int,
     _broker: *const c_char,
-    _opaque: *mut c_void,
+    opaque: *mut c_void,
 ) -> c_int {
+    // SAFETY: librdkafka passes the client's opaque pointer.
+    let connections = unsafe { connections_of(opaque) }.filter(|_| KIND == ClientKind::Producer as usize);
+    if connections.is_some_and(|connections| !connections.add(socket)) {
+        return libc::ECANCELED;
+    }
+
     SOCKETS.lock().open.insert(socket, KIND);
     // SAFETY: librdkafka passes an address of the given length.
     if unsafe { libc::connect(socket, address, length as libc::socklen_t) } == 0 {
@@ -107,7 +113,12 @@ unsafe extern "C" fn connect<const KIND: usize>(
     std::io::Error::last_os_error().raw_os_error().filter(|error| *error != libc::EINPROGRESS).unwrap_or(0)
 }
 
-unsafe extern "C" fn close(socket: c_int, _opaque: *mut c_void) -> c_int {
+unsafe extern "C" fn close(socket: c_int, opaque: *mut c_void) -> c_int {
+    // SAFETY: librdkafka passes the client's opaque pointer.
+    if let Some(connections) = unsafe { connections_of(opaque) } {
+        connections.remove(socket);
+    }
+
     let mut sockets = SOCKETS.lock();
     if let Some(kind) = sockets.open.remove(&socket) {
         sockets.closed[kind].add_socket(socket);

@@ -1,7 +1,11 @@
 //! Tests for shared Kafka producers and their handles (each task's writer), against unreachable or mock brokers.
 
+use rdkafka::producer::{BaseProducer, Producer as _};
+use rdkafka::types::RDKafkaApiKey;
+
 use super::*;
 use crate::kafka::mock::mock_cluster;
+use crate::kafka::native::delay_mock_response;
 use crate::kafka::{client_config, open};
 use crate::{Backend, BackendError};
 
@@ -141,4 +145,136 @@ async fn invalid_records_are_rejected_before_queueing() {
     let mut acks = Vec::new();
     writer.take_acks(&mut acks);
     assert!(acks.is_empty());
+}
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A permit that expires when the test says so.
+#[derive(Default)]
+struct ManualPermit {
+    has_expired: AtomicBool,
+}
+
+impl SendPermit for ManualPermit {
+    fn is_valid(&self) -> bool {
+        !self.has_expired()
+    }
+
+    fn has_expired(&self) -> bool {
+        self.has_expired.load(Ordering::SeqCst)
+    }
+}
+
+/// Opens two handles to one connected producer of the topic `t`.
+async fn connected_handles(servers: String) -> [KafkaWriter; 2] {
+    let settings = ClientSettings::from([("bootstrap.servers".into(), servers)]);
+    let producer = Producer::start(&client_config::producer(&settings)).unwrap();
+    let handles = [(); 2].map(|()| KafkaWriter::new(Arc::clone(&producer), 1 << 20).unwrap());
+
+    send_one(&handles[0]);
+    assert!(matches!(outcome(&handles[0]).await, Ack::Delivered { .. }));
+
+    handles
+}
+
+fn send_one(writer: &KafkaWriter) {
+    assert_eq!(writer.send(&[ProducerRecord::keyed("t", "key", None)]).unwrap(), 1);
+}
+
+/// Waits for the outcome of the only record in flight, and for the end of any purge.
+async fn outcome(writer: &KafkaWriter) -> Ack {
+    writer.flush(TIMEOUT).await.unwrap();
+
+    while writer.producer.shared.purge_requests.load(Ordering::SeqCst) > 0 {
+        tokio::time::sleep(PURGE_INTERVAL).await;
+    }
+
+    let mut acks = Vec::new();
+    writer.take_acks(&mut acks);
+    assert_eq!(acks.len(), 1, "{acks:?}");
+    acks.remove(0)
+}
+
+fn is_purged(ack: &Ack) -> bool {
+    matches!(ack, Ack::Failed { error: BackendError::Purged, .. })
+}
+
+/// Sends a record, and waits until the broker has it. The broker's response is delayed.
+async fn send_without_response(writer: &KafkaWriter, servers: &str) {
+    let backend = open(servers, &ClientSettings::new()).unwrap();
+    let reader = backend.reader(&ClientSettings::new(), crate::Isolation::ReadUncommitted).unwrap();
+    let partition = [TopicPartition::new("t", 0)];
+    let end = async || reader.end_offsets(&partition, TIMEOUT).await.unwrap();
+
+    let before = end().await;
+    send_one(writer);
+    while end().await == before {}
+}
+
+/// The other handle keeps working, although the connection was cut after the broker had stored a purged record.
+#[tokio::test]
+async fn unanswered_request_is_given_up_when_revoked_or_expired() {
+    for is_revoked in [true, false] {
+        // See `mock_cluster`.
+        openssl::init();
+        let mock_owner: BaseProducer = rdkafka::ClientConfig::new().set("test.mock.num.brokers", "1").create().unwrap();
+        let cluster = mock_owner.client().mock_cluster().unwrap();
+        cluster.create_topic("t", 1, 1).unwrap();
+        let [lost, other] = connected_handles(cluster.bootstrap_servers()).await;
+        let permit = Arc::<ManualPermit>::default();
+        lost.set_permit(permit.clone());
+
+        delay_mock_response(mock_owner.client(), RDKafkaApiKey::Produce, 600_000);
+        send_without_response(&lost, &cluster.bootstrap_servers()).await;
+
+        match is_revoked {
+            true => lost.revoke(),
+            false => permit.has_expired.store(true, Ordering::SeqCst),
+        }
+        assert!(is_purged(&outcome(&lost).await), "revoked: {is_revoked}");
+
+        send_one(&other);
+        let ack = outcome(&other).await;
+        assert!(matches!(ack, Ack::Delivered { offset: 2, .. }), "{ack:?}");
+    }
+}
+
+/// After a process freeze, the broker thread may be the first to run.
+#[cfg(feature = "poll-override")]
+#[tokio::test]
+async fn broker_thread_does_not_send_expired_records() {
+    /// Expires only for librdkafka's threads, as if no other thread had run since the expiry.
+    struct ExpiredForBrokerThreads;
+
+    impl SendPermit for ExpiredForBrokerThreads {
+        fn is_valid(&self) -> bool {
+            true
+        }
+
+        fn has_expired(&self) -> bool {
+            std::thread::current().name().is_none()
+        }
+    }
+
+    let cluster = mock_cluster(1);
+    cluster.create_topic("t", 1, 1).unwrap();
+    let [frozen, other] = connected_handles(cluster.bootstrap_servers()).await;
+    frozen.set_permit(Arc::new(ExpiredForBrokerThreads));
+
+    // A record is still sent if it leaves while the result of an earlier check is being reused.
+    let mut stored = 1;
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        assert!(Instant::now() < deadline, "expired records keep being sent");
+        send_one(&frozen);
+        if is_purged(&outcome(&frozen).await) {
+            break;
+        }
+
+        stored += 1;
+    }
+
+    send_one(&other);
+    let ack = outcome(&other).await;
+    assert!(matches!(ack, Ack::Delivered { offset, .. } if offset == stored), "{ack:?} after {stored} records");
 }
