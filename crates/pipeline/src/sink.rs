@@ -21,7 +21,7 @@
 //!   offsets.
 //! * `conversion` applies per-record error handling if the connector enables it. `skipped_offsets` remembers skipped
 //!   records, and `dead_letters` determines when their dead letters are durable.
-//! * `commits` owns the in-flight commit.
+//! * `commits` owns the in-flight commit, and `group_check` the request that precedes it.
 //! * `bisector` finds the records that make `put` fail permanently, and `restart` replaces the failed task instance if
 //!   the connector tolerates such failures.
 //! * `callbacks` wraps the task, and `backoff` counts consecutive failed broker requests.
@@ -41,6 +41,7 @@ mod conversion;
 mod dead_letters;
 mod discovery;
 mod group;
+mod group_check;
 mod partitions;
 mod prefetch;
 mod progress;
@@ -224,15 +225,22 @@ impl SinkLoop {
             if !self.sync_partitions().await? {
                 continue;
             }
+
+            if let Some(to_reopen) =
+                self.commits.resume_deferred(&mut self.partitions.progress, &mut self.control).await
+            {
+                self.batch.report_active_records(&self.partitions.progress);
+                self.reopen(&to_reopen).await?;
+                continue;
+            }
+
             // If a flush takes as long as the commit interval, the next commit is already due when it ends. As in Java,
             // always process records between two flushes.
-            if !std::mem::take(&mut just_committed) && !self.commits.is_in_flight() && self.commit_signal.take() {
+            let may_flush = !std::mem::take(&mut just_committed) && !self.commits.is_deferred();
+            if may_flush && !self.commits.is_in_flight() && self.commit_signal.take() {
                 just_committed = true;
                 let to_reopen = self.commit().await;
-                if !to_reopen.is_empty() {
-                    self.close(&to_reopen).await?;
-                    self.discovery.restart();
-                }
+                self.reopen(&to_reopen).await?;
                 // A failed flush requires a seek before the next read.
                 continue;
             }
@@ -276,6 +284,7 @@ impl SinkLoop {
 
     /// Runs `pre_commit`, `close` and the final commit for all partitions.
     async fn close_all(&mut self, deadline: Instant, should_commit: bool) {
+        self.commits.cancel_deferred();
         self.poll_commit().await;
         let progress = &mut self.partitions.progress;
         if progress.is_empty() {
@@ -371,6 +380,16 @@ impl SinkLoop {
         to_reopen
     }
 
+    /// Closes these partitions, so that the next discovery opens them at the group's offsets.
+    async fn reopen(&mut self, partitions: &[TopicPartition]) -> Result<(), Failure> {
+        if !partitions.is_empty() {
+            self.close(partitions).await?;
+            self.discovery.restart();
+        }
+
+        Ok(())
+    }
+
     /// Processes the result of the in-flight commit, if it is available.
     async fn poll_commit(&mut self) {
         if self.commits.poll_response(&mut self.partitions.progress, &self.control).await {
@@ -409,8 +428,10 @@ impl SinkLoop {
                         drop(self.commit().await);
                     }
                 }
-                Directive::Suspend => self.dead_letters.purge(),
+                Directive::Suspend => {}
             }
+            // The check would be outdated by the time the task resumes, which starts another commit.
+            self.commits.cancel_deferred();
             has_waited = true;
             self.control.phase.enter(directive.idle_phase());
             tokio::select! {
@@ -495,7 +516,7 @@ impl SinkLoop {
             _ = self.control.wait_for_change(Directive::Run) => {}
         }
         // While a commit is in flight, raising the signal would only make this wait spin.
-        if self.dead_letters.needs_commit() && !self.commits.is_in_flight() {
+        if self.dead_letters.needs_commit() && !self.commits.is_in_flight() && !self.commits.is_deferred() {
             self.commit_signal.raise();
         }
     }
@@ -621,6 +642,10 @@ impl SinkLoop {
     /// any close. Nothing is committed, because the commit would apply to a recreated topic or overwrite an external
     /// offset change.
     async fn close(&mut self, removed: &[TopicPartition]) -> Result<(), Failure> {
+        if self.commits.cancel_deferred() {
+            self.commit_signal.raise();
+        }
+
         self.partitions.remove(removed)?;
         self.batch.forget(removed);
         let progress = &mut self.partitions.progress;

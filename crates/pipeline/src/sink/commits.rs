@@ -6,7 +6,8 @@
 //! resending it.
 //!
 //! The group's offsets are checked for external changes immediately before each commit, so that the commit does not
-//! overwrite them. The check follows the flush (`pre_commit`), because the flush may be slow.
+//! overwrite them. The check follows the flush (`pre_commit`), because the flush may be slow. If the coordinator is
+//! slow to respond, the commit is "deferred": records keep flowing, and the runner resumes the commit later.
 //!
 //! "The group" is the task's consumer group. The task "allows" an offset by returning it from `pre_commit`.
 
@@ -24,8 +25,9 @@ use tracing::Instrument;
 use super::callbacks::SinkCallbacks;
 use super::dead_letters::DeadLetterWriter;
 use super::group::ConsumerGroup;
+use super::group_check::GroupCheck;
 use super::progress::SinkProgress;
-use crate::control::Control;
+use crate::control::{Control, Directive};
 use crate::delivery::with_deadline;
 use crate::phase::{Failure, Phase};
 use crate::stall::StallCause;
@@ -44,6 +46,9 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// default.
 const RECOMMIT_INTERVAL: Duration = Duration::from_secs(3600);
 
+/// How long a running task waits for the check of the group's offsets before it defers the commit.
+const CHECK_WAIT: Duration = Duration::from_millis(20);
+
 /// How long a stopping task waits for the final check of the group's offsets.
 const FINAL_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -58,11 +63,24 @@ pub(super) struct SinkCommitter {
     metrics: Arc<TaskMetrics>,
     /// The in-flight commit, which is kept even after it times out.
     in_flight: Option<PendingCommit>,
+    /// The commit that is waiting for its check. There is none while a commit is in flight.
+    deferred: Option<Box<UnsentCommit>>,
     /// Set if the brokers deny access to the group, in which case no offset could ever be committed.
     authorization_error: Option<BackendError>,
     /// When the group's offsets were last checked, and when they were last all recommitted.
     checked_at: Option<Instant>,
     recommitted_at: Option<Instant>,
+}
+
+/// A commit that is sent once the group's offsets have been checked.
+struct UnsentCommit {
+    check: GroupCheck,
+    offsets: Offsets,
+    /// When the commit's flush started.
+    started_at: Instant,
+    deadline: Instant,
+    /// The reason why some offsets could not be included in this commit.
+    stall_reason: Option<String>,
 }
 
 /// A commit whose response has not been processed yet.
@@ -95,6 +113,7 @@ impl SinkCommitter {
             task_commits_offsets,
             metrics,
             in_flight: None,
+            deferred: None,
             authorization_error: None,
             checked_at: None,
             recommitted_at: None,
@@ -116,6 +135,7 @@ impl SinkCommitter {
         dead_letters: &mut DeadLetterWriter,
     ) -> Vec<TopicPartition> {
         debug_assert!(self.in_flight.is_none(), "another commit is in flight");
+        self.cancel_deferred();
         let started_at = Instant::now();
         let flushed = dead_letters.drive_during(flush(task, progress, control)).await;
         if let Err(failure) = &flushed {
@@ -146,6 +166,8 @@ impl SinkCommitter {
             control.phase.stall_reasons.begin(StallCause::Offsets, &stall_reason);
             if let Some(commit) = &mut self.in_flight {
                 commit.stall_reason = Some(stall_reason);
+            } else if let Some(commit) = &mut self.deferred {
+                commit.stall_reason = Some(stall_reason);
             }
         }
         control.phase.enter(Phase::Idle);
@@ -156,7 +178,7 @@ impl SinkCommitter {
     /// whose offsets were changed externally. `started_at` is the start of the flush.
     async fn commit_flushed(
         &mut self,
-        mut offsets: Offsets,
+        offsets: Offsets,
         started_at: Instant,
         progress: &mut SinkProgress,
         control: &mut Control,
@@ -166,16 +188,81 @@ impl SinkCommitter {
         }
         let (deadline, directive) = (Instant::now() + self.timeout, control.directive());
         let is_due = !offsets.is_empty() || has_elapsed(IDLE_CHECK_INTERVAL, self.checked_at);
+        if !self.group.can_change_externally() || progress.is_empty() || !is_due {
+            let with_backups = false;
+            self.send(offsets, with_backups, started_at, progress, control, deadline).await;
+            return Vec::new();
+        }
+
+        self.checked_at = Some(Instant::now());
+        control.phase.enter(Phase::OffsetCommit);
+        let mut check = GroupCheck::start(self.group.clone(), progress.partitions(), deadline).await;
+
+        let is_running = directive == Directive::Run;
+        let wait_limit = if is_running { Instant::now() + CHECK_WAIT } else { deadline };
+        tokio::select! {
+            biased;
+            _ = with_deadline(wait_limit, check.wait()) => {}
+            _ = control.wait_for_change(directive) => return Vec::new(),
+        }
+
+        let mut commit = UnsentCommit { check, offsets, started_at, deadline, stall_reason: None };
+        if is_running && !commit.check.has_ended() {
+            self.deferred = Some(Box::new(commit));
+            return Vec::new();
+        }
+
+        self.send_checked(commit, progress, control).await
+    }
+
+    pub(super) fn is_deferred(&self) -> bool {
+        self.deferred.is_some()
+    }
+
+    /// Drops the deferred commit, and returns whether there was one. The next commit includes its offsets.
+    pub(super) fn cancel_deferred(&mut self) -> bool {
+        self.deferred.take().is_some()
+    }
+
+    /// Sends the deferred commit if its check has ended, and returns the partitions to reopen. No partition may have
+    /// been closed since the commit was deferred.
+    pub(super) async fn resume_deferred(
+        &mut self,
+        progress: &mut SinkProgress,
+        control: &mut Control,
+    ) -> Option<Vec<TopicPartition>> {
+        let mut commit = self.deferred.take_if(|commit| commit.check.has_ended())?;
+
+        // The task may have rewound in the meantime.
+        let to_commit = progress.to_commit();
+        commit.offsets.retain(|partition, offset| to_commit.get(partition) == Some(offset));
+
+        // A slow `put` may have used up the time.
+        commit.deadline = Instant::now() + self.timeout;
+        let to_reopen = Box::pin(self.send_checked(*commit, progress, control)).await;
+        control.phase.enter(Phase::Idle);
+
+        Some(to_reopen)
+    }
+
+    /// Applies the result of the check to the offsets, and sends them. Returns the partitions to reopen.
+    async fn send_checked(
+        &mut self,
+        UnsentCommit { check, mut offsets, started_at, deadline, stall_reason }: UnsentCommit,
+        progress: &mut SinkProgress,
+        control: &mut Control,
+    ) -> Vec<TopicPartition> {
         let (mut to_reopen, mut brokers_responded) = (Vec::new(), false);
-        if self.group.can_change_externally() && !progress.is_empty() && is_due {
-            self.checked_at = Some(Instant::now());
-            control.phase.enter(Phase::OffsetCommit);
+
+        // If the brokers do not respond, the commit fails too and reports the problem.
+        if let Some(fetched) = check.into_offsets() {
+            let directive = control.directive();
             let checked = tokio::select! {
                 biased;
-                checked = with_deadline(deadline, self.group.check_offsets(progress)) => checked,
+                checked = with_deadline(deadline, self.group.check_fetched(fetched, progress)) => checked,
                 _ = control.wait_for_change(directive) => return to_reopen,
             };
-            // If the brokers do not respond, the commit fails too and reports the problem.
+
             if let Some(Ok((mut to_commit, changed_externally))) = checked {
                 brokers_responded = true;
                 if has_elapsed(RECOMMIT_INTERVAL, self.recommitted_at) {
@@ -187,7 +274,16 @@ impl SinkCommitter {
                 (offsets, to_reopen) = (to_commit, changed_externally);
             }
         }
+
         self.send(offsets, brokers_responded, started_at, progress, control, deadline).await;
+
+        if let Some(stall_reason) = stall_reason {
+            control.phase.stall_reasons.begin(StallCause::Offsets, &stall_reason);
+            if let Some(commit) = &mut self.in_flight {
+                commit.stall_reason = Some(stall_reason);
+            }
+        }
+
         to_reopen
     }
 
@@ -274,8 +370,12 @@ impl SinkCommitter {
     }
 
     /// Waits until the in-flight commit gets a response or times out, after which the caller should call
-    /// [`SinkCommitter::poll_response`]. Cancel-safe.
+    /// [`SinkCommitter::poll_response`]. Also returns when the deferred commit can be resumed. Cancel-safe.
     pub(super) async fn changed(&mut self) {
+        if let Some(commit) = &mut self.deferred {
+            return commit.check.wait().await;
+        }
+
         let Some(PendingCommit { request, response, deadline, .. }) = &mut self.in_flight else {
             return pending().await;
         };
@@ -297,6 +397,10 @@ impl SinkCommitter {
     /// Processes the response or timeout of the in-flight commit without waiting. Returns `false` if nothing has
     /// changed.
     pub(super) async fn poll_response(&mut self, progress: &mut SinkProgress, control: &Control) -> bool {
+        if self.in_flight.is_none() {
+            return false;
+        }
+
         tokio::select! {
             biased;
             () = self.changed() => {}

@@ -35,6 +35,9 @@ pub(super) fn commit_marker(group: &str, offset: i64) -> String {
     format!("connect-node {group:.GROUP_NAME_MAX_CHARS$} {offset}")
 }
 
+/// The offsets that a group has for some partitions. Each comes with a flag that is set if a sink task committed it.
+pub(super) type FetchedOffsets = Vec<(TopicPartition, Option<(i64, bool)>)>;
+
 /// Reads and commits the offsets of a sink's consumer group.
 #[derive(Clone)]
 pub(super) struct ConsumerGroup {
@@ -86,13 +89,26 @@ impl ConsumerGroup {
         &self,
         progress: &mut SinkProgress,
     ) -> Result<(Offsets, Vec<TopicPartition>), BackendError> {
-        let partitions = progress.partitions();
+        let fetched = self.fetch_offsets(progress.partitions()).await?;
+        self.check_fetched(fetched, progress).await
+    }
+
+    pub(super) async fn fetch_offsets(&self, partitions: Vec<TopicPartition>) -> Result<FetchedOffsets, BackendError> {
         let actual = self.store.committed_with_metadata(&self.name, &partitions).await?;
         let actual = actual
             .into_iter()
             .map(|committed| committed.map(|it| (it.offset, it.metadata == commit_marker(&self.name, it.offset))));
-        let GroupChanges { mut lost, mut external, overwritten } =
-            progress.diff_group_offsets(partitions.into_iter().zip(actual));
+
+        Ok(partitions.into_iter().zip(actual).collect())
+    }
+
+    /// Like [`ConsumerGroup::check_offsets`], for offsets that were fetched after the task's last commit.
+    pub(super) async fn check_fetched(
+        &self,
+        fetched: FetchedOffsets,
+        progress: &mut SinkProgress,
+    ) -> Result<(Offsets, Vec<TopicPartition>), BackendError> {
+        let GroupChanges { mut lost, mut external, overwritten } = progress.diff_group_offsets(fetched);
         if !(external.is_empty() && overwritten.is_empty()) {
             if self.sharing.is_shared(&self.name) {
                 external.clear();

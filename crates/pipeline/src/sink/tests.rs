@@ -16,7 +16,7 @@ use connect_api::ConnectError;
 use connect_api::sink::Offsets;
 use tokio::time::Instant;
 
-use self::fixture::{SinkFixture, TaskScript, at, offsets, retriable};
+use self::fixture::{GROUP, SinkFixture, TaskScript, at, offsets, retriable};
 use crate::control::Directive;
 use crate::phase::Phase;
 use crate::stall::StallCause;

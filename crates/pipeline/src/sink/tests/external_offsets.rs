@@ -199,3 +199,37 @@ async fn commits_of_the_task_are_neither_overwritten_nor_followed() {
     fixture.stop().await;
     assert_eq!(fixture.committed("t", 0).await, Some(1));
 }
+
+/// The group's offsets cannot be fetched while a transaction that changes them is open.
+#[tokio::test(start_paused = true)]
+async fn records_flow_while_the_check_before_a_commit_is_slow() {
+    for is_changed_externally in [false, true] {
+        let mut fixture = SinkFixture::new(&["t"]);
+        fixture.create_topic("t", 1).await;
+        fixture.write("t", 0, 3);
+        fixture.start();
+        fixture.commit_until("t", 0, 3).await;
+        fixture.write("t", 0, 1);
+        fixture.wait_until("a record arrives", |script| script.put_records.len() == 4).await;
+
+        let tool = fixture.backend.transactional_writer(&Default::default(), "tool", SECOND).await.unwrap();
+        tool.begin().unwrap();
+        tool.send_offsets(GROUP, &[(at("t", 0), 1)]).await.unwrap();
+        fixture.commit_signal.raise();
+        fixture.advance(SECOND / 10).await;
+        fixture.write("t", 0, 1);
+        fixture.advance(SECOND / 10).await;
+        assert_eq!(fixture.script().offsets_of("t", 0), [0, 1, 2, 3, 4]);
+
+        match is_changed_externally {
+            true => tool.commit(SECOND).await.unwrap(),
+            false => tool.abort(SECOND).await.unwrap(),
+        }
+        fixture.advance(SECOND).await;
+
+        let (committed, put) = if is_changed_externally { (1, 9) } else { (4, 5) };
+        assert_eq!(fixture.committed("t", 0).await, Some(committed), "only flushed offsets are committed");
+        assert_eq!(fixture.script().put_records.len(), put);
+        fixture.stop().await;
+    }
+}

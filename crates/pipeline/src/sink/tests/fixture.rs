@@ -44,7 +44,7 @@ use connect_storage::offset_store::{ConnectorOffsets, OffsetEntry, OffsetError, 
 
 /// The timeout for test conditions. Time is paused, so a long timeout costs nothing.
 const TIMEOUT: Duration = Duration::from_secs(600);
-const GROUP: &str = "connect-rig";
+pub const GROUP: &str = "connect-rig";
 
 /// Shorthand for a topic partition.
 pub fn at(topic: &str, partition: i32) -> TopicPartition {
