@@ -7,7 +7,12 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
+use connect_backend::SendPermit;
 use connect_cluster::Millis;
+
+/// How long after the end of a lease the producer may still send the records that it already has. This is half of the
+/// time for which the other workers leave a silent worker's tasks alone.
+pub const QUEUE_GRACE: Duration = Duration::from_secs(5);
 
 /// Returns the current time on a clock that keeps running during system suspend, so that leases also expire while the
 /// machine sleeps.
@@ -22,9 +27,11 @@ pub fn now() -> Millis {
 pub struct PartitionLease(Arc<AtomicU64>);
 
 impl PartitionLease {
-    /// Sets the expiry time. `None` means that the units may not run.
+    /// Sets the expiry time. `None` means that the units may not run. A lease that is cut short ends now at the
+    /// earliest, because its units have been running until now.
     pub fn set(&self, until: Option<Millis>) {
-        self.0.store(until.map_or(0, |until| until.0), Ordering::Release);
+        let ran_until = self.0.load(Ordering::Acquire).min(now().0);
+        self.0.store(until.map_or(ran_until, |until| until.0.max(ran_until)), Ordering::Release);
     }
 
     /// Creates a lease for one unit, which can be revoked individually.
@@ -63,6 +70,27 @@ impl Lease {
         }
         Duration::from_millis(self.partition.0.load(Ordering::Acquire).saturating_sub(now().0))
     }
+
+    /// Returns the permit for the unit's records, which expires `grace` after the lease. A revocation does not make it
+    /// expire, because the unit's writer is then revoked, which is gentler on the other users of its producer.
+    pub fn send_permit(&self, grace: Duration) -> Arc<dyn SendPermit> {
+        Arc::new(LeasePermit { lease: self.clone(), grace_ms: grace.as_millis() as u64 })
+    }
+}
+
+struct LeasePermit {
+    lease: Lease,
+    grace_ms: u64,
+}
+
+impl SendPermit for LeasePermit {
+    fn is_valid(&self) -> bool {
+        self.lease.is_valid()
+    }
+
+    fn has_expired(&self) -> bool {
+        now() >= Millis(self.lease.partition.0.load(Ordering::Acquire)).plus(self.grace_ms)
+    }
 }
 
 #[cfg(test)]
@@ -82,5 +110,25 @@ mod tests {
         assert!(!one.is_valid() && other.is_valid());
         partition.set(None);
         assert!(!other.is_valid());
+    }
+
+    #[test]
+    fn permit_expires_a_grace_period_after_the_units_last_ran() {
+        let partition = PartitionLease::default();
+        let permit = partition.unit_lease().send_permit(Duration::from_secs(5));
+        let state = || (permit.is_valid(), permit.has_expired());
+        let seconds_ago = |seconds: u64| Some(Millis(now().0 - 1000 * seconds));
+
+        partition.set(seconds_ago(6));
+        assert_eq!(state(), (false, true));
+        partition.set(None);
+        assert_eq!(state(), (false, true), "ending the lease again does not restart the grace period");
+
+        for cut_short in [None, seconds_ago(6)] {
+            partition.set(Some(now().plus(35_000)));
+            assert_eq!(state(), (true, false));
+            partition.set(cut_short);
+            assert_eq!(state(), (false, false));
+        }
     }
 }

@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use crate::runtime::commit_target::CommitTarget;
 use crate::runtime::executor::RunnerResult;
 use crate::runtime::plugin_runtime::LoadedPlugin;
+use connect_backend::SendPermit;
 use connect_java_host::KillHandle;
 use connect_metrics::TaskRegistration;
 use connect_pipeline::Delivery;
@@ -42,6 +43,13 @@ pub enum UnitChannels {
 }
 
 impl UnitChannels {
+    /// Allows the unit to send records only under this permit.
+    pub fn set_permit(&self, permit: Arc<dyn SendPermit>) {
+        if let UnitChannels::Source(delivery) | UnitChannels::Sink(Some(delivery)) = self {
+            delivery.set_permit(permit);
+        }
+    }
+
     /// Closes the channels permanently.
     pub fn close(&self) {
         if let UnitChannels::Source(delivery) | UnitChannels::Sink(Some(delivery)) = self {

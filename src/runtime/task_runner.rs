@@ -18,7 +18,7 @@ use crate::runtime::exactly_once::{self, TaskSetRef};
 use crate::runtime::executor::{self, RunnerResult};
 use crate::runtime::java_chain;
 use crate::runtime::java_task::JavaTask;
-use crate::runtime::lease::Lease;
+use crate::runtime::lease::{Lease, QUEUE_GRACE};
 use crate::runtime::mirror;
 use crate::runtime::panics::{self, Caught};
 use crate::runtime::plugin_runtime::{default_converters, select};
@@ -163,6 +163,9 @@ pub fn prepare(
         }
         _ => return Err(Failure::from_message(Phase::Configure, format!("{} has no tasks", plugin.class))),
     };
+
+    prepared.channels.set_permit(lease.send_permit(QUEUE_GRACE));
+
     Ok(PreparedRunner { kill_handle, plugin: plugin_status, ..prepared })
 }
 
@@ -290,7 +293,7 @@ fn source_delivery(
     let producer_failure =
         |error: BackendError| Failure::from_message(Phase::Configure, format!("cannot create a producer: {error}"));
     let client = clients::source_producer(&deps.config, connector).map_err(config_failure)?;
-    if deps.config.has_exactly_once_sources() {
+    if deps.config.is_exactly_once(connector) {
         let boundary = exactly_once::boundary(&deps.config, connector).map_err(config_failure)?;
         let opener =
             exactly_once::transaction_opener(deps, id, connector, task_set, client.settings).map_err(config_failure)?;

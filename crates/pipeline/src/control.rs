@@ -23,8 +23,7 @@ pub enum Directive {
     Pause,
     /// Release all resources (target state STOPPED, in which a connector has no tasks).
     TargetStopped,
-    /// The lease has expired. Keep everything open, but neither process nor commit, and purge records queued in the
-    /// client.
+    /// The lease has expired. Keep everything open, but neither process nor commit.
     Suspend,
     /// Shut down.
     Stop {
@@ -87,9 +86,13 @@ impl CommitSignal {
 /// normally announces the renewal immediately with a new directive.
 const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A waiting runner checks its lease again when the lease is due to expire. These constants bound that wait.
+/// A waiting runner checks its lease again when the lease is due to expire. These constants bound that wait. The
+/// upper bound is short because the expiry time can move backwards.
 const LEASE_CHECK_MIN: Duration = Duration::from_millis(1);
-const LEASE_CHECK_MAX: Duration = Duration::from_secs(60);
+const LEASE_CHECK_MAX: Duration = Duration::from_secs(1);
+
+/// How often a runner that its actor has suspended checks its directive without being notified.
+const SUSPENDED_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The runner's end of the control channel.
 pub struct Control {
@@ -157,7 +160,7 @@ impl Control {
             let check_interval = match current {
                 // The actor sent this suspension and will also announce its end, so check rarely. If thousands of tasks
                 // polled instead, they would use up the CPU time that the worker needs to renew its lease.
-                Directive::Suspend if *self.directive.borrow() == Directive::Suspend => LEASE_CHECK_MAX,
+                Directive::Suspend if *self.directive.borrow() == Directive::Suspend => SUSPENDED_CHECK_INTERVAL,
                 Directive::Suspend => RENEWAL_CHECK_INTERVAL,
                 _ => (self.lease_left)().clamp(LEASE_CHECK_MIN, LEASE_CHECK_MAX),
             };

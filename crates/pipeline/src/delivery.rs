@@ -34,7 +34,7 @@ use super::task_acks::TaskAcks;
 pub(super) use transactions::end_transaction;
 use transactions::{TransactionSignals, Transactions, closed_writer};
 
-use connect_backend::{Ack, BackendError, RecordWriter};
+use connect_backend::{Ack, BackendError, RecordWriter, SendPermit};
 use connect_failpoints::Failpoint;
 use connect_metrics::TaskMetrics;
 use connect_storage::offset_store::OffsetError;
@@ -108,6 +108,8 @@ impl UpstreamCommits {
 /// of idle tasks.
 struct Inner {
     writer: Arc<dyn RecordWriter>,
+    /// `None` if records may be sent at any time.
+    permit: Option<Arc<dyn SendPermit>>,
     outbox: Outbox,
     submitted: SubmittedRecords,
     upstream: UpstreamCommits,
@@ -175,6 +177,17 @@ impl Inner {
                 result => return result,
             }
         }
+    }
+
+    /// Replaces the writer, and schedules all unstored records for resending.
+    fn switch_writer(&mut self, writer: Arc<dyn RecordWriter>) {
+        if let Some(permit) = &self.permit {
+            writer.set_permit(permit.clone());
+        }
+
+        self.writer.revoke();
+        self.writer = writer;
+        self.outbox.restart(FIRST_SEQUENCE);
     }
 
     /// Returns the number of records in flight and the acknowledgements received. The count is read first, so if it is
@@ -284,6 +297,7 @@ impl Delivery {
         let transaction_signals = transactions.as_ref().map(Transactions::signals);
         let inner = Inner {
             writer: make_writer()?,
+            permit: None,
             outbox: Outbox::default(),
             submitted: SubmittedRecords::default(),
             upstream: UpstreamCommits::default(),
@@ -420,6 +434,11 @@ impl Delivery {
             return Err(Failure::from_message(Phase::Send, format!("records cannot be sent: {error}")));
         }
         if inner.outbox.unsent_count() > 0 {
+            // The lease can end at any time, also while the caller was waiting for something else.
+            if inner.permit.as_ref().is_some_and(|permit| !permit.is_valid()) {
+                return Ok(());
+            }
+
             if let Some(transactions) = &mut inner.transactions
                 && !transactions.prepare_to_send()?
             {
@@ -531,9 +550,7 @@ impl Delivery {
             Failure::from_message(Phase::Send, format!("cannot create a producer with smaller batches: {error}"))
         })?;
         tracing::info!(%error, "switching to smaller batches");
-        inner.writer.revoke();
-        inner.writer = writer;
-        inner.outbox.restart(FIRST_SEQUENCE);
+        inner.switch_writer(writer);
         Ok(())
     }
 
@@ -553,9 +570,7 @@ impl Delivery {
         let writer = (self.make_writer)().map_err(|error| {
             Failure::from_message(Phase::Send, format!("the producer failed and a new one cannot be created: {error}"))
         })?;
-        inner.writer.revoke();
-        inner.writer = writer;
-        inner.outbox.restart(FIRST_SEQUENCE);
+        inner.switch_writer(writer);
         Ok(())
     }
 
@@ -623,14 +638,22 @@ impl Delivery {
         }
     }
 
-    /// Removes the records that the client has queued but not sent. This is called when the worker's lease has expired.
-    /// Later calls to [`Delivery::process_acks_and_send`] resend them in order. Transactional records are not removed:
-    /// they are invisible until committed, and a new holder of the task aborts the transaction.
-    pub(super) fn purge(&self) {
-        let inner = self.lock();
+    /// Holds records back while `permit` is not valid. Those that the client already has are still sent, unless the
+    /// permit expires. They are then resent in order once it is valid again. Transactional records do not expire: they
+    /// are invisible until committed, and a new holder of the task aborts the transaction.
+    pub fn set_permit(&self, permit: Arc<dyn SendPermit>) {
+        let mut inner = self.lock();
         if inner.transactions.is_none() {
-            inner.writer.purge();
+            inner.writer.set_permit(permit.clone());
         }
+
+        inner.permit = Some(permit);
+    }
+
+    /// Purges the client, as another task that shares it may do.
+    #[cfg(test)]
+    pub(super) fn purge(&self) {
+        self.lock().writer.purge();
     }
 
     /// Revokes the delivery of an abandoned task, so that code still holding it can write neither records nor offsets.

@@ -1,10 +1,10 @@
 //! Buffers converted records until Kafka acknowledges them, and resends them in order if the client fails them.
 //!
 //! A client fails records when its queue is purged and after a fatal client error. The client's queue is purged when
-//! the worker's lease expires, or when another task that shares the client is suspended. Neither a purge nor a client
-//! error fails the task. The outbox stops sending until the client has reported a result for every record it accepted,
-//! then resumes from the first unacknowledged record. Order is preserved, but records that were on the wire may be
-//! duplicated.
+//! the worker has had no lease for several seconds, or when a task that shares the client is revoked. Neither a purge
+//! nor a client error fails the task. The outbox stops sending until the client has reported a result for every record
+//! it accepted, then resumes from the first unacknowledged record. Order is preserved, but records that were on the
+//! wire may be duplicated.
 //!
 //! Brokers can also reject a record transiently, because its topic is temporarily missing or its batch was too large.
 //! The client also gives up on a record if the user has limited the retries or the delivery time. In these cases, later

@@ -246,7 +246,7 @@ impl SourceTaskRunner {
                 Directive::Run => return Ok(true),
                 Directive::Stop { .. } => return Ok(false),
                 Directive::Pause | Directive::TargetStopped => self.control.report(Report::Paused),
-                Directive::Suspend => self.delivery.purge(),
+                Directive::Suspend => {}
             }
             // Records in flight when a pause starts are still delivered, and their offsets are committed.
             let paused = directive == Directive::Pause;
@@ -576,8 +576,6 @@ impl SourceTaskRunner {
             let result = tokio::select! {
                 biased;
                 _ = wait_for_directive_change(control, delivery, Directive::Run) => return,
-                // This branch can resend records, which requires a lease. The select is biased, so
-                // `wait_for_directive_change` is polled first and returns if the lease has expired.
                 _ = sleep_until(wake_at) => {
                     if Instant::now() >= deadline { return } else { delivery.process_acks_and_send() }
                 }
@@ -747,9 +745,6 @@ impl SourceTaskRunner {
     /// it. Returns `None` if the lease is not renewed.
     async fn wait_for_acks(&mut self, deadline: Instant) -> Option<Result<bool, Failure>> {
         loop {
-            if !self.control.may_commit() {
-                self.delivery.purge();
-            }
             if !self.control.wait_until_may_commit(deadline).await {
                 return None;
             }
@@ -798,7 +793,7 @@ async fn convert_remotely(
 }
 
 /// Waits until the directive differs from `current`. A timer for the lease expiry is set only while there are
-/// unacknowledged records, which must be removed from the client's queue as soon as the lease expires.
+/// unacknowledged records, which may have to be resent as soon as the lease is renewed.
 async fn wait_for_directive_change(control: &mut Control, delivery: &Delivery, current: Directive) {
     match delivery.is_idle() {
         true => control.wait_for_change_while_idle(current).await,
@@ -815,13 +810,11 @@ async fn await_while_delivering<T>(
 ) -> Result<Option<T>, Failure> {
     loop {
         let current = control.directive();
-        match current {
-            Directive::Stop { .. } => return Ok(None),
-            // Records queued in the client must not be sent without a lease.
-            Directive::Suspend => delivery.purge(),
-            Directive::Run | Directive::Pause | Directive::TargetStopped => {}
+        if let Directive::Stop { .. } = current {
+            return Ok(None);
         }
-        // Resend records that the client has failed, for example because another task sharing it was suspended.
+
+        // Resend records that the client has failed, for example because another task sharing it was revoked.
         let has_in_flight = current != Directive::Suspend && !delivery.is_idle();
         tokio::select! {
             biased;

@@ -518,6 +518,23 @@ fn end_of_earlier_run_does_not_release_ownership() {
     });
 }
 
+#[test]
+fn leases_end_with_the_herder() {
+    with_worker(async |fixture| {
+        fixture.wait_joined().await;
+        fixture.create("a").await;
+        fixture.wait_running(TASK).await;
+        let task_lease = |herder: &mut Herder, _: &mut Context<Herder>| {
+            herder.units.running[&wanted::parse_unit_name(TASK)].lease.clone()
+        };
+        let lease = run_in_actor(&fixture.herder().await, task_lease).await.unwrap();
+
+        fixture.crash_herder().await;
+
+        assert!(!lease.is_valid());
+    });
+}
+
 /// A hard stop revokes only the lease of that unit. Other units in the same status partition keep theirs.
 #[test]
 fn hard_stop_revokes_unit_lease() {

@@ -659,6 +659,13 @@ impl RunningUnits {
     }
 }
 
+impl Drop for RunningUnits {
+    /// Ends all leases, which may still have a long time to run. Without the herder, nothing would revoke them.
+    fn drop(&mut self) {
+        self.leases.values().for_each(|lease| lease.set(None));
+    }
+}
+
 /// Truncates a trace to fit into a status record.
 fn truncate_trace(mut trace: String) -> String {
     if trace.len() > TRACE_MAX_BYTES {

@@ -125,13 +125,6 @@ impl DeadLetterQueue {
         Ok(all_acked)
     }
 
-    /// Removes the records that are queued in the client, when the worker's lease has expired. They are resent later.
-    pub(crate) fn purge(&self) {
-        if self.may_have_unacked.load(Ordering::Acquire) {
-            self.delivery.purge();
-        }
-    }
-
     /// Prevents any further sends.
     pub(crate) fn revoke(&self) {
         self.delivery.revoke();

@@ -169,14 +169,6 @@ impl DeadLetterWriter {
         }
     }
 
-    /// Removes the dead letters that are queued in the client, when the worker's lease has expired. They are resent
-    /// later.
-    pub(super) fn purge(&self) {
-        if let Some(queue) = &self.errors.queue {
-            queue.purge();
-        }
-    }
-
     /// Prevents any further sends.
     pub(super) fn revoke(&self) {
         if let Some(queue) = &self.errors.queue {

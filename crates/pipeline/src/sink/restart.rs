@@ -130,7 +130,6 @@ impl SinkLoop {
                 Directive::Run | Directive::Pause | Directive::TargetStopped => return true,
                 Directive::Stop { .. } => return false,
                 Directive::Suspend => {
-                    self.dead_letters.purge();
                     self.control.phase.enter(Phase::Suspended);
                     self.control.wait_for_change(Directive::Suspend).await;
                 }

@@ -27,13 +27,29 @@ use crate::phase_cell::PhaseCell;
 use crate::test_converters;
 use crate::transform_chain::TransformChain;
 use connect_backend::memory::{self, Faults, Request};
-use connect_backend::{Backend, BackendError, ClientSettings, Isolation, NewTopic};
+use connect_backend::{Backend, BackendError, ClientSettings, Isolation, NewTopic, SendPermit};
 use connect_metrics::{Metrics, TaskKind};
 use connect_storage::offset_store::{OffsetEntry, OffsetStore};
 use connect_storage::topic_log::LogError;
 
 const SECOND: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(600);
+
+/// A permit that follows the fixture's lease. It expires with the lease, unless the lapse counts as short.
+struct LeasePermit {
+    leased: Arc<AtomicBool>,
+    is_lapse_short: bool,
+}
+
+impl SendPermit for LeasePermit {
+    fn is_valid(&self) -> bool {
+        self.leased.load(Ordering::SeqCst)
+    }
+
+    fn has_expired(&self) -> bool {
+        !self.is_valid() && !self.is_lapse_short
+    }
+}
 
 /// The batches that the task returns and the calls that it has received.
 #[derive(Default)]
@@ -248,6 +264,7 @@ impl SourceFixture {
         });
         let directive = watch::channel(Directive::Run).0;
         let leased = Arc::new(AtomicBool::new(true));
+        delivery.set_permit(Arc::new(LeasePermit { leased: leased.clone(), is_lapse_short: false }));
         let lease_flag = leased.clone();
         let control = Control::new(
             directive.subscribe(),
@@ -452,7 +469,7 @@ async fn nothing_is_sent_after_a_discarded_batch() {
     fixture.join().await.unwrap();
 }
 
-/// Another task sharing the client has lost its lease and purged the client.
+/// Another task sharing the client was revoked, which purged the client.
 #[tokio::test(start_paused = true)]
 async fn purged_records_are_resent_while_poll_waits() {
     let fixture = SourceFixture::start(3, |faults| faults.hold_appends(true));

@@ -101,3 +101,46 @@ async fn lagging_task_yields_its_thread() {
     }
     assert!(remaining() > 0, "the runner did not yield until after the last batch");
 }
+
+#[tokio::test(start_paused = true)]
+async fn short_suspension_sends_only_what_the_client_already_has() {
+    let fixture = SourceFixture::start(3, |faults| faults.hold_appends(true));
+    fixture.delivery.set_permit(Arc::new(LeasePermit { leased: fixture.leased.clone(), is_lapse_short: true }));
+    fixture.wait_until("records are queued", async || !fixture.delivery.is_idle()).await;
+
+    fixture.set_lease(false);
+    fixture.push_batch(2);
+    fixture.advance(2 * SECOND).await;
+    fixture.faults.hold_appends(false);
+    fixture.advance(2 * SECOND).await;
+    assert_eq!(fixture.stored_count().await, 3);
+
+    fixture.set_lease(true);
+    fixture.advance(10 * SECOND).await;
+    assert_eq!(fixture.stored_count().await, 5, "no record is repeated");
+}
+
+/// The runner read its lease before it began to wait, and the lease has ended earlier than it was due to.
+#[tokio::test(start_paused = true)]
+async fn failed_records_are_not_resent_without_a_lease() {
+    let fixture = SourceFixture::start(3, |faults| faults.hold_appends(true));
+    fixture.delivery.set_permit(Arc::new(LeasePermit { leased: fixture.leased.clone(), is_lapse_short: true }));
+    fixture.wait_until("records are queued", async || !fixture.delivery.is_idle()).await;
+
+    fixture.set_lease(false);
+    fixture.delivery.purge();
+    fixture.faults.hold_appends(false);
+    assert_eq!(fixture.delivery.process_acks_and_send().unwrap(), 3);
+    assert_eq!(fixture.stored_count().await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_runner_notices_a_shortened_lease() {
+    let (started_at, directive) = (Instant::now(), watch::channel(Directive::Run).0);
+    let remaining = Box::new(move || if started_at.elapsed() < SECOND { 35 * SECOND } else { Duration::ZERO });
+    let mut control = Control::new(directive.subscribe(), Arc::default(), remaining, Box::new(|_| ()));
+
+    control.wait_for_change(Directive::Run).await;
+
+    assert!(started_at.elapsed() <= 2 * SECOND, "{:?}", started_at.elapsed());
+}
