@@ -2,6 +2,7 @@
 //! before it starts.
 
 pub(crate) mod kafka;
+pub(crate) mod ordering;
 pub(crate) mod plugins;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,7 +61,7 @@ impl RequestContext {
         let reports: Vec<_> = gathered.answers.iter().map(|(worker, report)| (worker.as_str(), &**report)).collect();
         let addresses = self.state.members().map(|(id, member)| (id.to_owned(), member.record.gossip_address.clone()));
         let mut checks = checks::combine(&reports, &gathered.missing, &addresses.collect());
-        checks.extend(topics.into_iter().chain(clocks));
+        checks.extend(topics.into_iter().chain(clocks).chain(self.check_ordering()));
         checks.iter_mut().for_each(|check| check.message = hide(&check.message).into_owned());
         ClusterChecks { checks }
     }
@@ -80,6 +81,15 @@ impl RequestContext {
             kafka::within(BROKER_TIMEOUT, HISTORY, kafka::history(&*admin, config).boxed())
         );
         [topics, history].concat()
+    }
+
+    fn check_ordering(&self) -> Option<Check> {
+        if self.is_standalone() {
+            return None;
+        }
+
+        let connectors = self.state.connectors().map(|(_, connector)| non_null_settings(&connector.config.to_raw()));
+        ordering::check(&self.deps.registry, &self.deps.config, connectors)
     }
 
     async fn check_clocks(&self) -> Vec<Check> {

@@ -22,6 +22,7 @@ use super::Worker;
 use super::connectors::{self, Blocked, Runnable};
 use super::logins::Logins;
 use crate::runtime::references;
+use crate::service::checks::ordering;
 
 pub const GROUP: &str = "group";
 
@@ -123,6 +124,12 @@ pub fn check_connectors(
         let class = settings.remove("connector.class").unwrap_or_default();
         verdicts.push(ConnectorVerdict { name: name.clone(), class, runs, reasons, remedy });
     }
+
+    if !worker.is_standalone {
+        let configs = source.connectors.values().filter_map(|connector| Some(connector.info.as_ref()?.config.clone()));
+        report.checks.extend(ordering::check(&worker.registry, &worker.config, configs));
+    }
+
     report.connectors = Some(verdicts);
     report.memory = Some(memory::estimate(&loads, source.worker_count()));
 }
