@@ -61,7 +61,7 @@ fn dedicated_topic(deps: &Deps, connector: &Props) -> Option<String> {
     let is_other_cluster = clients::writes_to_other_cluster(config, connector);
     let configured = connector.get("offsets.storage.topic").map(|topic| topic.trim()).filter(|topic| !topic.is_empty());
     let topic =
-        configured.or_else(|| (is_other_cluster && config.has_exactly_once_sources()).then_some(worker_topic))?;
+        configured.or_else(|| (is_other_cluster && config.is_exactly_once(connector)).then_some(worker_topic))?;
     let plugin = connector_plugin::find(&deps.registry, connector);
     let is_sink = plugin.is_ok_and(|plugin| matches!(plugin.factory, PluginFactory::Sink(..)));
     let is_standalone = deps.offset_file.is_some();

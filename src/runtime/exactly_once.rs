@@ -74,7 +74,7 @@ pub fn check_boundary_support(
     connector: &Props,
     can_define_boundaries: impl FnOnce() -> connect_api::Result<bool>,
 ) -> connect_api::Result<()> {
-    if !worker.has_exactly_once_sources()
+    if !worker.is_exactly_once(connector)
         || boundary(worker, connector)? != TransactionBoundary::Task
         || can_define_boundaries()?
     {

@@ -24,7 +24,7 @@ pub fn unsupported_setting(worker: &WorkerConfig, props: &Props, is_sink: bool) 
         });
     }
     let is_required = !["", "requested"].iter().any(|neutral| value(EXACTLY_ONCE).eq_ignore_ascii_case(neutral));
-    (is_required && !worker.has_exactly_once_sources()).then(|| {
+    (is_required && !worker.is_exactly_once(props)).then(|| {
         format!(
             "{EXACTLY_ONCE} cannot be satisfied: exactly.once.source.support is not enabled on this worker, and has \
              no effect in standalone mode; set {EXACTLY_ONCE}=requested to run the source with possible duplicates"

@@ -194,7 +194,7 @@ impl RequestContext {
     /// Fences the previous tasks of an exactly-once source. Afterwards they cannot commit, and all their committed
     /// offsets are visible.
     async fn fence(&self, target: &TargetConnector) -> HerderResult<()> {
-        if target.is_sink() || !self.deps.config.has_exactly_once_sources() {
+        if target.is_sink() || !self.deps.config.is_exactly_once(&target.config) {
             return Ok(());
         }
         let fenced = fence_previous_tasks(&self.deps, &self.stores.config, &target.name, &target.config);

@@ -116,7 +116,7 @@ impl RequestContext {
             permissions::reject_placeholders(&self.deps, &self.stores.config.snapshot(), &config)?;
         }
         let (config, warnings) = validation::check(&self.deps, config).await?;
-        if self.deps.config.has_exactly_once_sources()
+        if self.deps.config.is_exactly_once(&non_null_settings(&config))
             && let Some(cause) = self.stores.config.no_transactions()
             && connector_type(&self.deps.registry, &non_null_settings(&config)) == ConnectorType::Source
         {

@@ -26,6 +26,7 @@ test_on_all_backends!(
     old_producers_are_fenced_when_task_count_shrinks,
     offset_reset_fences_zombie_producers,
     connector_can_use_its_own_offsets_topic,
+    one_connector_can_enable_exactly_once,
 );
 
 fn exactly_once(setup: Setup) -> Setup {
@@ -159,6 +160,37 @@ async fn offset_reset_fences_zombie_producers(setup: Setup) {
 }
 
 /// The connector gets its own offsets topic after it has already committed offsets to the worker's offsets topic.
+async fn one_connector_can_enable_exactly_once(setup: Setup) {
+    let setup = setup.with_long_shutdown_timeouts();
+    let (topic, name, other_name) = (unique("alone"), unique("alone"), unique("other"));
+    let (other_topic, file) = (unique("other"), tempfile::NamedTempFile::new().unwrap());
+    setup.create_topic(&topic, 1).await;
+    setup.create_topic(&other_topic, 1).await;
+    std::fs::write(&file, "one\ntwo\n").unwrap();
+    let has_records = async |topic: &str, count| setup.records(topic).await.len() == count;
+
+    let source = [("connector.class", FILE_SOURCE), ("file", file.path().to_str().unwrap())];
+    let enabled = [("topic", &*topic), ("exactly.once.enable", "true"), ("exactly.once.support", "required")];
+    let node = setup.start().await;
+    node.create(&name, &[&source[..], &enabled].concat()).await;
+    node.create(&other_name, &[&source[..], &[("topic", &*other_topic)]].concat()).await;
+    until("both sources have written", async || has_records(&topic, 2).await && has_records(&other_topic, 2).await)
+        .await;
+    assert_eq!(config_values(&setup, &format!("tasks-fencing-{name}")).await, [json!({"task-count": 1})]);
+    assert!(config_values(&setup, &format!("tasks-fencing-{other_name}")).await.is_empty());
+
+    stop(&node, &name).await;
+    let zombie = zombie_producer(&setup, &name, 0, &topic).await;
+    let reset_response = call_with_retry(&node.url, "DELETE", &format!("/connectors/{name}/offsets"), None).await;
+    assert_eq!(reset_response.status, 200, "{}", reset_response.body.json());
+    let committed = zombie.commit(WAIT_TIMEOUT).await;
+    assert!(matches!(committed, Err(BackendError::Fenced(_))), "{committed:?}");
+
+    node.change_state(&name, "resume").await;
+    until("the file is read again", async || has_records(&topic, 4).await).await;
+    node.stop().await;
+}
+
 async fn connector_can_use_its_own_offsets_topic(setup: Setup) {
     let setup = exactly_once(setup);
     let (topic, name, own_topic) = (unique("apart"), unique("apart"), unique("own-offsets"));
@@ -250,6 +282,10 @@ async fn validation_rejects_unsupported_exactly_once_settings() {
     assert_eq!(invalid_settings(&node, FILE_SOURCE, &[connector_boundary]).await, only_name_of(connector_boundary));
     let node = Setup::memory().start().await;
     assert_eq!(invalid_settings(&node, FILE_SOURCE, &[required]).await, only_name_of(required));
+    let enable = ("exactly.once.enable", "true");
+    assert_eq!(invalid_settings(&node, FILE_SOURCE, &[enable, required]).await, BTreeSet::new());
+    assert_eq!(invalid_settings(&node, FILE_SOURCE, &[enable]).await, only_name_of(enable));
+    assert_eq!(invalid_settings(&node, COUNTING_SOURCE, &[enable, required]).await, only_name_of(required));
     assert_eq!(
         invalid_settings(&node, FILE_SOURCE, &[connector_boundary]).await,
         only_name_of(connector_boundary),

@@ -4,6 +4,7 @@
 //! Installed plugins are looked up through [`PluginLookup`].
 
 mod definitions;
+mod exactly_once;
 mod hints;
 mod java;
 mod java_options;
@@ -24,6 +25,7 @@ mod worker_defaults;
 use connect_api::{ConfigDef, Props};
 
 pub use definitions::shared_definition;
+pub use exactly_once::{definition as exactly_once_definition, enables_exactly_once};
 pub use hints::{with_choices, with_labels};
 pub use java::{NAMES as JAVA_SETTINGS, definition as java_definition, prefers_java_plugin};
 pub use java_options::connector_options;
@@ -70,6 +72,7 @@ pub fn validate_connector(
         }
         ConnectorKind::Source => {
             results.add_if_set(&definitions::add_dead_letter_queue_settings(ConfigDef::new()), props);
+            exactly_once::check(&mut results, props, worker.is_distributed);
             rules::check_exactly_once(
                 &mut results,
                 props,

@@ -71,6 +71,7 @@ impl StandaloneConfig {
         let offset_file = PathBuf::from(offset_file);
         worker.group_id = PLACEHOLDER_GROUP_ID.to_owned();
         worker.exactly_once_source = ExactlyOnceSource::Disabled;
+        worker.allows_exactly_once_connectors = false;
         // Standalone mode has no group or storage topics, so their defaults need not be reported.
         worker.defaulted.clear();
         // The offset file setting shares the `offset.storage.` prefix but is not a topic setting.

@@ -123,6 +123,8 @@ pub struct WorkerConfig {
     pub metrics_listeners: Vec<MetricsListener>,
     /// Whether sources may use transactions.
     pub exactly_once_source: ExactlyOnceSource,
+    /// Whether a source can ask for transactions with `exactly.once.enable`. It cannot in standalone mode.
+    pub allows_exactly_once_connectors: bool,
     /// Whether missing internal topics are created, including the history topic and connectors' own offset topics.
     pub may_create_internal_topics: bool,
     /// Whether source topics are created according to the connector's `topic.creation.*` settings.
@@ -220,9 +222,15 @@ impl WorkerConfig {
         brokers(&self.client_props_of(ClientKind::Consumer, connector)) != brokers(&self.client)
     }
 
-    /// Returns whether sources write in transactions.
+    /// Returns whether all sources write in transactions.
     pub fn has_exactly_once_sources(&self) -> bool {
         self.exactly_once_source == ExactlyOnceSource::Enabled
+    }
+
+    /// Returns whether the source with these settings writes in transactions.
+    pub fn is_exactly_once(&self, connector: &Props) -> bool {
+        self.has_exactly_once_sources()
+            || (self.allows_exactly_once_connectors && crate::connector::enables_exactly_once(connector))
     }
 
     /// Loads an optional `.properties` file (see [`settings_file`](super::settings_file)) and overrides it with the
@@ -303,6 +311,7 @@ impl WorkerConfig {
                 "preparing" => ExactlyOnceSource::Preparing,
                 _ => ExactlyOnceSource::Disabled,
             },
+            allows_exactly_once_connectors: true,
             may_create_internal_topics: config.bool("internal.topics.automatic.creation.enable"),
             topic_creation_enable: config.bool("topic.creation.enable"),
             topic_tracking_enable: config.bool("topic.tracking.enable"),

@@ -33,7 +33,8 @@ const MIN_REMAINING_MS: u64 = 50;
 impl Herder {
     /// Queues the early id acquisition for a unit that is claimed but is not allowed to start yet.
     pub(super) fn prepare_unit(&mut self, unit: Arc<str>, claim: u64, context: &mut Context<Self>) {
-        if self.deps.config.has_exactly_once_sources() {
+        let connector = self.topic_state.state.connector(wanted::parse_unit_name(&unit).connector());
+        if connector.is_some_and(|connector| self.deps.config.is_exactly_once(&non_null_settings(&connector.config))) {
             self.background.early_ids.waiting.push_back((unit, claim));
             self.acquire_early_ids(context);
         }

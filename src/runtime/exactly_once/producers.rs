@@ -189,7 +189,8 @@ impl TransactionalProducers {
 pub fn transactions_required_message(cause: &NoTransactions) -> String {
     format!(
         "exactly-once sources need transactions, but {cause}. Provide transactions, or set \
-         exactly.once.source.support=disabled on all workers"
+         exactly.once.source.support=disabled on all workers and remove exactly.once.enable from the \
+         connector"
     )
 }
 
@@ -204,7 +205,8 @@ fn acquire_error(id: &str, error: &BackendError) -> InitTransactionsError {
         )),
         BackendError::TransactionsUnsupported(_) => InitTransactionsError::permanent(format!(
             "exactly-once sources need transactions, but the brokers do not support them; set \
-             exactly.once.source.support=disabled on all workers: {error}"
+             exactly.once.source.support=disabled on all workers and remove exactly.once.enable from the \
+             connector: {error}"
         )),
         BackendError::NoTransactionCoordinator(_) => InitTransactionsError::transient(format!(
             "the brokers have no transaction log; transaction.state.log.replication.factor and \

@@ -80,6 +80,7 @@ const SETTINGS_BY_TEST: &[(&str, &[&str])] = &[
     ("auto_falls_back_to_the_jar_and_both_continue_from_the_same_offset", &["plugin.runtime"]),
     ("task_fails_after_too_many_consecutive_bad_records", &["errors.put.consecutive.max"]),
     ("records_are_committed_once_across_restarts_and_reconfiguration", &["exactly.once.source.support"]),
+    ("one_connector_can_enable_exactly_once", &["exactly.once.enable"]),
     ("task_restart_resolves_references_again", &["config.providers", "config.providers.*", "FileConfigProvider"]),
     ("references_resolve_and_other_text_is_kept", &["DirectoryConfigProvider", "EnvVarConfigProvider"]),
     ("tokens_and_roles_change_without_a_restart", &["access.file", "access.users.file"]),

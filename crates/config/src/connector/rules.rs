@@ -8,7 +8,7 @@ use connect_api::java_text::rust_pattern;
 use connect_api::{ConfigDef, ConfigKey, ConfigValue, ExactlyOnceSupport, ParsedValue, Props, Type};
 use fancy_regex::Regex;
 
-use super::{ConfigInfo, ConnectorKind, ValidationResults, WorkerDefaults};
+use super::{ConfigInfo, ConnectorKind, ValidationResults, WorkerDefaults, enables_exactly_once};
 use crate::client_settings::{
     ClientKind, SettingProblem, client_settings, definition, is_secret, is_security, translate,
 };
@@ -153,10 +153,11 @@ pub fn check_exactly_once(
     }
     let has_value = |name: &str, word: &str| props.get(name).is_some_and(|text| text.trim().eq_ignore_ascii_case(word));
     if has_value("exactly.once.support", "required") {
-        if !worker.exactly_once_enabled {
+        if !worker.exactly_once_enabled && !enables_exactly_once(props) {
             results.error(
                 "exactly.once.support",
-                "cannot be set to required, because exactly.once.source.support is not enabled on the worker",
+                "cannot be set to required, because exactly.once.source.support is not enabled on the worker; \
+                 set exactly.once.enable=true to use transactions for this connector alone",
             );
         }
         match support {

@@ -9,7 +9,9 @@ use connect_api::config_def::DefaultValue;
 use super::super::table::{TABLE, WorkerSetting};
 use super::*;
 use crate::client_settings::{DIFFERENT_DEFAULTS, SupportLevel, client_names};
-use crate::connector::{java_definition, put_errors_definition, restart_definition, retriable_errors_definition};
+use crate::connector::{
+    exactly_once_definition, java_definition, put_errors_definition, restart_definition, retriable_errors_definition,
+};
 use crate::standalone;
 
 #[derive(serde::Deserialize)]
@@ -184,9 +186,9 @@ fn document() -> String {
     let own: String =
         connect_node_settings(&definition).map(|key| row(&key.name, SupportLevel::Supported, &cells(key))).collect();
     let mut connectors = String::new();
-    let error_definitions = [put_errors_definition(), retriable_errors_definition()];
+    let delivery_definitions = [put_errors_definition(), retriable_errors_definition(), exactly_once_definition()];
     let runtime_definitions = [java_definition(), crate::runtime::connector_definition()];
-    for definition in [restart_definition()].into_iter().chain(error_definitions).chain(runtime_definitions) {
+    for definition in [restart_definition()].into_iter().chain(delivery_definitions).chain(runtime_definitions) {
         for key in definition.keys() {
             writeln!(connectors, "| `{}` | {} |", key.name, cells(key)).unwrap();
         }
