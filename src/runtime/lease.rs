@@ -10,10 +10,6 @@ use rustix::time::{ClockId, clock_gettime};
 use connect_backend::SendPermit;
 use connect_cluster::Millis;
 
-/// How long after the end of a lease the producer may still send the records that it already has. This is half of the
-/// time for which the other workers leave a silent worker's tasks alone.
-pub const QUEUE_GRACE: Duration = Duration::from_secs(5);
-
 /// Returns the current time on a clock that keeps running during system suspend, so that leases also expire while the
 /// machine sleeps.
 pub fn now() -> Millis {

@@ -18,7 +18,7 @@ use crate::runtime::exactly_once::{self, TaskSetRef};
 use crate::runtime::executor::{self, RunnerResult};
 use crate::runtime::java_chain;
 use crate::runtime::java_task::JavaTask;
-use crate::runtime::lease::{Lease, QUEUE_GRACE};
+use crate::runtime::lease::Lease;
 use crate::runtime::mirror;
 use crate::runtime::panics::{self, Caught};
 use crate::runtime::plugin_runtime::{default_converters, select};
@@ -164,7 +164,8 @@ pub fn prepare(
         _ => return Err(Failure::from_message(Phase::Configure, format!("{} has no tasks", plugin.class))),
     };
 
-    prepared.channels.set_permit(lease.send_permit(QUEUE_GRACE));
+    // The other workers leave a live worker's tasks alone for the session timeout after its lease has ended.
+    prepared.channels.set_permit(lease.send_permit(deps.config.session_timeout / 2));
 
     Ok(PreparedRunner { kill_handle, plugin: plugin_status, ..prepared })
 }
