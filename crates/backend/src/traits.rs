@@ -231,6 +231,15 @@ pub enum StartOffset {
     At(i64),
 }
 
+/// The brokers that hold a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionLeader {
+    pub partition: i32,
+    /// `None` while the partition has no leader.
+    pub leader: Option<i32>,
+    pub replicas: Vec<i32>,
+}
+
 /// Reads assigned partitions in batches. Joins no group and commits nothing.
 #[async_trait]
 pub trait RecordReader: Send {
@@ -284,6 +293,17 @@ pub trait RecordReader: Send {
 
     /// Fetches the end offsets at this reader's isolation level from the leaders. Never uses a cache.
     async fn end_offsets(&self, partitions: &[TopicPartition], timeout: Duration) -> Result<Vec<i64>>;
+
+    /// Asks `broker`, or any broker if that is `None`, for the leaders of a topic. Later offset requests go to these
+    /// leaders. The result is empty if the backend has no leaders.
+    async fn partition_leaders(
+        &mut self,
+        _topic: &str,
+        _broker: Option<i32>,
+        _timeout: Duration,
+    ) -> Result<Vec<PartitionLeader>> {
+        Ok(Vec::new())
+    }
 
     /// Fetches the log start offsets from the leaders.
     async fn beginning_offsets(&self, partitions: &[TopicPartition], timeout: Duration) -> Result<Vec<i64>>;

@@ -5,8 +5,11 @@
 //! longer valid, for example because the topic was truncated.
 
 mod appender;
+mod end_poller;
 mod end_probe;
+mod end_schedule;
 mod monitor;
+mod retention;
 mod subscribers;
 mod tail;
 mod transaction_support;
@@ -15,6 +18,7 @@ mod write_lock;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -26,12 +30,17 @@ use tokio::time::{Instant, timeout_at};
 
 use connect_backend::partitioner::partition_for_key;
 use connect_backend::{
-    Backend, BackendError, ClientSettings, Isolation, ProducerRecord, ReadBatch, RecordReader, TopicPartition,
+    Backend, BackendError, ClientSettings, Isolation, ProducerRecord, ReadBatch, RecordReader, TopicAdmin,
+    TopicDescription, TopicPartition,
 };
 
 use appender::AppendRequest;
-pub use monitor::{PARTITION_CHECK_INTERVAL, POLICY_CHECK_INTERVAL};
+pub use end_poller::PartitionEnd;
+use end_poller::{Demand, EndPoller};
+pub use end_schedule::Ticket;
+pub use monitor::{ABSENCE_TIMEOUT, PARTITION_CHECK_INTERVAL, POLICY_CHECK_INTERVAL};
 use monitor::{TopicMonitor, partitions_added_reason, spawn_supervised};
+pub use retention::Retention;
 pub(super) use subscribers::{Subscribers, send_to_all};
 pub use transaction_support::NoTransactions;
 pub use transactions::{COMPARE_AND_APPEND_TIMEOUT, CheckedWriteError, TransactionBatch, Transactions};
@@ -48,10 +57,6 @@ const METADATA_PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Delay before retrying a request after a transient error.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-
-/// Timeout for the first end offset request of a read to the end. A request to a dead leader hangs until it times out,
-/// and blocks the requests behind it. The timeout doubles with each retry, so that a slow broker can still respond.
-const FIRST_END_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Capacity of the append queue.
 const APPEND_QUEUE_CAPACITY: usize = 1024;
@@ -125,7 +130,7 @@ pub trait Fold: Send + 'static {
 /// The end offsets of all partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndOffsets {
-    /// The time at which the request started. The offsets are at least this recent.
+    /// The time of the call. The offsets are at least this recent.
     pub requested_at: Instant,
     /// The end offsets for the log's isolation level, indexed by partition.
     pub offsets: Vec<i64>,
@@ -153,6 +158,17 @@ struct Shared {
     recent_offsets: Mutex<VecDeque<(i32, i64)>>,
     /// Set while the topic's cleanup policy deletes records.
     cleanup_policy_warning: Mutex<Option<Arc<str>>>,
+    admin: Arc<dyn TopicAdmin>,
+    end_demand: watch::Sender<Demand>,
+    /// The latest end offsets, indexed by partition.
+    ends: watch::Sender<Vec<PartitionEnd>>,
+    retention: Mutex<Retention>,
+    /// The reader is known to have read every record that was visible at this time.
+    caught_up_at: Mutex<Instant>,
+    /// Whether the log is lost only because the reader fell too far behind.
+    is_expired: AtomicBool,
+    /// Set while the brokers report that the topic does not exist.
+    is_missing: AtomicBool,
 }
 
 impl Shared {
@@ -189,6 +205,13 @@ impl Shared {
         });
     }
 
+    fn check_not_lost(&self, progress: &Progress) -> Result<(), LogError> {
+        match &progress.lost {
+            None => Ok(()),
+            Some(reason) => Err(LogError::Lost { topic: self.topic.clone(), reason: reason.clone() }),
+        }
+    }
+
     fn backend_error(&self, error: BackendError) -> LogError {
         LogError::Backend { topic: self.topic.clone(), error }
     }
@@ -212,23 +235,10 @@ pub struct TopicLog {
     shared: Arc<Shared>,
     partitions: Vec<TopicPartition>,
     progress: watch::Receiver<Progress>,
-    /// Serves [`TopicLog::end_offsets`], with which the worker renews its lease. These requests have short timeouts,
-    /// so they must not queue behind a request with a long one.
-    lease_end_fetcher: tokio::sync::Mutex<EndOffsetFetcher>,
-    /// Serves all other end offset requests.
-    end_fetcher: tokio::sync::Mutex<EndOffsetFetcher>,
     appends: mpsc::Sender<AppendRequest>,
     /// Triggers a check of the partition count.
     partition_check: Arc<Notify>,
-    _tasks: [AbortOnDrop; 3],
-}
-
-/// Fetches end offsets from the leaders, one request at a time.
-struct EndOffsetFetcher {
-    /// A separate reader, so that a slow leader does not delay records from other partitions.
-    reader: Box<dyn RecordReader>,
-    /// The last response.
-    last: Option<EndOffsets>,
+    _tasks: [AbortOnDrop; 4],
 }
 
 impl TopicLog {
@@ -241,14 +251,15 @@ impl TopicLog {
     ) -> Result<TopicLog, LogError> {
         let topic: Arc<str> = topic.into();
         let failed = |error| LogError::Backend { topic: topic.clone(), error };
-        let Some(count) = partition_count(&*backend, &topic).await.map_err(failed)? else {
+        let Some(description) = describe(&*backend, &topic).await.map_err(failed)? else {
             let reason = "the topic does not exist; create it first".to_owned();
             return Err(LogError::Unusable { topic, reason });
         };
-        let partitions: Vec<_> =
-            (0..count).map(|partition| TopicPartition { topic: (&*topic).into(), partition }).collect();
+        let partitions: Vec<_> = (0..description.partitions)
+            .map(|partition| TopicPartition { topic: (&*topic).into(), partition })
+            .collect();
         let mut end_fetcher = backend.reader(&settings.reader, settings.isolation).map_err(failed)?;
-        let lease_end_fetcher = backend.reader(&settings.reader, settings.isolation).map_err(failed)?;
+        let opened_at = Instant::now();
         let (start_offsets, ends) = fetch_initial_bounds(&mut end_fetcher, &partitions).await.map_err(failed)?;
         // Initialize the positions to the start offsets, so that an empty partition counts as fully read.
         let initial_progress = Progress {
@@ -266,28 +277,39 @@ impl TopicLog {
             awaited_ends,
             recent_offsets,
             cleanup_policy_warning,
+            admin: backend.admin(),
+            end_demand: watch::Sender::new(Demand::default()),
+            ends: watch::Sender::new(vec![PartitionEnd::default(); partitions.len()]),
+            retention: Mutex::new(Retention::default().updated(&description)),
+            caught_up_at: Mutex::new(opened_at),
+            is_expired: AtomicBool::new(false),
+            is_missing: AtomicBool::new(false),
         });
 
         let tail = tail::Tail::open(backend.clone(), &settings, partitions.clone(), shared.clone(), fold);
         let tail = spawn_supervised(&shared, "reader", tail.map_err(failed)?.run().boxed());
         let (appends, requests) = mpsc::channel(APPEND_QUEUE_CAPACITY);
         let partition_check = Arc::<Notify>::default();
-        let (admin, check_requested) = (backend.admin(), partition_check.clone());
-        let monitor = TopicMonitor { admin, shared: shared.clone(), initial_count: partitions.len(), check_requested };
+        let check_requested = partition_check.clone();
+        let poller = EndPoller::new(
+            backend.clone(),
+            settings.clone(),
+            partitions.clone(),
+            shared.clone(),
+            check_requested.clone(),
+        );
+        let poller = spawn_supervised(&shared, "end offset", poller.run().boxed());
+        let monitor = TopicMonitor { shared: shared.clone(), initial_count: partitions.len(), check_requested };
         let monitor = spawn_supervised(&shared, "partition monitor", monitor.run().boxed());
         let appender = appender::Appender::open(backend, settings, shared.clone(), requests).map_err(failed)?;
         let appender = spawn_supervised(&shared, "writer", appender.run().boxed());
-        let [end_fetcher, lease_end_fetcher] = [end_fetcher, lease_end_fetcher]
-            .map(|reader| tokio::sync::Mutex::new(EndOffsetFetcher { reader, last: None }));
         let log = TopicLog {
             shared,
             partitions,
             progress,
-            lease_end_fetcher,
-            end_fetcher,
             appends,
             partition_check,
-            _tasks: [tail, appender, monitor],
+            _tasks: [tail, appender, monitor, poller],
         };
         log.wait_while_progressing(&ends).await?;
         Ok(log)
@@ -305,6 +327,21 @@ impl TopicLog {
     /// Returns the reason and the remedy if the brokers are known to reject this worker's reads.
     pub fn read_denied_reason(&self) -> Option<Arc<str>> {
         self.progress.borrow().read_denied_reason.clone()
+    }
+
+    /// Returns whether the brokers report that the topic does not exist. The log is lost if that lasts.
+    pub fn is_missing(&self) -> bool {
+        self.shared.is_missing.load(Ordering::Relaxed)
+    }
+
+    /// Returns the topic's retention settings as they were last read.
+    pub fn retention(&self) -> Retention {
+        *self.shared.retention.lock()
+    }
+
+    /// Reads the topic's retention settings again. They stay unchanged if the brokers do not reveal them.
+    pub async fn refresh_retention(&self) {
+        self.shared.refresh_settings().await;
     }
 
     /// Returns the partitions in numerical order.
@@ -350,8 +387,9 @@ impl TopicLog {
         spawn_supervised(&self.shared, component, future.boxed())
     }
 
-    /// Waits until the log is lost: the topic was truncated, emptied or recreated, it gained partitions, or a
-    /// background task panicked. A caller that acted on its records must stop, reopen the log and start over.
+    /// Waits until the log is lost: the topic was truncated, emptied, deleted or recreated, it gained partitions, the
+    /// reader fell too far behind, or a background task panicked. A caller that acted on its records must stop, reopen
+    /// the log and start over.
     pub async fn lost(&self) -> LogError {
         let mut progress = self.progress.clone();
         loop {
@@ -368,73 +406,42 @@ impl TopicLog {
         self.progress.borrow().lost.is_some()
     }
 
-    /// Fetches the current end offsets from the leaders. The result always comes from a request that started after this
-    /// call.
-    ///
-    /// Requests are coalesced, because many tasks may start at the same time: all callers that arrive while a request
-    /// is in flight share the response to the next request.
-    pub async fn end_offsets(&self, timeout: Duration) -> Result<EndOffsets, LogError> {
-        self.fetch_end_offsets(&self.lease_end_fetcher, timeout).await
+    /// Returns whether the log is lost only because its reader may have missed tombstones. The topic itself is intact.
+    pub fn is_expired(&self) -> bool {
+        self.shared.is_expired.load(Ordering::Relaxed)
     }
 
-    async fn fetch_end_offsets(
-        &self,
-        end_fetcher: &tokio::sync::Mutex<EndOffsetFetcher>,
-        timeout: Duration,
-    ) -> Result<EndOffsets, LogError> {
-        let called_at = Instant::now();
-        let positions_before = self.positions();
-        let request = async {
-            let mut end_fetcher = end_fetcher.lock().await;
-            if let Some(ends) = end_fetcher.last.as_ref().filter(|ends| ends.requested_at > called_at) {
-                return Ok(ends.clone());
-            }
-            let requested_at = Instant::now();
-            // The reader waits half of this time for the current leader, and then looks up the leader again.
-            let remaining = (called_at + timeout).saturating_duration_since(requested_at);
-            let offsets = end_fetcher.reader.end_offsets(&self.partitions, remaining).await?;
-            Ok(end_fetcher.last.insert(EndOffsets { requested_at, offsets }).clone())
-        };
-        let ends = timeout_at(called_at + timeout, request)
-            .await
-            .map_err(|_| self.shared.timeout_error("fetching the end offsets", timeout))?
-            .map_err(|error| self.shared.backend_error(error))?;
-        if let Some((index, (end, position))) =
-            ends.offsets.iter().zip(&positions_before).enumerate().find(|(_, (end, position))| end < position)
-        {
-            self.shared
-                .mark_lost(&format!("partition {index} was read up to offset {position}, but now ends at {end}"));
-        }
-        self.shared.register_awaited_ends(ends.offsets.iter().copied().enumerate());
-        self.check_not_lost(&self.progress.borrow())?;
-        Ok(ends)
+    /// Asks for the current end offsets without waiting for them. Failed requests are retried for up to `timeout`. The
+    /// results appear in [`TopicLog::watch_end_offsets`], partition by partition, even if they take longer than that.
+    pub fn request_end_offsets(&self, timeout: Duration) -> Ticket {
+        self.shared.request_end_offsets(timeout)
+    }
+
+    /// Subscribes to the latest end offsets, which are indexed by partition.
+    pub fn watch_end_offsets(&self) -> watch::Receiver<Vec<PartitionEnd>> {
+        self.shared.ends.subscribe()
+    }
+
+    /// Fetches the current end offsets from the leaders, and retries transient errors. The result always comes from
+    /// requests that started after this call.
+    ///
+    /// Requests are coalesced, because many tasks may start at the same time: callers that arrive while a request is in
+    /// flight share the response to the next request.
+    pub async fn end_offsets(&self, timeout: Duration) -> Result<EndOffsets, LogError> {
+        let requested_at = Instant::now();
+        let offsets = self.shared.await_end_offsets(self.request_end_offsets(timeout), timeout).await?;
+        Ok(EndOffsets { requested_at, offsets })
     }
 
     /// Waits until every record that was in the log at the time of the call has been folded.
     pub async fn read_to_end(&self, timeout: Duration) -> Result<(), LogError> {
         let deadline = Instant::now() + timeout;
-        let mut request_timeout = FIRST_END_REQUEST_TIMEOUT;
-        let ends = loop {
-            let started_at = Instant::now();
-            let limit = request_timeout.min(deadline.saturating_duration_since(started_at));
-            let error = match self.fetch_end_offsets(&self.end_fetcher, limit).await {
-                Ok(ends) => break ends,
-                Err(error) => error,
-            };
-            let may_retry = Instant::now() + RETRY_DELAY < deadline;
-            match error {
-                LogError::Timeout { operation, .. } if !may_retry => return Err(self.timeout_error(operation, timeout)),
-                LogError::Timeout { .. } => {}
-                LogError::Backend { error, .. } if error.is_retriable() && may_retry => {}
-                error => return Err(error),
-            }
-            if started_at.elapsed() >= request_timeout / 2 {
-                request_timeout *= 2;
-            }
-            tokio::time::sleep(RETRY_DELAY).await;
-        };
+        let ends = self.end_offsets(timeout).await?;
+
         let read = self.wait_for(deadline, timeout, |positions| reached(positions, &ends.offsets)).await;
-        read.map_err(|error| self.explain_timeout(error))
+        read.map_err(|error| self.explain_timeout(error))?;
+
+        self.shared.confirm_caught_up(ends.requested_at)
     }
 
     /// Waits until the record at this offset is folded.
@@ -550,10 +557,7 @@ impl TopicLog {
     }
 
     fn check_not_lost(&self, progress: &Progress) -> Result<(), LogError> {
-        match &progress.lost {
-            None => Ok(()),
-            Some(reason) => Err(LogError::Lost { topic: self.shared.topic.clone(), reason: reason.clone() }),
-        }
+        self.shared.check_not_lost(progress)
     }
 }
 
@@ -563,15 +567,14 @@ pub(super) fn home_partition(key: &[u8], count: usize) -> i32 {
     partition_for_key(key, i32::try_from(count).unwrap_or(i32::MAX))
 }
 
-/// Returns the topic's partition count, or `None` if it does not exist. Retries briefly, because brokers learn of a new
-/// topic at different times.
-async fn partition_count(backend: &dyn Backend, topic: &str) -> Result<Option<i32>, BackendError> {
+/// Describes the topic, or returns `None` if it does not exist. Retries briefly, because brokers learn of a new topic
+/// at different times.
+async fn describe(backend: &dyn Backend, topic: &str) -> Result<Option<TopicDescription>, BackendError> {
     let deadline = Instant::now() + METADATA_PROPAGATION_TIMEOUT;
     loop {
-        let found = backend.admin().describe_topic(topic).await?;
-        let count = found.map(|found| found.partitions).filter(|count| *count > 0);
-        if count.is_some() || Instant::now() + RETRY_DELAY > deadline {
-            return Ok(count);
+        let found = backend.admin().describe_topic(topic).await?.filter(|found| found.partitions > 0);
+        if found.is_some() || Instant::now() + RETRY_DELAY > deadline {
+            return Ok(found);
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }

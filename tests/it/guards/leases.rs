@@ -74,10 +74,10 @@ pub const GUARDS: &[Guard] = &[
         test: "storage::tests::write_lease::unexplained_failures_end_transactions_only_if_they_never_worked",
     },
     Guard {
-        name: "lease renewals do not queue behind other end offset requests",
-        file: "crates/storage/src/topic_log.rs",
-        guard: "self.fetch_end_offsets(&self.lease_end_fetcher, timeout)",
-        removed: "self.fetch_end_offsets(&self.end_fetcher, timeout)",
+        name: "a hung end offset request does not hold up lease renewals",
+        file: "crates/storage/src/topic_log/end_schedule.rs",
+        guard: "self.failures > 0 || self.overdue_at().is_some_and(|at| at <= now)",
+        removed: "self.failures > 0 || self.overdue_at().is_some_and(|at| at + SPLIT_DURATION <= now)",
         test: "storage::tests::log::hung_end_offset_request_delays_neither_lease_renewal_nor_its_own_retry",
     },
 ];

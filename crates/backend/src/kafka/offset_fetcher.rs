@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 
 use super::AdminClient;
 use super::native::{Client, ListOffsetsOutcome, OffsetSpec, Topic};
-use crate::{BackendError, Result};
+use crate::{BackendError, PartitionLeader, Result};
 
 /// Maximum number of concurrent offset requests from a backend's pooled readers. A worker may have thousands of such
 /// readers, and each request occupies a thread. Time spent waiting for a permit counts towards the caller's timeout.
@@ -51,6 +51,16 @@ impl OffsetFetcher {
             fetch_blocking(client, &partitions, spec, deadline)
         };
         self.client.blocking(fetch).await
+    }
+
+    /// Asks `broker` for the leaders of a topic, and makes later requests use them. Occupies no thread.
+    pub(super) async fn leaders(
+        &self,
+        topic: &str,
+        broker: Option<i32>,
+        timeout: Duration,
+    ) -> Result<Vec<PartitionLeader>> {
+        self.client.get()?.partition_leaders(topic, broker, timeout).await
     }
 }
 
@@ -149,6 +159,24 @@ mod tests {
         cluster.partition_leader("t", 0, Some(2)).unwrap();
         // The request to the old leader may use up the first half of the timeout.
         assert_eq!(fetch_end_offset(&fetcher, Duration::from_secs(10)).await.unwrap(), [0]);
+    }
+
+    #[tokio::test]
+    async fn lookup_at_another_broker_redirects_requests_from_a_silent_leader() {
+        let (cluster, fetcher) = cluster(2);
+        assert_eq!(fetch_end_offset(&fetcher, TIMEOUT).await.unwrap(), [0]);
+        cluster.broker_round_trip_time(1, TIMEOUT * 10).unwrap();
+        cluster.partition_leader("t", 0, Some(2)).unwrap();
+
+        let found = fetcher.leaders("t", Some(2), TIMEOUT).await.unwrap();
+        assert_eq!((found.len(), found[0].partition, found[0].leader, found[0].replicas.len()), (1, 0, Some(2), 2));
+
+        let partitions = [TopicPartition::new("t", 0)];
+        let first_attempt = move |client: &Client| client.list_offsets_blocking(&partitions, OffsetSpec::End, TIMEOUT);
+        assert!(matches!(fetcher.client.blocking(first_attempt).await, Ok(ListOffsetsOutcome::Found(_))));
+
+        cluster.partition_leader("t", 0, None).unwrap();
+        assert_eq!(fetcher.leaders("t", Some(2), TIMEOUT).await.unwrap()[0].leader, None);
     }
 
     /// Injects more errors than librdkafka retries internally.

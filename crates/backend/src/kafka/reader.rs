@@ -19,7 +19,8 @@ use super::native::{Message, MessageKind, OffsetSpec};
 use super::offset_fetcher::OffsetFetcher;
 use super::pool::ConsumerPool;
 use crate::{
-    BackendError, BlockAllocator, ClientSettings, PackedRecords, ReadBatch, RecordReader, Result, StartOffset,
+    BackendError, BlockAllocator, ClientSettings, PackedRecords, PartitionLeader, ReadBatch, RecordReader, Result,
+    StartOffset,
 };
 
 /// Maximum number of messages per poll, regardless of how many the caller requests.
@@ -449,6 +450,15 @@ impl RecordReader for KafkaReader {
 
     async fn end_offsets(&self, partitions: &[TopicPartition], timeout: Duration) -> Result<Vec<i64>> {
         self.offset_fetcher.fetch(partitions, OffsetSpec::End, timeout).await
+    }
+
+    async fn partition_leaders(
+        &mut self,
+        topic: &str,
+        broker: Option<i32>,
+        timeout: Duration,
+    ) -> Result<Vec<PartitionLeader>> {
+        self.offset_fetcher.leaders(topic, broker, timeout).await
     }
 
     async fn beginning_offsets(&self, partitions: &[TopicPartition], timeout: Duration) -> Result<Vec<i64>> {

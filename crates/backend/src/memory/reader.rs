@@ -15,7 +15,10 @@ use super::log::PartitionLog;
 use crate::rules::{
     already_assigned_error, not_assigned_error, out_of_range_error, topic_recreated_error, unknown_partition_error,
 };
-use crate::{BackendError, BlockAllocator, ConsumerRecord, Isolation, ReadBatch, RecordReader, Result, StartOffset};
+use crate::{
+    BackendError, BlockAllocator, ConsumerRecord, Isolation, PartitionLeader, ReadBatch, RecordReader, Result,
+    StartOffset,
+};
 
 /// The state of one partition of a reader.
 struct AssignedPartition {
@@ -317,6 +320,23 @@ impl RecordReader for MemoryReader {
     async fn end_offsets(&self, partitions: &[TopicPartition], timeout: Duration) -> Result<Vec<i64>> {
         let isolation = self.isolation;
         self.fetch_offsets(partitions, timeout, "fetching end offsets", |log| log.end(isolation)).await
+    }
+
+    async fn partition_leaders(
+        &mut self,
+        topic: &str,
+        _broker: Option<i32>,
+        timeout: Duration,
+    ) -> Result<Vec<PartitionLeader>> {
+        let query = |state: &mut State| {
+            let count = state.topics.get(topic).map_or(0, |topic| topic.partitions.len() as i32);
+            let describe = |partition| {
+                let has_leader = state.faults.leaderless != Some(TopicPartition::new(topic, partition));
+                PartitionLeader { partition, leader: has_leader.then_some(0), replicas: vec![0] }
+            };
+            Some((0..count).map(describe).collect())
+        };
+        self.cluster.wait_for(timeout, "looking up leaders", query).await
     }
 
     async fn beginning_offsets(&self, partitions: &[TopicPartition], timeout: Duration) -> Result<Vec<i64>> {

@@ -4,7 +4,9 @@
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
-use super::super::topic_log::{Fold, LogError, PARTITION_CHECK_INTERVAL, POLICY_CHECK_INTERVAL, TopicLog};
+use super::super::topic_log::{
+    ABSENCE_TIMEOUT, Fold, LogError, PARTITION_CHECK_INTERVAL, POLICY_CHECK_INTERVAL, TopicLog,
+};
 use super::faulty_backend::FaultyBackend;
 use super::*;
 use connect_backend::{BackendError, ProducerRecord, ReadBatch};
@@ -195,7 +197,7 @@ async fn concurrent_end_offset_requests_are_coalesced() {
     };
     cluster.faults().set_down(true);
     let restore_brokers = async {
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        tokio::time::sleep(Duration::from_millis(150)).await;
         cluster.faults().set_down(false);
     };
     let (_, ends, ()) =
@@ -342,6 +344,80 @@ async fn outage_does_not_mark_log_as_lost() {
     cluster.faults().set_down(false);
     assert_not_lost_for(&log, 10 * PARTITION_CHECK_INTERVAL).await;
     log.read_to_end(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn leaderless_partition_does_not_hold_back_other_end_offsets() {
+    let cluster = TestCluster::new().await;
+    let (log, _) = open(&cluster, "status").await;
+    cluster.faults().set_leaderless(Some(log.partitions()[2].clone()));
+
+    let error = log.end_offsets(Duration::from_secs(1)).await.unwrap_err();
+    assert!(error.to_string().contains("status-2 has no leader"), "{error}");
+
+    let is_answered: Vec<_> = log.watch_end_offsets().borrow().iter().map(|end| end.answer.is_some()).collect();
+    assert_eq!(is_answered, [true, true, false, true, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn end_offsets_are_published_after_their_caller_has_given_up() {
+    let cluster = TestCluster::new().await;
+    let (log, _) = open(&cluster, "configs").await;
+    cluster.faults().set_down(true);
+    let ticket = log.request_end_offsets(Duration::from_millis(100));
+    assert_not_lost_for(&log, Duration::from_secs(4)).await;
+
+    cluster.faults().set_down(false);
+    let mut ends = log.watch_end_offsets();
+    let answered = ends.wait_for(|ends| ends[0].answer == Some((ticket, 0)));
+    assert!(tokio::time::timeout(TIMEOUT, answered).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleted_topic_is_reported_as_missing_and_then_as_lost() {
+    let cluster = TestCluster::new().await;
+    let (log, _) = open(&cluster, "status").await;
+    cluster.backend.admin().delete_topic("status").await.unwrap();
+    log.end_offsets(Duration::from_secs(1)).await.unwrap_err();
+
+    assert_not_lost_for(&log, ABSENCE_TIMEOUT / 2).await;
+    assert!(log.is_missing());
+
+    let reason = wait_for_loss(&log).await;
+    assert!(reason.contains("topic status: the topic was deleted") && !log.is_expired(), "{reason}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn broker_with_outdated_metadata_does_not_mark_log_as_lost() {
+    let cluster = TestCluster::new().await;
+    let (log, _) = open(&cluster, "status").await;
+    cluster.faults().miss_topics(usize::MAX);
+
+    assert_not_lost_for(&log, 10 * ABSENCE_TIMEOUT).await;
+    assert!(!log.is_missing());
+}
+
+#[tokio::test(start_paused = true)]
+async fn log_expires_only_if_it_was_behind_for_longer_than_tombstones_last() {
+    let lifetime = Duration::from_secs(600);
+    let cluster = TestCluster::new().await;
+    let (log, _) = open(&cluster, "offsets").await;
+    cluster.backend.admin().set_topic_setting("offsets", "delete.retention.ms", "540000").await.unwrap();
+    cluster.backend.admin().set_topic_setting("offsets", "min.compaction.lag.ms", "60000").await.unwrap();
+    log.refresh_retention().await;
+    assert_eq!(log.retention().tombstone_lifetime(), lifetime);
+
+    // Nobody reads the log to the end during this time.
+    assert_not_lost_for(&log, 3 * lifetime).await;
+
+    for (outage, is_expired) in [(lifetime / 2, false), (lifetime + TIMEOUT, true)] {
+        cluster.faults().set_down(true);
+        assert_not_lost_for(&log, outage).await;
+        cluster.faults().set_down(false);
+
+        let read = log.read_to_end(TIMEOUT).await;
+        assert_eq!((read.is_err(), log.is_expired()), (is_expired, is_expired), "{read:?}");
+    }
 }
 
 /// Panics on the first record.

@@ -4,6 +4,7 @@
 mod acls;
 mod catalog;
 mod inspect;
+mod leaders;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CStr, CString, c_char};

@@ -1,0 +1,82 @@
+//! Asks a chosen broker for the leaders of a topic's partitions.
+
+use std::ffi::c_char;
+use std::time::Duration;
+
+use rdkafka::bindings as rd;
+
+use super::{
+    Client, ERROR_TEXT_BYTES, Op, Operation, Owned, PendingRequest, c_string, check, copy_c_string, error_from_code,
+    ffi, pointer_slice,
+};
+use crate::{PartitionLeader, Result};
+
+impl Client {
+    /// Returns the leader of each partition according to `broker`, or to any broker if that is `None`. The response
+    /// also updates the client's metadata cache.
+    ///
+    /// `rd_kafka_metadata` cannot do this job. It prefers the broker that was last sent a request, so it keeps asking a
+    /// leader that has gone silent.
+    pub(in crate::kafka) async fn partition_leaders(
+        &self,
+        name: &str,
+        broker: Option<i32>,
+        timeout: Duration,
+    ) -> Result<Vec<PartitionLeader>> {
+        let (op, what) = (Op::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS, format!("looking up the leaders of topic {name}"));
+        let pending = PendingRequest::start(self, op, what.clone(), timeout, |options, queue| {
+            let name = c_string("the topic name", name)?;
+            let mut text: [c_char; ERROR_TEXT_BYTES] = [0; ERROR_TEXT_BYTES];
+
+            // SAFETY: all arguments are valid during the calls, which copy any data that they retain. The buffer has
+            // the given length.
+            unsafe {
+                if let Some(id) = broker {
+                    let text = text.as_mut_ptr();
+                    let code = rd::rd_kafka_AdminOptions_set_broker(options.ptr(), id, text, ERROR_TEXT_BYTES);
+                    check(code, Operation::Request, &what)?;
+                }
+
+                let topics = rd::rd_kafka_TopicCollection_of_topic_names(&mut name.as_ptr(), 1);
+                let topics = Owned::new(topics, rd::rd_kafka_TopicCollection_destroy)?;
+                rd::rd_kafka_DescribeTopics(self.ptr(), topics.ptr(), options.ptr(), queue);
+            }
+            Ok(())
+        })?;
+        let response = pending.response().await?;
+
+        // SAFETY: the response is valid and owns all the data read here.
+        unsafe {
+            let mut count = 0;
+            let result = rd::rd_kafka_event_DescribeTopics_result(response.ptr());
+            let topics = rd::rd_kafka_DescribeTopics_result_topics(result, &mut count).cast_const();
+            let Some(topic) = pointer_slice(topics, count).first() else { return Ok(Vec::new()) };
+
+            let error = rd::rd_kafka_TopicDescription_error(*topic);
+            if !error.is_null() {
+                let detail = copy_c_string(rd::rd_kafka_error_string(error));
+                return Err(error_from_code(ffi::rd_kafka_error_code(error), Operation::Request, &what, &detail));
+            }
+
+            let partitions = rd::rd_kafka_TopicDescription_partitions(*topic, &mut count).cast_const();
+            Ok(pointer_slice(partitions, count).iter().map(|partition| read_partition(*partition)).collect())
+        }
+    }
+}
+
+/// # Safety
+/// `partition` must belong to a response that is still alive.
+unsafe fn read_partition(partition: *const rd::rd_kafka_TopicPartitionInfo_t) -> PartitionLeader {
+    // SAFETY: the partition is valid and owns its nodes.
+    unsafe {
+        let id = |node: *const rd::rd_kafka_Node_t| (!node.is_null()).then(|| rd::rd_kafka_Node_id(node));
+
+        let mut count = 0;
+        let replicas = rd::rd_kafka_TopicPartitionInfo_replicas(partition, &mut count).cast_const();
+        PartitionLeader {
+            partition: rd::rd_kafka_TopicPartitionInfo_partition(partition),
+            leader: id(rd::rd_kafka_TopicPartitionInfo_leader(partition)).filter(|id| *id >= 0),
+            replicas: pointer_slice(replicas, count).iter().filter_map(|node| id(*node)).collect(),
+        }
+    }
+}
