@@ -189,6 +189,7 @@ impl Node {
             herder_state,
             shutdown: shutdown.clone(),
             stopped: stopped.clone(),
+            rebuild: Default::default(),
         };
         let tls_client = certificates.client();
         let graceful_timeout = config.task_shutdown_graceful_timeout;

@@ -15,6 +15,8 @@ mod active_topics;
 mod appends;
 mod copied_members;
 mod early_fencing;
+mod end_offset_tokens;
+mod end_offsets;
 mod gossip;
 mod gossip_state;
 mod liveness;
@@ -34,6 +36,8 @@ mod task_configs;
 pub(crate) mod tests;
 mod topic_state;
 mod units;
+mod view;
+mod view_age;
 mod wanted;
 mod warnings;
 mod writes;
@@ -58,6 +62,7 @@ use connect_storage::topic_log::LogError;
 
 use appends::InFlightAppends;
 use copied_members::CopiedMembers;
+use end_offsets::EndOffsetState;
 use gossip_state::GossipState;
 use offset_copies::OffsetBackupSchedule;
 pub use shared::{HerderShared, StopReason, StopReasonCell};
@@ -65,6 +70,8 @@ use stores::Stores;
 use topic_state::TopicState;
 pub use units::WorkerMailbox;
 use units::{RunningUnits, UnitContext};
+pub use view::SharedView;
+use view::ViewState;
 use warnings::Warnings;
 use writes::StatusWrites;
 
@@ -89,7 +96,9 @@ pub struct Herder {
     writes: StatusWrites,
     appends: InFlightAppends,
     background: BackgroundWork,
-    /// The error of the latest end offset request for the internal topics, if it failed.
+    view: ViewState,
+    end_offsets: EndOffsetState,
+    /// Set while an end offset request for the internal topics has failed or is overdue.
     end_offsets_error: Option<LogError>,
     /// The timer that forces the shutdown to finish during a broker outage, unless an end offset request succeeds
     /// first.
@@ -167,6 +176,8 @@ impl Herder {
             writes: StatusWrites::default(),
             appends: InFlightAppends::default(),
             background: BackgroundWork::default(),
+            view: ViewState::default(),
+            end_offsets: EndOffsetState::default(),
             end_offsets_error: None,
             forced_shutdown: None,
             warnings: Warnings::default(),
@@ -178,12 +189,17 @@ impl Herder {
     /// Passes an event to the control plane, executes the resulting actions and renews the units' leases.
     fn step(&mut self, event: Event, context: &mut Context<Self>) {
         Failpoint::Herder.hit();
+        if !self.check_view(context) {
+            return;
+        }
+
         let (mut actions, previous_incarnation) = (Vec::new(), self.plane.incarnation());
         self.plane.step(event, lease::now(), &mut actions);
         let evicted_incarnation = previous_incarnation
             .filter(|_| self.plane.incarnation().is_none() && self.shared.shutdown.requested_at().is_none());
         if let Some(incarnation) = evicted_incarnation {
             self.gossip_state.reachability.clear();
+            self.view.shared.set_evicted(true);
             tracing::warn!(%incarnation, "this worker was evicted; stopping all units and rejoining once another \
                                           member responds");
         }
@@ -262,6 +278,7 @@ impl Herder {
 
     /// Reports that all records before the current positions have been passed to the control plane.
     fn report_progress(&mut self, context: &mut Context<Self>) {
+        self.update_view_age();
         let (config, status) = (self.topic_state.config_position, self.topic_state.status_positions.clone());
         self.step(Event::Progress { config, status }, context);
     }
@@ -276,8 +293,8 @@ impl Herder {
             let stop = match self.units.herder_number {
                 1 => StopReason::Requested,
                 _ => StopReason::Failed(format!(
-                    "the herder crashed or changed its worker id, and shutdown was requested before it had \
-                     rejoined. {UNCLEAN_SHUTDOWN_NOTE}"
+                    "the herder crashed, changed its worker id or had to read the internal topics again, and shutdown \
+                     was requested before it had rejoined. {UNCLEAN_SHUTDOWN_NOTE}"
                 )),
             };
             return self.stop_process(stop, context);
@@ -371,6 +388,7 @@ impl StreamHandler<ConfigUpdate> for Herder {
 
 impl StreamHandler<StatusUpdate> for Herder {
     fn handle(&mut self, StatusUpdate { changes, positions }: StatusUpdate, context: &mut Context<Self>) {
+        self.check_status_gaps(&positions, context);
         if let Some(stores) = &self.stores {
             self.topic_state.statuses = stores.status.snapshot();
         }

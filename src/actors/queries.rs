@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 
-use super::herder::Herder;
+use super::herder::{Herder, SharedView};
 use crate::peers::probe::WorkerIdentity;
 use connect_cluster::{Incarnation, PromiseRequest};
 use connect_rest_model::{ClusterView, StallView};
@@ -33,6 +33,8 @@ pub struct OpenStores {
     pub cluster_id: String,
     /// This worker's id, which may have changed since startup.
     pub worker_id: String,
+    /// How current the topics' state is.
+    pub view: Arc<SharedView>,
     pub herder: Addr<Herder>,
 }
 

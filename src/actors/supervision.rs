@@ -14,7 +14,8 @@
 //! - **Cluster actor:** this worker declares no other worker dead as a result. Other workers may miss its gossip and
 //!   probe it. The herder restarts the actor after [`BACKOFF`], without limit.
 //! - **Herder:** all units are hard-stopped. The worker starts a new herder after [`BACKOFF`], without limit. It
-//!   rereads the topics, rejoins and resumes from the state in Kafka.
+//!   rereads the topics, rejoins and resumes from the state in Kafka. A herder whose view of the topics has expired is
+//!   replaced in the same way, but without a delay (`herder/view.rs`).
 //! - **Reader, writer, committer or partition count monitor of an internal topic:** the process exits with the reason,
 //!   because its copy of the topic may be incomplete. The operator must restart it.
 //! - **Worker actor:** the process exits, because no supervisor is left.

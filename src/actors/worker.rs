@@ -248,10 +248,15 @@ impl Worker {
     fn herder_ended(&mut self, panic: Option<Panic>, context: &mut Context<Self>) {
         self.herder = None;
         self.crashed.clear();
+        let is_rebuild = panic.is_none()
+            && self.herder_shared.stopped.get().is_none()
+            && self.herder_shared.rebuild.reason().is_some();
         match (panic, self.herder_shared.identity.with_next_id()) {
             (Some(panic), _) => {
                 tracing::error!(message = panic.message, "herder crashed; starting a new herder to rejoin the cluster")
             }
+            // The herder stopped because its view of the internal topics has expired.
+            (None, _) if is_rebuild => {}
             // The herder stopped because another running process uses this worker id, so continue with the next id.
             (None, Some(identity)) if self.herder_shared.stopped.get().is_none() => {
                 // Record the new id in the span. Log lines then show it next to the previous id.
@@ -265,7 +270,8 @@ impl Worker {
         for unit in self.units.values() {
             unit.actor.do_send(ApplyCommand(UnitCommand::Stop { deadline, hard: true }));
         }
-        let (wait, shutdown) = (self.herder_restarts.next_backoff(), self.herder_shared.shutdown.clone());
+        let wait = if is_rebuild { Duration::ZERO } else { self.herder_restarts.next_backoff() };
+        let shutdown = self.herder_shared.shutdown.clone();
         // Skip the backoff during shutdown, so that the next herder can stop the process.
         let wait = async move { tokio::time::timeout(wait, shutdown.requested()).await };
         context.spawn(wait.into_actor(self).map(|_, worker, context| worker.start_herder(context)));

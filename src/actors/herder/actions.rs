@@ -185,6 +185,7 @@ impl Herder {
 
     fn on_joined(&mut self, incarnation: Incarnation, context: &mut Context<Self>) {
         tracing::info!(%incarnation, "joined");
+        self.view.shared.set_evicted(false);
         self.units.on_joined(incarnation);
         if !std::mem::replace(&mut self.background.is_transactional_id_requested, true) {
             self.acquire_transactional_id(context);
@@ -202,39 +203,6 @@ impl Herder {
             }
         };
         context.spawn(acquire.into_actor(self));
-    }
-
-    fn fetch_end_offsets(&mut self, token: Token, context: &mut Context<Self>) {
-        let Some(stores) = self.stores.clone() else { return };
-        // A response that takes longer than the fence timeout is too old to renew a lease.
-        let timeout = self.deps.config.worker_fence_timeout;
-        let request = async move {
-            tokio::try_join!(stores.config.log().end_offsets(timeout), stores.status.log().end_offsets(timeout))
-        };
-        context.spawn(request.into_actor(self).map(move |ends, herder, context| match ends {
-            Ok((config, status)) => {
-                if herder.end_offsets_error.take().is_some() {
-                    tracing::info!("the end offsets of the internal topics are available again");
-                }
-                if let Some(timer) = herder.forced_shutdown.take() {
-                    context.cancel_future(timer);
-                }
-                // The config topic has one partition.
-                let config = config.offsets.first().copied().unwrap_or_default();
-                herder.step(Event::EndOffsets { token, config, status: status.offsets }, context);
-            }
-            Err(error) => {
-                // Warn only once: the request is sent several times a second, and an outage may last for hours.
-                if herder.end_offsets_error.is_some() {
-                    tracing::debug!(%error, "failed to fetch the end offsets of the internal topics");
-                } else {
-                    tracing::warn!(%error, "failed to fetch the end offsets of the internal topics; retrying");
-                }
-                herder.end_offsets_error = Some(error);
-                herder.step(Event::EndOffsetsFailed { token }, context);
-                herder.shut_down(context);
-            }
-        }));
     }
 
     fn check_java_group(&mut self, context: &mut Context<Self>) {

@@ -2,6 +2,7 @@
 //! handles REST requests.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix::prelude::*;
 use futures_util::stream;
@@ -15,7 +16,12 @@ use crate::actors::status::StatusActor;
 use crate::actors::supervision::{self, MAX_STATUS_ACTOR_RESTARTS, backoff};
 use connect_cluster::{AppendFailure, Event};
 use connect_storage::status_store::StatusStore;
+use connect_storage::topic_log::TopicLog;
 use connect_storage::warn_or_debug;
+
+/// The longest delay between attempts to open the topics again after the view has expired. It determines how soon the
+/// worker recovers from a long outage.
+const REBUILD_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 impl Herder {
     pub(super) fn start_opening(&mut self, context: &mut Context<Self>) {
@@ -26,27 +32,47 @@ impl Herder {
 
     /// Publishes the reason why requests cannot be served yet.
     fn publish_startup_status(&self, status: String, context: &Context<Self>) {
-        let stores = Err(format!("the worker is starting: {status}"));
+        let stores = Err(match self.shared.rebuild.reason() {
+            Some(reason) => {
+                format!("the worker has stopped its tasks and is starting over, because {reason}: {status}")
+            }
+            None => format!("the worker is starting: {status}"),
+        });
         self.shared.herder_state.send_replace(HerderState { herder: Some(context.address()), stores });
     }
 
-    /// Opens the internal topics. Transient errors are retried; a permanent error stops the process.
+    /// Opens the internal topics. Transient errors are retried. A permanent error stops the process, unless the view is
+    /// being rebuilt: a worker that has been running waits for the operator to fix the cause.
     fn start_opening_stores(&mut self, failures: u32, context: &mut Context<Self>) {
         let (deps, worker_id) = (self.deps.clone(), self.shared.identity.worker_id.clone());
         let open = async move { open_stores(&deps, worker_id).await };
-        context.spawn(open.into_actor(self).map(move |opened, herder, context| match opened {
-            Ok(stores) => herder.on_stores_opened(stores, context),
-            Err(OpenError::Unusable(reason)) => herder.stop_process(StopReason::Failed(reason), context),
-            Err(OpenError::Unavailable(reason)) => {
-                let servers = &herder.deps.config.bootstrap_servers;
-                let is_retriable = true;
-                let should_warn = herder.warnings.open.allows(is_retriable);
-                warn_or_debug!(should_warn, bootstrap_servers = servers, reason, "Kafka cannot be reached; retrying");
-                herder.publish_startup_status(format!("Kafka at {servers} cannot be reached: {reason}"), context);
-                context.run_later(backoff(failures + 2), move |herder, context| {
-                    herder.start_opening_stores(failures + 1, context)
-                });
-            }
+        context.spawn(open.into_actor(self).map(move |opened, herder, context| {
+            let is_rebuilding = herder.shared.rebuild.reason().is_some();
+            let status = match opened {
+                Ok(stores) => return herder.on_stores_opened(stores, context),
+                Err(OpenError::Unusable(reason)) if !is_rebuilding => {
+                    return herder.stop_process(StopReason::Failed(reason), context);
+                }
+                Err(OpenError::Unusable(reason)) => {
+                    let is_retriable = false;
+                    let should_warn = herder.warnings.open.allows(is_retriable);
+                    warn_or_debug!(should_warn, reason, "the internal topics cannot be opened; retrying");
+                    reason
+                }
+                Err(OpenError::Unavailable(reason)) => {
+                    let servers = &herder.deps.config.bootstrap_servers;
+                    let is_retriable = true;
+                    let should_warn = herder.warnings.open.allows(is_retriable);
+                    let message = "Kafka cannot be reached; retrying";
+                    warn_or_debug!(should_warn, bootstrap_servers = servers, reason, "{message}");
+                    format!("Kafka at {servers} cannot be reached: {reason}")
+                }
+            };
+            herder.publish_startup_status(status, context);
+
+            let wait = backoff(failures + 2);
+            let wait = if is_rebuilding { wait.min(REBUILD_BACKOFF_MAX) } else { wait };
+            context.run_later(wait, move |herder, context| herder.start_opening_stores(failures + 1, context));
         }));
     }
 
@@ -76,8 +102,13 @@ impl Herder {
             }
         };
         context.spawn(topic_lost.into_actor(self).map(|error, herder, context| {
-            herder.step(Event::LogLost { error: error.to_string() }, context);
+            match herder.stores.as_ref().is_some_and(|stores| stores.topics().any(TopicLog::is_expired)) {
+                true => herder.rebuild_view(error.to_string(), context),
+                false => herder.step(Event::LogLost { error: error.to_string() }, context),
+            }
         }));
+        self.track_view(&stores);
+        self.follow_end_offsets(&stores, context);
         self.schedule_gossip(context);
         let herder = context.address();
         let open_stores = OpenStores {
@@ -87,6 +118,7 @@ impl Herder {
             offsets,
             cluster_id,
             worker_id: self.shared.identity.worker_id.clone(),
+            view: self.view.shared.clone(),
             herder: herder.clone(),
         };
         self.shared.herder_state.send_replace(HerderState { herder: Some(herder), stores: Ok(open_stores) });

@@ -27,6 +27,9 @@ impl Handler<GetHealth> for Herder {
             let message = "the worker is starting: it has read the internal topics and is joining the cluster";
             return Err(message.into());
         }
+        if let Some(problem) = self.missing_topic_error() {
+            return Err(problem);
+        }
         if !self.plane.is_leased(lease::now()) {
             return self.health_without_lease();
         }
@@ -188,7 +191,16 @@ impl Herder {
             None => self.unreadable_topic_error(),
         };
         let servers = &self.deps.config.bootstrap_servers;
-        rejection.unwrap_or_else(|| format!("Kafka at {servers} is not responding in time"))
+        let cause = self.missing_topic_error().or(rejection);
+        cause.unwrap_or_else(|| format!("Kafka at {servers} is not responding in time"))
+    }
+
+    /// Describes the first internal topic that the brokers report as nonexistent, if any.
+    fn missing_topic_error(&self) -> Option<String> {
+        let topic = self.stores.as_ref()?.topics().find(|log| log.is_missing())?.topic();
+        Some(format!(
+            "the internal topic {topic} does not exist. If it was deleted, this worker will exit and must be restarted"
+        ))
     }
 
     /// Describes the first internal topic that this worker is no longer allowed to read, if any.

@@ -34,6 +34,24 @@ impl StopReasonCell {
     }
 }
 
+/// Holds the reason why a herder has discarded its view of the internal topics, until the next one has read them.
+#[derive(Debug, Clone, Default)]
+pub struct RebuildCell(Arc<Mutex<Option<String>>>);
+
+impl RebuildCell {
+    pub(super) fn request(&self, reason: String) {
+        *self.0.lock() = Some(reason);
+    }
+
+    pub(super) fn clear(&self) {
+        *self.0.lock() = None;
+    }
+
+    pub fn reason(&self) -> Option<String> {
+        self.0.lock().clone()
+    }
+}
+
 #[derive(Clone)]
 pub struct HerderShared {
     /// The identity of this worker.
@@ -44,4 +62,6 @@ pub struct HerderShared {
     pub shutdown: Shutdown,
     /// The reason why the worker stopped.
     pub stopped: StopReasonCell,
+    /// Set while the worker is reading the internal topics again, because its view has expired.
+    pub rebuild: RebuildCell,
 }

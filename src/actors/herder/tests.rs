@@ -9,6 +9,7 @@ mod probes;
 mod restarts;
 mod status_metrics;
 mod task_sets;
+mod views;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -210,7 +211,13 @@ impl Fixture {
             tokio::runtime::Handle::current(),
             tracing::Span::none(),
         );
-        let shared = HerderShared { identity, herder_state, shutdown: shutdown.clone(), stopped: stopped.clone() };
+        let shared = HerderShared {
+            identity,
+            herder_state,
+            shutdown: shutdown.clone(),
+            stopped: stopped.clone(),
+            rebuild: Default::default(),
+        };
         let (ended_tx, ended) = oneshot::channel();
         let worker = supervision::start_supervised(|_| Worker::new(deps, shared), move |_| drop(ended_tx));
         Fixture { worker, service, shutdown, stopped, ended, cluster, metrics }
