@@ -6,7 +6,7 @@ use warp::reply::Response;
 use super::responses::json;
 use crate::service::HerderError;
 use connect_access::Forbidden;
-use connect_rest_model::ErrorResponse;
+use connect_rest_model::{ErrorResponse, VIEW_AGE_HEADER};
 
 /// An error response (Java: `ErrorMessage`).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +17,8 @@ pub(super) struct ApiError {
     allow: Option<String>,
     /// The value of the `WWW-Authenticate` header of a 401 response.
     challenge: Option<&'static str>,
+    /// The value of the `View-Age-Ms` header.
+    view_age_ms: Option<u64>,
     /// Whether to close the connection, because the rest of the request was not read.
     pub(super) close: bool,
 }
@@ -26,7 +28,7 @@ pub(super) type ApiResult = Result<Response, ApiError>;
 
 impl ApiError {
     pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        ApiError { status, message: message.into(), allow: None, challenge: None, close: false }
+        ApiError { status, message: message.into(), allow: None, challenge: None, view_age_ms: None, close: false }
     }
 
     pub(super) fn bad_request(message: impl Into<String>) -> Self {
@@ -50,6 +52,10 @@ impl ApiError {
         ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message)
     }
 
+    pub(super) fn with_view_age(self, view_age_ms: Option<u64>) -> Self {
+        ApiError { view_age_ms, ..self }
+    }
+
     pub(super) fn close_connection(self) -> Self {
         ApiError { close: true, ..self }
     }
@@ -63,6 +69,9 @@ impl ApiError {
         }
         if let Some(challenge) = self.challenge {
             response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
+        }
+        if let Some(age_ms) = self.view_age_ms {
+            response.headers_mut().insert(VIEW_AGE_HEADER, age_ms.into());
         }
         if self.close {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));

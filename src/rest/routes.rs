@@ -30,6 +30,7 @@ use crate::peers::gossip_tunnel::GOSSIP_PATH;
 use crate::peers::observe::OBSERVE_PATH;
 use crate::service::{HerderError, REQUEST_TIMEOUT};
 use connect_failpoints::Failpoint;
+use connect_rest_model::VIEW_AGE_HEADER;
 
 /// Defines [`ROUTES`] from one `"path" => METHOD(Role) endpoint, ..;` entry per resource. See [`requirement`] for the
 /// roles, and [`handler`] for the extra syntax of writes.
@@ -454,9 +455,14 @@ async fn handle(
     let too_many_connections = || HerderError::Unavailable("the listener has too many connections; retry later".into());
     let _busy = slot.try_mark_busy().ok_or_else(too_many_connections)?;
     let service = state.service.clone().with_author(history::author(audit.caller.clone(), &headers)?);
-    let call = ApiCall { state, service, caller: audit.caller.clone(), params, query, headers, body };
-    let mut response =
-        tokio::time::timeout(REQUEST_TIMEOUT, endpoint(call)).await.map_err(|_| HerderError::Timeout)??;
+    let call = ApiCall { state, service: service.clone(), caller: audit.caller.clone(), params, query, headers, body };
+    let result = tokio::time::timeout(REQUEST_TIMEOUT, endpoint(call)).await.map_err(|_| HerderError::Timeout)?;
+
+    let view_age_ms = service.old_view_age().map(|age| age.as_millis() as u64);
+    let mut response = result.map_err(|error| error.with_view_age(view_age_ms))?;
+    if let Some(age_ms) = view_age_ms {
+        response.headers_mut().insert(VIEW_AGE_HEADER, age_ms.into());
+    }
     if is_dry_run {
         response.headers_mut().insert(dry_run::HEADER, HeaderValue::from_static("true"));
     }

@@ -128,6 +128,12 @@ pub trait ManagementApi: Send + Sync {
     /// Returns a service that makes its requests on behalf of `author`.
     fn with_author(self: Arc<Self>, author: Author) -> Arc<dyn ManagementApi>;
 
+    /// Returns the age of this worker's view of the cluster, if it was outdated during any read since
+    /// [`ManagementApi::with_author`] returned this service.
+    fn old_view_age(&self) -> Option<Duration> {
+        None
+    }
+
     /// Returns a page of the history of one connector, or of all connectors that the author may view.
     async fn history(&self, query: connect_history::Query) -> HerderResult<HistoryPage>;
 

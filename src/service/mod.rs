@@ -43,11 +43,13 @@ mod topic_access;
 mod topics;
 mod trial;
 pub mod validation;
+mod view;
 mod writes;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tracing::Span;
@@ -72,6 +74,7 @@ pub use sink_positions::LogPosition;
 pub use tap::TapRequest;
 pub use topic_access::{TOPIC_RECORDS_MAX, TOPIC_WAIT_MAX, TopicQuery, TopicStart};
 pub use trial::{Trial, TrialConfig, TrialSource};
+use view::ViewScope;
 
 /// How long a read waits to catch up with other workers' writes before it falls back to the local state.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -81,15 +84,17 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 struct Needs {
     /// The request cannot be served from memory, so it fails early while Kafka is unreachable.
     kafka: bool,
-    /// The response should include recent writes of other workers. Writes do not need this: they catch up themselves.
-    latest_state: bool,
+    /// The response should include recent writes of other workers to these topics. Writes do not need this: they catch
+    /// up themselves.
+    latest_state: Option<ViewScope>,
 }
 
 impl Needs {
-    const NOTHING: Needs = Needs { kafka: false, latest_state: false };
-    const KAFKA: Needs = Needs { kafka: true, latest_state: false };
-    const LATEST_STATE: Needs = Needs { kafka: false, latest_state: true };
-    const KAFKA_AND_LATEST_STATE: Needs = Needs { kafka: true, latest_state: true };
+    const NOTHING: Needs = Needs { kafka: false, latest_state: None };
+    const KAFKA: Needs = Needs { kafka: true, latest_state: None };
+    const LATEST_CONFIG: Needs = Needs { kafka: false, latest_state: Some(ViewScope::Config) };
+    const LATEST_STATE: Needs = Needs { kafka: false, latest_state: Some(ViewScope::ConfigAndStatus) };
+    const KAFKA_AND_LATEST_STATE: Needs = Needs { kafka: true, latest_state: Some(ViewScope::ConfigAndStatus) };
 }
 
 /// Serves the management requests of one worker; see [`ManagementApi`]. Cheap to clone.
@@ -103,6 +108,8 @@ pub struct ConnectService {
     executor: RequestExecutor,
     /// On whose behalf the requests are made.
     author: Arc<Author>,
+    /// The age of the oldest outdated view from which the author has been served.
+    old_view_age: Arc<Mutex<Option<Duration>>>,
 }
 
 impl ConnectService {
@@ -116,6 +123,7 @@ impl ConnectService {
             probes,
             dead_letter_counts: Arc::default(),
             author: Arc::default(),
+            old_view_age: Arc::default(),
             executor: RequestExecutor::new(runtime, span),
         }
     }
@@ -134,21 +142,6 @@ impl ConnectService {
         })
     }
 
-    /// Returns a context that includes everything other workers wrote before this call, unless the brokers are too
-    /// slow. This gives read-your-writes consistency to a client that sends each request to a different worker.
-    async fn latest_context(&self) -> HerderResult<RequestContext> {
-        let context = self.context()?;
-        if context.state.members().len() < 2 {
-            return Ok(context);
-        }
-        let (config, status) = (context.stores.config.log(), context.stores.status.log());
-        let read = tokio::try_join!(config.read_to_end(CATCH_UP_TIMEOUT), status.read_to_end(CATCH_UP_TIMEOUT));
-        if let Err(error) = read {
-            tracing::debug!(%error, "the response may not include the latest writes of other workers");
-        }
-        self.context()
-    }
-
     /// Runs a request on the executor, with a context that meets its needs.
     async fn run<T, F>(
         &self,
@@ -160,13 +153,28 @@ impl ConnectService {
         F: Future<Output = HerderResult<T>> + Send + 'static,
     {
         let service = self.clone();
-        self.executor.run(async move { request(service.context_for(needs).await?).await }).await
+        let run = async move {
+            let old_view_age = service.prepare(needs).await?;
+            let result = request(service.context()?).await;
+            result.map_err(|error| match old_view_age {
+                Some(age) => view::old_view_error(error, age, &service.deps.config.bootstrap_servers),
+                None => error,
+            })
+        };
+        self.executor.run(run).await
     }
 
-    async fn context_for(&self, needs: Needs) -> HerderResult<RequestContext> {
+    /// Meets the needs of a request as far as possible. Returns the age of the view if it is outdated nevertheless.
+    async fn prepare(&self, needs: Needs) -> HerderResult<Option<Duration>> {
         if needs.kafka {
             outage::require_kafka(&self.context()?.stores).await?;
         }
-        if needs.latest_state { self.latest_context().await } else { self.context() }
+
+        let Some(scope) = needs.latest_state else { return Ok(None) };
+        let age = self.context()?.catch_up_view(scope).await?;
+
+        let mut oldest = self.old_view_age.lock();
+        *oldest = age.max(*oldest);
+        Ok(age)
     }
 }

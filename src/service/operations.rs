@@ -100,7 +100,7 @@ impl ManagementApi for ConnectService {
     }
 
     async fn connectors(&self) -> HerderResult<Vec<String>> {
-        self.run(Needs::LATEST_STATE, move |context| async move { Ok(context.connectors()) }).await
+        self.run(Needs::LATEST_CONFIG, move |context| async move { Ok(context.connectors()) }).await
     }
 
     async fn expanded_connectors(&self, info: bool, status: bool) -> HerderResult<BTreeMap<String, ExpandedConnector>> {
@@ -109,7 +109,7 @@ impl ManagementApi for ConnectService {
     }
 
     async fn connector_info(&self, name: String) -> HerderResult<ConnectorInfo> {
-        self.run(Needs::LATEST_STATE, move |context| async move { context.connector_info(&name) }).await
+        self.run(Needs::LATEST_CONFIG, move |context| async move { context.connector_info(&name) }).await
     }
 
     async fn connector_status(&self, name: String) -> HerderResult<ConnectorStatus> {
@@ -117,7 +117,7 @@ impl ManagementApi for ConnectService {
     }
 
     async fn tasks(&self, connector: String) -> HerderResult<Vec<TaskInfo>> {
-        self.run(Needs::LATEST_STATE, move |context| async move { context.tasks(&connector) }).await
+        self.run(Needs::LATEST_CONFIG, move |context| async move { context.tasks(&connector) }).await
     }
 
     async fn task_status(&self, connector: String, task: u32) -> HerderResult<TaskStatus> {
@@ -169,15 +169,20 @@ impl ManagementApi for ConnectService {
     }
 
     fn with_author(self: Arc<Self>, author: Author) -> Arc<dyn ManagementApi> {
-        Arc::new(ConnectService { author: Arc::new(author), ..ConnectService::clone(&self) })
+        let (author, old_view_age) = (Arc::new(author), Arc::default());
+        Arc::new(ConnectService { author, old_view_age, ..ConnectService::clone(&self) })
+    }
+
+    fn old_view_age(&self) -> Option<Duration> {
+        *self.old_view_age.lock()
     }
 
     async fn history(&self, query: connect_history::Query) -> HerderResult<HistoryPage> {
-        self.run(Needs::LATEST_STATE, move |context| async move { context.history(query).await }).await
+        self.run(Needs::LATEST_CONFIG, move |context| async move { context.history(query).await }).await
     }
 
     async fn latest_changes(&self) -> HerderResult<BTreeMap<String, ChangeInfo>> {
-        self.run(Needs::LATEST_STATE, move |context| async move { Ok(context.latest_changes()) }).await
+        self.run(Needs::LATEST_CONFIG, move |context| async move { Ok(context.latest_changes()) }).await
     }
 
     async fn roll_back(

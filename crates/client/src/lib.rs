@@ -39,6 +39,8 @@ pub struct Settings {
     pub tls: Tls,
     /// Whether to connect directly even if `HTTPS_PROXY` or `HTTP_PROXY` is set.
     pub ignores_proxy: bool,
+    /// Called with a warning the first time that the client has to use a worker's outdated view of the cluster.
+    pub on_old_view: Option<fn(&str)>,
 }
 
 /// The implementation of Kafka Connect that a cluster runs.
@@ -57,6 +59,8 @@ pub struct Client {
     current: AtomicUsize,
     has_probed: AtomicBool,
     kind: OnceLock<ServerKind>,
+    on_old_view: Option<fn(&str)>,
+    has_warned: AtomicBool,
 }
 
 impl Client {
@@ -71,7 +75,15 @@ impl Client {
             ..Default::default()
         };
         let http = connect_http::Client::new(options).map_err(|error| Error::Invalid(error.to_string()))?;
-        Ok(Client { http, workers, current: 0.into(), has_probed: false.into(), kind: OnceLock::new() })
+        Ok(Client {
+            http,
+            workers,
+            current: 0.into(),
+            has_probed: false.into(),
+            kind: OnceLock::new(),
+            on_old_view: settings.on_old_view,
+            has_warned: false.into(),
+        })
     }
 
     /// Returns the URL of the worker in use, without credentials.
@@ -94,11 +106,14 @@ impl Client {
         let target = request.target()?;
         self.skip_frozen_workers();
         let mut failures = Vec::new();
-        let mut unavailable = None;
+        let (mut unavailable, mut outdated) = (None, None);
         for index in self.order() {
             let worker = &self.workers[index];
             match self.exchange(worker, request, &target) {
                 Ok(response) if response.is_unavailable() && request.is_repeatable() => unavailable = Some(response),
+                Ok(response) if response.view_age().is_some() && request.is_repeatable() => {
+                    outdated = outdated.or(Some((index, response)));
+                }
                 Ok(response) => {
                     self.current.store(index, Ordering::Relaxed);
                     return response.into_result(request.is_repeatable());
@@ -109,8 +124,23 @@ impl Client {
                 }
             }
         }
+
+        if let Some((index, response)) = outdated {
+            self.current.store(index, Ordering::Relaxed);
+            self.warn_about_old_view(&response);
+            return response.into_result(true);
+        }
+
         // A worker's own explanation is more useful than the failures to reach the others.
         unavailable.map_or(Err(Error::Unreachable(failures)), |response| response.into_result(true))
+    }
+
+    fn warn_about_old_view(&self, response: &Response) {
+        let (Some(warn), Some(age)) = (self.on_old_view, response.view_age()) else { return };
+        if !self.has_warned.swap(true, Ordering::Relaxed) {
+            let (url, seconds) = (self.url(), age.as_secs());
+            warn(&format!("{url} cannot read the latest state from Kafka, so this shows the state of {seconds} s ago"));
+        }
     }
 
     /// Finds out whether the cluster runs connect-node. This needs no request if an earlier response has shown it.

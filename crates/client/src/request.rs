@@ -156,6 +156,11 @@ impl Response {
         self.inner.headers.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
     }
 
+    /// Returns the age of the worker's view of the cluster, if the response comes from an outdated view.
+    pub fn view_age(&self) -> Option<Duration> {
+        self.header(connect_rest_model::VIEW_AGE_HEADER)?.parse().ok().map(Duration::from_millis)
+    }
+
     /// Returns the value to send in `If-Match`. Java workers do not provide one.
     pub fn etag(&self) -> Option<&str> {
         // A proxy that compresses the response marks the tag as weak, and a weak tag would never match.

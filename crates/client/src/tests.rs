@@ -64,6 +64,24 @@ fn a_read_moves_on_and_the_client_stays_with_the_worker_that_answered() {
 }
 
 #[test]
+fn an_outdated_response_is_the_last_resort_and_causes_one_warning() {
+    static WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    let (outdated, healthy) =
+        (Server::start("x\r\nView-Age-Ms: 7500", |_| Some((200, "[\"old\"]"))), Server::healthy());
+
+    for (other, expected, warnings) in [(healthy.url.clone(), vec![], 0), (closed_port(), vec!["old"], 1)] {
+        let on_old_view: Option<fn(&str)> = Some(|warning| WARNINGS.lock().unwrap().push(warning.to_owned()));
+        let urls = vec![outdated.url.clone(), other];
+        let client = Client::new(Settings { urls, on_old_view, ..Settings::default() }).unwrap();
+
+        for _ in 0..2 {
+            assert_eq!(client.get::<Vec<String>>(&["connectors"]).unwrap(), expected);
+        }
+        assert_eq!(WARNINGS.lock().unwrap().iter().filter(|warning| warning.contains("7 s ago")).count(), warnings);
+    }
+}
+
+#[test]
 fn a_write_that_may_have_happened_is_not_repeated() {
     let responses: [Responder; 3] = [
         |line| line.starts_with("GET").then_some((200, "{}")),

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use connect_client::{Client, Settings, Tls};
 
-use crate::UsageError;
+use crate::{Console, UsageError};
 
 const DEFAULT_URL: &str = "http://localhost:8083";
 const URL_VARIABLE: &str = "CONNECT_NODE_URL";
@@ -83,7 +83,8 @@ impl Connection {
             false => vec![variable(URL_VARIABLE).unwrap_or_else(|| default_url.into())],
         };
         let tls = Tls { trusted_pem: read(&self.ca_cert, "CONNECT_NODE_CA_CERT")?, identity_pem, ..Tls::default() };
-        Ok(Settings { urls, token: variable("CONNECT_NODE_TOKEN"), tls, ignores_proxy: false })
+        let on_old_view: Option<fn(&str)> = Some(|warning| Console::stdio().warn(warning));
+        Ok(Settings { urls, token: variable("CONNECT_NODE_TOKEN"), tls, ignores_proxy: false, on_old_view })
     }
 }
 

@@ -55,4 +55,6 @@ pub use tap::{
 pub use topics::{
     AlterTopicRequest, CreateTopicRequest, ProduceRequest, ProducedRecord, TopicInfo, TopicList, TopicRecords,
 };
-pub use worker::{ErrorResponse, HealthResponse, LoggerInfo, MessageResponse, ServerInfo, SetLoggerLevelRequest};
+pub use worker::{
+    ErrorResponse, HealthResponse, LoggerInfo, MessageResponse, ServerInfo, SetLoggerLevelRequest, VIEW_AGE_HEADER,
+};

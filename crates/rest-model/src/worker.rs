@@ -4,6 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::lenient;
 
+/// The response header with the age in milliseconds of the worker's view of the cluster. It is present only if the view
+/// is outdated.
+pub const VIEW_AGE_HEADER: &str = "view-age-ms";
+
 /// The response to `GET /`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -128,7 +128,8 @@ fn responses(operation: &Operation, requirement: Requirement, schemas: &mut Sche
     }
     for (status, Response { description, bodies, headers }) in &operation.responses {
         let mut response = json!({"description": description});
-        for name in headers.iter().chain((*status == 503).then_some(&"Retry-After")) {
+        let view_age = (*status == 200 && reads_view(operation)).then_some(&"View-Age-Ms");
+        for name in headers.iter().chain((*status == 503).then_some(&"Retry-After")).chain(view_age) {
             response["headers"][*name] = reference("headers", name);
         }
         if !bodies.is_empty() {
@@ -138,6 +139,12 @@ fn responses(operation: &Operation, requirement: Requirement, schemas: &mut Sche
     }
     responses.sort_keys();
     responses
+}
+
+/// Returns whether an operation responds from the worker's view of the internal topics, even if that is outdated.
+fn reads_view(operation: &Operation) -> bool {
+    let Some(path) = operation.route.strip_prefix("GET ") else { return false };
+    ["/overview", "/activity"].contains(&path) || path.starts_with("/connectors") && !path.contains("/savepoints")
 }
 
 /// An error that the router, or the service behind every endpoint, can return.
@@ -174,7 +181,12 @@ fn common_errors() -> Vec<CommonError> {
         error(413, "ContentTooLarge", &format!("The body is larger than {BODY_BYTES_MAX} bytes.")),
         error(415, "UnsupportedMediaType", "The `Content-Type` is not JSON, or the body is compressed."),
         error(500, "InternalError", "A plugin panicked or hung, or the request took too long."),
-        error(503, "Unavailable", "The worker is starting, stopping, overloaded or unable to reach Kafka."),
+        error(
+            503,
+            "Unavailable",
+            "The worker is starting, stopping, overloaded, evicted or unable to reach Kafka. This also replaces 404 \
+             while the worker's view of the cluster is outdated.",
+        ),
     ]
 }
 
@@ -242,6 +254,11 @@ fn shared_headers() -> Value {
         ("Location", "The URL of the connector."),
         ("Retry-After", "The number of seconds to wait before the next attempt."),
         ("Server", "`connect-node/` and the version."),
+        (
+            "View-Age-Ms",
+            "Present only if the worker could not read the latest state from Kafka. The response may lack the changes \
+             of this many milliseconds.",
+        ),
         ("WWW-Authenticate", "The scheme to sign in with."),
     ];
     Value::from_iter(headers.map(|(name, description)| (name, json!({"description": description, "schema": text()}))))

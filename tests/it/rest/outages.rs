@@ -38,6 +38,33 @@ async fn without_kafka_statuses_are_stale_and_other_requests_fail_quickly() {
     assert_eq!(node.get("/connectors/a/offsets").await.status, 200);
 }
 
+#[tokio::test]
+async fn outdated_view_is_marked_and_does_not_report_connectors_as_missing() {
+    let setup = Setup::memory();
+    let node = setup.start().await;
+    node.create("a", &[("connector.class", "FileStreamSink"), ("file", "/dev/null"), ("topics", "t")]).await;
+    let view_age_ms = async |path: &str| {
+        let reply = node.get(path).await;
+        (reply.status, reply.view_age_ms)
+    };
+    assert_eq!(view_age_ms("/connectors/a/config").await, (200, None));
+
+    setup.faults().set_down(true);
+    let is_marked = async || matches!(view_age_ms("/connectors/a/config").await, (200, Some(1000..)));
+    node.until("the configuration is marked as outdated", is_marked).await;
+
+    let missing = node.get("/connectors/b").await;
+    let error = missing.body.json().to_string();
+    assert!(missing.status == 503 && error.contains("Kafka at") && error.contains("another worker"), "{error}");
+    assert!(missing.view_age_ms.is_some());
+    for path in ["/cluster", "/connector-plugins"] {
+        assert_eq!(view_age_ms(path).await, (200, None), "{path}");
+    }
+
+    setup.faults().set_down(false);
+    node.until("the view is current", async || view_age_ms("/connectors/b").await == (404, None)).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statuses_from_a_silent_worker_are_stale() {
     // With different secrets the workers receive no gossip from each other, and both keep their tasks.

@@ -26,6 +26,7 @@ pub struct Reply {
     pub location: Option<String>,
     pub allow: Option<String>,
     pub etag: Option<String>,
+    pub view_age_ms: Option<u64>,
     pub body: Body,
 }
 
@@ -119,6 +120,7 @@ async fn exchange(
             location: header(header::LOCATION),
             allow: header(header::ALLOW),
             etag: header(header::ETAG),
+            view_age_ms: header(header::HeaderName::from_static("view-age-ms")).map(|age| age.parse().unwrap()),
             body: Body::Empty,
         };
         let bytes = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await?.to_bytes();
