@@ -15,7 +15,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use chitchat::transport::{Transport, TransportExt};
 use clap::Parser;
-use connect_node::gossip::{Gossip, GossipKeys, GossipSettings, GossipTiming, NodeMetadata, PeerView, SealedTransport};
+use connect_node::gossip::{Gossip, GossipKeys, GossipSettings, GossipTiming, NodeMetadata, SealedTransport};
 
 type BenchResult<T = ()> = Result<T, Box<dyn Error>>;
 
@@ -25,7 +25,7 @@ const SECRET: &str = "a secret of sixteen bytes or more";
 /// suspected worker needs two heartbeats to reappear.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum time for a new worker to appear in all views.
-const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Delay between the attacker's bursts of datagrams.
 const BURST_INTERVAL: Duration = Duration::from_millis(1);
 /// The maximum UDP payload over IPv4.
@@ -55,18 +55,12 @@ struct Options {
     /// Number of background threads that burn CPU during the run.
     #[arg(long, default_value_t = 0)]
     burners: usize,
-    /// Milliseconds between gossip rounds.
+    /// Milliseconds between gossip rounds in a small group.
     #[arg(long)]
     interval_ms: Option<u64>,
-    /// Heartbeat interval, in milliseconds, that the failure detector assumes before it has samples.
+    /// Number of rounds without a heartbeat after which a worker is suspected.
     #[arg(long)]
-    initial_ms: Option<u64>,
-    /// Threshold of the phi accrual failure detector.
-    #[arg(long)]
-    phi: Option<f64>,
-    /// Number of heartbeat intervals that the failure detector remembers.
-    #[arg(long)]
-    window: Option<usize>,
+    lost_after_rounds: Option<u32>,
 }
 
 impl Options {
@@ -74,9 +68,7 @@ impl Options {
         let default = GossipTiming::default();
         GossipTiming {
             gossip_interval: self.interval_ms.map_or(default.gossip_interval, Duration::from_millis),
-            initial_interval: self.initial_ms.map_or(default.initial_interval, Duration::from_millis),
-            phi_threshold: self.phi.unwrap_or(default.phi_threshold),
-            window_samples: self.window.unwrap_or(default.window_samples),
+            lost_after_rounds: self.lost_after_rounds.unwrap_or(default.lost_after_rounds),
         }
     }
 }
@@ -93,6 +85,7 @@ async fn main() -> BenchResult {
     for number in 0..options.nodes {
         bench.start(&options, number).await?;
     }
+    bench.wait_for_convergence().await?;
     let (cpu, start) = (cpu_seconds()?, Instant::now());
     let attacker = match options.loss {
         None => Some(Attacker::start(&bench, options.rate).await?),
@@ -131,7 +124,6 @@ fn worker_id(number: usize) -> String {
 
 impl Bench {
     async fn start(&mut self, options: &Options, number: usize) -> BenchResult {
-        let started_at = Instant::now();
         let settings = GossipSettings {
             worker_id: worker_id(number),
             group_id: GROUP.to_owned(),
@@ -146,14 +138,20 @@ impl Bench {
         let wrap_transport = |transport: SealedTransport| -> Box<dyn Transport> { transport.drop_message(loss) };
         let metadata = NodeMetadata { nonce: 1, version: "0.1.0".to_owned(), ..NodeMetadata::default() };
         self.workers.insert(number, Gossip::start_with_transport(settings, metadata, wrap_transport).await?);
+        self.workers.values().for_each(Gossip::keep_alive);
+        Ok(())
+    }
+
+    /// Waits until every worker is in all views, and returns how long that took.
+    async fn wait_for_convergence(&self) -> BenchResult<Duration> {
+        let started_at = Instant::now();
         while !self.has_converged() {
             if started_at.elapsed() > CONVERGENCE_TIMEOUT {
-                return Err(format!("{} did not appear in all views", worker_id(number)).into());
+                return Err("a worker did not appear in all views".into());
             }
             self.tick().await;
         }
-        self.join_times_ms.push(started_at.elapsed().as_millis());
-        Ok(())
+        Ok(started_at.elapsed())
     }
 
     async fn tick(&self) {
@@ -161,45 +159,33 @@ impl Bench {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 
-    fn visible_peer_count(&self, view: &PeerView, observer: usize) -> usize {
-        self.workers
-            .keys()
-            .filter(|number| **number != observer && view.peers.contains_key(&worker_id(**number)))
-            .count()
-    }
-
     fn has_converged(&self) -> bool {
-        let others = self.workers.len() - 1;
-        self.workers.iter().all(|(number, worker)| self.visible_peer_count(&worker.view().borrow(), *number) == others)
+        self.workers.values().all(|worker| worker.view().borrow().peers.len() == self.workers.len() - 1)
     }
 
     /// Counts live workers that disappear from views, and periodically kills a worker.
     async fn monitor_views(&mut self, options: &Options) -> BenchResult {
         let start = Instant::now();
         let mut last_kill = Instant::now();
-        let mut absent: BTreeMap<(usize, usize), ()> = BTreeMap::new();
+        let mut absent = BTreeSet::new();
         let mut late = BTreeSet::new();
         while start.elapsed() < Duration::from_secs(options.seconds) {
             self.tick().await;
+            let (previously_absent, previously_late) = (std::mem::take(&mut absent), std::mem::take(&mut late));
             for (observer, worker) in &self.workers {
                 let view = worker.view();
-                for other in self.workers.keys().filter(|other| *other != observer) {
-                    if !view.borrow().late.contains(&worker_id(*other)) {
-                        late.remove(&(*observer, *other));
-                    } else if late.insert((*observer, *other)) {
-                        self.late_heartbeats += 1;
-                    }
-                    let is_seen = view.borrow().peers.contains_key(&worker_id(*other));
-                    if is_seen {
-                        absent.remove(&(*observer, *other));
-                    } else if absent.insert((*observer, *other), ()).is_none() {
-                        self.false_suspicions += 1;
-                        println!(
-                            "{:.1} s: worker {observer} falsely suspects worker {other}",
-                            start.elapsed().as_secs_f64()
-                        );
-                    }
+                let view = view.borrow();
+                late.extend(view.late.iter().map(|other| (*observer, other.clone())));
+                if view.peers.len() < self.workers.len() - 1 {
+                    let is_absent =
+                        |other: &&usize| *other != observer && !view.peers.contains_key(&*worker_id(**other));
+                    absent.extend(self.workers.keys().filter(is_absent).map(|other| (*observer, *other)));
                 }
+            }
+            self.late_heartbeats += late.difference(&previously_late).count() as u64;
+            for (observer, other) in absent.difference(&previously_absent) {
+                self.false_suspicions += 1;
+                println!("{:.1} s: worker {observer} falsely suspects worker {other}", start.elapsed().as_secs_f64());
             }
             if options.kill_every > 0 && last_kill.elapsed() >= Duration::from_secs(options.kill_every) {
                 self.kill_and_restart_worker(options).await?;
@@ -216,14 +202,17 @@ impl Bench {
         let number = 1 + kills_so_far % (count - 1);
         let killed_at = Instant::now();
         drop(self.workers.remove(&number));
-        while self.workers.values().any(|worker| worker.view().borrow().peers.contains_key(&worker_id(number))) {
+        while self.workers.values().any(|worker| worker.view().borrow().peers.contains_key(&*worker_id(number))) {
             if killed_at.elapsed() > CONVERGENCE_TIMEOUT {
                 return Err("a killed worker was not detected as dead".into());
             }
             self.tick().await;
         }
         self.detection_times_ms.push(killed_at.elapsed().as_millis());
-        self.start(options, number).await
+        self.start(options, number).await?;
+        let join_time = self.wait_for_convergence().await?;
+        self.join_times_ms.push(join_time.as_millis());
+        Ok(())
     }
 
     fn report(&mut self) {

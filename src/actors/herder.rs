@@ -54,7 +54,7 @@ use crate::runtime::deps::Deps;
 use crate::runtime::lease;
 use connect_cluster::{ControlPlane, ControlPlaneSettings, Event, HARD_STOP_MARGIN_MS, Millis};
 use connect_failpoints::Failpoint;
-use connect_gossip::NODES_MAX;
+use connect_gossip::nodes_max;
 use connect_storage::ClusterState;
 use connect_storage::config_store::{ConfigStep, ConfigUpdate};
 use connect_storage::status_store::StatusUpdate;
@@ -157,7 +157,7 @@ impl Herder {
             session_ms: deps.config.session_timeout.as_millis() as u64,
             address: Some(shared.identity.listens_at.as_str()).filter(|address| !address.is_empty()).map(Into::into),
             return_delay_ms: deps.config.scheduled_rebalance_max_delay.as_millis() as u64,
-            members_max: NODES_MAX,
+            members_max: nodes_max(&worker_id),
             nonce_seed: fastrand::u64(..),
         };
         // Reset the metrics left by a previous herder.
@@ -259,15 +259,16 @@ impl Herder {
         let status_partition_count = self.topic_state.status_positions.len();
         let changes = |name: &String| wanted::changes(&before, &self.topic_state.state, name, status_partition_count);
         let changes = connectors.iter().flat_map(changes).collect();
-        let members = self.copied_members.real_members(&self.topic_state.state);
-        if members != self.copied_members.real_members(&before) {
-            self.gossip_state.reachability.retain(&members);
+        if !wanted::have_same_members(&before, &self.topic_state.state) {
+            self.topic_state.members = self.copied_members.real_members(&self.topic_state.state);
+            self.gossip_state.reachability.retain(&self.topic_state.members);
+            self.gossip_state.have_members_changed = true;
             if let Some(stores) = &self.stores {
                 // A newly joined worker may already see, and write to, more partitions than this worker reads.
                 stores.status.log().request_partition_check();
             }
         }
-        let departures = self.topic_state.state.departures().clone();
+        let (members, departures) = (self.topic_state.members.clone(), self.topic_state.state.departures().clone());
         self.step(Event::Folded { position, members, departures, changes }, context);
         let (units, mut unit_context) = self.split();
         for connector in connectors {

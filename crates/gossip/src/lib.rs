@@ -13,9 +13,12 @@
 //!   on the loopback interface (`loopback`).
 //! * It accepts seeds only at startup, but its handle can gossip with any address, which lets this crate change seeds
 //!   at runtime (`seeds`).
-//! * It suspects a peer after a multiple of the mean heartbeat interval, and that mean becomes very short in large
-//!   clusters. This crate averages only a few samples, so that a brief stall is not mistaken for a failure
-//!   ([`WINDOW_SAMPLES`]).
+//! * Its gossip interval and failure detector are fixed at startup, but both must follow the size of the group. This
+//!   crate therefore starts the rounds (`driver`) and judges the heartbeats (`view`) itself. chitchat's own rounds are
+//!   rare, and serve only to forget dead nodes.
+//! * It increases a node's heartbeat whenever it processes a message, so an empty message is passed to it in each round
+//!   (`transport`).
+//! * It panics if the digest, the list of all nodes in each message, fills a datagram ([`nodes_max`]).
 //! * An oversized value silently blocks all later updates from its node, so metadata values are size-limited
 //!   ([`VALUE_MAX_BYTES`]).
 
@@ -26,9 +29,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use chitchat::transport::Transport;
-use chitchat::{
-    ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState, ProtocolVersion, spawn_chitchat,
-};
+use chitchat::{ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, ProtocolVersion, spawn_chitchat};
 use futures_util::FutureExt;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -37,9 +38,9 @@ use tokio::time::{Instant, timeout};
 mod counters;
 mod driver;
 mod envelope;
-mod heartbeats;
 mod loopback;
 mod metadata;
+mod pace;
 mod replay;
 mod routes;
 mod seal;
@@ -54,6 +55,7 @@ mod wire;
 pub use counters::GossipCounters;
 pub use envelope::{EnvelopeKey, RequestId};
 pub use metadata::{NodeMetadata, VALUE_MAX_BYTES, ValueTooLarge};
+pub use pace::{GOSSIP_INTERVAL_MS, GossipTiming, LOST_AFTER_ROUNDS};
 pub use routes::TunnelReason;
 pub use seal::{GossipKeys, random_secret};
 pub use seeds::SEEDS_MAX;
@@ -68,33 +70,29 @@ use driver::{Driver, MetadataEntries};
 use seal::Sealer;
 use transport::TransportState;
 use tunnel::TUNNEL_QUEUE_FRAMES;
+use view::Nodes;
 use watchdog::Watchdog;
 
-/// Milliseconds between gossip rounds. In each round a worker contacts three peers.
-pub const GOSSIP_INTERVAL_MS: u64 = 100;
-/// The heartbeat interval that is assumed for a new peer, in milliseconds. It remains part of the peer's mean interval,
-/// with the weight of five observed intervals.
-pub const INITIAL_INTERVAL_MS: u64 = 200;
-/// The failure detector's threshold: a worker is suspected to be dead after this many mean intervals without a
-/// heartbeat. See bench/gossip for measurements.
-pub const PHI_THRESHOLD: f64 = 8.0;
-/// The number of observed heartbeat intervals that are averaged together with [`INITIAL_INTERVAL_MS`]. In a large or
-/// busy cluster, heartbeats arrive very often. More samples would outweigh the assumed interval, and make the mean so
-/// short that a brief stall looks like a failure.
-pub const WINDOW_SAMPLES: usize = 10;
-/// The longest heartbeat interval that is included in the mean.
-const INTERVAL_MAX: Duration = Duration::from_secs(4);
+/// The interval between chitchat's own rounds, in which it finds dead nodes.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
+/// chitchat considers a node dead after this many mean heartbeat intervals, which only starts [`DEAD_GRACE`].
+const CLEANUP_PHI_THRESHOLD: f64 = 8.0;
+/// The number of heartbeat intervals in that mean.
+const CLEANUP_SAMPLES: usize = 10;
+/// The heartbeat interval that chitchat assumes for a new node.
+const CLEANUP_INITIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a dead worker's state is kept. For the first half of this time, the worker stays in the digest (the list of
 /// known nodes in each message) and is gossiped to others.
 const DEAD_GRACE: Duration = Duration::from_secs(60);
 /// How long chitchat remembers a deleted metadata key. The value has no effect, because keys are never deleted.
 const DELETION_GRACE: Duration = Duration::from_secs(60);
-/// The maximum number of workers in a cluster.
-///
-/// Every message starts with a digest that lists all workers and must fit in a 65,507-byte datagram. 128 IDs of maximum
-/// length take 41 kB uncompressed, and the rest is reserved for workers that died in the last 30 s. With more workers,
-/// gossip could fail silently, so callers must reject further joins.
-pub const NODES_MAX: usize = 128;
+/// The maximum number of workers in a cluster, unless their IDs are very long. See [`nodes_max`].
+pub const NODES_MAX: usize = 512;
+/// The space for the digest in a datagram.
+const DIGEST_MAX_BYTES: usize = 65_000;
+/// The size of a digest entry without the worker ID: the ID's length, the generation, an IPv6 address with its port,
+/// the heartbeat and two versions.
+const DIGEST_ENTRY_BYTES: usize = 2 + 8 + 19 + 3 * 8;
 /// The maximum length of a worker ID in bytes, enough for a DNS host name, a colon and a port.
 pub const ID_MAX_BYTES: usize = 264;
 /// The cluster ID given to chitchat. It is constant because the encryption layer already separates clusters.
@@ -102,28 +100,13 @@ const CHITCHAT_CLUSTER_ID: &str = "connect-node";
 /// How long to wait for chitchat to shut down.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Gossip and failure detection timing. The defaults are the constants in this module.
-#[derive(Debug, Clone, PartialEq)]
-pub struct GossipTiming {
-    /// See [`GOSSIP_INTERVAL_MS`].
-    pub gossip_interval: Duration,
-    /// See [`INITIAL_INTERVAL_MS`].
-    pub initial_interval: Duration,
-    /// See [`PHI_THRESHOLD`].
-    pub phi_threshold: f64,
-    /// See [`WINDOW_SAMPLES`].
-    pub window_samples: usize,
-}
-
-impl Default for GossipTiming {
-    fn default() -> Self {
-        GossipTiming {
-            gossip_interval: Duration::from_millis(GOSSIP_INTERVAL_MS),
-            initial_interval: Duration::from_millis(INITIAL_INTERVAL_MS),
-            phi_threshold: PHI_THRESHOLD,
-            window_samples: WINDOW_SAMPLES,
-        }
-    }
+/// Returns the maximum number of workers in a cluster whose IDs are as long as this one. Callers must reject further
+/// joins.
+///
+/// Every message starts with a digest that lists all workers and must fit in a datagram. With this many workers, it
+/// fits even uncompressed. Compression leaves room for the workers that died recently, which are still listed.
+pub fn nodes_max(worker_id: &str) -> usize {
+    NODES_MAX.min(DIGEST_MAX_BYTES / (worker_id.len() + DIGEST_ENTRY_BYTES))
 }
 
 /// The configuration of a gossip node.
@@ -190,7 +173,12 @@ impl Gossip {
         let (transport, listen, receive_task) =
             SealedTransport::bind(settings.listen, shared.clone(), from_tunnel).await?;
         let address = resolve_advertised(&settings.advertised, listen).await?;
-        let initial_entries = entries.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
+        let heartbeat = transport.heartbeat();
+        // Peers receive the keys in this order, so none of them sees the metadata without the first.
+        let initial_entries = std::iter::once((metadata::PACED, metadata::YES))
+            .chain(entries.iter().map(|(name, value)| (*name, value.as_str())))
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect();
         let mut tasks = JoinSet::new();
         tasks.spawn(receive_task.boxed());
         let handle =
@@ -200,12 +188,19 @@ impl Gossip {
         let (published, published_rx) = watch::channel(entries);
         let (view_tx, view) = watch::channel(PeerView::default());
         let (seeds, seeds_rx) = watch::channel(limit_seeds(settings.seeds));
-        let live = handle.with_chitchat(|node| node.live_nodes_watcher()).await;
-        let counters = shared.counters.clone();
-        tasks.spawn(
-            Driver::new(handle.clone(), settings.worker_id, published_rx, live, view_tx, counters).run().boxed(),
-        );
-        tasks.spawn(seeds::run(handle.clone(), address, seeds_rx).boxed());
+        let (live_addresses, live_addresses_rx) = watch::channel(BTreeSet::new());
+        let driver = Driver {
+            handle: handle.clone(),
+            heartbeat,
+            nodes: Nodes::new(settings.timing.lost_after_rounds),
+            timing: settings.timing,
+            published: published_rx,
+            view: view_tx,
+            live_addresses,
+            counters: shared.counters.clone(),
+        };
+        tasks.spawn(driver.run().boxed());
+        tasks.spawn(seeds::run(handle.clone(), address, seeds_rx, live_addresses_rx).boxed());
         let tunnel = Some(Tunnel { outbound, inbound });
         Ok(Gossip { handle, address, shared, published, seeds, view, tunnel, tasks })
     }
@@ -242,8 +237,8 @@ impl Gossip {
         self.view.clone()
     }
 
-    /// Replaces the seeds, which are `host:port` addresses. At most [`SEEDS_MAX`] are used. Seeds that are not live
-    /// peers are contacted immediately and then periodically. The list may include this worker's own address.
+    /// Replaces the seeds, which are `host:port` addresses. At most [`SEEDS_MAX`] are used. Some seeds that are not
+    /// live peers are contacted immediately, and others periodically. The list may include this worker's own address.
     pub fn set_seeds(&self, seeds: Vec<String>) {
         let seeds = limit_seeds(seeds);
         self.seeds.send_if_modified(|current| {
@@ -320,25 +315,23 @@ async fn resolve_advertised(advertised: &str, listen: SocketAddr) -> anyhow::Res
 }
 
 fn chitchat_config(settings: &GossipSettings, listen: SocketAddr, address: SocketAddr) -> ChitchatConfig {
-    let timing = &settings.timing;
-    let is_staying = |state: &NodeState| state.get(metadata::LEAVING) != Some(metadata::YES);
     ChitchatConfig {
         chitchat_id: ChitchatId::new(settings.worker_id.as_str(), settings.generation, address),
         cluster_id: CHITCHAT_CLUSTER_ID.to_owned(),
-        gossip_interval: timing.gossip_interval,
+        gossip_interval: CLEANUP_INTERVAL,
         listen_addr: listen,
         // The `seeds` task contacts the seeds instead, because they can change at runtime.
         seed_nodes: Vec::new(),
         failure_detector_config: FailureDetectorConfig::new(
-            timing.phi_threshold,
-            timing.window_samples,
-            INTERVAL_MAX,
-            timing.initial_interval,
+            CLEANUP_PHI_THRESHOLD,
+            CLEANUP_SAMPLES,
+            CLEANUP_INTERVAL,
+            CLEANUP_INITIAL_INTERVAL,
             DEAD_GRACE,
         ),
         marked_for_deletion_grace_period: DELETION_GRACE,
         catchup_callback: None,
-        extra_liveness_predicate: Some(Box::new(is_staying)),
+        extra_liveness_predicate: None,
         protocol_version: ProtocolVersion::V1,
     }
 }

@@ -123,7 +123,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the only message that can be constructed outside chitchat.
+    /// Returns a message without content.
     fn envelope() -> ChitchatEnvelope {
         ChitchatEnvelope { version: ProtocolVersion::V1, message: ChitchatMessage::BadCluster }
     }

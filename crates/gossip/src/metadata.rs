@@ -47,6 +47,9 @@ pub struct ValueTooLarge {
 
 /// The metadata key that a worker sets to [`YES`] before it exits, so that peers remove it from their views.
 pub(super) const LEAVING: &str = "leaving";
+/// The key with which a worker shows that it expects rounds to be less frequent in a large group. Earlier releases lack
+/// it.
+pub(super) const PACED: &str = "paced";
 pub(super) const YES: &str = "1";
 const NO: &str = "0";
 const NONCE: &str = "nonce";

@@ -11,11 +11,13 @@ use tokio::net::lookup_host;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
+use super::pace::SMALL_GROUP_MAX;
+
 /// The maximum number of seeds. Additional seeds are ignored. The limit is twice [`NODES_MAX`](super::NODES_MAX), to
 /// cover all members plus as many configured seeds.
-pub const SEEDS_MAX: usize = 256;
-/// Interval between attempts to contact seeds that are not live. When the list changes, its seeds are contacted
-/// immediately.
+pub const SEEDS_MAX: usize = 2 * super::NODES_MAX;
+/// Interval between attempts to contact seeds that are not live. When the list changes, up to
+/// [`SMALL_GROUP_MAX`] of them are contacted immediately.
 const SEED_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of randomly chosen seeds contacted in each periodic attempt.
 const SEED_FANOUT: usize = 3;
@@ -27,7 +29,12 @@ const CONCURRENT_LOOKUPS_MAX: usize = 16;
 pub const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Contacts seeds until the sender of the seed list is dropped.
-pub async fn run(handle: Arc<ChitchatHandle>, own_address: SocketAddr, mut seeds: watch::Receiver<Vec<String>>) {
+pub async fn run(
+    handle: Arc<ChitchatHandle>,
+    own_address: SocketAddr,
+    mut seeds: watch::Receiver<Vec<String>>,
+    live: watch::Receiver<BTreeSet<SocketAddr>>,
+) {
     let mut tick = interval(SEED_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut dns_cache = DnsCache::default();
@@ -42,15 +49,10 @@ pub async fn run(handle: Arc<ChitchatHandle>, own_address: SocketAddr, mut seeds
         };
         let seed_list = seeds.borrow_and_update().clone();
         dns_cache.refresh(&seed_list, Instant::now()).await;
-        let live = |node: &mut chitchat::Chitchat| node.live_nodes().map(|id| id.gossip_advertise_addr).collect();
-        let live: BTreeSet<SocketAddr> = handle.with_chitchat(live).await;
-        let targets =
-            dns_cache.addresses(&seed_list).filter(|address| *address != own_address && !live.contains(address));
-        let mut targets: Vec<SocketAddr> = targets.collect::<BTreeSet<_>>().into_iter().collect();
-        if !seeds_changed {
-            targets = fastrand::choose_multiple(targets, SEED_FANOUT);
-        }
-        for address in targets {
+        let is_missing = |address: &SocketAddr| *address != own_address && !live.borrow().contains(address);
+        let missing: BTreeSet<SocketAddr> = dns_cache.addresses(&seed_list).filter(is_missing).collect();
+        let fanout = if seeds_changed { SMALL_GROUP_MAX } else { SEED_FANOUT };
+        for address in fastrand::choose_multiple(missing, fanout) {
             if handle.gossip(address).is_err() {
                 // chitchat has stopped. The driver task logs the cause.
                 return;
@@ -67,7 +69,8 @@ struct DnsCache {
 
 impl DnsCache {
     async fn refresh(&mut self, seed_list: &[String], now: Instant) {
-        self.entries.retain(|name, _| seed_list.contains(name));
+        let names: BTreeSet<&String> = seed_list.iter().collect();
+        self.entries.retain(|name, _| names.contains(name));
         let is_expired = |name: &str| {
             self.entries.get(name).is_none_or(|(resolved_at, _)| now.duration_since(*resolved_at) >= DNS_CACHE_TTL)
         };

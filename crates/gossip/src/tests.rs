@@ -58,7 +58,7 @@ async fn wait_for_view(nodes: &[&Gossip], observer: &Gossip, condition: impl Fn(
 }
 
 fn ids(view: &PeerView) -> Vec<&str> {
-    view.peers.keys().map(String::as_str).collect()
+    view.peers.keys().map(|id| &**id).collect()
 }
 
 /// Waits until a counter reaches `at_least`. Meanwhile, calls `keep_alive` on `nodes`.
@@ -84,10 +84,10 @@ async fn three_nodes_exchange_metadata() {
     let all = [&a, &b, &c];
     wait_for_view(&all, &a, |view| ids(view) == ["b", "c"]).await;
     wait_for_view(&all, &b, |view| ids(view) == ["a", "c"]).await;
-    wait_for_view(&all, &c, |view| ids(view) == ["a", "b"] && view.peers["b"] == metadata(2)).await;
+    wait_for_view(&all, &c, |view| ids(view) == ["a", "b"] && *view.peers["b"] == metadata(2)).await;
     let changed = NodeMetadata { leased: true, incarnation: Some(7), load: 4, config_end: 99, ..metadata(2) };
     b.publish(&changed).unwrap();
-    wait_for_view(&all, &c, |view| view.peers["b"] == changed).await;
+    wait_for_view(&all, &c, |view| *view.peers["b"] == changed).await;
     assert_eq!(a.counters().dropped(), 0, "{:?}", a.counters().all());
     for node in [a, b, c] {
         node.stop().await;
@@ -227,7 +227,7 @@ async fn dead_node_is_removed_from_view() {
 #[tokio::test]
 async fn node_is_late_before_it_is_dead() {
     // With this threshold, no peer is ever considered dead.
-    let timing = GossipTiming { phi_threshold: 1e9, ..GossipTiming::default() };
+    let timing = GossipTiming { lost_after_rounds: u32::MAX, ..GossipTiming::default() };
     let a = Gossip::start(GossipSettings { timing, ..settings("a", &[]) }, metadata(1)).await.unwrap();
     let b = start("b", 2, &[&a]).await;
     wait_for_view(&[&a, &b], &a, |view| ids(view) == ["b"] && view.late.is_empty()).await;
@@ -243,7 +243,7 @@ async fn oversized_value_is_rejected_and_later_updates_arrive() {
     assert_eq!(b.publish(&large), Err(ValueTooLarge { key: "rest_url", bytes: VALUE_MAX_BYTES + 1 }));
     let later = NodeMetadata { load: 5, rest_url: "x".repeat(VALUE_MAX_BYTES), ..metadata(2) };
     b.publish(&later).unwrap();
-    wait_for_view(&[&a, &b], &a, |view| view.peers.get("b") == Some(&later)).await;
+    wait_for_view(&[&a, &b], &a, |view| view.peers.get("b").is_some_and(|metadata| **metadata == later)).await;
     assert!(Gossip::start(settings("c", &[]), large).await.is_err());
 }
 
@@ -359,11 +359,49 @@ async fn start_errors_name_the_cause() {
     assert!(start_error(settings(&"x".repeat(ID_MAX_BYTES + 1), &[])).await.contains("worker id"));
 }
 
+#[tokio::test]
+#[ignore = "slow: runs in .ci/full"]
+async fn large_group_sends_fewer_datagrams_and_uses_no_tunnel() {
+    const WORKERS: usize = 24;
+    let mut nodes = vec![start("0", 0, &[]).await];
+    for number in 1..WORKERS {
+        let node = start(&number.to_string(), 1, &[&nodes[0]]).await;
+        nodes.push(node);
+    }
+
+    let all: Vec<&Gossip> = nodes.iter().collect();
+    for node in &all {
+        wait_for_view(&all, node, |view| view.peers.len() == WORKERS - 1).await;
+    }
+
+    let addresses = all.iter().map(|node| node.address()).collect();
+    all.iter().for_each(|node| node.set_tunnel_peers(&addresses));
+    let total = |counter: fn(&GossipCounters) -> &AtomicU64| -> u64 {
+        all.iter().map(|node| get(counter(&node.counters()))).sum()
+    };
+
+    // An exchange consists of three datagrams.
+    let per_round = (WORKERS * pace::ROUND_FANOUT * 3) as u64;
+    let (started_at, sent_before) = (Instant::now(), total(|counters| &counters.sent));
+    wait_for_counter(&all, || total(|counters| &counters.sent), sent_before + 6 * per_round).await;
+
+    let round_interval = settings("", &[]).timing.round_interval(WORKERS);
+    assert!(started_at.elapsed() > round_interval * 4, "six rounds took {:?}", started_at.elapsed());
+
+    let tunnelled = total(|counters| &counters.sent_over_tcp);
+    assert!(tunnelled < per_round / 4, "{tunnelled} frames were tunnelled");
+}
+
 #[test]
-fn largest_digest_fits_in_datagram_with_margin() {
+fn largest_digest_fits_in_datagram_uncompressed() {
     use chitchat::Serializable;
-    let longest = ChitchatId::new("x".repeat(ID_MAX_BYTES), 1, "[::1]:1".parse().unwrap());
-    // Each node's ID is followed by its heartbeat and two versions, of eight bytes each.
-    let digest = NODES_MAX * (longest.serialized_len() + 3 * 8);
-    assert!(digest < wire::MESSAGE_MAX_BYTES * 2 / 3, "{digest}");
+    for (id_bytes, expected_max) in [(14, NODES_MAX), (73, NODES_MAX), (ID_MAX_BYTES, 205)] {
+        let worker_id = "x".repeat(id_bytes);
+        assert_eq!(nodes_max(&worker_id), expected_max);
+
+        // Each node's ID is followed by its heartbeat and two versions, of eight bytes each.
+        let id = ChitchatId::new(worker_id, 1, "[::1]:1".parse().unwrap());
+        let digest = expected_max * (id.serialized_len() + 3 * 8);
+        assert!(digest <= DIGEST_MAX_BYTES, "{digest}");
+    }
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use async_trait::async_trait;
-use chitchat::ChitchatEnvelope;
 use chitchat::transport::{RecvOutcome, SendOutcome, Socket, Transport};
+use chitchat::{ChitchatEnvelope, ChitchatMessage, ProtocolVersion};
 use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Type};
 use tokio::net::UdpSocket;
@@ -31,6 +31,8 @@ const QUEUE_MESSAGES: usize = 64;
 const RECEIVE_RETRY: Duration = Duration::from_millis(100);
 /// The maximum number of distinct senders logged for each kind of rejected traffic. Each is logged once.
 const LOGGED_SENDERS_MAX: usize = 16;
+/// A compressed digest of this size is logged, because gossip fails once the digest fills a datagram.
+const DIGEST_WARNING_BYTES: usize = 56_000;
 
 /// State shared by the sending and receiving sides of the transport.
 #[derive(Debug)]
@@ -54,11 +56,31 @@ impl TransportState {
     }
 }
 
+/// Increases this node's heartbeat, even if no message arrives from a peer.
+pub(super) struct Heartbeat {
+    address: SocketAddr,
+    /// Weak, so that chitchat still notices when the receive task stops.
+    to_chitchat: mpsc::WeakSender<RecvOutcome>,
+}
+
+impl Heartbeat {
+    /// Passes chitchat a message that has no other effect. If the queue is full, the queued messages do the same.
+    pub(super) fn increase(&self) {
+        let Some(to_chitchat) = self.to_chitchat.upgrade() else { return };
+        let message = ChitchatMessage::Ack { delta: Default::default() };
+        let envelope = ChitchatEnvelope { version: ProtocolVersion::V1, message };
+
+        _ = to_chitchat.try_send(RecvOutcome { from_addr: self.address, envelope, num_bytes_received: 0 });
+    }
+}
+
 /// The transport that [`Gossip`](super::Gossip) uses. Exposed only so that tests and benchmarks can wrap it to inject
 /// packet loss.
 pub struct SealedTransport {
     /// The socket, until the first call to `open` takes it.
     socket: Mutex<Option<SealedSocket>>,
+    address: SocketAddr,
+    to_chitchat: mpsc::WeakSender<RecvOutcome>,
 }
 
 impl SealedTransport {
@@ -83,8 +105,14 @@ impl SealedTransport {
             from_tunnel,
             to_chitchat,
         };
-        let socket = SealedSocket { udp, address, encoder: LoopbackCodec::default(), shared, received };
-        Ok((SealedTransport { socket: Mutex::new(Some(socket)) }, address, receiver.run()))
+        let encoder = LoopbackCodec::default();
+        let socket = SealedSocket { udp, address, encoder, shared, received, has_warned_of_size: false };
+        let to_chitchat = receiver.to_chitchat.downgrade();
+        Ok((SealedTransport { socket: Mutex::new(Some(socket)), address, to_chitchat }, address, receiver.run()))
+    }
+
+    pub(super) fn heartbeat(&self) -> Heartbeat {
+        Heartbeat { address: self.address, to_chitchat: self.to_chitchat.clone() }
     }
 }
 
@@ -115,6 +143,7 @@ struct SealedSocket {
     encoder: LoopbackCodec,
     shared: Arc<TransportState>,
     received: mpsc::Receiver<RecvOutcome>,
+    has_warned_of_size: bool,
 }
 
 #[async_trait]
@@ -131,6 +160,10 @@ impl Socket for SealedSocket {
             increment(&counters.silenced);
             return Ok(SendOutcome { num_bytes_sent: 0 });
         }
+        let is_digest = matches!(envelope.message, ChitchatMessage::Syn { .. });
+        if is_digest || matches!(envelope.message, ChitchatMessage::SynAck { .. }) {
+            self.shared.routes.lock().expect_reply(to, Instant::now());
+        }
         let message = self
             .encoder
             .encode(envelope)
@@ -141,6 +174,13 @@ impl Socket for SealedSocket {
             increment(&counters.unencodable);
             return Ok(SendOutcome { num_bytes_sent: 0 });
         };
+        if is_digest && message.len() > DIGEST_WARNING_BYTES && !std::mem::replace(&mut self.has_warned_of_size, true) {
+            tracing::error!(
+                bytes = message.len(),
+                "the list of workers almost fills a gossip datagram, and gossip stops if it grows further; use fewer \
+                 workers or shorter advertised host names"
+            );
+        }
         let mut num_bytes_sent = 0;
         for frame in frames {
             match self.udp.send_to(&frame, map_destination(to, self.address)).await {
@@ -206,7 +246,7 @@ impl ReceiveTask {
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
         increment(&self.shared.counters.received);
         let session = self.handle(datagram, from).await;
-        self.shared.routes.lock().on_datagram(from, session, Instant::now());
+        self.shared.routes.lock().on_datagram(from, session);
     }
 
     async fn on_tunnelled(&mut self, TunnelFrame { peer, reason, bytes }: TunnelFrame) {

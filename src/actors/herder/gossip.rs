@@ -1,6 +1,8 @@
 //! Implements the herder's side of gossip: it publishes this worker's metadata several times a second, and turns the
 //! metadata of other workers into events for the control plane, which decides where connectors and tasks run.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -39,16 +41,24 @@ impl Herder {
 
     fn publish_gossip(&mut self, context: &mut Context<Self>) {
         let Some(secret) = self.gossip_secret() else { return self.write_session_key(context) };
-        let (seeds, peer_urls) = (self.seeds(), self.peer_urls());
         let metadata = self.gossip_metadata();
         let Some(actor) = &self.gossip_state.actor else {
-            (self.gossip_state.secret, self.gossip_state.seeds) = (secret, seeds);
-            self.gossip_state.peer_urls = peer_urls;
+            (self.gossip_state.secret, self.gossip_state.seeds) = (secret, self.seeds());
+            self.gossip_state.peer_urls = self.peer_urls();
             return self.start_gossip(metadata, context);
         };
         // Drop the update if the mailbox is full. That only happens if the cluster actor hangs, and this worker should
         // then appear silent to the others.
         _ = actor.try_send(PublishMetadata(metadata));
+        if self.gossip_state.secret != secret {
+            actor.do_send(UpdateKeys(GossipKeys::from_secret(&secret, &self.cluster_name())));
+            self.gossip_state.secret = secret;
+        }
+        if !std::mem::take(&mut self.gossip_state.have_members_changed) {
+            return;
+        }
+
+        let (seeds, peer_urls) = (self.seeds(), self.peer_urls());
         if self.gossip_state.seeds != seeds {
             actor.do_send(UpdateSeeds(seeds.clone()));
             self.gossip_state.seeds = seeds;
@@ -56,10 +66,6 @@ impl Herder {
         if self.gossip_state.peer_urls != peer_urls {
             actor.do_send(UpdatePeerUrls(peer_urls.clone()));
             self.gossip_state.peer_urls = peer_urls;
-        }
-        if self.gossip_state.secret != secret {
-            actor.do_send(UpdateKeys(GossipKeys::from_secret(&secret, &self.cluster_name())));
-            self.gossip_state.secret = secret;
         }
     }
 
@@ -188,18 +194,24 @@ impl Herder {
 impl Handler<GossipViewChanged> for Herder {
     type Result = ();
     fn handle(&mut self, GossipViewChanged(PeerView { peers, late }): GossipViewChanged, context: &mut Context<Self>) {
-        let peer = |(id, metadata): (String, NodeMetadata)| {
-            let NodeMetadata { incarnation, leased, config_end: config, status_ends: status, .. } = metadata;
-            Some(Peer { incarnation: Incarnation(incarnation?), late: late.contains(&id), leased, config, status })
+        let peer = |(id, metadata): (&Arc<str>, &Arc<NodeMetadata>)| {
+            Some(Peer {
+                incarnation: Incarnation(metadata.incarnation?),
+                late: late.contains(id),
+                leased: metadata.leased,
+                config: metadata.config_end,
+                status: metadata.status_ends.clone(),
+            })
         };
-        let live_peers: Vec<Peer> = peers.into_iter().filter_map(peer).collect();
+        let live_peers: Vec<Peer> = peers.iter().filter_map(peer).collect();
         if *live_peers == *self.gossip_state.live_peers {
             return;
         }
+        let incarnations = |peers: &[Peer]| peers.iter().map(|peer| peer.incarnation).collect::<BTreeSet<_>>();
+        let (live_before, live_now) = (incarnations(&self.gossip_state.live_peers), incarnations(&live_peers));
         for (id, member) in self.topic_state.state.members() {
             let member_incarnation = member.incarnation();
-            let is_in = |peers: &[Peer]| peers.iter().any(|peer| peer.incarnation == member_incarnation);
-            if is_in(&self.gossip_state.live_peers) && !is_in(&live_peers) {
+            if live_before.contains(&member_incarnation) && !live_now.contains(&member_incarnation) {
                 tracing::info!(worker = id, incarnation = %member_incarnation, "lost gossip contact with a worker");
             }
         }

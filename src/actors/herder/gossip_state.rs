@@ -18,6 +18,8 @@ pub(super) struct GossipState {
     pub(super) secret: String,
     pub(super) seeds: Vec<String>,
     pub(super) peer_urls: PeerUrls,
+    /// Whether `seeds` and `peer_urls` must be rebuilt.
+    pub(super) have_members_changed: bool,
     /// A hash of the installed plugins.
     pub(super) plugins_hash: u64,
     /// The live workers last reported to the control plane.

@@ -56,6 +56,11 @@ pub(super) fn members(state: &ClusterState, includes_record_at: impl Fn(i64) -> 
     state.members().filter(|(_, entry)| includes_record_at(entry.offset)).map(member).collect()
 }
 
+/// Returns whether both states have the same member records. This is cheap, because states share unchanged entries.
+pub(super) fn have_same_members(before: &ClusterState, after: &ClusterState) -> bool {
+    before.members().map(|(_, entry)| entry).eq(after.members().map(|(_, entry)| entry))
+}
+
 /// Returns the status topic partition that holds a unit's record.
 pub(super) fn status_partition(unit: &UnitId, status_partitions: usize) -> i32 {
     partition_for_key(&unit.key(), status_partitions as i32)
