@@ -222,11 +222,19 @@ impl TopicAdmin for KafkaAdmin {
     }
 
     async fn find_topics(&self, names: &[String]) -> Result<BTreeMap<String, FoundTopic>> {
-        self.client.get()?.describe_topics(names, REQUEST_TIMEOUT).await
+        let client = self.client.clone();
+        let send =
+            move |names: Vec<String>| async move { client.get()?.describe_topics(&names, REQUEST_TIMEOUT).await };
+        let found = self.client.described_topics.look_up(names, send).await?;
+
+        Ok(names.iter().filter_map(|name| Some((name.clone(), *found.get(name)?))).collect())
     }
 
     async fn list_topics(&self) -> Result<BTreeMap<String, i32>> {
-        self.client.blocking(|client| client.list_topics_blocking(REQUEST_TIMEOUT)).await
+        let client = self.client.clone();
+        let send = move |_| async move { client.blocking(|client| client.list_topics_blocking(REQUEST_TIMEOUT)).await };
+
+        self.client.listed_topics.look_up(&[], send).await.map(Arc::unwrap_or_clone)
     }
 
     async fn create_topic(&self, topic: &NewTopic) -> Result<()> {

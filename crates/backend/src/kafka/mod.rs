@@ -53,6 +53,7 @@ mod producers;
 mod reader;
 mod shared;
 mod shared_fetch;
+mod topic_lookups;
 mod transactional;
 mod writer;
 
@@ -74,11 +75,12 @@ use self::pool::ConsumerPool;
 use self::producers::Producers;
 use self::reader::KafkaReader;
 use self::shared::SharedReader;
+use self::topic_lookups::TopicLookups;
 use self::transactional::KafkaTransactionalWriter;
 use self::writer::KafkaWriter;
 use super::{
-    Backend, BackendError, ClientSettings, CommittedOffsets, Isolation, RecordReader, RecordWriter, Result, TopicAdmin,
-    TransactionalWriter,
+    Backend, BackendError, ClientSettings, CommittedOffsets, FoundTopic, Isolation, RecordReader, RecordWriter, Result,
+    TopicAdmin, TransactionalWriter,
 };
 
 /// The internal topic in which brokers store transaction state.
@@ -108,6 +110,8 @@ struct AdminClient {
     /// Whether the client is closed when its last handle is dropped rather than at process exit. It is then closed in
     /// the background, so that the caller is not blocked.
     is_temporary: bool,
+    described_topics: TopicLookups<FoundTopic>,
+    listed_topics: TopicLookups<i32>,
 }
 
 impl AdminClient {
@@ -125,7 +129,8 @@ impl AdminClient {
 
     fn create(settings: &ClientSettings, isolation: Isolation, is_temporary: bool) -> Arc<AdminClient> {
         let settings = client_config::admin(settings, isolation);
-        Arc::new(AdminClient { settings, client: Mutex::default(), is_temporary })
+        let (described_topics, listed_topics) = (TopicLookups::new(), TopicLookups::new());
+        Arc::new(AdminClient { settings, client: Mutex::default(), is_temporary, described_topics, listed_topics })
     }
 
     fn bootstrap_servers(&self) -> &str {

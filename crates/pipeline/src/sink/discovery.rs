@@ -1,7 +1,7 @@
 //! Periodically looks up the topics that a sink task should read, and their partitions. Reading continues while a
 //! lookup (a "discovery") is in progress.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -65,7 +65,8 @@ impl TopicDiscovery {
                 backoff.on_response();
                 let complete = self.selection.is_complete(&discovered);
                 self.discovered = Some(discovered);
-                if complete { self.refresh_interval } else { self.refresh_interval.min(MISSING_TOPIC_INTERVAL) }
+                let longest_wait = if complete { Duration::MAX } else { MISSING_TOPIC_INTERVAL };
+                until_shared_tick(Instant::now(), self.refresh_interval.min(longest_wait))
             }
             Err(BackendError::Retriable(reason) | BackendError::UnknownPartition(reason)) => {
                 tracing::warn!(reason, "topic discovery failed; retrying");
@@ -96,6 +97,15 @@ impl TopicDiscovery {
     }
 }
 
+/// Returns the time until the next multiple of `interval`. All tasks of a worker count from the same origin, so their
+/// discoveries coincide and the backend can combine them into one request.
+fn until_shared_tick(now: Instant, interval: Duration) -> Duration {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let past_tick = now.saturating_duration_since(*ORIGIN).as_nanos().checked_rem(interval.as_nanos()).unwrap_or(0);
+
+    interval - Duration::from_nanos(past_tick as u64)
+}
+
 async fn discover_topics(
     admin: Arc<dyn TopicAdmin>,
     selection: Arc<PartitionSelector>,
@@ -114,6 +124,17 @@ mod tests {
     use crate::task_partitions::TopicSubscription;
     use connect_backend::{NewTopic, memory};
 
+    #[test]
+    fn discoveries_of_all_tasks_coincide() {
+        let interval = Duration::from_secs(30);
+        let tick = Instant::now() + interval;
+        let tick = tick + until_shared_tick(tick, interval);
+
+        for finished_at in (0..30).map(|seconds| tick + Duration::from_secs(seconds)) {
+            assert_eq!(finished_at + until_shared_tick(finished_at, interval), tick + interval);
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn missing_topic_shortens_the_discovery_interval() {
         let backend = memory::open("sink-topic-search");
@@ -125,7 +146,7 @@ mod tests {
             assert_eq!((discovery.poll_topics(), discovery.next_due()), (None, None), "a discovery is in flight");
             let response = discovery.wait_for_response().await;
             discovery.handle_response(response, &mut backoff).unwrap();
-            assert_eq!(discovery.next_due(), Some(Instant::now() + wait));
+            assert_eq!(discovery.next_due(), Some(Instant::now() + until_shared_tick(Instant::now(), wait)));
             assert_eq!(discovery.poll_topics().map(|topics| topics.len()), Some(topic_count));
             assert_eq!(discovery.poll_topics(), None, "the result is returned once, and the next discovery is not due");
             let topic = NewTopic { name: "t".into(), partitions: 1, replication_factor: 1, config: Default::default() };
