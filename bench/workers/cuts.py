@@ -7,11 +7,13 @@ from report import Window, anew_in_place, tasks_of, verdict
 from relay import Rule
 
 CUT_SECONDS = 15
+# A worker that still reaches its peers is evicted only after its extended lease and the session timeout.
+KAFKA_CUT_SECONDS = 60
 VICTIM = 1
 
 
-def cut(options, group, cuts):
-    """Each of these cuts for 15 s, then healed: who was evicted, what moved, and what that did to the records."""
+def cut(options, group, cuts, seconds=CUT_SECONDS):
+    """Each of these cuts for so long, then healed: who was evicted, what moved, and what that did to the records."""
     begin(options, group)
     windows, figures, since = [], {}, time.monotonic()
     for _ in range(options.rounds):
@@ -20,7 +22,7 @@ def cut(options, group, cuts):
             time.sleep(CALM_SECONDS)
             start = time.monotonic()
             make(group)
-            time.sleep(CUT_SECONDS)
+            time.sleep(seconds)
             cut_places = group.places(0)
             heal(group)
             for worker in group.workers:
@@ -93,7 +95,7 @@ def cut_gossip(options, group):
 
 def cut_kafka(options, group):
     """One worker does not reach Kafka, but the others."""
-    return cut(options, group, {"one without Kafka": from_kafka})
+    return cut(options, group, {"one without Kafka": from_kafka}, KAFKA_CUT_SECONDS)
 
 
 def cut_both(options, group):

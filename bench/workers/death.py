@@ -17,6 +17,8 @@ CALM_SECONDS = 4
 # What runs anew writes within this time.
 AFTER_SECONDS = 1
 FREEZES = [5, 15, 60]
+# The default of session.timeout.ms.
+SESSION_SECONDS = 10
 YOUNG_SECONDS = 3
 KILL_EVERY_SECONDS = 10
 POSTS, CLIENTS = 500, 20
@@ -162,12 +164,17 @@ def suspend(options, group):
             def act(worker=worker, seconds=seconds):
                 group.freeze(worker)
                 start = time.monotonic()
-                group.await_running()
+                if seconds > SESSION_SECONDS:
+                    group.await_running()
                 time.sleep(max(0.0, seconds - (time.monotonic() - start)))
+                # Its units stay with it, and run only when it goes on.
+                if seconds <= SESSION_SECONDS:
+                    group.thaw(worker)
 
             windows.append(during(group, act)[2])
             start = time.monotonic()
-            group.thaw(worker)
+            if seconds > SESSION_SECONDS:
+                group.thaw(worker)
             group.await_healthy(group.workers[worker])
             ready_again(group, worker)
             back.append(time.monotonic() - start)
