@@ -760,15 +760,20 @@ impl ControlPlane {
             || (self.rules.remove_orphans()
                 && state.record != OwnershipRecord::Empty
                 && self.sets.wait_elapsed(state.parent_connector.as_ref(), caught_up_at, self.fence_wait_ms));
-        let is_assigned = is_assigned_here(name, state, pass);
+
+        // The check below scans the members, and most units of a large group belong to other workers.
+        if !is_assigned_here(name, state, pass) {
+            return;
+        }
+
         let is_free = state.is_claimable(
             pass.own_incarnation,
             |incarnation| self.membership.is_member(incarnation),
             self.rules.wait_release(),
         );
-        if is_assigned && needs_claim && is_free && !self.has_folded_as_far_as_writer(state) {
+        if needs_claim && is_free && !self.has_folded_as_far_as_writer(state) {
             self.units.wait_for_fold(name);
-        } else if is_assigned && needs_claim && is_free && now >= state.claim_at {
+        } else if needs_claim && is_free && now >= state.claim_at {
             if self.is_claim_paced() {
                 return self.units.pace(name);
             }
