@@ -21,6 +21,8 @@ mod fold;
 mod gossip;
 mod hidden_takeover;
 mod history;
+#[cfg(test)]
+mod large;
 mod leader_faults;
 mod lifecycle;
 mod log;
