@@ -436,11 +436,14 @@ impl TopicLog {
         transactions: &Transactions,
         timeout: Duration,
     ) -> Result<Option<i64>, BackendError> {
-        let partitions = &self.partitions[..];
-        let stable = self.end_fetcher.lock().await.reader.end_offsets(partitions, timeout).await?;
-        // The next holder of the id must read up to these offsets before it writes.
-        self.shared.register_awaited_ends(stable.iter().copied().enumerate());
-        let high = transactions.high_watermark_reader.lock().await.end_offsets(partitions, timeout).await?;
+        // The reader also aims for these offsets, which the next holder of the id must reach before it writes.
+        let stable = match self.end_offsets(timeout).await {
+            Ok(ends) => ends.offsets,
+            Err(LogError::Backend { error, .. }) => return Err(error),
+            Err(error) => return Err(BackendError::Retriable(error.to_string())),
+        };
+
+        let high = transactions.high_watermark_reader.lock().await.end_offsets(&self.partitions, timeout).await?;
         Ok(stable.iter().zip(&high).find(|(stable, high)| stable < high).map(|(stable, _)| *stable))
     }
 
