@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use connect_backend::{BackendError, NewTopic, TopicAdmin, TopicDescription};
+use connect_backend::{BackendError, NewTopic, SettingSource, TopicAdmin, TopicDescription};
 
 /// The name of the cleanup policy setting. All three topics must be compacted, so that the last record of each key is
 /// kept indefinitely.
@@ -20,6 +20,12 @@ const MIN_COMPACTION_LAG: &str = "min.compaction.lag.ms";
 /// which normally holds these records, but a small `segment.ms` or `segment.bytes` can roll the segment early. The lag
 /// protects them even then. The value is well above any sensible `worker.fence.timeout.ms`.
 pub const COMPACTION_LAG_MS: u64 = 60_000;
+
+/// The name of the setting that selects whose clock stamps a record. With the writer's clock, a worker that is behind
+/// shortens the compaction lag, and the brokers reject all records of a worker that is more than an hour ahead.
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const WRITER_TIME: &str = "CreateTime";
+const BROKER_TIME: &str = "LogAppendTime";
 
 /// How long to wait for a newly created topic to appear in the metadata.
 pub const TOPIC_CREATION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -181,6 +187,7 @@ pub async fn create_or_check(admin: &dyn TopicAdmin, topic: &InternalTopic) -> R
     if let Some(found) = describe_within(admin, topic, grace).await? {
         let found = check(topic, found)?;
         ensure_compaction_lag(admin, topic, &found).await;
+        ensure_broker_time(admin, topic, &found).await;
         return Ok(found);
     }
 
@@ -277,9 +284,47 @@ async fn ensure_compaction_lag(admin: &dyn TopicAdmin, topic: &InternalTopic, de
     }
 }
 
+/// Makes an existing topic use the brokers' clock, unless the user has chosen a timestamp type in the worker settings
+/// or on the topic. Logs a warning if that is not permitted.
+async fn ensure_broker_time(admin: &dyn TopicAdmin, topic: &InternalTopic, description: &TopicDescription) {
+    if description.setting(TIMESTAMP_TYPE) != Some(WRITER_TIME) || topic.config.contains_key(TIMESTAMP_TYPE) {
+        return;
+    }
+
+    let name = &topic.name;
+    match replace_default(admin, name, TIMESTAMP_TYPE, BROKER_TIME).await {
+        Ok(true) => tracing::info!(topic = %name, "set {TIMESTAMP_TYPE}={BROKER_TIME}"),
+        Ok(false) => {}
+        Err(error) => tracing::warn!(
+            topic = %name,
+            %error,
+            "cannot set {TIMESTAMP_TYPE}; the brokers may reject the records of a worker whose clock is wrong, so set \
+             it to {BROKER_TIME} manually"
+        ),
+    }
+}
+
+/// Changes a setting unless it is set on the topic itself. Returns whether it did.
+async fn replace_default(
+    admin: &dyn TopicAdmin,
+    topic: &str,
+    setting: &str,
+    value: &str,
+) -> Result<bool, BackendError> {
+    let mut topics = admin.topic_settings(&[topic.to_owned()]).await?;
+    let settings = topics.remove(topic).transpose()?.unwrap_or_default();
+    if settings.get(setting).is_some_and(|setting| setting.source == SettingSource::Topic) {
+        return Ok(false);
+    }
+
+    admin.set_topic_setting(topic, setting, value).await?;
+    Ok(true)
+}
+
 /// Returns the request that creates the topic.
 pub fn new_topic(topic: &InternalTopic) -> NewTopic {
     let mut config = topic.config.clone();
+    config.entry(TIMESTAMP_TYPE.to_owned()).or_insert_with(|| BROKER_TIME.to_owned());
     if topic.purpose.determines_ownership() {
         config.entry(MIN_COMPACTION_LAG.to_owned()).or_insert_with(|| COMPACTION_LAG_MS.to_string());
     }

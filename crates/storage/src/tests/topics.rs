@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use connect_backend::{BackendError, FoundTopic, GroupDescription, NewTopic, Result, TopicAdmin, TopicDescription};
 use tokio::time::Instant;
 
-use super::super::topics::TopicError;
+use super::super::topics::{TopicError, new_topic};
 use super::*;
 
 /// A cluster that has too few brokers for the replication factor until `all_brokers_up_at`.
@@ -146,5 +146,17 @@ async fn config_and_status_topics_get_compaction_lag() {
         let topic = connect_backend::NewTopic { name: name.into(), partitions: 1, replication_factor: 1, config };
         admin.create_topic(&topic).await.unwrap();
         assert_eq!(lag(TopicPurpose::Config, name).await.as_deref(), Some(after), "{name}");
+    }
+}
+
+#[test]
+fn new_topics_use_the_brokers_clock_unless_configured_otherwise() {
+    const SETTING: &str = "message.timestamp.type";
+    for purpose in [TopicPurpose::Config, TopicPurpose::Status, TopicPurpose::Offset, TopicPurpose::ConnectorOffset] {
+        let mut topic = internal_topic(purpose, "t", 1);
+        assert_eq!(new_topic(&topic).config[SETTING], "LogAppendTime");
+
+        topic.config.insert(SETTING.into(), "CreateTime".into());
+        assert_eq!(new_topic(&topic).config[SETTING], "CreateTime");
     }
 }
