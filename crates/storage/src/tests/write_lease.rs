@@ -72,22 +72,36 @@ async fn each_cause_is_reported_and_transactions_resume_once_it_is_gone() {
 
 #[tokio::test(start_paused = true)]
 async fn unexplained_failures_end_transactions_only_if_they_never_worked() {
-    let timeout = || Some(BackendError::Retriable("timed out".into()));
+    let rejected = || Some(BackendError::Fatal("invalid request".into()));
     let cluster = TestCluster::new().await;
     let (proven, slot) = open_failing(&cluster, "proven", None).await;
     proven.put(increment).await.unwrap();
     cluster.configs().await.acquire_transactional_id().await.unwrap();
-    for error in [timeout(), timeout(), timeout(), Some(BackendError::NoTransactionCoordinator("no".into()))] {
+    for error in [rejected(), rejected(), rejected(), Some(BackendError::NoTransactionCoordinator("no".into()))] {
         *slot.lock() = error;
         assert!(matches!(proven.put(increment).await, Err(CheckedWriteError::NotWritten(_))));
     }
     assert_eq!(proven.no_transactions(), None);
 
-    let (unproven, _) = open_failing(&cluster, "unproven", timeout()).await;
+    let (unproven, _) = open_failing(&cluster, "unproven", rejected()).await;
     unproven.put(increment).await.unwrap_err();
     sleep(TIMEOUT).await;
     unproven.put(increment).await.unwrap();
     assert!(unproven.no_transactions().unwrap().may_be_temporary);
+}
+
+#[tokio::test(start_paused = true)]
+async fn timeouts_never_end_transactions() {
+    for timeout in [BackendError::Retriable("timed out".into()), BackendError::Abortable("timed out".into())] {
+        let cluster = TestCluster::new().await;
+        let (store, _) = open_failing(&cluster, "w", Some(timeout)).await;
+
+        for _ in 0..4 {
+            store.put(increment).await.unwrap_err();
+            sleep(TIMEOUT).await;
+        }
+        assert_eq!(store.no_transactions(), None);
+    }
 }
 
 #[tokio::test(start_paused = true)]

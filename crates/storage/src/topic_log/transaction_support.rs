@@ -2,7 +2,7 @@
 //! see [`crate::write_lease`].
 //!
 //! Transactions and leases exclude each other, so workers need not agree on this decision. A lease has weaker
-//! guarantees, though, so a timeout alone never makes a worker give up transactions that have worked before.
+//! guarantees, though, so only a response from the brokers makes a worker give up transactions. A timeout never does.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,8 @@ use connect_backend::BackendError;
 /// never reject the request, so their problem is diagnosed only after a timeout.
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long transactions must keep failing for an unknown reason before a worker that has never committed one gives up.
+/// How long transactions must keep being rejected for an unknown reason before a worker that has never committed one
+/// gives up.
 const UNEXPLAINED_FAILURE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reason why a worker cannot use transactions.
@@ -95,8 +96,13 @@ impl TransactionSupport {
         !self.has_committed.load(Ordering::Relaxed) && !self.is_unavailable()
     }
 
-    /// Records a write that failed for an unknown reason although the topic was readable.
+    /// Records a write that failed for an unknown reason although the topic was readable. Some services grant the id
+    /// and then reject the transaction.
     pub fn record_unexplained_failure(&self, error: &BackendError) {
+        if !is_rejection(error) {
+            return;
+        }
+
         let failing_since = *self.failing_since.lock().get_or_insert_with(Instant::now);
         if failing_since.elapsed() >= UNEXPLAINED_FAILURE_TIMEOUT {
             let reason = format!(
@@ -129,4 +135,14 @@ impl TransactionSupport {
             );
         }
     }
+}
+
+/// Returns whether the brokers have rejected a transaction. The client reports timeouts as retriable or abortable.
+fn is_rejection(error: &BackendError) -> bool {
+    matches!(
+        error,
+        BackendError::Fatal(_)
+            | BackendError::TransactionsUnsupported(_)
+            | BackendError::TransactionalIdAuthorization(_)
+    )
 }
