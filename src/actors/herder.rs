@@ -203,6 +203,9 @@ impl Herder {
             tracing::warn!(%incarnation, "this worker was evicted; stopping all units and rejoining once another \
                                           member responds");
         }
+        if evicted_incarnation.is_some() || actions.iter().any(actions::is_suspension) {
+            self.discard_unsent_records();
+        }
         for action in actions {
             self.execute_action(action, context);
         }

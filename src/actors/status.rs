@@ -1,7 +1,7 @@
 //! Implements the status actor, which writes records to the status topic. The records of each unit are written one at a
 //! time and in order, so that its last record always reflects its latest state. The actor stops with its herder.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -53,6 +53,15 @@ pub struct SealUnit {
     pub claim: u64,
 }
 
+/// Herder to status actor: hold back the unit's state writes while it has no lease, or let them continue. Another
+/// worker may have claimed the unit, and a state would replace that claim.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct HoldStates {
+    pub unit: UnitId,
+    pub is_held: bool,
+}
+
 /// Status actor to herder.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
@@ -83,6 +92,8 @@ pub struct StatusActor {
     store: Arc<StatusStore>,
     herder: Recipient<StatusResponse>,
     queues: HashMap<UnitId, UnitWriteQueue>,
+    /// The units whose state writes are held back; see [`HoldStates`].
+    held: HashSet<UnitId>,
     /// Feeds the single stream that executes all writes. One stream is used because an actor polls all of its futures
     /// on every wakeup. The channel holds at most one write per unit, so it needs no bound.
     writes: mpsc::UnboundedSender<Write>,
@@ -109,6 +120,7 @@ impl StatusActor {
             store,
             herder,
             queues: HashMap::new(),
+            held: HashSet::new(),
             writes,
             write_receiver: Some(write_receiver),
             warnings: WarnLimit::default(),
@@ -134,7 +146,8 @@ impl StatusActor {
         if let Some(claim) = queue.sealing.take() {
             self.herder.do_send(StatusResponse::Sealed(unit.clone(), claim));
         }
-        if in_backoff && queue.waiting.front().is_some_and(|(_, purpose)| *purpose == WritePurpose::State) {
+        let states_must_wait = in_backoff || self.held.contains(&unit);
+        if states_must_wait && queue.waiting.front().is_some_and(|(_, purpose)| *purpose == WritePurpose::State) {
             return;
         }
         let Some((record, purpose)) = queue.waiting.pop_front() else {
@@ -237,9 +250,22 @@ impl Handler<WriteStatus> for StatusActor {
     }
 }
 
+impl Handler<HoldStates> for StatusActor {
+    type Result = ();
+    fn handle(&mut self, HoldStates { unit, is_held }: HoldStates, context: &mut Context<Self>) {
+        if is_held {
+            self.held.insert(unit);
+        } else {
+            self.held.remove(&unit);
+            self.start_next_write(unit, context);
+        }
+    }
+}
+
 impl Handler<SealUnit> for StatusActor {
     type Result = ();
     fn handle(&mut self, SealUnit { unit, claim }: SealUnit, context: &mut Context<Self>) {
+        self.held.remove(&unit);
         let queue = self.queues.entry(unit.clone()).or_default();
         queue.waiting.retain(|(_, purpose)| *purpose != WritePurpose::State);
         queue.in_backoff = false;

@@ -36,7 +36,9 @@ use crate::runtime::zombies::Zombie;
 use connect_config::providers::hide;
 use connect_failpoints::Failpoint;
 use connect_metrics::{TaskKind, TaskRegistration, TaskState};
-use connect_pipeline::{Control, Directive, Failure, Phase, PhaseCell, Report, SkippedSummary, Stall, StallCause};
+use connect_pipeline::{
+    Control, Directive, Failure, Phase, PhaseCell, Report, SkippedSummary, Stall, StallCause, WaitingOffsetReader,
+};
 use connect_storage::config_records::TargetState;
 use connect_storage::offset_store::{ConnectorOffsets, OffsetStore};
 use connect_storage::status_records::UnitId;
@@ -240,13 +242,15 @@ impl UnitActor {
         let PreparedRunner { blocking, run, channels, commit, registration, kill_handle, plugin } = match spec {
             UnitSpec::Connector { name, config } => {
                 let offsets = Arc::new(ConnectorOffsets::new(store, name));
+                let offsets = Arc::new(WaitingOffsetReader::new(offsets, &control));
                 connector_runner::prepare(config, &self.deps.registry, &self.deps.config, offsets, control)?
             }
             UnitSpec::Task { id, props, connector_props, task_count, topics, sharing, task_set } => {
                 self.phase.set_tap(self.deps.taps.register(&id.connector, id.task));
                 let replay = self.deps.replay.clone();
                 let inputs = TaskInputs { id, props, connector_props, task_count, topics, sharing, task_set, replay };
-                let offsets = Arc::new(ConnectorOffsets::new(store, &*inputs.id.connector));
+                let (offsets, lease) = (ConnectorOffsets::new(store, &*inputs.id.connector), resources.lease.clone());
+                let offsets = Arc::new(offsets.with_lease(move || lease.remaining()));
                 replay::prepare_task(inputs, &self.deps, (&resources.offsets, offsets), &resources.lease, control)?
             }
         };

@@ -9,6 +9,7 @@ use connect_api::{ConnectError, Props, Result};
 use crate::logins::WorkerLogins;
 use crate::runtime::deps::Deps;
 use crate::runtime::sink_groups::consumer_group;
+use connect_backend::kafka::EXPIRING_CONNECTIONS_SETTING;
 use connect_backend::{Backend, ClientSettings, Isolation, TopicAdmin};
 use connect_config::WorkerConfig;
 use connect_config::client_settings::{self, ClientKind};
@@ -63,6 +64,20 @@ pub struct SinkConsumer {
 /// Kafka's default of 500 ms, these fetches were six of the fifteen requests per second of an idle worker.
 const IDLE_FETCH_MS: u32 = 5000;
 
+/// The usual timeout of an append to an internal topic.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How much longer than an append the client keeps its records. This is the time that a broker has to respond to a
+/// record that was sent at the last moment. After that the client closes the connection.
+const RESPONSE_MARGIN: Duration = Duration::from_secs(3);
+
+/// Returns the time after which the client drops a record for an internal topic by itself. The log purges its records
+/// earlier, but after a freeze the client's threads may run first.
+fn internal_message_timeout_ms(config: &WorkerConfig, linger_ms: u128) -> u128 {
+    let timeout = config.offset_flush_timeout.max(APPEND_TIMEOUT).saturating_add(RESPONSE_MARGIN);
+    (timeout.as_millis() + linger_ms).min(i32::MAX as u128)
+}
+
 /// Returns the client settings for the internal topics, based on the worker's unprefixed settings. A distinct client id
 /// prevents sharing a client with tasks, so that purging the records of a suspended or abandoned task never affects an
 /// internal topic.
@@ -79,9 +94,14 @@ pub fn internal_client_settings_for_cluster(
     let mut settings = client_settings::client_settings(kind, client)?.settings;
     settings.insert("client.id".into(), format!("{}-internal", client_id_base(config)));
     match kind {
-        // Do not linger, because writes to the internal topics are latency-sensitive. Records that queue up during a
-        // request are batched anyway.
-        ClientKind::Producer => _ = settings.entry("linger.ms".into()).or_insert_with(|| "0".into()),
+        ClientKind::Producer => {
+            // Do not linger, because writes to the internal topics are latency-sensitive. Records that queue up during
+            // a request are batched anyway.
+            let linger_ms = settings.entry("linger.ms".into()).or_insert_with(|| "0".into());
+            let timeout_ms = internal_message_timeout_ms(config, linger_ms.parse().unwrap_or(0));
+            settings.insert("message.timeout.ms".into(), timeout_ms.to_string());
+            settings.insert(EXPIRING_CONNECTIONS_SETTING.into(), "true".into());
+        }
         // Lengthen the fetch wait only if the socket timeout is the default, because the wait could exceed a custom
         // timeout.
         ClientKind::Consumer if !settings.contains_key("socket.timeout.ms") => {
@@ -106,7 +126,10 @@ pub fn internal_topic_log_settings(config: &WorkerConfig, isolation: Isolation) 
 pub fn config_store(config: &WorkerConfig, writer: Option<String>) -> Result<ConfigStoreSettings> {
     let log = internal_topic_log_settings(config, Isolation::ReadCommitted)?;
     let transactional_id = format!("connect-cluster-{}", config.group_id);
-    Ok(ConfigStoreSettings { transactional_writer: log.writer.clone(), log, transactional_id, writer })
+    let mut transactional_writer = log.writer.clone();
+    // Only the client's debug log tells brokers without a transaction coordinator from slow ones.
+    transactional_writer.entry("debug".into()).or_insert_with(|| "eos".into());
+    Ok(ConfigStoreSettings { transactional_writer, log, transactional_id, writer })
 }
 
 /// Returns the history of connectors. It is kept in a topic of `cluster`, or else in memory. The topic is created like

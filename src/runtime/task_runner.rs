@@ -32,7 +32,7 @@ use connect_pipeline::{
     Chain, CommitSignal, Control, Converters, DeadLetterQueue, Delivery, ErrorHandling, Failure, GroupSharing,
     InitTransactions, MonitoredSink, OffsetReset, PartitionSelector, Phase, PutTolerance, Replay, SinkConverter,
     SinkSettings, SinkTaskRunner, SourceConverter, SourceTaskRunner, StepSettings, TopicCreation, TopicSubscription,
-    TopicTracker, TransformChain,
+    TopicTracker, TransformChain, WaitingOffsetReader,
 };
 use connect_rest_model::ConnectorTaskId;
 use connect_schema_registry::registry::login::{check_connector, is_registry_converter};
@@ -237,7 +237,7 @@ fn prepare_source(
     let make: MakeSourceRunner = Box::new(move || {
         control.phase.enter(Phase::Configure);
         let converter = build_chain(chain_location, SourceConverter::new, &deps, &connector_props, &metrics)?;
-        let mut context = SourceTaskContext::new(offsets.clone());
+        let mut context = SourceTaskContext::new(Arc::new(WaitingOffsetReader::new(offsets.clone(), &control)));
         if delivery.has_task_defined_boundaries() {
             context = context.with_transactions(TransactionContext::default());
         }

@@ -10,7 +10,8 @@
 //! offsets. The change is atomic.
 //!
 //! A worker that was frozen while running an exactly-once source task may still commit offsets when it wakes up,
-//! although it has lost the task. The transactional ids of the previous tasks are therefore fenced first.
+//! although it has lost the task. The transactional ids of the previous tasks are therefore fenced first. Late
+//! commits of other tasks are ignored by the readers; see [`connect_storage::offset_fences`].
 //!
 //! Some offsets cannot be part of the config topic transaction:
 //!
@@ -54,6 +55,7 @@ use connect_history::Action;
 use connect_pipeline::InitTransactionsError;
 use connect_storage::ClusterState;
 use connect_storage::config_records::{ConfigRecord, TargetState};
+use connect_storage::offset_fences::ChangeScope;
 use connect_storage::offset_records::canonical_bytes;
 use connect_storage::offset_store::{OffsetEntry, OffsetStore};
 use connect_storage::records::non_null_settings;
@@ -138,7 +140,11 @@ impl RequestContext {
             RequestedOffsets::Source(offsets) => offsets.values().cloned().collect(),
             RequestedOffsets::Sink(offsets) => self.set_group_offsets(&target, offsets).await?,
         };
-        if !self.store_if_stopped(&target, &entries, stop_records).await? {
+        let scope = match to {
+            OffsetTarget::Offsets(_) => ChangeScope::Listed,
+            OffsetTarget::Savepoint(_) | OffsetTarget::Beginning => ChangeScope::All,
+        };
+        if !self.store_if_stopped(&target, &entries, scope, stop_records).await? {
             return if self.is_still_stopped(&target) { Ok(None) } else { Err(concurrent_change_error(connector)) };
         }
         if let RequestedOffsets::Sink(offsets) = &changes {
@@ -261,12 +267,13 @@ impl RequestContext {
         &self,
         target: &TargetConnector,
         entries: &[OffsetEntry],
+        scope: ChangeScope,
         stop_records: StopRecords,
     ) -> HerderResult<bool> {
         // The offsets can join the config topic's transaction only if they are in the same cluster. That is not the
         // case for some sources, or for a worker that replays a dead letter queue.
         let transactional_records = match self.deps.replay.is_some() || target.offsets.is_in_other_cluster() {
-            false => offset_records(target, entries).await?,
+            false => offset_records(target, entries, scope).await?,
             true => None,
         };
         let needs_separate_write = transactional_records.is_none();
@@ -285,7 +292,7 @@ impl RequestContext {
         };
         if needs_separate_write {
             for connector in &connectors {
-                let stored = target.offsets.write(connector, entries, WRITE_TIMEOUT).await;
+                let stored = target.offsets.change(connector, entries, scope, WRITE_TIMEOUT).await;
                 stored.map_err(|error| offset_write_error(&error))?;
             }
             let stop_records = connectors.into_iter().zip(new_stop_offsets).collect();
@@ -319,12 +326,13 @@ fn concurrent_change_error(connector: &str) -> HerderError {
 async fn offset_records(
     target: &TargetConnector,
     entries: &[OffsetEntry],
+    scope: ChangeScope,
 ) -> HerderResult<Option<Vec<ProducerRecord>>> {
     let mut all = Vec::new();
     for connector in target.connectors() {
         let records = target
             .offsets
-            .records_for_transaction(connector, entries)
+            .records_for_change(connector, entries, scope)
             .await
             .map_err(|error| offset_write_error(&error))?;
         let Some(records) = records else { return Ok(None) };

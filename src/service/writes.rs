@@ -174,11 +174,13 @@ impl RequestContext {
     }
 
     async fn write_target_state(&self, name: String, target: TargetState) -> HerderResult<()> {
-        // Changing a stopped connector's offsets rewrites its STOPPED target state in a transaction. Resuming such a
-        // connector therefore uses a transaction too, so that it cannot interleave with an offset change. Other changes
-        // need only a plain append.
-        let is_stopped = self.stores.config.snapshot().target_state(&name) == TargetState::Stopped;
-        if target != TargetState::Stopped && !is_stopped {
+        // A plain append cannot be fenced, so a late one could undo a stop. A write lease does not fence either, so a
+        // worker without transactions takes one only to stop a connector, or to resume a stopped one. That must not
+        // interleave with an offset change, which rewrites the STOPPED target state.
+        let involves_stop = move |state: &ClusterState, name: &str| {
+            target == TargetState::Stopped || state.target_state(name) == TargetState::Stopped
+        };
+        if self.stores.config.no_transactions().is_some() && !involves_stop(&self.stores.config.snapshot(), &name) {
             self.catch_up_with_replay_requests(&name).await;
             let record = replays::pause_or_resume(&self.stores.config.snapshot(), &name, target);
             return query_herder(&self.stores.herder, AppendConfigRecord(record))
@@ -189,13 +191,16 @@ impl RequestContext {
         let connector = name.clone();
         let check = move |state: &ClusterState| {
             require_connector(state, &name)?;
-            Ok(config_writes::put_target_state(state, &name, target))
+            Ok(match involves_stop(state, &name) {
+                true => config_writes::put_target_state(state, &name, target),
+                false => vec![replays::pause_or_resume(state, &name, target)],
+            })
         };
         self.stores.config.put_for_connector(&connector, check).await.map(drop).map_err(checked_write_error)
     }
 
-    /// A pause repeats the connector's replay request. A worker that is behind would cancel a new request, or bring back
-    /// an old one.
+    /// A pause repeats the connector's replay request. A worker that is behind would cancel a new request, or bring
+    /// back an old one.
     async fn catch_up_with_replay_requests(&self, name: &str) {
         let has_queue = |entry: &Arc<ConnectorEntry>| entry.config.get(DLQ_TOPIC_SETTING).is_some();
         if self.stores.config.snapshot().connector(name).is_some_and(has_queue) {

@@ -1,18 +1,20 @@
 //! Tests for the config, status and offset stores, which keep the worker's state in its internal topics. The tests run
 //! on every backend, because the stores rely on the backend's transactions, isolation levels and end offsets.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connect_api::FieldMap;
 use connect_node::backend::{
-    Backend, ClientSettings, Isolation, ProducerRecord, ReadBatch, RecordReader, StartOffset, TopicPartition,
+    Backend, ClientSettings, Isolation, NewTopic, ProducerRecord, ReadBatch, RecordReader, StartOffset, TopicPartition,
 };
 use connect_node::cluster::{Incarnation, MemberState, NO_SET, Nonce, OwnershipFields, OwnershipRecord, WorkerId};
 use connect_node::storage::ClusterState;
 use connect_node::storage::config_records::{ConfigRecord, MemberRecord};
 use connect_node::storage::config_store::{ConfigStore, ConfigStoreSettings};
 use connect_node::storage::config_writes;
+use connect_node::storage::offset_fences::ChangeScope;
 use connect_node::storage::offset_store::{OffsetStore, TopicOffsetStore};
 use connect_node::storage::records::RawConfig;
 use connect_node::storage::status_records::{StatusRecord, UnitId, UnitState};
@@ -20,7 +22,10 @@ use connect_node::storage::status_store::StatusStore;
 use connect_node::storage::topic_log::{CheckedWriteError, LogError, LogSettings};
 use connect_node::storage::topics::{InternalTopic, TopicPurpose, create_or_check};
 
+use crate::support::broker::{Broker, BrokerOptions};
 use crate::support::node::{Setup, WAIT_TIMEOUT, test_on_all_backends};
+use crate::support::process::holds_within;
+use crate::support::relay::Relay;
 use crate::support::unique;
 
 /// The longest time that an abandoned transaction may block a write. It is shorter than the one-minute timeout after
@@ -331,4 +336,75 @@ async fn recreated_topic_is_detected(setup: Setup) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     tokio::time::timeout(WAIT_TIMEOUT, store.log().lost()).await.unwrap();
+}
+
+/// The relay delivers the request that it holds, even though the sender has given up.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: starts a broker"]
+async fn commit_held_in_the_network_does_not_undo_a_reset() {
+    const SHORT: Duration = Duration::from_millis(500);
+    let relay = Relay::start().await;
+    let (listeners, advertised) = (vec![("RELAYED", "PLAINTEXT")], vec![("RELAYED", relay.port())]);
+    let broker = Broker::start_with(BrokerOptions { listeners, advertised, ..BrokerOptions::default() }).await;
+    relay.set_target(broker.listener_port("RELAYED"));
+
+    let cluster = Cluster::new(&Setup::on(broker.bootstrap())).await;
+    let (topic, settings) = (cluster.topic("offsets"), cluster.log_settings(Isolation::ReadCommitted));
+    let relayed = Setup::on(&format!("127.0.0.1:{}", relay.port())).backend();
+    let cut_off = TopicOffsetStore::open(relayed, &topic, settings.clone()).await.unwrap();
+    let other = TopicOffsetStore::open(cluster.backend.clone(), &topic, settings).await.unwrap();
+
+    let partition = Arc::new(FieldMap::new().with("file", "a"));
+    let at = |position: i64| [(partition.clone(), Some(Arc::new(FieldMap::new().with("position", position))))];
+    let record_count = async || {
+        other.log().read_to_end(WAIT_TIMEOUT).await.unwrap();
+        other.log().positions().iter().sum::<i64>()
+    };
+    cut_off.commit("c", 0, &at(1), WAIT_TIMEOUT).await.unwrap();
+
+    // The first commit reaches the relay. The second expires in the worker.
+    relay.cut();
+    cut_off.commit("c", 0, &at(2), SHORT).await.unwrap_err();
+    cut_off.commit("c", 0, &at(3), SHORT).await.unwrap_err();
+    other.change("c", &[(partition.clone(), None)], ChangeScope::All, WAIT_TIMEOUT).await.unwrap();
+    let count_after_reset = record_count().await;
+
+    // This write follows the held commit, and shows that the client still works.
+    relay.heal();
+    cut_off.commit("d", 0, &at(4), WAIT_TIMEOUT).await.unwrap();
+    assert_eq!(record_count().await, count_after_reset + 2);
+    assert!(other.all("c").await.unwrap().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: starts a broker"]
+async fn existing_topic_gets_the_brokers_clock_unless_it_has_its_own_setting() {
+    const SETTING: &str = "message.timestamp.type";
+    let broker = Broker::start().await;
+    let admin = Setup::on(broker.bootstrap()).backend().admin();
+
+    for (name, own_setting, expected) in [("own", Some("CreateTime"), "CreateTime"), ("java", None, "LogAppendTime")] {
+        let mut config = BTreeMap::from([("cleanup.policy".to_owned(), "compact".to_owned())]);
+        config.extend(own_setting.map(|value| (SETTING.to_owned(), value.to_owned())));
+        admin
+            .create_topic(&NewTopic { name: name.into(), partitions: 1, replication_factor: 1, config })
+            .await
+            .unwrap();
+
+        let (purpose, config) = (TopicPurpose::Offset, BTreeMap::new());
+        let topic = InternalTopic {
+            purpose,
+            name: name.into(),
+            partitions: 1,
+            replication_factor: 1,
+            config,
+            may_create: true,
+        };
+        create_or_check(&*admin, &topic).await.unwrap();
+
+        let is_expected =
+            async || admin.describe_topic(name).await.unwrap().unwrap().setting(SETTING) == Some(expected);
+        assert!(holds_within(WAIT_TIMEOUT, is_expected).await, "{name}");
+    }
+    assert_eq!(admin.describe_topic("own").await.unwrap().unwrap().setting(SETTING), Some("CreateTime"));
 }

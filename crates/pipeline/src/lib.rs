@@ -15,6 +15,7 @@ mod convert;
 mod delivery;
 mod errors;
 mod lag;
+mod offset_reader;
 mod oldest_records;
 mod outbox;
 mod outgoing;
@@ -48,6 +49,7 @@ pub use errors::{
     ReaderFactory, SkippedRecords, SkippedSummary, SourceDeadLetterQueue, StepClasses,
 };
 pub use lag::{LagMonitor, MonitoredSink};
+pub use offset_reader::WaitingOffsetReader;
 pub use phase::{Failure, Phase};
 pub use phase_cell::PhaseCell;
 pub use record_error::ChainStep;

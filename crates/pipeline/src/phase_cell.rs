@@ -59,6 +59,18 @@ impl PhaseCell {
         output
     }
 
+    /// Restarts the timer of the current phase, because its callback is waiting for the worker.
+    pub(super) fn restart_timer(&self) {
+        let state = self.state.load(Ordering::Acquire);
+        // If the runner has entered another phase in the meantime, that phase has a fresh timer.
+        _ = self.state.compare_exchange(
+            state,
+            (self.now_ms() << 8) | (state & 0xff),
+            Ordering::AcqRel,
+            Ordering::Acquire,
+        );
+    }
+
     /// Milliseconds since `origin`.
     fn now_ms(&self) -> u64 {
         self.origin.elapsed().as_millis() as u64

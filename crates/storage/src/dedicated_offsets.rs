@@ -18,6 +18,7 @@ use connect_api::{Props, SourceOffset, SourcePartition};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
+use super::offset_fences::{ChangeScope, Epoch};
 use super::offset_records::canonical_bytes;
 use super::offset_store::{OffsetEntry, OffsetError, OffsetStore, TopicOffsetStore};
 use connect_backend::ProducerRecord;
@@ -105,6 +106,20 @@ impl DedicatedOffsetStore {
         let deletions = deletions(entries);
         if deletions.is_empty() { Ok(()) } else { self.worker_offsets.write(connector, &deletions, timeout).await }
     }
+
+    /// Returns the records with which a transaction on the dedicated topic deletes offsets from the worker's topic. If
+    /// that topic is in another cluster, deletes them now instead. Returns `None` if the worker has no offset topic.
+    async fn worker_topic_deletions(
+        &self,
+        connector: &str,
+        entries: &[OffsetEntry],
+    ) -> Result<Option<Vec<ProducerRecord>>, OffsetError> {
+        if self.in_other_cluster {
+            self.delete_from_worker_topic(connector, entries, DELETE_TIMEOUT).await?;
+            return Ok(Some(Vec::new()));
+        }
+        self.worker_offsets.records_for_transaction(connector, &deletions(entries)).await
+    }
 }
 
 /// Returns the entries that delete an offset.
@@ -118,6 +133,46 @@ impl OffsetStore for DedicatedOffsetStore {
         let dedicated = self.dedicated_store().await?;
         self.delete_from_worker_topic(connector, entries, timeout).await?;
         dedicated.write(connector, entries, timeout).await
+    }
+
+    async fn epoch(&self, connector: &str) -> Result<Epoch, OffsetError> {
+        self.dedicated_store().await?.epoch(connector).await
+    }
+
+    async fn commit(
+        &self,
+        connector: &str,
+        epoch: Epoch,
+        entries: &[OffsetEntry],
+        timeout: Duration,
+    ) -> Result<(), OffsetError> {
+        let dedicated = self.dedicated_store().await?;
+        self.delete_from_worker_topic(connector, entries, timeout).await?;
+        dedicated.commit(connector, epoch, entries, timeout).await
+    }
+
+    async fn change(
+        &self,
+        connector: &str,
+        entries: &[OffsetEntry],
+        scope: ChangeScope,
+        timeout: Duration,
+    ) -> Result<(), OffsetError> {
+        let dedicated = self.dedicated_store().await?;
+        self.delete_from_worker_topic(connector, entries, timeout).await?;
+        dedicated.change(connector, entries, scope, timeout).await
+    }
+
+    async fn records_for_change(
+        &self,
+        connector: &str,
+        entries: &[OffsetEntry],
+        scope: ChangeScope,
+    ) -> Result<Option<Vec<ProducerRecord>>, OffsetError> {
+        let dedicated = self.dedicated_store().await?;
+        let Some(mut records) = self.worker_topic_deletions(connector, entries).await? else { return Ok(None) };
+        records.extend(dedicated.change_records(connector, entries, scope).await?);
+        Ok(Some(records))
     }
 
     async fn read(
@@ -150,12 +205,7 @@ impl OffsetStore for DedicatedOffsetStore {
         entries: &[OffsetEntry],
     ) -> Result<Option<Vec<ProducerRecord>>, OffsetError> {
         let dedicated = self.dedicated_store().await?;
-        if self.in_other_cluster {
-            self.delete_from_worker_topic(connector, entries, DELETE_TIMEOUT).await?;
-            return dedicated.records(connector, entries).map(Some);
-        }
-        let worker_topic_records = self.worker_offsets.records_for_transaction(connector, &deletions(entries)).await?;
-        let Some(mut records) = worker_topic_records else { return Ok(None) };
+        let Some(mut records) = self.worker_topic_deletions(connector, entries).await? else { return Ok(None) };
         records.extend(dedicated.records(connector, entries)?);
         Ok(Some(records))
     }

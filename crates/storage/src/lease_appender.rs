@@ -1,5 +1,5 @@
 //! Connects the write lease protocol to the config topic. Records written under a lease use a producer of their own,
-//! because the log's shared producer keeps retrying for an unlimited time.
+//! because the log's shared producer resends records, and may hold them for longer than a lease lasts.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -20,6 +20,7 @@ pub mod isolation;
 mod lease_appender;
 pub mod liveness;
 mod misplaced;
+pub mod offset_fences;
 pub mod offset_file;
 pub mod offset_records;
 pub mod offset_store;

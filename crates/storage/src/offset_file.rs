@@ -198,7 +198,7 @@ pub fn decode(path: &Path, content: &Bytes) -> Result<BTreeMap<Bytes, Bytes>, Of
 
 /// Applies an entry to `state`. An entry that is not a valid offset is ignored, as in the topic, but stays in the file.
 fn apply_entry(state: &mut OffsetState, path: &Path, key: &Bytes, value: Option<&Bytes>) {
-    if let Err(error) = state.apply(NO_RECORD_OFFSET, key, value) {
+    if let Err(error) = state.apply(NO_RECORD_OFFSET, key, value, None) {
         tracing::warn!(
             path = %path.display(),
             key = error.key,

@@ -1,18 +1,22 @@
 //! Stores source offsets. This module defines the [`OffsetStore`] trait and its implementation on the offset topic.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use bytestring::ByteString;
-use connect_api::{ConnectError, OffsetStorageReader, SourceOffset, SourcePartition};
+use connect_api::{ConnectError, FieldMap, OffsetStorageReader, SourceOffset, SourcePartition};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::abort_repair::repair_each_key;
 use super::float_keys::{floats_match, has_legacy_double, rounded_index_key};
+use super::offset_fences::{ChangeScope, Epoch, Fence, connector_of, epoch_in, with_epoch};
 use super::offset_file::OffsetFileError;
 use super::offset_records::{OffsetKey, canonical_bytes, decode_offset, encode_offset, record_error};
 use super::records::{NO_RECORD_OFFSET, RecordError};
@@ -22,6 +26,9 @@ use connect_backend::{Backend, ClientSettings, Isolation, ProducerRecord, ReadBa
 
 /// How long a read may wait for all earlier writes to be read back.
 pub const OFFSET_READ_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How often a write in progress checks whether its lease has been revoked.
+const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An error from reading or writing offsets.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -46,12 +53,16 @@ pub enum OffsetError {
     /// The offsets belong to a transaction that was not committed.
     #[error("{0}")]
     Transaction(String),
+    /// The write was given up. Some of the offsets may have been stored.
+    #[error("the task's lease ended before its offsets were stored")]
+    LeaseEnded,
 }
 
 impl OffsetError {
     /// Returns whether the same call may succeed later.
     pub fn is_retriable(&self) -> bool {
         match self {
+            OffsetError::LeaseEnded => true,
             OffsetError::File(error) => error.is_retriable(),
             OffsetError::Log(error) => error.is_retriable(),
             OffsetError::Topic(error) => error.is_retriable(),
@@ -68,6 +79,44 @@ pub type OffsetEntry = (SourcePartition, Option<SourceOffset>);
 pub trait OffsetStore: Send + Sync {
     /// Writes the offsets and waits up to `timeout` for all of them to be stored.
     async fn write(&self, connector: &str, entries: &[OffsetEntry], timeout: Duration) -> Result<(), OffsetError>;
+
+    /// Returns the connector's epoch, as far as it has been read; see [`super::offset_fences`]. The defaults of this
+    /// and the next three methods suit stores that no write can reach late.
+    async fn epoch(&self, _connector: &str) -> Result<Epoch, OffsetError> {
+        Ok(0)
+    }
+
+    /// Like [`OffsetStore::write`], but has no effect on partitions whose offsets were changed after `epoch`.
+    async fn commit(
+        &self,
+        connector: &str,
+        _epoch: Epoch,
+        entries: &[OffsetEntry],
+        timeout: Duration,
+    ) -> Result<(), OffsetError> {
+        self.write(connector, entries, timeout).await
+    }
+
+    /// Like [`OffsetStore::write`], but also fences the commits that began earlier. No task may be running.
+    async fn change(
+        &self,
+        connector: &str,
+        entries: &[OffsetEntry],
+        _scope: ChangeScope,
+        timeout: Duration,
+    ) -> Result<(), OffsetError> {
+        self.write(connector, entries, timeout).await
+    }
+
+    /// Like [`OffsetStore::records_for_transaction`], for the records of [`OffsetStore::change`].
+    async fn records_for_change(
+        &self,
+        connector: &str,
+        entries: &[OffsetEntry],
+        _scope: ChangeScope,
+    ) -> Result<Option<Vec<ProducerRecord>>, OffsetError> {
+        self.records_for_transaction(connector, entries).await
+    }
 
     /// Returns the offset of each partition, in the given order. Reflects all writes that completed before the call.
     async fn read(
@@ -112,20 +161,60 @@ pub trait OffsetStore: Send + Sync {
 pub struct ConnectorOffsets {
     store: Arc<dyn OffsetStore>,
     connector: String,
+    /// Returns the remaining time of the task's lease. `None` if writes need no lease.
+    lease_left: Option<Box<dyn Fn() -> Duration + Send + Sync>>,
 }
 
 impl ConnectorOffsets {
     pub fn new(store: Arc<dyn OffsetStore>, connector: impl Into<String>) -> ConnectorOffsets {
-        ConnectorOffsets { store, connector: connector.into() }
+        ConnectorOffsets { store, connector: connector.into(), lease_left: None }
+    }
+
+    /// Makes writes end with the task's lease. `lease_left` returns its remaining time.
+    pub fn with_lease(self, lease_left: impl Fn() -> Duration + Send + Sync + 'static) -> ConnectorOffsets {
+        ConnectorOffsets { lease_left: Some(Box::new(lease_left)), ..self }
+    }
+
+    /// Runs `write` for as long as the task has its lease. Cancels it and returns `None` if the lease ends first.
+    pub async fn while_leased<T>(&self, write: impl Future<Output = T>) -> Option<T> {
+        let Some(lease_left) = &self.lease_left else { return Some(write.await) };
+        let lease_end = poll_fn(|_| if lease_left().is_zero() { Poll::Ready(()) } else { Poll::Pending });
+        let wake_for_checks = async {
+            loop {
+                tokio::time::sleep(LEASE_CHECK_INTERVAL).await;
+            }
+        };
+
+        // The lease is checked before each step of the write.
+        tokio::select! {
+            biased;
+            () = lease_end => None,
+            output = write => Some(output),
+            () = wake_for_checks => None,
+        }
     }
 
     pub fn connector(&self) -> &str {
         &self.connector
     }
 
-    /// Writes the offsets and waits up to `timeout` for all of them to be stored.
-    pub async fn write(&self, entries: &[OffsetEntry], timeout: Duration) -> Result<(), OffsetError> {
-        self.store.write(&self.connector, entries, timeout).await
+    /// Writes the offsets and waits up to `timeout` for all of them to be stored. The future is boxed, because it
+    /// would otherwise enlarge the future of every idle task.
+    pub fn write<'a>(
+        &'a self,
+        entries: &'a [OffsetEntry],
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<(), OffsetError>> {
+        Box::pin(self.commit(entries, timeout))
+    }
+
+    async fn commit(&self, entries: &[OffsetEntry], timeout: Duration) -> Result<(), OffsetError> {
+        // Read the epoch before the lease is checked. Offsets are changed only after the lease has ended, so this
+        // cannot be the epoch of a later change.
+        let epoch = self.store.epoch(&self.connector).await?;
+
+        let commit = self.store.commit(&self.connector, epoch, entries, timeout);
+        self.while_leased(commit).await.unwrap_or(Err(OffsetError::LeaseEnded))
     }
 
     /// Returns the records that store these offsets, for the caller to write in the same transaction as the data.
@@ -168,6 +257,8 @@ struct StoredOffset {
     /// The key in [`OffsetIndex::by_rounded_key`], if the partition has a float.
     rounded_index_key: Option<Bytes>,
     has_legacy_double: bool,
+    /// The epoch in the record's header.
+    epoch: Option<Epoch>,
 }
 
 /// The offsets of one connector, indexed by key bytes. Equal partitions can be stored under several keys, because Java
@@ -253,14 +344,37 @@ pub(super) struct OffsetState {
     sequence: u64,
     /// Contains only keys that have misplaced records.
     misplaced: HashMap<Bytes, MisplacedRecords>,
+    /// The highest epoch in the offsets and fences of each connector. Omits connectors whose offsets were never
+    /// changed.
+    epochs: HashMap<String, Epoch>,
 }
 
 impl OffsetState {
     /// Applies a stored key and value. `record_offset` is the Kafka offset of the record, and is used in errors.
-    pub(super) fn apply(&mut self, record_offset: i64, key: &Bytes, value: Option<&Bytes>) -> Result<(), RecordError> {
+    /// `epoch` is from the record's header.
+    pub(super) fn apply(
+        &mut self,
+        record_offset: i64,
+        key: &Bytes,
+        value: Option<&Bytes>,
+        epoch: Option<Epoch>,
+    ) -> Result<(), RecordError> {
         let OffsetKey { connector, partition: Some(partition) } = OffsetKey::decode(record_offset, key)? else {
             return Ok(());
         };
+        if let Some(epoch) = epoch {
+            let owner = connector_of(&connector);
+            if epoch > self.epoch(owner) {
+                self.epochs.insert(owner.to_owned(), epoch);
+            }
+
+            let replaced = self.connectors.get(&connector).and_then(|offsets| offsets.by_key.get(key));
+            if replaced.is_some_and(|replaced| replaced.epoch > Some(epoch)) {
+                tracing::info!(connector = owner, "ignoring an offset commit from before the offsets were changed");
+                return Ok(());
+            }
+        }
+
         match decode_offset(record_offset, key, value)? {
             Some(offset) => {
                 let canonical =
@@ -278,6 +392,7 @@ impl OffsetState {
                     sequence: self.sequence,
                     rounded_index_key,
                     has_legacy_double,
+                    epoch,
                 };
                 self.connectors.entry(connector).or_default().put(key, stored);
             }
@@ -291,6 +406,54 @@ impl OffsetState {
             }
         }
         Ok(())
+    }
+
+    fn epoch(&self, connector: &str) -> Epoch {
+        self.epochs.get(connector).copied().unwrap_or(0)
+    }
+
+    /// Returns the offset that applies to the partition of `stored`: its own, unless a later fence covers it.
+    fn effective_offset(&self, connector: &str, stored: &StoredOffset) -> Option<SourceOffset> {
+        let Some(epoch) = stored.epoch.filter(|epoch| *epoch < self.epoch(connector)) else {
+            return Some(stored.offset.clone());
+        };
+
+        let find = |kind: Fence| {
+            let name = kind.name(connector);
+            let partition = if kind == Fence::Reset { Arc::new(FieldMap::new()) } else { stored.partition.clone() };
+            let (key, canonical) = encode_partition(&name, &partition).ok()?;
+            let (_, fence) = self.connectors.get(name.as_str())?.find(&partition, &key, &canonical)?;
+            (fence.epoch > Some(epoch)).then_some((kind, fence))
+        };
+        let fences = [Fence::Reset, Fence::Removed, Fence::Altered].into_iter().filter_map(find);
+
+        match fences.max_by_key(|(kind, fence)| (fence.epoch, *kind)) {
+            None => Some(stored.offset.clone()),
+            Some((Fence::Altered, fence)) => Some(fence.offset.clone()),
+            Some((Fence::Reset | Fence::Removed, _)) => None,
+        }
+    }
+
+    /// Returns the entries of each kind of fence for a change. A reset deletes the fences that it supersedes.
+    fn fences(&self, connector: &str, entries: &[OffsetEntry], scope: ChangeScope) -> [(Fence, Vec<OffsetEntry>); 3] {
+        let empty = || Arc::new(FieldMap::new());
+        let (mut altered, mut removed): (Vec<_>, Vec<_>) =
+            entries.iter().cloned().partition(|(_, offset)| offset.is_some());
+        if scope == ChangeScope::Listed {
+            removed.iter_mut().for_each(|(_, offset)| *offset = Some(empty()));
+            return [(Fence::Reset, Vec::new()), (Fence::Removed, removed), (Fence::Altered, altered)];
+        }
+
+        let deletions = |kind: Fence| -> Vec<OffsetEntry> {
+            self.all(&kind.name(connector)).into_iter().map(|(partition, _)| (partition, None)).collect()
+        };
+        let kept: HashSet<_> = altered.iter().filter_map(|(partition, _)| canonical_bytes(partition).ok()).collect();
+        let is_superseded =
+            |(partition, _): &OffsetEntry| !canonical_bytes(partition).is_ok_and(|key| kept.contains(&key));
+        altered.extend(deletions(Fence::Altered).into_iter().filter(is_superseded));
+
+        let reset = vec![(empty(), Some(empty()))];
+        [(Fence::Reset, reset), (Fence::Removed, deletions(Fence::Removed)), (Fence::Altered, altered)]
     }
 
     /// Tracks a record read from the Kafka partition `partition`, and returns whether to apply it. `home_partition` is
@@ -368,7 +531,7 @@ impl OffsetState {
             let (key, canonical) = encode_partition(connector, partition)?;
             Ok(offsets
                 .and_then(|offsets| offsets.find(partition, &key, &canonical))
-                .map(|(_, stored)| stored.offset.clone()))
+                .and_then(|(_, stored)| self.effective_offset(connector, stored)))
         };
         partitions.iter().map(find).collect()
     }
@@ -378,7 +541,8 @@ impl OffsetState {
         let Some(offsets) = self.connectors.get(connector) else { return Vec::new() };
         let mut all: Vec<_> = offsets.by_canonical.values().filter_map(|keys| offsets.preferred(keys)).collect();
         all.sort_by_key(|(key, _)| *key);
-        all.into_iter().map(|(_, stored)| (stored.partition.clone(), stored.offset.clone())).collect()
+        let entry = |stored: &StoredOffset| Some((stored.partition.clone(), self.effective_offset(connector, stored)?));
+        all.into_iter().filter_map(|(_, stored)| entry(stored)).collect()
     }
 }
 
@@ -397,7 +561,7 @@ impl Fold for OffsetFold {
             if !state.should_apply(key, record.value.as_ref(), source.partition, home_partition(key, positions.len())) {
                 continue;
             }
-            if let Err(error) = state.apply(record.offset, key, record.value.as_ref()) {
+            if let Err(error) = state.apply(record.offset, key, record.value.as_ref(), epoch_in(&record.headers)) {
                 tracing::warn!(topic = %source.topic, partition = source.partition, "{error}");
             }
         }
@@ -445,6 +609,27 @@ impl TopicOffsetStore {
         Ok(records)
     }
 
+    /// Returns the records that store these offsets in a new epoch, and the fences against earlier commits.
+    pub(super) async fn change_records(
+        &self,
+        connector: &str,
+        entries: &[OffsetEntry],
+        scope: ChangeScope,
+    ) -> Result<Vec<ProducerRecord>, OffsetError> {
+        let mut records = self.records(connector, entries)?;
+
+        self.log.read_to_end(OFFSET_READ_TIMEOUT).await?;
+        let (epoch, fences) = {
+            let state = self.state.lock();
+            (state.epoch(connector).saturating_add(1), state.fences(connector, entries, scope))
+        };
+
+        for (kind, entries) in fences {
+            records.extend(self.records(&kind.name(connector), &entries)?);
+        }
+        Ok(with_epoch(records, epoch))
+    }
+
     /// For each source partition whose last offset was aborted, appends the committed offset again, for Java workers
     /// without exactly-once support. There must be no concurrent writers. Returns the number of records written.
     pub async fn repair_aborted(&self, stall_timeout: Duration) -> Result<usize, LogError> {
@@ -475,6 +660,43 @@ impl OffsetStore for TopicOffsetStore {
         let records = self.records(connector, entries)?;
         self.log.append(records, timeout).await?;
         Ok(())
+    }
+
+    async fn epoch(&self, connector: &str) -> Result<Epoch, OffsetError> {
+        Ok(self.state.lock().epoch(connector))
+    }
+
+    async fn commit(
+        &self,
+        connector: &str,
+        epoch: Epoch,
+        entries: &[OffsetEntry],
+        timeout: Duration,
+    ) -> Result<(), OffsetError> {
+        let records = with_epoch(self.records(connector, entries)?, epoch);
+        self.log.append(records, timeout).await?;
+        Ok(())
+    }
+
+    async fn change(
+        &self,
+        connector: &str,
+        entries: &[OffsetEntry],
+        scope: ChangeScope,
+        timeout: Duration,
+    ) -> Result<(), OffsetError> {
+        let records = self.change_records(connector, entries, scope).await?;
+        self.log.append(records, timeout).await?;
+        Ok(())
+    }
+
+    async fn records_for_change(
+        &self,
+        connector: &str,
+        entries: &[OffsetEntry],
+        scope: ChangeScope,
+    ) -> Result<Option<Vec<ProducerRecord>>, OffsetError> {
+        self.change_records(connector, entries, scope).await.map(Some)
     }
 
     async fn read(

@@ -236,6 +236,8 @@ pub struct TopicLog {
     partitions: Vec<TopicPartition>,
     progress: watch::Receiver<Progress>,
     appends: mpsc::Sender<AppendRequest>,
+    /// Counts the calls of [`TopicLog::discard_unsent`].
+    discards: watch::Sender<u64>,
     /// Triggers a check of the partition count.
     partition_check: Arc<Notify>,
     _tasks: [AbortOnDrop; 4],
@@ -301,13 +303,15 @@ impl TopicLog {
         let poller = spawn_supervised(&shared, "end offset", poller.run().boxed());
         let monitor = TopicMonitor { shared: shared.clone(), initial_count: partitions.len(), check_requested };
         let monitor = spawn_supervised(&shared, "partition monitor", monitor.run().boxed());
-        let appender = appender::Appender::open(backend, settings, shared.clone(), requests).map_err(failed)?;
-        let appender = spawn_supervised(&shared, "writer", appender.run().boxed());
+        let (discards, seen_discards) = watch::channel(0);
+        let appender = appender::Appender::open(backend, settings, shared.clone(), requests, seen_discards);
+        let appender = spawn_supervised(&shared, "writer", appender.map_err(failed)?.run().boxed());
         let log = TopicLog {
             shared,
             partitions,
             progress,
             appends,
+            discards,
             partition_check,
             _tasks: [tail, appender, monitor, poller],
         };
@@ -454,13 +458,14 @@ impl TopicLog {
     }
 
     /// Appends records, waits until all are stored, and returns the partition and offset of each, in order. After an
-    /// error, some of the records may have been stored.
+    /// error, some of the records may have been stored. Once the call has timed out or was cancelled, its records are
+    /// neither sent nor resent.
     pub async fn append(&self, records: Vec<ProducerRecord>, timeout: Duration) -> Result<Vec<(i32, i64)>, LogError> {
         if records.is_empty() {
             return Ok(Vec::new());
         }
         let (reply, response) = tokio::sync::oneshot::channel();
-        let request = AppendRequest::new(records, reply);
+        let request = AppendRequest::new(records, Instant::now() + timeout, *self.discards.borrow(), reply);
         let stored = async {
             // The writer task runs for as long as this handle exists.
             self.appends.send(request).await.ok()?;
@@ -479,6 +484,12 @@ impl TopicLog {
             }
             Ok(None) => Err(self.writer_exited_error()),
         }
+    }
+
+    /// Fails the appends in progress whose records are still queued, and prevents retries of the others. Later appends
+    /// are not affected.
+    pub fn discard_unsent(&self) {
+        self.discards.send_modify(|count| *count += 1);
     }
 
     /// Marks the log as lost because a record is in a partition that it does not read, and returns the error.

@@ -331,7 +331,21 @@ impl Herder {
     pub(super) fn suspend_unit(&mut self, unit: &UnitId, claim: u64, suspend: bool) {
         let (units, mut unit_context) = self.split();
         units.suspend(unit, claim, suspend, &mut unit_context);
+        self.writes.hold_states(unit, suspend);
     }
+
+    /// Discards the records that are queued for the config and status topics, because the lease or the incarnation has
+    /// ended. Offset commits watch the lease of their own unit.
+    pub(super) fn discard_unsent_records(&self) {
+        if let Some(stores) = &self.stores {
+            stores.config.log().discard_unsent();
+            stores.status.log().discard_unsent();
+        }
+    }
+}
+
+pub(super) fn is_suspension(action: &Action) -> bool {
+    matches!(action, Action::SuspendUnit { .. })
 }
 
 /// Selects the plugin names to advertise: first connectors, then converters, transformations and predicates. If a set

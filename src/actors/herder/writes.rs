@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use actix::prelude::*;
 
-use crate::actors::status::{SealUnit, StatusActor, WritePurpose, WriteStatus};
+use crate::actors::status::{HoldStates, SealUnit, StatusActor, WritePurpose, WriteStatus};
 use crate::actors::supervision::RestartCounter;
 use connect_cluster::Token;
 use connect_storage::status_records::{StatusRecord, UnitId};
@@ -32,6 +32,13 @@ impl StatusWrites {
             self.ownership_writes.insert(token);
         }
         writer.do_send(WriteStatus { unit, record, purpose });
+    }
+
+    /// Holds back the state writes of a suspended unit, including retries, or lets them continue.
+    pub(super) fn hold_states(&self, unit: &UnitId, is_held: bool) {
+        if let Some(writer) = &self.writer {
+            writer.do_send(HoldStates { unit: unit.clone(), is_held });
+        }
     }
 
     /// Blocks further status writes for a unit and requests a notification once none are in flight. Returns false if

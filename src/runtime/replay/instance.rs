@@ -50,7 +50,8 @@ impl ReplayInstance {
         let (directive, phase, lease) = (watch::channel(initial).0, Arc::<PhaseCell>::default(), host.lease.clone());
         let lease_left = Box::new(move || lease.remaining());
         let control = Control::new(directive.subscribe(), phase.clone(), lease_left, Box::new(drop));
-        let offsets = Arc::new(ConnectorOffsets::new(host.store.clone(), &*host.connector));
+        let (offsets, lease) = (ConnectorOffsets::new(host.store.clone(), &*host.connector), host.lease.clone());
+        let offsets = Arc::new(offsets.with_lease(move || lease.remaining()));
         let PreparedRunner { blocking, run, channels, commit, .. } =
             task_runner::prepare(inputs, &host.deps, offsets, &host.lease, control)?;
         let (exited, exit) = oneshot::channel();

@@ -116,19 +116,49 @@ fn offsets_are_not_stored_after_resume() {
         let offset = Arc::new(FieldMap::new().with("position", 7_i64));
         let entries = [(Arc::new(FieldMap::new().with("filename", "/f")), Some(offset))];
         fixture.set_state_of_a(TargetState::Started).await;
-        assert_eq!(fixture.context().store_if_stopped(&target_connector, &entries, stopped.clone()).await, Ok(false));
+        assert_eq!(
+            fixture.context().store_if_stopped(&target_connector, &entries, ChangeScope::Listed, stopped.clone()).await,
+            Ok(false)
+        );
         // Stopping the connector again is not enough, because a task may have run in between.
         fixture.set_state_of_a(TargetState::Stopped).await;
-        assert_eq!(fixture.context().store_if_stopped(&target_connector, &entries, stopped).await, Ok(false));
+        assert_eq!(
+            fixture.context().store_if_stopped(&target_connector, &entries, ChangeScope::Listed, stopped).await,
+            Ok(false)
+        );
         assert!(fixture.positions_of_a().await.is_empty());
         let (_, stopped) = fixture.stop_records("a").await;
-        assert_eq!(fixture.context().store_if_stopped(&target_connector, &entries, stopped.clone()).await, Ok(true));
+        assert_eq!(
+            fixture.context().store_if_stopped(&target_connector, &entries, ChangeScope::Listed, stopped.clone()).await,
+            Ok(true)
+        );
         assert_eq!(fixture.positions_of_a().await, [Some(7)]);
         assert_eq!(
-            fixture.context().store_if_stopped(&target_connector, &entries, stopped).await,
+            fixture.context().store_if_stopped(&target_connector, &entries, ChangeScope::Listed, stopped).await,
             Ok(false),
             "the previous change superseded the stop record"
         );
+    });
+}
+
+/// The commit has passed its lease check, and the network delivers it after the change.
+#[test]
+fn late_commit_of_a_source_undoes_neither_reset_nor_rewind() {
+    with_worker(async |fixture| {
+        fixture.wait_joined().await;
+        fixture.create("a").await;
+        fixture.set_state_of_a(TargetState::Stopped).await;
+        let store = fixture.context().stores.offsets.clone();
+        let offset = Arc::new(FieldMap::new().with("position", 900_i64));
+        let late = [(Arc::new(FieldMap::new().with("filename", "/f")), Some(offset))];
+
+        for (change, expected) in [(OffsetTarget::Beginning, vec![]), (to_source_position(5), vec![Some(5)])] {
+            let epoch = store.epoch("a").await.unwrap();
+            assert_eq!(fixture.context().change_offsets("a", &change).await, CHANGE_SUCCEEDED);
+
+            store.commit("a", epoch, &late, WRITE_TIMEOUT).await.unwrap();
+            assert_eq!(fixture.positions_of_a().await, expected);
+        }
     });
 }
 
@@ -182,7 +212,7 @@ fn offset_change_does_not_undo_concurrent_resume() {
         let (target_connector, stopped) = fixture.stop_records("a").await;
         let faults = memory::faults(&fixture.cluster);
         faults.hold_appends(true);
-        let changed = context.store_if_stopped(&target_connector, &[], stopped);
+        let changed = context.store_if_stopped(&target_connector, &[], ChangeScope::Listed, stopped);
         let mut both = Box::pin(async { tokio::join!(changed, fixture.set_state_of_a(TargetState::Started)).0 });
         let held = tokio::time::timeout(Duration::from_millis(200), &mut both).await;
         assert!(held.is_err(), "the appends should still be blocked: {held:?}");
@@ -326,7 +356,10 @@ fn offsets_are_not_stored_after_another_sink_in_group_resumes() {
         fixture.create_group("shared", &["s", "b"]).await;
         let (target_connector, stopped) = fixture.stop_records("s").await;
         assert_eq!(stopped.len(), 2);
-        assert_eq!(fixture.context().store_if_stopped(&target_connector, &[], stopped.clone()).await, Ok(true));
+        assert_eq!(
+            fixture.context().store_if_stopped(&target_connector, &[], ChangeScope::Listed, stopped.clone()).await,
+            Ok(true)
+        );
         let (_, again) = fixture.stop_records("b").await;
         assert!(
             again.iter().all(|(sink, at)| *at > stopped[sink]),
@@ -334,7 +367,10 @@ fn offsets_are_not_stored_after_another_sink_in_group_resumes() {
         );
         let resumed = fixture.service.set_target_state("b".into(), TargetState::Started);
         assert_eq!(resumed.await, Ok(()));
-        assert_eq!(fixture.context().store_if_stopped(&target_connector, &[], again).await, Ok(false));
+        assert_eq!(
+            fixture.context().store_if_stopped(&target_connector, &[], ChangeScope::Listed, again).await,
+            Ok(false)
+        );
         assert!(
             !fixture.context().is_still_stopped(&target_connector),
             "the resume should be detected so that the client gets a conflict"

@@ -10,6 +10,7 @@ use connect_api::TopicPartition;
 use tokio::time::Instant;
 
 use super::AdminClient;
+use super::background_drop::BackgroundDrop;
 use super::native::Client;
 use super::producers::Producers;
 use crate::{
@@ -98,8 +99,12 @@ impl KafkaAdmin {
 
     /// Returns the client for this group's offset requests.
     fn group_client(&self, group: &str) -> Result<Client> {
+        self.group_admin(group).get()
+    }
+
+    fn group_admin(&self, group: &str) -> &AdminClient {
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(group);
-        self.group_clients[(hash % self.group_clients.len() as u64) as usize].get()
+        &self.group_clients[(hash % self.group_clients.len() as u64) as usize]
     }
 
     /// Fetches a group's offsets, waiting until no open transaction can change them. If `partitions` is `None`, fetches
@@ -129,6 +134,33 @@ impl KafkaAdmin {
                 }
                 Err(error) => return Err(error),
             }
+        }
+    }
+}
+
+/// The client of a request that changes a group's offsets. If the request is abandoned, the client is closed at once,
+/// which is the only way to remove the request from its queue.
+struct GroupWrite<'a> {
+    admin: &'a AdminClient,
+    /// `None` only during the drop.
+    client: Option<Client>,
+}
+
+impl GroupWrite<'_> {
+    fn new(admin: &AdminClient) -> Result<GroupWrite<'_>> {
+        Ok(GroupWrite { admin, client: Some(admin.get()?) })
+    }
+
+    fn client(&self) -> &Client {
+        self.client.as_ref().expect("the client is only taken on drop")
+    }
+}
+
+impl Drop for GroupWrite<'_> {
+    fn drop(&mut self) {
+        if let Some(stuck) = self.client.take().filter(Client::is_stuck) {
+            let current = self.admin.client.lock().take_if(|client| client.is_stuck());
+            drop(BackgroundDrop::new((stuck, current)));
         }
     }
 }
@@ -170,14 +202,16 @@ impl CommittedOffsets for KafkaAdmin {
         if offsets.is_empty() {
             return Ok(());
         }
-        self.group_client(group)?.alter_group_offsets(group, offsets, REQUEST_TIMEOUT).await
+        let write = GroupWrite::new(self.group_admin(group))?;
+        write.client().alter_group_offsets(group, offsets, REQUEST_TIMEOUT).await
     }
 
     async fn delete(&self, group: &str, partitions: &[TopicPartition]) -> Result<()> {
         if partitions.is_empty() {
             return Ok(());
         }
-        self.group_client(group)?.delete_group_offsets(group, partitions, REQUEST_TIMEOUT).await
+        let write = GroupWrite::new(self.group_admin(group))?;
+        write.client().delete_group_offsets(group, partitions, REQUEST_TIMEOUT).await
     }
 }
 
@@ -387,6 +421,28 @@ mod tests {
 
         cluster.broker_up(1).unwrap();
         assert_eq!(admin.committed("g", &partitions).await.unwrap(), [None]);
+    }
+
+    /// Another request keeps the client alive beyond the outage.
+    #[tokio::test]
+    async fn abandoned_commit_is_not_sent_after_an_outage() {
+        let cluster = mock_cluster(1);
+        cluster.create_topic("t", 2, 1).unwrap();
+        let settings = ClientSettings::from([("bootstrap.servers".into(), cluster.bootstrap_servers())]);
+        let client = AdminClient::new(&settings, Isolation::ReadCommitted);
+        let admin = KafkaAdmin::new(&client, &Arc::new(Producers::new()));
+        let partitions = [0, 1].map(|partition| TopicPartition::new("t", partition));
+
+        cluster.broker_down(1).unwrap();
+        let old_client = client.get().unwrap();
+        let late = [(partitions[0].clone(), 7)];
+        tokio::time::timeout(Duration::from_millis(100), admin.commit("g", &late)).await.unwrap_err();
+        assert!(client.client.lock().is_none(), "the client should be closed without waiting for the next request");
+
+        cluster.broker_up(1).unwrap();
+        admin.commit("g", &[(partitions[1].clone(), 9)]).await.unwrap();
+        assert!(old_client.list_topics_blocking(Duration::from_millis(1500)).is_err());
+        assert_eq!(admin.committed("g", &partitions).await.unwrap(), [None, Some(9)]);
     }
 
     /// Returns two clusters. Topic `t` has one partition in the first and two in the second.

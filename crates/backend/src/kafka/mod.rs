@@ -68,6 +68,7 @@ use tokio::sync::Semaphore;
 
 use self::admin::KafkaAdmin;
 use self::background_drop::BackgroundDrop;
+pub use self::native::expiry::EXPIRING_CONNECTIONS_SETTING;
 pub use self::native::traffic::{ClientTraffic, Traffic, traffic};
 use self::native::{Client, ClientKind};
 use self::offset_fetcher::{MAX_CONCURRENT_OFFSET_REQUESTS, OffsetFetcher};
@@ -243,25 +244,33 @@ impl KafkaBackend {
         client_config::cap_transaction_timeout(&settings, *self.transaction_timeout_cap.lock())
     }
 
-    /// Returns whether the brokers confirm that the transaction state topic is missing. They normally create it for the
-    /// first transaction. Returns `false` if they do not respond or deny access, since the topic may still exist.
-    async fn is_transaction_topic_missing(&self) -> bool {
+    /// Looks up the transaction state topic. The brokers normally create it for the first transaction.
+    async fn has_transaction_topic(&self) -> Result<bool> {
         let topic = [TRANSACTIONS_TOPIC.to_owned()];
         let topics = tokio::time::timeout(TOPIC_CHECK_TIMEOUT, self.admin().find_topics(&topic)).await;
-        matches!(topics, Ok(Ok(topics)) if topics.is_empty())
+        let topics = topics.map_err(|_| BackendError::Retriable("the brokers did not respond".into()))??;
+        Ok(!topics.is_empty())
     }
 
-    /// Returns whether the brokers may merely be slow to create the transaction state topic: their settings allow them
-    /// to create it, or they do not respond in time.
-    async fn may_be_creating_transaction_topic(&self) -> bool {
-        let has_enough_brokers = async {
-            let brokers = self.admin.blocking(|client| client.broker_ids_blocking(SETTING_CHECK_TIMEOUT)).await?;
-            let Some(broker) = brokers.first() else { return Ok(false) };
-            let settings = self.admin.get()?.broker_settings(*broker, SETTING_CHECK_TIMEOUT).await?;
-            let replicas = settings.get(TRANSACTIONS_REPLICAS_SETTING).and_then(|text| text.parse::<usize>().ok());
-            Ok(replicas.is_some_and(|replicas| replicas <= brokers.len()))
-        };
-        has_enough_brokers.await.unwrap_or_else(|error: BackendError| error.is_retriable())
+    /// Returns whether the brokers' settings require more replicas for that topic than there are brokers.
+    async fn has_too_few_brokers(&self) -> Result<bool> {
+        let brokers = self.admin.blocking(|client| client.broker_ids_blocking(SETTING_CHECK_TIMEOUT)).await?;
+        let Some(broker) = brokers.first() else { return Ok(false) };
+
+        let settings = self.admin.get()?.broker_settings(*broker, SETTING_CHECK_TIMEOUT).await?;
+        let replicas = settings.get(TRANSACTIONS_REPLICAS_SETTING).and_then(|text| text.parse::<usize>().ok());
+        Ok(replicas.is_some_and(|replicas| replicas > brokers.len()))
+    }
+
+    /// Returns whether the brokers' responses show that they cannot create the transaction state topic. A timeout shows
+    /// nothing, and neither does a missing topic by itself, because some services hide it. `is_refused` tells whether
+    /// the brokers keep responding that they have no coordinator.
+    async fn lacks_transaction_log(&self, is_refused: bool) -> bool {
+        match self.has_transaction_topic().await {
+            Ok(true) => false,
+            Ok(false) => is_refused || self.has_too_few_brokers().await.unwrap_or(false),
+            Err(error) => is_refused && !error.is_retriable(),
+        }
     }
 
     /// Returns the consumer pool for these settings, which include the isolation level.
@@ -315,12 +324,11 @@ impl Backend for KafkaBackend {
                     tracing::info!(reason, "limiting the transaction timeout to {shorter} ms");
                     *self.transaction_timeout_cap.lock() = Some(shorter);
                 }
-                (BackendError::Retriable(reason), _) => {
-                    let topic_missing =
-                        self.is_transaction_topic_missing().await && !self.may_be_creating_transaction_topic().await;
-                    return Err(match topic_missing {
-                        true => BackendError::NoTransactionCoordinator(reason),
-                        false => BackendError::Retriable(reason),
+                (error @ (BackendError::Retriable(_) | BackendError::NoTransactionCoordinator(_)), _) => {
+                    let is_refused = matches!(error, BackendError::NoTransactionCoordinator(_));
+                    return Err(match self.lacks_transaction_log(is_refused).await {
+                        true => BackendError::NoTransactionCoordinator(error.to_string()),
+                        false => BackendError::Retriable(error.to_string()),
                     });
                 }
                 (error, _) => return Err(error),
@@ -380,5 +388,31 @@ impl Backend for KafkaBackend {
             other
         });
         Some(other)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rdkafka::bindings::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_COORDINATOR_NOT_AVAILABLE;
+    use rdkafka::types::RDKafkaApiKey;
+
+    use super::mock::mock_cluster;
+    use super::*;
+
+    /// The mock cluster has no transaction state topic and does not reveal its settings, like some hosted services.
+    #[tokio::test]
+    #[ignore = "slow: runs in .ci/full"]
+    async fn only_persistent_refusals_show_that_there_is_no_coordinator() {
+        let cluster = mock_cluster(1);
+        let backend = KafkaBackend::new(&cluster.bootstrap_servers(), &ClientSettings::new());
+        let settings = ClientSettings::from([("debug".into(), "eos".into())]);
+        let open = async |seconds| backend.transactional_writer(&settings, "id", Duration::from_secs(seconds)).await;
+        cluster.request_errors(RDKafkaApiKey::FindCoordinator, &[RD_KAFKA_RESP_ERR_COORDINATOR_NOT_AVAILABLE; 500]);
+
+        let brief = open(1).await.err();
+        assert!(matches!(brief, Some(BackendError::Retriable(_))), "{brief:?}");
+
+        let persistent = open(5).await.err();
+        assert!(matches!(persistent, Some(BackendError::NoTransactionCoordinator(_))), "{persistent:?}");
     }
 }

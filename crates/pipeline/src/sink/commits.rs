@@ -315,9 +315,8 @@ impl SinkCommitter {
         }
     }
 
-    /// Sends the commit. Set `with_backups` only if the brokers have just responded. During an outage, the backup
-    /// copies of the offsets would wait in the client. They could then arrive after an operator has deleted the
-    /// offsets, and would restore them.
+    /// Sends the commit. Set `with_backups` only if the brokers have just responded. During an outage, writing the
+    /// backup copies of the offsets would only time out.
     async fn send(
         &mut self,
         offsets: Offsets,

@@ -21,8 +21,8 @@ use connect_storage::offset_store::{ConnectorOffsets, OffsetEntry};
 use connect_storage::sink_positions;
 
 /// The timeout for writing offset backups. It is short because the next commit and the task's shutdown wait for the
-/// write. A timeout is harmless, since the next commit writes the backups again.
-const BACKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// write. A timeout discards the backups, and the next commit writes them again.
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The maximum number of characters of the group name in commit metadata. Brokers accept 4 KiB
 /// (`offset.metadata.max.bytes`).
@@ -170,11 +170,18 @@ impl ConsumerGroup {
         }
     }
 
+    /// Commits the offsets, and gives up if the task's lease ends first.
     pub(super) async fn commit(&self, offsets: &[(TopicPartition, i64)]) -> Result<(), BackendError> {
         let marked = |(partition, offset): &(TopicPartition, i64)| {
             (partition.clone(), OffsetAndMetadata::new(*offset, commit_marker(&self.name, *offset)))
         };
-        self.store.commit_with_metadata(&self.name, &offsets.iter().map(marked).collect::<Vec<_>>()).await
+        let offsets: Vec<_> = offsets.iter().map(marked).collect();
+        let commit = self.store.commit_with_metadata(&self.name, &offsets);
+
+        // Without backups, the store is in this process and cannot be reached late.
+        let Some(backups) = &self.backups else { return commit.await };
+        let lease_ended = || Err(BackendError::Retriable("the task's lease ended before the brokers responded".into()));
+        backups.while_leased(commit).await.unwrap_or_else(lease_ended)
     }
 
     /// Returns the backed-up offsets of these partitions, unless their topic has been recreated.

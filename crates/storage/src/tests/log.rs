@@ -439,3 +439,51 @@ async fn reader_panic_marks_log_as_lost() {
     let reason = wait_for_loss(&log).await;
     assert!(reason.contains("the reader task panicked (on purpose)"), "{reason}");
 }
+
+/// Returns the number of records in the log, after any queued records have been delivered.
+async fn stored_count(cluster: &TestCluster, log: &TopicLog) -> i64 {
+    cluster.faults().hold_appends(false);
+    log.read_to_end(TIMEOUT).await.unwrap();
+    log.positions().iter().sum()
+}
+
+/// Both logs share one client.
+#[tokio::test(start_paused = true)]
+async fn expired_append_is_never_sent_and_other_appends_survive() {
+    let cluster = TestCluster::new().await;
+    let ((log, _), (other, _)) = (open(&cluster, "status").await, open(&cluster, "status").await);
+    let short = Duration::from_secs(1);
+    cluster.faults().hold_appends(true);
+
+    let outage = async {
+        log.append(vec![record(1)], short).await.unwrap_err();
+        tokio::time::timeout(short, log.append(vec![record(2)], TIMEOUT)).await.unwrap_err();
+        tokio::time::sleep(short).await;
+        cluster.faults().hold_appends(false);
+    };
+    let same_log = log.append(vec![record(3), record(3)], TIMEOUT);
+    let (same_log, other_log, ()) = tokio::join!(same_log, other.append(vec![record(4)], TIMEOUT), outage);
+
+    let same_log = same_log.unwrap();
+    assert!(same_log[0] < same_log[1], "{same_log:?}");
+    other_log.unwrap();
+    assert_eq!(stored_count(&cluster, &log).await, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn discard_fails_earlier_appends_only() {
+    let cluster = TestCluster::new().await;
+    let (log, _) = open(&cluster, "status").await;
+    cluster.faults().hold_appends(true);
+
+    let discard = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        log.discard_unsent();
+    };
+    let (discarded, ()) = tokio::join!(log.append(vec![record(1)], TIMEOUT), discard);
+    let error = discarded.unwrap_err();
+    assert!(error.is_retriable() && error.to_string().contains("discarded"), "{error}");
+    assert_eq!(stored_count(&cluster, &log).await, 0);
+
+    log.append(vec![record(2)], TIMEOUT).await.unwrap();
+}

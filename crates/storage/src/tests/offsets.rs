@@ -3,6 +3,7 @@
 
 use connect_api::{ErrorKind, FieldMap, OffsetStorageReader, SourceOffset, SourcePartition, Value};
 
+use super::super::offset_fences::ChangeScope;
 use super::super::offset_records::OffsetKey;
 use super::super::offset_store::{ConnectorOffsets, OffsetError, OffsetStore, TopicOffsetStore};
 use super::super::savepoints::{self, Savepoint};
@@ -236,4 +237,68 @@ async fn waits_for_offsets_in_open_transaction() {
     writer.commit(TIMEOUT).await.unwrap();
     store.await_open_transactions(TIMEOUT).await.unwrap();
     assert_eq!(store.read("c", &[partition(0)]).await.unwrap(), [Some(offset(5))]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn queued_commit_is_discarded_when_the_lease_ends() {
+    let cluster = TestCluster::new().await;
+    let store = Arc::new(open(&cluster).await);
+    let lease_end = tokio::time::Instant::now() + Duration::from_secs(1);
+    let lease_left = move || lease_end.saturating_duration_since(tokio::time::Instant::now());
+    let offsets = ConnectorOffsets::new(store.clone(), "c").with_lease(lease_left);
+
+    cluster.faults().hold_appends(true);
+    let error = offsets.write(&[(partition(0), Some(offset(5)))], TIMEOUT).await.unwrap_err();
+    assert!(matches!(error, OffsetError::LeaseEnded), "{error}");
+
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    cluster.faults().hold_appends(false);
+    assert!(store.all("c").await.unwrap().is_empty());
+}
+
+async fn first_three(store: &TopicOffsetStore) -> Vec<Option<SourceOffset>> {
+    store.read("c", &[0, 1, 2].map(partition)).await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_commit_applies_only_to_partitions_that_were_not_changed() {
+    let cluster = TestCluster::new().await;
+    let store = open(&cluster).await;
+    let all_at = |position| [0, 1, 2].map(|shard| (partition(shard), Some(offset(position))));
+    store.commit("c", 0, &all_at(50), TIMEOUT).await.unwrap();
+
+    let change = [(partition(0), Some(offset(5))), (partition(1), None)];
+    store.change("c", &change, ChangeScope::Listed, TIMEOUT).await.unwrap();
+    assert_eq!(first_three(&store).await, [Some(offset(5)), None, Some(offset(50))]);
+
+    store.commit("c", 0, &all_at(60), TIMEOUT).await.unwrap();
+    store.commit("c", 0, &[(partition(0), None)], TIMEOUT).await.unwrap();
+    for reader in [&store, &open(&cluster).await] {
+        assert_eq!(first_three(reader).await, [Some(offset(5)), None, Some(offset(60))]);
+        assert_eq!(reader.all("c").await.unwrap().len(), 2);
+    }
+
+    store.commit("c", store.epoch("c").await.unwrap(), &all_at(7), TIMEOUT).await.unwrap();
+    store.commit("c", 0, &all_at(60), TIMEOUT).await.unwrap();
+    assert_eq!(first_three(&store).await, vec![Some(offset(7)); 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn fences_outlast_the_compaction_of_the_changed_offsets() {
+    let cluster = TestCluster::new().await;
+    let store = open(&cluster).await;
+    store.change("c", &[(partition(1), Some(offset(1)))], ChangeScope::Listed, TIMEOUT).await.unwrap();
+
+    // The first record holds the offset itself. Compaction would remove it, because the late commit has the same key.
+    let restored = [(partition(0), Some(offset(5))), (partition(1), None)];
+    let mut records = store.records_for_change("c", &restored, ChangeScope::All).await.unwrap().unwrap();
+    store.log().append(records.split_off(1), TIMEOUT).await.unwrap();
+
+    let late = [0, 1, 2].map(|shard| (partition(shard), Some(offset(60))));
+    store.commit("c", 1, &late, TIMEOUT).await.unwrap();
+    assert_eq!(first_three(&open(&cluster).await).await, [Some(offset(5)), None, None]);
+
+    // An older release writes no epoch.
+    store.write("c", &late, TIMEOUT).await.unwrap();
+    assert_eq!(first_three(&store).await, vec![Some(offset(60)); 3]);
 }

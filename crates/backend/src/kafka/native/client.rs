@@ -16,7 +16,9 @@ use tokio::sync::Notify;
 
 use super::codes::Operation;
 use super::connections::Connections;
+use super::coordinator_refusals::{self, CoordinatorRefusals};
 use super::errors::{check, error_from_code};
+use super::expiry::{ConnectionExpiry, EXPIRING_CONNECTIONS_SETTING};
 use super::failures::{ClientFailures, is_auth_failure, reports_auth_failure};
 use super::ffi::{self, AnyCode};
 use super::text::{ERROR_TEXT_BYTES, buffer_to_string, c_string, copy_c_string};
@@ -40,6 +42,8 @@ const RECOVERABLE_ERRORS: &[&str] = &[
     // The client is replaced by a non-idempotent one, like the producer of Java's worker.
     "Broker: Cluster authorization failed: Failed to acquire idempotence PID",
     "Idempotent producer not supported by",
+    // A client that holds an abandoned write may not connect, and is being replaced.
+    "Operation canceled",
     // The caller reports the cause once. The config topic is then written under a lease.
     "Transactions not supported by",
     "Broker: Transactional Id authorization failed",
@@ -100,6 +104,8 @@ struct Diagnostics {
     login: Option<Arc<Login>>,
     /// Only a producer's connections are tracked.
     connections: Arc<Connections>,
+    expiry: ConnectionExpiry,
+    coordinator_refusals: Mutex<CoordinatorRefusals>,
 }
 
 /// Returns the connections of the client that a callback belongs to.
@@ -109,6 +115,15 @@ struct Diagnostics {
 pub(super) unsafe fn connections_of<'a>(opaque: *mut c_void) -> Option<&'a Arc<Connections>> {
     // SAFETY: the pointer is the client's `Diagnostics`.
     unsafe { opaque.cast::<Diagnostics>().as_ref() }.map(|diagnostics| &diagnostics.connections)
+}
+
+/// Configures a client's new socket. Returns `false` if it must not connect.
+///
+/// # Safety
+/// `opaque` must be null or the opaque pointer of a client created by [`Client::new`].
+pub(super) unsafe fn prepare_socket(socket: c_int, opaque: *mut c_void) -> bool {
+    // SAFETY: guaranteed by the caller.
+    unsafe { opaque.cast::<Diagnostics>().as_ref() }.is_none_or(|diagnostics| diagnostics.expiry.prepare(socket))
 }
 
 /// The end of a broker's name in connection errors, if it is one of the bootstrap servers.
@@ -175,6 +190,12 @@ extern "C" fn log(client: *const rd::rd_kafka_t, level: c_int, facility: *const 
         // SAFETY: as above.
         if let Some(diagnostics) = unsafe { rd::rd_kafka_opaque(client).cast::<Diagnostics>().as_ref() } {
             diagnostics.is_producer_id_refused.store(true, Ordering::Relaxed);
+        }
+    }
+    if !client.is_null() && facility == coordinator_refusals::FACILITY {
+        // SAFETY: as above.
+        if let Some(diagnostics) = unsafe { rd::rd_kafka_opaque(client).cast::<Diagnostics>().as_ref() } {
+            diagnostics.coordinator_refusals.lock().observe(&line, Instant::now());
         }
     }
     // These are syslog levels, so lower numbers are more severe.
@@ -264,7 +285,8 @@ impl Config {
     fn new(kind: ClientKind, settings: &ClientSettings) -> Result<Config> {
         // SAFETY: the call only allocates.
         let config = Config(NonNull::new(unsafe { rd::rd_kafka_conf_new() }).ok_or_else(out_of_memory)?);
-        for (name, value) in settings.iter().filter(|(name, _)| *name != LOGIN_SETTING) {
+        let own_settings = [LOGIN_SETTING, EXPIRING_CONNECTIONS_SETTING];
+        for (name, value) in settings.iter().filter(|(name, _)| !own_settings.contains(&name.as_str())) {
             config.set(name, value)?;
         }
         // SAFETY: the configuration is valid. `log` and `on_error` have the right signatures and may be called from any
@@ -321,7 +343,8 @@ impl Client {
         // using it for TLS or random numbers.
         openssl::init();
         let config = Config::new(kind, settings)?;
-        let diagnostics = Box::new(Diagnostics { login: Login::for_client(settings)?, ..Diagnostics::default() });
+        let (login, expiry) = (Login::for_client(settings)?, ConnectionExpiry::new(kind, settings));
+        let diagnostics = Box::new(Diagnostics { login, expiry, ..Diagnostics::default() });
         let uses_tickets = diagnostics.login.as_ref().is_some_and(|login| login.renewal.ticket_cache.is_some());
         #[cfg(feature = "kerberos")]
         if uses_tickets {
@@ -383,6 +406,18 @@ impl Client {
     ///   coordinator cache. The next request for each cached group would wait for a broker that never connects.
     pub(in crate::kafka) fn is_stuck(&self) -> bool {
         self.0.stuck.load(Ordering::Relaxed) || self.0.diagnostics.has_stale_coordinator.load(Ordering::Relaxed)
+    }
+
+    /// Keeps the client from opening connections, because it holds a write whose caller has given up. librdkafka cannot
+    /// cancel an admin request, and other callers may keep the client alive for a while.
+    pub(super) fn forbid_connections(&self) {
+        self.set_stuck();
+        self.0.diagnostics.expiry.forbid_connections();
+    }
+
+    /// Returns whether the brokers keep responding that they have no transaction coordinator.
+    pub(super) fn is_coordinator_refused(&self) -> bool {
+        self.0.diagnostics.coordinator_refusals.lock().are_persistent()
     }
 
     pub(super) fn set_stuck(&self) {

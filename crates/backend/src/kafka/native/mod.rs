@@ -4,6 +4,8 @@
 //!
 //! * `client`: a client and its queues.
 //! * `connections`: cutting a producer's connections, so that its records do not arrive late.
+//! * `expiry`: keeping a client's abandoned requests from being delivered late.
+//! * `coordinator_refusals`: recognizing brokers that have no transaction coordinator.
 //! * `codes`, `errors`: the classification of error codes and their conversion to backend errors.
 //! * `ffi`: functions that may return an error code unknown to librdkafka.
 //! * `failures`: authentication failures and other client-level errors.
@@ -22,7 +24,9 @@ mod client;
 mod codes;
 mod connections;
 mod consume;
+mod coordinator_refusals;
 mod errors;
+pub(super) mod expiry;
 mod failures;
 mod ffi;
 mod idempotence;

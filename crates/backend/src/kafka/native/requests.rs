@@ -104,12 +104,17 @@ struct PendingRequest {
     /// The client, while a coordinator request has no response yet. Dropping the `PendingRequest` does not stop the
     /// client from sending the request later, so the drop marks the client as stuck, which gets it replaced.
     awaiting_client: Option<Client>,
+    /// Whether the request changes offsets, and so must not be sent once its caller has given up.
+    is_write: bool,
 }
 
 impl Drop for PendingRequest {
     fn drop(&mut self) {
         if let Some(client) = &self.awaiting_client {
             client.set_stuck();
+            if self.is_write {
+                client.forbid_connections();
+            }
         }
     }
 }
@@ -128,7 +133,7 @@ impl PendingRequest {
         let queue = client.new_queue()?;
         let options = Options::new(client, op, timeout)?;
         call(&options, queue.ptr())?;
-        Ok(PendingRequest { queue, what, timeout: timeout + RESPONSE_GRACE, awaiting_client: None })
+        Ok(PendingRequest { queue, what, timeout: timeout + RESPONSE_GRACE, awaiting_client: None, is_write: false })
     }
 
     /// Like [`PendingRequest::start`], but for requests to a group coordinator.
@@ -142,6 +147,10 @@ impl PendingRequest {
         let mut pending = PendingRequest::start(client, op, what, COORDINATOR_TIMEOUT, call)?;
         pending.timeout = timeout;
         pending.awaiting_client = Some(client.clone());
+        pending.is_write = matches!(
+            op,
+            Op::RD_KAFKA_ADMIN_OP_ALTERCONSUMERGROUPOFFSETS | Op::RD_KAFKA_ADMIN_OP_DELETECONSUMERGROUPOFFSETS
+        );
         Ok(pending)
     }
 

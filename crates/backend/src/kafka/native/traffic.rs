@@ -9,7 +9,7 @@ use std::ffi::{c_char, c_int, c_void};
 use parking_lot::Mutex;
 use rdkafka::bindings as rd;
 
-use super::client::{ClientKind, connections_of};
+use super::client::{ClientKind, connections_of, prepare_socket};
 
 /// The value of `tcpi_state` for a connection that is open.
 const TCP_ESTABLISHED: u8 = 1;
@@ -100,6 +100,11 @@ unsafe extern "C" fn connect<const KIND: usize>(
     opaque: *mut c_void,
 ) -> c_int {
     // SAFETY: librdkafka passes the client's opaque pointer.
+    if !unsafe { prepare_socket(socket, opaque) } {
+        return libc::ECANCELED;
+    }
+
+    // SAFETY: as above.
     let connections = unsafe { connections_of(opaque) }.filter(|_| KIND == ClientKind::Producer as usize);
     if connections.is_some_and(|connections| !connections.add(socket)) {
         return libc::ECANCELED;

@@ -27,6 +27,9 @@ impl Client {
                 BackendError::Fenced(error.to_string())
             }
             Some(code) if is_unsupported(code) => BackendError::TransactionsUnsupported(error.to_string()),
+            _ if error.is_retriable() && self.is_coordinator_refused() => BackendError::NoTransactionCoordinator(
+                "the brokers keep responding with COORDINATOR_NOT_AVAILABLE".into(),
+            ),
             _ => error,
         })
     }
