@@ -27,8 +27,12 @@ use connect_storage::config_writes;
 use connect_storage::records::{RawConfig, non_null_settings};
 use connect_storage::replays;
 use connect_storage::status_store::StatusState;
-use connect_storage::topic_log::CheckedWriteError;
+use connect_storage::topic_log::{COMPARE_AND_APPEND_TIMEOUT, CheckedWriteError};
 use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// About how many round trips to the brokers it takes to acquire the write lock and commit a transaction.
+const TRANSACTION_ROUND_TRIPS: u32 = 15;
 
 /// How to write a configuration.
 pub(super) enum PutMode {
@@ -174,13 +178,14 @@ impl RequestContext {
     }
 
     async fn write_target_state(&self, name: String, target: TargetState) -> HerderResult<()> {
-        // A plain append cannot be fenced, so a late one could undo a stop. A write lease does not fence either, so a
-        // worker without transactions takes one only to stop a connector, or to resume a stopped one. That must not
-        // interleave with an offset change, which rewrites the STOPPED target state.
+        // A plain append cannot be fenced, so a late one could undo a stop. It is the fallback for brokers that cannot
+        // commit a transaction. Resuming a stopped connector is always a checked write, so that it cannot interleave
+        // with an offset change, which rewrites the STOPPED target state.
         let involves_stop = move |state: &ClusterState, name: &str| {
             target == TargetState::Stopped || state.target_state(name) == TargetState::Stopped
         };
-        if self.stores.config.no_transactions().is_some() && !involves_stop(&self.stores.config.snapshot(), &name) {
+        let needs_fallback = target != TargetState::Stopped && !self.can_commit_in_time().await?;
+        if needs_fallback && !involves_stop(&self.stores.config.snapshot(), &name) {
             self.catch_up_with_replay_requests(&name).await;
             let record = replays::pause_or_resume(&self.stores.config.snapshot(), &name, target);
             return query_herder(&self.stores.herder, AppendConfigRecord(record))
@@ -197,6 +202,19 @@ impl RequestContext {
             })
         };
         self.stores.config.put_for_connector(&connector, check).await.map(drop).map_err(checked_write_error)
+    }
+
+    /// Returns whether the brokers have transactions, and are fast enough for one. Reads the config topic to find out.
+    async fn can_commit_in_time(&self) -> HerderResult<bool> {
+        if self.stores.config.no_transactions().is_some() {
+            return Ok(false);
+        }
+
+        let started_at = Instant::now();
+        let read = self.stores.config.log().read_to_end(BROKER_TIMEOUT).await;
+        read.map_err(|error| catch_up_error(&error))?;
+
+        Ok(started_at.elapsed() * TRANSACTION_ROUND_TRIPS < COMPARE_AND_APPEND_TIMEOUT)
     }
 
     /// A pause repeats the connector's replay request. A worker that is behind would cancel a new request, or bring

@@ -118,8 +118,8 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "an offset change does not undo a resume",
         file: "src/service/writes.rs",
-        guard: "if self.stores.config.no_transactions().is_some() && !involves_stop(",
-        removed: "if target != TargetState::Stopped || !involves_stop(",
+        guard: "if needs_fallback && !involves_stop(",
+        removed: "if needs_fallback || target != TargetState::Stopped || !involves_stop(",
         test: "service::offset_changes::tests::offset_change_does_not_undo_concurrent_resume",
     },
     Guard {
