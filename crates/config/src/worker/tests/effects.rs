@@ -223,8 +223,12 @@ fn every_field_is_used() {
     let fields: Vec<&str> = fields.filter(|name| !name.contains(' ')).collect();
     assert!(fields.len() > 30, "{fields:?}");
     let is_identifier_end = |after: &str| !after.starts_with(|c: char| c.is_alphanumeric() || c == '_');
-    // This field is read through a method.
-    let accessor = |field| if field == "exactly_once_source" { "has_exactly_once_sources" } else { field };
+    // These fields are read through methods.
+    let accessor = |field| match field {
+        "exactly_once_source" => "has_exactly_once_sources",
+        "allows_exactly_once_connectors" => "is_exactly_once",
+        field => field,
+    };
     for field in fields.into_iter().map(accessor) {
         assert!(code.split(&format!(".{field}")).skip(1).any(is_identifier_end), "no code reads the field {field}");
     }
