@@ -158,6 +158,6 @@ fn five_hundred_workers_with_fifty_thousand_tasks() {
 
 #[test]
 #[ignore = "manual: prints a table for the docs"]
-fn five_hundred_real_workers_with_two_thousand_tasks() {
-    simulate(Size { workers: 500, real_workers: 500, connectors: 200 });
+fn two_hundred_real_workers_with_a_thousand_tasks() {
+    simulate(Size { workers: 200, real_workers: 200, connectors: 100 });
 }
