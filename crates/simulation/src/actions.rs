@@ -162,6 +162,7 @@ impl World {
             Action::AppendJoined { token, nonce, lease_ms, ref confirms } => {
                 let record = MemberRecord { confirms: confirms.iter().max().copied(), ..record(nonce, None, lease_ms) };
                 self.processes[pid.index].nonces.push(nonce);
+                self.hide_join(pid);
 
                 (token, with_value(record))
             }

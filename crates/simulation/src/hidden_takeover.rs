@@ -3,11 +3,14 @@
 
 use super::log::StatusRecord;
 use super::messages::{CONFIG_SLOT, Message, ProcessId, Record, SLOTS};
+use super::setup::FaultFocus;
 use super::world::World;
 use connect_cluster::OwnershipRecord;
 
 /// How long the worker cannot read, in fence timeouts. It is longer than an extended lease and a takeover together.
 const OUTAGE_FENCE_TIMEOUTS: u64 = 12;
+
+const HIDDEN_JOINS_PER_THOUSAND: u32 = 400;
 
 /// Something that happens during the outage of one worker, the *victim*.
 #[derive(Debug, Clone, Copy)]
@@ -39,6 +42,16 @@ impl World {
                 let at = self.now + self.rng.u64(0..=span);
                 self.send(at, Message::HiddenStep(victim, step));
             }
+        }
+    }
+
+    /// Sometimes cuts another worker off just before this one joins, so that it misses the join.
+    pub(super) fn hide_join(&mut self, joiner: ProcessId) {
+        if self.setup.focus == FaultFocus::Outages
+            && self.chance(HIDDEN_JOINS_PER_THOUSAND)
+            && let Some(victim) = self.random_process().filter(|victim| *victim != joiner)
+        {
+            self.hide_takeover(victim);
         }
     }
 

@@ -27,8 +27,12 @@ impl World {
             worker_id: worker_id(worker),
             group_id: "simulated".into(),
             fence_ms: self.setup.fence_ms,
-            extension_ms: if is_old_version { 0 } else { self.profile.extension_ms },
-            session_ms: self.profile.session_ms,
+            extension_ms: if is_old_version || !self.switches.lease_extension() {
+                0
+            } else {
+                self.profile.extension_ms
+            },
+            session_ms: if self.switches.session_timeout() { self.profile.session_ms } else { 0 },
             address: Some(address.to_string().into()).filter(|_| !is_old_version),
             return_delay_ms: self.profile.return_delay / MS,
             members_max: usize::MAX,

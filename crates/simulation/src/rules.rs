@@ -26,6 +26,12 @@ pub(super) struct RuleSwitches {
     /// stay stopped for as long as its holder is a member.
     #[cfg(test)]
     pub(super) repeated_release: bool,
+    /// Workers use the history's lease extension. If disabled, slow brokers pause units.
+    #[cfg(test)]
+    pub(super) lease_extension: bool,
+    /// Workers use the history's session timeout. If disabled, a short pause gets a worker evicted.
+    #[cfg(test)]
+    pub(super) session_timeout: bool,
     /// Falsifies the wait reason that starts with this prefix, either by omitting it (`true`) or by replacing it with
     /// another reason (`false`).
     #[cfg(test)]
@@ -45,6 +51,8 @@ impl RuleSwitches {
         transaction: true,
         owner_check: true,
         repeated_release: true,
+        lease_extension: true,
+        session_timeout: true,
         falsified_reason: None,
         shadow_plane: false,
     };
@@ -82,4 +90,4 @@ macro_rules! getters {
     )* } };
 }
 
-getters! { transaction owner_check repeated_release }
+getters! { transaction owner_check repeated_release lease_extension session_timeout }
