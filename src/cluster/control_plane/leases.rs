@@ -57,6 +57,11 @@ impl ControlPlane {
         self.membership.incarnation().is_some() && self.has_lease(LeaseScope::FollowingLog, now)
     }
 
+    /// Returns whether this worker's view of the config topic is recent, even if it is not a member.
+    pub fn has_current_view(&self, now: Millis) -> bool {
+        self.has_lease(LeaseScope::Config, now)
+    }
+
     /// Like [`is_following_log`](Self::is_following_log), but also true while the lease is extended.
     pub fn has_any_lease(&self, now: Millis) -> bool {
         self.is_following_log(now) || self.extension_limit(now).is_some()
