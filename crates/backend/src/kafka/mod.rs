@@ -399,14 +399,17 @@ mod tests {
     use super::mock::mock_cluster;
     use super::*;
 
-    /// The mock cluster has no transaction state topic and does not reveal its settings, like some hosted services.
+    /// Opens the writer directly, because the backend's lookup of the transaction state topic needs a real broker.
     #[tokio::test]
     #[ignore = "slow: runs in .ci/full"]
     async fn only_persistent_refusals_show_that_there_is_no_coordinator() {
         let cluster = mock_cluster(1);
         let backend = KafkaBackend::new(&cluster.bootstrap_servers(), &ClientSettings::new());
         let settings = ClientSettings::from([("debug".into(), "eos".into())]);
-        let open = async |seconds| backend.transactional_writer(&settings, "id", Duration::from_secs(seconds)).await;
+        let settings = backend.transactional_settings(&settings, "id");
+        let open = async |seconds| {
+            KafkaTransactionalWriter::open(&backend.producers, &settings, "id", Duration::from_secs(seconds)).await
+        };
         cluster.request_errors(RDKafkaApiKey::FindCoordinator, &[RD_KAFKA_RESP_ERR_COORDINATOR_NOT_AVAILABLE; 500]);
 
         let brief = open(1).await.err();
