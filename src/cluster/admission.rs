@@ -41,7 +41,7 @@ pub(super) struct Admission {
     has_new_member: bool,
     /// The number of older members that can write horizon records.
     rank: u64,
-    /// When this worker last read a change of the members, a new unconfirmed departure, and a legacy worker's departure.
+    /// When this worker last read a change of the members, an unconfirmed departure, and a legacy worker's departure.
     changed_at: Millis,
     departure_at: Millis,
     legacy_departure_at: Millis,

@@ -163,7 +163,7 @@ pub enum Event {
         /// End offset of each status partition, indexed by partition.
         status: Vec<i64>,
     },
-    /// [`Action::FetchEndOffsets`] failed or timed out.
+    /// [`Action::FetchEndOffsets`] failed or timed out. It acts as a `Tick`, because the request repeats anyway.
     EndOffsetsFailed {
         /// The token of the request.
         token: Token,

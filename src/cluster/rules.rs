@@ -67,8 +67,8 @@ rules! {
     lone_startup_wait,
     /// An incarnation stays ended if a late record names it again. If disabled, an evicted incarnation runs units.
     final_eviction,
-    /// A lease is extended only while every other member promises. This and each rule up to `horizon_waits_for_promises`
-    /// keep a unit from running twice.
+    /// A lease is extended only while every other member promises. This and each rule up to
+    /// `horizon_waits_for_promises` keep a unit from running twice.
     promises,
     /// An extended lease ends a fixed time after the caught-up time.
     extension_limit,

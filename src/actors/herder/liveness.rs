@@ -136,7 +136,8 @@ impl Herder {
         };
         context.spawn(request.into_actor(self).map(move |requested, herder, context| match requested {
             Ok(()) => {
-                let brokers_available = herder.end_offsets_error.is_none() && herder.plane.has_current_view(lease::now());
+                let brokers_available =
+                    herder.end_offsets_error.is_none() && herder.plane.has_current_view(lease::now());
                 if herder.gossip_state.reachability.on_liveness_timeout(incarnation, brokers_available) {
                     herder.report_unresponsive(worker, incarnation, is_gone, context);
                 }
