@@ -113,6 +113,8 @@ pub struct ControlPlane {
     admission: Admission,
     /// When this worker last read that an incarnation ended.
     last_departure_at: Option<Millis>,
+    /// When this worker last had an ordinary lease for all partitions.
+    followed_log_at: Millis,
     has_legacy_member: bool,
     membership: Membership,
     sets: TaskSetTracker,
@@ -190,6 +192,7 @@ impl ControlPlane {
             promises: Promises::default(),
             admission: Admission::default(),
             last_departure_at: None,
+            followed_log_at: Millis(0),
             has_legacy_member: false,
             worker_id: settings.worker_id.clone(),
             membership: Membership::new(&settings, rules),
@@ -226,6 +229,10 @@ impl ControlPlane {
             Ok(NextStep::Advance) => self.advance(now, actions),
             Ok(NextStep::Wait) => {}
             Err(reason) => self.exit(reason, actions),
+        }
+
+        if self.is_following_log(now) {
+            self.followed_log_at = now;
         }
     }
 

@@ -63,8 +63,13 @@ impl ControlPlane {
     }
 
     /// Like [`is_following_log`](Self::is_following_log), but also true while the lease is extended.
+    ///
+    /// Slow responses can extend a lease forever, but this worker then never starts the units that are assigned to it.
+    /// An extension therefore counts only for a limited time, after which members with a lease evict this one.
     pub fn has_any_lease(&self, now: Millis) -> bool {
-        self.is_following_log(now) || self.extension_limit(now).is_some()
+        let is_brief = now.since(self.followed_log_at) < self.extension.limit_ms();
+
+        self.is_following_log(now) || (is_brief && self.extension_limit(now).is_some())
     }
 
     /// Returns whether the started units of this status partition need not be suspended.

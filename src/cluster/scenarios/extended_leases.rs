@@ -99,6 +99,29 @@ fn lone_worker_runs_until_extension_limit() {
 }
 
 #[test]
+fn steadily_slow_worker_keeps_running_but_stops_reporting_a_lease() {
+    let mut worker = Scenario::beside(0);
+    let has_lease_after_slow_renewal = |worker: &mut Scenario| {
+        let mut actions = Vec::new();
+        worker.now += 1_000;
+        worker.plane.step(Event::Tick, Millis(worker.now), &mut actions);
+
+        worker.now += 2_000;
+        for action in actions {
+            let Action::FetchEndOffsets { token } = action else { continue };
+            worker.step(Event::EndOffsets { token, config: worker.config, status: vec![worker.status] });
+        }
+
+        assert!(worker.plane.lease_deadline(0) > Some(Millis(worker.now)));
+        worker.plane.has_any_lease(Millis(worker.now))
+    };
+
+    let renewals = (0..20).take_while(|_| has_lease_after_slow_renewal(&mut worker)).count();
+
+    assert_eq!(renewals as u64, EXTENSION_MS / 3_000);
+}
+
+#[test]
 fn unit_runs_only_while_every_member_promises() {
     let mut worker = Scenario::beside(2);
     assert_eq!(worker.wait_cut_off(666), NO_ACTIONS);
