@@ -119,6 +119,18 @@ impl Admission {
         self.admitted_at
     }
 
+    /// Returns how much longer this worker waits at most, if its admission is taking longer than a horizon record does.
+    pub(super) fn overdue_wait_ms(&self, now: Millis) -> Option<u64> {
+        let (_, joined_at) = self.joined?;
+
+        self.admitted_at.filter(|at| now < *at && now.since(joined_at) > RETRY_MS).map(|at| at.since(now))
+    }
+
+    /// Returns whether any member may be waiting for its admission.
+    pub(super) fn has_new_member(&self) -> bool {
+        self.has_new_member
+    }
+
     /// Returns whether a new member or a departure is not covered by a horizon record yet.
     pub(super) fn needs_horizon(&self) -> bool {
         self.has_new_member || !self.departures.unconfirmed().is_empty()

@@ -158,6 +158,7 @@ struct SharedInputs {
     leaving: bool,
     deadline_near: bool,
     is_admitted: bool,
+    has_new_member: bool,
     members: Arc<[Member]>,
 }
 
@@ -491,6 +492,7 @@ impl ControlPlane {
             leaving: self.membership.leaving(),
             deadline_near: self.membership.is_deadline_near(now),
             is_admitted: self.admission.is_admitted(now),
+            has_new_member: self.admission.has_new_member(),
             members: self.membership.members().clone(),
         };
         self.units.set_own_incarnation(inputs.own_incarnation);
@@ -609,7 +611,9 @@ impl ControlPlane {
         let (local, may_run) = (state.local, self.may_run(state.partition, now));
         match local {
             LocalState::Running(run) => {
-                let should_run = is_assigned && state.wanted.is_some() && run.task_set == task_set;
+                // A new member could not start the unit yet, so handing it over now would only pause it.
+                let is_move_early = self.admission.has_new_member() && state.owner.is_some() && !pass.leaving;
+                let should_run = (is_assigned || is_move_early) && state.wanted.is_some() && run.task_set == task_set;
 
                 // Close to the shutdown deadline, an extension does not help, because a commit needs the brokers.
                 let may_run = if pass.deadline_near { leased } else { may_run };

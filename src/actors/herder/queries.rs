@@ -50,7 +50,14 @@ impl Handler<GetHealth> for Herder {
         let cleanup_warning = || {
             self.stores.as_ref()?.topics().find_map(TopicLog::cleanup_policy_warning).map(|warning| warning.to_string())
         };
-        let ready = match self.unreadable_topic_error().or_else(cleanup_warning) {
+        let admission_wait = || {
+            let seconds = self.plane.admission_wait_ms(lease::now())?.div_ceil(1000);
+            Some(format!(
+                "worker starts no tasks for up to {seconds} s, because a worker that has not seen it join may still \
+                 run them (worker.lease.extension.ms)"
+            ))
+        };
+        let ready = match self.unreadable_topic_error().or_else(admission_wait).or_else(cleanup_warning) {
             Some(problem) => format!("{}. However, the {problem}.", ready.trim_end_matches('.')),
             None => ready,
         };

@@ -40,6 +40,11 @@ impl ControlPlane {
         Some(limit).filter(|limit| now < *limit && now < self.extension.promised_until())
     }
 
+    /// Returns how much longer this worker may have to wait before it starts units, unless the wait is a brief one.
+    pub fn admission_wait_ms(&self, now: Millis) -> Option<u64> {
+        self.admission.overdue_wait_ms(now)
+    }
+
     /// Returns when the extended lease for this status partition ends.
     pub(super) fn extension_end(&self, partition: i32) -> Option<Millis> {
         let limit = self.extension_limit_of(partition)?;

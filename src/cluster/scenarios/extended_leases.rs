@@ -241,8 +241,26 @@ fn worker_unknown_to_evicted_one_waits_for_extension_limit() {
     let report = worker.plane.report_units(&[UNIT.into()], Millis(worker.now)).remove(0).unwrap();
     assert_eq!(report.waiting, Some(WaitReason::NotAdmitted(36_800)));
 
+    assert_eq!(worker.plane.admission_wait_ms(Millis(worker.now)), None);
+
     assert_eq!(worker.wait(36_799), NO_ACTIONS);
+    assert_eq!(worker.plane.admission_wait_ms(Millis(worker.now)), Some(1));
     assert_eq!(worker.wait(1), ["horizon 8", "start connector-c #1"]);
+}
+
+#[test]
+fn units_move_to_new_member_only_once_it_is_admitted() {
+    let mut worker = Scenario::beside(0);
+    worker.wanted.push(unit("connector-d", NO_SET));
+    worker.fold();
+    worker.ack("claim connector-d #2");
+    assert_eq!(worker.read("connector-d", held(INCARNATION, 2)), ["start connector-d #2"]);
+    let stops = |output: Vec<String>| output.iter().filter(|action| action.contains("connector-")).count();
+
+    worker.members.push(Member { settled: false, ..current_member("n", worker.config) });
+    assert_eq!(stops(worker.fold()) + stops(worker.wait(1_000)), 0);
+
+    assert_eq!(stops(worker.confirm_horizon()), 1);
 }
 
 #[test]
