@@ -104,7 +104,19 @@ pub struct StatusActor {
     warnings: WarnLimit,
 }
 
-type Write = (UnitId, Option<StatusRecord>);
+/// A write that waits for one of the [`WRITES_MAX`] slots.
+struct Write {
+    unit: UnitId,
+    record: Option<StatusRecord>,
+    /// Fails if the worker has lost its lease or was evicted during the wait.
+    discard_check: Box<dyn FnOnce() -> Result<(), LogError> + Send>,
+}
+
+impl Write {
+    fn new(store: &StatusStore, unit: UnitId, record: Option<StatusRecord>) -> Self {
+        Write { unit, record, discard_check: Box::new(store.log().discard_check()) }
+    }
+}
 
 /// The result of a finished write.
 struct Written {
@@ -159,7 +171,7 @@ impl StatusActor {
         queue.writing = Some((record.clone(), purpose));
         queue.started_at = lease::now();
         // The receiver is only dropped with this actor.
-        _ = self.writes.send((unit, record));
+        _ = self.writes.send(Write::new(&self.store, unit, record));
     }
 
     /// Executes writes concurrently and yields their results.
@@ -167,10 +179,13 @@ impl StatusActor {
         store: Arc<StatusStore>,
         mut writes: mpsc::UnboundedReceiver<Write>,
     ) -> impl Stream<Item = Written> + use<> {
-        let write = move |(unit, record)| {
+        let write = move |Write { unit, record, discard_check }| {
             let store = store.clone();
             async move {
-                let result = store.put(&unit, record, WRITE_TIMEOUT).await.map(drop);
+                let result = match discard_check() {
+                    Ok(()) => store.put(&unit, record, WRITE_TIMEOUT).await.map(drop),
+                    discarded => discarded,
+                };
                 Written { unit, result }
             }
         };
@@ -283,17 +298,37 @@ mod tests {
     use connect_storage::status_records::UnitState;
     use connect_storage::topic_log::LogSettings;
 
-    /// Each acknowledgement takes a second, so sequential writes would take minutes.
-    #[tokio::test(start_paused = true)]
-    async fn statuses_of_different_units_are_written_concurrently() {
-        const NAME: &str = "statuses-together";
-        let backend = memory::open(NAME);
+    async fn open_store(name: &str) -> StatusStore {
+        let backend = memory::open(name);
         let topic =
             NewTopic { name: "status".into(), partitions: 5, replication_factor: 1, config: Default::default() };
         backend.admin().create_topic(&topic).await.unwrap();
         let (reader, writer) = (ClientSettings::new(), ClientSettings::new());
         let settings = LogSettings { reader, writer, writer_max_bytes: 1 << 20, isolation: Isolation::ReadUncommitted };
-        let store = StatusStore::open(backend, "status", settings).await.unwrap();
+
+        StatusStore::open(backend, "status", settings).await.unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn discard_fails_the_writes_that_wait_for_a_slot() {
+        let store = open_store("statuses-discarded").await;
+        let (writes, write_receiver) = mpsc::unbounded_channel();
+
+        writes.send(Write::new(&store, UnitId::Task("c".into(), 0), None)).unwrap();
+        store.log().discard_unsent();
+        writes.send(Write::new(&store, UnitId::Task("c".into(), 1), None)).unwrap();
+        drop(writes);
+
+        let written: Vec<Written> = StatusActor::execute_writes(Arc::new(store), write_receiver).collect().await;
+        let stored: Vec<_> = written.into_iter().filter(|it| it.result.is_ok()).map(|it| it.unit).collect();
+        assert_eq!(stored, [UnitId::Task("c".into(), 1)]);
+    }
+
+    /// Each acknowledgement takes a second, so sequential writes would take minutes.
+    #[tokio::test(start_paused = true)]
+    async fn statuses_of_different_units_are_written_concurrently() {
+        const NAME: &str = "statuses-together";
+        let store = open_store(NAME).await;
         memory::faults(NAME).delay_acks(Duration::from_secs(1));
         let state = UnitState::Running;
         let record = StatusRecord {
@@ -310,7 +345,7 @@ mod tests {
         };
         let (writes, write_receiver) = mpsc::unbounded_channel();
         for task in 0..2 * WRITES_MAX as u32 {
-            writes.send((UnitId::Task("c".into(), task), Some(record.clone()))).unwrap();
+            writes.send(Write::new(&store, UnitId::Task("c".into(), task), Some(record.clone()))).unwrap();
         }
         drop(writes);
         let started_at = tokio::time::Instant::now();

@@ -492,6 +492,16 @@ impl TopicLog {
         self.discards.send_modify(|count| *count += 1);
     }
 
+    /// Returns a check for a caller that queues records itself. It fails after the next [`Self::discard_unsent`].
+    pub fn discard_check(&self) -> impl FnOnce() -> Result<(), LogError> + Send + use<> {
+        let (discards, shared) = (self.discards.subscribe(), self.shared.clone());
+
+        move || match discards.has_changed() {
+            Ok(false) => Ok(()),
+            Ok(true) | Err(_) => Err(shared.backend_error(BackendError::Retriable(appender::DISCARDED.into()))),
+        }
+    }
+
     /// Marks the log as lost because a record is in a partition that it does not read, and returns the error.
     fn unknown_partition_error(&self, partition: i32) -> LogError {
         let min_count = usize::try_from(partition).map_or(0, |index| index + 1);

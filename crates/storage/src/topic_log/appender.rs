@@ -20,7 +20,7 @@ use connect_backend::{Ack, Backend, BackendError, ProducerRecord, RecordWriter};
 const MAX_ACTIVE_APPENDS: usize = 256;
 
 /// The error of an append that [`super::TopicLog::discard_unsent`] has ended.
-const DISCARDED: &str = "the write was discarded, because this worker lost its lease or was evicted";
+pub(super) const DISCARDED: &str = "the write was discarded, because this worker lost its lease or was evicted";
 
 type AppendResult = Result<Vec<(i32, i64)>, BackendError>;
 
