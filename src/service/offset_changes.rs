@@ -131,6 +131,7 @@ impl RequestContext {
         let target = self.target_connector(connector).await?;
         self.await_other_sinks(&target, &mut stop_records).await?;
         self.fence(&target).await?;
+        await_open_transactions(&target).await?;
         let changes = self.resolve_changes(&target, to).await?;
         if let RequestedOffsets::Sink(offsets) = &changes {
             self.check_partitions(offsets).await?;
@@ -147,6 +148,7 @@ impl RequestContext {
         if !self.store_if_stopped(&target, &entries, scope, stop_records).await? {
             return if self.is_still_stopped(&target) { Ok(None) } else { Err(concurrent_change_error(connector)) };
         }
+        await_open_transactions(&target).await?;
         if let RequestedOffsets::Sink(offsets) = &changes {
             self.reapply_if_overwritten(&target, offsets).await?;
         }
@@ -197,8 +199,7 @@ impl RequestContext {
         target.connectors().all(|connector| stop_record_offset(&state, connector).is_ok())
     }
 
-    /// Fences the previous tasks of an exactly-once source. Afterwards they cannot commit, and all their committed
-    /// offsets are visible.
+    /// Fences the previous tasks of an exactly-once source. Afterwards they cannot commit.
     async fn fence(&self, target: &TargetConnector) -> HerderResult<()> {
         if target.is_sink() || !self.deps.config.is_exactly_once(&target.config) {
             return Ok(());
@@ -214,8 +215,7 @@ impl RequestContext {
                     is_retriable,
                 )
             },
-        )?;
-        target.offsets.await_open_transactions(FENCE_TIMEOUT).await.map_err(|error| offset_read_error(&error))
+        )
     }
 
     /// Returns the offset changes that `to` requires. For a reset or a savepoint, these include removing all other
@@ -301,6 +301,12 @@ impl RequestContext {
         read_back(target, entries).await?;
         Ok(true)
     }
+}
+
+/// Waits until everything in the offset topic can be read. An open transaction of any exactly-once source hides the
+/// records behind it, so a task that started in the meantime would miss the change.
+async fn await_open_transactions(target: &TargetConnector) -> HerderResult<()> {
+    target.offsets.await_open_transactions(FENCE_TIMEOUT).await.map_err(|error| offset_read_error(&error))
 }
 
 /// Describes an offset change for the history.

@@ -434,6 +434,15 @@ impl OffsetState {
         }
     }
 
+    /// Returns a deletion for each stored offset that a fence has removed.
+    fn hidden(&self, connector: &str) -> Vec<OffsetEntry> {
+        let Some(offsets) = self.connectors.get(connector) else { return Vec::new() };
+        let stored = offsets.by_canonical.values().filter_map(|keys| offsets.preferred(keys));
+        let hidden = stored.filter(|(_, stored)| self.effective_offset(connector, stored).is_none());
+
+        hidden.map(|(_, stored)| (stored.partition.clone(), None)).collect()
+    }
+
     /// Returns the entries of each kind of fence for a change. A reset deletes the fences that it supersedes.
     fn fences(&self, connector: &str, entries: &[OffsetEntry], scope: ChangeScope) -> [(Fence, Vec<OffsetEntry>); 3] {
         let empty = || Arc::new(FieldMap::new());
@@ -616,13 +625,15 @@ impl TopicOffsetStore {
         entries: &[OffsetEntry],
         scope: ChangeScope,
     ) -> Result<Vec<ProducerRecord>, OffsetError> {
-        let mut records = self.records(connector, entries)?;
-
         self.log.read_to_end(OFFSET_READ_TIMEOUT).await?;
-        let (epoch, fences) = {
+        let (epoch, fences, hidden) = {
             let state = self.state.lock();
-            (state.epoch(connector).saturating_add(1), state.fences(connector, entries, scope))
+            (state.epoch(connector).saturating_add(1), state.fences(connector, entries, scope), state.hidden(connector))
         };
+
+        // Java and older releases ignore the fences, so remove the late commits that they hide.
+        let mut records = self.records(connector, &hidden)?;
+        records.extend(self.records(connector, entries)?);
 
         for (kind, entries) in fences {
             records.extend(self.records(&kind.name(connector), &entries)?);

@@ -284,6 +284,19 @@ async fn late_commit_applies_only_to_partitions_that_were_not_changed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn second_reset_deletes_a_hidden_late_commit() {
+    let cluster = TestCluster::new().await;
+    let store = open(&cluster).await;
+    store.change("c", &[], ChangeScope::All, TIMEOUT).await.unwrap();
+    store.commit("c", 0, &[(partition(0), Some(offset(60)))], TIMEOUT).await.unwrap();
+
+    let records = store.records_for_change("c", &[], ChangeScope::All).await.unwrap().unwrap();
+
+    let deletion = store.records("c", &[(partition(0), None)]).unwrap().remove(0);
+    assert!(records.iter().any(|record| record.key == deletion.key && record.value.is_none()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn fences_outlast_the_compaction_of_the_changed_offsets() {
     let cluster = TestCluster::new().await;
     let store = open(&cluster).await;
