@@ -239,6 +239,19 @@ impl SinkCommitter {
 
         // A slow `put` may have used up the time.
         commit.deadline = Instant::now() + self.timeout;
+
+        // Deferring the commit again would starve a sink whose every `put` is slow.
+        if commit.check.is_outdated() {
+            let directive = control.directive();
+            commit.check = GroupCheck::start(self.group.clone(), progress.partitions(), commit.deadline).await;
+
+            tokio::select! {
+                biased;
+                () = commit.check.wait() => {}
+                _ = control.wait_for_change(directive) => return Some(Vec::new()),
+            }
+        }
+
         let to_reopen = Box::pin(self.send_checked(*commit, progress, control)).await;
         control.phase.enter(Phase::Idle);
 

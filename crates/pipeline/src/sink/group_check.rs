@@ -1,5 +1,7 @@
 //! Fetches a consumer group's offsets in the background, so that a slow coordinator does not hold up a sink's records.
 
+use std::time::Duration;
+
 use connect_api::TopicPartition;
 use futures_util::future::poll_immediate;
 use tokio::task::{JoinSet, unconstrained};
@@ -9,17 +11,24 @@ use tracing::Instrument;
 use super::group::{ConsumerGroup, FetchedOffsets};
 use crate::delivery::with_deadline;
 
+/// How long fetched offsets are good for a commit.
+const RESULT_LIFETIME: Duration = Duration::from_secs(1);
+
 /// A request for the offsets of a group. It is cancelled when this is dropped.
 pub(super) struct GroupCheck {
     /// Empty once the request has ended.
-    request: JoinSet<Option<FetchedOffsets>>,
-    fetched: Option<FetchedOffsets>,
+    request: JoinSet<Option<(FetchedOffsets, Instant)>>,
+    /// The offsets, and when they arrived.
+    fetched: Option<(FetchedOffsets, Instant)>,
 }
 
 impl GroupCheck {
     /// Sends the request, which ends at `deadline` at the latest.
     pub(super) async fn start(group: ConsumerGroup, partitions: Vec<TopicPartition>, deadline: Instant) -> GroupCheck {
-        let fetch = async move { with_deadline(deadline, group.fetch_offsets(partitions)).await?.ok() };
+        let fetch = async move {
+            let fetched = with_deadline(deadline, group.fetch_offsets(partitions)).await?.ok()?;
+            Some((fetched, Instant::now()))
+        };
         let mut fetch = Box::pin(fetch.in_current_span());
         let mut check = GroupCheck { request: JoinSet::new(), fetched: None };
 
@@ -46,8 +55,13 @@ impl GroupCheck {
         self.request.is_empty()
     }
 
+    /// Returns whether the offsets arrived so long ago that somebody may have changed them since.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.fetched.as_ref().is_some_and(|(_, arrived_at)| arrived_at.elapsed() > RESULT_LIFETIME)
+    }
+
     /// Returns the offsets, or `None` if the request has failed or has not ended.
     pub(super) fn into_offsets(self) -> Option<FetchedOffsets> {
-        self.fetched
+        self.fetched.map(|(fetched, _)| fetched)
     }
 }
