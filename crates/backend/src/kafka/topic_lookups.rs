@@ -56,7 +56,7 @@ impl<T: Clone + Send + Sync + 'static> TopicLookups<T> {
         let Response { topics, is_mixed } = self.join(names, send.clone()).await;
 
         // The error may concern the topic of another lookup, such as one that this client may not describe.
-        if topics.is_err() && is_mixed {
+        if is_mixed && topics.as_ref().is_err_and(|error| !error.is_retriable()) {
             return send(names.to_vec()).await.map(Arc::new);
         }
 
