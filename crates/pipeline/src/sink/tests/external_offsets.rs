@@ -233,3 +233,33 @@ async fn records_flow_while_the_check_before_a_commit_is_slow() {
         fixture.stop().await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn deferred_commit_keeps_a_change_made_during_a_slow_put() {
+    let mut fixture = SinkFixture::new(&["t"]);
+    fixture.create_topic("t", 1).await;
+    fixture.write("t", 0, 3);
+    fixture.start();
+    fixture.commit_until("t", 0, 3).await;
+    fixture.write("t", 0, 1);
+    fixture.wait_until("a record arrives", |script| script.put_records.len() == 4).await;
+
+    let tool = fixture.backend.transactional_writer(&Default::default(), "tool", SECOND).await.unwrap();
+    tool.begin().unwrap();
+    tool.send_offsets(GROUP, &[(at("t", 0), 0)]).await.unwrap();
+    fixture.commit_signal.raise();
+    fixture.advance(SECOND / 10).await;
+
+    fixture.script().next_put_duration = Some(4 * SECOND);
+    fixture.write("t", 0, 1);
+    fixture.advance(SECOND / 10).await;
+    tool.abort(SECOND).await.unwrap();
+
+    fixture.advance(2 * SECOND).await;
+    fixture.set_offset("t", 0, Some(1)).await;
+    fixture.advance(3 * SECOND).await;
+
+    assert_eq!(fixture.committed("t", 0).await, Some(1));
+    assert_eq!(fixture.script().offsets_of("t", 0), [0, 1, 2, 3, 4, 1, 2, 3, 4]);
+    fixture.stop().await;
+}
