@@ -3,6 +3,7 @@
 //! A task's *chain* is its converters, transformations and predicates.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use connect_api::{
     ConnectError, Converter, HeaderConverter, Props, SinkTask, SourceTask, SourceTaskContext, TransactionContext,
@@ -41,6 +42,9 @@ use connect_storage::records::RawConfig;
 
 /// The task configuration key that holds the task class.
 pub const TASK_CLASS: &str = "task.class";
+
+/// The longest time after the end of its lease for which a task's queued records are kept.
+const SEND_GRACE_MAX: Duration = Duration::from_secs(5);
 
 /// The error for a dead letter queue replay to an unsupported connector. A Java task would see the name of the dead
 /// letter topic instead of the original topic, and a source reads no topics at all.
@@ -164,8 +168,9 @@ pub fn prepare(
         _ => return Err(Failure::from_message(Phase::Configure, format!("{} has no tasks", plugin.class))),
     };
 
-    // The other workers leave a live worker's tasks alone for the session timeout after its lease has ended.
-    prepared.channels.set_permit(lease.send_permit(deps.config.session_timeout / 2));
+    // The other workers leave a live worker's tasks alone for the session timeout after its lease has ended. They
+    // use their own setting, which may be lower than this worker's.
+    prepared.channels.set_permit(lease.send_permit(SEND_GRACE_MAX.min(deps.config.session_timeout / 2)));
 
     Ok(PreparedRunner { kill_handle, plugin: plugin_status, ..prepared })
 }
