@@ -19,7 +19,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Worker {{ $labels.instance }} cannot reach Kafka, and its tasks are suspended."
+          summary: "Worker {{ $labels.instance }} cannot reach Kafka in time, and may have suspended its tasks."
       - alert: ConnectTaskFailed
         expr: kafka_connect_connector_task_status{status="failed"} == 1
         for: 1m
