@@ -64,10 +64,12 @@ async fn killed_worker_is_replaced_within_three_seconds_without_warnings() {
     }
 }
 
-/// A frozen worker keeps its connections open, like a machine that has lost power, so only gossip detects it quickly.
+/// A frozen worker keeps its connections open, like a machine that has lost power.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
-async fn frozen_worker_is_replaced_within_three_seconds_and_rejoins() {
+async fn frozen_worker_is_replaced_soon_after_the_session_timeout_and_rejoins() {
+    const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+
     let (pairs, before) = PipelineGroup::start(start_group(&[0, 1, 2]).await).await;
     let (group, victim) = (&pairs.group, busiest_worker(&pairs.group, &before));
     let others = group.others(&[victim]);
@@ -77,7 +79,7 @@ async fn frozen_worker_is_replaced_within_three_seconds_and_rejoins() {
     group.wait_until_settled(others[0], UNITS, &others).await;
     let failover_time = frozen_at.elapsed();
     println!("all units were running again after {failover_time:?}");
-    assert!(failover_time < FAILOVER_TIME_MAX, "{failover_time:?}");
+    assert!(failover_time < SESSION_TIMEOUT + FAILOVER_TIME_MAX, "{failover_time:?}");
     group.workers[victim].signal("CONT").await;
     group.wait_for_rejoin(victim, old_incarnation, others[0]).await;
     group.wait_until_settled(victim, UNITS, &group.all()).await;
