@@ -195,12 +195,12 @@ macro_rules! extension_rule_tests {
 extension_rule_tests! {
     promises: OUTAGES_OF_PAIR 17,
     extension_limit: OUTAGES_OF_PAIR 143,
-    no_extension_after_departure: OUTAGES 524,
+    no_extension_after_departure: OUTAGES 1336,
     no_extension_beside_legacy: OUTAGES_OF_PAIR 170,
     promise_wait: OUTAGES_OF_PAIR 93,
-    promise_needs_replacements: OUTAGES_OF_PAIR 119,
+    promise_needs_replacements: OUTAGES_OF_PAIR 379,
     promise_needs_first_read: OUTAGES_OF_PAIR 1_201,
-    promise_needs_members: OUTAGES 439,
+    promise_needs_members: OUTAGES 654,
     admission: OUTAGES_OF_PAIR 1,
     admission_counts_departures: OUTAGES_OF_PAIR 8,
     horizon_needs_admission: OUTAGES_OF_PAIR 3,
@@ -295,7 +295,7 @@ fn zombies_write_tasks_without_owner_check() {
 
 #[test]
 fn two_sets_run_without_fold_wait() {
-    assert_rule_needed(1_561..6_561, "two sets", |switches| switches.rules.fold_before_claim = false);
+    assert_rule_needed(5_121..10_121, "two sets", |switches| switches.rules.fold_before_claim = false);
 }
 
 #[test]
