@@ -168,7 +168,8 @@ async fn replay_survives_a_cancellation_and_a_killed_worker() {
     let (setup, topic, queue, name) = (Setup::kafka().await, unique("t"), unique("q"), unique("sink"));
     setup.create_topic(&topic, 1).await;
     setup.write(&(0..RECORDS).map(|number| record(&topic, format!("bad{number}"), None)).collect::<Vec<_>>()).await;
-    let mut doomed = Worker::new(&setup.bootstrap, &[]);
+    // The survivor joins after the kill, and would have to wait for an extended lease to end.
+    let mut doomed = Worker::new(&setup.bootstrap, &[("worker.lease.extension.ms", "0")]);
     // This worker takes minutes for all records, so it is always killed in the middle of the replay.
     doomed.environment.push(("FAILPOINTS", "sink.put=sleep(100)".into()));
     let mut survivor = doomed.new_peer(&setup.bootstrap, &[]);
