@@ -26,6 +26,12 @@ pub trait Backend: Send + Sync {
     /// in flight.
     fn writer(&self, settings: &ClientSettings, max_bytes: usize) -> Result<Arc<dyn RecordWriter>>;
 
+    /// Like [`Backend::writer`], but spreads the handles over a few clients. A broker handles one request of a
+    /// connection at a time, so a write that waits for a slow replica delays everything else on its client.
+    fn spread_writer(&self, settings: &ClientSettings, max_bytes: usize) -> Result<Arc<dyn RecordWriter>> {
+        self.writer(settings, max_bytes)
+    }
+
     /// Opens a writer for records that must not be stored late or twice. It never resends a record, and fails any
     /// record that it could not deliver within `delivery_timeout`. The caller must flush, and the records of one flush
     /// share a batch if they fit. The default implementation suits backends without a network.

@@ -293,6 +293,11 @@ impl Backend for KafkaBackend {
         Ok(Arc::new(KafkaWriter::shared(&self.producers, &settings, max_bytes)?))
     }
 
+    fn spread_writer(&self, settings: &ClientSettings, max_bytes: usize) -> Result<Arc<dyn RecordWriter>> {
+        let settings = self.producers.fit_batch_size(client_config::producer(&self.merged_settings(settings)));
+        Ok(Arc::new(KafkaWriter::spread(&self.producers, &settings, max_bytes)?))
+    }
+
     fn single_attempt_writer(
         &self,
         settings: &ClientSettings,

@@ -18,9 +18,20 @@ const MAX_MESSAGE_BYTES_SETTING: &str = "max.message.bytes";
 /// because librdkafka connects by itself after one second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The number of producers with the same settings that [`Producers::least_used`] chooses from.
+const SPREAD_PRODUCERS: usize = 4;
+
+/// The shared producers that have the same settings.
+#[derive(Default)]
+struct ProducerGroup {
+    slots: [Weak<Producer>; SPREAD_PRODUCERS],
+    /// Whether one of them has failed because the brokers do not accept idempotent writes.
+    lacks_idempotence: bool,
+}
+
 /// The registry of a cluster's producers and of the batch size limits learned so far.
 pub(super) struct Producers {
-    shared_producers: Mutex<HashMap<ClientSettings, Weak<Producer>>>,
+    shared_producers: Mutex<HashMap<ClientSettings, ProducerGroup>>,
     /// A producer that is connecting in advance for the next writer of a transactional ID. It exists only while the
     /// caller of `prepare` holds it.
     prepared: Mutex<Weak<Producer>>,
@@ -102,22 +113,42 @@ impl Producers {
 
     /// Returns the shared producer for these settings, creating one if there is none or it has failed.
     pub(super) fn shared(&self, settings: &ClientSettings) -> Result<Arc<Producer>> {
+        self.least_used_of(1, settings)
+    }
+
+    /// Like [`Producers::shared`], but gives each of the first few users its own producer.
+    pub(super) fn least_used(&self, settings: &ClientSettings) -> Result<Arc<Producer>> {
+        self.least_used_of(SPREAD_PRODUCERS, settings)
+    }
+
+    fn least_used_of(&self, count: usize, settings: &ClientSettings) -> Result<Arc<Producer>> {
         let mut shared_producers = self.shared_producers.lock();
-        shared_producers.retain(|_, producer| producer.strong_count() > 0);
-        let producer = match shared_producers.get(settings).and_then(Weak::upgrade) {
-            Some(producer) if producer.fatal_error().is_none() => return Ok(producer),
-            // Fall back to a non-idempotent producer, which is what Java's worker uses by default.
-            Some(broken) if broken.client().is_idempotence_unavailable() => {
-                tracing::warn!(
-                    "the brokers do not support idempotent writes or do not authorize them (before Kafka 2.8, they \
-                     require an IdempotentWrite ACL on the cluster); falling back to one batch at a time, which may \
-                     duplicate records if a response is lost"
-                );
-                start_and_connect(&client_config::without_idempotence(settings))?
-            }
-            _ => start_and_connect(settings)?,
+        shared_producers.retain(|_, group| group.slots.iter().any(|slot| slot.strong_count() > 0));
+
+        let group = shared_producers.entry(settings.clone()).or_default();
+        let index = (0..count).min_by_key(|index| group.slots[*index].strong_count()).unwrap_or_default();
+
+        if let Some(producer) = group.slots[index].upgrade().filter(|producer| producer.fatal_error().is_none()) {
+            return Ok(producer);
+        }
+
+        // Fall back to a non-idempotent producer, which is what Java's worker uses by default.
+        let mut live = group.slots.iter().filter_map(Weak::upgrade);
+        if !group.lacks_idempotence && live.any(|producer| producer.client().is_idempotence_unavailable()) {
+            group.lacks_idempotence = true;
+            tracing::warn!(
+                "the brokers do not support idempotent writes or do not authorize them (before Kafka 2.8, they \
+                 require an IdempotentWrite ACL on the cluster); falling back to one batch at a time, which may \
+                 duplicate records if a response is lost"
+            );
+        }
+
+        let producer = match group.lacks_idempotence {
+            true => start_and_connect(&client_config::without_idempotence(settings))?,
+            false => start_and_connect(settings)?,
         };
-        shared_producers.insert(settings.clone(), Arc::downgrade(&producer));
+        group.slots[index] = Arc::downgrade(&producer);
+
         Ok(producer)
     }
 }
@@ -139,6 +170,18 @@ mod tests {
 
     use super::*;
     use crate::kafka::mock::mock_cluster;
+
+    #[test]
+    fn users_are_spread_evenly_over_a_bounded_number_of_producers() {
+        let (producers, cluster) = (Producers::new(), mock_cluster(1));
+        let settings = ClientSettings::from([("bootstrap.servers".to_owned(), cluster.bootstrap_servers())]);
+
+        let users: Vec<_> = (0..3 * SPREAD_PRODUCERS).map(|_| producers.least_used(&settings).unwrap()).collect();
+
+        for user in &users {
+            assert_eq!(users.iter().filter(|other| Arc::ptr_eq(user, other)).count(), 3);
+        }
+    }
 
     #[test]
     fn prepared_producer_is_used_once_and_dropped_if_unused() {

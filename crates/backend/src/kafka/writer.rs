@@ -489,6 +489,15 @@ impl KafkaWriter {
         KafkaWriter::open(producers.shared(settings)?, max_bytes, Some(Arc::clone(producers)))
     }
 
+    /// Opens a handle to the least used of several shared producers for these settings.
+    pub(super) fn spread(
+        producers: &Arc<Producers>,
+        settings: &ClientSettings,
+        max_bytes: usize,
+    ) -> Result<KafkaWriter> {
+        KafkaWriter::open(producers.least_used(settings)?, max_bytes, Some(Arc::clone(producers)))
+    }
+
     /// Opens another handle to the same producer.
     pub(super) fn sibling_handle(&self, max_bytes: usize) -> Result<KafkaWriter> {
         KafkaWriter::open(Arc::clone(&self.producer), max_bytes, None)
