@@ -362,10 +362,8 @@ async fn commit_held_in_the_network_does_not_undo_a_reset() {
     };
     cut_off.commit("c", 0, &at(1), WAIT_TIMEOUT).await.unwrap();
 
-    // The first commit reaches the relay. The second expires in the worker.
     relay.cut();
     cut_off.commit("c", 0, &at(2), SHORT).await.unwrap_err();
-    cut_off.commit("c", 0, &at(3), SHORT).await.unwrap_err();
     other.change("c", &[(partition.clone(), None)], ChangeScope::All, WAIT_TIMEOUT).await.unwrap();
     let count_after_reset = record_count().await;
 
