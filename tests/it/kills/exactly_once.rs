@@ -211,6 +211,11 @@ async fn frozen_worker_cannot_commit_after_task_moves() {
         frozen.signal("CONT").await;
         source.append();
         source.wait_until_committed(other).await;
+
+        // An evicted worker does not rejoin while the only member is frozen.
+        let has_rejoined =
+            async || other.get("/cluster").await.body.json()["members"].as_array().map(Vec::len) == Some(2);
+        other.eventually("the evicted worker has rejoined", has_rejoined).await;
     }
 }
 
