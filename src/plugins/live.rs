@@ -1,5 +1,5 @@
-//! Gives a running worker its current registry. A registry never changes; a background thread replaces it when
-//! `plugin.path` does.
+//! Gives a running worker its current registry. A registry is immutable, so a background thread replaces it when
+//! `plugin.path` changes.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};

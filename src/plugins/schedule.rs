@@ -1,4 +1,4 @@
-//! Decides in which intervals a worker looks at every file in `plugin.path`. In the others, it looks only at the
+//! Decides in which intervals a worker checks every file in `plugin.path`. In the others, it checks only the
 //! directories, which keeps an idle worker cheap.
 
 /// The number of intervals between checks while the directories do not change. These checks find files that were

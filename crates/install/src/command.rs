@@ -46,7 +46,7 @@ pub struct Arguments {
 
 /// Runs the command. `find_kafka_libs` returns the directory in which a worker with these settings finds Kafka's JARs.
 pub fn run(arguments: &Arguments, find_kafka_libs: &dyn Fn(&JavaConfig) -> Option<PathBuf>) -> Result<()> {
-    // The installation goes on if nobody reads the output.
+    // A closed pipe must not abort the installation.
     let progress = |line: &str| drop(writeln!(io::stderr(), "{line}"));
     let requests = parse_requests(arguments)?;
 

@@ -7,7 +7,7 @@
 //! * `command` reads the options and the worker's settings, and `request` parses what the user asks for.
 //! * `installer` decides what to do for each request.
 //! * `stage` assembles a plugin from what `maven` downloads and `unpack` extracts. It writes through a `tree`, which
-//!   rejects unsafe entries, and leaves out the libraries in `provided`.
+//!   rejects unsafe entries, and omits the libraries in `provided`.
 //! * `plugin_dir` excludes other installers and moves plugins into place.
 //! * `lock_file` records the installed plugins with their `checksums`.
 

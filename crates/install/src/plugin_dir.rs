@@ -15,7 +15,7 @@ use crate::stage::Staged;
 /// Installers hold an advisory lock on this file. The system releases it when a process dies.
 const MUTEX_FILE: &str = ".install-mutex";
 
-/// The start of the names of staging directories. Workers ignore names that start with a dot.
+/// The name prefix of staging directories. Workers skip this prefix, so it must match the one in `connect-java-host`.
 const STAGING_PREFIX: &str = ".install-staging-";
 
 /// Exclusive access to a plugin directory. Dropping it removes the staging directories.

@@ -17,7 +17,7 @@ const KAFKA_LIBS: &str = "kafka-libs";
 /// The same version as in `config/java-libs.xml`.
 pub(crate) const KAFKA_VERSION: &str = "4.3.0";
 
-/// Depends on everything that plugins need. `connect-mirror` is left out, because it would replace the built-in
+/// Depends on everything that plugins need. `connect-mirror` is omitted, because it would replace the built-in
 /// MirrorMaker as a side effect of installing an unrelated plugin.
 const KAFKA_ARTIFACT: &str = "org.apache.kafka:connect-runtime";
 

@@ -1,6 +1,6 @@
 //! Defines the worker's runtime for Java plugins, which holds the plugin catalog and the running JVMs.
 //!
-//! A runtime's catalog never changes. When `plugin.path` does, the worker creates a successor, and the running units
+//! A runtime's catalog is immutable. When `plugin.path` changes, the worker creates a new runtime, and running units
 //! keep the runtime that they were started with.
 
 use std::path::PathBuf;

@@ -91,7 +91,7 @@ impl JavaChain {
     }
 
     /// Announces a new batch. Without this, a chain with plugins in the worker assumes that the call after a rejection
-    /// repeats the records behind the rejected one.
+    /// repeats the records that follow the rejected one.
     pub fn begin_batch(&mut self) {
         self.is_new_batch = true;
     }

@@ -62,7 +62,7 @@
 //! * `SetTapRate`: i32 number of records per second that the task's chain samples (0: none). The prop `tap` of
 //!   StartSource, StartSink and StartChain has the initial value.
 //! * `StepResult`: see `worker_steps.rs`. This is the response to RunStep.
-//! * `DiscardQueued`. Response: none. A chain with steps in the worker keeps the results of the records behind a
+//! * `DiscardQueued`. Response: none. A chain with steps in the worker keeps the results of the records after a
 //!   rejected one, because the next requests repeat those records. This frame says that a new batch follows instead.
 //!
 //! # Host to worker

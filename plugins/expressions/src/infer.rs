@@ -1,4 +1,4 @@
-//! Derives the schema of an expression's result from the schemas of a record. It never looks at values, so all records
+//! Derives the schema of an expression's result from the schemas of a record. It never reads values, so all records
 //! with the same schemas get the same result, even if it is null.
 
 use connect_api::schema::{self, logical};

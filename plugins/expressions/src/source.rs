@@ -21,7 +21,7 @@ const STACK_BYTES: usize = 64 << 20;
 /// The text of a setting.
 pub struct Source<'a> {
     text: &'a str,
-    /// The same text with quotes in place of the bytes of literals, and spaces in place of those of comments.
+    /// The same text, with each byte of a quoted literal replaced by a quote and each byte of a comment by a space.
     code: String,
 }
 

@@ -197,7 +197,7 @@ pub fn element_schema(container: Option<&SchemaRef>) -> Option<&SchemaRef> {
     container.and_then(|schema| schema.value_schema())
 }
 
-/// The default stands in only for a required field. The null of an optional field is real data.
+/// The default replaces null only in a required field. The null of an optional field is real data.
 fn of_field<'a>(field: &'a Field, value: &'a Value) -> DataRef<'a> {
     (or_default(field, value, !field.schema.is_optional()), Some(&field.schema))
 }

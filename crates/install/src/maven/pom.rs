@@ -7,7 +7,7 @@ pub(crate) struct Pom<'a> {
     pub artifacts: Vec<&'a Artifact>,
     /// The versions of transitive dependencies. They override version ranges, which may match newer releases by now.
     pub pinned: &'a [Artifact],
-    /// Whether to leave out the libraries that the worker provides, with their dependencies.
+    /// Whether to exclude the libraries that the worker provides, with their dependencies.
     pub excludes_provided: bool,
 }
 

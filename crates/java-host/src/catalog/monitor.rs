@@ -66,8 +66,8 @@ impl PluginPathMonitor {
         stamp(&Vec::from_iter(children.chain(roots.iter().cloned())))
     }
 
-    /// Returns a hash of the metadata of all files at and below a path. It covers temporary files too, such as those of
-    /// rsync, so it shows whether a copy is in progress.
+    /// Returns a hash of the metadata of all files at and below a path. It also covers temporary files such as rsync's,
+    /// so it shows whether a copy is in progress.
     pub fn stamp_of_all_files(path: &Path) -> Option<u64> {
         all_files(path).ok().map(|files| stamp(&files))
     }

@@ -44,7 +44,7 @@ impl<'a> Scope<'a> {
 }
 
 impl Catalog {
-    /// Like [`Self::discover`], but leaves out the locations that are still being copied.
+    /// Like [`Self::discover`], but skips the locations that are still being copied.
     pub(crate) fn discover_complete(
         config: &JavaConfig,
         changes: &PluginPathChanges,
@@ -114,7 +114,7 @@ impl Catalog {
         scanned
     }
 
-    /// At startup, such a plugin stops the worker. A running worker only refuses to run it.
+    /// At startup, such a plugin stops the worker. A running worker only marks it as unusable.
     fn reject_plugins_without_manifest(&mut self) {
         for plugin in &mut self.plugins {
             if self.without_manifest.iter().any(|class| **class == *plugin.class) {

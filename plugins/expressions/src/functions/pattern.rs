@@ -40,7 +40,7 @@ impl PatternFunction {
 pub struct Pattern {
     pub function: PatternFunction,
     regex: Regex,
-    /// The factor on the length of a text that gives the cost of a search.
+    /// The cost of a search is the length of its input times this factor.
     weight: usize,
 }
 
