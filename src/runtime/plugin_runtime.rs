@@ -2,7 +2,7 @@
 //!
 //! There are two choices: one for the connector, and one for its chain of converters, transformations and predicates.
 //! A connector from a jar always has its chain in the same JVM. The chain of a built-in connector runs either in the
-//! worker or in a JVM, as a whole. Only transformations and predicates that are in no jar always run in the worker.
+//! worker or in a JVM. A chain in a JVM calls the worker for transformations and predicates that are in no jar.
 //!
 //! The result depends only on the configuration and the installed plugins, so a connector and its tasks make the same
 //! choice.

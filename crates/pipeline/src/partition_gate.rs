@@ -31,7 +31,7 @@ pub trait PartitionGate: Send + Sync {
     fn blame(&self, partition: &FieldMap, reason: &str);
 
     /// Called before the last commit of a task. If the task also writes to Kafka itself, it must start no more writes,
-    /// and return a future that ends when the offsets of the others have been advanced.
+    /// and return a future that ends once it has advanced the offsets of the writes in flight.
     fn finish_own_writes(&self) -> Option<BoxFuture<'static, ()>> {
         None
     }

@@ -30,7 +30,7 @@ pub trait RemoteChain: Send {
     /// Starts the chain. This is called once, before the first batch. It is not called for a task that never runs.
     async fn start(&mut self) -> connect_api::Result<()>;
 
-    /// Announces a new batch. The chain must discard what it has kept of the records behind an earlier failure.
+    /// Announces a new batch. The chain must discard any records that it has kept after an earlier failure.
     fn begin_batch(&mut self) {}
 
     /// Transforms and serializes source records, stopping at the first failure. Appends one entry per record to

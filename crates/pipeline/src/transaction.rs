@@ -68,7 +68,7 @@ pub(super) struct Transaction {
     is_left_open: bool,
     /// The time after which the brokers abort a transaction.
     time_limit: Duration,
-    /// The number of records from which a transaction takes no further poll.
+    /// A transaction with at least this many records takes no further poll. Zero until the first commit.
     record_limit: u64,
 }
 

@@ -34,7 +34,7 @@ const WINDOW_BYTES_PER_MS: usize = 200_000;
 /// How long a client that must end tries to finish the batches that it has sent.
 const ENDING_PATIENCE: Duration = Duration::from_secs(5);
 const OBSTACLE_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a lapsed permission is checked. Its renewal and its expiry are a matter of time.
+/// How often a lapsed permission is checked. No event announces its renewal or its expiry.
 const PERMISSION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A partition to copy. It has the same number in both clusters.

@@ -52,7 +52,7 @@ pub enum Failure {
     OutOfRange,
     /// The source log diverges from what was read, at this offset if that is known.
     Truncated(Option<i64>),
-    /// The source's brokers refuse to return the records.
+    /// The source's brokers respond with a permanent error.
     Unreadable(String),
     /// The batch at this offset fails its checksum or cannot be decoded.
     Damaged { offset: i64, cause: String },

@@ -62,7 +62,7 @@ fn write_fields(layout: &[Field], out: &mut Vec<u8>) {
     }
 }
 
-/// Encodes records as a broker stores them. Each has its offset delta, which is also its timestamp delta, and a text
+/// Encodes records as a broker stores them. Each has its offset delta, which is also its timestamp delta, and a string
 /// that is both its key and its value.
 pub(crate) fn encode_batch(header: Header, records: &[(i64, &[u8])]) -> Vec<u8> {
     let mut encoded = Vec::new();

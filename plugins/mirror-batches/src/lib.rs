@@ -5,7 +5,7 @@
 //! no offsets: it reports what the target has acknowledged as [`Event`]s.
 //!
 //! * `batch` reads, rebuilds, splits and merges batches.
-//! * `engine` decides which requests to send and what each response means. It has no I/O and no clock.
+//! * `engine` decides which requests to send and what each response means. It does no I/O, and is given the time.
 //! * `protocol` encodes and decodes the messages.
 //! * `client` runs the engine over `connection`s, which use `tls` and `sasl`.
 

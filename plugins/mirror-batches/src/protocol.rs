@@ -1,6 +1,6 @@
 //! Encodes requests and decodes responses.
 //!
-//! Each request has one version, which all brokers from Kafka 2.4 to 4.x accept. These are the last versions without
+//! Each request has one version, which all brokers from Kafka 2.4 to 4.x accept. These versions have no
 //! tagged fields, so that a response's `layout` can be checked exactly before it is decoded.
 
 mod layout;

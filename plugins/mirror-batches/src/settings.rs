@@ -1,4 +1,4 @@
-//! Reads the settings of the consumer and the producer that this client stands in for.
+//! Reads the settings of the consumer and the producer that this client replaces.
 //!
 //! They have librdkafka's names, because both ways of copying use the same translation of Java's settings. A setting
 //! that is not known here is an error, so that the caller can use librdkafka instead of ignoring it.
@@ -105,7 +105,7 @@ impl Backoff {
     }
 }
 
-/// How to reach one cluster. The defaults are those of the worker's other clients.
+/// How to reach one cluster. The defaults match the worker's other clients.
 pub(crate) struct ClusterSettings {
     /// Never empty.
     pub bootstrap: Vec<Address>,

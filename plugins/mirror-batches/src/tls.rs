@@ -17,7 +17,7 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Loads the keys and certificates. Without a trust store, that of the system applies.
+    /// Loads the keys and certificates. Without a trust store, uses the system's.
     pub fn read(unread: &mut Unread) -> Result<Tls, String> {
         let trusted = read_pem(unread, "ssl.ca")?;
         let key = read_pem(unread, "ssl.key")?;

@@ -16,7 +16,7 @@ use connect_storage::status_records::UnitState;
 /// How often a worker that does not offer exactly its installed plugins checks whether it can do so now.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The names of connectors, and those of the other plugins.
+/// The connector names, and the names of the other plugins.
 type PluginNames = [Arc<BTreeSet<String>>; 2];
 
 /// Returns this worker's profile. A worker that replays a dead letter queue has none, because it must run its connector
@@ -54,7 +54,7 @@ fn with_plugins_in_use(
     names
 }
 
-/// Leaves out the `in_use` names of built-in connectors that give way to JARs, unless a member already publishes them.
+/// Omits the `in_use` names of built-in connectors that give way to JARs, unless a member already publishes them.
 /// The first worker to publish one would take all of its running tasks from the others.
 fn without_first_jars<'a>(
     mut names: Arc<BTreeSet<String>>,

@@ -1,6 +1,6 @@
 //! Converts records for a chain with a transformation that takes whole batches.
 //!
-//! The methods stop at the first failed record, like their counterparts in [`convert`](super). The records behind it
+//! The methods stop at the first failed record, like their counterparts in [`convert`](super). The later records
 //! stay in the chain's queue with the results that they already have, and the next call continues with them.
 
 use connect_api::{Record, SinkRecord, SourceRecord};

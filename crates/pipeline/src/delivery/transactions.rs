@@ -116,8 +116,8 @@ impl Transactions {
     /// Returns whether the offsets of a closed transaction should be sent while its records are still in flight.
     ///
     /// Uncommitted offsets hold up every reader of the offsets topic, so they wait if a topic is new and may not exist,
-    /// or if the last transaction was slow or stuck. This also keeps the errors of a task's first transaction apart:
-    /// librdkafka does not say which of the topics it was denied.
+    /// or if the last transaction was slow or stuck. Waiting also shows whether a denied write was for a record or
+    /// an offset, because librdkafka's error does not name the topic.
     fn should_send_offsets_early(&mut self, outbox: &Outbox) -> bool {
         self.current.is_open()
             && !self.current.is_aborting()

@@ -131,7 +131,7 @@ impl SinkCommitter {
         self.checked_at = None;
     }
 
-    /// Returns whether the group has offsets of this task that somebody else can change.
+    /// Returns whether the group holds this task's offsets, and external tools can change them.
     fn checks_group(&self, progress: &SinkProgress) -> bool {
         !self.task_commits_offsets && self.group.can_change_externally() && !progress.is_empty()
     }

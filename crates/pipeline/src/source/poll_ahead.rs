@@ -17,8 +17,8 @@ const CAUGHT_UP_POLLS: u32 = 2;
 /// cover everything that `poll` has returned.
 pub(super) const POLL_AHEAD_MAX: Duration = Duration::from_secs(1);
 
-/// A task may wait in `poll` for its commit callbacks. After an empty poll ahead, there is no other for this many times
-/// its duration, so that such a task loses little time.
+/// A task may wait in `poll` for its commit callbacks. An empty poll ahead therefore pauses polling ahead for this many
+/// times its duration, so that such a task loses little time.
 const PAUSE_FACTOR: u32 = 10;
 
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 //!
 //! Records wait in a queue, and leave it in order with their results. The caller can therefore skip or retry a failed
 //! record exactly as in a chain that takes one record at a time. No step sees a record twice, unless it failed on it.
-//! A record that may be retried holds back the records behind it, so later steps still see all records in order.
+//! A record that may be retried holds back the records after it, so later steps still see all records in order.
 //!
 //! [`BatchTransformation`]: connect_api::BatchTransformation
 
@@ -85,7 +85,7 @@ impl TransformChain {
         self.queue.push_front(Queued { id, step, record: Some(record), error: None, trace: None });
     }
 
-    /// Discards the records in front of this one. Returns `false` if it is not queued, which leaves the queue empty.
+    /// Discards the records before this one. Returns `false` if it is not queued, which leaves the queue empty.
     pub(crate) fn skip_to(&mut self, id: RecordId) -> bool {
         while self.queue.pop_front_if(|queued| queued.id != id).is_some() {}
 
@@ -96,7 +96,7 @@ impl TransformChain {
         self.queue.clear();
     }
 
-    /// Removes the first record from the queue, which must not be empty, after passing it and the records behind it
+    /// Removes the first record from the queue, which must not be empty, after passing it and the other records
     /// through their remaining steps. The input of a step that failed is saved for a retry.
     pub(crate) async fn dequeue(&mut self) -> std::result::Result<Finished, ChainError> {
         let first_step = self.queue.front().and_then(Queued::next_step).unwrap_or(self.steps.len());
@@ -212,7 +212,7 @@ impl Queued {
         (self.record.is_some() && self.error.is_none()).then_some(self.step)
     }
 
-    /// Returns whether this record may still reach a step, so that the records behind it must not go there first.
+    /// Returns whether this record may still reach a step, in which case later records must wait for it.
     fn holds_back_others_at(&self, step: usize) -> bool {
         match &self.error {
             Some(failure) => is_outage(&failure.error),

@@ -11,7 +11,7 @@ const MAGIC: u8 = 2;
 /// Where the part starts that the checksum covers.
 const CHECKED_FROM: usize = 21;
 
-// The bits of the attributes. Any other bit, such as that of the delete horizon, makes a batch irregular.
+// The bits of the attributes. Any other bit, such as the delete horizon flag, makes a batch irregular.
 pub const CODEC_BITS: i16 = 0x07;
 pub const LOG_APPEND_TIME: i16 = 0x08;
 pub const TRANSACTIONAL: i16 = 0x10;

@@ -42,7 +42,7 @@ impl Limits<'_> {
         batch.size() < self.merge_below_bytes && !matches!(batch.form, Form::Rebuilt(_))
     }
 
-    /// Returns whether `next` may be merged into `first` and the batches after it, of which there are `merged` in all.
+    /// Returns whether `next` may join the `merged` batches that start with `first`. `waiting` is the queue length.
     fn may_merge(&self, first: &Batch, merged: usize, next: &Batch, waiting: usize) -> bool {
         let may_mix = merged < MIXED_RUN_MAX && waiting > MIXED_QUEUE_MIN;
 

@@ -16,7 +16,7 @@ const BAD_CHECKSUM: &str = "the batch fails its checksum";
 
 pub struct ScanOptions {
     pub verifies_checksums: bool,
-    /// The first offset and the producer ID of each aborted transaction to leave out.
+    /// The first offset and the producer ID of each aborted transaction to skip.
     pub aborted: Vec<(i64, i64)>,
 }
 

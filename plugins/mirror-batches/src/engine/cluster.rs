@@ -1,7 +1,7 @@
 //! Tracks the leaders of a cluster's partitions, and when each connection may take a request.
 //!
-//! A *link* is the number of a connection. Each broker address has one. Requests that any broker can answer use the
-//! control link, so that they never wait behind a fetch or a write.
+//! A *link* is the number of a connection. Each broker address has one. Requests that any broker can serve use the
+//! control link, so that they never wait for a fetch or a write.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -111,7 +111,7 @@ impl Cluster {
         self.routes[index]
     }
 
-    /// Forgets that a partition was refused, so that the brokers are asked again.
+    /// Forgets a partition's metadata error, so that the brokers are asked again.
     pub fn forget_refusal(&mut self, index: usize) {
         if let Route::Refused(_) = self.routes[index] {
             self.routes[index] = Route::Unknown;

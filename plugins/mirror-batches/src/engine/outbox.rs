@@ -2,7 +2,7 @@
 //!
 //! A batch gets its sequence number when it is first sent, and keeps it for every retry, so that the broker can
 //! recognize a duplicate. After a failure, the results of the later batches are ignored. Once none is in flight, all
-//! are sent again from the oldest. A batch is changed only after the broker has refused it. The partition then
+//! are sent again from the oldest. A batch is changed only after the broker has rejected it. The partition then
 //! continues in a new producer epoch (KIP-360), in which the broker rejects any late request from the old one.
 //!
 //! A rejection does not prove that no earlier attempt was stored, because a broker looks for duplicates last. A
@@ -23,12 +23,12 @@ use crate::{Failure, Position};
 
 /// The number of a producer's batches that a broker remembers in each partition.
 const IN_FLIGHT_MAX: usize = 5;
-/// A broker that does not know a producer accepts any sequence number, so a batch could overtake one that was refused.
+/// A broker that does not know a producer accepts any sequence number, so a batch could overtake a rejected one.
 /// Several batches are therefore in flight only for this long after an acknowledgement.
 const KNOWN_PERIOD: Duration = Duration::from_secs(60);
 /// How long [`Remedy::RetryBriefly`] applies.
 const BRIEF_RETRIES: Duration = Duration::from_secs(5);
-/// The size below which [`Remedy::Shrink`] splits only the batch that was refused.
+/// The size below which [`Remedy::Shrink`] splits only the rejected batch.
 const SHRUNK_BYTES_MIN: usize = 1024;
 
 #[derive(Default)]
@@ -73,7 +73,7 @@ pub struct Outbox {
     failures: u32,
     retrying_briefly_since: Option<Instant>,
 
-    /// Since when the oldest batch has been the oldest.
+    /// When the oldest unacknowledged batch reached the front.
     pub waiting_since: Option<Instant>,
     /// The last error since then.
     pub cause: Option<Arc<str>>,
@@ -280,7 +280,7 @@ impl Outbox {
         self.failures = self.failures.saturating_add(1);
     }
 
-    /// Takes the sequence numbers from the batches that were sent.
+    /// Starts a new producer epoch. The sent batches return to the queue, and get new sequence numbers.
     fn start_epoch(&mut self) {
         while let Some(batch) = self.sent.pop_back() {
             self.queue.push_front(batch);

@@ -26,7 +26,7 @@ const PARTITION_BYTES_MIN: usize = 256 << 10;
 const PARTITION_BATCHES_MIN: usize = 4;
 /// The least that a broker is asked for, if several share the size of a fetch.
 const FETCH_BYTES_MIN: usize = 1 << 20;
-/// How long a leader whose epoch is older than the position is taken for outdated metadata, and not for a new log.
+/// If the leader's epoch is older than the position's, assume stale metadata for this long, and then a new log.
 const OLD_EPOCH_PATIENCE: Duration = Duration::from_secs(30);
 
 /// What the reader has found in a partition.
@@ -54,7 +54,7 @@ struct Cursor {
     validated_epoch: Option<i32>,
     /// The link of the follower that the leader has recommended, and until when to use it.
     follower: Option<(usize, Instant)>,
-    /// Since when the leader's epoch has been older than that of the position.
+    /// Since when the leader's epoch has been older than the position's.
     old_epoch_since: Option<Instant>,
     has_reported_end: bool,
     batch_bytes: usize,
@@ -151,7 +151,7 @@ impl Reader {
         Some(Obstacle { partition, since: *since, cause: cause.to_string() })
     }
 
-    /// Adds the requests that are due. `fetch_bytes` is for all fetches together, or `None` if there is no room.
+    /// Adds the requests that are due. `fetch_bytes` is for all fetches together, or `None` if the buffer is full.
     pub fn poll(
         &mut self,
         clock: &mut Clock,
@@ -273,7 +273,7 @@ impl Reader {
     fn check(&mut self, index: usize, ask: &Ask, code: i16, now: Instant) -> Option<&mut Cursor> {
         let Some(error) = ResponseError::try_from_code(code) else { return self.cursor(index, ask) };
 
-        // A follower may lag behind, so only the leader's word counts.
+        // A follower may lag, so only an error from the leader ends the partition.
         let is_from_follower = self.cursor(index, ask)?.follower.take().is_some();
         match read_failure(error).filter(|_| !is_from_follower) {
             Some(failure) => self.fail(index, failure),
@@ -379,7 +379,7 @@ impl Reader {
             }
         }
 
-        // A session's response omits the partitions that are well. Those that have failed are backing off.
+        // A session's response omits unchanged partitions. Those that have failed are backing off.
         for index in session.members.keys() {
             if let Some(cursor) = self.cursors[*index].as_mut().filter(|cursor| cursor.not_before <= now) {
                 cursor.trouble = None;

@@ -415,7 +415,7 @@ fn interpret(result: Option<&PartitionProduceResponse>) -> Result<Option<i64>, W
 
     match ResponseError::try_from_code(result.error_code) {
         None => Ok(Some(result.base_offset).filter(|offset| *offset >= 0)),
-        // The batch is stored, but so long ago that the broker has forgotten where.
+        // The batch is already stored, but the broker no longer has its offset.
         Some(ResponseError::DuplicateSequenceNumber) => Ok(None),
         Some(error) => {
             let of_record = result.record_errors.first().and_then(|it| it.batch_index_error_message.as_ref());

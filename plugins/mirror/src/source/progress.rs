@@ -107,7 +107,7 @@ impl Progress {
         }
     }
 
-    /// Notes that the batches with these offsets were read. `oldest_timestamp` is that of the first one not stored.
+    /// Notes that the batches with these offsets were read. `oldest_timestamp` is from the first unstored batch.
     pub fn add_fetched(&mut self, partition: usize, offsets: Range<i64>, oldest_timestamp: i64) {
         let state = &mut self.partitions[partition];
 

@@ -1,8 +1,8 @@
 //! Implements the source connector's task, which reads its partitions and returns their records unchanged.
 //!
 //! A partition that cannot be copied is taken from the reader and *suspended*, and the others continue. Only a `repair`
-//! gives partitions to the reader. If the task copies whole batches, their client takes the place of the reader, and
-//! `batch_poll` that of reading.
+//! gives partitions to the reader. If the task copies whole batches, the batch client replaces the reader, and
+//! `batch_poll` handles its events.
 
 mod batch_poll;
 mod repair;

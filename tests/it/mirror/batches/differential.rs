@@ -149,7 +149,7 @@ async fn wait_for_compaction(setup: &Setup, topic: &str) {
     };
     until("the topic is compacted", has_unique_keys).await;
 
-    // The cleaner would go on to remove aborted records while they are being copied.
+    // The cleaner would otherwise remove aborted records while they are being copied.
     setup.backend().admin().set_topic_setting(topic, "cleanup.policy", "delete").await.unwrap();
 }
 

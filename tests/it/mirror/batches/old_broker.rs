@@ -97,7 +97,7 @@ async fn kafka_2_8_works_as_a_source_and_as_a_target() {
     assert_eq!(flow.wait_for_copies(&worker, 0..count).await, Vec::from_iter(0..count));
     wait_for_path(&worker, "Source", AS_BATCHES).await;
 
-    // An old format has no room for the ID of a producer, so the running task must change its path.
+    // An old format has no field for the producer ID, so the running task must change its path.
     let flow = Flow::new(new, &old.bootstrap, 1).await;
     flow.write(0..10).await;
     flow.put(
