@@ -316,6 +316,7 @@ mod tests {
     fn other_boundaries_never_poll_ahead() {
         for boundary in [TransactionBoundary::Task, TransactionBoundary::Interval(INTERVAL)] {
             let mut transaction = Transaction::new(boundary);
+            transaction.record_limit = 1;
             transaction.begin(Instant::now());
 
             assert_eq!(transaction.order_next_poll(0, Instant::now()), PollOrder::AfterCommit, "{boundary:?}");

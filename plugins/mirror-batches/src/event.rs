@@ -33,6 +33,8 @@ pub enum Event {
         /// The offset of the first copy, if the broker has reported it. The others follow without gaps.
         remote_offset: Option<i64>,
     },
+    /// The target no longer has copies that it acknowledged before this source offset.
+    CopiesLost { partition: usize, offset: i64 },
     /// Everything up to the end of the source partition is stored.
     CaughtUp { partition: usize, position: Position },
     /// The partition was removed or has failed. It has no further events unless it is added again.

@@ -35,6 +35,8 @@ struct World {
     endings: BTreeMap<usize, Option<Failure>>,
     write_obstacle: Option<Obstacle>,
     unsupported: Option<String>,
+    /// The partition and source offset of each reported loss.
+    losses: Vec<(usize, i64)>,
 }
 
 impl World {
@@ -67,6 +69,7 @@ impl World {
             endings: BTreeMap::new(),
             write_obstacle: None,
             unsupported: None,
+            losses: Vec::new(),
         }
     }
 
@@ -132,6 +135,7 @@ impl World {
             Event::Ended { partition, failure } => return assert!(self.endings.insert(partition, failure).is_none()),
             Event::Obstacles { writing, .. } => return self.write_obstacle = writing,
             Event::Unsupported(reason) => return self.unsupported = Some(reason),
+            Event::CopiesLost { partition, offset } => return self.losses.push((partition, offset)),
             Event::Fetched { .. } => return,
         };
 
@@ -209,7 +213,24 @@ fn nothing_is_lost_repeated_or_reordered_by_transient_faults() {
             world.resume(partition);
         }
         world.assert_copies_all();
+        assert_eq!(world.losses, []);
     }
+}
+
+#[test]
+fn loss_of_acknowledged_copies_is_reported() {
+    let mut world = World::new(0, 1, &[], &[]);
+    for _ in 0..2 {
+        world.write(0, 1);
+        world.assert_copies_all();
+    }
+    let next_offset = world.source.logs[0].end;
+
+    world.target.logs[0].forget_last_batch();
+    world.write(0, 1);
+    world.assert_copies_all();
+
+    assert_eq!(world.losses, [(0, next_offset)]);
 }
 
 #[test]

@@ -397,6 +397,12 @@ impl Writer {
                     "the target no longer knows the last copies before this offset; if it had an unclean leader \
                      election, they are lost"
                 );
+
+                // The other errors of this kind can also mean that the producer's state has expired.
+                let out_of_order = ResponseError::OutOfOrderSequenceNumber.code();
+                if results.get(&partition).is_some_and(|result| result.error_code == out_of_order) {
+                    events.push(Event::CopiesLost { partition, offset });
+                }
             }
 
             let stored = self.outboxes[partition].on_result(result.map(drop), self.cluster.retry, now);

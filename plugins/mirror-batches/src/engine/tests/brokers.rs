@@ -56,6 +56,13 @@ pub struct Log {
 }
 
 impl Log {
+    /// Forgets that each producer's last batch was stored, as a leader does after an unclean election.
+    pub fn forget_last_batch(&mut self) {
+        for (_, batches) in self.producers.values_mut() {
+            batches.pop();
+        }
+    }
+
     /// Appends a batch with these offset deltas, and returns the offsets of its records.
     pub fn append(&mut self, attributes: i16, deltas: &[i64]) -> Vec<i64> {
         let offsets: Vec<_> = deltas.iter().map(|delta| self.end + delta).collect();

@@ -86,6 +86,15 @@ impl Ledger {
                 self.on_fetched(partition, records, &first);
             }
             Event::Stored { partition, batch, remote_offset } => self.on_stored(partition, &batch, remote_offset),
+            Event::CopiesLost { partition, offset } => {
+                let id = &self.progress.ids[partition];
+                let message = format!(
+                    "the target may have lost copies of {id} before source offset {offset}, as after an unclean leader \
+                     election; compare the topics, and restart the task to clear this warning"
+                );
+
+                self.health.set("lost-copies", Condition::warning(message));
+            }
             Event::CaughtUp { partition, position } => {
                 self.progress.lock().set_position(partition, Some(position.next));
                 self.advance(partition, position);
