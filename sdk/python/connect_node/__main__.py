@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import faulthandler
+import gc
 import io
 import logging
 import os
@@ -13,6 +14,9 @@ from ._link import Link
 from ._server import Server
 
 _LEVELS = ((logging.ERROR, "ERROR"), (logging.WARNING, "WARN"), (logging.INFO, "INFO"))
+
+# Above the number of objects in a batch. With the default, a fifth of a source's time goes to scanning its buffer.
+_GC_THRESHOLD = 20_000
 
 
 class _Formatter(logging.Formatter):
@@ -42,6 +46,8 @@ def main(module: str) -> None:
     # A service manager may signal every process of the worker, which still has to stop its tasks in order.
     signal.signal(signal.SIGTERM, lambda *_: None)
     os.register_at_fork(after_in_child=lambda: signal.signal(signal.SIGTERM, signal.SIG_DFL))
+
+    gc.set_threshold(_GC_THRESHOLD)
 
     Server(module, link).run()
 
