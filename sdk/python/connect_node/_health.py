@@ -25,7 +25,7 @@ class Health:
         self._waits: dict[int, str] = {}
         self._wait_ids = itertools.count()
         self._backlog: dict[str, Any] | None = None
-        # Lets the reader of a partition learn that its source has recovered.
+        # Tells the reader of a partition that its source has recovered. The keys are the readers' thread IDs.
         self._on_caught_up: dict[int, Callable[[], None]] = {}
 
     def blocked(self, key: str, message: str, *, setting: str | None = None) -> None:

@@ -37,7 +37,7 @@ class Link:
 
     @classmethod
     def from_standard_input(cls) -> Link:
-        """Takes the connection from where the plugin and its subprocesses might read it."""
+        """Moves the connection off standard input, where the plugin or its subprocesses might read from it."""
         try:
             connection = socket.socket(fileno=os.dup(0))
         except OSError:

@@ -72,11 +72,12 @@ class PartitionReader:
         self.source: Source | None = None
         # The offset after everything that has been yielded.
         self.offset = offset
-        # Set if no record has that offset.
+        # The same offset, if it came from a `Checkpoint` that no record has followed.
         self.checkpoint: Offset | None = None
         # Counts signs of life. They are not expected while the reader waits for the worker or for a timer.
         self.steps = 0
         self.is_waiting = False
+        self.is_closing = False
 
     def create_source(self, kind: type[Source], settings: Any, health: Health) -> Source:
         return create(kind, settings, health, partition=dict(self.partition), _sleep=self._sleep)
@@ -93,6 +94,7 @@ class PartitionReader:
                 self._sleep(source.poll_interval)
         finally:
             self.source = None
+            self.is_closing = True
             source.close()
 
     def _retry(self, source: Source, call: Callable[[], None]) -> None:
@@ -155,7 +157,7 @@ class PartitionReader:
                 raise TypeError("the record has no topic; set `topic` in it, or in the connector's configuration")
             row = to_row(item, topic, None, self._index, offset)
 
-            # The checkpoint goes first, so that the worker never sees it after a later record.
+            # The checkpoint is cleared first, so that the worker never gets it after a later record.
             self.checkpoint = None
             self.offset = offset
             self._buffer.rows.append(row)

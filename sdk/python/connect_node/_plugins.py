@@ -67,7 +67,7 @@ class Source(Connector):
         """Raises an exception to reject an offset that a user wants to set. `open` has not been called."""
 
     def wait(self, seconds: float) -> None:
-        """Sleeps inside `read`. Unlike with `time.sleep`, the task does not look hung, and can stop at once."""
+        """Sleeps in `read` or `open`. Unlike with `time.sleep`, the task does not look hung and can stop at once."""
         self._sleep(seconds)
 
 
@@ -86,7 +86,7 @@ class Sink(Connector):
     def reject(self, record: Record, error: BaseException | str) -> None:
         """Skips a record that cannot be written, which goes to the dead letter queue.
 
-        Raises the error unless the connector tolerates errors, and has a dead letter queue or logs them.
+        Raises the error unless the connector both tolerates errors and reports them to that queue or to the log.
         """
         self._reject(record, ValueError(error) if isinstance(error, str) else error)
 
@@ -171,11 +171,15 @@ def settings_of(kind: type[Plugin]) -> Settings:
 def check_methods(kind: type[Plugin]) -> None:
     """Rejects a method whose body would not run when it is called, so that its records would be lost."""
     for name in _CALLED_METHODS:
-        method = inspect.unwrap(getattr(kind, name, create))
+        method = getattr(kind, name, None)
+        if method is None:
+            continue
 
-        if inspect.iscoroutinefunction(method) or inspect.isasyncgenfunction(method):
+        # Either a decorator or the function that it wraps may be the async one.
+        functions = (method, inspect.unwrap(method))
+        if any(map(inspect.iscoroutinefunction, functions)) or any(map(inspect.isasyncgenfunction, functions)):
             raise TypeError(f"{kind.__name__}.{name} must not be async; call asyncio.run in it")
-        if inspect.isgeneratorfunction(method) and name not in ("read", "partitions"):
+        if any(map(inspect.isgeneratorfunction, functions)) and name not in ("read", "partitions"):
             raise TypeError(f"{kind.__name__}.{name} must not yield")
 
 

@@ -77,7 +77,7 @@ class SourceTask:
         self._health = Health(link.send)
         self._buffer = Buffer(_FIRST_BATCH_RECORDS, lambda: link.send({"type": "changed"}))
         self._error: BaseException | None = None
-        # Once rows have been left out, no later offset may reach the worker.
+        # Once rows have been dropped, no later offset may reach the worker.
         self._has_lost_rows = False
 
         self._partitions = json.loads(config[PARTITIONS])
@@ -100,6 +100,10 @@ class SourceTask:
             except Stopped:
                 pass
             except BaseException as error:  # noqa: BLE001
+                if self._buffer.stopping.is_set():
+                    # No poll will report this one.
+                    _log.exception("%s has failed while its task was stopping", self._kind.__name__)
+
                 # The other readers stop too, so that the buffer runs empty and the error is reported.
                 self._error = self._error or error
                 self._buffer.stop()
@@ -141,7 +145,7 @@ class SourceTask:
         return {"type": "records", "next_poll_ms": _IDLE_POLL_MS}, b""
 
     def _send_checkpoint(self, reader: PartitionReader, checkpoint: Offset) -> Response:
-        # Otherwise a later record has replaced it, and may have been sent already.
+        # Skip a checkpoint that a later record has replaced, because that record may have been sent already.
         if reader.checkpoint is checkpoint:
             check_offsets([checkpoint])
             self._sent_checkpoints[reader] = checkpoint
@@ -185,13 +189,25 @@ class SourceTask:
         return {"type": "records"}, self._take_batch()[0] if self._buffer.rows and not self._has_lost_rows else b""
 
     def on_commit(self, request: Message, body: bytes) -> Response:
-        if overrides(self._kind, Source, "committed"):
-            for index, offset in enumerate(self._link.read_offsets(self._partitions)):
-                source = self._watches[index].reader.source
-                if source and offset != self._committed[index]:
-                    source.committed(dict(offset))
-                    self._committed[index] = offset
+        if not overrides(self._kind, Source, "committed"):
+            return OK
+
+        try:
+            self._report_committed()
+        except Exception as error:
+            # The worker only logs the error, and calls again at the next commit.
+            self._health.warning("committed", f"cannot release the data that has been committed: {summary(error)}")
+            raise
+
+        self._health.clear("committed")
         return OK
+
+    def _report_committed(self) -> None:
+        for index, offset in enumerate(self._link.read_offsets(self._partitions)):
+            source = self._watches[index].reader.source
+            if source is not None and offset != self._committed[index]:
+                source.committed(dict(offset))
+                self._committed[index] = offset
 
     def on_stop(self, request: Message, body: bytes) -> Response:
         self._buffer.stop()
@@ -200,6 +216,10 @@ class SourceTask:
         for watch in self._watches:
             watch.thread.join(max(deadline - time.monotonic(), 0))
 
+            # Only the worker's timeout for stopping a task limits `close`.
+            if watch.reader.is_closing:
+                watch.thread.join()
+
         if any(watch.thread.is_alive() for watch in self._watches):
-            _log.info("read is still running, and ends with the process; self.wait() would have let it stop in order")
+            _log.info("read is still running and ends with the process, without close; sleep with self.wait() instead")
         return OK

@@ -23,7 +23,7 @@ class SinkTask:
 
         self._create: Callable[[], Sink] = lambda: create(kind, settings, health, _reject=self._reject)
         self._sink: Sink | None = None
-        # `write` tries again.
+        # The next `put` tries again.
         with suppress(RetriableError):
             self._open()
 

@@ -53,7 +53,7 @@ def read(
     """
     parsed = _parse(source, settings)
     if partition is None:
-        partition = create(source, parsed, Health()).partitions()[0]
+        partition = next(iter(create(source, parsed, Health()).partitions()))
     topic = settings.get("topic") if isinstance(settings, Mapping) else None
 
     buffer = _SingleBatch(limit, lambda: None)
