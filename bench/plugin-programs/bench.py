@@ -52,7 +52,7 @@ class Bench:
 
 
 def rate(records: int, progress: Callable[[], int]) -> float:
-    """Returns the records per second from the first that was seen to the last, which leaves out the startup."""
+    """Returns the records per second from the first that was seen to the last, which excludes the startup."""
     first = None
 
     for _ in patience(PHASE_SECONDS, POLL_SECONDS, "the last record"):

@@ -269,7 +269,7 @@ async fn await_exit(process: &Process, reason_to_kill: &str) {
     }
 }
 
-/// The cause keeps a sink from skipping the records of the call.
+/// Returns the error for an exit. Its cause is external, so that a sink does not skip the records of the call.
 async fn exit_error(process: &Process) -> ConnectError {
     let report = process.wait_for_exit().await;
     let cause = external_cause(report.lines().next().unwrap_or_default().replace("; last output:", ""));

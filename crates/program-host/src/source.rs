@@ -31,7 +31,7 @@ pub struct ProgramSourceTask {
     unclaimed: Option<(Polled, Bytes)>,
     /// Whether a poll has failed, possibly after the program had read its records.
     has_failed: bool,
-    /// The error of a record, which follows the records before it.
+    /// The error of a record that does not match its schema. The next poll returns it.
     deferred_error: Option<ConnectError>,
     next_poll: Duration,
     missing_input: Option<String>,
@@ -220,7 +220,7 @@ impl SourceTask for ProgramSourceTask {
     async fn commit(&mut self) -> Result<()> {
         self.settle().await?;
 
-        // The program would release records that the runtime has not seen yet.
+        // On `commit`, the program would release records that the runtime has not received.
         if self.unclaimed.is_some() || self.has_failed {
             return Ok(());
         }

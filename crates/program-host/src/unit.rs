@@ -1,4 +1,4 @@
-//! Tracks the programs that a unit (a connector or task) has started, including those of its transformations.
+//! Tracks the programs that a unit (a connector or task) has started, including its transformations.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -34,7 +34,7 @@ use tokio::signal::unix::{SignalKind, signal};
 const RUNTIME_THREADS: usize = 2;
 
 /// Serves the worker that started this process, until the worker closes the connection. Converters and predicates
-/// cannot run in a program, and are left out.
+/// cannot run in a program, and are ignored.
 pub fn run(plugins: &[Plugin]) -> ExitCode {
     match try_run(plugins) {
         Ok(()) => ExitCode::SUCCESS,
@@ -60,7 +60,7 @@ fn try_run(plugins: &[Plugin]) -> io::Result<()> {
     served
 }
 
-/// Takes the connection from standard input, where the plugin and its subprocesses might read it.
+/// Moves the connection off standard input, where the plugin or its subprocesses might read from it.
 fn take_socket() -> io::Result<UnixStream> {
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     if socket.local_addr().is_err() {

@@ -148,7 +148,7 @@ async fn programs_are_reloaded_and_broken_ones_are_reported() {
     let table = String::from_utf8(worker.run_command(&["plugins"]).await.stdout).unwrap();
     assert!(table.contains("sink\tfixture.Lines\t1.2\t") && table.contains("late\tModuleNotFoundError"), "{table}");
 
-    // The name must not make that of the built-in sink ambiguous.
+    // A program with the same short name must not make the built-in sink ambiguous.
     plugins.write("late/late.py", "import connect_node\nclass FileStreamSink(connect_node.Sink): write = print");
     wait_for_text(&worker, "/connector-plugins", "late.FileStreamSink").await;
     worker

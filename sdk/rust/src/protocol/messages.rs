@@ -138,7 +138,7 @@ pub enum FromProgram {
         failed: Vec<(usize, ErrorReport)>,
     },
 
-    // The events, which are no responses.
+    // The events.
     Health(Health),
     CaughtUp {
         next_check_ms: u64,
@@ -256,7 +256,7 @@ pub struct Polled {
 #[serde(default)]
 pub struct Health {
     pub conditions: BTreeMap<String, ConditionReport>,
-    /// What the oldest wait is for, and a number that tells it from earlier waits.
+    /// What the oldest wait is for, and a number that distinguishes it from earlier waits.
     pub waiting_for: Option<(String, u64)>,
     pub backlog: Option<BacklogReport>,
 }
