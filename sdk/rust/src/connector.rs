@@ -21,7 +21,7 @@ pub(crate) fn describe(plugins: &[Plugin]) -> Vec<PluginDescription> {
             PluginKind::Sink(make, _) => (Kind::Sink, make().config()),
             PluginKind::Transformation(make) => (Kind::Transformation, make().config()),
             other => {
-                tracing::warn!("{} is left out, because a {} cannot run in a program", plugin.class, other.as_str());
+                tracing::warn!("{} is ignored, because a {} cannot run in a program", plugin.class, other.as_str());
                 return None;
             }
         };
