@@ -232,9 +232,7 @@ impl Setup {
     /// Returns the number of records in a topic, including transaction markers, or 0 if the topic does not exist.
     pub async fn count(&self, topic: &str) -> i64 {
         let backend = self.backend();
-        let Some(topic) = backend.admin().describe_topic(topic).await.unwrap() else { return 0 };
-        let partitions: Vec<_> =
-            (0..topic.partitions).map(|number| TopicPartition::new(&*topic.name, number)).collect();
+        let Some(partitions) = find_partitions(&*backend, topic).await else { return 0 };
         let reader = backend.reader(&ClientSettings::new(), Isolation::ReadCommitted).unwrap();
         fetch_end_offsets(&*reader, &partitions).await.iter().sum()
     }
@@ -242,9 +240,7 @@ impl Setup {
     /// Returns the keys and values of all records in a topic.
     pub async fn records(&self, topic: &str) -> Vec<(Option<Bytes>, Option<Bytes>)> {
         let backend = self.backend();
-        let Some(topic) = backend.admin().describe_topic(topic).await.unwrap() else { return vec![] };
-        let partitions: Vec<_> =
-            (0..topic.partitions).map(|number| TopicPartition::new(&*topic.name, number)).collect();
+        let Some(partitions) = find_partitions(&*backend, topic).await else { return vec![] };
         let mut reader = backend.reader(&ClientSettings::new(), Isolation::ReadCommitted).unwrap();
         let ends = fetch_end_offsets(&*reader, &partitions).await;
         reader
@@ -443,6 +439,21 @@ fn shut_down_and_wait(node: Node) -> Result<(), String> {
     node.shut_down();
     thread::spawn(move || sender.send(node.wait().map_err(|error| format!("{error:#}"))));
     receiver.recv_timeout(SHUTDOWN_TIMEOUT).unwrap_or_else(|_| Err("the worker did not shut down in time".into()))
+}
+
+/// Returns a topic's partitions, or `None` if it does not exist. Retries, because a broker may have just stopped.
+async fn find_partitions(backend: &dyn Backend, topic: &str) -> Option<Vec<TopicPartition>> {
+    let mut count = None;
+    let try_describe = async || match backend.admin().describe_topic(topic).await {
+        Err(error) if error.is_retriable() => false,
+        result => {
+            count = result.unwrap().map(|description| description.partitions);
+            true
+        }
+    };
+    assert!(holds_within(WAIT_TIMEOUT, try_describe).await, "cannot describe topic {topic}");
+
+    count.map(|count: i32| (0..count).map(|number| TopicPartition::new(topic, number)).collect())
 }
 
 /// Returns the current end offsets of the partitions. Retries, because a newly created topic may not have a leader yet.

@@ -195,11 +195,16 @@ impl Cluster {
             Reply::Response { response, elapsed } => {
                 self.note_round_trip(elapsed);
 
+                let delay = Duration::from_millis(response.throttle_ms().max(0) as u64);
                 let state = &mut self.links[link];
                 state.open_requests -= 1;
                 state.failures = 0;
-                state.is_throttled = response.throttle_ms() > 0;
-                state.not_before = now + Duration::from_millis(response.throttle_ms().max(0) as u64);
+                state.is_throttled = !delay.is_zero();
+                state.not_before = now + delay;
+
+                if state.is_throttled {
+                    tracing::debug!(side = ?self.side, broker = %state.address, ?delay, "a broker enforces a quota");
+                }
 
                 let Response::Metadata(metadata) = &*response else {
                     return Some(Outcome::Response(response, elapsed));

@@ -4,14 +4,18 @@ use std::collections::HashSet;
 use std::fs;
 
 use connect_node::backend::NewTopic;
+use serde_json::json;
 
 use super::{AS_BATCHES, Flow, Load, wait_for_path};
 use crate::secure::certificates::Authority;
 use crate::support::broker::{BrokerOptions, Cluster, NODES, run_kafka_tool};
 use crate::support::node::Setup;
+use crate::support::process::Worker;
 use crate::support::unique;
 
 const PARTITIONS: usize = 6;
+/// Below the rate of the load, but not far below, because a broker's delay outlasts the removal of the quota.
+const QUOTA_BYTES_PER_SECOND: usize = 1500;
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 const OAUTH_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
@@ -42,6 +46,16 @@ async fn change_quota(cluster: &Cluster, change: [&str; 2]) {
     let arguments = [&["--alter", "--entity-type", "users", "--entity-name", "alice"], &change[..]].concat();
 
     run_kafka_tool(cluster.bootstrap(), "org.apache.kafka.tools.ConfigCommand", &arguments).await;
+}
+
+/// Waits until a stopped node has left the metadata. A new admin client could otherwise take it for the controller.
+async fn wait_until_fenced(cluster: &Cluster, node: u32, worker: &Worker) {
+    let is_fenced = async || {
+        let partitions = cluster.partitions().await;
+        !partitions.is_empty() && partitions.iter().all(|partition| !partition.in_sync.contains(&node))
+    };
+
+    worker.eventually(&format!("broker {node} is fenced"), is_fenced).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -99,19 +113,26 @@ async fn nothing_is_lost_or_reordered_and_only_a_kill_repeats_records() {
         load.catch_up(&worker).await;
     }
 
-    cluster.shut_down(NODES[0]);
-    load.catch_up(&worker).await;
-    cluster.restart(NODES[0]);
+    let ways_to_stop: [fn(&Cluster, u32); 2] = [Cluster::shut_down, Cluster::stop];
+    for (node, stop) in NODES.into_iter().zip(ways_to_stop) {
+        cluster.wait_until_in_sync().await;
+
+        stop(&cluster, node);
+        wait_until_fenced(&cluster, node, &worker).await;
+        load.catch_up(&worker).await;
+
+        cluster.restart(node);
+    }
     cluster.wait_until_in_sync().await;
 
-    cluster.stop(NODES[1]);
-    load.catch_up(&worker).await;
-    cluster.restart(NODES[1]);
+    let level = json!({"level": "DEBUG"});
+    let reply = worker.call("PUT", "/admin/loggers/connect_mirror_batches", Some(&level)).await.unwrap();
+    assert_eq!(reply.status, 200);
 
-    for quota in ["producer_byte_rate", "consumer_byte_rate"] {
-        change_quota(&cluster, ["--add-config", &format!("{quota}=300")]).await;
-        let is_throttled = async || load.written() as i64 > flow.target.count(&flow.remote_topic()).await + 400;
-        worker.eventually(&format!("{quota} slows the copy down"), is_throttled).await;
+    for (quota, side) in [("producer_byte_rate", "side=Target"), ("consumer_byte_rate", "side=Source")] {
+        change_quota(&cluster, ["--add-config", &format!("{quota}={QUOTA_BYTES_PER_SECOND}")]).await;
+        let is_throttled = async || worker.log().lines().any(|line| line.contains("quota") && line.contains(side));
+        worker.eventually(&format!("a broker enforces {quota}"), is_throttled).await;
 
         change_quota(&cluster, ["--delete-config", quota]).await;
         load.catch_up(&worker).await;
