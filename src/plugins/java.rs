@@ -47,6 +47,7 @@ impl Registry {
                     .with_jars(cached.iter().filter_map(|discovered| to_installed_plugin(discovered, Err(&reason))));
             }
         };
+        self.unscanned_paths = java.unscanned_paths().map(|path| path.display().to_string()).collect();
         self.with_jars(java.plugins().iter().filter_map(|discovered| to_installed_plugin(discovered, Ok(&java))))
     }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use connect_api::{ConnectError, Result};
 use connect_config::worker::JavaConfig;
+use connect_java_host::PluginPathMonitor;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -69,7 +70,9 @@ impl LiveRegistry {
     /// Adds the plugins in `plugin.path` to `base`, and checks for changes at this interval unless it is zero.
     pub(crate) fn open(base: Registry, config: &JavaConfig, interval: Duration) -> Result<Self> {
         if interval.is_zero() || config.plugin_path.is_empty() {
-            return base.with_programs(&Programs::load(&config.plugin_path)).with_java(config).map(LiveRegistry::from);
+            let mut registry = base.with_programs(&Programs::load(&config.plugin_path)).with_java(config)?;
+            registry.truncated_paths = PluginPathMonitor::new(config).truncated_paths();
+            return Ok(LiveRegistry::from(registry));
         }
 
         LiveRegistry::spawn(Reloader::open(base, config, SETTLE_TIME)?, interval)

@@ -75,6 +75,12 @@ pub struct Registry {
     in_programs: Vec<InstalledPlugin>,
     /// The directories of the programs that cannot run.
     pub(crate) broken_programs: Vec<String>,
+    /// The Java plugin locations whose scan has failed or timed out.
+    pub(crate) unscanned_paths: Vec<String>,
+    /// The Java plugin locations that have a truncated JAR.
+    pub(crate) truncated_paths: Vec<String>,
+    /// Why changes to the Java plugins have not been loaded.
+    pub(crate) reload_error: Option<String>,
     /// The Java plugins, newest first. They are used only if no other plugin has the name.
     in_jars: Vec<InstalledPlugin>,
     advertised: AdvertisedNames,
@@ -105,6 +111,9 @@ impl Registry {
             installed: with_derived_header_converters(installed),
             in_programs: Vec::new(),
             broken_programs: Vec::new(),
+            unscanned_paths: Vec::new(),
+            truncated_paths: Vec::new(),
+            reload_error: None,
             in_jars,
             advertised,
             runtime,

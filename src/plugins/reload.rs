@@ -1,5 +1,7 @@
 //! Builds a new registry when `plugin.path` changes. Everything here blocks.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,7 +15,7 @@ use super::java::{OpenedJava, check_manifests};
 use super::schedule::Schedule;
 use super::{Programs, Registry};
 
-/// The delay before a failed scan is first repeated. It doubles for each further attempt.
+/// The delay before a failed scan or reload is first repeated. It doubles for each further attempt.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Follows `plugin.path` for one worker.
@@ -26,10 +28,12 @@ pub(super) struct Reloader {
     /// How long the files of a plugin must stay unchanged before it is loaded.
     settle_time: Duration,
     java: Option<Arc<JavaRuntime>>,
+    /// The entries of `plugin.path` whose changes could not be loaded, each with the reason.
+    failed_reloads: BTreeMap<PathBuf, String>,
     programs: Programs,
     current: watch::Sender<Arc<Registry>>,
     loaded_at: Instant,
-    /// How long after `loaded_at` the failed scans are repeated.
+    /// How long after `loaded_at` the failed scans and reloads are repeated.
     retry_delay: Duration,
 }
 
@@ -39,7 +43,8 @@ impl Reloader {
         let monitor = PluginPathMonitor::new(config);
         let schedule = Schedule::new(monitor.stamp_of_directories());
         let programs = Programs::load(&config.plugin_path);
-        let registry = base.clone().with_programs(&programs).with_java(config)?;
+        let mut registry = base.clone().with_programs(&programs).with_java(config)?;
+        registry.truncated_paths = monitor.truncated_paths();
 
         Ok(Reloader {
             base,
@@ -48,6 +53,7 @@ impl Reloader {
             schedule,
             settle_time,
             java: registry.java().cloned(),
+            failed_reloads: BTreeMap::new(),
             programs,
             current: watch::Sender::new(Arc::new(registry)),
             loaded_at: Instant::now(),
@@ -67,8 +73,7 @@ impl Reloader {
     /// Publishes a new registry if plugins have changed and are complete.
     pub(super) fn check(&mut self) {
         if self.programs.refresh(&self.config.plugin_path, self.settle_time) {
-            let unchanged = Registry::clone(&self.current.borrow());
-            self.replace_registry(unchanged);
+            self.republish();
         }
 
         let is_retry = self.schedule_retries();
@@ -78,42 +83,75 @@ impl Reloader {
 
             // A copy may have paused before the scan, and continued during it.
             if self.monitor.confirm(&changes) {
+                self.record_outcome(&changes, &java);
                 self.publish(java);
-                tracing::info!(paths = ?changes.changed, "reloaded the plugins that have changed");
 
                 self.loaded_at = Instant::now();
-                self.retry_delay = if is_retry { self.retry_delay.saturating_mul(2) } else { FIRST_RETRY_DELAY };
+                if !is_retry {
+                    self.retry_delay = FIRST_RETRY_DELAY;
+                }
                 return;
             }
         }
+
+        // A poll reports no change for an entry with a truncated JAR.
+        if self.current.borrow().truncated_paths != self.monitor.truncated_paths() {
+            self.republish();
+        }
     }
 
-    /// Marks the entries whose scan has failed as changed, if it is time for that. Returns whether there are any.
+    /// Marks the entries whose scan or reload has failed as changed, if it is time for that. Returns whether there are
+    /// any.
     fn schedule_retries(&mut self) -> bool {
         if self.loaded_at.elapsed() < self.retry_delay {
             return false;
         }
 
-        let failed: Vec<_> = self.java.iter().flat_map(|java| java.unscanned_paths()).collect();
-        for path in &failed {
+        let unscanned = self.java.iter().flat_map(|java| java.unscanned_paths());
+        let failed: Vec<_> = unscanned.chain(self.failed_reloads.keys()).collect();
+        if failed.is_empty() {
+            return false;
+        }
+
+        for path in failed {
             self.monitor.invalidate(path);
         }
 
-        !failed.is_empty()
+        self.loaded_at = Instant::now();
+        self.retry_delay = self.retry_delay.saturating_mul(2);
+        true
     }
 
     fn reload_java(&self, changes: &PluginPathChanges) -> OpenedJava {
-        let Some(previous) = &self.java else { return JavaRuntime::open_after(&self.config, changes) };
+        match &self.java {
+            Some(previous) => previous.reload(&self.config, changes).map(Some),
+            None => JavaRuntime::open_after(&self.config, changes),
+        }
+    }
 
-        let reloaded = previous.reload(&self.config, changes).unwrap_or_else(|error| {
-            tracing::warn!("cannot reload the Java plugins, so they stay as they are: {error}");
-            previous.clone()
-        });
+    /// Logs the outcome of a reload, and notes which entries need another one.
+    fn record_outcome(&mut self, changes: &PluginPathChanges, java: &OpenedJava) {
+        // Without a runtime, a reload covers all entries.
+        let has_runtime = self.java.is_some();
 
-        Ok(Some(reloaded))
+        match java {
+            Ok(_) => {
+                tracing::info!(paths = ?changes.changed, "reloaded the plugins that have changed");
+                self.failed_reloads.retain(|path, _| has_runtime && !changes.covers(path));
+            }
+            Err(error) => {
+                tracing::warn!("cannot reload the Java plugins, so they stay as they are: {error}");
+                self.failed_reloads.extend(changes.changed.iter().map(|path| (path.clone(), error.to_string())));
+            }
+        }
     }
 
     fn publish(&mut self, java: OpenedJava) {
+        if java.is_err() && self.java.is_some() {
+            self.republish();
+            return;
+        }
+
         if let Ok(Some(java)) = &java {
             if let Err(error) = check_manifests(self.config.discovery, java.classes_without_manifest()) {
                 tracing::error!("{error}. These plugins cannot run, and the worker will not start again with them");
@@ -124,10 +162,18 @@ impl Reloader {
         self.replace_registry(self.base.clone().with_opened_java(&self.config, java));
     }
 
-    /// Publishes a registry, with the current programs.
+    /// Publishes a registry with the same Java plugins.
+    fn republish(&self) {
+        let unchanged = Registry::clone(&self.current.borrow());
+        self.replace_registry(unchanged);
+    }
+
+    /// Publishes a registry, with the current programs and problems.
     fn replace_registry(&self, registry: Registry) {
         let previous = self.current.borrow().clone();
         let mut registry = registry.with_programs(&self.programs);
+        registry.truncated_paths = self.monitor.truncated_paths();
+        registry.reload_error = self.failed_reloads.values().next().cloned();
         registry.generation = previous.generation + 1;
         registry.inherit_password_settings(&previous);
 
@@ -149,6 +195,7 @@ mod tests {
     use super::super::java_tests::{config, plugin_dir};
     use super::super::{Availability, LiveRegistry, PluginCategory};
     use super::*;
+    use crate::service::checks::plugins::java_problems;
 
     /// The end of a ZIP file, which is all that a complete jar needs here.
     const JAR: &[u8] = b"PK\x05\x06";
@@ -177,6 +224,13 @@ mod tests {
         let plugin = registry.find_installed(PluginCategory::Connector, "Orders");
 
         plugin.map(|plugin| registry.versions(plugin)).unwrap_or_default()
+    }
+
+    /// Returns whether the worker's checks warn about this text.
+    fn warns_about(reloader: &Reloader, text: &str) -> bool {
+        let registry = reloader.current.borrow().clone();
+
+        java_problems(&registry).iter().any(|check| check.message.contains(text))
     }
 
     #[tokio::test]
@@ -236,9 +290,50 @@ mod tests {
         fs::write(dir.path().join("plugins/1/plug-ins"), descriptor).unwrap();
         reloader.check();
         assert!(versions(&reloader.current.borrow()).is_empty());
+        assert!(warns_about(&reloader, "plugins/1"));
 
         reloader.retry_delay = Duration::ZERO;
         reloader.check();
         assert_eq!(versions(&reloader.current.borrow()).len(), 1);
+        assert!(!warns_about(&reloader, "plugins/1"));
+    }
+
+    #[test]
+    fn failed_reload_is_reported_and_repeated_after_a_delay() {
+        let dir = tempfile::tempdir().unwrap();
+        install(dir.path(), "1", "");
+        let mut reloader = Reloader::open(Registry::built_in(), &config(dir.path()), Duration::ZERO).unwrap();
+
+        let home = reloader.config.home.replace(dir.path().join("no-java"));
+        fs::write(dir.path().join("libs/connect-api-1.jar"), JAR).unwrap();
+        fs::remove_dir_all(dir.path().join("plugins/1")).unwrap();
+        install(dir.path(), "2", "");
+        reloader.check();
+
+        reloader.config.home = home;
+        reloader.check();
+        assert_eq!(versions(&reloader.current.borrow()), ["1"]);
+        assert!(warns_about(&reloader, "no-java"));
+
+        reloader.retry_delay = Duration::ZERO;
+        reloader.check();
+        assert_eq!(versions(&reloader.current.borrow()), ["2"]);
+        assert!(!warns_about(&reloader, "no-java"));
+    }
+
+    #[test]
+    fn truncated_jar_is_reported_until_it_is_complete() {
+        let dir = tempfile::tempdir().unwrap();
+        let jar = dir.path().join("plugins/1/a.jar");
+        install(dir.path(), "1", "");
+        fs::write(&jar, b"PK").unwrap();
+        let mut reloader = Reloader::open(Registry::built_in(), &config(dir.path()), Duration::ZERO).unwrap();
+        assert!(warns_about(&reloader, "incomplete JAR"));
+
+        for content in [JAR, &JAR[..2]] {
+            fs::write(&jar, content).unwrap();
+            reloader.check();
+            assert_eq!(warns_about(&reloader, "incomplete JAR"), content != JAR);
+        }
     }
 }

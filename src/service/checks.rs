@@ -178,10 +178,8 @@ impl RequestContext {
             false => "Put their JARs in plugin.path, and restart the worker",
         };
         let failure = (!absent.is_empty()).then(|| Check::failure(PLUGINS, message, remedy));
-        Check::or_ok(
-            PLUGINS,
-            failure.into_iter().chain(plugins::unusable(registry)).chain(plugins::broken_programs(registry)),
-        )
+        let warnings = plugins::unusable(registry).into_iter().chain(plugins::broken_programs(registry));
+        Check::or_ok(PLUGINS, failure.into_iter().chain(warnings).chain(plugins::java_problems(registry)))
     }
 
     /// Returns the settings whose difference would make a connector behave differently after a move.

@@ -18,6 +18,26 @@ pub fn unusable(registry: &Registry) -> Option<Check> {
     (!classes.is_empty()).then(|| Check::warning(PLUGINS, message, remedy))
 }
 
+/// Returns warnings about the Java plugins that could not be scanned or reloaded.
+pub fn java_problems(registry: &Registry) -> Vec<Check> {
+    let about_paths = |paths: &[String], problem: &str, remedy: &str| {
+        let message = format!("these Java plugins {problem}: {}", list(paths));
+        (!paths.is_empty()).then(|| Check::warning(PLUGINS, message, remedy))
+    };
+
+    let remedy = "Finish copying the JAR, or remove it";
+    let truncated = about_paths(&registry.truncated_paths, "have an incomplete JAR", remedy);
+
+    let remedy = "Look for the cause in the worker's log, and repair or remove them";
+    let unscanned = about_paths(&registry.unscanned_paths, "could not be scanned", remedy);
+
+    let remedy = "Remove the cause; the worker keeps trying, so it needs no restart";
+    let message = registry.reload_error.as_ref().map(|error| format!("cannot reload the Java plugins: {error}"));
+    let not_reloaded = message.map(|message| Check::warning(PLUGINS, message, remedy));
+
+    [truncated, unscanned, not_reloaded].into_iter().flatten().collect()
+}
+
 /// Returns a warning about the programs in `plugin.path` that cannot run.
 pub fn broken_programs(registry: &Registry) -> Option<Check> {
     let message = format!(

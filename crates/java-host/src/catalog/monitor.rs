@@ -40,6 +40,13 @@ pub struct PluginPathChanges {
     stamps: BTreeMap<PathBuf, Stamp>,
 }
 
+impl PluginPathChanges {
+    /// Returns whether loading these changes brings an entry up to date.
+    pub fn covers(&self, path: &Path) -> bool {
+        if self.has_new_libs { self.complete.contains(path) } else { self.changed.contains(path) }
+    }
+}
+
 /// The entries at one point in time.
 #[derive(Default)]
 struct Listing {
@@ -52,9 +59,18 @@ struct Listing {
 impl PluginPathMonitor {
     /// Records the current state. Call this before loading the plugins, so that no change is missed.
     pub fn new(config: &JavaConfig) -> Self {
-        let handled = Listing::read(config).stamps;
+        let Listing { stamps: handled, libs, .. } = Listing::read(config);
 
-        PluginPathMonitor { config: config.clone(), handled, truncated: BTreeSet::new() }
+        // Kafka's jars are many, and a worker without Java plugins should not read them.
+        let plugins = handled.keys().filter(|path| libs.as_ref() != Some(*path));
+        let truncated = plugins.filter(|path| first_truncated_jar(path).is_some()).cloned().collect();
+
+        PluginPathMonitor { config: config.clone(), handled, truncated }
+    }
+
+    /// Returns the entries that had a truncated jar when they were last examined.
+    pub fn truncated_paths(&self) -> Vec<String> {
+        self.truncated.iter().map(|path| path.display().to_string()).collect()
     }
 
     /// Returns a hash that changes when a file is added to or removed from an element of `plugin.path`, or one of its
@@ -122,11 +138,10 @@ impl PluginPathMonitor {
         true
     }
 
-    /// Makes the next poll report an entry as changed.
+    /// Makes the next poll report an entry as changed, even one that has been removed.
     pub fn invalidate(&mut self, path: &Path) {
-        if let Some(stamp) = self.handled.get_mut(path) {
-            *stamp = stamp.wrapping_add(1);
-        }
+        let stamp = self.handled.entry(path.to_owned()).or_default();
+        *stamp = stamp.wrapping_add(1);
     }
 
     /// Returns the entries that differ from their handled state.
