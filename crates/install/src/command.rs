@@ -39,7 +39,7 @@ pub struct Arguments {
     /// Maven's settings file, instead of ~/.m2/settings.xml.
     #[arg(long, value_name = "FILE")]
     maven_settings: Option<PathBuf>,
-    /// Fail if Maven makes no progress for this long.
+    /// Fail if Maven prints nothing for this long.
     #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..))]
     timeout: u64,
 }

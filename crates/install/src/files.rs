@@ -11,8 +11,9 @@ use anyhow::{Context, Result, ensure};
 pub(crate) const ENTRIES_MAX: usize = 100_000;
 
 /// The permissions of installed files. They do not depend on the umask, because the worker often runs as another user.
-const FILE_MODE: u32 = 0o644;
+pub(crate) const FILE_MODE: u32 = 0o644;
 const EXECUTABLE_MODE: u32 = 0o755;
+const OWNER_MASK: u32 = 0o700;
 
 /// A file, directory or link below a root directory.
 pub(crate) struct Entry {
@@ -29,6 +30,19 @@ pub(crate) fn is_ignored(file: &str) -> bool {
 
 pub(crate) fn is_executable(mode: u32) -> bool {
     mode & 0o111 != 0
+}
+
+/// Returns whether a mode keeps other users from reading.
+pub(crate) fn is_private(mode: u32) -> bool {
+    mode & 0o004 == 0
+}
+
+/// Returns the permissions for the copy of something with this mode. A private copy is only for its owner, because its
+/// group may differ from the original's.
+fn permissions_of_copy(mode: u32) -> Permissions {
+    let public = if is_executable(mode) { EXECUTABLE_MODE } else { FILE_MODE };
+
+    Permissions::from_mode(if is_private(mode) { public & OWNER_MASK } else { public })
 }
 
 pub(crate) fn file_name(path: &Path) -> String {
@@ -83,10 +97,15 @@ pub(crate) fn create_dirs(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Creates a file that everyone can read. Fails if the path exists.
-pub(crate) fn create_file(path: &Path, executable: bool) -> io::Result<File> {
+/// Makes a directory private if `mode` is, and otherwise readable by everyone.
+pub(crate) fn set_dir_mode(dir: &Path, mode: u32) -> io::Result<()> {
+    fs::set_permissions(dir, permissions_of_copy(mode | OWNER_MASK))
+}
+
+/// Creates a file that is executable or private if `mode` is. Fails if the path exists.
+pub(crate) fn create_file(path: &Path, mode: u32) -> io::Result<File> {
     let file = File::create_new(path)?;
-    file.set_permissions(Permissions::from_mode(if executable { EXECUTABLE_MODE } else { FILE_MODE }))?;
+    file.set_permissions(permissions_of_copy(mode))?;
     Ok(file)
 }
 

@@ -4,12 +4,12 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use connect_process::KAFKA_LIBS_DIR;
 
 use crate::checksums::{self, differences};
 use crate::lock_file::{LOCK_FILE, LockFile, LockedPlugin};
 use crate::maven::Maven;
 use crate::plugin_dir::PluginDir;
-use crate::plugin_id::KAFKA_LIBS_DIR;
 use crate::request::{KAFKA_VERSION, Request, Source};
 use crate::stage::{Staged, stage};
 

@@ -4,11 +4,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use connect_config::text;
+use connect_process::PROGRAM_MANIFEST;
 use serde::{Deserialize, Serialize};
 
 use crate::artifact::{Artifact, has_jar_extension};
 use crate::checksums::Checksums;
-use crate::manifest::PROGRAM_MANIFEST;
 use crate::plugin_id::PluginId;
 use crate::request::Source;
 

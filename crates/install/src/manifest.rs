@@ -5,11 +5,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use connect_config::text;
+use connect_process::{PROGRAM_MANIFEST, is_program_directory};
 use serde::Deserialize;
 
 use crate::files::is_executable;
 
-pub(crate) const PROGRAM_MANIFEST: &str = "connect-plugin.json";
 const HUB_MANIFEST: &str = "manifest.json";
 
 #[derive(Default, Deserialize)]
@@ -23,7 +23,7 @@ pub(crate) struct Manifest {
 impl Manifest {
     /// Reads the manifest in `dir`. Returns an empty one if there is none.
     pub fn read(dir: &Path) -> Result<Manifest> {
-        if is_program(dir) {
+        if is_program_directory(dir) {
             return parse(&dir.join(PROGRAM_MANIFEST)).with_context(|| format!("{PROGRAM_MANIFEST} is invalid"));
         }
 
@@ -52,10 +52,6 @@ impl Manifest {
         );
         Ok(())
     }
-}
-
-pub(crate) fn is_program(dir: &Path) -> bool {
-    dir.join(PROGRAM_MANIFEST).exists()
 }
 
 fn parse(path: &Path) -> Result<Manifest> {

@@ -4,7 +4,7 @@ mod output;
 mod pom;
 
 use std::fs;
-use std::io::{self, BufRead, BufReader, ErrorKind, PipeReader, Read};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -12,6 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use connect_process::read_lines;
 
 use crate::artifact::{Artifact, split_extension};
 use crate::files::walk;
@@ -34,9 +35,6 @@ const ARGUMENTS: [&str; 6] = [
 ];
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
-
-/// The rest of a longer line of output is dropped.
-const LINE_BYTES_MAX: u64 = 16 << 10;
 
 pub(crate) struct Maven {
     pub program: PathBuf,
@@ -90,7 +88,10 @@ impl Maven {
             ),
             _ => anyhow!("cannot run {}: {error}", self.program.display()),
         })?;
-        Ok((child, read_lines(reader)))
+
+        let (sender, lines) = mpsc::sync_channel(0);
+        thread::spawn(move || read_lines(reader, |line| drop(sender.send(line))));
+        Ok((child, lines))
     }
 
     /// Collects Maven's output until it ends. Fails if Maven is silent for too long.
@@ -107,7 +108,7 @@ impl Maven {
                 }
                 Err(RecvTimeoutError::Disconnected) => return Ok(output),
                 Err(RecvTimeoutError::Timeout) if last_line.elapsed() >= self.timeout => bail!(
-                    "Maven made no progress for {} s ({}); check the network and Maven's proxy and mirror settings, \
+                    "Maven printed nothing for {} s ({}); check the network and Maven's proxy and mirror settings, \
                      or raise --timeout",
                     self.timeout.as_secs(),
                     output.activity()
@@ -121,31 +122,6 @@ impl Maven {
             }
         }
     }
-}
-
-fn read_lines(pipe: PipeReader) -> Receiver<String> {
-    let (sender, receiver) = mpsc::sync_channel(0);
-    thread::spawn(move || {
-        let mut pipe = BufReader::new(pipe);
-        while let Ok(Some(line)) = read_line(&mut pipe) {
-            if sender.send(line).is_err() {
-                break;
-            }
-        }
-    });
-    receiver
-}
-
-fn read_line(pipe: &mut impl BufRead) -> io::Result<Option<String>> {
-    let mut line = Vec::new();
-    if pipe.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? == 0 {
-        return Ok(None);
-    }
-
-    if !line.ends_with(b"\n") {
-        pipe.skip_until(b'\n')?;
-    }
-    Ok(Some(String::from_utf8_lossy(&line).into_owned()))
 }
 
 fn list_downloads(dir: &Path) -> Result<Vec<Download>> {

@@ -6,17 +6,15 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use connect_process::STAGING_PREFIX;
 
-use crate::files::{create_dirs, create_file, file_name, sync, walk};
+use crate::files::{FILE_MODE, create_dirs, create_file, file_name, sync, walk};
 use crate::lock_file::{LOCK_FILE, LockFile};
 use crate::plugin_id::PluginId;
 use crate::stage::Staged;
 
 /// Installers hold an advisory lock on this file. The system releases it when a process dies.
 const MUTEX_FILE: &str = ".install-mutex";
-
-/// The name prefix of staging directories. Workers skip this prefix, so it must match the one in `connect-java-host`.
-const STAGING_PREFIX: &str = ".install-staging-";
 
 /// Exclusive access to a plugin directory. Dropping it removes the staging directories.
 pub(crate) struct PluginDir {
@@ -75,7 +73,7 @@ impl PluginDir {
         }
         let new_lock = self.create_staging_dir()?.join(LOCK_FILE);
         let json = lock.to_json()?;
-        let written = create_file(&new_lock, false).and_then(|mut file| file.write_all(json.as_bytes()));
+        let written = create_file(&new_lock, FILE_MODE).and_then(|mut file| file.write_all(json.as_bytes()));
         written.with_context(|| format!("cannot write {}", new_lock.display()))?;
         sync(&new_lock)?;
 
@@ -109,7 +107,7 @@ impl Drop for PluginDir {
 /// Opens the file for writing, which a lock needs on NFS. Falls back to reading, which is enough elsewhere, if the file
 /// belongs to another user or the file system is read-only.
 fn open_mutex(path: &Path) -> std::io::Result<File> {
-    let opened = match create_file(path, false) {
+    let opened = match create_file(path, FILE_MODE) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => File::options().write(true).open(path),
         created => created,
     };

@@ -1,11 +1,9 @@
 //! The name and version of a plugin, which determine its directory.
 
+use connect_process::KAFKA_LIBS_DIR;
 use serde::{Deserialize, Serialize};
 
 use crate::artifact::split_extension;
-
-/// The directory for Kafka's JARs. Workers look for it in each directory of `plugin.path`.
-pub(crate) const KAFKA_LIBS_DIR: &str = ".kafka-libs";
 
 /// Keeps `NAME-VERSION` within the 255 bytes of a file name.
 const NAME_BYTES_MAX: usize = 120;

@@ -1,15 +1,17 @@
 //! Assembles a plugin in a staging directory.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use connect_process::{PROGRAM_MANIFEST, is_program_directory};
 
 use crate::artifact::{Artifact, has_jar_extension};
 use crate::checksums;
-use crate::files::{file_name, walk};
+use crate::files::{FILE_MODE, file_name, is_private, walk};
 use crate::lock_file::LockedPlugin;
-use crate::manifest::{Manifest, PROGRAM_MANIFEST, is_program};
+use crate::manifest::Manifest;
 use crate::maven::{Download, Maven, Pom};
 use crate::plugin_id::PluginId;
 use crate::provided::is_provided_jar;
@@ -79,12 +81,23 @@ fn unpack_plugin(archive: &Path, root: &Path, progress: &dyn Fn(&str)) -> Result
     let unpacked = unpack(archive, root).and_then(Tree::finish);
     let dir = unpacked.with_context(|| format!("cannot unpack {}", archive.display()))?;
 
+    let entries = walk(&dir)?;
+    let private: Vec<_> = entries.iter().filter(|entry| is_private(entry.metadata.permissions().mode())).collect();
+    if let Some(first) = private.first() {
+        progress(&format!(
+            "warning: private files stay private ({} in total, such as {:?}); if the worker runs as another user and \
+             needs them, give it access with chown",
+            private.len(),
+            first.name
+        ));
+    }
+
     // A program does not run in the worker's JVMs, so it needs all of its JARs.
-    if is_program(&dir) {
+    if is_program_directory(&dir) {
         return Ok(dir);
     }
 
-    let jars = walk(&dir)?.into_iter().filter(|entry| has_jar_extension(&entry.name) && !entry.metadata.is_dir());
+    let jars = entries.into_iter().filter(|entry| has_jar_extension(&entry.name) && !entry.metadata.is_dir());
     let (provided, own): (Vec<_>, Vec<_>) = jars.partition(|entry| is_provided_jar(&file_name(&entry.path)));
 
     // A running worker would take a damaged JAR for an unfinished copy, and never load the plugin.
@@ -103,7 +116,7 @@ fn unpack_plugin(archive: &Path, root: &Path, progress: &dyn Fn(&str)) -> Result
 fn add_jars(request: &Request, downloads: &[Download], dir: &Path) -> Result<()> {
     let mut tree = Tree::create(dir.to_owned(), PLUGIN_BYTES_MAX)?;
     let mut add = |name: &str, path: &Path| {
-        let added = open_jar(path).and_then(|mut jar| tree.add_file(name, false, &mut jar));
+        let added = open_jar(path).and_then(|mut jar| tree.add_file(name, FILE_MODE, &mut jar));
         added.with_context(|| format!("cannot add {}", path.display()))
     };
 

@@ -229,7 +229,7 @@ fn maven_failures_are_explained_and_install_nothing() {
 
     machine.write("settings", b"exec sleep 600");
     installer.maven.timeout = Duration::from_millis(50);
-    fails_with(&installer, "no progress");
+    fails_with(&installer, "printed nothing for");
 
     installer.maven.program = machine.path("missing");
     fails_with(&installer, "apt-get install maven");

@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, ensure};
 
-use crate::files::{ENTRIES_MAX, create_dirs, create_file, file_name, is_ignored};
+use crate::files::{ENTRIES_MAX, FILE_MODE, create_dirs, create_file, file_name, is_ignored, set_dir_mode};
 
 pub(crate) const PATH_BYTES_MAX: usize = 1024;
 const DEPTH_MAX: usize = 64;
@@ -30,18 +30,17 @@ impl Tree {
         Ok(Tree { root, bytes_max, bytes: 0, entries: 0, links: Vec::new() })
     }
 
-    pub fn add_dir(&mut self, name: &str) -> Result<()> {
-        match self.prepare(name)? {
-            Some(path) => create_dirs(&path).map_err(|error| entry_error(name, error)),
-            None => Ok(()),
-        }
+    pub fn add_dir(&mut self, name: &str, mode: u32) -> Result<()> {
+        let Some(path) = self.prepare(name)? else { return Ok(()) };
+
+        create_dirs(&path).and_then(|()| set_dir_mode(&path, mode)).map_err(|error| entry_error(name, error))
     }
 
     /// Reads `content` to its end, and returns its size.
-    pub fn add_file(&mut self, name: &str, executable: bool, content: &mut dyn Read) -> Result<u64> {
+    pub fn add_file(&mut self, name: &str, mode: u32, content: &mut dyn Read) -> Result<u64> {
         let mut content = content.take(self.bytes_max - self.bytes + 1);
         let copied = match self.prepare(name)? {
-            Some(path) => create_file(&path, executable).and_then(|mut file| io::copy(&mut content, &mut file)),
+            Some(path) => create_file(&path, mode).and_then(|mut file| io::copy(&mut content, &mut file)),
             None => io::copy(&mut content, &mut io::sink()),
         };
         let size = copied.map_err(|error| entry_error(name, error))?;
@@ -84,6 +83,9 @@ impl Tree {
 
             symlink(target, path).map_err(|error| entry_error(&name.to_string_lossy(), error))?;
         }
+
+        // Archives are often made from a temporary directory, which is private although its files are not.
+        set_dir_mode(&self.root, FILE_MODE)?;
         Ok(self.root)
     }
 

@@ -11,7 +11,7 @@ use flate2::read::MultiGzDecoder;
 use tar::EntryType;
 use zip::ZipArchive;
 
-use crate::files::{is_executable, walk_except};
+use crate::files::{FILE_MODE, walk_except};
 use crate::manifest::Manifest;
 use crate::tree::{PATH_BYTES_MAX, Tree};
 
@@ -90,13 +90,14 @@ fn copy_dir(dir: &Path, tree: &mut Tree) -> Result<()> {
 
     for entry in walk_except(dir, &is_by_product)? {
         let name = &entry.name;
+        let mode = entry.metadata.permissions().mode();
         if entry.metadata.is_dir() {
-            tree.add_dir(name)?;
+            tree.add_dir(name, mode)?;
         } else if entry.metadata.is_symlink() {
             tree.add_link(name, fs::read_link(&entry.path)?)?;
         } else {
             let mut file = open_regular_file(&entry.path).with_context(|| format!("cannot read {name:?}"))?;
-            tree.add_file(name, is_executable(entry.metadata.permissions().mode()), &mut file)?;
+            tree.add_file(name, mode, &mut file)?;
         }
     }
     Ok(())
@@ -109,17 +110,18 @@ fn unpack_zip(file: BufReader<File>, tree: &mut Tree) -> Result<()> {
     for index in 0..archive.len() {
         let mut entry = archive.by_index(index)?;
         let name = entry.name()?.into_owned();
-        let mode = entry.unix_mode().unwrap_or_default();
+        // Some tools record no permissions.
+        let mode = entry.unix_mode().filter(|mode| *mode != 0).unwrap_or(FILE_MODE);
 
         if entry.is_dir() {
-            tree.add_dir(&name)?;
+            tree.add_dir(&name, mode)?;
         } else if entry.is_symlink() {
             let mut target = String::new();
             entry.take(PATH_BYTES_MAX as u64 + 1).read_to_string(&mut target)?;
             tree.add_link(&name, target.into())?;
         } else {
             ensure!(matches!(mode & FILE_TYPE_MASK, 0 | REGULAR_FILE), "{name:?} is not a regular file");
-            tree.add_file(&name, is_executable(mode), &mut entry)?;
+            tree.add_file(&name, mode, &mut entry)?;
         }
     }
     Ok(())
@@ -139,11 +141,11 @@ fn unpack_tar(file: &mut dyn Read, tree: &mut Tree) -> Result<()> {
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 // The tree limits the size of the contents.
                 allowance.set(u64::MAX);
-                let executable = is_executable(entry.header().mode()?);
-                let size = tree.add_file(&name, executable, &mut entry)?;
+                let mode = entry.header().mode()?;
+                let size = tree.add_file(&name, mode, &mut entry)?;
                 ensure!(size == entry.size(), DAMAGED);
             }
-            EntryType::Directory => tree.add_dir(&name)?,
+            EntryType::Directory => tree.add_dir(&name, entry.header().mode()?)?,
             EntryType::Symlink => tree.add_link(&name, entry.link_name()?.context(DAMAGED)?.into_owned())?,
             EntryType::Link => bail!("{name:?} is a hard link; create the archive with `tar --hard-dereference`"),
             // `git archive` writes one. It continues the allowance, so that their number is limited too.

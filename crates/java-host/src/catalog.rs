@@ -31,7 +31,7 @@ pub(crate) use archive::ClassArchive;
 pub(crate) use cache::resolve_cache_dir;
 use cache::{CacheKey, ScanCache, ScanEnvironment};
 use descriptor::PluginDescriptor;
-pub(crate) use locations::{KAFKA_LIBS_DIR, LocationFiles, absolute, find as find_locations};
+pub(crate) use locations::{LocationFiles, absolute, find as find_locations};
 pub use monitor::{PluginPathChanges, PluginPathMonitor};
 use plugin::CLASS_PATH;
 pub use plugin::{DiscoveredPlugin, JavaPluginKind, NO_VERSION, PluginLocation};

@@ -17,6 +17,12 @@ pub use process::{Exit, Observer, Process, kill_with_worker};
 /// The file that makes a directory of `plugin.path` a program instead of a location of JARs.
 pub const PROGRAM_MANIFEST: &str = "connect-plugin.json";
 
+/// The directory in `plugin.path` into which `connect-node plugins install` puts Kafka's JARs.
+pub const KAFKA_LIBS_DIR: &str = ".kafka-libs";
+
+/// The name prefix of that command's temporary directories, which workers skip.
+pub const STAGING_PREFIX: &str = ".install-staging-";
+
 /// Returns whether a directory has a [`PROGRAM_MANIFEST`], even a broken one.
 pub fn is_program_directory(directory: &Path) -> bool {
     directory.join(PROGRAM_MANIFEST).symlink_metadata().is_ok()

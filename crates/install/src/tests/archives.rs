@@ -85,6 +85,8 @@ fn program_keeps_executable_bits_and_links_and_needs_no_kafka_libs() {
     let machine = Machine::new();
     let archive = tar(&[
         (Directory, "./", ""),
+        (Directory, "./p/", ""),
+        (Directory, "./p/keys/", ""),
         (Regular, "./p/connect-plugin.json", MANIFEST),
         (Symlink, "./p/lib/start", "../bin/run"),
         (Regular, "./p/bin/run", "program"),
@@ -95,8 +97,8 @@ fn program_keeps_executable_bits_and_links_and_needs_no_kafka_libs() {
     assert_eq!(machine.list("plugins"), ["plugins.lock", "poller-0.2"]);
     assert_eq!(machine.read("plugins/poller-0.2/lib/start"), "program");
     assert!(machine.path("plugins/poller-0.2/slf4j-api-2.jar").exists());
-    for name in ["plugins/poller-0.2", "plugins/poller-0.2/bin", "plugins/poller-0.2/bin/run"] {
-        assert_eq!(mode(&machine, name), 0o755, "{name}");
+    for (name, expected) in [("", 0o755), ("bin", 0o755), ("bin/run", 0o700), ("keys", 0o700)] {
+        assert_eq!(mode(&machine, &format!("plugins/poller-0.2/{name}")), expected, "{name}");
     }
 }
 
@@ -104,9 +106,11 @@ fn program_keeps_executable_bits_and_links_and_needs_no_kafka_libs() {
 fn directory_is_copied_with_its_virtual_environment() {
     let machine = Machine::new();
     let manifest = machine.write("poller/connect-plugin.json", MANIFEST.as_bytes());
-    fs::set_permissions(manifest, Permissions::from_mode(0o600)).unwrap();
+    fs::set_permissions(manifest, Permissions::from_mode(0o666)).unwrap();
+    let secrets = machine.write("poller/.env", b"");
+    fs::set_permissions(secrets, Permissions::from_mode(0o640)).unwrap();
     let script = machine.write("poller/.venv/bin/tool", b"");
-    fs::set_permissions(script, Permissions::from_mode(0o700)).unwrap();
+    fs::set_permissions(script, Permissions::from_mode(0o775)).unwrap();
     machine.write("poller/.venv/pyvenv.cfg", b"");
     machine.write("poller/.git/config", b"");
     symlink("/usr/bin/python3", machine.path("poller/.venv/bin/python")).unwrap();
@@ -114,7 +118,8 @@ fn directory_is_copied_with_its_virtual_environment() {
     let project = machine.path("poller").display().to_string();
     machine.install(&[&project]).unwrap();
 
-    assert_eq!(machine.list("plugins/poller-0.2"), [".venv", "connect-plugin.json"]);
+    assert_eq!(machine.list("plugins/poller-0.2"), [".env", ".venv", "connect-plugin.json"]);
+    assert_eq!(mode(&machine, "plugins/poller-0.2/.env"), 0o600);
     assert_eq!(mode(&machine, "plugins/poller-0.2/connect-plugin.json"), 0o644);
     assert_eq!(mode(&machine, "plugins/poller-0.2/.venv/bin/tool"), 0o755);
     assert!(machine.path("plugins/poller-0.2/.venv/bin/python").is_symlink());
@@ -200,7 +205,7 @@ fn endless_contents_stop_at_the_limit() {
     let machine = Machine::new();
     for name in ["a.jar", "__MACOSX/ignored"] {
         let mut tree = Tree::create(machine.path("tree"), 1 << 20).unwrap();
-        let error = tree.add_file(name, false, &mut io::repeat(0)).unwrap_err();
+        let error = tree.add_file(name, 0o644, &mut io::repeat(0)).unwrap_err();
         assert_contains(&error.to_string(), "limit of 1 MiB");
     }
 }

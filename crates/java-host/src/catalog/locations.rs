@@ -7,15 +7,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use connect_process::is_program_directory;
+use connect_process::{KAFKA_LIBS_DIR, STAGING_PREFIX, is_program_directory};
 use serde::{Deserialize, Serialize};
 
 use super::manifest::declares_plugins;
 
-/// The directory in `plugin.path` into which `connect-node plugins install` puts Kafka's jars.
-pub(crate) const KAFKA_LIBS_DIR: &str = ".kafka-libs";
-/// The start of the names of that command's temporary directories.
-const STAGING_PREFIX: &str = ".install-staging-";
 /// Maximum number of files and directories in one location. The largest plugins have a few hundred.
 const ENTRIES_MAX: usize = 100_000;
 

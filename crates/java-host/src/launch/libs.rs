@@ -5,9 +5,10 @@ use std::env;
 use std::path::{Path, PathBuf};
 
 use connect_config::worker::JavaConfig;
+use connect_process::KAFKA_LIBS_DIR;
 
 use super::{OpenError, kafka_jars};
-use crate::catalog::{KAFKA_LIBS_DIR, absolute};
+use crate::catalog::absolute;
 
 /// Variables that name an installation, each with the installation's directory of jars.
 const HOME_VARIABLES: [(&str, &str); 2] = [("KAFKA_HOME", "libs"), ("CONFLUENT_HOME", "share/java/kafka")];
