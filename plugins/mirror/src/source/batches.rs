@@ -4,6 +4,7 @@
 mod ledger;
 #[cfg(test)]
 mod tests;
+mod thread;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,10 +20,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::ledger::Ledger;
+use self::thread::ClientThread;
 use super::gate::Gate;
 use super::partition::Partition;
 use super::progress::SharedProgress;
-use crate::background::Job;
 use crate::clients::Cluster;
 use crate::settings::{Settings, has_transformations, passes_bytes_through, tolerates_errors};
 pub(super) use ledger::Note;
@@ -77,7 +78,7 @@ pub(super) struct Batches {
     host: Arc<dyn BatchHost>,
     /// Whether the client has each partition. It keeps one that was removed until its batches are stored.
     is_busy: Vec<bool>,
-    _job: Job,
+    _thread: ClientThread,
 }
 
 impl Batches {
@@ -120,9 +121,10 @@ impl Batches {
 
         let copies: Vec<_> = partitions.iter().map(copied_partition).collect();
         let (client, work) = Client::new(source, target, &copies, controls, Box::new(on_event));
+        let thread = ClientThread::spawn(work).map_err(|error| format!("a thread cannot be started: {error}"))?;
         gate.set_batch_client(client.clone());
 
-        Ok(Batches { client, ledger, changed, host, is_busy: vec![false; copies.len()], _job: Job::spawn(work) })
+        Ok(Batches { client, ledger, changed, host, is_busy: vec![false; copies.len()], _thread: thread })
     }
 
     pub fn is_busy(&self, index: usize) -> bool {
