@@ -10,7 +10,9 @@ use crate::filter::{Filter, Patterns};
 use crate::policy::ReplicationPolicy;
 use crate::removed_settings::removed_setting_error;
 
-const BYTE_ARRAY_CONVERTER: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
+/// The names by which a worker finds this converter.
+const BYTE_ARRAY_CONVERTER: [&str; 3] =
+    ["org.apache.kafka.connect.converters.ByteArrayConverter", "ByteArrayConverter", "ByteArray"];
 
 /// The range of intervals. The minimum prevents a busy loop, and the maximum an overflow of the clock.
 pub const INTERVAL_SECONDS: (u64, u64) = (1, 10 * 365 * 86_400);
@@ -103,7 +105,7 @@ impl Settings {
 }
 
 pub fn passes_bytes_through(props: &Props) -> bool {
-    let keeps_bytes = |setting: &str| props.get(setting).is_none_or(|class| class == BYTE_ARRAY_CONVERTER);
+    let keeps_bytes = |setting: &str| props.get(setting).is_none_or(|class| BYTE_ARRAY_CONVERTER.contains(&class.trim()));
 
     !has_transformations(props) && ["key.converter", "value.converter", "header.converter"].into_iter().all(keeps_bytes)
 }

@@ -9,6 +9,7 @@ fn anything_that_needs_records_selects_them() {
 
     for (task, connector, expected) in [
         ("true", ("value.converter", bytes), None),
+        ("true", ("key.converter", "ByteArrayConverter"), None),
         ("false", ("value.converter", bytes), Some("copy.batches.enabled is false")),
         ("true", ("transforms", "mask"), Some("the connector has transformations")),
         ("true", ("header.converter", "JsonConverter"), Some("the connector has a converter")),
