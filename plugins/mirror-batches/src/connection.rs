@@ -5,6 +5,7 @@ mod frames;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -95,6 +96,7 @@ struct Connection<'a> {
     open: VecDeque<(Api, i32, Instant)>,
     next_correlation_id: i32,
     login_due_at: Option<Instant>,
+    _observation: Option<Box<dyn Send + Sync>>,
 }
 
 impl<'a> Connection<'a> {
@@ -102,6 +104,8 @@ impl<'a> Connection<'a> {
         let Purpose { address, settings, apis, memory } = purpose;
 
         let socket = connect(address, settings).await.map_err(|error| format!("cannot connect: {error}"))?;
+        let observation = settings.observer.map(|observe| observe(socket.as_fd())).transpose()?;
+
         let stream: Box<dyn Stream> = match &settings.tls {
             Some(tls) => tls.connect(&address.host, socket).await?,
             None => Box::new(socket),
@@ -117,6 +121,7 @@ impl<'a> Connection<'a> {
             open: VecDeque::new(),
             next_correlation_id: 0,
             login_due_at: None,
+            _observation: observation,
         };
 
         let started_at = Instant::now();

@@ -4,9 +4,10 @@
 //! that is not known here is an error, so that the caller can use librdkafka instead of ignoring it.
 
 use std::collections::BTreeMap;
-use std::fmt;
+use std::os::fd::BorrowedFd;
 use std::str::FromStr;
 use std::time::Duration;
+use std::{fmt, io};
 
 use crate::batch::Codec;
 use crate::sasl::{Login, TokenSource};
@@ -14,6 +15,9 @@ use crate::tls::Tls;
 
 /// The settings of one client.
 pub type Properties = BTreeMap<String, String>;
+
+/// Is called with each new socket. What it returns is dropped together with the connection.
+pub type SocketObserver = fn(BorrowedFd<'_>) -> io::Result<Box<dyn Send + Sync>>;
 
 const DEFAULT_PORT: u16 = 9092;
 
@@ -121,6 +125,7 @@ pub(crate) struct ClusterSettings {
     pub metadata_age: Duration,
     pub reconnect: Backoff,
     pub retry: Backoff,
+    pub observer: Option<SocketObserver>,
 }
 
 impl ClusterSettings {
@@ -143,6 +148,7 @@ impl ClusterSettings {
             metadata_age: unread.millis("metadata.max.age.ms", 300_000)?,
             reconnect: Backoff::read(unread, "reconnect", 50)?,
             retry: Backoff::read(unread, "retry", 100)?,
+            observer: None,
         })
     }
 }
@@ -161,6 +167,10 @@ pub struct SourceSettings {
 }
 
 impl SourceSettings {
+    pub fn observe_sockets(&mut self, observer: SocketObserver) {
+        self.cluster.observer = Some(observer);
+    }
+
     /// Reads a consumer's settings. An error completes "the consumer ...", and says why this client cannot replace it.
     pub fn new(consumer: &Properties, tokens: Option<TokenSource>) -> Result<SourceSettings, String> {
         let mut unread = Unread(consumer.clone());
@@ -197,6 +207,10 @@ pub struct TargetSettings {
 }
 
 impl TargetSettings {
+    pub fn observe_sockets(&mut self, observer: SocketObserver) {
+        self.cluster.observer = Some(observer);
+    }
+
     /// Like [`SourceSettings::new`], for a producer.
     pub fn new(producer: &Properties, tokens: Option<TokenSource>) -> Result<TargetSettings, String> {
         let mut unread = Unread(producer.clone());

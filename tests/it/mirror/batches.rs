@@ -7,10 +7,11 @@ mod secure_cluster;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use connect_node::backend::ProducerRecord;
 use tokio::task::JoinHandle;
 
 use super::failures::load;
-use super::{Flow, metric};
+use super::{Body, Flow, metric};
 use crate::support::process::Worker;
 
 const SETTING: &str = "copy.batches.enabled";
@@ -89,6 +90,31 @@ async fn paths_take_turns_without_losing_or_repeating_a_record() {
 
     let (copies, expected) = load.finish(&worker).await;
     assert_eq!(copies, expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn client_metrics_include_the_copied_batches() {
+    const VALUE_BYTES: usize = 900_000;
+
+    let flow = Flow::on_shared_broker(1).await;
+    let value = Vec::from_iter(std::iter::repeat_with(|| fastrand::u8(..)).take(VALUE_BYTES));
+    flow.source.write(&vec![ProducerRecord::keyed(flow.topic.clone(), "key", Some(value.into())); 5]).await;
+
+    let worker = flow.start_worker(&[]).await;
+    flow.put(&worker, "Source", &[]).await;
+    wait_for_path(&worker, "Source", AS_BATCHES).await;
+
+    for name in ["kafka_consumer_incoming_byte_total", "kafka_producer_outgoing_byte_total"] {
+        let is_counted = async || {
+            let Body::Other(text) = worker.get("/metrics").await.body else { panic!("metrics are text") };
+            let values = text.lines().filter(|line| line.starts_with(name)).filter_map(|line| line.rsplit(' ').next());
+
+            values.map(|value| value.parse::<f64>().unwrap()).sum::<f64>() >= 5.0 * VALUE_BYTES as f64
+        };
+
+        worker.eventually(name, is_counted).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -71,7 +71,7 @@ use tokio::sync::Semaphore;
 use self::admin::KafkaAdmin;
 use self::background_drop::BackgroundDrop;
 pub use self::native::expiry::EXPIRING_CONNECTIONS_SETTING;
-pub use self::native::traffic::{ClientTraffic, Traffic, traffic};
+pub use self::native::traffic::{ClientTraffic, CountedSocket, Traffic, traffic};
 use self::native::{Client, ClientKind};
 use self::offset_fetcher::{MAX_CONCURRENT_OFFSET_REQUESTS, OffsetFetcher};
 use self::pool::ConsumerPool;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connect_api::{Condition, HealthReporter, Props, Record, SourceOffset, SourcePartition};
+use connect_backend::kafka::CountedSocket;
 use connect_backend::kafka::login::TokenLogin;
 use connect_backend::{ClientSettings, StartOffset};
 use connect_config::ClientKind;
@@ -102,9 +103,12 @@ impl Batches {
 
         let consumer = settings.clients().open(Cluster::Source, ClientKind::Consumer).map_err(|it| it.to_string())?;
         let source = SourceSettings::new(&consumer.settings, tokens(&consumer.settings)?);
-        let source = source.map_err(|reason| format!("its consumer {reason}"))?;
+        let mut source = source.map_err(|reason| format!("its consumer {reason}"))?;
+        source.observe_sockets(|socket| Ok(Box::new(CountedSocket::of_consumer(socket)?)));
+
         let target = TargetSettings::new(&producer, tokens(&producer)?);
-        let target = target.map_err(|reason| format!("the worker's producer {reason}"))?;
+        let mut target = target.map_err(|reason| format!("the worker's producer {reason}"))?;
+        target.observe_sockets(|socket| Ok(Box::new(CountedSocket::of_producer(socket)?)));
 
         let changed = Arc::new(Notify::new());
         let ledger = Ledger::new(partitions.to_vec(), progress.clone(), host.clone(), health.clone());

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 use std::ffi::{c_char, c_int, c_void};
+use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 
 use parking_lot::Mutex;
 use rdkafka::bindings as rd;
@@ -56,6 +58,15 @@ struct Sockets {
     closed: [ClientTraffic; 3],
 }
 
+impl Sockets {
+    /// Must be called before the socket is closed.
+    fn remove(&mut self, socket: c_int) {
+        if let Some(kind) = self.open.remove(&socket) {
+            self.closed[kind].add_socket(socket);
+        }
+    }
+}
+
 static SOCKETS: Mutex<Sockets> = Mutex::new(Sockets { open: BTreeMap::new(), closed: [ClientTraffic::ZERO; 3] });
 
 /// Returns the current traffic figures of all Kafka clients in this process.
@@ -70,6 +81,32 @@ pub fn traffic() -> Traffic {
         producers: totals[ClientKind::Producer as usize],
         consumers: totals[ClientKind::Consumer as usize],
         admin_clients: totals[ClientKind::Admin as usize],
+    }
+}
+
+/// Counts the connection of a client other than librdkafka. It keeps the socket open until it is dropped.
+pub struct CountedSocket(OwnedFd);
+
+impl CountedSocket {
+    pub fn of_producer(socket: BorrowedFd<'_>) -> io::Result<CountedSocket> {
+        CountedSocket::new(socket, ClientKind::Producer)
+    }
+
+    pub fn of_consumer(socket: BorrowedFd<'_>) -> io::Result<CountedSocket> {
+        CountedSocket::new(socket, ClientKind::Consumer)
+    }
+
+    fn new(socket: BorrowedFd<'_>, kind: ClientKind) -> io::Result<CountedSocket> {
+        let socket = socket.try_clone_to_owned()?;
+        SOCKETS.lock().open.insert(socket.as_raw_fd(), kind as usize);
+
+        Ok(CountedSocket(socket))
+    }
+}
+
+impl Drop for CountedSocket {
+    fn drop(&mut self) {
+        SOCKETS.lock().remove(self.0.as_raw_fd());
     }
 }
 
@@ -115,7 +152,7 @@ unsafe extern "C" fn connect<const KIND: usize>(
     if unsafe { libc::connect(socket, address, length as libc::socklen_t) } == 0 {
         return 0;
     }
-    std::io::Error::last_os_error().raw_os_error().filter(|error| *error != libc::EINPROGRESS).unwrap_or(0)
+    io::Error::last_os_error().raw_os_error().filter(|error| *error != libc::EINPROGRESS).unwrap_or(0)
 }
 
 unsafe extern "C" fn close(socket: c_int, opaque: *mut c_void) -> c_int {
@@ -124,11 +161,8 @@ unsafe extern "C" fn close(socket: c_int, opaque: *mut c_void) -> c_int {
         connections.remove(socket);
     }
 
-    let mut sockets = SOCKETS.lock();
-    if let Some(kind) = sockets.open.remove(&socket) {
-        sockets.closed[kind].add_socket(socket);
-    }
-    drop(sockets);
+    SOCKETS.lock().remove(socket);
+
     // SAFETY: librdkafka owns the socket and does not use it again.
     unsafe { libc::close(socket) }
 }
