@@ -9,9 +9,9 @@ use connect_program_host::scaffold::{self, Language};
 /// Options of both subcommands.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The project's directory. A new plugin is named after it.
+    /// The project's directory, which has the name of the plugin.
     directory: PathBuf,
-    /// The language of the plugin.
+    /// The language of the plugin: python or rust.
     #[arg(long, value_enum, default_value = "python")]
     language: LanguageName,
 }

@@ -242,7 +242,7 @@ async fn java_connector_fails_on_worker_without_its_jar() {
     assert!(status.contains("has no Java plugin on this worker"), "{status}");
 }
 
-/// Tests the Maven command in docs/guides/java-plugins.md, for machines without a Kafka installation.
+/// Tests that the JARs in config/java-libs.xml are enough for a machine without a Kafka installation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
 async fn jars_from_maven_are_sufficient() {
