@@ -13,6 +13,11 @@ const SNAPPY_JAVA_HEADER_BYTES: usize = 16;
 /// Snappy cannot expand data by more than this factor, so a larger declared size is false.
 const SNAPPY_RATIO_MAX: usize = 32;
 
+/// How Kafka's clients start an LZ4 frame: independent blocks of up to 64 KiB, without a size or checksums of the data.
+const LZ4_USUAL_HEADER: &[u8] = b"\x04\x22\x4d\x18\x60\x40\x82";
+const LZ4_BLOCK_BYTES: usize = 64 << 10;
+const LZ4_END_MARK: &[u8] = &[0; 4];
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Codec {
     None,
@@ -65,7 +70,7 @@ impl Codec {
             Codec::None => return Ok(data),
             Codec::Gzip => read_all(flate2::bufread::MultiGzDecoder::new(input), input.len(), bytes_max),
             Codec::Snappy => decompress_snappy(input, bytes_max),
-            Codec::Lz4 => read_all(FrameDecoder::new(input), input.len(), bytes_max),
+            Codec::Lz4 => decompress_lz4(input, bytes_max),
             Codec::Zstd => zstd::Decoder::with_buffer(input).and_then(|it| read_all(it, input.len(), bytes_max)),
         };
 
@@ -82,6 +87,22 @@ fn read_all(decoder: impl Read, input_bytes: usize, bytes_max: usize) -> io::Res
 
 fn too_large(bytes_max: usize) -> io::Error {
     io::Error::other(format!("it has more than {bytes_max} bytes"))
+}
+
+/// `FrameDecoder` clears a whole block's worth of memory for each frame. That takes longer than decoding a tiny batch.
+fn decompress_lz4(input: &[u8], bytes_max: usize) -> io::Result<Vec<u8>> {
+    let output_bytes_max = bytes_max.min(LZ4_BLOCK_BYTES);
+    let output = only_lz4_block(input).and_then(|block| lz4_flex::block::decompress(block, output_bytes_max).ok());
+
+    output.map_or_else(|| read_all(FrameDecoder::new(input), input.len(), bytes_max), Ok)
+}
+
+/// Returns the block of a frame that has the usual header and a single compressed block.
+fn only_lz4_block(frame: &[u8]) -> Option<&[u8]> {
+    let blocks = frame.strip_prefix(LZ4_USUAL_HEADER)?.strip_suffix(LZ4_END_MARK)?;
+    let (length, block) = blocks.split_first_chunk()?;
+
+    (u32::from_le_bytes(*length) as usize == block.len()).then_some(block)
 }
 
 fn decompress_snappy(input: &[u8], bytes_max: usize) -> io::Result<Vec<u8>> {
@@ -114,4 +135,21 @@ fn append_snappy_block(block: &[u8], output: &mut Vec<u8>, bytes_max: usize) -> 
     output.resize(start + length, 0);
     snap::raw::Decoder::new().decompress(block, &mut output[start..])?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lz4_frames_with_any_number_of_blocks_are_decoded() {
+        for (bytes, is_one_compressed_block) in [(0, false), (3, false), (500, true), (65_536, true), (65_537, false)] {
+            let data = Vec::from_iter(b"record".iter().copied().cycle().take(bytes));
+            let mut frame = Vec::new();
+            Codec::Lz4.compress(&data, &mut frame).unwrap();
+
+            assert_eq!(only_lz4_block(&frame).is_some(), is_one_compressed_block, "{bytes} bytes");
+            assert_eq!(Codec::Lz4.decompress(frame.into(), usize::MAX / 2).unwrap(), data);
+        }
+    }
 }
