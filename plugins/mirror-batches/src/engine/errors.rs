@@ -44,6 +44,13 @@ pub enum Remedy {
     Unsupported,
 }
 
+impl Remedy {
+    /// Returns whether the failed attempt is known not to have stored the batch.
+    pub fn follows_rejection(self) -> bool {
+        !matches!(self, Remedy::Retry | Remedy::RetryBriefly)
+    }
+}
+
 #[derive(Debug, Clone)]
 pub struct WriteError {
     pub remedy: Remedy,

@@ -5,8 +5,9 @@
 //! are sent again from the oldest. A batch is changed only after the broker has rejected it. The partition then
 //! continues in a new producer epoch (KIP-360), in which the broker rejects any late request from the old one.
 //!
-//! A rejection does not prove that no earlier attempt was stored, because a broker looks for duplicates last. A
-//! partition that ends with one therefore *parks* the batches that it has sent, and sends them first when it continues.
+//! A rejection does not prove that no earlier attempt was stored, because a broker looks for duplicates last. If such
+//! an attempt had an unknown outcome, a partition that ends therefore *parks* the batches that it has sent, and sends
+//! them first when it continues. Otherwise it drops them, because parked batches are outside the memory limit.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -45,6 +46,8 @@ pub struct Outbox {
     state: State,
     /// The batches that have a sequence number and no acknowledgement.
     sent: VecDeque<Batch>,
+    /// Whether the broker may have stored any of them.
+    may_be_stored: bool,
     /// The batches after those.
     queue: VecDeque<Batch>,
     /// When the oldest batch in `queue` arrived, at the latest.
@@ -92,9 +95,10 @@ impl Outbox {
         }
 
         let Outbox { producer, spent_producer_id, next_sequence, .. } = *self;
+        let may_be_stored = !sent.is_empty();
         let waiting_since = sent.front().map(|_| now);
         let empty = Outbox { producer, spent_producer_id, next_sequence, ..Outbox::default() };
-        *self = Outbox { state: State::Open, sent, max_bytes, resume_at, waiting_since, ..empty };
+        *self = Outbox { state: State::Open, sent, may_be_stored, max_bytes, resume_at, waiting_since, ..empty };
 
         self.sent.back().map_or(start, |last| Start::At(last.end()))
     }
@@ -225,6 +229,7 @@ impl Outbox {
 
     /// Handles the result of the oldest batch in flight. Returns that batch if it now counts as stored.
     pub fn on_result(&mut self, result: Result<(), WriteError>, backoff: Backoff, now: Instant) -> Option<Batch> {
+        let is_rejected = result.as_ref().is_err_and(|error| error.remedy.follows_rejection());
         self.in_flight -= 1;
         self.error = self.error.take().or(result.err());
 
@@ -234,8 +239,11 @@ impl Outbox {
             self.cause = None;
             self.failures = 0;
             self.retrying_briefly_since = None;
+            self.may_be_stored &= self.sent.len() > 1;
             return self.sent.pop_front().inspect(|batch| self.resume_at = Some(batch.end().next));
         }
+
+        self.may_be_stored |= !is_rejected;
 
         let has_all_results = self.in_flight == 0;
         if let Some(error) = self.error.take_if(|_| has_all_results) {
@@ -271,7 +279,12 @@ impl Outbox {
                 return;
             }
             Remedy::Shrink | Remedy::Bisect | Remedy::RetryBriefly | Remedy::GiveUp => {
-                self.parked = self.sent.drain(..).map(Batch::detach).collect();
+                if self.may_be_stored {
+                    self.parked = self.sent.drain(..).map(Batch::detach).collect();
+                } else {
+                    self.start_epoch();
+                }
+
                 return self.abandon_queue(rejection);
             }
         }
@@ -286,6 +299,7 @@ impl Outbox {
             self.queue.push_front(batch);
         }
 
+        self.may_be_stored = false;
         self.next_sequence = 0;
         if let Some(Producer { id, epoch }) = self.producer {
             self.producer = epoch.checked_add(1).map(|epoch| Producer { id, epoch });

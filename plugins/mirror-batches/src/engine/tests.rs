@@ -315,6 +315,25 @@ fn batches_that_were_stored_without_a_response_are_not_repeated_after_a_rejectio
 }
 
 #[test]
+fn suspended_partition_keeps_no_batches_that_were_certainly_rejected() {
+    let mut world = World::new(0, 1, &[], &[UNMERGED]);
+    world.write(0, 1);
+    world.assert_copies_all();
+    let start = Start::At(Position { next: world.committed[0], leader_epoch: None });
+
+    world.target.logs[0].error = Some(ResponseError::TopicAuthorizationFailed);
+    world.write(0, 10);
+    assert!(world.wait_for_ending(0).is_some());
+
+    // The reader would start after any batches that were kept.
+    assert_eq!(world.engine.writer.open(0, start, None, world.now), start);
+
+    world.target.logs[0].error = None;
+    world.resume(0);
+    world.assert_copies_all();
+}
+
+#[test]
 fn truncation_is_found_although_the_log_has_grown_again() {
     let mut world = World::new(0, 1, &[], &[]);
     world.write(0, 2);
