@@ -41,19 +41,20 @@ impl Limits<'_> {
     fn is_small(&self, batch: &Batch) -> bool {
         batch.size() < self.merge_below_bytes && !matches!(batch.form, Form::Rebuilt(_))
     }
+}
 
-    /// Returns whether `next` may join the `merged` batches that start with `first`. `waiting` is the queue length.
-    fn may_merge(&self, first: &Batch, merged: usize, next: &Batch, waiting: usize) -> bool {
-        let may_mix = merged < MIXED_RUN_MAX && waiting > MIXED_QUEUE_MIN;
+/// Returns the batches that may be merged into the first one.
+fn mergeable<'a>(queue: &'a VecDeque<Batch>, limits: &'a Limits<'_>) -> impl Iterator<Item = &'a Batch> {
+    let has_first_codec = move |batch: &Batch| limits.codec_for(batch) == limits.codec_for(&queue[0]);
+    let may_mix = queue.len() > MIXED_QUEUE_MIN && !queue.iter().take(MIXED_RUN_MAX).all(has_first_codec);
 
-        self.is_small(first) && self.is_small(next) && (may_mix || self.codec_for(first) == self.codec_for(next))
-    }
+    queue.iter().take_while(move |batch| limits.is_small(batch) && (may_mix || has_first_codec(batch))).skip(1)
 }
 
 /// Makes the first batch fit to be sent. After an error, the queue is unchanged.
 pub fn prepare_front(queue: &mut VecDeque<Batch>, limits: &Limits<'_>) -> Result<(), Failure> {
     while let Some(first) = queue.front() {
-        let can_merge = queue.get(1).is_some_and(|next| limits.may_merge(first, 1, next, queue.len()));
+        let can_merge = mergeable(queue, limits).next().is_some();
 
         if first.form == Form::Irregular || first.codec != limits.codec_for(first) || can_merge {
             rebuild_front(queue, limits)?;
@@ -86,16 +87,9 @@ fn rebuild_front(queue: &mut VecDeque<Batch>, limits: &Limits<'_>) -> Result<(),
     builder.add(first, &decode(first)?);
 
     let mut merged = 1;
-    let mut is_mixed = false;
-    for next in queue.iter().skip(1) {
-        let may_follow = limits.may_merge(first, merged, next, queue.len()) || (is_mixed && limits.is_small(next));
-        if !may_follow {
-            break;
-        }
-
+    for next in mergeable(queue, limits) {
         // A damaged batch is reported once it is the first.
         let Some(records) = decode(next).ok().filter(|records| builder.has_room(records.size())) else { break };
-        is_mixed |= limits.codec_for(next) != limits.codec_for(first);
         if builder.codec == Codec::None {
             builder.codec = limits.codec_for(next);
         }
