@@ -1,35 +1,55 @@
 //! Gives the fuzz target and the tests access to the parsers of everything that a broker sends.
 
+use std::cell::Cell;
+use std::collections::VecDeque;
+
 use bytes::{BufMut, Bytes};
 
 use crate::Position;
-use crate::batch::header::{HEADER_BYTES, Header};
+use crate::batch::header::{CONTROL, HEADER_BYTES, Header, TRANSACTIONAL};
 use crate::batch::records::{write_body, write_record};
-use crate::batch::{Codec, ScanOptions, scan};
+use crate::batch::{Codec, Limits, Record, ScanOptions, prepare_front, scan};
+use crate::memory::Memory;
 use crate::protocol::{Api, Field};
-
-const DECODED_BYTES_MAX: usize = 1 << 20;
 
 /// Parses a response, whose kind the first byte selects. A byte beyond the kinds selects the batches of a partition.
 pub fn parse(input: &[u8]) {
     let Some((kind, body)) = input.split_first() else { return };
     let body = Bytes::copy_from_slice(body);
 
-    if let Some(api) = Api::ALL.get(usize::from(*kind)) {
-        _ = api.decode(body);
-        return;
-    }
-
-    // Checksums would keep most inputs from reaching the decoders.
-    let options = ScanOptions { verifies_checksums: false, aborted: vec![(0, 0)] };
-    for batch in scan(body, Position { next: 1, leader_epoch: None }, options).batches {
-        if let Ok(records) = batch.decode(DECODED_BYTES_MAX) {
-            records.entries.iter().for_each(|entry| _ = records.parse(entry));
-        }
+    match Api::ALL.get(usize::from(*kind)) {
+        Some(api) => _ = api.decode(body),
+        None => _ = copy_records(body),
     }
 }
 
-/// Returns valid inputs for [`parse`].
+/// Scans and rebuilds the batches of a partition from offset 1 on, and returns the records that would be sent.
+pub(crate) fn copy_records(entries: Bytes) -> Vec<Record> {
+    // Checksums would keep most inputs from reaching the decoders.
+    let options = ScanOptions { verifies_checksums: false, aborted: vec![(0, 0)] };
+    let mut queue = VecDeque::from(scan(entries, Position { next: 1, leader_epoch: None }, options).batches);
+
+    let limits = Limits {
+        codec: Some(Codec::None),
+        max_bytes: 1 << 10,
+        rebuilt_bytes: 1 << 10,
+        merge_below_bytes: 100,
+        now_ms: 0,
+        memory: &Memory::default(),
+        work_bytes: &Cell::default(),
+    };
+
+    let mut records = Vec::new();
+    while prepare_front(&mut queue, &limits).is_ok()
+        && let Some(batch) = queue.pop_front()
+    {
+        records.extend(batch.sample(usize::MAX));
+    }
+
+    records
+}
+
+/// Returns valid inputs for [`parse`]: a response of each kind, and then a log for each codec.
 pub fn samples() -> Vec<Vec<u8>> {
     let mut samples = Vec::new();
 
@@ -39,12 +59,32 @@ pub fn samples() -> Vec<Vec<u8>> {
         samples.push(sample);
     }
 
-    for (codec, _) in Codec::ALL {
-        let header = Header { attributes: codec as i16, last_offset_delta: 3, ..Header::default() };
-        samples.push([vec![u8::MAX], encode_batch(header, &[(0, b"first"), (1, b"second"), (3, b"third")])].concat());
-    }
-
+    samples.extend(Codec::ALL.map(|(codec, _)| [vec![u8::MAX], sample_log(codec)].concat()));
     samples
+}
+
+/// Returns a batch with a gap, a regular one, an aborted one with its marker, and an entry in format 1.
+fn sample_log(codec: Codec) -> Vec<u8> {
+    let batch = |base_offset, attributes: i16, deltas: &[i64]| {
+        let last_offset_delta = deltas[deltas.len() - 1] as i32;
+        let header = Header { base_offset, attributes, last_offset_delta, ..Header::default() };
+
+        // Four zeros are also the key of a marker that aborts a transaction.
+        encode_batch(header, &Vec::from_iter(deltas.iter().map(|delta| (*delta, &[0_u8; 4][..]))))
+    };
+
+    let mut old_value = Vec::new();
+    codec.compress(&encode_legacy(1, 0, 0, b"old"), &mut old_value).expect("compressing into memory cannot fail");
+
+    let bits = codec as i16;
+    let entries = [
+        batch(0, bits, &[0, 1, 3]),
+        batch(4, bits, &[0, 1]),
+        batch(6, bits | TRANSACTIONAL, &[0]),
+        batch(7, TRANSACTIONAL | CONTROL, &[0]),
+        encode_legacy(1, bits, 8, &old_value),
+    ];
+    entries.concat()
 }
 
 fn write_fields(layout: &[Field], out: &mut Vec<u8>) {
@@ -78,4 +118,18 @@ pub(crate) fn encode_batch(header: Header, records: &[(i64, &[u8])]) -> Vec<u8> 
 
     Header { count: records.len() as i32, ..header }.write(&mut batch);
     batch
+}
+
+/// Encodes an entry in the message format 0 or 1. Its timestamp is 1000 plus its offset.
+pub(crate) fn encode_legacy(magic: u8, attributes: i16, offset: i64, value: &[u8]) -> Vec<u8> {
+    let mut message = vec![magic, attributes as u8];
+    if magic == 1 {
+        message.put_i64(1000 + offset);
+    }
+    message.put_i32(-1);
+    message.put_i32(value.len() as i32);
+    message.put_slice(value);
+
+    let length = (message.len() as i32 + 4).to_be_bytes();
+    [&offset.to_be_bytes()[..], &length, &crc_fast::crc32_iso_hdlc(&message).to_be_bytes(), &message].concat()
 }

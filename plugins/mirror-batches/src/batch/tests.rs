@@ -1,11 +1,10 @@
 use std::collections::VecDeque;
 
-use bytes::BufMut;
-
 use super::header::{CONTROL, LOG_APPEND_TIME, TRANSACTIONAL};
 use super::*;
 use crate::Failure;
-use crate::fuzzing::{self, encode_batch};
+use crate::fuzzing::{self, encode_batch, encode_legacy};
+use crate::protocol::Api;
 
 const DELETE_HORIZON: i16 = 0x40;
 const NOW_MS: i64 = 777;
@@ -33,19 +32,6 @@ fn with_header(mut batch: Vec<u8>, change: impl FnOnce(&mut Header)) -> Vec<u8> 
     header.write(&mut batch);
 
     batch
-}
-
-fn legacy_entry(magic: u8, attributes: i16, offset: i64, value: &[u8]) -> Vec<u8> {
-    let mut message = vec![magic, attributes as u8];
-    if magic == 1 {
-        message.put_i64(1000 + offset);
-    }
-    message.put_i32(-1);
-    message.put_i32(value.len() as i32);
-    message.put_slice(value);
-
-    let length = (message.len() as i32 + 4).to_be_bytes();
-    [&offset.to_be_bytes()[..], &length, &crc_fast::crc32_iso_hdlc(&message).to_be_bytes(), &message].concat()
 }
 
 fn scan_from(next: i64, entries: &[Vec<u8>], aborted: &[(i64, i64)]) -> Scan {
@@ -162,7 +148,7 @@ fn scan_stops_before_a_damaged_batch() {
         entry
     };
 
-    for damaged in [flipped(batch(0, &[2])), flipped(legacy_entry(1, 0, 2, b"2")), batch(0, &[1, 2]), vec![0; 12]] {
+    for damaged in [flipped(batch(0, &[2])), flipped(encode_legacy(1, 0, 2, b"2")), batch(0, &[1, 2]), vec![0; 12]] {
         let scan = scan_from(0, &[batch(0, &[0, 1]), damaged, batch(0, &[3])], &[]);
 
         assert!(scan.damage.is_some());
@@ -174,18 +160,18 @@ fn scan_stops_before_a_damaged_batch() {
 fn old_formats_are_converted() {
     let memory = Memory::default();
     let wrapper = |magic, codec: Codec, inner: [(i64, &[u8]); 2], offset| {
-        let inner = inner.map(|(offset, value)| legacy_entry(magic, 0, offset, value)).concat();
+        let inner = inner.map(|(offset, value)| encode_legacy(magic, 0, offset, value)).concat();
         let mut value = Vec::new();
         codec.compress(&inner, &mut value).unwrap();
         if magic == 0 {
             value[6] = 0x1a;
         }
 
-        legacy_entry(magic, codec as i16, offset, &value)
+        encode_legacy(magic, codec as i16, offset, &value)
     };
     let entries = [
         wrapper(0, Codec::Lz4, [(0, b"0"), (1, b"1")], 1),
-        legacy_entry(1, 0, 2, b"2"),
+        encode_legacy(1, 0, 2, b"2"),
         wrapper(1, Codec::Gzip, [(0, b"3"), (2, b"5")], 5),
     ];
 
@@ -247,13 +233,24 @@ fn decompression_is_bounded_and_reads_the_snappy_framing_of_java() {
     assert_eq!(Codec::Snappy.decompress(framed.into(), 2000).unwrap(), [7; 2000][..]);
 }
 
+/// Mutations of invalid samples would not get past the first check.
+#[test]
+fn fuzzing_samples_reach_the_parsers() {
+    let bodies = Vec::from_iter(fuzzing::samples().iter().map(|sample| Bytes::copy_from_slice(&sample[1..])));
+    let (responses, logs) = bodies.split_at(Api::ALL.len());
+
+    for (api, response) in Api::ALL.iter().zip(responses) {
+        assert!(api.decode(response.clone()).is_ok(), "{api:?}");
+    }
+
+    let offsets = |log: &Bytes| Vec::from_iter(fuzzing::copy_records(log.clone()).iter().map(|record| record.offset));
+    assert_eq!(Vec::from_iter(logs.iter().map(offsets)), [[1, 3, 4, 5, 8]; Codec::ALL.len()]);
+}
+
 /// `kafka-protocol` alone would abort the process on an array with a huge length.
 #[test]
 fn mutated_responses_and_batches_do_not_crash_the_parsers() {
     let samples = fuzzing::samples();
-    for (api, sample) in crate::protocol::Api::ALL.iter().zip(&samples) {
-        assert!(api.decode(sample[1..].to_vec().into()).is_ok(), "{api:?}");
-    }
 
     for seed in connect_test_size::seeds(0..50_000, 1500) {
         let mut random = fastrand::Rng::with_seed(seed);
