@@ -246,11 +246,11 @@ impl<'a> Connection<'a> {
                 return Ok(request);
             }
 
-            let patience = match is_idle {
+            let silence_max = match is_idle {
                 true => self.settings.idle_timeout.unwrap_or(WAIT_MAX),
                 false => self.settings.response_timeout + throttle,
             };
-            deadline.as_mut().reset(heard_at + patience.min(WAIT_MAX));
+            deadline.as_mut().reset(heard_at + silence_max.min(WAIT_MAX));
 
             tokio::select! {
                 biased;
@@ -281,7 +281,7 @@ impl<'a> Connection<'a> {
                     }
                 }
                 () = &mut deadline => {
-                    return Err(format!("it has not responded for {} s", patience.as_secs()).into());
+                    return Err(format!("it has not responded for {} s", silence_max.as_secs()).into());
                 }
             }
 

@@ -32,7 +32,7 @@ const WINDOW_BYTES_MAX: usize = 32 << 20;
 const WINDOW_BYTES_PER_MS: usize = 200_000;
 
 /// How long a client that must end tries to finish the batches that it has sent.
-const ENDING_PATIENCE: Duration = Duration::from_secs(5);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 const OBSTACLE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a lapsed permission is checked. No event announces its renewal or its expiry.
 const PERMISSION_INTERVAL: Duration = Duration::from_millis(100);
@@ -173,7 +173,7 @@ impl Engine {
         let mut outgoing = Vec::new();
 
         if let Some((reason, since)) = &self.unsupported {
-            let is_over = self.is_settled() || clock.has_reached(*since + ENDING_PATIENCE);
+            let is_over = self.is_settled() || clock.has_reached(*since + FINISH_TIMEOUT);
             if is_over && !self.is_producing() {
                 self.events.push(Event::Unsupported(reason.clone()));
                 self.has_stopped = true;
@@ -253,7 +253,7 @@ impl Engine {
         let (reading, writing) = match permission {
             Permission::Copy => (self.reader.obstacle().filter(has_lasted), self.writer.obstacle().filter(has_lasted)),
             _ => {
-                self.writer.excuse_waits(clock.now);
+                self.writer.reset_wait_times(clock.now);
                 (None, None)
             }
         };

@@ -29,7 +29,7 @@ pub enum Route {
     /// There is no leader at the moment, or no metadata yet.
     Unknown,
     /// The partition does not exist, or may not be used.
-    Refused(ResponseError),
+    Error(ResponseError),
 }
 
 struct Link {
@@ -112,8 +112,8 @@ impl Cluster {
     }
 
     /// Forgets a partition's metadata error, so that the brokers are asked again.
-    pub fn forget_refusal(&mut self, index: usize) {
-        if let Route::Refused(_) = self.routes[index] {
+    pub fn clear_route_error(&mut self, index: usize) {
+        if let Route::Error(_) = self.routes[index] {
             self.routes[index] = Route::Unknown;
         }
     }
@@ -289,8 +289,8 @@ impl Cluster {
 
 fn unlisted_route(topic_error: i16) -> Route {
     match ResponseError::try_from_code(topic_error) {
-        None | Some(ResponseError::UnknownTopicOrPartition) => Route::Refused(ResponseError::UnknownTopicOrPartition),
+        None | Some(ResponseError::UnknownTopicOrPartition) => Route::Error(ResponseError::UnknownTopicOrPartition),
         Some(error) if error.is_retriable() => Route::Unknown,
-        Some(error) => Route::Refused(error),
+        Some(error) => Route::Error(error),
     }
 }

@@ -27,7 +27,7 @@ const PARTITION_BATCHES_MIN: usize = 4;
 /// The least that a broker is asked for, if several share the size of a fetch.
 const FETCH_BYTES_MIN: usize = 1 << 20;
 /// If the leader's epoch is older than the position's, assume stale metadata for this long, and then a new log.
-const OLD_EPOCH_PATIENCE: Duration = Duration::from_secs(30);
+const OLD_EPOCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the reader has found in a partition.
 pub enum Read {
@@ -63,7 +63,7 @@ struct Cursor {
     not_before: Instant,
     failures: u32,
     /// Since when the requests have failed, and why the last one has.
-    trouble: Option<(Instant, Arc<str>)>,
+    error: Option<(Instant, Arc<str>)>,
 }
 
 impl Cursor {
@@ -77,9 +77,9 @@ impl Cursor {
         }
     }
 
-    fn note_trouble(&mut self, cause: Arc<str>, now: Instant) {
-        let since = self.trouble.as_ref().map_or(now, |(since, _)| *since);
-        self.trouble = Some((since, cause));
+    fn note_error(&mut self, cause: Arc<str>, now: Instant) {
+        let since = self.error.as_ref().map_or(now, |(since, _)| *since);
+        self.error = Some((since, cause));
     }
 }
 
@@ -88,7 +88,7 @@ pub struct Reader {
     cluster: Cluster,
     cursors: Vec<Option<Cursor>>,
     /// The partitions of each link's open request, unless that is a fetch.
-    questions: HashMap<usize, BTreeMap<usize, Ask>>,
+    lookups: HashMap<usize, BTreeMap<usize, Ask>>,
     sessions: HashMap<usize, Session>,
     generation: u32,
     read_count: u64,
@@ -103,7 +103,7 @@ impl Reader {
             cluster: Cluster::new(Side::Source, &settings.cluster, partitions.collect(), now),
             settings,
             cursors: copies.iter().map(|_| None).collect(),
-            questions: HashMap::new(),
+            lookups: HashMap::new(),
             sessions: HashMap::new(),
             generation: 0,
             read_count: 0,
@@ -119,7 +119,7 @@ impl Reader {
         };
 
         self.generation = self.generation.wrapping_add(1);
-        self.cluster.forget_refusal(index);
+        self.cluster.clear_route_error(index);
         self.cursors[index] = Some(Cursor {
             generation: self.generation,
             position,
@@ -131,7 +131,7 @@ impl Reader {
             last_read: 0,
             not_before: now,
             failures: 0,
-            trouble: None,
+            error: None,
         });
     }
 
@@ -144,9 +144,9 @@ impl Reader {
     }
 
     pub fn obstacle(&self) -> Option<Obstacle> {
-        let troubles =
-            self.cursors.iter().enumerate().filter_map(|(index, it)| Some((index, it.as_ref()?.trouble.as_ref()?)));
-        let (partition, (since, cause)) = troubles.min_by_key(|(_, (since, _))| *since)?;
+        let errors =
+            self.cursors.iter().enumerate().filter_map(|(index, it)| Some((index, it.as_ref()?.error.as_ref()?)));
+        let (partition, (since, cause)) = errors.min_by_key(|(_, (since, _))| *since)?;
 
         Some(Obstacle { partition, since: *since, cause: cause.to_string() })
     }
@@ -166,7 +166,7 @@ impl Reader {
             links.insert(link);
             if step == Step::Fetch && fetch_bytes.is_none() {
                 // It is the target that holds the partition up.
-                self.cursors[index].iter_mut().for_each(|cursor| cursor.trouble = None);
+                self.cursors[index].iter_mut().for_each(|cursor| cursor.error = None);
             } else if self.cluster.is_ready(link, 1, clock) {
                 work.entry((link, step)).or_default().push((index, ask));
             }
@@ -191,11 +191,11 @@ impl Reader {
         let (leader, leader_epoch) = match self.cluster.route(index) {
             Route::Leader { link, epoch } => (link, epoch),
             Route::Unknown => {
-                cursor.note_trouble(self.cluster.unknown_cause.clone(), clock.now);
+                cursor.note_error(self.cluster.unknown_cause.clone(), clock.now);
                 self.cluster.request_refresh();
                 return None;
             }
-            Route::Refused(error) => {
+            Route::Error(error) => {
                 self.fail(index, read_failure(error).unwrap_or(Failure::Missing));
                 return None;
             }
@@ -203,9 +203,9 @@ impl Reader {
 
         let step = cursor.step(leader_epoch);
         if step == Step::Validate && cursor.position.leader_epoch > Some(leader_epoch) {
-            cursor.note_trouble("its leader has an older epoch than its records".into(), clock.now);
+            cursor.note_error("its leader has an older epoch than its records".into(), clock.now);
             let since = *cursor.old_epoch_since.get_or_insert(clock.now);
-            if !clock.has_reached(since + OLD_EPOCH_PATIENCE) {
+            if !clock.has_reached(since + OLD_EPOCH_TIMEOUT) {
                 self.cluster.request_refresh();
                 return None;
             }
@@ -242,15 +242,15 @@ impl Reader {
             }
         };
 
-        self.questions.insert(link, asks.into_iter().collect());
+        self.lookups.insert(link, asks.into_iter().collect());
         self.cluster.send(link, request)
     }
 
     pub fn on_reply(&mut self, link: usize, reply: Reply, now: Instant) -> Vec<(usize, Read)> {
         let Some(outcome) = self.cluster.on_reply(link, reply, now) else { return Vec::new() };
-        let questions = self.questions.remove(&link);
+        let lookups = self.lookups.remove(&link);
 
-        match (outcome, questions) {
+        match (outcome, lookups) {
             (Outcome::Lost(cause), Some(asks)) => self.retry_all(&asks, &cause, now),
             (Outcome::Lost(cause), None) => self.on_failed_fetch(link, Some(&cause), now),
             (Outcome::Response(response, _), asks) => match (*response, asks) {
@@ -288,7 +288,7 @@ impl Reader {
         self.cluster.request_refresh();
 
         if let Some(cursor) = self.cursor(index, ask) {
-            cursor.note_trouble(cause, now);
+            cursor.note_error(cause, now);
             cursor.follower = None;
             cursor.not_before = now + backoff.after(cursor.failures);
             cursor.failures = cursor.failures.saturating_add(1);
@@ -382,7 +382,7 @@ impl Reader {
         // A session's response omits unchanged partitions. Those that have failed are backing off.
         for index in session.members.keys() {
             if let Some(cursor) = self.cursors[*index].as_mut().filter(|cursor| cursor.not_before <= now) {
-                cursor.trouble = None;
+                cursor.error = None;
                 cursor.failures = 0;
             }
         }

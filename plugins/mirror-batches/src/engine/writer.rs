@@ -90,7 +90,7 @@ impl Writer {
     /// Returns where the reader must start.
     pub fn open(&mut self, index: usize, start: Start, max_bytes: Option<usize>, now: Instant) -> Start {
         let max_bytes = self.settings.max_request_bytes.min(max_bytes.unwrap_or(usize::MAX));
-        self.cluster.forget_refusal(index);
+        self.cluster.clear_route_error(index);
 
         self.activate(index).open(start, max_bytes, now)
     }
@@ -170,13 +170,13 @@ impl Writer {
             (Route::Unknown, _) => self.cluster.unknown_cause.to_string(),
             (_, Some(cause)) => cause.to_string(),
             (Route::Leader { link, .. }, None) => self.cluster.describe_wait(link),
-            (Route::Refused(error), None) => error.to_string(),
+            (Route::Error(error), None) => error.to_string(),
         };
         Some(Obstacle { partition, since, cause })
     }
 
     /// Keeps a pause from counting as a wait for the target.
-    pub fn excuse_waits(&mut self, now: Instant) {
+    pub fn reset_wait_times(&mut self, now: Instant) {
         for index in &self.active {
             self.outboxes[*index].waiting_since = Some(now);
         }
@@ -265,12 +265,12 @@ impl Writer {
                 return (outbox.has_slot(link, clock.now) && self.cluster.is_ready(link, limit, clock)).then_some(link);
             }
             // The metadata may be old, so even a denial is not final at once.
-            Route::Refused(error) if !outbox.is_in_flight() => {
+            Route::Error(error) if !outbox.is_in_flight() => {
                 let error = WriteError { remedy: Remedy::RetryBriefly, ..WriteError::new(error, None) };
                 outbox.recover(error, self.cluster.retry, clock.now);
-                self.cluster.forget_refusal(index);
+                self.cluster.clear_route_error(index);
             }
-            Route::Refused(_) | Route::Unknown => {}
+            Route::Error(_) | Route::Unknown => {}
         }
 
         self.cluster.request_refresh();

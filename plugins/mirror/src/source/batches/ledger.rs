@@ -12,6 +12,7 @@ use crate::now_ms;
 use crate::source::partition::Partition;
 use crate::source::progress::SharedProgress;
 
+const LOST_COPIES_CONDITION: &str = "lost-copies";
 const READ_CONDITION: &str = "fetching";
 /// How long fetches may fail before that is reported. The monitor reports an outage of the cluster sooner.
 const READ_GRACE_PERIOD: Duration = Duration::from_secs(20);
@@ -93,7 +94,7 @@ impl Ledger {
                      election; compare the topics, and restart the task to clear this warning"
                 );
 
-                self.health.set("lost-copies", Condition::warning(message));
+                self.health.set(LOST_COPIES_CONDITION, Condition::warning(message));
             }
             Event::CaughtUp { partition, position } => {
                 self.progress.lock().set_position(partition, Some(position.next));
