@@ -87,8 +87,9 @@ async fn pause_survives_worker_restart(setup: Setup) {
     node.create(&name, &[("connector.class", SOURCE), ("topic", &topic), ("source.rate", "200")]).await;
     node.wait_until_running(&name, 1).await;
     pause(&node, &name).await;
-    let count = setup.values(&topic).await.len();
     node.stop().await;
+    // Records that were in flight at the pause have arrived by now.
+    let count = setup.values(&topic).await.len();
     let node = setup.start().await;
     node.wait_for_state(&name, None, "PAUSED").await;
     node.wait_for_state(&name, Some(0), "PAUSED").await;

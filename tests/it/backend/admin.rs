@@ -2,6 +2,17 @@
 
 use super::*;
 
+/// Commits a group's first offsets. A new broker rejects them until it has loaded its offsets topic.
+async fn commit_first(backend: &BackendUnderTest, group: &str, offsets: &[(TopicPartition, i64)]) {
+    let is_committed = async || match backend.committed_offsets().commit(group, offsets).await {
+        Ok(()) => true,
+        Err(error) if error.is_retriable() => false,
+        Err(error) => panic!("{error}"),
+    };
+
+    assert!(holds_within(WAIT_TIMEOUT, is_committed).await, "the group has no coordinator");
+}
+
 pub(super) async fn commits_offsets_without_group_membership(backend: BackendUnderTest) {
     let topic = new_topic(&backend, 2).await;
     let group = unique("group");
@@ -9,7 +20,7 @@ pub(super) async fn commits_offsets_without_group_membership(backend: BackendUnd
     let both = [topic_partition(&topic, 0), topic_partition(&topic, 1)];
     assert_eq!(offsets.committed(&group, &both).await.unwrap(), [None, None]);
     assert_eq!(offsets.all(&group).await.unwrap(), []);
-    offsets.commit(&group, &[(topic_partition(&topic, 1), 5)]).await.unwrap();
+    commit_first(&backend, &group, &[(topic_partition(&topic, 1), 5)]).await;
     assert_eq!(offsets.committed(&group, &both).await.unwrap(), [None, Some(5)]);
     offsets.commit(&group, &[(topic_partition(&topic, 0), 7), (topic_partition(&topic, 1), 3)]).await.unwrap();
     let mut all = offsets.all(&group).await.unwrap();
@@ -29,7 +40,7 @@ pub(super) async fn deletes_offsets(backend: BackendUnderTest) {
     let topic = new_topic(&backend, 2).await;
     let group = unique("group");
     let offsets = backend.committed_offsets();
-    offsets.commit(&group, &[(topic_partition(&topic, 0), 7), (topic_partition(&topic, 1), 3)]).await.unwrap();
+    commit_first(&backend, &group, &[(topic_partition(&topic, 0), 7), (topic_partition(&topic, 1), 3)]).await;
     offsets.delete(&group, &[topic_partition(&topic, 0)]).await.unwrap();
     assert_eq!(offsets.all(&group).await.unwrap(), [(topic_partition(&topic, 1), 3)]);
     offsets.delete(&unique("no-such-group"), &[topic_partition(&topic, 0)]).await.unwrap();
@@ -38,7 +49,7 @@ pub(super) async fn deletes_offsets(backend: BackendUnderTest) {
 pub(super) async fn removes_offsets_of_deleted_topic(backend: BackendUnderTest) {
     let (deleted, topic, group) = (new_topic(&backend, 1).await, new_topic(&backend, 1).await, unique("group"));
     let offsets = backend.committed_offsets();
-    offsets.commit(&group, &[(topic_partition(&deleted, 0), 7), (topic_partition(&topic, 0), 3)]).await.unwrap();
+    commit_first(&backend, &group, &[(topic_partition(&deleted, 0), 7), (topic_partition(&topic, 0), 3)]).await;
     backend.admin().delete_topic(&deleted).await.unwrap();
     let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     while offsets.committed(&group, &[topic_partition(&deleted, 0)]).await.unwrap() != [None] {
@@ -108,7 +119,7 @@ pub(super) async fn describes_groups(backend: BackendUnderTest) {
     let group = unique("described");
     let admin = backend.admin();
     assert_eq!(admin.describe_group(&group).await.unwrap(), None);
-    backend.committed_offsets().commit(&group, &[(topic_partition(&topic, 0), 1)]).await.unwrap();
+    commit_first(&backend, &group, &[(topic_partition(&topic, 0), 1)]).await;
     let described = admin.describe_group(&group).await.unwrap().expect("the group has offsets");
     assert_eq!((described.state.as_str(), described.members), ("Empty", 0));
 }

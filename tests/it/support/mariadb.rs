@@ -58,16 +58,19 @@ impl MariaDb {
     fn start(options: &[&str]) -> Result<MariaDb, String> {
         let dir = ServerDir::new("mariadb", USER)?;
         let data_option = format!("--datadir={}", dir.data());
+        // A starting server deletes the temporary tables in its directory, including those of other servers.
+        let temporary_option = format!("--tmpdir={}", dir.directory.display());
+        let common = [LIGHTWEIGHT_OPTIONS, &[&temporary_option]].concat();
         // Disable host name lookups, both here and in the server, because DNS may be unavailable.
         let install =
             ["--no-defaults", "--force", "--auth-root-authentication-method=normal", "--skip-test-db", &data_option];
-        dir.initialize(Path::new(INSTALL_PROGRAM), &[&install[..], LIGHTWEIGHT_OPTIONS].concat())?;
+        dir.initialize(Path::new(INSTALL_PROGRAM), &[&install[..], &common].concat())?;
         let port = free_port();
         let socket = dir.directory.join("socket").display().to_string();
         let (port_option, socket_option) = (format!("--port={port}"), format!("--socket={socket}"));
         let location = ["--no-defaults", "--bind-address=127.0.0.1", &port_option, &socket_option, &data_option];
         let behaviour = ["--skip-name-resolve", "--character-set-server=utf8mb4"];
-        let arguments = [&location[..], &behaviour[..], LIGHTWEIGHT_OPTIONS, options].concat();
+        let arguments = [&location[..], &behaviour[..], &common, options].concat();
         let watchdog = dir.start("KILL", Path::new(SERVER_PROGRAM), &arguments)?;
         let mariadb = MariaDb { port, socket, owned: None };
         dir.wait(port, || mariadb.try_run("SELECT 1").is_ok())?;
