@@ -20,7 +20,7 @@ pub(super) const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "an offset whose write failed is not treated as durable",
-        file: "crates/pipeline/src/source.rs",
+        file: "crates/pipeline/src/source/commits.rs",
         guard: "offsets.write(&committable.offsets, timeout).await.inspect_err(|error| \
                 delivery.mark_flush_failed(error))?;",
         removed: "_ = offsets.write(&committable.offsets, timeout).await;",
@@ -28,21 +28,21 @@ pub(super) const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "a source offset never overwrites a newer one",
-        file: "crates/pipeline/src/source.rs",
+        file: "crates/pipeline/src/source/commits.rs",
         guard: "let _flush_guard = delivery.lock_flush().await;",
         removed: "",
         test: "pipeline::source::tests::older_offset_never_overwrites_newer_one",
     },
     Guard {
         name: "a source task's commit is not called while a batch is pending or failed",
-        file: "crates/pipeline/src/source.rs",
+        file: "crates/pipeline/src/source/commits.rs",
         guard: "if !self.delivery.has_unsent_records()\n            && let Err(error)",
         removed: "if let Err(error)",
         test: "pipeline::source::tests::errors::commit_is_not_called_while_a_batch_is_held_or_has_failed",
     },
     Guard {
         name: "a stopping source task's commit is not called while records are in flight",
-        file: "crates/pipeline/src/source.rs",
+        file: "crates/pipeline/src/source/shutdown.rs",
         guard: "if !self.delivery.is_idle() {\n            self.delivery.mark_unsent_records();",
         removed: "if false {\n            self.delivery.mark_unsent_records();",
         test: "pipeline::source::tests::errors::commit_is_not_called_at_shutdown_with_unacknowledged_records",
@@ -77,14 +77,14 @@ pub(super) const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "a stopping source writes no offsets without a lease",
-        file: "crates/pipeline/src/source.rs",
+        file: "crates/pipeline/src/source/shutdown.rs",
         guard: "if !self.control.wait_until_may_commit(deadline).await {\n                return None;",
         removed: "if !self.control.wait_until_may_commit(deadline).await {\n                return Some(Ok(true));",
         test: "pipeline::source::tests::shutdown_writes_no_offsets_after_lease_expiry",
     },
     Guard {
         name: "converted source records wait for the lease",
-        file: "crates/pipeline/src/source.rs",
+        file: "crates/pipeline/src/source/conversion.rs",
         guard: "let may_send = self.wait_until_running().await? || self.may_send_while_stopping().await;",
         removed: "let may_send = true;",
         test: "pipeline::source::tests::errors::lease_expiry_during_conversion_delays_sending",
@@ -133,7 +133,7 @@ pub(super) const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "a source record that fails conversion goes to the dead letter queue",
-        file: "crates/pipeline/src/source.rs",
+        file: "crates/pipeline/src/source/conversion.rs",
         guard: "converted.push(self.queue.as_deref_mut().map(dead_letter));",
         removed: "_ = dead_letter;\n                    converted.push(None);",
         test: "pipeline::source::tests::errors::offset_waits_for_earlier_dead_letters",
@@ -182,7 +182,7 @@ pub(super) const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "a task resumes after everything committed under its transactional id",
-        file: "crates/pipeline/src/source.rs",
+        file: "crates/pipeline/src/source/startup.rs",
         guard: "offsets\n                    .await_open_transactions(OPEN_TRANSACTIONS_TIMEOUT)\n                    \
                 .await\n                    .map_err(|error| InitTransactionsError::from_offset_error(&error))?;",
         removed: "_ = (&offsets, OPEN_TRANSACTIONS_TIMEOUT);",
@@ -218,7 +218,7 @@ pub(super) const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "the number of records awaiting an offset commit is bounded",
-        file: "crates/pipeline/src/source.rs",
+        file: "crates/pipeline/src/source/sending.rs",
         guard: "if self.delivery.is_full() {",
         removed: "if false {",
         test: "pipeline::source::tests::retained_records_are_bounded",

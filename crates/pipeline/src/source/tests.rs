@@ -22,6 +22,8 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use super::conversion::FINAL_CONVERT_TIMEOUT;
+use super::shutdown::NOT_PANICKED;
 use super::*;
 use crate::errors::{DeadLetterSettings, ErrorSettings, SourceDeadLetterQueue};
 use crate::phase_cell::PhaseCell;
@@ -30,7 +32,7 @@ use crate::transform_chain::TransformChain;
 use connect_backend::memory::{self, Faults, Request};
 use connect_backend::{Backend, BackendError, ClientSettings, Isolation, NewTopic, SendPermit};
 use connect_metrics::{Metrics, TaskKind};
-use connect_storage::offset_store::{OffsetEntry, OffsetStore};
+use connect_storage::offset_store::{OffsetEntry, OffsetError, OffsetStore};
 use connect_storage::topic_log::LogError;
 
 const SECOND: Duration = Duration::from_secs(1);

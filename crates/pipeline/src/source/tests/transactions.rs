@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicI64;
 use connect_api::{OffsetStorageReader, TransactionContext, TransactionEnd};
 
 use super::*;
+use crate::source::startup::OPEN_TRANSACTIONS_TIMEOUT;
 use crate::transaction::TransactionBoundary;
 use crate::transaction_init::{InitTransactionsError, InitTransactionsFuture};
 use connect_backend::{ProducerRecord, ReadBatch, StartOffset, TransactionalWriter};

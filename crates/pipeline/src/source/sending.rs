@@ -1,0 +1,121 @@
+//! Submits a source task's polled records to its delivery, once they are converted and their topics exist.
+
+use std::pin::pin;
+
+use connect_api::SourceRecord;
+use tokio::time::sleep;
+
+use super::polled::PolledBatch;
+use super::{SEND_RETRY_DELAY, SourceTaskRunner, await_while_delivering};
+use crate::control::Directive;
+use crate::delivery::{time_left, with_deadline};
+use crate::outgoing::OutgoingRecord;
+use crate::phase::{Failure, Phase};
+
+impl SourceTaskRunner {
+    /// Waits until the writer has accepted all converted records. Returns `false` if the caller must check the
+    /// directive again.
+    pub(super) async fn wait_for_capacity(&mut self) -> Result<bool, Failure> {
+        self.enter(Phase::Send);
+        loop {
+            if self.control.directive() != Directive::Run {
+                return Ok(false);
+            }
+            let unsent_count = self.delivery.process_acks_and_send()?;
+            if self.delivery.is_full() {
+                self.flush_early().await;
+                return Ok(false);
+            }
+            if unsent_count == 0 {
+                return Ok(true);
+            }
+            tokio::select! {
+                _ = self.delivery.changed() => {}
+                _ = sleep(SEND_RETRY_DELAY) => {}
+                // A batch that was polled during a commit can be sent as soon as the commit ends.
+                _ = self.delivery.wait_for_flush(), if self.delivery.has_poll_boundary() => return Ok(false),
+                _ = self.control.wait_for_change(Directive::Run) => return Ok(false),
+            }
+        }
+    }
+
+    /// Sends the records up to the next transaction boundary. The rest follow once that transaction has ended.
+    pub(super) async fn send_until_boundary(&mut self, polled: &mut PolledBatch) -> Result<(), Failure> {
+        let (records, end) = polled.next_part();
+        self.send(records).await?;
+
+        if polled.has_records() {
+            self.delivery.mark_unsent_records();
+        }
+        if let Some(end) = end {
+            self.delivery.request_transaction_end(end);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn send(&mut self, records: Vec<SourceRecord>) -> Result<(), Failure> {
+        if records.is_empty() {
+            return Ok(());
+        }
+
+        self.metrics.count_read(records.len() as u64, 0);
+        let retained = self.task.wants_commit_record().then(|| records.clone());
+        let Some(batch) = self.convert(records).await? else {
+            // The task's next run reads these records again, provided that no later offset is committed.
+            self.delivery.mark_batch_discarded();
+            return Ok(());
+        };
+        self.metrics.count_finished(batch.len() as u64);
+        let queue = self.queue.as_ref().map(|queue| queue.topic().clone());
+        if let Err(reason) = self.writable_topics.check_all(data_topics(&batch, queue.as_deref())) {
+            self.delivery.mark_batch_discarded();
+            return Err(Failure::from_message(Phase::Send, reason));
+        }
+        let new_topics = self.creation.new_topics(data_topics(&batch, queue.as_deref()));
+        if !new_topics.is_empty() && !Box::pin(self.create_topics(&new_topics)).await? {
+            self.delivery.mark_batch_discarded();
+            return Ok(());
+        }
+        self.topics.record_usage(data_topics(&batch, queue.as_deref()));
+        self.enter(Phase::Send);
+        self.metrics.set_active_records(0);
+        match retained {
+            Some(retained) => self.delivery.submit_retaining(retained, batch),
+            None => self.delivery.submit(batch),
+        }
+    }
+
+    /// Ensures that these topics exist. Returns `false` only while the task is stopping: either the topics were not
+    /// created in time, or records may no longer be sent.
+    async fn create_topics(&mut self, topics: &[String]) -> Result<bool, Failure> {
+        let SourceTaskRunner { creation, control, delivery, .. } = self;
+        let phase = control.phase.clone();
+        phase.enter(Phase::Send);
+        let created = {
+            let mut creating = pin!(creation.create(topics, &phase));
+            match await_while_delivering(control, delivery, &mut creating).await? {
+                // Leave half of the remaining time for sending the records.
+                None => match control.directive() {
+                    Directive::Stop { deadline, commit: true } => {
+                        with_deadline(deadline - time_left(deadline) / 2, creating).await
+                    }
+                    _ => None,
+                },
+                created => created,
+            }
+        };
+        if created.transpose()?.is_none() {
+            tracing::warn!(?topics, "topics could not be created in time; their records will be read again");
+            return Ok(false);
+        }
+        // The lease may have expired or a pause may have started in the meantime. If so, hold the batch.
+        Ok(self.wait_until_running().await? || self.may_send_while_stopping().await)
+    }
+}
+
+/// Returns the topics of a batch, excluding the dead letter topic, which is created separately and is not tracked as
+/// one of the source's topics.
+fn data_topics<'a>(batch: &'a [Option<OutgoingRecord>], queue: Option<&'a str>) -> impl Iterator<Item = &'a str> {
+    let topics = batch.iter().flatten().map(|outgoing| &*outgoing.record.topic);
+    topics.filter(move |topic| queue != Some(*topic))
+}
