@@ -55,7 +55,7 @@ pub struct TaskParts<'a> {
 pub type Attach = Box<dyn FnOnce(TaskParts<'_>) + Send>;
 
 /// A task of the source connector.
-pub type GatedTask = (Box<dyn SourceTask>, Attach);
+pub type UnattachedTask = (Box<dyn SourceTask>, Attach);
 
 /// The default converters of the built-in connectors, which leave keys, values and headers unchanged.
 pub const DEFAULT_CONVERTERS: DefaultConverters<'static> = [Some((BYTE_ARRAY_CONVERTER, None)); 3];
@@ -104,7 +104,7 @@ pub fn source_task(
     _: &InstalledPlugin,
     _: &str,
     _: &Props,
-) -> connect_api::Result<Option<GatedTask>> {
+) -> connect_api::Result<Option<UnattachedTask>> {
     Ok(None)
 }
 

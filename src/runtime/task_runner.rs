@@ -159,13 +159,13 @@ pub fn prepare(
                 construct(|| exactly_once::check_boundary_support(&deps.config, props, can_define_boundaries))?;
             }
             let task = construct(|| {
-                let (task, gate) =
+                let (task, attach_mirror) =
                     match mirror::source_task(deps, plugin, &inputs.id.connector, &inputs.connector_props)? {
-                        Some((task, gate)) => (task, Some(gate)),
+                        Some((task, attach)) => (task, Some(attach)),
                         None => (java.as_ref().map_or_else(|| make(), |java| java.source())?, None),
                     };
                 let buffer_bytes = mirror::buffer_bytes(&deps.config, plugin, &inputs.connector_props);
-                Ok(NewSourceTask { blocking: task.blocking(), task, buffer_bytes, gate })
+                Ok(NewSourceTask { blocking: task.blocking(), task, buffer_bytes, attach_mirror })
             })?;
             prepare_source(task, inputs, chain_location, deps, offsets, lease, control)?
         }
@@ -234,11 +234,11 @@ struct NewSourceTask {
     /// Replaces the default of `buffer.memory`, for at-least-once delivery.
     buffer_bytes: Option<usize>,
     /// Set for the task that copies topics.
-    gate: Option<mirror::Attach>,
+    attach_mirror: Option<mirror::Attach>,
 }
 
 fn prepare_source(
-    NewSourceTask { task, blocking, buffer_bytes, gate }: NewSourceTask,
+    NewSourceTask { task, blocking, buffer_bytes, attach_mirror }: NewSourceTask,
     inputs: TaskInputs,
     chain_location: Chain<()>,
     deps: &Arc<Deps>,
@@ -251,8 +251,8 @@ fn prepare_source(
     let metrics = registration.metrics();
     count_filtered_in_jvm(&control, &metrics, &chain_location, TaskKind::Source);
     let (delivery, transactions) =
-        source_delivery(deps, &id, &connector_props, task_set, buffer_bytes, gate.is_some(), metrics.clone())?;
-    if let Some(attach) = gate {
+        source_delivery(deps, &id, &connector_props, task_set, buffer_bytes, attach_mirror.is_some(), metrics.clone())?;
+    if let Some(attach) = attach_mirror {
         attach(mirror::TaskParts {
             config: &deps.config,
             name: &id.connector,

@@ -767,7 +767,7 @@ impl Delivery {
 
     /// Counts a commit tick that has passed with nothing to write as an empty flush, which makes the upstream commit
     /// due. An idle task thus gets its `commit` calls when it is awake anyway.
-    pub(super) fn flush_if_idle(&self) {
+    pub(super) fn mark_commit_due_if_idle(&self) {
         if !self.commit_timer.take_idle_tick() {
             return;
         }

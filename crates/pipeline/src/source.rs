@@ -129,7 +129,7 @@ impl SourceTaskRunner {
         let mut poll_ahead = Box::<PollAhead>::default();
         while self.wait_until_running().await? {
             self.control.report(Report::Running);
-            self.delivery.flush_if_idle();
+            self.delivery.mark_commit_due_if_idle();
             self.commit_upstream_if_due().await;
             if !self.wait_for_capacity().await? {
                 continue;
@@ -208,7 +208,7 @@ impl SourceTaskRunner {
                 }
                 _ = sleep_until(wake_at.unwrap_or_else(Instant::now)), if paused && wake_at.is_some() => {
                     self.delivery.process_acks_and_send()?;
-                    self.delivery.flush_if_idle();
+                    self.delivery.mark_commit_due_if_idle();
                     self.commit_upstream_if_due().await;
                 }
             }

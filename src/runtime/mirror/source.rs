@@ -10,7 +10,7 @@ use connect_mirror::{Gate, MirrorSourceTask, SOURCE_CONNECTOR, WORKER_TOPICS, Wo
 use connect_pipeline::PartitionGate;
 use futures_util::future::BoxFuture;
 
-use super::{GatedTask, TaskParts, allow_large_records, batches, is_built_in};
+use super::{TaskParts, UnattachedTask, allow_large_records, batches, is_built_in};
 use crate::plugins::InstalledPlugin;
 use crate::runtime::clients;
 use crate::runtime::deps::Deps;
@@ -44,7 +44,12 @@ fn worker_topics_entry(worker: &WorkerConfig, connector: &Props) -> (String, Str
 }
 
 /// Creates the task if the plugin is the built-in source connector.
-pub fn source_task(deps: &Deps, plugin: &InstalledPlugin, name: &str, connector: &Props) -> Result<Option<GatedTask>> {
+pub fn source_task(
+    deps: &Deps,
+    plugin: &InstalledPlugin,
+    name: &str,
+    connector: &Props,
+) -> Result<Option<UnattachedTask>> {
     if !is_source(plugin) {
         return Ok(None);
     }
