@@ -398,7 +398,7 @@ impl SinkLoop {
 
     /// Starts a commit. Returns the partitions that must be reopened because their offsets were changed externally.
     async fn commit(&mut self) -> Vec<TopicPartition> {
-        // Only a commit that starts with nothing to do disarms the timer. It also ends any stall of an earlier one.
+        // Only a commit that starts with nothing to do disarms the timer.
         if !self.needs_commit_ticks() {
             self.commit_signal.timer.disarm();
         }

@@ -244,6 +244,11 @@ impl StallReasons {
         }
     }
 
+    /// Returns whether the runner has recorded this stall reason.
+    pub(super) fn is_active(&self, cause: StallCause) -> bool {
+        self.has_any.load(Ordering::Acquire) && self.lock().iter().any(|reason| reason.cause == cause)
+    }
+
     /// Returns all active stall reasons.
     pub fn list(&self) -> Vec<Stall> {
         let mut reasons = if self.has_any.load(Ordering::Acquire) { self.lock().clone() } else { Vec::new() };

@@ -4,6 +4,7 @@
 use tokio::time::Instant;
 
 use super::SinkLoop;
+use crate::stall::StallCause;
 
 impl SinkLoop {
     /// Returns whether the task needs a commit at every tick.
@@ -14,6 +15,8 @@ impl SinkLoop {
             || self.batch.retry_at().is_some()
             || self.commits.needs_tick(progress)
             || self.dead_letters.has_unstored_records()
+            // Only a later commit ends the stall of a failed one.
+            || self.control.phase.stall_reasons.is_active(StallCause::Offsets)
             // A task may resume its partitions from another thread, which the runner notices only when it wakes.
             || !progress.paused().is_empty()
     }

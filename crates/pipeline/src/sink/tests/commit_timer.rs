@@ -74,6 +74,21 @@ async fn failed_commit_is_retried_at_the_next_tick() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn stall_of_a_failed_flush_without_records_ends_at_the_next_tick() {
+    let (mut fixture, _) = start_idle_sink().await;
+    fixture.script().pre_commit_results.push_back(Err(ConnectError::fatal("disk")));
+
+    fixture.script().context.request_commit();
+    fixture.commit_signal.raise();
+    fixture.advance(SECOND / 4).await;
+    assert_eq!(stall_causes(&fixture), [StallCause::Offsets]);
+
+    fixture.advance(SECOND).await;
+    assert_eq!(stall_causes(&fixture), []);
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn idle_sink_still_checks_its_group() {
     let (mut fixture, _) = start_idle_sink().await;
 

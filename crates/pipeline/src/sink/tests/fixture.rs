@@ -125,7 +125,7 @@ pub struct TaskScript {
     /// The times of empty `put` calls.
     pub empty_puts: Vec<Instant>,
     /// The context of the latest task instance.
-    context: SinkTaskContext,
+    pub context: SinkTaskContext,
     /// Shared by every packed block, so its reference count shows how many blocks exist.
     pub blocks: Arc<[u8; 0]>,
 }
