@@ -206,7 +206,8 @@ impl SourceTask for ProgramSourceTask {
     }
 
     fn reached(&mut self) -> Option<(SourcePartition, SourceOffset)> {
-        self.signals.reached.lock().take()
+        // After a failure, the position may be past records that were dropped.
+        self.signals.reached.lock().take().filter(|_| !self.has_failed)
     }
 
     fn missing_input(&self) -> Option<String> {
@@ -264,5 +265,86 @@ impl Acknowledgements for AckForwarder {
 
     fn left_out(&self, records: &[u64]) {
         self.forward(Vec::new(), records.to_vec());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use connect_api::testing::MemoryOffsets;
+    use connect_api::{FieldMap, Record, SchemaAndValue, schema};
+
+    use super::*;
+    use crate::tests::{counter, fixture};
+
+    /// A value that does not match the schema of the records in [`body`].
+    const TOO_LARGE: i64 = 300;
+
+    fn cursor(position: i64) -> SourceOffset {
+        Arc::new(FieldMap::new().with("cursor", position))
+    }
+
+    fn body(values: &[i64]) -> Bytes {
+        let record = |value: &i64| SourceRecord {
+            source_partition: Arc::default(),
+            source_offset: cursor(*value),
+            record: Record::new("t", SchemaAndValue::new(schema::INT8.clone(), *value)),
+        };
+
+        encode_source_records(&values.iter().map(record).collect::<Vec<_>>()).unwrap().into()
+    }
+
+    #[tokio::test]
+    async fn nothing_from_a_mismatch_onwards_is_returned_or_released() {
+        let (_directory, plugin) = fixture("Queue");
+
+        for (values, commits, expected_count) in [
+            (&[1, 2][..], vec![], 2),
+            (&[1, TOO_LARGE, 2], vec![], 1),
+            (&[TOO_LARGE, 1], vec![], 0),
+            // A part of the batch would not match its transaction boundaries.
+            (&[1, TOO_LARGE], vec![2], 0),
+        ] {
+            let offsets = MemoryOffsets::default();
+            let context = SourceTaskContext::new(Arc::new(offsets.clone()));
+            let mut task = ProgramSourceTask::new(plugin.clone());
+            task.initialize(context.clone()).await.unwrap();
+            task.start(counter("none")).await.unwrap();
+            while task.poll().await.unwrap().is_empty() {}
+
+            task.unclaimed = Some((Polled { commits, ..Polled::default() }, body(values)));
+            let polled = task.poll().await;
+            assert_eq!(polled.as_ref().map_or(0, Vec::len), expected_count, "{values:?}");
+
+            let is_valid = !values.contains(&TOO_LARGE);
+            if !is_valid {
+                let error = match polled {
+                    Ok(_) => task.poll().await.unwrap_err(),
+                    Err(error) => error,
+                };
+                assert!(error.message().contains("does not match its schema"), "{values:?}: {error}");
+                assert_eq!(task.drain().await.unwrap_err().message(), "an earlier poll has failed");
+            }
+
+            *task.signals.reached.lock() = Some((Arc::default(), cursor(3)));
+            assert_eq!(task.reached().is_some(), is_valid, "{values:?}");
+
+            offsets.set(Arc::default(), cursor(1));
+            task.commit().await.unwrap();
+            let conditions = context.health().report().conditions;
+            let was_released = conditions.iter().any(|(condition, _)| condition.message == "released up to 1");
+            assert_eq!(was_released, is_valid, "{values:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn program_is_not_polled_again_after_its_error() {
+        let (_directory, plugin) = fixture("Counter");
+        let mut task = ProgramSourceTask::new(plugin);
+        task.initialize(SourceTaskContext::new(Arc::new(MemoryOffsets::default()))).await.unwrap();
+        task.start(counter("raise")).await.unwrap();
+
+        while task.poll().await.is_ok() {}
+
+        assert_eq!(task.poll().await.unwrap_err().message(), "an earlier poll has failed");
     }
 }

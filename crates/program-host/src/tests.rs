@@ -29,7 +29,7 @@ fn directory(manifest: &str, code: &str) -> TempDir {
     directory
 }
 
-fn fixture(name: &str) -> (TempDir, Arc<ProgramPlugin>) {
+pub(crate) fn fixture(name: &str) -> (TempDir, Arc<ProgramPlugin>) {
     let directory = directory(PYTHON, include_str!("tests/fixture.py"));
     let plugins = discover(directory.path()).unwrap();
 
@@ -44,7 +44,7 @@ fn texts(records: &[SourceRecord]) -> Vec<String> {
     records.iter().map(|record| record.value.value.to_string()).collect()
 }
 
-fn counter(fault: &str) -> Props {
+pub(crate) fn counter(fault: &str) -> Props {
     props([("topic", "t"), ("fault", fault), ("task.partitions", "[{}]")])
 }
 
