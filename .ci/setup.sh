@@ -59,6 +59,29 @@ install_test_prerequisites() {
     install_packages "${packages[@]}"
 }
 
+# Puts programs from conda-forge on the PATH. The first argument names their directory in the cache.
+install_conda_packages() {
+    local prefix=$TOOL_CACHE/$1
+    PATH=$prefix/bin:$PATH
+    if [[ -e $prefix/installed ]]; then
+        return
+    fi
+    if ! command -v micromamba >/dev/null; then
+        echo "Install micromamba, which is needed to get ${*:2} from conda-forge." >&2
+        exit 1
+    fi
+    micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "${@:2}"
+    touch "$prefix/installed"
+}
+
+# Puts a newer Node.js on the PATH if the installed one is too old for oidc-provider and Azurite, as Debian's is.
+install_slow_test_prerequisites() {
+    local required=22
+    if (($(node --print 'parseInt(process.versions.node)') < required)); then
+        install_conda_packages "nodejs-$required" "nodejs=$required"
+    fi
+}
+
 # Puts a Cargo subcommand on the PATH. Building one takes minutes, so the conda-forge binary is preferred.
 install_cargo_tool() {
     local name=$1 version=$2

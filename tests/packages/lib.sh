@@ -72,17 +72,6 @@ eventually() {
     done
 }
 
-# Puts programs from conda-forge on the PATH. The first argument names their directory in the cache.
-install_conda_packages() {
-    local prefix=$TOOL_CACHE/$1
-    PATH=$prefix/bin:$PATH
-    if [[ ! -e $prefix/installed ]]; then
-        command -v micromamba >/dev/null || fail "install micromamba, which this check uses to get ${*:2}"
-        micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "${@:2}"
-        touch "$prefix/installed"
-    fi
-}
-
 # Network and processes
 
 create_network() {
