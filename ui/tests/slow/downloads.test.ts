@@ -18,6 +18,7 @@ browserTest('downloads and dry runs give an administrator no secret', async ({ t
     'connection.password': password,
     'audit.url': `https://ann:${inUrl}@127.0.0.1/`,
   });
+  await api.call('POST', '/topics', { name: 'exported' });
   await api.put('exported', withSecrets('plain-secret-value', 'secret-in-a-url'));
   await api.waitForHealth('exported', 'healthy');
   const expected = { name: 'exported', config: withSecrets('[hidden]', '[hidden]') };
