@@ -33,6 +33,10 @@ browserTest(
     other.process.thaw();
     await banner.getByText('does not respond').waitFor({ state: 'detached' });
 
+    // On a slow machine, the outage lasts so long that the worker starts over, and is unavailable meanwhile.
+    assert.deepEqual(tab.unexpectedProblems(), []);
+    tab.allowStatus(503);
+
     await cluster.broker?.kill();
     await banner.getByText('cannot reach Kafka').first().waitFor();
     await page.reload();
