@@ -105,7 +105,8 @@ impl Settings {
 }
 
 pub fn passes_bytes_through(props: &Props) -> bool {
-    let keeps_bytes = |setting: &str| props.get(setting).is_none_or(|class| BYTE_ARRAY_CONVERTER.contains(&class.trim()));
+    let keeps_bytes =
+        |setting: &str| props.get(setting).is_none_or(|class| BYTE_ARRAY_CONVERTER.contains(&class.trim()));
 
     !has_transformations(props) && ["key.converter", "value.converter", "header.converter"].into_iter().all(keeps_bytes)
 }
