@@ -40,7 +40,7 @@ save_crates() {
     local own=(--exclude '*/connect[-_]*' --exclude '*/libconnect_*' --exclude '*/own[-_]worker-*')
     own+=(--exclude 'deps/it-*' --exclude 'deps/worker-*' --exclude 'deps/round_trip-*')
 
-    tar --create --format posix --file "$archive.$$" --directory "$1" --no-wildcards-match-slash --anchored "${own[@]}" \
-        .fingerprint build deps
+    tar --create --format posix --file "$archive.$$" --directory "$1" \
+        --no-wildcards-match-slash --anchored "${own[@]}" .fingerprint build deps
     mv "$archive.$$" "$archive"
 }
