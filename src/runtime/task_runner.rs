@@ -354,7 +354,10 @@ fn source_delivery(
     let backend = clients::target_cluster(deps, connector).map_err(config_failure)?.backend;
     let (settings, max_bytes) =
         (deps.client_settings.shared(client.settings), buffer_bytes.unwrap_or(client.max_bytes));
-    let make_writer = Box::new(move || backend.spread_writer(&settings, max_bytes));
+    let make_writer = Box::new(move || match copies_topics {
+        true => backend.striped_writer(&settings, max_bytes),
+        false => backend.spread_writer(&settings, max_bytes),
+    });
     Ok((Delivery::new(make_writer, metrics).map_err(producer_failure)?, None))
 }
 

@@ -17,6 +17,7 @@ mod packed;
 pub mod partitioner;
 mod record;
 mod rules;
+mod striped;
 mod topic_rules;
 mod traits;
 mod transaction;

@@ -32,6 +32,12 @@ pub trait Backend: Send + Sync {
         self.writer(settings, max_bytes)
     }
 
+    /// Like [`Backend::spread_writer`], but divides the handle's partitions among those clients. This is for records
+    /// that name their partition, and saves round trips if there are many partitions.
+    fn striped_writer(&self, settings: &ClientSettings, max_bytes: usize) -> Result<Arc<dyn RecordWriter>> {
+        self.spread_writer(settings, max_bytes)
+    }
+
     /// Opens a writer for records that must not be stored late or twice. It never resends a record, and fails any
     /// record that it could not deliver within `delivery_timeout`. The caller must flush, and the records of one flush
     /// share a batch if they fit. The default implementation suits backends without a network.

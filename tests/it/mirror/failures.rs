@@ -11,7 +11,8 @@ use super::Flow;
 use crate::support::broker::Broker;
 use crate::support::process::{WAIT_TIMEOUT, Worker, sleep_for};
 
-const PARTITIONS: usize = 3;
+/// Enough for each of the two tasks to use several producers if it copies record by record.
+const PARTITIONS: usize = 60;
 /// The load on each cluster, as a number of records and the pause after them.
 const LOAD: (usize, Duration) = (10, Duration::from_millis(50));
 /// The numbers of an aborted transaction, which the load never reaches.

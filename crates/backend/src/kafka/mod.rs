@@ -75,12 +75,13 @@ pub use self::native::traffic::{ClientTraffic, CountedSocket, Traffic, traffic};
 use self::native::{Client, ClientKind};
 use self::offset_fetcher::{MAX_CONCURRENT_OFFSET_REQUESTS, OffsetFetcher};
 use self::pool::ConsumerPool;
-use self::producers::Producers;
+use self::producers::{FreeSlots, Producers, SPREAD_PRODUCERS};
 use self::reader::KafkaReader;
 use self::shared::SharedReader;
 use self::topic_lookups::TopicLookups;
 use self::transactional::KafkaTransactionalWriter;
 use self::writer::KafkaWriter;
+use super::striped::{OpenLane, StripedWriter};
 use super::{
     Backend, BackendError, ClientSettings, CommittedOffsets, FoundTopic, Isolation, RecordReader, RecordWriter, Result,
     TopicAdmin, TransactionalWriter,
@@ -357,7 +358,17 @@ impl Backend for KafkaBackend {
 
     fn spread_writer(&self, settings: &ClientSettings, max_bytes: usize) -> Result<Arc<dyn RecordWriter>> {
         let settings = self.producers.fit_batch_size(client_config::producer(&self.merged_settings(settings)));
-        Ok(Arc::new(KafkaWriter::spread(&self.producers, &settings, max_bytes)?))
+        Ok(Arc::new(KafkaWriter::spread(&self.producers, &mut FreeSlots::all(), &settings, max_bytes)?))
+    }
+
+    fn striped_writer(&self, settings: &ClientSettings, max_bytes: usize) -> Result<Arc<dyn RecordWriter>> {
+        let settings = self.producers.fit_batch_size(client_config::producer(&self.merged_settings(settings)));
+
+        let (producers, mut free_slots) = (Arc::clone(&self.producers), FreeSlots::all());
+        let open_lane: OpenLane =
+            Box::new(move || Ok(Arc::new(KafkaWriter::spread(&producers, &mut free_slots, &settings, max_bytes)?)));
+
+        Ok(Arc::new(StripedWriter::new(open_lane, SPREAD_PRODUCERS, max_bytes)?))
     }
 
     fn single_attempt_writer(

@@ -19,7 +19,16 @@ const MAX_MESSAGE_BYTES_SETTING: &str = "max.message.bytes";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The number of producers with the same settings that [`Producers::least_used`] chooses from.
-const SPREAD_PRODUCERS: usize = 4;
+pub(super) const SPREAD_PRODUCERS: usize = 4;
+
+/// The slots of a [`ProducerGroup`] whose producers a caller does not use yet.
+pub(super) struct FreeSlots(Vec<usize>);
+
+impl FreeSlots {
+    pub(super) fn all() -> FreeSlots {
+        FreeSlots((0..SPREAD_PRODUCERS).collect())
+    }
+}
 
 /// The shared producers that have the same settings.
 #[derive(Default)]
@@ -113,20 +122,17 @@ impl Producers {
 
     /// Returns the shared producer for these settings, creating one if there is none or it has failed.
     pub(super) fn shared(&self, settings: &ClientSettings) -> Result<Arc<Producer>> {
-        self.least_used_of(1, settings)
+        self.least_used(&mut FreeSlots(vec![0]), settings)
     }
 
-    /// Like [`Producers::shared`], but gives each of the first few users its own producer.
-    pub(super) fn least_used(&self, settings: &ClientSettings) -> Result<Arc<Producer>> {
-        self.least_used_of(SPREAD_PRODUCERS, settings)
-    }
-
-    fn least_used_of(&self, count: usize, settings: &ClientSettings) -> Result<Arc<Producer>> {
+    /// Like [`Producers::shared`], but takes the free slot whose producer has the fewest users.
+    pub(super) fn least_used(&self, free_slots: &mut FreeSlots, settings: &ClientSettings) -> Result<Arc<Producer>> {
         let mut shared_producers = self.shared_producers.lock();
         shared_producers.retain(|_, group| group.slots.iter().any(|slot| slot.strong_count() > 0));
 
         let group = shared_producers.entry(settings.clone()).or_default();
-        let index = (0..count).min_by_key(|index| group.slots[*index].strong_count()).unwrap_or_default();
+        let index = free_slots.0.iter().copied().min_by_key(|index| group.slots[*index].strong_count()).unwrap_or(0);
+        free_slots.0.retain(|free| *free != index);
 
         if let Some(producer) = group.slots[index].upgrade().filter(|producer| producer.fatal_error().is_none()) {
             return Ok(producer);
@@ -176,11 +182,24 @@ mod tests {
         let (producers, cluster) = (Producers::new(), mock_cluster(1));
         let settings = ClientSettings::from([("bootstrap.servers".to_owned(), cluster.bootstrap_servers())]);
 
-        let users: Vec<_> = (0..3 * SPREAD_PRODUCERS).map(|_| producers.least_used(&settings).unwrap()).collect();
+        let add_user = |_| producers.least_used(&mut FreeSlots::all(), &settings).unwrap();
+        let users: Vec<_> = (0..3 * SPREAD_PRODUCERS).map(add_user).collect();
 
         for user in &users {
             assert_eq!(users.iter().filter(|other| Arc::ptr_eq(user, other)).count(), 3);
         }
+    }
+
+    #[test]
+    fn one_user_gets_different_producers_however_busy_they_are() {
+        let (producers, cluster) = (Producers::new(), mock_cluster(1));
+        let settings = ClientSettings::from([("bootstrap.servers".to_owned(), cluster.bootstrap_servers())]);
+        let other_users = [(); 5].map(|()| producers.shared(&settings).unwrap());
+
+        let mut free_slots = FreeSlots::all();
+        let taken = [(); SPREAD_PRODUCERS].map(|()| producers.least_used(&mut free_slots, &settings).unwrap());
+
+        assert_eq!(taken.map(|producer| Arc::ptr_eq(&producer, &other_users[0])), [false, false, false, true]);
     }
 
     #[test]

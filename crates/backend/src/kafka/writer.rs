@@ -45,7 +45,7 @@ use super::budget::InFlightBudget;
 use super::client_config;
 use super::linger::LingerBypass;
 use super::native::{Client, ClientKind, Delivery, Operation, PartitionList, ProduceOutcome, Queue, Scratch, Topic};
-use super::producers::Producers;
+use super::producers::{FreeSlots, Producers};
 use crate::inbox::Inbox;
 use crate::{Ack, BackendError, ClientSettings, ProducerRecord, RecordWriter, Result, SendPermit};
 
@@ -492,10 +492,11 @@ impl KafkaWriter {
     /// Opens a handle to the least used of several shared producers for these settings.
     pub(super) fn spread(
         producers: &Arc<Producers>,
+        free_slots: &mut FreeSlots,
         settings: &ClientSettings,
         max_bytes: usize,
     ) -> Result<KafkaWriter> {
-        KafkaWriter::open(producers.least_used(settings)?, max_bytes, Some(Arc::clone(producers)))
+        KafkaWriter::open(producers.least_used(free_slots, settings)?, max_bytes, Some(Arc::clone(producers)))
     }
 
     /// Opens another handle to the same producer.
