@@ -97,9 +97,11 @@ impl World {
         if unit_problem.is_none() && self.stats.units_healed_ms == 0 {
             self.stats.units_healed_ms = self.now.saturating_sub(started_at) / MS;
         }
-        // All workers may have been evicted and may still be backing off.
+        // All workers that are not drained may have been evicted and may still be backing off.
         let has_no_members = self.processes.iter().all(|process| process.incarnation().is_none());
-        if has_no_members && self.now < started_at + MAX_REJOIN_DELAY {
+        let has_no_takers = has_no_members || self.true_state.accepting_workers().next().is_none();
+        let awaits_rejoin = has_no_takers && self.now < started_at + MAX_REJOIN_DELAY;
+        if awaits_rejoin {
             self.phase.members_changed(self.now);
         }
         match (unit_problem, self.first_membership_problem()) {
@@ -109,7 +111,7 @@ impl World {
             }
             // The cluster may be busy because an evicted worker has only just rejoined.
             (Some(reason), _)
-                if self.now > since + self.recovery_timeout() && !has_no_members && !self.was_recently_active() =>
+                if self.now > since + self.recovery_timeout() && !awaits_rejoin && !self.was_recently_active() =>
             {
                 self.fail(|world| format!("does not heal: {reason}{}", world.describe_waiting_units()));
             }
