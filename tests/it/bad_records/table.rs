@@ -60,9 +60,9 @@ pub fn describe_dead_letters(copies: usize) -> &'static str {
 pub fn error_counters(metrics: &str, connector: &str) -> BTreeMap<String, u64> {
     let labels = format!("_total{{connector=\"{connector}\",task=\"0\"}} ");
     let error = |line: &str| {
-        let (name, count) = line.strip_prefix("kafka_connect_")?.split_once(&labels)?;
+        let (name, count) = line.strip_prefix("kafka_connect_task_error_")?.split_once(&labels)?;
         let count: u64 = count.parse().unwrap();
-        (name.starts_with("task_error_") && count > 0).then(|| (format!("`{name}_total`"), count))
+        (count > 0).then(|| (format!("`task_error_{name}_total`"), count))
     };
     metrics.lines().filter_map(error).collect()
 }
