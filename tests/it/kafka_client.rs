@@ -61,14 +61,21 @@ async fn drain_acks(writer: &Arc<dyn RecordWriter>) -> (Vec<u64>, u64) {
     }
 }
 
-async fn send_all(writer: &Arc<dyn RecordWriter>, records: &[ProducerRecord]) {
-    let (mut sent, deadline) = (0, Instant::now() + TIMEOUT);
+async fn send_all(writer: &Arc<dyn RecordWriter>, mut records: &[ProducerRecord]) {
+    while !records.is_empty() {
+        records = &records[send_some(writer, records).await..];
+    }
+}
+
+/// Waits until the writer accepts some of the records, and returns how many.
+async fn send_some(writer: &Arc<dyn RecordWriter>, records: &[ProducerRecord]) -> usize {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        sent += writer.send(&records[sent..]).unwrap();
-        if sent == records.len() {
-            return;
+        let accepted = writer.send(records).unwrap();
+        if accepted > 0 {
+            return accepted;
         }
-        assert!(Instant::now() < deadline, "only {sent} of {} records were accepted", records.len());
+        assert!(Instant::now() < deadline, "none of {} records was accepted", records.len());
         // No records are accepted during a purge. The timeout is only an upper bound, because the end of the purge
         // wakes the writer.
         let _ = tokio::time::timeout(Duration::from_secs(1), writer.changed()).await;
@@ -138,12 +145,13 @@ async fn send_with_purges(
         let new_numbers = next..(next + batch_size).min(count);
         next = new_numbers.end;
         let batch: Vec<usize> = to_resend.drain(..).chain(new_numbers).collect();
-        send_all(writer, &numbered_records(&topic, batch.iter().copied())).await;
-        numbers.extend(batch);
+        let accepted = send_some(writer, &numbered_records(&topic, batch.iter().copied())).await;
+        numbers.extend(&batch[..accepted]);
         after_batch(next == count);
         let (purged, _) = drain_acks(writer).await;
         purges += usize::from(!purged.is_empty());
         to_resend = purged.iter().map(|sequence| numbers[*sequence as usize]).collect();
+        to_resend.extend(&batch[accepted..]);
     }
     assert!(purges > 5, "only {purges} purges affected any record");
     let read = read_numbers(backend, &topic, count).await;

@@ -370,7 +370,9 @@ impl ProducerState {
                             continue;
                         };
                         let error = self.refine_error(error, size);
-                        if error.is_retriable() || matches!(error, BackendError::BatchTooLarge(_)) {
+                        if error.is_retriable()
+                            || matches!(error, BackendError::BatchTooLarge(_) | BackendError::Purged)
+                        {
                             state.mark_resend_needed();
                         }
                         state.mark_failed(sequence, size, error);

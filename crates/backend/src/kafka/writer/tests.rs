@@ -45,6 +45,23 @@ async fn fatal_error_is_not_authentication_error() {
     );
 }
 
+/// A whole purge can pass between a caller's `take_acks` and its next `send`.
+#[tokio::test]
+async fn new_record_does_not_overtake_a_purged_one() {
+    let settings = ClientSettings::from([("bootstrap.servers".to_owned(), UNREACHABLE.to_owned())]);
+    let producer = Producer::start(&client_config::producer(&settings)).unwrap();
+    let writer = KafkaWriter::new(Arc::clone(&producer), 1000).unwrap();
+    let records = [ProducerRecord::keyed("topic", "key", None)];
+    assert_eq!(writer.send(&records).unwrap(), 1);
+
+    producer.shared.purge_requests.fetch_add(1, Ordering::SeqCst);
+    producer.shared.purge_blocking();
+    assert_eq!(writer.send(&records).unwrap(), 0);
+
+    assert!(is_purged(&outcome(&writer).await));
+    assert_eq!(writer.send(&records).unwrap(), 1);
+}
+
 /// A failed task keeps its revoked handle until the task is restarted. The handle must not hold a share of the
 /// producer's byte budget during that time.
 #[tokio::test]
