@@ -3,7 +3,8 @@
 //! librdkafka sends one Produce request per partition, and an idempotent producer has at most five requests in flight
 //! to each broker. The round trips of one producer therefore limit a task that writes to many partitions.
 //!
-//! A partition never changes its lane while it has records in flight, which keeps its records in order.
+//! A partition never changes its lane while it has records in flight, which keeps its records in order. The call to
+//! `send` that opens a lane takes a few milliseconds longer, because it creates a client.
 
 mod assignment;
 mod runs;
@@ -28,8 +29,8 @@ pub(crate) type OpenLane = Box<dyn FnMut() -> Result<Arc<dyn RecordWriter>> + Se
 /// A writer with up to `max_lanes` lanes, which it opens as it sees more partitions.
 pub(crate) struct StripedWriter {
     state: Mutex<State>,
-    /// Ends a wait that no longer watches the right lanes or events.
-    wait_outdated: Notify,
+    /// Ends a wait that does not watch the new lane.
+    lane_opened: Notify,
     /// The limit on the unacknowledged bytes of all lanes together.
     max_bytes: usize,
 }
@@ -43,6 +44,7 @@ struct State {
     /// these are withheld until the other lanes have none that the resent ones could duplicate or overtake.
     withheld: Vec<Ack>,
     permit: Option<Arc<dyn SendPermit>>,
+    is_purged: bool,
     is_revoked: bool,
 }
 
@@ -61,11 +63,12 @@ impl StripedWriter {
             next_sequence: 0,
             withheld: Vec::new(),
             permit: None,
+            is_purged: false,
             is_revoked: false,
         };
         state.add_lane()?;
 
-        Ok(StripedWriter { state: Mutex::new(state), wait_outdated: Notify::new(), max_bytes })
+        Ok(StripedWriter { state: Mutex::new(state), lane_opened: Notify::new(), max_bytes })
     }
 
     fn writers(&self) -> Vec<Arc<dyn RecordWriter>> {
@@ -94,38 +97,21 @@ impl StripedWriter {
 
     /// Returns the index of the record's lane, which is then open, or `None` if the record has to wait.
     fn lane_for(&self, state: &mut State, record: &ProducerRecord) -> Option<usize> {
-        let index = state.assignment.lane_of(record);
+        let are_other_lanes_idle = state.lanes[1..].iter().all(|lane| lane.runs.is_empty());
+        let index = state.assignment.lane_of(record, are_other_lanes_idle)?;
 
-        if index == state.lanes.len() {
-            match state.add_lane() {
-                Ok(()) => self.wait_outdated.notify_one(),
-                Err(error) => {
-                    tracing::warn!(%error, "cannot open another producer; continuing with one");
-                    state.assignment.use_first_lane_only();
-                }
-            }
-        }
-
-        if !state.assignment.is_first_lane_only() {
+        if index < state.lanes.len() {
             return Some(index);
         }
 
-        // The record must not overtake those that its partition still has in another lane.
-        state.lanes[1..].iter().all(|lane| lane.runs.is_empty()).then_some(0)
-    }
-
-    /// Waits for an event of any lane.
-    async fn wait(&self, is_for_failures_only: bool) {
-        let writers = self.writers();
-        let waits = writers.iter().map(|writer| match is_for_failures_only {
-            true => writer.wait_for_failure(),
-            false => writer.changed(),
-        });
-
-        tokio::select! {
-            _ = select_all(waits) => {}
-            () = self.wait_outdated.notified() => {}
+        if let Err(error) = state.add_lane() {
+            tracing::warn!(%error, "cannot open another producer; continuing with {index}");
+            state.assignment.give_up_lane(index);
+            return Some(0);
         }
+
+        self.lane_opened.notify_one();
+        Some(index)
     }
 }
 
@@ -139,6 +125,14 @@ impl State {
 
         self.lanes.push(Lane { writer, runs: Runs::default() });
         Ok(())
+    }
+
+    /// Purges the busy lanes after a client has broken, so that a record that cannot be stored does not delay the
+    /// report indefinitely.
+    fn purge_once(&mut self) {
+        if !std::mem::replace(&mut self.is_purged, true) {
+            self.lanes.iter().filter(|lane| !lane.runs.is_empty()).for_each(|lane| lane.writer.purge());
+        }
     }
 
     /// Returns whether the acknowledgements of all records have been taken from the lanes.
@@ -179,8 +173,12 @@ impl RecordWriter for StripedWriter {
         for run in records.chunk_by(|one, next| one.partition == next.partition && one.topic == next.topic) {
             let accepted = match self.send_run(&mut state, run) {
                 Ok(accepted) => accepted,
-                // A later call gets the error again.
-                Err(error) if taken > 0 || (is_client_broken(&error) && !state.is_idle()) => 0,
+                // In these two cases, a later call gets the error again.
+                Err(error) if is_client_broken(&error) && !state.is_idle() => {
+                    state.purge_once();
+                    0
+                }
+                Err(_) if taken > 0 => 0,
                 Err(error) => return Err(error),
             };
             taken += accepted;
@@ -196,7 +194,6 @@ impl RecordWriter for StripedWriter {
     fn take_acks(&self, acks: &mut Vec<Ack>) {
         let mut state = self.state.lock();
         let State { lanes, withheld, .. } = &mut *state;
-        let withheld_before = withheld.len();
         let mut lane_acks = Vec::new();
 
         for lane in lanes {
@@ -210,20 +207,18 @@ impl RecordWriter for StripedWriter {
 
         if state.is_idle() {
             acks.append(&mut state.withheld);
-        } else if state.withheld.len() > withheld_before {
-            self.wait_outdated.notify_one();
+        } else if !state.withheld.is_empty() {
+            state.purge_once();
         }
     }
 
     async fn changed(&self) {
-        let is_for_failures_only = false;
-        self.wait(is_for_failures_only).await;
-    }
+        let writers = self.writers();
 
-    async fn wait_for_failure(&self) {
-        // Any acknowledgement may release the withheld failures.
-        let is_for_failures_only = self.state.lock().withheld.is_empty();
-        self.wait(is_for_failures_only).await;
+        tokio::select! {
+            _ = select_all(writers.iter().map(|writer| writer.changed())) => {}
+            () = self.lane_opened.notified() => {}
+        }
     }
 
     fn in_flight(&self) -> usize {
@@ -231,7 +226,9 @@ impl RecordWriter for StripedWriter {
     }
 
     fn authentication_error(&self) -> Option<BackendError> {
-        self.state.lock().lanes.iter().find_map(|lane| lane.writer.authentication_error())
+        // A later lane may have been opened during a brief failure, which a new client reports at once. If the failure
+        // lasts, that lane's records stall and `stall_reason` names it.
+        self.state.lock().lanes[0].writer.authentication_error()
     }
 
     fn with_smaller_batches(&self) -> Option<Result<Arc<dyn RecordWriter>>> {

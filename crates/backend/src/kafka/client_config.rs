@@ -74,7 +74,7 @@ const LINGER_MS: &str = "5";
 const PRODUCER_DEFAULTS: [(&str, &str); 7] = [
     // A new producer connects twice before it can send, to obtain its ID or coordinator, and backs off in between. A
     // source's first record took 600 ms to be acknowledged with a 500 ms backoff, and 100 ms with 50 ms. A worker has
-    // only three producers, so the extra attempts are cheap.
+    // only a few producers, so the extra attempts are cheap.
     ("reconnect.backoff.ms", "50"),
     ("linger.ms", LINGER_MS),
     ("batch.num.messages", "100000"),

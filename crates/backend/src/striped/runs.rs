@@ -38,7 +38,7 @@ impl Runs {
         self.by_start.is_empty()
     }
 
-    /// Returns the total size of the runs.
+    /// Returns the approximate size of the unacknowledged records.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -75,10 +75,14 @@ impl Runs {
 
         let position = sequence - start;
         let (first, count) = (run.first + position, max_count.min(run.count - position));
+
+        // Acknowledgements carry no sizes, so each record counts with the average size of those left in its run.
+        let bytes = run.bytes * count as usize / run.unacknowledged as usize;
+        run.bytes -= bytes;
+        self.bytes -= bytes;
         run.unacknowledged -= count;
 
         if run.unacknowledged == 0 {
-            self.bytes -= run.bytes;
             self.by_start.remove(&start);
         }
 

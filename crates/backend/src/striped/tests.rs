@@ -1,6 +1,7 @@
 //! Tests of the striped writer, with lanes whose acknowledgements the test controls.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::FutureExt;
 
@@ -17,6 +18,7 @@ struct FakeLane {
     inbox: Inbox,
     in_flight: Mutex<VecDeque<(u64, ProducerRecord)>>,
     send_error: Mutex<Option<BackendError>>,
+    purges: AtomicUsize,
 }
 
 impl FakeLane {
@@ -59,10 +61,6 @@ impl RecordWriter for FakeLane {
         self.inbox.changed().await;
     }
 
-    async fn wait_for_failure(&self) {
-        self.inbox.wait_for_failure().await;
-    }
-
     fn in_flight(&self) -> usize {
         self.inbox.in_flight()
     }
@@ -72,7 +70,7 @@ impl RecordWriter for FakeLane {
     }
 
     fn purge(&self) {
-        self.fail_all(&BackendError::Purged);
+        self.purges.fetch_add(1, Ordering::Relaxed);
     }
 
     fn set_permit(&self, permit: Arc<dyn SendPermit>) {
@@ -99,8 +97,12 @@ impl Fixture {
                 return Err(BackendError::Retriable("no more threads".into()));
             }
 
-            let inbox = Inbox::new(usize::MAX);
-            let lane = Arc::new(FakeLane { inbox, in_flight: Mutex::default(), send_error: Mutex::default() });
+            let lane = Arc::new(FakeLane {
+                inbox: Inbox::new(usize::MAX),
+                in_flight: Mutex::default(),
+                send_error: Mutex::default(),
+                purges: AtomicUsize::new(0),
+            });
             opened.lock().push(Arc::clone(&lane));
             Ok(lane)
         });
@@ -202,7 +204,7 @@ fn record_above_the_byte_limit_is_sent_alone() {
 }
 
 #[test]
-fn record_without_a_partition_waits_for_the_other_lanes_and_ends_their_use() {
+fn record_without_a_partition_moves_its_topic_to_the_first_lane_once_the_others_are_idle() {
     let fixture = Fixture::with_two_busy_lanes();
     let records = [ProducerRecord { partition: None, ..record(0, 1) }, record(SECOND_LANE_PARTITION, 1)];
 
@@ -217,6 +219,27 @@ fn record_without_a_partition_waits_for_the_other_lanes_and_ends_their_use() {
 }
 
 #[test]
+fn record_without_a_partition_does_not_affect_other_topics() {
+    let fixture = Fixture::with_two_busy_lanes();
+    let records = [ProducerRecord::keyed("dead-letters", "key", None), record(SECOND_LANE_PARTITION, 1)];
+
+    assert_eq!(fixture.writer.send(&records).unwrap(), 2);
+    assert_eq!(fixture.in_flight_by_lane(), [26, 2]);
+}
+
+#[test]
+fn acknowledging_part_of_a_run_frees_capacity() {
+    let fixture = Fixture::new(MAX_LANES, 100);
+    let records: Vec<_> = (0..20).map(|offset| record(0, offset)).collect();
+    assert_eq!(fixture.writer.send(&records).unwrap(), 10);
+
+    fixture.lane(0).deliver(4);
+    fixture.take_acks();
+
+    assert_eq!(fixture.writer.send(&records[10..]).unwrap(), 4);
+}
+
+#[test]
 fn first_lane_is_used_if_another_cannot_be_opened() {
     let fixture = Fixture::new(1, usize::MAX);
 
@@ -224,18 +247,18 @@ fn first_lane_is_used_if_another_cannot_be_opened() {
     assert_eq!(fixture.in_flight_by_lane(), [100]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn broken_client_is_reported_once_the_other_lanes_are_idle() {
+#[test]
+fn broken_client_is_reported_once_the_other_lanes_are_idle() {
     let fixture = Fixture::with_two_busy_lanes();
 
     fixture.lane(1).fail_all(&BackendError::Fatal("broken".into()));
     assert!(fixture.take_acks().is_empty());
     assert_eq!(fixture.send_one_each(1), 0);
 
-    while fixture.writer.wait_for_failure().now_or_never().is_some() {}
-    fixture.lane(0).deliver(usize::MAX);
-    tokio::time::timeout(TIMEOUT, fixture.writer.wait_for_failure()).await.unwrap();
+    assert!(fixture.take_acks().is_empty());
+    assert_eq!([0, 1].map(|lane| fixture.lane(lane).purges.load(Ordering::Relaxed)), [1, 0]);
 
+    fixture.lane(0).deliver(usize::MAX);
     let acks = fixture.take_acks();
     assert!(matches!(acks.last(), Some(Ack::Failed { sequence: 25, error: BackendError::Fatal(_) })), "{acks:?}");
 }
@@ -257,7 +280,7 @@ fn send_to_a_broken_client_fails_once_all_lanes_are_idle() {
 #[tokio::test(start_paused = true)]
 async fn wait_ends_when_a_lane_is_opened() {
     let fixture = Fixture::new(MAX_LANES, usize::MAX);
-    let mut wait = fixture.writer.wait_for_failure();
+    let mut wait = fixture.writer.changed();
     assert!((&mut wait).now_or_never().is_none());
 
     fixture.send_one_each(SECOND_LANE_PARTITION + 1);
