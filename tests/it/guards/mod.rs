@@ -26,6 +26,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::sync::Mutex;
 
 /// A safety check in the source, with the mutation that removes it and the test that detects the mutation.
 struct Guard {
@@ -126,13 +127,33 @@ fn every_mutation_fails_its_test() {
         fs::write(copy.join(file), switched).expect("the copied tree should be writable");
     }
     let tests = build_tests(&copy);
-    let mut undetected = Vec::new();
-    for guard in guards().filter(|guard| guard.name.contains(&name_filter)) {
-        let problem = detection_problem(guard, |without| tests.run(guard.test, without));
-        println!("{} | {} | {}", guard.name, guard.test, problem.as_deref().unwrap_or("detected"));
-        undetected.extend(problem.map(|reason| format!("{}: {reason}", guard.name)));
-    }
+
+    let selected = guards().filter(|guard| guard.name.contains(&name_filter)).collect();
+    let undetected = find_undetected(&tests, selected);
+
     assert!(undetected.is_empty(), "{}", undetected.join("\n"));
+}
+
+/// Tries the mutations of these guards, one per core at a time. Returns a problem for each that is not detected.
+fn find_undetected(tests: &Tests, guards: Vec<&Guard>) -> Vec<String> {
+    let (remaining, undetected) = (Mutex::new(guards.into_iter()), Mutex::new(Vec::new()));
+    let next = || remaining.lock().unwrap().next();
+
+    let try_mutations = || {
+        while let Some(guard) = next() {
+            let problem = detection_problem(guard, |without| tests.run(guard.test, without));
+            println!("{} | {} | {}", guard.name, guard.test, problem.as_deref().unwrap_or("detected"));
+            undetected.lock().unwrap().extend(problem.map(|reason| format!("{}: {reason}", guard.name)));
+        }
+    };
+
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(try_mutations);
+        }
+    });
+
+    undetected.into_inner().unwrap()
 }
 
 /// Copies the files tracked by git, so that the working tree is never edited.
