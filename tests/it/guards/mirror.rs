@@ -78,7 +78,7 @@ pub(super) const GUARDS: &[Guard] = &[
         file: "plugins/mirror/src/translation/locator.rs",
         guard: "*offset = self.logs.remote.start.max(*offset);",
         removed: "_ = offset;",
-        test: "mirror::checkpoint::tests::checkpoints_follow_the_retention_of_the_remote_topic",
+        test: "mirror::translation::tests::clusters::earlier_answers_follow_the_retention_of_the_remote_topic",
     },
     Guard {
         name: "a rewind reaches the target although the last checkpoint was never committed",

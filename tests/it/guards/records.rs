@@ -83,11 +83,11 @@ pub(super) const GUARDS: &[Guard] = &[
         test: "pipeline::source::tests::shutdown_writes_no_offsets_after_lease_expiry",
     },
     Guard {
-        name: "converted source records wait for the lease",
+        name: "source records that were converted during a pause or suspension wait for its end",
         file: "crates/pipeline/src/source/conversion.rs",
         guard: "let may_send = self.wait_until_running().await? || self.may_send_while_stopping().await;",
         removed: "let may_send = true;",
-        test: "pipeline::source::tests::errors::lease_expiry_during_conversion_delays_sending",
+        test: "pipeline::source::tests::errors::pause_during_conversion_delays_sending",
     },
     Guard {
         name: "records purged from the producer are resent",

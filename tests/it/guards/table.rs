@@ -442,7 +442,7 @@ pub(super) const GUARDS: &[Guard] = &[
         file: "src/cluster/control_plane.rs",
         guard: "self.last_inputs = inputs;\n            self.units.mark_all_due();",
         removed: "self.last_inputs = inputs;",
-        test: "cluster::scenarios::unacknowledged_append_ends_lease",
+        test: "cluster::scenarios::leaves_when_everything_is_stopped_and_released",
     },
     Guard {
         name: "a unit that opens a barrier wakes its connector's tasks",

@@ -294,6 +294,29 @@ async fn lease_expiry_during_conversion_delays_sending() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn pause_during_conversion_delays_sending() {
+    let directive = Arc::new(parking_lot::Mutex::new(None::<tokio::sync::watch::Sender<Directive>>));
+    let directive_to_change = directive.clone();
+    let pause_once = move || -> connect_api::Result<()> {
+        if let Some(directive) = directive_to_change.lock().take() {
+            directive.send_replace(Directive::Pause);
+        }
+        Ok(())
+    };
+    let converters =
+        Converters { value: Box::new(test_converters::HookConverter(pause_once)), ..test_converters::converters() };
+    let fixture =
+        SourceFixture::with_chain(SourceConverter::new(TransformChain::default(), converters).into(), 3, |_| ());
+    *directive.lock() = Some(fixture.directive.clone());
+
+    fixture.advance(SECOND).await;
+    assert_eq!(fixture.stored_count().await, 0);
+
+    fixture.directive.send_replace(Directive::Run);
+    fixture.wait_until("the records are sent after the pause", async || fixture.stored_count().await == 3).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn tolerant_source_waits_out_an_outage_and_skips_nothing() {
     let fixture = source_with_failing_converter(settings(TOLERANT, Some(Duration::ZERO)), 5, RETRIABLE);
     fixture.advance(SECOND).await;

@@ -37,6 +37,20 @@ async fn offsets_between_and_before_the_syncs_are_exact() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn earlier_answers_follow_the_retention_of_the_remote_topic() {
+    let clusters = Clusters::filtered().await;
+    let mut translator = Translator::new(&clusters.config([])).unwrap();
+    let offsets: Vec<_> = (0..200).map(|offset| (partition(), offset)).collect();
+
+    for start in [0, 5, 15] {
+        clusters.target.hooks().truncate_before("a.t", 0, start);
+
+        let expected: Vec<_> = (0..200).map(|offset| Exact { offset: start.max((offset + 9) / 10) }).collect();
+        assert_eq!(translator.translate(&offsets, BUDGET).await.unwrap(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn copies_are_found_without_any_offset_syncs() {
     let clusters = Clusters::new().await;
     clusters.source.backend.admin().delete_topic(SYNCS).await.unwrap();
