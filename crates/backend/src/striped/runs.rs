@@ -1,5 +1,5 @@
-//! Translates the sequence numbers of a lane into those of the striped writer. A "run" is the records that the lane
-//! accepted in one call, which are consecutive in both numberings.
+//! Translates a lane's sequence numbers into the striped writer's. A "run" is the records that the lane accepted in one
+//! call, which are consecutive in both numberings.
 
 use std::collections::BTreeMap;
 
