@@ -144,8 +144,11 @@ async fn workers_with_and_without_transactions_lose_no_update() {
     let stores =
         [open_denied(&cluster, "a").await, open_denied(&cluster, "b").await, open_member(Arc::new(slow), "c").await];
     cluster.faults().delay_appends(Duration::from_millis(3));
+
+    // The stores outlive the clients. Dropping one would kill a worker that may still be writing for another.
+    let stores = stores.map(Arc::new);
     let mut clients = JoinSet::new();
-    for store in stores.map(Arc::new) {
+    for store in stores.clone() {
         clients.spawn(async move {
             for _ in 0..WRITES {
                 store.put_for_connector("a", increment).await.unwrap();
