@@ -19,6 +19,10 @@ use connect_backend::{BackendError, ProducerRecord};
 /// lock passes to another worker.
 const HOLDER_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// How long the requester waits for the closing record once it has read the first record of its write. A writer without
+/// transactions sends the closing record only after the other records have been acknowledged.
+const CLOSING_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The offsets of the records that were written, or the reason why there are none.
 pub type WriteResult<E> = Result<Vec<i64>, CheckedWriteError<E>>;
 
@@ -122,6 +126,11 @@ async fn delegate<E: Send + 'static>(
     }
     if request.written_offsets().is_none() {
         let result = fall_back(log, &request, request_offset, check).await;
+
+        if request.is_written() {
+            log.wait_for_state(|_| request.written_offsets().is_some(), CLOSING_RECORD_TIMEOUT).await;
+        }
+
         // Check again, because the lock holder may have executed the request during the fallback.
         if request.written_offsets().is_none() {
             let result = match result {

@@ -187,6 +187,43 @@ async fn other_workers_delegate_to_the_last_writer() {
     assert_eq!(counter(&requester.snapshot()), 2);
 }
 
+/// Under a lease, the closing record is a separate append, so the requester may stop waiting just before it arrives.
+#[tokio::test(start_paused = true)]
+async fn delegated_write_succeeds_on_slow_brokers() {
+    for delay_ms in (50..=600).step_by(10) {
+        let cluster = TestCluster::new().await;
+        let (writer, requester) = (open_denied(&cluster, "writer").await, open_denied(&cluster, "requester").await);
+        writer.put(increment).await.unwrap();
+        requester.log().read_to_end(TIMEOUT).await.unwrap();
+
+        cluster.faults().delay_appends(Duration::from_millis(delay_ms));
+        let written = requester.put_for_connector("a", increment).await;
+
+        assert!(matches!(written.as_deref(), Ok([_])), "{delay_ms} ms: {written:?}");
+        assert_eq!(final_counter(&cluster).await, 2, "{delay_ms} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn delegated_write_has_an_unknown_outcome_if_the_writer_dies_before_the_closing_record() {
+    let cluster = TestCluster::new().await;
+    let (writer, requester) = (open_denied(&cluster, "writer").await, open_denied(&cluster, "requester").await);
+    writer.put(increment).await.unwrap();
+    requester.log().read_to_end(TIMEOUT).await.unwrap();
+    cluster.faults().delay_appends(Duration::from_millis(50));
+
+    let kill_writer_after_its_append = async move {
+        writer.snapshots().wait_for(|state| counter(state) == 2).await.unwrap();
+        drop(writer);
+    };
+    let started_at = Instant::now();
+    let (written, ()) = tokio::join!(requester.put_for_connector("a", increment), kill_writer_after_its_append);
+
+    assert!(matches!(written, Err(CheckedWriteError::Unknown(_))), "{written:?}");
+    assert!(started_at.elapsed() < LEASE_DURATION, "{:?}", started_at.elapsed());
+    assert_eq!(final_counter(&cluster).await, 2);
+}
+
 #[tokio::test(start_paused = true)]
 async fn lease_of_a_dead_worker_delays_only_the_next_write() {
     let cluster = TestCluster::new().await;
