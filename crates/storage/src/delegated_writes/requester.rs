@@ -19,8 +19,8 @@ use connect_backend::{BackendError, ProducerRecord};
 /// lock passes to another worker.
 const HOLDER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long the requester waits for the closing record once it has read the first record of its write. A writer without
-/// transactions sends the closing record only after the other records have been acknowledged.
+/// How much longer the requester waits if its fallback has seen the requested records but not the closing record. A
+/// writer without transactions sends the closing record only after the other records have been acknowledged.
 const CLOSING_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The offsets of the records that were written, or the reason why there are none.
@@ -136,7 +136,7 @@ async fn delegate<E: Send + 'static>(
             let result = match result {
                 // The fallback saw the first records of the request but not the closing record. The rest may have been
                 // compacted, or a writer without transactions may have died before it appended them.
-                Ok(_) if request.is_written() => Err(CheckedWriteError::Unknown(outcome_not_read(log))),
+                Ok(_) if request.is_written() => Err(unknown_outcome(log, CLOSING_RECORD_TIMEOUT)),
                 result => result,
             };
             // Cancel only after the check above, because reading the cancellation also makes `is_written` true.
@@ -184,19 +184,17 @@ async fn fall_back<E: Send + 'static>(
     }
     log.write_directly(check).await.map_err(|error| match error {
         CheckedWriteError::Rejected(NoWrite::Rejected(rejection)) => CheckedWriteError::Rejected(rejection),
-        CheckedWriteError::Rejected(NoWrite::Undecided) => CheckedWriteError::Unknown(outcome_not_read(log)),
+        CheckedWriteError::Rejected(NoWrite::Undecided) => unknown_outcome(log, HOLDER_TIMEOUT),
         // Even if this worker wrote nothing, the lock holder may still execute the request.
         CheckedWriteError::NotWritten(error) | CheckedWriteError::Unknown(error) => CheckedWriteError::Unknown(error),
         CheckedWriteError::NotReadBack(error) => CheckedWriteError::NotReadBack(error),
     })
 }
 
-fn outcome_not_read(log: &impl ConfigLog) -> LogError {
-    LogError::Timeout {
-        topic: log.topic().into(),
-        operation: "reading the outcome of a delegated write",
-        timeout: HOLDER_TIMEOUT,
-    }
+fn unknown_outcome<E>(log: &impl ConfigLog, timeout: Duration) -> CheckedWriteError<E> {
+    let operation = "reading the outcome of a delegated write";
+
+    CheckedWriteError::Unknown(LogError::Timeout { topic: log.topic().into(), operation, timeout })
 }
 
 /// Appends the closing record, so that a worker that reads it no longer executes the request. Best effort.

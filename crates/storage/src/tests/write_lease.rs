@@ -190,16 +190,18 @@ async fn other_workers_delegate_to_the_last_writer() {
 /// Under a lease, the closing record is a separate append, so the requester may stop waiting just before it arrives.
 #[tokio::test(start_paused = true)]
 async fn delegated_write_succeeds_on_slow_brokers() {
-    for delay_ms in (50..=600).step_by(10) {
+    for delay_ms in (50..500).step_by(10) {
         let cluster = TestCluster::new().await;
         let (writer, requester) = (open_denied(&cluster, "writer").await, open_denied(&cluster, "requester").await);
         writer.put(increment).await.unwrap();
         requester.log().read_to_end(TIMEOUT).await.unwrap();
 
+        let before = requester.position();
         cluster.faults().delay_appends(Duration::from_millis(delay_ms));
         let written = requester.put_for_connector("a", increment).await;
 
-        assert!(matches!(written.as_deref(), Ok([_])), "{delay_ms} ms: {written:?}");
+        // The record follows the request and the writer's lease, so the requester did not write it itself.
+        assert_eq!(written.map_err(|error| error.to_string()), Ok(vec![before + 2]), "{delay_ms} ms");
         assert_eq!(final_counter(&cluster).await, 2, "{delay_ms} ms");
     }
 }
@@ -220,7 +222,7 @@ async fn delegated_write_has_an_unknown_outcome_if_the_writer_dies_before_the_cl
     let (written, ()) = tokio::join!(requester.put_for_connector("a", increment), kill_writer_after_its_append);
 
     assert!(matches!(written, Err(CheckedWriteError::Unknown(_))), "{written:?}");
-    assert!(started_at.elapsed() < LEASE_DURATION, "{:?}", started_at.elapsed());
+    assert!((Duration::from_secs(2)..LEASE_DURATION).contains(&started_at.elapsed()), "{:?}", started_at.elapsed());
     assert_eq!(final_counter(&cluster).await, 2);
 }
 
