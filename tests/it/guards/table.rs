@@ -244,8 +244,8 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "a delegated write that succeeded late is not repeated",
         file: "crates/storage/src/delegated_writes/requester.rs",
-        guard: "if request.is_written() {",
-        removed: "if false {",
+        guard: "if request.is_written() {\n            return Ok(Vec::new());\n        }",
+        removed: "",
         test: "storage::tests::write_lock::timed_out_delegation_is_written_exactly_once",
     },
     Guard {
