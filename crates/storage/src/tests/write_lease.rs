@@ -35,6 +35,16 @@ async fn open_denied(cluster: &TestCluster, worker: &str) -> ConfigStore {
     store
 }
 
+/// Opens two members without transactions. The first increments the counter once, so the second delegates to it.
+async fn open_writer_and_requester(cluster: &TestCluster) -> (ConfigStore, ConfigStore) {
+    let (writer, requester) = (open_denied(cluster, "writer").await, open_denied(cluster, "requester").await);
+
+    writer.put(increment).await.unwrap();
+    requester.log().read_to_end(TIMEOUT).await.unwrap();
+
+    (writer, requester)
+}
+
 fn counter(state: &ClusterState) -> usize {
     state.connector("a").and_then(|entry| entry.config.get("salt")?.as_ref()?.parse().ok()).unwrap_or_default()
 }
@@ -177,9 +187,7 @@ async fn transaction_yields_to_a_lease_requested_after_its_check() {
 #[tokio::test(start_paused = true)]
 async fn other_workers_delegate_to_the_last_writer() {
     let cluster = TestCluster::new().await;
-    let (writer, requester) = (open_denied(&cluster, "writer").await, open_denied(&cluster, "requester").await);
-    writer.put(increment).await.unwrap();
-    requester.log().read_to_end(TIMEOUT).await.unwrap();
+    let (_writer, requester) = open_writer_and_requester(&cluster).await;
     let before = requester.position();
     let offsets = requester.put_for_connector("a", increment).await.unwrap();
     // The request for the write and the writer's request for a lease come first.
@@ -187,14 +195,13 @@ async fn other_workers_delegate_to_the_last_writer() {
     assert_eq!(counter(&requester.snapshot()), 2);
 }
 
-/// Under a lease, the closing record is a separate append, so the requester may stop waiting just before it arrives.
+/// At some of these delays, the requester falls back after the writer has appended the record, but before it has
+/// appended the closing record.
 #[tokio::test(start_paused = true)]
 async fn delegated_write_succeeds_on_slow_brokers() {
     for delay_ms in (50..500).step_by(10) {
         let cluster = TestCluster::new().await;
-        let (writer, requester) = (open_denied(&cluster, "writer").await, open_denied(&cluster, "requester").await);
-        writer.put(increment).await.unwrap();
-        requester.log().read_to_end(TIMEOUT).await.unwrap();
+        let (_writer, requester) = open_writer_and_requester(&cluster).await;
 
         let before = requester.position();
         cluster.faults().delay_appends(Duration::from_millis(delay_ms));
@@ -209,9 +216,7 @@ async fn delegated_write_succeeds_on_slow_brokers() {
 #[tokio::test(start_paused = true)]
 async fn delegated_write_has_an_unknown_outcome_if_the_writer_dies_before_the_closing_record() {
     let cluster = TestCluster::new().await;
-    let (writer, requester) = (open_denied(&cluster, "writer").await, open_denied(&cluster, "requester").await);
-    writer.put(increment).await.unwrap();
-    requester.log().read_to_end(TIMEOUT).await.unwrap();
+    let (writer, requester) = open_writer_and_requester(&cluster).await;
     cluster.faults().delay_appends(Duration::from_millis(50));
 
     let kill_writer_after_its_append = async move {
