@@ -2,20 +2,30 @@
 # Keeps the compiled third-party crates for later clones on this machine. They take a third of a build and rarely
 # change. Cargo still rebuilds any whose version, features or flags differ. Source this file after setup.sh.
 
+readonly CRATE_CACHE=$TOOL_CACHE/crates
+# An archive also contains the outdated crates of the one before it. One set of crates takes about a gigabyte.
+readonly CRATE_ARCHIVE_MAX_BYTES=$((2 * 1024 * 1024 * 1024))
+
 crate_archive() {
     local key
-    key=$(cat Cargo.lock Cargo.toml rust-toolchain.toml .cargo/config.toml | sha256sum)
+    key=$(cat Cargo.lock Cargo.toml rust-toolchain.toml .cargo/config.toml .ci/test-build.sh | sha256sum)
 
-    echo "$TOOL_CACHE/crates/${key:0:16}.tar"
+    echo "$CRATE_CACHE/${key:0:16}.tar"
 }
 
-# Fills the build directory $1, which must not exist yet.
+# Fills the build directory $1, which must not exist yet. An archive with another key is used too, because most changes
+# of the key leave nearly all third-party crates as they are.
 restore_crates() {
-    local archive
-    archive=$(crate_archive)
+    local archives=("$CRATE_CACHE"/*.tar)
+    local archive=${archives[0]}
 
     if [[ ! -f $archive ]]; then
-        echo "No third-party crates are cached for these dependencies, so this build takes longer."
+        echo "No third-party crates are cached, so this build takes longer."
+        return
+    fi
+
+    if [[ $archive != "$(crate_archive)" ]] && (($(stat --format %s "$archive") > CRATE_ARCHIVE_MAX_BYTES)); then
+        echo "Too many of the cached third-party crates are outdated, so this build replaces them all."
         return
     fi
 
@@ -33,8 +43,8 @@ save_crates() {
         return
     fi
 
-    rm -rf "${archive%/*}"
-    mkdir -p "${archive%/*}"
+    rm -rf "$CRATE_CACHE"
+    mkdir -p "$CRATE_CACHE"
 
     # The workspace's own crates are always built from the clone.
     local own=(--exclude '*/connect[-_]*' --exclude '*/libconnect_*' --exclude '*/own[-_]worker-*')

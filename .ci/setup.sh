@@ -48,7 +48,7 @@ install_build_prerequisites() {
 
 # Installs what the tests and the script linters need.
 install_test_prerequisites() {
-    local packages=(git iproute2 mariadb-server procps prometheus python3-venv sqlite3 valgrind)
+    local packages=(git iproute2 mariadb-server procps prometheus python3-venv sqlite3)
     packages+=(krb5-admin-server krb5-kdc krb5-user libsasl2-modules-gssapi-mit)
     # Any installed version of these will do.
     command -v chromium >/dev/null || packages+=(chromium fonts-liberation)
@@ -57,6 +57,9 @@ install_test_prerequisites() {
     command -v shellcheck >/dev/null || packages+=(shellcheck)
     compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages+=(postgresql)
     install_packages "${packages[@]}"
+
+    fetch_jars tests/kafka/pom.xml kafka
+    fetch_jars tests/java/pom.xml debezium
 }
 
 # Puts programs from conda-forge on the PATH. The first argument names their directory in the cache.
@@ -94,7 +97,7 @@ install_cargo_tool() {
         micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$name=$version"; then
         return
     fi
-    env -u RUSTFLAGS -u RUSTC_WORKSPACE_WRAPPER \
+    env -u RUSTC_WORKSPACE_WRAPPER \
         cargo install "$name" --version "$version" --root "$prefix" --locked --quiet --debug
 }
 

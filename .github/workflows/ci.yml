@@ -27,11 +27,12 @@ jobs:
           apt-get install -y -qq --no-install-recommends git ca-certificates
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
-      - name: Cache CI tools and jars
+      - name: Cache CI tools, jars and third-party crates
         uses: actions/cache@v4
         with:
           path: |
             ~/.cache/connect-node-ci
             ~/.m2/repository
-          key: tools-${{ hashFiles('.ci/setup.sh', '.ci/lint-scripts', 'tests/*/pom.xml') }}
+          key: tools-${{ hashFiles('.ci/*', 'tests/*/pom.xml', 'Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
+          restore-keys: tools-
       - run: .ci/run
