@@ -266,9 +266,10 @@ impl ConfigDef {
         let validate_unparsable = false;
         let (parsed, values) = self.parse_all(props, validate_unparsable);
         let errors: Vec<&str> = values.iter().flat_map(|value| &value.errors).map(String::as_str).collect();
-        match errors.as_slice() {
-            [] => Ok(ParsedConfig { values: parsed }),
-            errors => Err(ConnectError::config(errors.join("; "))),
+
+        match values.iter().find(|value| !value.errors.is_empty()) {
+            None => Ok(ParsedConfig { values: parsed }),
+            Some(first) => Err(ConnectError::config(errors.join("; ")).with_setting(&first.name)),
         }
     }
 

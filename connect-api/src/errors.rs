@@ -4,6 +4,8 @@
 use std::error::Error;
 use std::fmt;
 
+use crate::TopicPartition;
+
 /// The result type of plugin callbacks.
 pub type Result<T> = std::result::Result<T, ConnectError>;
 
@@ -21,18 +23,77 @@ pub enum ErrorKind {
     Fatal,
 }
 
-/// An error from a plugin callback: a kind, a message and an optional cause.
+impl ErrorKind {
+    /// Returns the name in statuses and in the plugin protocol.
+    pub fn name(self) -> &'static str {
+        match self {
+            ErrorKind::Retriable => "retriable",
+            ErrorKind::Config => "config",
+            ErrorKind::Data => "data",
+            ErrorKind::Fatal => "fatal",
+        }
+    }
+}
+
+/// What fixes an error. It selects the action that the health suggests, and does not change how the runtime reacts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Remedy {
+    /// Another system has to recover or be repaired. A failed task then needs a restart.
+    Wait,
+    /// The configuration has to change.
+    EditConfig,
+    /// A password or key is wrong. Unless the error names a setting, the worker looks for one that holds credentials.
+    EditCredentials,
+    /// The sink can never write this record.
+    SkipRecord,
+    /// The message is from a library or another system. The worker guesses the remedy from its kind and its words.
+    Guess,
+}
+
+impl Remedy {
+    /// Returns the name in statuses and in the plugin protocol.
+    pub fn name(self) -> &'static str {
+        match self {
+            Remedy::Wait => "wait",
+            Remedy::EditConfig => "edit_config",
+            Remedy::EditCredentials => "edit_credentials",
+            Remedy::SkipRecord => "skip_record",
+            Remedy::Guess => "guess",
+        }
+    }
+
+    /// Returns the remedy with this [name](Remedy::name).
+    pub fn from_name(name: &str) -> Option<Remedy> {
+        let all = [Remedy::Wait, Remedy::EditConfig, Remedy::EditCredentials, Remedy::SkipRecord, Remedy::Guess];
+
+        all.into_iter().find(|remedy| remedy.name() == name)
+    }
+}
+
+/// An error from a plugin callback: a kind, a message, and optionally a cause and a remedy.
 #[derive(Debug)]
 pub struct ConnectError {
     kind: ErrorKind,
     message: String,
     source: Option<Box<dyn Error + Send + Sync>>,
+    /// Boxed to keep results small.
+    details: Option<Box<ErrorDetails>>,
+}
+
+#[derive(Debug, Default)]
+struct ErrorDetails {
+    remedy: Option<Remedy>,
+    setting: Option<String>,
+    record: Option<(TopicPartition, i64)>,
+    /// The length of the start of the message that only names the record.
+    location_length: usize,
 }
 
 impl ConnectError {
     /// Creates an error of the given kind.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        ConnectError { kind, message: message.into(), source: None }
+        ConnectError { kind, message: message.into(), source: None, details: None }
     }
 
     /// Creates an [`ErrorKind::Retriable`] error.
@@ -59,6 +120,66 @@ impl ConnectError {
     pub fn caused_by(mut self, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         self.source = Some(source.into());
         self
+    }
+
+    /// Names what fixes the error. Without this, the remedy follows from the kind.
+    #[must_use]
+    pub fn with_remedy(mut self, remedy: Remedy) -> Self {
+        self.details.get_or_insert_default().remedy = Some(remedy);
+        self
+    }
+
+    /// Names the setting to change. A converter or transformation names its own setting, without a prefix.
+    #[must_use]
+    pub fn with_setting(mut self, setting: impl Into<String>) -> Self {
+        self.details.get_or_insert_default().setting = Some(setting.into());
+        self
+    }
+
+    /// Copies the remedy and the setting of an error that this one replaces. Those of a
+    /// [cause](ConnectError::caused_by) need no copy.
+    #[must_use]
+    pub fn with_remedy_of(mut self, other: &ConnectError) -> Self {
+        if let Some(original) = &other.details {
+            let details = self.details.get_or_insert_default();
+            details.remedy = original.remedy;
+            details.setting.clone_from(&original.setting);
+        }
+
+        self
+    }
+
+    /// Names the record that a sink cannot write, and starts the message with it.
+    #[must_use]
+    pub fn with_record(mut self, partition: &TopicPartition, offset: i64) -> Self {
+        let location = format!("the record of {partition} at offset {offset} cannot be written: ");
+        self.message.insert_str(0, &location);
+
+        let details = self.details.get_or_insert_default();
+        details.record = Some((partition.clone(), offset));
+        details.location_length += location.len();
+
+        self
+    }
+
+    /// Returns the argument of [`ConnectError::with_remedy`].
+    pub fn remedy(&self) -> Option<Remedy> {
+        self.details.as_ref()?.remedy
+    }
+
+    /// Returns the argument of [`ConnectError::with_setting`].
+    pub fn setting(&self) -> Option<&str> {
+        self.details.as_ref()?.setting.as_deref()
+    }
+
+    /// Returns the arguments of [`ConnectError::with_record`].
+    pub fn record(&self) -> Option<&(TopicPartition, i64)> {
+        self.details.as_ref()?.record.as_ref()
+    }
+
+    /// Returns the message without what [`ConnectError::with_record`] has added.
+    pub fn reason(&self) -> &str {
+        &self.message[self.details.as_ref().map_or(0, |details| details.location_length)..]
     }
 
     /// Returns the kind of the error, which determines how the runtime reacts.

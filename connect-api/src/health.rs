@@ -11,6 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 use async_trait::async_trait;
 
 use crate::connector::Props;
+use crate::errors::Remedy;
 
 /// The maximum number of conditions that a reporter keeps. A new condition beyond it replaces a less severe one.
 pub const CONDITIONS_MAX: usize = 100;
@@ -37,6 +38,8 @@ pub struct Condition {
     pub message: String,
     /// The setting that an operator should look at.
     pub setting: Option<String>,
+    /// What ends a [`Severity::Blocked`] condition. By default, that is a change of `setting` if there is one.
+    pub remedy: Option<Remedy>,
     /// The amount of work that is done, and the total.
     pub progress: Option<(u64, u64)>,
 }
@@ -44,7 +47,7 @@ pub struct Condition {
 impl Condition {
     /// Creates a [`Severity::Info`] condition.
     pub fn info(message: impl Into<String>) -> Self {
-        Condition { severity: Severity::Info, message: message.into(), setting: None, progress: None }
+        Condition { severity: Severity::Info, message: message.into(), setting: None, remedy: None, progress: None }
     }
 
     /// Creates a [`Severity::Warning`] condition.
@@ -61,6 +64,12 @@ impl Condition {
     #[must_use]
     pub fn with_setting(self, setting: impl Into<String>) -> Self {
         Condition { setting: Some(setting.into()), ..self }
+    }
+
+    /// Names what ends the condition.
+    #[must_use]
+    pub fn with_remedy(self, remedy: Remedy) -> Self {
+        Condition { remedy: Some(remedy), ..self }
     }
 
     /// Adds progress, in a unit that the message names.
@@ -135,6 +144,7 @@ struct State {
     next_wait: u64,
     backlog: Option<Backlog>,
     caught_up: Option<(Instant, Duration)>,
+    input_setting: Option<String>,
 }
 
 /// Everything that a plugin currently reports.
@@ -149,6 +159,8 @@ pub struct HealthReport {
     pub backlog: Option<Backlog>,
     /// The time of the latest [`HealthReporter::confirm_caught_up`], and its argument.
     pub caught_up: Option<(Instant, Duration)>,
+    /// The argument of [`HealthReporter::set_input_setting`].
+    pub input_setting: Option<String>,
 }
 
 impl HealthReporter {
@@ -201,6 +213,11 @@ impl HealthReporter {
         self.lock().caught_up = Some((Instant::now(), next_check));
     }
 
+    /// Names the setting that the health points to while the plugin reports that its input is missing.
+    pub fn set_input_setting(&self, setting: Option<&str>) {
+        self.lock().input_setting = setting.map(str::to_owned);
+    }
+
     /// Returns what the plugin currently reports. Used by the runtime and by tests.
     pub fn report(&self) -> HealthReport {
         let state = self.lock();
@@ -209,7 +226,9 @@ impl HealthReporter {
         conditions.sort_by_key(|(condition, since)| (std::cmp::Reverse(condition.severity), *since));
 
         let waiting_for = state.waits.values().next().cloned();
-        HealthReport { conditions, waiting_for, backlog: state.backlog, caught_up: state.caught_up }
+        let input_setting = state.input_setting.clone();
+
+        HealthReport { conditions, waiting_for, backlog: state.backlog, caught_up: state.caught_up, input_setting }
     }
 
     /// Runtime use only. Forgets what a plugin instance has reported, after it has stopped.

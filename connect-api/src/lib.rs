@@ -75,7 +75,7 @@ pub use connector::{
     Connector, ConnectorContext, ExactlyOnceSupport, Props, SinkConnector, SourceConnector, SourceOffsetChange,
 };
 pub use converter::{Converter, HeaderConverter};
-pub use errors::{ConnectError, ErrorKind, JavaException, Result};
+pub use errors::{ConnectError, ErrorKind, JavaException, Remedy, Result};
 pub use health::{Backlog, Condition, HealthReport, HealthReporter, Monitor, Severity};
 pub use metrics::{Metric, PluginMetrics};
 pub use offsets::{FieldMap, FieldMapTemplate, OffsetStorageReader, SourceOffset, SourcePartition};

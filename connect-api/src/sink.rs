@@ -109,8 +109,10 @@ impl ErrantRecordReporter {
     /// Like [`ErrantRecordReporter::report`], but identifies the record by its partition and offset.
     pub fn report_at(&self, partition: TopicPartition, offset: i64, error: ConnectError) -> Result<()> {
         let failure = (!self.tolerates).then(|| {
-            let message = format!("the record of {partition} at offset {offset} cannot be written: {error}");
-            ConnectError::fatal(format!("{message}; errors.tolerance is none"))
+            let failure = ConnectError::fatal(format!("{error}; errors.tolerance is none"));
+            let failure = failure.with_remedy_of(&error).with_record(&partition, offset);
+
+            if error.is_retriable() { failure.with_remedy(crate::Remedy::Wait) } else { failure }
         });
         self.context.lock().errant_records.push(ErrantRecord { partition, offset, error });
         failure.map_or(Ok(()), Err)

@@ -340,6 +340,7 @@ mod tests {
             ownership: None,
             restart: None,
             stall: None,
+            failure: None,
             skipped: None,
             runtime: None,
         };

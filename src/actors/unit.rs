@@ -521,7 +521,7 @@ impl UnitActor {
             // `hung` means that a zombie thread remains. A callback in a JVM leaves none, because the JVM is killed.
             let hung = active.kill_handle.is_none() || self.phase.is_outside_remote_chain();
             let message = format!("the callback did not return within {} ms and was abandoned", timeout.as_millis());
-            let hang = Failure::from_message(phase, message);
+            let hang = Failure::from_message(phase, message).with_remedy(connect_api::Remedy::Wait);
             // If the runner had already failed and hung during cleanup, report the original failure.
             let earlier_failure =
                 self.phase.failure().inspect(|_| tracing::warn!(%phase, hang.message, "hung after an earlier failure"));

@@ -100,6 +100,18 @@ struct AdvertisedNames {
     chain: OnceLock<Arc<BTreeSet<String>>>,
 }
 
+const BUILT_IN_CONNECTORS: [&[Plugin]; 5] =
+    [connect_basic::PLUGINS, JDBC_PLUGINS, CDC_PLUGINS, OBJECT_STORE_PLUGINS, MIRROR_PLUGINS];
+
+impl InstalledPlugin {
+    /// Returns whether a custom worker has added this connector.
+    pub(crate) fn is_custom_connector(&self) -> bool {
+        let is_built_in = BUILT_IN_CONNECTORS.into_iter().flatten().any(|plugin| plugin.class == &*self.class);
+
+        !is_built_in && !self.in_jar && !self.is_on_plugin_path
+    }
+}
+
 impl Registry {
     /// Creates a registry with exactly these plugins, in this order. Applications usually extend [`Registry::built_in`]
     /// instead.
@@ -127,8 +139,7 @@ impl Registry {
         let schema_registry_plugins = connect_schema_registry::PLUGINS;
         let converters =
             [connect_converters::PLUGINS, connect_converters::headers::PLUGINS, schema_registry_plugins].concat();
-        let connectors =
-            [connect_basic::PLUGINS, JDBC_PLUGINS, CDC_PLUGINS, OBJECT_STORE_PLUGINS, MIRROR_PLUGINS].concat();
+        let connectors = BUILT_IN_CONNECTORS.concat();
         let transformations = [connect_transforms::PLUGINS, connect_expressions::PLUGINS].concat();
         Registry::new([converters, connectors, transformations].concat())
     }

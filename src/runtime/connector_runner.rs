@@ -106,7 +106,8 @@ pub fn prepare(
 ) -> Result<PreparedRunner, Failure> {
     let limit = TaskLimit::from_props(config.settings()).map_err(|error| Failure::new(Phase::Configure, &error))?;
     let found = connector_plugin::find(registry, config.settings());
-    let found = found.map_err(|error| Failure::from_message(Phase::Configure, error.to_string()))?;
+    let found = found
+        .map_err(|error| Failure::from_message(Phase::Configure, error.to_string()).with_setting("connector.class"))?;
     let selected = select(registry, found, config.settings(), default_converters(worker));
     selected.check(config.settings()).map_err(|error| Failure::new(Phase::Configure, &error))?;
     mirror::check_stored_logins(worker, selected.plugin, config.settings())?;
@@ -234,7 +235,9 @@ impl ConnectorRunner {
         match self.limit.check(config.settings(), &configs) {
             TaskLimitCheck::Fits => {}
             TaskLimitCheck::Permitted(message) => tracing::warn!("{message}"),
-            TaskLimitCheck::Rejected(message) => return Err(Failure::from_message(Phase::TaskConfigs, message)),
+            TaskLimitCheck::Rejected(message) => {
+                return Err(Failure::from_message(Phase::TaskConfigs, message).with_setting("tasks.max"));
+            }
         }
         self.control.report_task_configs(configs.into_iter().map(|task| config.restore_references(task)).collect());
         Ok(())

@@ -61,7 +61,8 @@ pub fn boundary(worker: &WorkerConfig, connector: &Props) -> connect_api::Result
     match interval.parse() {
         Ok(interval) => Ok(TransactionBoundary::Interval(Duration::from_millis(interval))),
         Err(_) => {
-            Err(ConnectError::config(format!("{INTERVAL_MS} is {interval:?}; expected a number of milliseconds")))
+            Err(ConnectError::config(format!("{INTERVAL_MS} is {interval:?}; expected a number of milliseconds"))
+                .with_setting(INTERVAL_MS))
         }
     }
 }
@@ -83,7 +84,8 @@ pub fn check_boundary_support(
     Err(ConnectError::config(
         "transaction.boundary is connector, but this connector cannot define transaction boundaries; set it to poll \
          or interval",
-    ))
+    )
+    .with_setting("transaction.boundary"))
 }
 
 /// Returns a callback that acquires the task's transactional id each time it is called.

@@ -207,7 +207,7 @@ impl PluginSelection<'_> {
             ),
             _ => return Ok(()),
         };
-        Err(ConnectError::config(format!("{PLUGIN_RUNTIME}: {problem}")))
+        Err(ConnectError::config(format!("{PLUGIN_RUNTIME}: {problem}")).with_setting(PLUGIN_RUNTIME))
     }
 
     /// Fails if this worker cannot run a stored configuration as specified. This can happen if the configuration was

@@ -89,7 +89,7 @@ async fn resolve_with_retries(
         warn_or_debug!(is_new, %error, "a config provider failed; retrying until it succeeds");
         if is_new {
             reported.clone_from(&detail);
-            report_stall(Some(Stall { cause: StallCause::MissingInput, since, detail }));
+            report_stall(Some(Stall::new(StallCause::MissingInput, since, detail.as_deref())));
         }
         sleep(retry_delay(failures)).await;
         failures = failures.saturating_add(1);
@@ -204,7 +204,19 @@ async fn call_providers<T: Send + 'static>(
 /// Returns the failure of a connector or one of its tasks, with its secrets redacted.
 pub fn redact_failure(connector: &str, failure: &Failure) -> Failure {
     let hide = |text: &String| hide_for(connector, text).into_owned();
+
+    let location = failure.message.get(..failure.details.error_start).unwrap_or_default();
+    let mut details = failure.details.clone();
+    details.error_start = hide_for(connector, location).len();
+
+    // A name that is a secret is of no use once it is hidden.
+    let is_secret = |name: &str| hide_for(connector, name) != name;
+    details.record.take_if(|(partition, _)| is_secret(&partition.topic));
+    details.step.take_if(|step| is_secret(step));
+    details.diagnosis.setting.take_if(|setting| is_secret(setting));
+
     Failure {
+        details,
         message: hide(&failure.message),
         restartable_cause: failure.restartable_cause.as_ref().map(hide),
         ..failure.clone()

@@ -30,11 +30,9 @@ pub fn stall_view(stall: &StallStatus) -> StallView {
 
 pub fn skipped_view(SkippedStatus { count, last_ms, dead_letter_topic }: &SkippedStatus) -> SkippedView {
     let seconds = seconds_since(*last_ms);
-    let outcome = match dead_letter_topic {
-        Some(topic) => format!("sent to the dead letter queue {topic}"),
-        None => "skipped under errors.tolerance=all".to_owned(),
-    };
-    let reason = format!("records were {outcome}, most recently {seconds} s ago");
+    let outcome = connect_health::describe_skipped(dead_letter_topic.as_deref());
+    let reason = format!("{outcome}, most recently {seconds} s ago");
+
     SkippedView { count: *count, last_ms: *last_ms, reason }
 }
 

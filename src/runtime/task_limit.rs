@@ -86,7 +86,8 @@ fn tasks_max(connector: &Props) -> Result<usize> {
     let Some(text) = connector.get("tasks.max") else { return Ok(1) };
     match text.trim().parse::<i32>() {
         Ok(max @ 1..) => Ok(max.unsigned_abs() as usize),
-        _ => Err(ConnectError::config(format!("tasks.max is {text:?}; it must be an integer of at least 1"))),
+        _ => Err(ConnectError::config(format!("tasks.max is {text:?}; it must be an integer of at least 1"))
+            .with_setting("tasks.max")),
     }
 }
 

@@ -583,7 +583,10 @@ fn build_converter<T>(
     let (class, settings) = converter_settings(worker, connector, setting);
     make(&class, &settings).map_err(|error| {
         let message = format!("{setting} is '{class}', which cannot be used");
-        Failure::new(Phase::Configure, &ConnectError::new(error.kind(), message).caused_by(error))
+        let wrong_setting = error.setting().map_or_else(|| setting.to_owned(), |name| format!("{setting}.{name}"));
+        let error = ConnectError::new(error.kind(), message).with_setting(wrong_setting).caused_by(error);
+
+        Failure::new(Phase::Configure, &error)
     })
 }
 

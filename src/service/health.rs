@@ -4,6 +4,7 @@
 mod advice;
 mod cpu;
 mod facts;
+mod failures;
 mod logs;
 mod monitors;
 mod reports;

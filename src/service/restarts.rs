@@ -186,7 +186,12 @@ fn progress_of(unit: &UnitId, statuses: &StatusState, request_offset: i64) -> Re
 /// Returns the result of starting a unit, or `None` if the start has not finished.
 fn start_outcome(unit: &UnitId, status: &StatusRecord) -> Option<HerderResult<()>> {
     let trace = status.trace.as_deref().unwrap_or_default();
-    let failed_in = |phase: Phase| trace.starts_with(&format!("failed in {phase}: "));
+    let failed_phase = match &status.failure {
+        Some(failure) => Some(failure.phase.clone()),
+        None => connect_health::legacy::failure(trace).view.phase,
+    };
+    let failed_in = |phase: Phase| failed_phase.as_deref() == Some(phase.name());
+
     match status.state {
         UnitState::Restarting | UnitState::Unassigned => None,
         UnitState::Running | UnitState::Paused | UnitState::Stopped => Some(Ok(())),
@@ -284,10 +289,17 @@ mod tests {
                 ownership: None,
                 restart: None,
                 stall: None,
+                failure: None,
                 skipped: None,
                 runtime: None,
             };
-            start_outcome(unit, &status).expect("the start should have finished")
+            let outcome = start_outcome(unit, &status).expect("the start should have finished");
+
+            let failure = Some(connect_pipeline::Failure::from_message(phase, "on purpose").status());
+            let reworded = StatusRecord { failure, trace: Some("other words".into()), ..status };
+            assert_eq!(start_outcome(unit, &reworded).unwrap().is_ok(), outcome.is_ok());
+
+            outcome
         };
         let (connector, task) = (UnitId::Connector("a".into()), UnitId::Task("a".into(), 0));
         for phase in [Phase::Configure, Phase::Start] {

@@ -278,6 +278,7 @@ async fn statuses_and_offsets_are_visible_to_other_workers(setup: Setup) {
         ownership: Some(ownership),
         restart: None,
         stall: None,
+        failure: None,
         skipped: None,
         runtime: None,
     };

@@ -68,26 +68,36 @@ pub(crate) fn is_pem_or_jaas(name: &str, value: &str) -> bool {
 
 /// Returns warnings about the values in a JSON connector config. Each warning names its setting.
 pub fn for_settings(settings: &BTreeMap<String, Option<String>>) -> Vec<String> {
-    let non_null = settings.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
-    let all_warnings = non_null.flat_map(|(name, value)| {
-        for_value(name, value).map(move |warning| format!("{}: {warning}", names::printable(name, None)))
-    });
-    all_warnings.take(WARNINGS_MAX).collect()
+    value_warnings(settings).map(describe).collect()
+}
+
+fn value_warnings(settings: &BTreeMap<String, Option<String>>) -> impl Iterator<Item = (&str, &'static str)> {
+    let non_null = settings.iter().filter_map(|(name, value)| Some((name.as_str(), value.as_ref()?)));
+
+    non_null.flat_map(|(name, value)| for_value(name, value).map(move |warning| (name, warning))).take(WARNINGS_MAX)
+}
+
+pub(crate) fn describe((name, warning): (&str, &str)) -> String {
+    format!("{}: {warning}", names::printable(name, None))
 }
 
 /// Like [`for_settings`], but for a complete connector config, so it also reports converter settings that have no
 /// effect.
 pub fn for_connector(settings: &BTreeMap<String, Option<String>>) -> Vec<String> {
+    connector_warnings(settings).map(describe).collect()
+}
+
+/// Like [`for_connector`], but returns each setting's name and its warning separately.
+pub(crate) fn connector_warnings(
+    settings: &BTreeMap<String, Option<String>>,
+) -> impl Iterator<Item = (&str, &'static str)> {
     let unset_converters = CONVERTERS.into_iter().filter(|converter| !settings.contains_key(*converter));
     let ineffective = unset_converters.filter_map(|converter| {
         let has_converter_prefix =
             |name: &&String| name.strip_prefix(converter).is_some_and(|rest| rest.starts_with('.'));
-        settings
-            .keys()
-            .find(has_converter_prefix)
-            .map(|name| format!("{}: {NO_CONVERTER_WARNING}", names::printable(name, None)))
+        settings.keys().find(has_converter_prefix).map(|name| (name.as_str(), NO_CONVERTER_WARNING))
     });
-    ineffective.chain(for_settings(settings)).collect()
+    ineffective.chain(value_warnings(settings))
 }
 
 /// Returns warnings about a value, regardless of where it came from.

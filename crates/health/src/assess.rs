@@ -4,14 +4,13 @@
 //! from `since_ms`.
 
 use connect_rest_model::{
-    ConditionSeverity, ConditionView, ConnectorSummary, ConnectorType, FailedRecord, Health, TaskCounts, UnitHealth,
-    UnitStatus,
+    ConditionSeverity, ConditionView, ConnectorSummary, ConnectorType, DiagnosisView, FailedRecord, Health, TaskCounts,
+    UnitHealth, UnitStatus,
 };
 
-use crate::cause::{grouping_key, root_cause, shorten};
-use crate::facts::{ConnectorFacts, LatestRejections, UnitFacts, UsageGap};
-use crate::remedy::{Remedy, find_remedy, is_outage};
-use crate::site::{FailureSite, mentions};
+use crate::cause::{NO_MESSAGE, grouping_key, shorten};
+use crate::facts::{ConnectorFacts, LatestRejections, StallFacts, UnitFacts, UsageGap};
+use crate::remedy::{Fix, Symptoms, find_fix, find_stall_fix};
 use crate::{headline, reports, round_rate};
 
 /// How long a rejected record affects a connector's health.
@@ -44,7 +43,7 @@ pub struct Assessment {
     pub(crate) key: String,
     pub(crate) affected_tasks: u32,
     pub(crate) next_restart_ms: Option<i64>,
-    pub(crate) remedy: Remedy,
+    pub(crate) fix: Fix,
     /// The record at which the first failed task failed.
     pub(crate) record: Option<FailedRecord>,
 }
@@ -54,22 +53,38 @@ struct Finding {
     health: Health,
     reason: Option<String>,
     since_ms: Option<i64>,
-    /// The setting that the plugin points to.
-    setting: Option<String>,
+    /// What is known about the error of a stalled unit.
+    error: Option<DiagnosisView>,
+    /// Whether the connector or task has worded that error.
+    is_from_connector: bool,
 }
 
 impl Finding {
     fn plain(health: Health) -> Self {
-        Finding { health, reason: None, since_ms: None, setting: None }
+        Finding { health, reason: None, since_ms: None, error: None, is_from_connector: false }
     }
 
     fn problem(health: Health, reason: &str, since_ms: Option<i64>) -> Self {
-        Finding { health, reason: Some(shorten(reason)), since_ms, setting: None }
+        Finding { health, reason: Some(shorten(reason)), since_ms, error: None, is_from_connector: false }
     }
 
     fn of_condition(health: Health, condition: &ConditionView) -> Self {
-        let setting = condition.setting.clone();
-        Finding { setting, ..Finding::problem(health, &condition.message, Some(condition.since_ms)) }
+        let ConditionView { message, setting, remedy, since_ms, .. } = condition;
+        let error = DiagnosisView { setting: setting.clone(), remedy: remedy.clone(), ..DiagnosisView::default() };
+
+        Finding { error: Some(error), is_from_connector: true, ..Finding::problem(health, message, Some(*since_ms)) }
+    }
+
+    fn of_stall(stall: &StallFacts, since_ms: Option<i64>) -> Self {
+        // A stall does not say which converter or transformation a setting belongs to.
+        let is_in_chain = matches!(stall.view.phase.as_deref(), Some("convert" | "transform"));
+        let mut error = stall.view.error.clone();
+        error.setting.take_if(|_| is_in_chain);
+
+        let is_reported = matches!(stall.view.kind.as_deref(), Some("retries" | "blocked" | "input"));
+        let finding = Finding::problem(Health::Stalled, &headline::of_stall(stall), since_ms);
+
+        Finding { error: Some(error), is_from_connector: is_reported && !is_in_chain, ..finding }
     }
 }
 
@@ -140,9 +155,9 @@ pub fn assess(facts: &ConnectorFacts, criteria: Criteria) -> Assessment {
         key,
         affected_tasks: affected().filter(|(unit, _)| unit.task.is_some()).count() as u32,
         next_restart_ms: affected().filter_map(|(unit, _)| unit.status.as_ref()?.restart.as_ref()?.next_at_ms).min(),
-        remedy: affected().next().map_or(Remedy::Unknown, |(unit, finding)| remedy(unit, finding, facts)),
+        fix: affected().next().map_or(Fix::Unknown, |(unit, finding)| fix(unit, finding, facts)),
         record: affected()
-            .find_map(|(unit, _)| unit.site.as_ref()?.record.clone())
+            .find_map(|(unit, _)| unit.failure.as_ref()?.view.record.clone())
             .filter(|_| health == Health::Failed),
     }
 }
@@ -164,19 +179,15 @@ fn overall_health(facts: &ConnectorFacts, findings: &[Finding]) -> Health {
     }
 }
 
-fn remedy(unit: &UnitFacts, finding: &Finding, facts: &ConnectorFacts) -> Remedy {
-    let cause = finding.reason.as_deref().unwrap_or_default();
-
-    match (finding.health, &finding.setting, unit.site.as_deref()) {
-        (Health::Stalled, ..) if facts.has_abandoned_move => Remedy::Resume,
-        (Health::Stalled, Some(_), _) if is_outage(cause) => Remedy::Wait,
-        (Health::Stalled, Some(setting), _) => Remedy::Edit(Some(setting.clone())),
-        (Health::Failed, _, Some(site)) => find_remedy(cause, site, &facts.settings),
-        (Health::Failed | Health::Stalled, ..) => {
-            let site = FailureSite { mentions: mentions(cause).map(str::to_owned).collect(), ..FailureSite::default() };
-            find_remedy(cause, &site, &facts.settings)
+fn fix(unit: &UnitFacts, finding: &Finding, facts: &ConnectorFacts) -> Fix {
+    match (finding.health, &finding.error, &unit.failure) {
+        (Health::Stalled, ..) if facts.has_abandoned_move => Fix::Resume,
+        (Health::Stalled, Some(error), _) => {
+            let cause = finding.reason.as_deref().unwrap_or_default();
+            find_stall_fix(error, finding.is_from_connector, cause, &facts.settings)
         }
-        _ => Remedy::Unknown,
+        (Health::Failed, _, Some(failure)) => find_fix(&Symptoms::of_failure(failure), &facts.settings),
+        _ => Fix::Unknown,
     }
 }
 
@@ -192,6 +203,8 @@ pub(crate) fn unit_health(unit: &UnitFacts, facts: &ConnectorFacts, criteria: Cr
         health,
         reason,
         trace: status.and_then(|status| status.trace.clone()),
+        failure: unit.failure.as_ref().map(|failure| failure.view.clone()),
+        stall: unit.stall.as_ref().map(|stall| stall.view.clone()),
         restart: status.and_then(|status| status.restart.clone()),
         rate: unit.task.and(unit.rate()).map(round_rate),
         lag_records: usage.and_then(|usage| usage.lag_records),
@@ -209,7 +222,9 @@ fn assess_unit(unit: &UnitFacts, facts: &ConnectorFacts, criteria: Criteria) -> 
     let status = unit.status.as_ref();
     if let Some(status) = status.filter(|status| status.state == "FAILED") {
         let since_ms = unit.since_ms.or(status.restart.as_ref().map(|restart| restart.since_ms));
-        return Finding::problem(Health::Failed, &root_cause(status.trace.as_deref().unwrap_or_default()), since_ms);
+        let cause = unit.failure.as_ref().map_or(NO_MESSAGE, |failure| &failure.cause);
+
+        return Finding::problem(Health::Failed, cause, since_ms);
     }
     if let Some(stale) = status.and_then(|status| status.stale.as_deref()) {
         return Finding::problem(Health::Unknown, stale, None);
@@ -221,17 +236,19 @@ fn assess_unit(unit: &UnitFacts, facts: &ConnectorFacts, criteria: Criteria) -> 
         (None, "STOPPED") => return Finding::plain(Health::Stopped),
         _ => {}
     }
+
+    let stalled_since = status.and_then(|status| Some(status.stall.as_ref()?.since_ms));
+
     // A condition is more recent than the stall that it has caused in the status.
     if let Some(blocked) = first_condition(unit, facts, ConditionSeverity::Blocked) {
-        let stalled_since = status.and_then(|status| Some(status.stall.as_ref()?.since_ms));
         let since_ms = stalled_since.map_or(blocked.since_ms, |since_ms| since_ms.min(blocked.since_ms));
         return Finding { since_ms: Some(since_ms), ..Finding::of_condition(Health::Stalled, blocked) };
     }
-    if let Some(stall) = status.and_then(|status| status.stall.as_ref()) {
-        return Finding::problem(Health::Stalled, &headline::of_stall(&stall.reason), Some(stall.since_ms));
+    if let Some(stall) = &unit.stall {
+        return Finding::of_stall(stall, stalled_since);
     }
     let idle_reason = match (status.and_then(|status| status.waiting.as_deref()), unit.state()) {
-        (Some(waiting), _) => Some(headline::of_waiting(waiting)),
+        (Some(waiting), _) => Some(headline::of_waiting(unit.wait_stage, waiting)),
         (None, "RESTARTING") => Some("restarting"),
         (None, "RUNNING") => (unit.task.is_none() && facts.awaits_tasks).then_some("its tasks are not configured yet"),
         (None, _) => Some("not running on any worker"),
@@ -273,9 +290,9 @@ fn assess_progress(
         return Finding::problem(rejecting(facts.has_queue), &reason, Some(latest.since_ms));
     }
 
-    if let Some(skipped) = status.and_then(|status| status.skipped.as_ref()).filter(|it| is_recent(it.last_ms)) {
-        let reason = skipped.reason.split(", most recently").next().unwrap_or_default();
-        return Finding::problem(rejecting(reason.contains("dead letter queue")), reason, None);
+    if status.and_then(|status| status.skipped.as_ref()).is_some_and(|skipped| is_recent(skipped.last_ms)) {
+        let queue = unit.dead_letter_topic.as_deref();
+        return Finding::problem(rejecting(queue.is_some()), &describe_skipped(queue), None);
     }
 
     if let Some(warning) = first_condition(unit, facts, ConditionSeverity::Warning) {
@@ -306,6 +323,14 @@ fn assess_progress(
         }
         (_, Some(quiet_ms)) => Finding::problem(Health::Quiet, &describe_quiet(quiet_ms), None),
         _ => Finding::plain(Health::Healthy),
+    }
+}
+
+/// Says what has happened to the records that a task skipped.
+pub fn describe_skipped(dead_letter_topic: Option<&str>) -> String {
+    match dead_letter_topic {
+        Some(topic) => format!("records were sent to the dead letter queue {topic}"),
+        None => "records were skipped under errors.tolerance=all".to_owned(),
     }
 }
 

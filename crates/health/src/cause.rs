@@ -3,23 +3,27 @@
 /// The maximum length of a cause, in bytes.
 const CAUSE_BYTES_MAX: usize = 400;
 
+pub(crate) const NO_MESSAGE: &str = "no error message was reported";
+
 /// The words after which a number identifies the error rather than its position or time.
 const CODE_LABELS: [&str; 7] = ["code", "errno", "error", "http", "port", "sqlstate", "status"];
 
-/// Returns the first line of the innermost error in a trace from connect-node or from Java.
+/// Returns the first line of an error and of each of its causes, which follow it as in a Java stack trace.
+pub(crate) fn messages(error: &str) -> impl Iterator<Item = &str> {
+    let mut lines = error.lines();
+
+    // The causes of a suppressed Java exception are indented, and so they are skipped.
+    lines.next().into_iter().chain(lines.filter_map(|line| line.strip_prefix("Caused by: ")))
+}
+
+/// Returns the first line of the innermost cause of an error.
 ///
 /// An innermost error that is only an operating system's message, such as "Connection refused", says nothing about
-/// what was refused. It is appended to the error that wraps it. The error of a transformation gets its alias.
-pub fn root_cause(trace: &str) -> String {
-    let mut lines = trace.lines();
-    let first = lines.next().unwrap_or_default();
-    let first = first.strip_prefix("failed in ").and_then(|rest| rest.split_once(": ")).map_or(first, |(_, rest)| rest);
-    // The causes of a suppressed Java exception are indented, and so they are skipped.
-    let causes = lines.filter_map(|line| line.strip_prefix("Caused by: "));
-    let first = without_class(without_record_location(without_isolation_result(first)));
-    let transformation = failed_transformation(first).filter(|_| trace.contains("\nCaused by: "));
-    let mut cause = if transformation.is_some() { String::new() } else { first.to_owned() };
-    for inner in causes.map(without_class).filter(|inner| !inner.is_empty()) {
+/// what was refused. It is appended to the error that wraps it.
+pub(crate) fn root_cause(error: &str) -> String {
+    let mut cause = String::new();
+
+    for inner in messages(error).map(without_class).filter(|inner| !inner.is_empty()) {
         if !lacks_context(inner) || cause.is_empty() {
             inner.clone_into(&mut cause);
         } else if !cause.contains(inner) {
@@ -27,16 +31,10 @@ pub fn root_cause(trace: &str) -> String {
         }
     }
     if cause.is_empty() {
-        cause.push_str("no error message was reported");
+        cause.push_str(NO_MESSAGE);
     }
-    let cause = without_errno(&cause);
-    transformation.map_or_else(|| cause.to_owned(), |transformation| format!("{transformation} failed: {cause}"))
-}
 
-/// Returns "transformation 'cast'" if the message is "transformation 'cast' (number 2 of the chain) failed".
-pub(crate) fn failed_transformation(message: &str) -> Option<&str> {
-    let (name, position) = message.split_once(" (number ")?;
-    (name.starts_with("transformation '") && position.ends_with(" of the chain) failed")).then_some(name)
+    without_errno(&cause).to_owned()
 }
 
 /// Removes a final "(os error 2)", which only repeats the words before it.
@@ -47,21 +45,6 @@ fn without_errno(message: &str) -> &str {
 
 fn lacks_context(message: &str) -> bool {
     message.contains("(os error ") || message.split(' ').count() <= 3
-}
-
-/// Removes the result of a search for a bad record, which precedes the error.
-pub(crate) fn without_isolation_result(line: &str) -> &str {
-    let is_result =
-        |text: &str| text.starts_with("isolated the bad record") || text == "could not isolate a bad record";
-    line.split_once(": ").filter(|(result, _)| is_result(result)).map_or(line, |(_, rest)| rest)
-}
-
-/// Removes a prefix such as "the value of orders-0 at offset 7: ".
-pub(crate) fn without_record_location(line: &str) -> &str {
-    match line.split_once(": ") {
-        Some((location, rest)) if location.starts_with("the ") && location.contains(" at offset ") => rest,
-        _ => line,
-    }
 }
 
 /// Removes the Java class names that precede a message, except for those that the message makes no sense without.
@@ -181,8 +164,7 @@ mod tests {
             ("java.lang.NullPointerException\n\tat a.B.c(B.java:1)", "java.lang.NullPointerException"),
             ("", "no error message was reported"),
         ] {
-            assert_eq!(root_cause(trace), expected);
-            assert_eq!(root_cause(expected), expected, "a cause is its own root cause");
+            assert_eq!(crate::legacy::failure(trace).cause, expected);
         }
     }
 

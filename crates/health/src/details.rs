@@ -109,7 +109,8 @@ fn pipeline(
     let failed_units = || facts.units().filter(|unit| unit.state() == "FAILED");
 
     for step in &mut steps {
-        step.failed = failed_units().filter_map(|unit| unit.site.as_deref()).any(|site| is_step(&site.step, step));
+        let mut failures = failed_units().filter_map(|unit| unit.failure.as_deref());
+        step.failed = failures.any(|failure| is_step(&FailedStep::of(&failure.view), step));
     }
 
     steps

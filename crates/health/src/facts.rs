@@ -1,9 +1,11 @@
 //! Defines what is known about a connector. Only its status is required, because a Java worker reports nothing else.
 
-use connect_rest_model::{ConditionView, ConnectorType, Health, LatestChange, UnitStatus};
+use connect_rest_model::{ConditionView, ConnectorType, FailureView, Health, LatestChange, StallCauseView, UnitStatus};
 use serde::{Deserialize, Serialize};
 
-use crate::{FailureSite, PluginReport, Settings};
+use crate::cause::root_cause;
+use crate::guess::mentions;
+use crate::{PluginReport, Settings};
 
 /// The input of [`assess`](crate::assess). Its strings appear in the results, so mask their secrets first.
 #[derive(Debug, Clone, Default)]
@@ -38,8 +40,7 @@ pub struct ConnectorFacts {
 impl ConnectorFacts {
     /// Returns whether a status has an error, from which the setting that fixes it may be guessed.
     pub fn has_failure_or_stall(&self) -> bool {
-        let mut statuses = self.units().filter_map(|unit| unit.status.as_ref());
-        statuses.any(|status| status.trace.is_some() || status.stall.is_some())
+        self.units().any(|unit| unit.failure.is_some() || unit.stall.is_some())
     }
 
     pub(crate) fn units(&self) -> impl Iterator<Item = &UnitFacts> {
@@ -61,8 +62,51 @@ pub struct UnitFacts {
     pub usage_gap: Option<UsageGap>,
     /// The CPU load in cores, if known.
     pub cpu: Option<f64>,
-    /// Where the unit has failed.
-    pub site: Option<Box<FailureSite>>,
+    pub failure: Option<Box<FailureFacts>>,
+    pub stall: Option<Box<StallFacts>>,
+    /// Present if the status only waits for a normal step of a start.
+    pub wait_stage: Option<WaitStage>,
+    /// The topic that received the records that the status counts as skipped.
+    pub dead_letter_topic: Option<String>,
+}
+
+/// Where and why a unit has failed.
+#[derive(Debug, Clone)]
+pub struct FailureFacts {
+    pub view: FailureView,
+    /// One line with the innermost error.
+    pub cause: String,
+    pub(crate) mentions: Vec<String>,
+}
+
+impl FailureFacts {
+    /// `error` is the trace without the prefix that only repeats `view`.
+    pub fn new(view: FailureView, error: &str) -> Self {
+        let cause = match (view.phase.as_deref(), &view.step) {
+            (Some("transform"), Some(alias)) => format!("transformation '{alias}' failed: {}", root_cause(error)),
+            _ => root_cause(error),
+        };
+
+        FailureFacts { view, cause, mentions: mentions(error) }
+    }
+}
+
+/// Why a unit is stalled.
+#[derive(Debug, Clone)]
+pub struct StallFacts {
+    pub view: StallCauseView,
+    /// The cause in the words of the unit's worker.
+    pub description: String,
+    pub detail: Option<String>,
+}
+
+/// What a unit waits for during a normal start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WaitStage {
+    /// An earlier run is still stopping.
+    Restarting,
+    /// A brief step of every start.
+    Starting,
 }
 
 /// Why a worker that was asked did not give the measurements of a task.

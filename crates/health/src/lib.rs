@@ -10,7 +10,9 @@ pub mod checks;
 mod details;
 mod evidence;
 mod facts;
+mod guess;
 mod headline;
+pub mod legacy;
 pub mod logs;
 mod overview;
 mod problems;
@@ -22,16 +24,17 @@ mod statuses;
 #[cfg(test)]
 mod tests;
 
-pub use assess::{Assessment, Criteria, DEFAULT_LAG_MAX_MS, REJECTIONS_RECENT_MS, assess};
-pub use cause::{root_cause, shorten};
+pub use assess::{Assessment, Criteria, DEFAULT_LAG_MAX_MS, REJECTIONS_RECENT_MS, assess, describe_skipped};
+pub use cause::shorten;
 pub use details::{StepRates, TaskDetails, describe_connector};
 pub use evidence::Evidence;
-pub use facts::{ConnectorFacts, LatestRejections, TaskUsage, UnitFacts, UsageGap};
+pub use facts::{
+    ConnectorFacts, FailureFacts, LatestRejections, StallFacts, TaskUsage, UnitFacts, UsageGap, WaitStage,
+};
 pub use overview::{RowTracker, summarize};
 pub use problems::offer_rollback;
 pub use remedy::Settings;
 pub use reports::{CONDITIONS_MAX, PluginReport};
-pub use site::{FailureSite, failure_site};
 pub use statuses::{TOPICS_MAX, health_from_status, overview_from_statuses, subscribed_topics};
 
 /// Rounds a rate to two decimal places, which still shows one record in 20 seconds.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use connect_rest_model::{ConditionSeverity, ConnectorSummary, Health, PrecedingChange, Problem, SuggestedAction};
 
 use crate::assess::{Assessment, describe_duration};
-use crate::remedy::Remedy;
+use crate::remedy::Fix;
 
 /// How long before a problem a change may have been made to be named beside it.
 const CHANGE_WINDOW_MS: i64 = 5 * 60 * 1000;
@@ -37,7 +37,7 @@ fn describe(mut group: Vec<&Assessment>) -> Option<Problem> {
         _ => first.reason.clone().unwrap_or_default(),
     };
     let change = summaries().filter_map(preceding_change).min_by_key(|preceding| preceding.change.time_ms);
-    let remedy = &group.first()?.remedy;
+    let fix = &group.first()?.fix;
     Some(Problem {
         health: first.health,
         cause,
@@ -45,20 +45,20 @@ fn describe(mut group: Vec<&Assessment>) -> Option<Problem> {
         tasks: group.iter().map(|assessment| assessment.affected_tasks).sum(),
         since_ms: summaries().filter_map(|summary| summary.since_ms).min(),
         next_restart_ms: group.iter().filter_map(|assessment| assessment.next_restart_ms).min(),
-        action: match (first.health, remedy) {
-            (_, Remedy::Edit(_)) => SuggestedAction::EditConfig,
-            (_, Remedy::Resume) => SuggestedAction::Resume,
-            (Health::Failed, Remedy::SkipRecord) => SuggestedAction::SkipRecord,
+        action: match (first.health, fix) {
+            (_, Fix::Edit(_)) => SuggestedAction::EditConfig,
+            (_, Fix::Resume) => SuggestedAction::Resume,
+            (Health::Failed, Fix::SkipRecord) => SuggestedAction::SkipRecord,
             // A configuration that has never worked will not work after a restart either.
-            (Health::Failed, Remedy::Unknown) if change.is_some() => SuggestedAction::EditConfig,
+            (Health::Failed, Fix::Unknown) if change.is_some() => SuggestedAction::EditConfig,
             (Health::Failed, _) => SuggestedAction::RestartFailed,
             (Health::Unknown, _) => SuggestedAction::ShowWorkers,
             (Health::DeadLetters, _) if first.dead_letters.is_some() => SuggestedAction::ShowDeadLetters,
             (Health::Stalled, _) => SuggestedAction::ShowLogs,
             _ => SuggestedAction::ShowConnectors,
         },
-        setting: match remedy {
-            Remedy::Edit(setting) => setting.clone(),
+        setting: match fix {
+            Fix::Edit(setting) => setting.clone(),
             _ => None,
         },
         rollback_version: None,

@@ -1,57 +1,17 @@
-//! Guesses from the text of an error what can fix it. Errors of Java plugins and of databases carry nothing else.
+//! Decides what can fix an error: the remedy that it names, or else what follows from its kind and its step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::site::{FailedStep, FailureSite};
+use connect_api::{ErrorKind, Remedy};
+use connect_rest_model::DiagnosisView;
 
-/// Phrases of errors about a wrong password or key.
-const CREDENTIALS: [&str; 7] = [
-    "authentication failed",
-    "wrong password",
-    "invalid password",
-    "(using password",
-    "invalid credentials",
-    "invalidaccesskeyid",
-    "signaturedoesnotmatch",
-];
+use crate::facts::FailureFacts;
+use crate::guess;
+use crate::site::FailedStep;
 
-/// How the names of the settings that hold such a password or key end, the most likely first.
+/// How the names of the settings that hold a password or key end, the most likely first.
 const CREDENTIAL_SETTINGS: [&str; 5] = ["password", "secret.access.key", "account.key", "jaas.config", "user.info"];
-
-/// Phrases of errors that end when another system recovers.
-const OUTAGES: [&str; 16] = [
-    "connection refused",
-    "connection reset",
-    "connection closed",
-    "broken pipe",
-    "timed out",
-    "did not respond",
-    "did not return",
-    "unreachable",
-    "unavailable",
-    "shutting down",
-    "starting up",
-    "terminating connection",
-    "too many connections",
-    "no space left",
-    "disk is full",
-    "jvm",
-];
-
-/// Phrases of errors with which a target rejects the content of one record.
-const BAD_DATA: [&str; 7] =
-    ["constraint failed", "violates", "too long", "out of range", "invalid input", "duplicate entry", "data truncat"];
-
-/// Phrases of errors with which a converter rejects a format that it does not read at all.
-const WRONG_FORMAT: [&str; 1] = ["magic byte"];
-
-/// Phrases of errors about a name that a setting holds.
-const WRONG_NAMES: [&str; 5] = ["does not exist", "no such", "no topic is named", "unknown", "not found"];
-
-/// The settings that a converter's errors name without their prefix.
-const CONVERTER_SETTINGS: [&str; 4] =
-    ["schemas.enable", "schema.registry.url", "auto.register.schemas", "basic.auth.user.info"];
 
 /// The settings of a connector that has a problem. Values are only compared, and never appear in a result.
 #[derive(Debug, Clone, Default)]
@@ -59,11 +19,13 @@ pub struct Settings {
     pub config: BTreeMap<String, String>,
     /// The names that the plugin defines, whether they are set or not.
     pub defined: Arc<BTreeSet<String>>,
+    /// Whether a custom worker has compiled the plugin in. Its errors count as [`Remedy::Guess`] by default.
+    pub is_custom_plugin: bool,
 }
 
 /// What is likely to fix an error.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Remedy {
+pub(crate) enum Fix {
     /// The configuration is wrong, probably in this setting.
     Edit(Option<String>),
     SkipRecord,
@@ -73,54 +35,91 @@ pub(crate) enum Remedy {
     Unknown,
 }
 
-pub(crate) fn is_outage(cause: &str) -> bool {
-    contains_any(cause, &OUTAGES)
+/// What is known about the error of a failed or stalled unit.
+pub(crate) struct Symptoms<'a> {
+    pub(crate) error: &'a DiagnosisView,
+    pub(crate) step: FailedStep,
+    /// Whether the error is known to be about one record of a sink.
+    pub(crate) has_record: bool,
+    /// Whether the connector or task has worded the error, and not the worker or another step.
+    pub(crate) is_from_connector: bool,
+    /// Only [`guess`] reads this and `mentions`.
+    pub(crate) cause: &'a str,
+    pub(crate) mentions: &'a [String],
 }
 
-pub(crate) fn find_remedy(cause: &str, site: &FailureSite, settings: &Settings) -> Remedy {
-    if contains_any(cause, &CREDENTIALS) {
-        return Remedy::Edit(credential_setting(site, settings));
+impl<'a> Symptoms<'a> {
+    pub(crate) fn of_failure(FailureFacts { view, cause, mentions }: &'a FailureFacts) -> Self {
+        let step = FailedStep::of(view);
+        let is_in_connector = matches!(step, FailedStep::Put | FailedStep::Connector | FailedStep::Unknown);
+        let is_from_connector = is_in_connector && view.error.kind.is_some();
+
+        Symptoms { error: &view.error, step, has_record: view.record.is_some(), is_from_connector, cause, mentions }
     }
 
-    if is_outage(cause) {
-        return Remedy::Wait;
+    pub(crate) fn has_kind(&self, kind: ErrorKind) -> bool {
+        self.error.kind.as_deref() == Some(kind.name())
     }
 
-    if let Some(setting) = mentioned_setting(site, settings) {
-        return Remedy::Edit(Some(setting));
+    /// Returns the full name of the setting that the error names.
+    pub(crate) fn setting(&self) -> Option<String> {
+        self.error.setting.as_deref().map(|setting| self.step.qualify(setting))
     }
+}
 
-    if let FailedStep::Converter(part) = site.step
-        && contains_any(cause, &WRONG_FORMAT)
-    {
-        return Remedy::Edit(Some(format!("{part}.converter")));
-    }
+pub(crate) fn find_fix(symptoms: &Symptoms<'_>, settings: &Settings) -> Fix {
+    let named = symptoms.error.remedy.as_deref().and_then(Remedy::from_name);
+    let default = (settings.is_custom_plugin && symptoms.is_from_connector).then_some(Remedy::Guess);
 
-    if site.record.is_some() || (site.step == FailedStep::Put && contains_any(cause, &BAD_DATA)) {
-        return Remedy::SkipRecord;
-    }
-
-    match setting_with_wrong_name(cause, settings) {
-        Some(setting) => Remedy::Edit(Some(setting)),
-        None if matches!(
-            site.step,
-            FailedStep::Put | FailedStep::Connector | FailedStep::Kafka | FailedStep::Unknown
-        ) =>
-        {
-            Remedy::Unknown
+    match named.or(default) {
+        Some(Remedy::Wait) => Fix::Wait,
+        Some(Remedy::EditConfig) => Fix::Edit(symptoms.setting().or_else(|| converter_setting(&symptoms.step))),
+        Some(Remedy::EditCredentials) => {
+            Fix::Edit(symptoms.setting().or_else(|| credential_setting(&symptoms.step, settings)))
         }
-        // The same step would fail at the same record again.
-        None => Remedy::Edit(None),
+        Some(Remedy::SkipRecord) if symptoms.has_record || symptoms.step == FailedStep::Put => Fix::SkipRecord,
+        Some(Remedy::Guess) => guess::from_words(symptoms, settings).unwrap_or_else(|| from_kind(symptoms)),
+        _ => from_kind(symptoms),
     }
 }
 
-fn contains_any(cause: &str, phrases: &[&str]) -> bool {
-    let cause = cause.to_lowercase();
-    phrases.iter().any(|phrase| cause.contains(phrase))
+/// Like [`find_fix`], for a unit that still runs.
+pub(crate) fn find_stall_fix(error: &DiagnosisView, is_from_connector: bool, cause: &str, settings: &Settings) -> Fix {
+    let mentions = &guess::mentions(cause);
+    let step = FailedStep::Unknown;
+
+    find_fix(&Symptoms { error, step, has_record: false, is_from_connector, cause, mentions }, settings)
 }
 
-fn credential_setting(site: &FailureSite, settings: &Settings) -> Option<String> {
-    let is_converter = matches!(site.step, FailedStep::Converter(_));
+fn from_kind(symptoms: &Symptoms<'_>) -> Fix {
+    if let Some(setting) = symptoms.setting() {
+        return Fix::Edit(Some(setting));
+    }
+
+    if symptoms.error.external {
+        return Fix::Wait;
+    }
+
+    match symptoms.step {
+        // Sinks use this kind for any error for which no record may be skipped.
+        FailedStep::Put if symptoms.has_kind(ErrorKind::Config) => Fix::Unknown,
+        _ if symptoms.has_kind(ErrorKind::Config) => Fix::Edit(None),
+        _ if symptoms.has_record => Fix::SkipRecord,
+        FailedStep::Put if symptoms.has_kind(ErrorKind::Data) => Fix::SkipRecord,
+        FailedStep::Put | FailedStep::Connector | FailedStep::Kafka | FailedStep::Unknown => Fix::Unknown,
+        // The same step would fail in the same way again.
+        FailedStep::Configuration | FailedStep::Converter(_) | FailedStep::Transformation(_) => Fix::Edit(None),
+    }
+}
+
+fn converter_setting(step: &FailedStep) -> Option<String> {
+    let FailedStep::Converter(part) = step else { return None };
+
+    Some(format!("{part}.converter"))
+}
+
+pub(crate) fn credential_setting(step: &FailedStep, settings: &Settings) -> Option<String> {
+    let is_converter = matches!(step, FailedStep::Converter(_));
     let is_candidate = |name: &&String| !name.contains("ssl") && name.contains(".converter.") == is_converter;
 
     let find = |names: Vec<&String>| {
@@ -130,83 +129,4 @@ fn credential_setting(site: &FailureSite, settings: &Settings) -> Option<String>
 
     let configured = find(settings.config.keys().filter(is_candidate).collect());
     configured.or_else(|| find(settings.defined.iter().filter(is_candidate).collect()))
-}
-
-fn mentioned_setting(site: &FailureSite, settings: &Settings) -> Option<String> {
-    let prefix = match &site.step {
-        FailedStep::Converter(part) => format!("{part}.converter."),
-        FailedStep::Transformation(alias) => format!("transforms.{alias}."),
-        _ => String::new(),
-    };
-
-    // These settings only say why the error was not tolerated, or not retried again.
-    let is_cause = |name: &&String| !["errors.", "retries", "attempts"].iter().any(|part| name.contains(part));
-
-    site.mentions.iter().filter(is_cause).find_map(|name| {
-        let prefixed = format!("{prefix}{name}");
-        let is_of_converter = matches!(site.step, FailedStep::Converter(_)) && CONVERTER_SETTINGS.contains(&&**name);
-
-        if is_of_converter || settings.config.contains_key(&prefixed) {
-            return Some(prefixed);
-        }
-
-        (settings.config.contains_key(name) || settings.defined.contains(name)).then(|| name.clone())
-    })
-}
-
-/// Returns the setting that holds the longest of the names that the error cannot find.
-fn setting_with_wrong_name(cause: &str, settings: &Settings) -> Option<String> {
-    if !contains_any(cause, &WRONG_NAMES) {
-        return None;
-    }
-
-    let words: BTreeSet<&str> = cause.split([' ', '"', '\'', '`', ',', ':', ';', '(', ')']).collect();
-    let values = settings.config.iter().filter(|(name, _)| *name != "name");
-    let items = values.flat_map(|(name, value)| value.split(',').map(move |item| (name, item.trim())));
-    let named = items.filter(|(_, item)| item.len() >= 3 && words.contains(item));
-
-    named.max_by_key(|(_, item)| item.len()).map(|(name, _)| name.clone())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{failure_site, root_cause};
-
-    #[test]
-    fn remedy_follows_from_the_error() {
-        let config = [
-            ("connection.password", "x"),
-            ("connection.attempts", "3"),
-            ("database.sslpassword", "y"),
-            ("file", "/missing/out"),
-            ("topics", "a, ordres"),
-        ];
-        let config = config.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        let settings = Settings { config, defined: Arc::new(["auto.create".to_owned()].into()) };
-        let edit = |setting: &str| Remedy::Edit(Some(setting.to_owned()));
-
-        for (trace, expected) in [
-            ("failed in put: password authentication failed for user \"a\"", edit("connection.password")),
-            ("failed in put: table public.staff is missing, and auto.create is false", edit("auto.create")),
-            ("failed in start: cannot open /missing/out: No such file or directory", edit("file")),
-            ("no topic is named ordres, or the worker lacks permission", edit("topics")),
-            (
-                "failed in convert: the key of t-0 at offset 0: JsonConverter with schemas.enable requires \"schema\"",
-                edit("key.converter.schemas.enable"),
-            ),
-            ("failed in configure: the class cannot be loaded", Remedy::Edit(None)),
-            ("failed in convert: the value of t-0 at offset 2: Invalid JSON at byte 21", Remedy::SkipRecord),
-            ("failed in put: the record of t-0 at offset 2: bad; errors.tolerance is none", Remedy::SkipRecord),
-            ("failed in put: CHECK constraint failed: length(item) < 2", Remedy::SkipRecord),
-            ("failed in convert: the value of t-0 at offset 2: registry: Connection refused", Remedy::Wait),
-            ("failed in put: gave up after connection.attempts: Connection refused", Remedy::Wait),
-            ("failed in put: giving up after 3 (connection.attempts)", Remedy::Unknown),
-            ("failed in convert: the value of t-0 at offset 0: Unknown magic byte!", edit("value.converter")),
-            ("failed in put: there is no unique constraint matching the ON CONFLICT clause", Remedy::Unknown),
-            ("failed in poll: something else", Remedy::Unknown),
-        ] {
-            assert_eq!(find_remedy(&root_cause(trace), &failure_site(trace), &settings), expected, "{trace}");
-        }
-    }
 }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use connect_rest_model::{ConnectorHealth, ExpandedConnector, Overview, UnitStatus, WorkerSummary};
+use connect_rest_model::{ConnectorHealth, ExpandedConnector, Overview, WorkerSummary};
 
 use crate::assess::{Criteria, DEFAULT_LAG_MAX_MS, assess};
 use crate::details::describe_connector;
-use crate::facts::{ConnectorFacts, UnitFacts};
+use crate::facts::ConnectorFacts;
 use crate::overview::summarize;
-use crate::{Settings, failure_site};
+use crate::{Settings, legacy};
 
 /// The maximum number of topics in a connector's row.
 pub const TOPICS_MAX: usize = 10;
@@ -48,10 +48,6 @@ pub fn subscribed_topics<'a>(setting: impl Fn(&str) -> Option<&'a str>) -> Vec<S
 fn facts(connector: &ExpandedConnector) -> Option<ConnectorFacts> {
     let status = connector.status.as_ref()?;
     let setting = |name: &str| connector.info.as_ref()?.config.get(name).map(String::as_str);
-    let unit = |task, status: UnitStatus| {
-        let site = status.trace.as_deref().map(|trace| Box::new(failure_site(trace)));
-        UnitFacts { task, status: Some(status), site, ..UnitFacts::default() }
-    };
     let config = connector.info.as_ref().map(|info| info.config.clone()).unwrap_or_default();
 
     Some(ConnectorFacts {
@@ -59,8 +55,8 @@ fn facts(connector: &ExpandedConnector) -> Option<ConnectorFacts> {
         connector_type: status.connector_type,
         class: setting("connector.class").unwrap_or_default().to_owned(),
         topics: subscribed_topics(setting),
-        instance: unit(None, status.connector.clone()),
-        tasks: status.tasks.iter().map(|task| unit(Some(task.id), task.state.clone())).collect(),
+        instance: legacy::unit(None, status.connector.clone()),
+        tasks: status.tasks.iter().map(|task| legacy::unit(Some(task.id), task.state.clone())).collect(),
         settings: Settings { config, ..Settings::default() },
         ..ConnectorFacts::default()
     })

@@ -13,9 +13,8 @@ fn unit(task: Option<u32>, fields: &Value) -> UnitFacts {
     let mut status = json!({"state": "RUNNING", "worker_id": "w:1"});
     status.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
     let usage = Some(TaskUsage { rate: 49.0, lag_records: Some(5), lag_ms: Some(0), ..TaskUsage::default() });
-    let site = status["trace"].as_str().map(|trace| Box::new(failure_site(trace)));
-    let status = Some(serde_json::from_value(status).unwrap());
-    UnitFacts { task, status, since_ms: Some(NOW_MS - 1000), usage, site, usage_gap: None, cpu: None }
+
+    UnitFacts { since_ms: Some(NOW_MS - 1000), usage, ..legacy::unit(task, serde_json::from_value(status).unwrap()) }
 }
 
 fn connector(name: &str, tasks: &[Value]) -> ConnectorFacts {
@@ -109,10 +108,83 @@ fn blocked_task_is_stalled_although_its_status_is_running() {
         ("the publication is missing", SuggestedAction::EditConfig, Some("a.b".to_owned())),
     ] {
         let mut facts = connector("c", &[json!({})]);
+        facts.settings.is_custom_plugin = true;
         usage(&mut facts, 0).report = Some(Box::new(report(ConditionSeverity::Blocked, message, Some("a.b"))));
 
         assert_eq!(verdict(&facts), (Health::Stalled, message.to_owned()));
         assert_eq!(problems(&facts), [(Health::Stalled, action, setting)]);
+    }
+}
+
+/// Messages that would each lead to another action if they were parsed.
+const WORDINGS: [&str; 8] = [
+    "",
+    "table jvm_metrics: the JVM is unavailable: connection refused",
+    "password authentication failed",
+    "the row violates a constraint",
+    "orders does not exist",
+    "set auto.create=true",
+    "unknown magic byte",
+    "failed in put: isolated the bad record at offset 9 of x-0 (position 9): the key of x-0 at offset 9: bad",
+];
+
+fn configured(task: Value) -> ConnectorFacts {
+    let config = [("topics", "orders"), ("auto.create", "false"), ("db.password", "x")];
+
+    let mut facts = connector("c", &[task]);
+    facts.settings.config = config.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+
+    facts
+}
+
+#[test]
+fn wording_of_a_failure_changes_no_action() {
+    use SuggestedAction::{EditConfig, RestartFailed, SkipRecord};
+    let record = json!({"topic": "orders", "partition": 0, "offset": 1});
+
+    for (failure, action, setting) in [
+        (json!({"phase": "put", "error": {"kind": "data"}}), SkipRecord, None),
+        (json!({"phase": "put", "error": {"kind": "fatal"}}), RestartFailed, None),
+        (json!({"phase": "put", "error": {"kind": "fatal", "remedy": "skip_record"}}), SkipRecord, None),
+        (json!({"phase": "put", "error": {"kind": "data", "remedy": "from_a_later_version"}}), SkipRecord, None),
+        (json!({"phase": "put", "error": {"kind": "data", "setting": "a.b"}}), EditConfig, Some("a.b")),
+        (json!({"phase": "poll", "error": {"kind": "data", "remedy": "skip_record"}}), RestartFailed, None),
+        (json!({"phase": "start", "error": {"kind": "config"}}), EditConfig, None),
+        (json!({"phase": "start", "error": {"kind": "config", "remedy": "wait"}}), RestartFailed, None),
+        (json!({"phase": "start", "error": {"remedy": "edit_credentials"}}), EditConfig, Some("db.password")),
+        (json!({"phase": "send"}), RestartFailed, None),
+        (json!({"phase": "convert", "record": record}), SkipRecord, None),
+        (json!({"phase": "convert", "record": record, "error": {"external": true}}), RestartFailed, None),
+        (json!({"phase": "convert", "error": {"remedy": "edit_config"}}), EditConfig, Some("value.converter")),
+        (json!({"phase": "transform", "step": "t", "error": {"setting": "f"}}), EditConfig, Some("transforms.t.f")),
+    ] {
+        for wording in WORDINGS {
+            let view = serde_json::from_value(failure.clone()).unwrap();
+            let mut facts = configured(failed(wording));
+            facts.tasks[0].failure = Some(Box::new(FailureFacts::new(view, wording)));
+
+            assert_eq!(problems(&facts), [(Health::Failed, action, setting.map(str::to_owned))], "{failure} {wording}");
+        }
+    }
+}
+
+#[test]
+fn wording_of_a_stall_or_condition_changes_no_action() {
+    for (action, setting) in [(SuggestedAction::ShowLogs, None), (SuggestedAction::EditConfig, Some("a.b"))] {
+        let expected = [(Health::Stalled, action, setting.map(str::to_owned))];
+
+        for wording in WORDINGS {
+            let view = serde_json::from_value(json!({"kind": "input", "error": {"setting": setting}})).unwrap();
+            let stall = StallFacts { view, description: wording.into(), detail: Some(wording.into()) };
+
+            let mut stalled = configured(json!({}));
+            stalled.tasks[0].stall = Some(Box::new(stall));
+            assert_eq!(problems(&stalled), expected, "{wording}");
+
+            let mut blocked = configured(json!({}));
+            usage(&mut blocked, 0).report = Some(Box::new(report(ConditionSeverity::Blocked, wording, setting)));
+            assert_eq!(problems(&blocked), expected, "{wording}");
+        }
     }
 }
 

@@ -254,6 +254,7 @@ fn jvm_key(
             ConnectError::config(format!(
                 "invalid value {text:?} for {PROCESS_SETTING}; expected connector, plugin or shared"
             ))
+            .with_setting(PROCESS_SETTING)
         })?,
         None => worker_default,
     };
@@ -276,7 +277,8 @@ pub fn connector_name(settings: &Props) -> &str {
 pub fn jvm_options(settings: &Props) -> Result<Vec<String>> {
     let options = settings.get(OPTIONS_SETTING).map_or("", String::as_str);
     // Validate again, because another program or an older version may have stored this configuration.
-    connector_options(options).map_err(|message| ConnectError::config(format!("{OPTIONS_SETTING}: {message}")))
+    connector_options(options)
+        .map_err(|message| ConnectError::config(format!("{OPTIONS_SETTING}: {message}")).with_setting(OPTIONS_SETTING))
 }
 
 impl StartedUnit {

@@ -466,7 +466,8 @@ fn check_size(size: usize) -> Result<()> {
         return Err(ConnectError::fatal(format!(
             "a call to a Java plugin has {length} bytes, which exceeds the limit of {FRAME_MAX}; use smaller \
              batches, for example by lowering consumer.override.max.poll.records"
-        )));
+        ))
+        .with_setting("consumer.override.max.poll.records"));
     }
     Ok(())
 }

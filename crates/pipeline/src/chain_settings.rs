@@ -83,7 +83,8 @@ impl StepSettings {
                 return Err(ConnectError::config(format!(
                     "{}{PREDICATE_CONFIG} is '{predicate}', which is not listed in {PREDICATES_CONFIG}",
                     transformation.prefix
-                )));
+                ))
+                .with_setting(PREDICATES_CONFIG));
             }
             let prefix = format!("{PREDICATES_CONFIG}.{predicate}.");
             let settings = settings_with_prefix(props, &prefix);
@@ -96,7 +97,8 @@ impl StepSettings {
 fn named_plugin(prefix: String, settings: Props, kind: &str) -> Result<NamedPlugin> {
     match settings.get(TYPE_CONFIG).map(|class| class.trim().to_owned()) {
         Some(class) if !class.is_empty() => Ok(NamedPlugin { prefix, class, settings }),
-        _ => Err(ConnectError::config(format!("{prefix}{TYPE_CONFIG} is missing; it must be the class of a {kind}"))),
+        _ => Err(ConnectError::config(format!("{prefix}{TYPE_CONFIG} is missing; it must be the class of a {kind}"))
+            .with_setting(format!("{prefix}{TYPE_CONFIG}"))),
     }
 }
 
@@ -106,7 +108,8 @@ fn parse_negate(prefix: &str, text: Option<String>) -> Result<bool> {
         Some(text) if text.eq_ignore_ascii_case("true") => Ok(true),
         Some(text) if text.eq_ignore_ascii_case("false") => Ok(false),
         Some(other) => {
-            Err(ConnectError::config(format!("{prefix}{NEGATE_CONFIG} is '{other}'; it must be true or false")))
+            Err(ConnectError::config(format!("{prefix}{NEGATE_CONFIG} is '{other}'; it must be true or false"))
+                .with_setting(format!("{prefix}{NEGATE_CONFIG}")))
         }
     }
 }

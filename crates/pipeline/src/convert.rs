@@ -18,8 +18,9 @@ use connect_api::{
     Value,
 };
 
+use super::failure::Failure;
 use super::outgoing::OutgoingRecord;
-use super::phase::{Failure, Phase};
+use super::phase::Phase;
 use super::phase_cell::PhaseCell;
 use super::record_error::{ChainStep, RecordError};
 use super::replay::Replay;

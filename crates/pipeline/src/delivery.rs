@@ -28,9 +28,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::commit_timer::CommitTimer;
 use super::errors::OversizedRecordHandler;
+use super::failure::Failure;
 use super::outbox::Outbox;
 use super::outgoing::OutgoingRecord;
-use super::phase::{Failure, Phase};
+use super::phase::Phase;
 use super::stall::{Stall, StallCause};
 use super::submitted_records::{Committable, SubmissionId, SubmittedRecords};
 use super::task_acks::TaskAcks;
@@ -477,7 +478,8 @@ impl Delivery {
             return Err(Failure::from_message(Phase::Send, message));
         }
         if let Some(error) = inner.writer.authentication_error().filter(|_| !inner.outbox.is_empty()) {
-            return Err(Failure::from_message(Phase::Send, format!("records cannot be sent: {error}")));
+            return Err(Failure::from_message(Phase::Send, format!("records cannot be sent: {error}"))
+                .with_remedy(connect_api::Remedy::EditConfig));
         }
         if inner.outbox.unsent_count() > 0 {
             // The lease can end at any time, also while the caller was waiting for something else.
@@ -594,6 +596,7 @@ impl Delivery {
         };
         let writer = writer.map_err(|error| {
             Failure::from_message(Phase::Send, format!("cannot create a producer with smaller batches: {error}"))
+                .with_diagnosis_of(&error)
         })?;
         tracing::info!(%error, "switching to smaller batches");
         inner.switch_writer(writer);
@@ -615,6 +618,7 @@ impl Delivery {
         }
         let writer = (self.make_writer)().map_err(|error| {
             Failure::from_message(Phase::Send, format!("the producer failed and a new one cannot be created: {error}"))
+                .with_diagnosis_of(&error)
         })?;
         inner.switch_writer(writer);
         Ok(())

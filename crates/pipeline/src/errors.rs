@@ -35,7 +35,7 @@ pub use self::queue::{DeadLetterQueue, ReaderFactory};
 pub use self::skipped::{SkippedRecords, SkippedSummary};
 pub use self::source_queue::SourceDeadLetterQueue;
 pub use self::topic::DeadLetterSettings;
-use super::phase::Failure;
+use super::failure::Failure;
 use super::record_error::{ChainStep, RecordError};
 use super::replay::Replay;
 use connect_backend::ConsumerRecord;

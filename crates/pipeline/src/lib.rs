@@ -15,6 +15,7 @@ mod control;
 mod convert;
 mod delivery;
 mod errors;
+mod failure;
 mod grid;
 mod lag;
 mod offset_reader;
@@ -53,10 +54,11 @@ pub use errors::{
     BadRecordIsolation, DeadLetterHeaders, DeadLetterQueue, DeadLetterSettings, ErrorHandling, ErrorSettings,
     ReaderFactory, SkippedRecords, SkippedSummary, SourceDeadLetterQueue, StepClasses, is_outage,
 };
+pub use failure::Failure;
 pub use lag::{LagMonitor, MonitoredSink};
 pub use offset_reader::WaitingOffsetReader;
 pub use partition_gate::PartitionGate;
-pub use phase::{Failure, Phase};
+pub use phase::Phase;
 pub use phase_cell::PhaseCell;
 pub use record_error::{ChainStep, RecordError};
 pub use remote_chain::{Chain, RejectedRecord, RemoteChain, RemoteError};

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::control::{Control, Directive};
-use super::phase::with_causes;
+use super::failure::with_causes;
 use super::phase_cell::PhaseCell;
 use super::stall::StallCause;
 

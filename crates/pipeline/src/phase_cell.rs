@@ -8,7 +8,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::errors::SkippedRecords;
-use super::phase::{Failure, Phase};
+use super::failure::Failure;
+use super::phase::Phase;
 use super::stall::StallReasons;
 use connect_tap::TaskTap;
 

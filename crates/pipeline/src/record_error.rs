@@ -3,7 +3,8 @@
 
 use connect_api::{ConnectError, SinkRecord, TopicPartition};
 
-use super::phase::{Failure, Phase};
+use super::failure::Failure;
+use super::phase::Phase;
 use super::transform_chain::ChainError;
 use connect_backend::ReadBatch;
 
@@ -52,15 +53,31 @@ impl RecordError {
 
     /// Converts this into the failure of a source task, for a record bound for `topic`.
     pub(super) fn into_source_failure(self, topic: &str) -> Failure {
-        let RecordError { step, error } = self;
-        let location = match step {
-            ChainStep::Converter("record") => format!("a record for topic {topic}"),
-            ChainStep::Converter(part) => format!("the {part} of a record for topic {topic}"),
-            ChainStep::Transformation(index, alias) => {
-                return Failure::new(Phase::Transform, &ChainError { index, alias, source: error });
-            }
+        let location = match self.step {
+            ChainStep::Converter("record") => format!("a record for topic {topic}: "),
+            ChainStep::Converter(part) => format!("the {part} of a record for topic {topic}: "),
+            ChainStep::Transformation(..) => String::new(),
         };
-        with_location(Phase::Convert, &location, &error)
+
+        // No field has the topic, so it counts as a part of the error.
+        let mut failure = self.into_failure();
+        failure.message.insert_str(0, &location);
+
+        failure
+    }
+
+    fn into_failure(self) -> Failure {
+        match self.step {
+            ChainStep::Converter(part) => {
+                let mut failure = Failure::new(Phase::Convert, &self.error);
+                failure.details.step = (part != "record").then(|| part.to_owned());
+
+                failure
+            }
+            ChainStep::Transformation(index, alias) => {
+                Failure::new(Phase::Transform, &ChainError { index, alias, source: self.error })
+            }
+        }
     }
 
     /// Converts this into the failure of a sink task. `earlier_records` holds the earlier records of the same batch.
@@ -70,14 +87,15 @@ impl RecordError {
         offset: i64,
         earlier_records: &[SinkRecord],
     ) -> Failure {
-        let RecordError { step, error } = self;
-        let location_of = |part_name| format!("the {part_name} of {partition} at offset {offset}");
-        let failure = match step {
-            ChainStep::Converter(part) => with_location(Phase::Convert, &location_of(part), &error),
-            ChainStep::Transformation(index, alias) => {
-                with_location(Phase::Transform, &location_of("record"), &ChainError { index, alias, source: error })
-            }
+        let part = match self.step {
+            ChainStep::Converter(part) => part,
+            ChainStep::Transformation(..) => "record",
         };
+
+        let mut failure = self.into_failure();
+        failure.details.record = Some((partition.clone(), offset));
+        failure.prepend_location(&format!("the {part} of {partition} at offset {offset}"));
+
         with_unwritten_records(failure, partition, earlier_records)
     }
 
@@ -89,12 +107,6 @@ impl RecordError {
         read.records.clear();
         failure
     }
-}
-
-fn with_location(phase: Phase, location: &str, error: &(dyn std::error::Error + 'static)) -> Failure {
-    let mut failure = Failure::new(phase, error);
-    failure.message = format!("{location}: {}", failure.message);
-    failure
 }
 
 /// Adds the first unwritten offset to the message. The earlier records of the batch were not passed to the task either,

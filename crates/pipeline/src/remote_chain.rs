@@ -10,8 +10,9 @@ use async_trait::async_trait;
 use connect_api::{ConnectError, Record, SinkRecord, SourceRecord};
 
 use super::convert::{RetryOptions, SinkConverter};
+use super::failure::Failure;
 use super::outgoing::OutgoingRecord;
-use super::phase::{Failure, Phase};
+use super::phase::Phase;
 use super::phase_cell::PhaseCell;
 use super::raw;
 use super::record_error::{ChainStep, RecordError};

@@ -15,7 +15,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::errors::DeadLetterHeaders;
-use super::phase::{Failure, Phase};
+use super::failure::Failure;
+use super::phase::Phase;
 use connect_backend::{CommittedOffsets, ConsumerRecord, ReadBatch};
 use connect_storage::replays::ReplayCounts;
 

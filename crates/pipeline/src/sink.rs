@@ -83,7 +83,8 @@ use super::control::{CommitSignal, Control, Directive, Report};
 use super::convert::SinkConverter;
 use super::delivery::time_left;
 use super::errors::ErrorHandling;
-use super::phase::{Failure, Phase};
+use super::failure::Failure;
+use super::phase::Phase;
 use super::remote_chain::Chain;
 use super::stall::StallCause;
 use super::task_partitions::PartitionSelector;
@@ -660,6 +661,7 @@ impl SinkLoop {
         self.partitions.progress.update_topics(discovered, &assigned);
         self.open(self.partitions.progress.unopened(&assigned)).await?;
         let stall_reasons = &self.control.phase.stall_reasons;
+        stall_reasons.health().set_input_setting(Some(self.discovery.selection.setting()));
         stall_reasons.set_missing_input(self.discovery.selection.missing(self.partitions.progress.topics()).as_deref());
         match self.partitions.progress.unopened(&assigned).first() {
             None => stall_reasons.end(StallCause::Partitions),

@@ -12,10 +12,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use connect_api::{ConnectError, HealthReport, HealthReporter, Severity};
+use connect_storage::failure_records::Diagnosis;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use super::phase::{Phase, with_causes};
+use super::failure::{bounded_name, diagnose, with_causes};
+use super::phase::Phase;
 
 /// The maximum size of an error shown as a stall's detail, in bytes. The log has the full error.
 const DETAIL_MAX_BYTES: usize = 256;
@@ -65,6 +67,19 @@ impl StallCause {
         }
     }
 
+    /// Returns the name in the status. Unlike the label, it is the same for all callbacks.
+    pub fn name(self) -> &'static str {
+        if matches!(self, StallCause::Callback(_)) { "callback" } else { self.label() }
+    }
+
+    /// Returns the callback that hangs or keeps failing.
+    pub fn phase(self) -> Option<Phase> {
+        match self {
+            StallCause::Retries(phase) | StallCause::Callback(phase) => Some(phase),
+            _ => None,
+        }
+    }
+
     /// Returns a description, such as "put() has not returned", to which the caller appends a time.
     pub fn description(self) -> String {
         match self {
@@ -103,13 +118,15 @@ pub struct Stall {
     pub since: Instant,
     /// Details such as the topic or the error. May contain secrets.
     pub detail: Option<String>,
+    /// What is known about the error in `detail`.
+    pub diagnosis: Box<Diagnosis>,
 }
 
 impl Stall {
     /// Creates a stall, keeping only the first line of `detail`.
-    pub(super) fn new(cause: StallCause, since: Instant, detail: Option<&str>) -> Self {
+    pub fn new(cause: StallCause, since: Instant, detail: Option<&str>) -> Self {
         let detail = detail.map(|detail| detail.lines().next().unwrap_or_default().to_owned());
-        Stall { cause, since, detail }
+        Stall { cause, since, detail, diagnosis: Box::default() }
     }
 
     /// Returns the detail, redacted and truncated.
@@ -175,10 +192,19 @@ pub struct StallReasons {
 /// Returns the stall reasons in a plugin's report.
 fn reported_reasons(report: HealthReport) -> impl Iterator<Item = Stall> {
     let blocked = report.conditions.into_iter().find(|(condition, _)| condition.severity == Severity::Blocked);
-    let blocked = blocked.map(|(condition, since)| (StallCause::Blocked, since, condition.message));
-    let waiting = report.waiting_for.map(|(what, since)| (StallCause::Waiting, since, format!("waiting for {what}")));
+    let blocked = blocked.map(|(condition, since)| {
+        let mut stall = Stall::new(StallCause::Blocked, since.into(), Some(&condition.message));
+        stall.diagnosis.remedy = condition.remedy.map(|remedy| remedy.name().to_owned());
+        stall.diagnosis.setting = condition.setting.as_deref().and_then(bounded_name);
 
-    blocked.into_iter().chain(waiting).map(|(cause, since, detail)| Stall::new(cause, since.into(), Some(&detail)))
+        stall
+    });
+
+    let waiting = report
+        .waiting_for
+        .map(|(what, since)| Stall::new(StallCause::Waiting, since.into(), Some(&format!("waiting for {what}"))));
+
+    blocked.into_iter().chain(waiting)
 }
 
 impl StallReasons {
@@ -194,19 +220,28 @@ impl StallReasons {
 
     /// Records a stall reason, keeping its original start time if it is already active. Returns whether it is new.
     pub(super) fn begin(&self, cause: StallCause, detail: &str) -> bool {
+        self.begin_with_diagnosis(cause, detail, Diagnosis::default())
+    }
+
+    pub(super) fn begin_with_diagnosis(&self, cause: StallCause, detail: &str, diagnosis: Diagnosis) -> bool {
         let mut list = self.lock();
         self.has_any.store(true, Ordering::Release);
         let active_since = list.iter().find(|reason| reason.cause == cause).map(|reason| reason.since);
         list.retain(|reason| reason.cause != cause);
-        list.push(Stall::new(cause, active_since.unwrap_or_else(Instant::now), Some(detail)));
+
+        let stall = Stall::new(cause, active_since.unwrap_or_else(Instant::now), Some(detail));
+        list.push(Stall { diagnosis: diagnosis.into(), ..stall });
+
         active_since.is_none()
     }
 
     /// Records that a callback failed and will be retried. Only the first failure in a series is logged as a warning,
     /// because the callback may be retried ten times a second for hours.
     pub(super) fn record_retry(&self, phase: Phase, error: &ConnectError) {
+        let diagnosis = diagnose(error);
         let error = with_causes(error);
-        if self.begin(StallCause::Retries(phase), &error) {
+
+        if self.begin_with_diagnosis(StallCause::Retries(phase), &error, diagnosis) {
             tracing::warn!(%phase, error, "callback failed; retrying until it succeeds");
         } else {
             tracing::debug!(%phase, error, "callback failed again");
@@ -215,10 +250,10 @@ impl StallReasons {
 
     /// Sets or clears the description of missing input.
     pub fn set_missing_input(&self, missing: Option<&str>) {
-        match missing {
-            Some(missing) => _ = self.begin(StallCause::MissingInput, missing),
-            None => self.end(StallCause::MissingInput),
-        }
+        let Some(missing) = missing else { return self.end(StallCause::MissingInput) };
+
+        let setting = self.health.get().and_then(|health| bounded_name(&health.report().input_setting?));
+        self.begin_with_diagnosis(StallCause::MissingInput, missing, Diagnosis { setting, ..Diagnosis::default() });
     }
 
     /// Sets or clears the wait for acknowledgements, with its start, for a task that writes to Kafka itself.

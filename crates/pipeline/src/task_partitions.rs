@@ -29,10 +29,12 @@ impl TopicSubscription {
         let listed = text("topics").split(',').map(str::trim).filter(|topic| !topic.is_empty());
         let listed: Vec<_> = listed.map(str::to_owned).collect();
         match (listed.is_empty(), text("topics.regex")) {
-            (true, "") => Err(ConnectError::config("either topics or topics.regex is required")),
+            (true, "") => Err(ConnectError::config("either topics or topics.regex is required").with_setting("topics")),
             (false, "") => Ok(TopicSubscription::Listed(listed)),
             (true, pattern) => Ok(TopicSubscription::Matching(compile_full_match(pattern)?)),
-            (false, _) => Err(ConnectError::config("only one of topics and topics.regex may be set")),
+            (false, _) => {
+                Err(ConnectError::config("only one of topics and topics.regex may be set").with_setting("topics.regex"))
+            }
         }
     }
 
@@ -52,6 +54,7 @@ fn compile_full_match(pattern: &str) -> Result<Regex> {
             "topics.regex is {pattern:?}, which cannot be used: {reason}. Patterns use the syntax of the Rust regex \
              crate, which is like Java's but without look-around, back references and possessive quantifiers"
         ))
+        .with_setting("topics.regex")
     };
     let translated = rust_pattern(pattern).map_err(|reason| invalid(&reason))?;
     // Validate the pattern by itself first, because `a)|(b` would become valid inside the group.
@@ -140,6 +143,11 @@ impl PartitionSelector {
         (!missing.is_empty()).then(|| {
             format!("no topic is named {}, or the worker lacks permission to describe it", missing.join(" or "))
         })
+    }
+
+    /// Returns the setting that selects the topics.
+    pub(super) fn setting(&self) -> &'static str {
+        if matches!(self.topics, TopicSubscription::Listed(_)) { "topics" } else { "topics.regex" }
     }
 }
 

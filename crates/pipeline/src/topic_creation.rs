@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::phase::{Failure, Phase};
+use super::failure::Failure;
+use super::phase::Phase;
 use super::phase_cell::PhaseCell;
 use super::stall::StallCause;
 use super::topic_tracker::{TOPICS_MAX, new_topics};

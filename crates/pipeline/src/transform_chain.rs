@@ -10,7 +10,7 @@ use std::sync::Arc;
 use connect_api::{ConnectError, Predicate, Props, Record, Result, Transformation};
 
 use super::chain_settings::{NamedPlugin, StepSettings};
-use super::phase::join_causes;
+use super::failure::join_causes;
 use connect_metrics::StepCounters;
 use connect_tap::{Outcome, Snapshot, Step, Trace};
 pub use queue::Finished;
@@ -232,14 +232,19 @@ fn create_plugin<T>(plugin_settings: &NamedPlugin, lookup: impl Fn(&str, &Props)
     let NamedPlugin { prefix, class, settings } = plugin_settings;
     lookup(class, settings).map_err(|error| {
         let message = format!("{prefix}type is '{class}', which cannot be used");
-        ConnectError::new(error.kind(), message).caused_by(error)
+        ConnectError::new(error.kind(), message).with_setting(format!("{prefix}type")).caused_by(error)
     })
 }
 
 /// Prefixes a plugin's configuration error with the names of the affected settings. The error kind is preserved.
 fn settings_error(plugin_settings: &NamedPlugin, error: ConnectError) -> ConnectError {
     let message = format!("invalid {}* settings: {error}", plugin_settings.prefix);
-    let settings_error = ConnectError::new(error.kind(), message);
+    let mut settings_error = ConnectError::new(error.kind(), message).with_remedy_of(&error);
+
+    if let Some(setting) = error.setting() {
+        settings_error = settings_error.with_setting(format!("{}{setting}", plugin_settings.prefix));
+    }
+
     // The message already includes the error, so attach it only if it has causes of its own.
     if std::error::Error::source(&error).is_some() { settings_error.caused_by(error) } else { settings_error }
 }

@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use connect_api::health::Waiting;
 use connect_api::{
-    Backlog, Condition, ConnectError, ConnectorContext, HealthReporter, OffsetStorageReader, Result, SinkTaskContext,
-    SourceOffset, SourcePartition, Value,
+    Backlog, Condition, ConnectError, ConnectorContext, HealthReporter, OffsetStorageReader, Remedy, Result,
+    SinkTaskContext, SourceOffset, SourcePartition, Value,
 };
 use connect_program::protocol::{
     BacklogReport, ConditionReport, Decoder, FromProgram, Health, SinkRequests, ToProgram, encode_value,
@@ -103,10 +103,11 @@ impl Events {
         for ended in self.health.conditions.keys().filter(|key| !health.conditions.contains_key(*key)) {
             self.reporter.clear(ended);
         }
-        for (key, ConditionReport { severity, message, setting, progress }) in health.conditions.clone() {
+        for (key, ConditionReport { severity, message, setting, remedy, progress }) in health.conditions.clone() {
             let mut condition = Condition::info(message);
             condition.severity = severity;
             condition.setting = setting;
+            condition.remedy = remedy.as_deref().and_then(Remedy::from_name).or(Some(Remedy::Guess));
             condition.progress = progress;
             self.reporter.set(&key, condition);
         }
@@ -116,6 +117,7 @@ impl Events {
         }
 
         self.reporter.set_backlog(health.backlog.as_ref().map(to_backlog));
+        self.reporter.set_input_setting(health.input_setting.as_deref());
         self.health = health;
     }
 }

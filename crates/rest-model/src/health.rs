@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ConnectorType, RestartView};
+use crate::{ConnectorType, FailureView, RestartView, StallCauseView};
 
 /// The health of a connector or task in one word.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -270,6 +270,9 @@ pub struct ConditionView {
     /// The setting to look at.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub setting: Option<String>,
+    /// What ends the condition, with the names of an error's `remedy`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
     pub since_ms: i64,
     /// The amount of work that is done, in the unit that the message names.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -431,6 +434,10 @@ pub struct UnitHealth {
     pub reason: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trace: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<FailureView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stall: Option<StallCauseView>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restart: Option<RestartView>,
     pub rate: Option<f64>,

@@ -12,6 +12,7 @@ mod cluster;
 mod connection_test;
 mod connector;
 mod dead_letters;
+mod failure;
 mod health;
 mod history;
 mod lenient;
@@ -38,6 +39,7 @@ pub use dead_letters::{
     DeadLetter, DeadLetterCause, DeadLetterPage, DeadLetterSummary, ReplayRequest, ReplayResponse, ReplayState,
     ReplayStatus, SourcePosition, TopicPosition,
 };
+pub use failure::{DiagnosisView, FailureView, StallCauseView};
 pub use health::{
     BacklogView, ClusterSeries, ConditionSeverity, ConditionView, ConnectorHealth, ConnectorLogs, ConnectorSeries,
     ConnectorSummary, FailedRecord, Health, HealthCounts, LatestChange, LogLine, MissingWorker, Overview, PipelineStep,

@@ -86,7 +86,7 @@ pub struct MoveOffsetsRequest {
     pub skip: Option<Vec<IsolatedRecord>>,
 }
 
-/// A record that makes a sink task fail, as its trace names it after `POST /connectors/{name}/isolate-failure`.
+/// A record that makes a sink task fail, as its health names it after `POST /connectors/{name}/isolate-failure`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]

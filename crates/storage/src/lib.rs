@@ -12,6 +12,7 @@ pub mod config_writes;
 pub mod dedicated_offsets;
 pub mod delegated_writes;
 pub mod departures;
+pub mod failure_records;
 pub mod fencing;
 mod float_keys;
 pub mod fold;

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 
+use super::failure_records::{Diagnosis, FailureStatus, text};
 use super::records::{
     FORMAT_VERSION, NO_RECORD_OFFSET, Reason, RecordError, count_field, int_field, optional_int, optional_string,
     parse_value, split_task, string_field, to_bytes,
@@ -95,6 +96,8 @@ pub struct StatusRecord {
     pub state: UnitState,
     /// The error trace, if the unit failed.
     pub trace: Option<String>,
+    /// The same failure as data. Java workers and versions before 0.4.0 write only the trace.
+    pub failure: Option<Box<FailureStatus>>,
     /// The `host:port` of the worker that wrote the record.
     pub worker_id: String,
     /// The generation of the Java worker group. connect-node writes 0, so that its records never outrank a Java
@@ -127,7 +130,7 @@ pub struct SkippedStatus {
 
 /// Describes why a unit is making no progress. Written only when the stall starts, changes or ends; readers compute its
 /// duration.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StallStatus {
     /// The start of the stall, in milliseconds since the Unix epoch.
     pub since_ms: i64,
@@ -135,6 +138,11 @@ pub struct StallStatus {
     pub cause: String,
     /// Additional detail, such as the last error.
     pub detail: Option<String>,
+    /// The cause as a stable name, such as `retries`. Versions before 0.4.0 write none.
+    pub kind: Option<String>,
+    /// The callback that hangs or keeps failing.
+    pub phase: Option<String>,
+    pub diagnosis: Diagnosis,
 }
 
 /// The decision of `restart.policy` for a failed unit.
@@ -175,6 +183,7 @@ impl StatusRecord {
             ownership: None,
             restart: None,
             stall: None,
+            failure: None,
             skipped: None,
             runtime: None,
         }
@@ -278,6 +287,7 @@ fn decode_status(value: &Object) -> Result<StatusRecord, Reason> {
     Ok(StatusRecord {
         state,
         trace: optional_string(value, "trace")?,
+        failure: FailureStatus::decode(value),
         worker_id: optional_string(value, "worker_id")?.unwrap_or_default(),
         generation: int_field(value, "generation")?,
         version: optional_string(value, "version")?,
@@ -309,6 +319,9 @@ fn decode_stall(value: &Object) -> Option<Box<StallStatus>> {
         since_ms: int_field(stall, "since_ms").ok()?,
         cause: string_field(stall, "cause").ok()?,
         detail: optional_string(stall, "detail").ok()?,
+        kind: text(stall, "kind"),
+        phase: text(stall, "phase"),
+        diagnosis: Diagnosis::decode(stall),
     }))
 }
 
@@ -330,10 +343,16 @@ fn skipped_value(skipped: &SkippedStatus) -> Object {
 }
 
 fn stall_value(stall: &StallStatus) -> Object {
-    Object::new()
+    let mut value = Object::new()
         .with("since_ms", stall.since_ms)
         .with("cause", stall.cause.as_str())
-        .with("detail", stall.detail.clone())
+        .with("detail", stall.detail.clone());
+
+    if let Some(kind) = &stall.kind {
+        value = value.with("kind", kind.as_str()).with("phase", stall.phase.clone());
+    }
+
+    stall.diagnosis.add_to(value)
 }
 
 fn restart_value(restart: &RestartStatus) -> Object {
@@ -396,6 +415,9 @@ fn status_value(status: &StatusRecord) -> Object {
         None => value,
         Some(ownership) => with_ownership(value, ownership),
     };
+    if let Some(failure) = &status.failure {
+        value = value.with("failure", failure.encode());
+    }
     if let Some(restart) = &status.restart {
         value = value.with("restart", restart_value(restart));
     }

@@ -150,6 +150,7 @@ impl Connector for DirectorySourceConnector {
         let mut warnings = LoggedWarnings::default();
         let names_changed = true;
         warnings.log_new(&listing, &directory, names_changed);
+        context.health().set_input_setting(Some(FILE_PATTERN));
         context.set_missing_input(directory.missing_input_message(&listing).as_deref());
         let options = follow_options(&config, &props);
         directory.report_readability(&listing, &options, &context.health()).await;
@@ -194,7 +195,8 @@ fn task_config(props: &Props, names: &[String]) -> Result<Props> {
             "a task would be assigned {} files whose names total more than {MAX_TASK_FILES_BYTES} bytes; increase \
              tasks.max or narrow {FILE_PATTERN}",
             names.len()
-        )));
+        ))
+        .with_setting("tasks.max"));
     }
     let mut props = props.clone();
     props.insert(TASK_FILES.to_owned(), files);
@@ -252,7 +254,9 @@ impl Directory {
     }
 
     fn list_error(&self, error: std::io::Error) -> ConnectError {
-        ConnectError::fatal(format!("cannot list the directory {}: {error}", self.path.display())).caused_by(error)
+        ConnectError::fatal(format!("cannot list the directory {}: {error}", self.path.display()))
+            .with_setting(DIRECTORY)
+            .caused_by(error)
     }
 }
 

@@ -277,8 +277,9 @@ impl LineWriter {
     }
 
     fn append_to(path: PathBuf, allowed_paths: Vec<PathBuf>) -> Result<Self> {
-        let open_error =
-            |error: io::Error| ConnectError::fatal(format!("cannot open {} for appending: {error}", path.display()));
+        let open_error = |error: io::Error| {
+            ConnectError::fatal(format!("cannot open {} for appending: {error}", path.display())).with_setting(FILE)
+        };
         let target = links::resolve_output(&path, &allowed_paths).map_err(open_error)?;
         let file = OpenOptions::new().create(true).append(true).open(&target).map_err(open_error)?;
         let has_partial_line = ends_with_partial_line(&target).map_err(open_error)?;

@@ -275,6 +275,7 @@ struct TaskState {
 #[async_trait]
 impl SourceTask for FileStreamSourceTask {
     async fn initialize(&mut self, context: SourceTaskContext) -> Result<()> {
+        context.health().set_input_setting(Some(FILE));
         self.context = Some(context);
         Ok(())
     }

@@ -257,6 +257,7 @@ fn invalid_envelope_error() -> ConnectError {
          '{PAYLOAD}'; for JSON without schemas, set {SCHEMAS_ENABLE_CONFIG}=false (in a connector configuration, \
          also set the converter class there)"
     ))
+    .with_setting(SCHEMAS_ENABLE_CONFIG)
 }
 
 impl Converter for JsonConverter {
@@ -281,7 +282,9 @@ impl Converter for JsonConverter {
         self.fixed_schema = match config.opt_string(SCHEMA_CONTENT_CONFIG).filter(|text| !text.is_empty()) {
             Some(text) => {
                 let json = read_json(&Bytes::copy_from_slice(text.as_bytes())).map_err(|error| {
-                    ConnectError::data(format!("{SCHEMA_CONTENT_CONFIG} is not valid JSON")).caused_by(error)
+                    ConnectError::data(format!("{SCHEMA_CONTENT_CONFIG} is not valid JSON"))
+                        .with_setting(SCHEMA_CONTENT_CONFIG)
+                        .caused_by(error)
                 })?;
                 self.schema_reader.schema(&json, self.options)?
             }

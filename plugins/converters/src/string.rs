@@ -254,6 +254,7 @@ impl Converter for StringConverter {
                 "unsupported {ENCODING_CONFIG} '{name}'; use UTF-8, UTF-16, UTF-16BE, UTF-16LE, US-ASCII, \
                  ISO-8859-1, or a WHATWG encoding such as windows-1252 or Shift_JIS"
             ))
+            .with_setting(ENCODING_CONFIG)
         })?;
         Ok(())
     }

@@ -112,7 +112,8 @@ impl NumericMapping {
             "precision_only" => Ok(NumericMapping::PrecisionOnly),
             "best_fit" => Ok(NumericMapping::BestFit),
             "best_fit_eager_double" => Ok(NumericMapping::BestFitEagerDouble),
-            _ => Err(SqlError::settings(format!("invalid value {name:?} for numeric.mapping"))),
+            _ => Err(SqlError::settings(format!("invalid value {name:?} for numeric.mapping"))
+                .with_setting("numeric.mapping")),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use connect_api::{ConnectError, ErrorKind};
+use connect_api::{ConnectError, ErrorKind, Remedy};
 
 /// The result type of this crate.
 pub type Result<T> = std::result::Result<T, SqlError>;
@@ -39,12 +39,13 @@ pub enum ErrorReason {
 pub struct SqlError {
     reason: ErrorReason,
     message: String,
+    setting: Option<&'static str>,
 }
 
 impl SqlError {
     /// Creates an error with the given reason.
     pub fn new(reason: ErrorReason, message: impl Into<String>) -> Self {
-        SqlError { reason, message: message.into() }
+        SqlError { reason, message: message.into(), setting: None }
     }
 
     /// Creates an [`ErrorReason::Settings`] error.
@@ -84,6 +85,17 @@ impl SqlError {
         if self.is_row_error() { SqlError { reason: ErrorReason::Settings, ..self } } else { self }
     }
 
+    /// Names the connector setting to change.
+    #[must_use]
+    pub(crate) fn with_setting(self, setting: &'static str) -> Self {
+        SqlError { setting: Some(setting), ..self }
+    }
+
+    /// Returns the connector setting to change, if it is known.
+    pub(crate) fn setting(&self) -> Option<&'static str> {
+        self.setting
+    }
+
     /// Prefixes the message with the operation or object that failed: `table public.orders: ...`.
     #[must_use]
     pub fn with_context(self, context: impl fmt::Display) -> Self {
@@ -107,7 +119,13 @@ impl From<SqlError> for ConnectError {
             ErrorReason::Data | ErrorReason::ForeignKey => ErrorKind::Data,
             ErrorReason::Missing | ErrorReason::AlreadyExists | ErrorReason::Rejected => ErrorKind::Fatal,
         };
-        ConnectError::new(kind, error.message)
+        let converted = ConnectError::new(kind, error.message);
+
+        match (error.setting, error.reason) {
+            (Some(setting), _) => converted.with_setting(setting),
+            (None, ErrorReason::Settings) => converted.with_remedy(Remedy::EditConfig),
+            (None, _) => converted,
+        }
     }
 }
 

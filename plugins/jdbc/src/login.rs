@@ -65,7 +65,7 @@ impl LoginSettings {
         }
 
         let (setting, _) = self.diagnose(&error);
-        SqlError::new(error.reason(), format!("{error} (see {setting})"))
+        SqlError::new(error.reason(), format!("{error} (see {setting})")).with_setting(setting)
     }
 
     /// Runs `login` as the first check of a connection test. Returns `None` if it has failed.
@@ -99,11 +99,12 @@ impl LoginSettings {
 
 /// Names the server and the user's setting in the error of a statement for which a privilege is missing.
 pub(crate) fn explain_denial(error: SqlError, url: &JdbcUrl) -> SqlError {
-    if !error.is_denied() || error.to_string().contains(JDBC_LOGIN.user) {
+    if !error.is_denied() || error.setting() == Some(JDBC_LOGIN.user) {
         return error;
     }
 
     SqlError::new(error.reason(), format!("{error}; {} lacks a privilege on {url}", JDBC_LOGIN.user))
+        .with_setting(JDBC_LOGIN.user)
 }
 
 #[cfg(test)]

@@ -305,10 +305,11 @@ impl RunningTask {
 /// `errors.put.tolerance=all`, the runtime skips records after any fatal error, but not after a configuration error.
 /// This task reports bad records itself, so its fatal errors come from the environment.
 fn fatal_to_config_error(error: ConnectError) -> ConnectError {
-    if error.kind() == ErrorKind::Fatal { ConnectError::config(error.message()) } else { error }
+    if error.kind() == ErrorKind::Fatal { ConnectError::config(error.message()).with_remedy_of(&error) } else { error }
 }
 
 fn rejection_error(record: &SinkRecord, error: &SqlError) -> ConnectError {
-    let (partition, offset) = (&record.original, record.original_offset);
-    ConnectError::data(format!("the record of {partition} at offset {offset} cannot be written: {error}"))
+    let rejection = ConnectError::data(error.to_string()).with_remedy_of(&error.clone().into());
+
+    rejection.with_record(&record.original, record.original_offset)
 }

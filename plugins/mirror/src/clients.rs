@@ -192,7 +192,7 @@ pub(crate) fn connect_error(error: BackendError) -> ConnectError {
 pub(crate) fn in_cluster(alias: &str) -> impl Fn(BackendError) -> ConnectError {
     move |error| {
         let error = connect_error(error);
-        ConnectError::new(error.kind(), format!("cluster {alias}: {error}"))
+        ConnectError::new(error.kind(), format!("cluster {alias}: {error}")).with_remedy_of(&error)
     }
 }
 

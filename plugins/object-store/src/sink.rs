@@ -357,6 +357,12 @@ impl RunningSink {
                     self.any_stopped.store(true, Ordering::Release);
                     return Err(ConnectError::config(format!("cannot write {partition}: {reason}")));
                 }
+                Some(StopReason::Rejected(error)) => {
+                    self.any_stopped.store(true, Ordering::Release);
+
+                    let message = format!("cannot write {partition}: {error}");
+                    return Err(ConnectError::config(message).with_remedy(error.suggested_remedy()));
+                }
                 Some(StopReason::Fenced) => fenced.push(partition.clone()),
                 None => {}
             }

@@ -184,7 +184,8 @@ impl Transformation for InsertField {
         }
         let static_value = config.opt_string(STATIC_VALUE);
         if static_value.is_none() && self.insertions.iter().any(|insertion| insertion.source == ValueSource::Static) {
-            return Err(ConnectError::config(format!("static.field requires {STATIC_VALUE} to be set")));
+            return Err(ConnectError::config(format!("static.field requires {STATIC_VALUE} to be set"))
+                .with_setting(STATIC_VALUE));
         }
         self.static_value = ConstantString::new(static_value.unwrap_or_default());
         self.replace_null = config.bool(REPLACE_NULL);

@@ -46,6 +46,7 @@ impl Transformation for TimestampRouter {
         let format = DateFormat::new(pattern);
         let invalid = |reason| {
             ConnectError::config(format!("{TIMESTAMP_FORMAT} {pattern:?} is not a valid date pattern: {reason}"))
+                .with_setting(TIMESTAMP_FORMAT)
         };
         self.timestamp_format = Some(format.map_err(invalid)?);
         Ok(())

@@ -5,7 +5,7 @@ function with the `transformation` decorator. `connect_node.testing` runs them w
 """
 
 from . import schema, testing
-from ._errors import ConfigError, RetriableError
+from ._errors import ConfigError, PluginError, RetriableError
 from ._health import Health
 from ._plugins import Sink, Source, Transformation, transformation
 from ._record import Checkpoint, Header, Offset, Record
@@ -18,6 +18,7 @@ __all__ = [
     "Header",
     "Health",
     "Offset",
+    "PluginError",
     "Record",
     "RetriableError",
     "Schema",

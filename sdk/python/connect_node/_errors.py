@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import traceback
-from typing import Any
+from typing import Any, Literal, get_args
 
 _MESSAGE_LENGTH_MAX = 2_000
 _TRACE_LENGTH_MAX = 20_000
+
+Remedy = Literal["wait", "edit_config", "edit_credentials", "skip_record"]
 
 
 class RetriableError(Exception):
@@ -25,6 +27,21 @@ class ConfigError(ValueError):
 
     def __init__(self, message: str, *, setting: str | None = None) -> None:
         super().__init__(f"{setting}: {message}" if setting else message)
+        self.setting = setting
+
+
+class PluginError(Exception):
+    """An error that says what fixes it, so that the connector's health does not have to guess from its message.
+
+    `setting` is the name of the setting to change. Unless the remedy is `skip_record`, no record is skipped for it.
+    """
+
+    def __init__(self, message: object, *, remedy: Remedy, setting: str | None = None) -> None:
+        if remedy not in get_args(Remedy):
+            raise ValueError(f"remedy is {remedy!r}, but must be one of {', '.join(get_args(Remedy))}")
+
+        super().__init__(message)
+        self.remedy = remedy
         self.setting = setting
 
 
@@ -67,4 +84,24 @@ def to_report(error: BaseException) -> dict[str, Any]:
         if kind == "retriable"
         else f"{cause}\n{trace[-_TRACE_LENGTH_MAX:] if has_trace else ''}".rstrip(),
         "external": is_external and kind != "retriable",
+        **_diagnosis(error),
     }
+
+
+def _diagnosis(error: BaseException) -> dict[str, Any]:
+    """Returns the fields of a report that the exception names itself."""
+    if isinstance(error, HangError):
+        return {"remedy": "wait"}
+
+    if not isinstance(error, (ConfigError, PluginError)):
+        return {}
+
+    # A subclass may not have called the constructor.
+    setting = getattr(error, "setting", None)
+    fields = {"setting": str(setting)} if setting else {}
+
+    if isinstance(error, ConfigError):
+        return fields
+
+    kind = {"wait": "fatal", "skip_record": "data"}.get(error.remedy, "config")
+    return {**fields, "kind": kind, "remedy": error.remedy, "external": error.remedy == "wait"}

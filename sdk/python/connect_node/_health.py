@@ -9,6 +9,8 @@ from contextlib import contextmanager
 from datetime import datetime
 from typing import Any
 
+from ._errors import Remedy
+
 from ._values import to_millis
 
 
@@ -28,9 +30,13 @@ class Health:
         # Tells the reader of a partition that its source has recovered. The keys are the readers' thread IDs.
         self._on_caught_up: dict[int, Callable[[], None]] = {}
 
-    def blocked(self, key: str, message: str, *, setting: str | None = None) -> None:
+    def blocked(self, key: str, message: str, *, setting: str | None = None, remedy: Remedy | None = None) -> None:
         """Reports that some or all data is not flowing. The connector is `stalled`."""
-        self._set(key, {"severity": "blocked", "message": message, "setting": setting})
+        condition = {"severity": "blocked", "message": message, "setting": setting}
+        if remedy:
+            condition["remedy"] = remedy
+
+        self._set(key, condition)
 
     def warning(self, key: str, message: str, *, setting: str | None = None) -> None:
         """Reports that data will be lost or stop flowing unless an operator acts. The connector is `at_risk`."""

@@ -21,7 +21,7 @@ import connect_node
 from connect_node import Checkpoint, Record, RetriableError, Sink, Source, Transformation, testing, transformation
 from connect_node._batches import decode_records, encode_records, to_row
 from connect_node._connectors import SourceConnector
-from connect_node._errors import to_report
+from connect_node._errors import PluginError, to_report
 from connect_node._link import Link
 from connect_node._server import Server
 from connect_node._source_task import SourceTask
@@ -149,6 +149,20 @@ class ReportTest(unittest.TestCase):
         self.assertEqual(report["message"], "ValueError: cannot load the order")
         self.assertEqual(report["trace"].splitlines()[0], "ConnectionError: no route")
         self.assertIn("in test_trace_starts_with_the_cause", report["trace"])
+
+    def test_plugin_names_its_remedy(self):
+        for remedy, kind, is_external in [
+            ("wait", "fatal", True),
+            ("edit_credentials", "config", False),
+            ("skip_record", "data", False),
+        ]:
+            report = to_report(PluginError("no", remedy=remedy, setting="token"))
+            fields = [report[name] for name in ("remedy", "setting", "kind", "external")]
+
+            self.assertEqual(fields, [remedy, "token", kind, is_external])
+
+        with self.assertRaisesRegex(ValueError, "must be one of wait"):
+            PluginError("no", remedy="skip")
 
     def test_retriable_error_has_no_trace(self):
         self.assertIsNone(to_report(RetriableError("down"))["trace"])

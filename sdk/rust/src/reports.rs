@@ -70,9 +70,10 @@ impl Reports {
         // A report has no keys, but conditions and waits keep their start times.
         let id = |since: &Instant| since.duration_since(self.started_at).as_nanos() as u64;
         let condition = |(condition, since): &(Condition, Instant)| {
-            let Condition { severity, message, setting, progress, .. } = condition.clone();
+            let Condition { severity, message, setting, remedy, progress, .. } = condition.clone();
+            let remedy = remedy.map(|remedy| remedy.name().to_owned());
             let key = format!("{severity:?} {}", id(since));
-            (key, ConditionReport { severity, message, setting, progress })
+            (key, ConditionReport { severity, message, setting, remedy, progress })
         };
         let backlog = |Backlog { records, bytes, oldest, retained_bytes, .. }| {
             let oldest_ms = oldest.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok()).map(to_millis);
@@ -83,6 +84,7 @@ impl Reports {
             conditions: report.conditions.iter().map(condition).collect(),
             waiting_for: report.waiting_for.as_ref().map(|(what, since)| (what.clone(), id(since))),
             backlog: report.backlog.map(backlog),
+            input_setting: report.input_setting.clone(),
         }
     }
 }

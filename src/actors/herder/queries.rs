@@ -107,12 +107,13 @@ impl Handler<GetUnitDetails> for Herder {
         let outage = self.outage().map(|outage| format!("this worker cannot read current statuses: {}", outage.reason));
         let explain = |((unit, state), report): (&(UnitId, Option<UnitState>), Option<UnitReport>)| {
             let running = self.units.running.get(unit).filter(|running| !running.stopping);
+            let idle = report.as_ref().filter(|report| !is_still_running(report, *state));
+
             UnitDetails {
                 local_stall: running.map(|running| running.stall_view()),
                 stale: outage.clone().or_else(|| self.holder_stale_reason(report.as_ref()?, *state)),
-                waiting: report
-                    .filter(|report| !is_still_running(report, *state))
-                    .and_then(|report| waiting_reason(&report, own_incarnation, *state)),
+                waiting: idle.and_then(|report| waiting_reason(report, own_incarnation, *state)),
+                wait_reason: idle.and_then(|report| report.waiting.clone()),
             }
         };
         MessageResult(units.iter().zip(reports).map(explain).collect())

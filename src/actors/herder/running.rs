@@ -10,10 +10,14 @@ use connect_config::providers::hide_for;
 use connect_pipeline::{SkippedSummary, Stall, StallCause};
 use connect_rest_model::StallView;
 use connect_storage::config_records::TargetState;
+use connect_storage::failure_records::FailureStatus;
 use connect_storage::status_records::{SkippedStatus, StallStatus, UnitState};
 
 use super::restart_state::RestartState;
 use crate::runtime::wall_clock::wall_clock_ms;
+
+/// The trace of a failure, and the same facts as data.
+pub(super) type ReportedFailure = (String, Box<FailureStatus>);
 
 pub(super) struct RunningUnit {
     pub(super) run: RunId,
@@ -21,8 +25,8 @@ pub(super) struct RunningUnit {
     /// The offset of the connector record that the unit was started with.
     pub(super) config_offset: i64,
     pub(super) target: TargetState,
-    /// The current state and trace, for the status record.
-    pub(super) state: (UnitState, Option<String>),
+    /// The current state and failure, for the status record.
+    pub(super) state: (UnitState, Option<ReportedFailure>),
     /// Whether to restart the unit under the same claim once it has stopped.
     pub(super) restart_after_stop: bool,
     /// Whether the control plane has requested a stop.
@@ -57,7 +61,19 @@ impl UnitStall {
     fn new(connector: &str, stall: &Stall) -> Self {
         let since_ms = wall_clock_ms_at(stall.since);
         let detail = stall.redacted_detail(|text| hide_for(connector, text));
-        let status = StallStatus { since_ms, cause: stall.cause.description(), detail };
+
+        let mut diagnosis = (*stall.diagnosis).clone();
+        diagnosis.setting.take_if(|setting| hide_for(connector, setting) != setting.as_str());
+
+        let status = StallStatus {
+            since_ms,
+            cause: stall.cause.description(),
+            detail,
+            kind: Some(stall.cause.name().to_owned()),
+            phase: stall.cause.phase().map(|phase| phase.name().to_owned()),
+            diagnosis,
+        };
+
         UnitStall { cause: stall.cause, status }
     }
 }
@@ -95,11 +111,11 @@ impl RunningUnit {
         }
     }
 
-    pub(super) fn set_state(&mut self, state: UnitState, trace: Option<String>) {
+    pub(super) fn set_state(&mut self, state: UnitState, failure: Option<ReportedFailure>) {
         if state == UnitState::Failed {
             self.stalled = None;
         }
-        self.state = (state, trace);
+        self.state = (state, failure);
     }
 
     /// Returns whether there is a state or stall to report in addition to the claim.

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::restart_schedule::RestartSchedule;
 use super::restart_state::{DueAction, restart_settings};
-use super::running::RunningUnit;
+use super::running::{ReportedFailure, RunningUnit};
 use super::topic_state::TopicState;
 use super::wanted::{last_task_change_offset, lost_tasks, parse_unit_name, unit_name};
 use super::writes::StatusWrites;
@@ -442,7 +442,7 @@ impl RunningUnits {
             }
         }
         let trace = open_files::with_open_files_hint(&failure.trace()).into_owned();
-        self.set_state(unit, UnitState::Failed, Some(truncate_trace(trace)), context);
+        self.set_state(unit, UnitState::Failed, Some((truncate_trace(trace), failure.status())), context);
     }
 
     /// Sets or clears a unit's stall. The stall is written to the status record, so that any worker can report it.
@@ -476,12 +476,18 @@ impl RunningUnits {
         }
     }
 
-    fn set_state(&mut self, unit: &UnitId, state: UnitState, trace: Option<String>, context: &mut UnitContext<'_>) {
+    fn set_state(
+        &mut self,
+        unit: &UnitId,
+        state: UnitState,
+        failure: Option<ReportedFailure>,
+        context: &mut UnitContext<'_>,
+    ) {
         let Some(running) = self.running.get_mut(unit) else { return };
         // Ignore late reports from a run that is being restarted, because they would be mistaken for the state of the
         // next run.
         if !running.restart_after_stop || state == UnitState::Restarting {
-            running.set_state(state, trace);
+            running.set_state(state, failure);
             self.update_connector_metrics(unit, context.topic_state);
             self.publish(unit, context);
         }
@@ -505,12 +511,12 @@ impl RunningUnits {
 
         let running = &self.running[unit];
         let Some(fields) = context.plane.ownership_fields(&unit_name(unit)) else { return };
-        let (state, trace) = running.state.clone();
+        let (state, failure) = running.state.clone();
         let restart = running.restart_state.status().cloned().map(Box::new);
         let stall = running.recorded_stall().cloned().map(Box::new);
         let skipped = running.skipped.clone();
         let mut record =
-            StatusRecord { restart, stall, skipped, ..self.record(state, trace, unit, fields, context.topic_state) };
+            StatusRecord { restart, stall, skipped, ..self.record(state, failure, unit, fields, context.topic_state) };
         if let Some(plugin) = &running.plugin {
             (record.version, record.runtime) = (Some(plugin.version.to_string()), Some(plugin.runtime.into()));
         }
@@ -521,7 +527,7 @@ impl RunningUnits {
     pub(super) fn record(
         &self,
         state: UnitState,
-        trace: Option<String>,
+        failure: Option<ReportedFailure>,
         unit: &UnitId,
         ownership: OwnershipFields,
         topic_state: &TopicState,
@@ -529,9 +535,12 @@ impl RunningUnits {
         let props = topic_state.state.connector(unit.connector()).map(|connector| non_null_settings(&connector.config));
         let registry = self.deps.registry();
         let plugin = props.and_then(|props| connector_plugin::find(&registry, &props).ok());
+        let (trace, failure) = failure.unzip();
+
         StatusRecord {
             state,
             trace,
+            failure,
             worker_id: self.worker_id.clone(),
             generation: 0,
             version: plugin.map(|plugin| plugin.version.to_string()),

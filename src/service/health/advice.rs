@@ -34,7 +34,9 @@ impl RequestContext {
             names
         });
 
-        Settings { config, defined }
+        let is_custom_plugin = connector_plugin::find(&registry, &config).is_ok_and(|it| it.is_custom_connector());
+
+        Settings { config, defined, is_custom_plugin }
     }
 
     /// Suggests a rollback for each problem that followed a change, if an earlier version of the connector ran.

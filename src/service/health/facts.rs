@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use connect_access::secrets::SecretTexts;
 use connect_api::Props;
-use connect_health::{ConnectorFacts, TOPICS_MAX, UnitFacts, failure_site, root_cause, subscribed_topics};
+use connect_health::{ConnectorFacts, TOPICS_MAX, UnitFacts, subscribed_topics};
 use connect_rest_model::{ClusterView, ConnectorType, Health, LatestChange};
 use connect_storage::change::Change;
 use connect_storage::cluster_state::ConnectorEntry;
@@ -17,6 +17,7 @@ use connect_storage::status_store::UnitStatus;
 use futures_util::FutureExt;
 use tokio::time::timeout;
 
+use super::failures::{failure_facts, stall_facts, wait_stage};
 use super::unit_id;
 use crate::actors::herder::wanted;
 use crate::actors::queries::{GetClusterView, GetOutage, GetUnitDetails};
@@ -86,21 +87,28 @@ impl UnitReader<'_> {
         if !is_trusted || matches!(state, Some(UnitState::Unassigned | UnitState::Restarting)) {
             self.unexplained.push((index, task, state));
         }
-        let mut view = record.map(state_info);
-        let site = view.as_ref().and_then(|view| view.trace.as_deref()).map(|trace| Box::new(failure_site(trace)));
-        if let Some(view) = view.as_mut().filter(|view| view.trace.is_some() || view.stall.is_some()) {
-            let secrets = self.context.secrets_of(name);
-            // Masking whole traces would be slow when thousands of tasks have failed.
-            view.trace = view.trace.as_deref().map(root_cause);
-            let reasons = view.stall.iter_mut().map(|stall| &mut stall.reason);
-            for text in reasons.chain(&mut view.trace).chain(view.restart.iter_mut().map(|it| &mut it.reason)) {
-                *text = secrets.mask(text).into_owned();
-            }
-        } else if let Some(restart) = view.as_mut().and_then(|view| view.restart.as_mut()) {
-            restart.reason = self.context.secrets_of(name).mask(&restart.reason).into_owned();
-        }
+
         let since_ms = status.and_then(|status| status.since_ms());
-        UnitFacts { task, status: view, since_ms, site, ..UnitFacts::default() }
+        let mut facts = UnitFacts { task, since_ms, ..UnitFacts::default() };
+        let Some(record) = record else { return facts };
+
+        // The trace is not masked, so it must not reach a response from here.
+        let view = facts.status.insert(state_info(record));
+        view.trace = None;
+
+        if record.trace.is_some() || record.stall.is_some() || record.restart.is_some() {
+            let secrets = self.context.secrets_of(name);
+
+            facts.failure = failure_facts(record, &secrets);
+            facts.stall = stall_facts(record, &secrets);
+
+            if let Some(restart) = &mut view.restart {
+                restart.reason = secrets.mask(&restart.reason).into_owned();
+            }
+        }
+
+        facts.dead_letter_topic = record.skipped.as_ref().and_then(|skipped| skipped.dead_letter_topic.clone());
+        facts
     }
 }
 
@@ -160,6 +168,8 @@ impl RequestContext {
         for ((index, task, _), details) in units.unexplained.into_iter().zip(details) {
             let ConnectorFacts { instance, tasks, .. } = &mut connectors[index];
             let unit = tasks.binary_search_by_key(&task, |unit| unit.task).map_or(instance, |found| &mut tasks[found]);
+            unit.wait_stage = details.wait_reason.and_then(wait_stage);
+
             if let Some(status) = &mut unit.status {
                 (status.waiting, status.stale) = (details.waiting, details.stale);
             }

@@ -47,7 +47,7 @@ impl RequestContext {
 
     pub(super) fn masked_report(&self, connector: &str, task: Option<u32>, report: &HealthReport) -> PluginReport {
         let conditions = report.conditions.iter().take(CONDITIONS_MAX).map(|(condition, since)| {
-            let Condition { severity, message, setting, progress, .. } = condition;
+            let Condition { severity, message, setting, remedy, progress, .. } = condition;
             let since_ms = wall_clock_ms().saturating_sub_unsigned(millis(since.elapsed()));
 
             ConditionView {
@@ -60,6 +60,7 @@ impl RequestContext {
                 message: shorten(&self.secrets_of(connector).mask(&hide_for(connector, message))),
                 task,
                 setting: setting.as_deref().map(shorten),
+                remedy: remedy.map(|remedy| remedy.name().to_owned()),
                 // Whole seconds keep a connector's row the same from one request to the next.
                 since_ms: since_ms - since_ms % 1000,
                 done: progress.map(|(done, _)| done),

@@ -366,6 +366,7 @@ fn topics() -> Vec<Vec<u8>> {
         ownership: Some(ownership),
         restart: None,
         stall: None,
+        failure: None,
         skipped: None,
         runtime: None,
     };

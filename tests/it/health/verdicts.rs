@@ -47,6 +47,46 @@ async fn target_that_rejects_everything_writes_nothing() {
 }
 
 #[tokio::test]
+async fn action_follows_from_the_kind_of_failure_and_not_from_the_names_in_it() {
+    let setup = Setup::memory();
+    let node = setup.start().await;
+
+    let directory = tempfile::tempdir().unwrap();
+    let database = directory.path().join("metrics.db");
+    let url = format!("jdbc:sqlite:{}", database.display());
+    let tables = "CREATE TABLE jvm_metrics (item text CONSTRAINT unavailable CHECK (length(item) < 2));
+                  CREATE TABLE unreachable (other text)";
+    rusqlite::Connection::open(&database).unwrap().execute_batch(tables).unwrap();
+
+    let row = r#"{"schema":{"type":"struct","fields":[{"field":"item","type":"string"}]},"payload":{"item":"pen"}}"#;
+
+    for (name, value, phase, action, setting) in [
+        ("jvm_metrics", row, "put", SuggestedAction::SkipRecord, None),
+        ("unreachable", row, "put", SuggestedAction::EditConfig, Some("auto.evolve")),
+        ("violates", row, "put", SuggestedAction::EditConfig, Some("auto.create")),
+        ("jvm", "{}", "convert", SuggestedAction::EditConfig, Some("value.converter.schemas.enable")),
+    ] {
+        setup.create_topic(name, 1).await;
+        setup.write(&[record(name, value)]).await;
+
+        let sink = [
+            ("connector.class", "JdbcSinkConnector"),
+            ("topics", name),
+            ("connection.url", &*url),
+            ("value.converter", JSON),
+        ];
+        node.create(name, &sink).await;
+
+        let health = health_when(&node, name, |it| it.summary.health == Health::Failed).await;
+        let problem = health.problem.unwrap();
+
+        assert_eq!((problem.action, problem.setting.as_deref()), (action, setting), "{problem:?}");
+        assert_eq!(health.tasks[0].failure.as_ref().unwrap().phase.as_deref(), Some(phase));
+        assert!(!problem.cause.contains("offset 0"), "the location is not a part of the cause: {problem:?}");
+    }
+}
+
+#[tokio::test]
 async fn dropped_records_stay_in_the_history() {
     let setup = Setup::memory();
     let node = setup.start().await;

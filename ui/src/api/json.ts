@@ -103,3 +103,8 @@ export function parseRecordsBody<T>(text: string): T {
 export function parseOffsetsBody<T>(text: string): T {
   return toPlain(parseJson(text), (_, parent) => parent === 'offsets', '') as T;
 }
+
+/** Parses `TaskFailures`. */
+export function parseFailuresBody<T>(text: string): T {
+  return toPlain(parseJson(text), (name) => name === 'offset' || name === 'position', '') as T;
+}

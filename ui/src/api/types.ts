@@ -4,7 +4,7 @@
 // Times are milliseconds since the Unix epoch, and rates are records per second. A figure that could not be measured is
 // null or absent, never 0. Bodies that contain a `JsonNode` must be read and written with the functions in json.ts.
 
-import type { JsonNode } from './json';
+import type { JsonLiteral, JsonNode } from './json';
 
 export type Config = Record<string, string>;
 
@@ -519,6 +519,18 @@ export interface UnitHealth {
   lag_records: number | null;
   lag_ms: number | null;
   cpu_cores?: number;
+}
+
+/** The part of a `ConnectorHealth` that names bad records. Its offsets keep every digit. */
+export interface TaskFailures {
+  tasks: (Pick<UnitHealth, 'state' | 'reason' | 'trace'> & { task: number; failure?: FailureView })[];
+}
+
+export interface FailureView {
+  phase?: string;
+  record?: { topic: string; partition: number; offset: JsonLiteral };
+  isolating: boolean;
+  position?: JsonLiteral;
 }
 
 export interface PipelineStep {

@@ -2,31 +2,24 @@
 //!
 //! A task fails with a whole batch, so moving the offset past a record that an error names would also skip the good
 //! records before it. The worker therefore restarts the task to write one record at a time. The task then fails again,
-//! with everything before the bad record committed, and its trace names that record.
+//! with everything before the bad record committed, and its health names that record.
 
 use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use connect_client::Request;
-use connect_rest_model::{ConnectorStatus, IsolatedRecord};
+use connect_client::{Client, Request};
+use connect_health::legacy;
+use connect_rest_model::{ConnectorHealth, ConnectorStatus, FailedRecord, FailureView, IsolatedRecord};
 
 use super::{Connector, first_line};
 use crate::UsageError;
-use crate::wait::read_statuses;
 
 /// A little longer than a task writes single records.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(75);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// What the trace of a task says about its bad record.
-#[derive(Debug, PartialEq, Eq)]
-enum Finding {
-    Record(IsolatedRecord),
-    NoRecordAtFault,
-}
 
 /// Returns the number and the trace of each failed task.
 pub(super) fn failures(status: &ConnectorStatus) -> impl Iterator<Item = (u32, &str)> {
@@ -42,7 +35,11 @@ pub(super) fn isolate(connector: &Connector<'_>, yes: bool) -> Result<Vec<Isolat
         connector.is_sink(),
         UsageError(format!("{name} is not a sink; set errors.tolerance=all to skip its bad records"))
     );
-    let mut waiting: BTreeMap<u32, Option<&str>> = failures(&connector.status).map(|(id, it)| (id, Some(it))).collect();
+
+    // Each task keeps its former trace until it is seen to restart.
+    let failed = read_failures(client, name)?;
+    let mut waiting: BTreeMap<u32, Option<&str>> =
+        failed.iter().map(|(id, (trace, _))| (*id, Some(&**trace))).collect();
     ensure!(!waiting.is_empty(), "no task of {name} has failed, so there is nothing to skip");
     console.confirm(&format!("Restart the failed tasks of {name} to find their bad records?"), yes)?;
     client.send(&Request::post(&["connectors", name, "isolate-failure"]))?;
@@ -50,22 +47,22 @@ pub(super) fn isolate(connector: &Connector<'_>, yes: bool) -> Result<Vec<Isolat
     let (deadline, mut records, mut remarks) = (Instant::now() + ISOLATION_TIMEOUT, Vec::new(), Vec::new());
     while !waiting.is_empty() && Instant::now() < deadline {
         thread::sleep(POLL_INTERVAL);
-        let status = match read_statuses(client, &[name.to_owned()]) {
+        let failures = match read_failures(client, name) {
             Err(error) if error.is_temporary() => continue,
-            statuses => statuses?.remove(name),
+            failures => failures?,
         };
-        let traces: BTreeMap<u32, &str> = status.iter().flat_map(failures).collect();
         waiting.retain(|task, old_trace| {
-            let Some(trace) = traces.get(task) else {
+            let Some((trace, failure)) = failures.get(task) else {
                 *old_trace = None;
                 return true;
             };
-            match parse(trace) {
-                // The restart may be over before the first poll. A record from an earlier search is still the bad one.
-                Some(Finding::Record(record)) => records.push(record),
-                None if Some(*trace) == *old_trace => return true,
-                Some(Finding::NoRecordAtFault) | None => {}
+
+            // The restart may be over before the first poll. A record from an earlier search is still the bad one.
+            if !failure.isolating && Some(&**trace) == *old_trace {
+                return true;
             }
+
+            records.extend(isolated_record(failure));
             remarks.push(format!("task {task} {}", first_line(trace)));
             false
         });
@@ -77,40 +74,22 @@ pub(super) fn isolate(connector: &Connector<'_>, yes: bool) -> Result<Vec<Isolat
     Ok(records)
 }
 
-/// Parses the prefix that the worker adds to the trace. The rest of the trace may quote a record, and is not trusted.
-fn parse(trace: &str) -> Option<Finding> {
-    let (phase, message) = trace.strip_prefix("failed in ")?.split_once(": ")?;
-    if message.starts_with("could not isolate a bad record: ") {
-        return Some(Finding::NoRecordAtFault);
-    }
-    let (offset, rest) = message.strip_prefix("isolated the bad record at offset ")?.split_once(" of ")?;
-    let (name, rest) = rest.split_once(" (position ")?;
-    let ((topic, partition), (position, _)) = (name.rsplit_once('-')?, rest.split_once("): ")?);
-    let (partition, offset, position) = (partition.parse().ok()?, offset.parse().ok()?, position.parse().ok()?);
-    Some(Finding::Record(IsolatedRecord {
-        topic: topic.to_owned(),
-        partition,
-        offset,
-        position,
-        phase: phase.to_owned(),
-    }))
+/// Returns the trace and the failure of each failed task.
+fn read_failures(client: &Client, name: &str) -> Result<BTreeMap<u32, (String, FailureView)>, connect_client::Error> {
+    let health: ConnectorHealth = client.get(&["connectors", name, "health"])?;
+
+    let failures = health.tasks.into_iter().filter(|task| task.state == "FAILED").filter_map(|task| {
+        let trace = task.trace.unwrap_or_default();
+        let failure = task.failure.unwrap_or_else(|| legacy::failure(&trace).view);
+
+        Some((task.task?, (trace, failure)))
+    });
+
+    Ok(failures.collect())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn isolated_record(failure: &FailureView) -> Option<IsolatedRecord> {
+    let FailedRecord { topic, partition, offset } = failure.record.clone()?;
 
-    const FOUND: &str = "isolated the bad record at offset 41 of a-b-3 (position 40): no JSON";
-
-    fn record() -> IsolatedRecord {
-        IsolatedRecord { topic: "a-b".into(), partition: 3, offset: 41, position: 40, phase: "convert".into() }
-    }
-
-    #[test]
-    fn only_the_start_of_the_trace_names_the_bad_record() {
-        assert_eq!(parse(&format!("failed in convert: {FOUND}")), Some(Finding::Record(record())));
-        let outage = format!("failed in put: could not isolate a bad record: {FOUND}");
-        assert_eq!(parse(&outage), Some(Finding::NoRecordAtFault));
-        assert_eq!(parse(&format!("failed in convert: the value of t-0 at offset 7: {FOUND}")), None);
-    }
+    Some(IsolatedRecord { topic, partition, offset, position: failure.position?, phase: failure.phase.clone()? })
 }

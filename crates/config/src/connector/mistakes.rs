@@ -50,11 +50,13 @@ pub fn unused_settings<'a>(config: &Config, known: impl Iterator<Item = &'a str>
 
 /// Returns the warnings of [`warnings::for_connector`], which are about values and converters.
 pub fn suspicious_values(config: &Config) -> Vec<ConfigWarning> {
-    let warning = |message: String| {
-        let setting = message.split(": ").next().unwrap_or_default().to_owned();
-        ConfigWarning { setting, message, suggestion: None }
+    let warning = |(name, problem)| ConfigWarning {
+        setting: names::printable(name, None).to_string(),
+        message: warnings::describe((name, problem)),
+        suggestion: None,
     };
-    warnings::for_connector(config).into_iter().map(warning).collect()
+
+    warnings::connector_warnings(config).map(warning).collect()
 }
 
 /// Returns one warning for each alias that has settings below `list`, but is not in that list.

@@ -6,8 +6,9 @@ use connect_api::converter::RawHeader;
 use connect_api::{Header, Record, SchemaAndValue, SinkRecord, SourceRecord, TopicPartition, Value};
 
 use super::{RetryOptions, SinkConverter, SourceConverter, metadata_only_record, to_sink_record};
+use crate::failure::{Failure, join_causes};
 use crate::outgoing::OutgoingRecord;
-use crate::phase::{Failure, Phase, join_causes};
+use crate::phase::Phase;
 use crate::phase_cell::PhaseCell;
 use crate::record_error::{ChainStep, RecordError};
 use connect_backend::{ConsumerRecord, ReadBatch};

@@ -19,8 +19,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::known_topics::KnownTopics;
 use super::{ACK_RECHECK_INTERVAL, Delivery, Inner, time_left};
+use crate::failure::Failure;
 use crate::outbox::Outbox;
-use crate::phase::{Failure, Phase};
+use crate::phase::Phase;
 use crate::submitted_records::Committable;
 use crate::transaction::{PollOrder, Transaction, TransactionBoundary};
 use connect_backend::{
@@ -228,10 +229,15 @@ fn transaction_failure(error: &BackendError, batches_shrunk: bool, exceeded_time
         None => String::new(),
     };
     let message = format!("its transaction was lost{explanation}: {error}");
-    Failure {
+    let failure = Failure {
         restartable_cause: Some(message.clone()),
         exceeded_timeout,
         ..Failure::from_message(Phase::Send, message)
+    };
+
+    match exceeded_timeout {
+        Some(_) if !batches_shrunk => failure.with_setting("producer.override.transaction.timeout.ms"),
+        _ => failure,
     }
 }
 

@@ -7,7 +7,7 @@ use connect_api::{ErrorKind, FieldMap, JavaException, TopicPartition};
 
 use super::failed_step::{FailedStep, KAFKA_PRODUCE};
 use super::topic::{DEAD_LETTER_MAX_BYTES, DeadLetterSettings, headers_size};
-use crate::phase::join_causes;
+use crate::failure::join_causes;
 use connect_backend::{ConsumerRecord, Header, ProducerRecord};
 use connect_storage::offset_records::encode_offset;
 

@@ -2,7 +2,7 @@
 
 use connect_api::ConnectError;
 
-use crate::phase::with_causes;
+use crate::failure::with_causes;
 use connect_metrics::TaskMetrics;
 
 /// The maximum number of bytes of a source record shown in a log entry.

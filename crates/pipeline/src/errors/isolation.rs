@@ -1,7 +1,7 @@
 //! Finds the record that makes a sink task fail, so that an operator can skip exactly that record.
 //!
 //! A bad record normally takes its whole batch down with it. A task that is restarted for isolation reads one record at
-//! a time instead. It writes the good records, fails at the bad one, and names it at the start of its trace.
+//! a time instead. It writes the good records, fails at the bad one, and names it in its status.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{ErrorHandling, Fault};
-use crate::phase::Failure;
+use crate::failure::Failure;
 
 /// The state of the search in one run of a task.
 pub struct BadRecordIsolation {
@@ -51,15 +51,24 @@ impl ErrorHandling {
         self.isolation.as_ref().is_some_and(|it| it.is_active.load(Ordering::Relaxed) && it.suspect.lock().is_some())
     }
 
-    /// Prefixes the task's failure with the result of the search. `put` holds the offsets up to which the task has
+    /// Adds the result of the search to the task's failure. `put` holds the offsets up to which the task has
     /// accepted records. Once the committed offset equals that position, the bad record is the next one to be read.
-    /// The `offsets` command parses this prefix.
     pub(crate) fn add_isolation_result(&self, failure: &mut Failure, put: &Offsets) {
         let Some(isolation) = self.isolation.as_ref().filter(|it| it.is_active.load(Ordering::Relaxed)) else { return };
-        let found = isolation.suspect.lock().clone().and_then(|(partition, offset)| {
+        failure.details.was_isolating = true;
+
+        let suspect = isolation.suspect.lock().clone();
+        let found = suspect.and_then(|(partition, offset)| {
             let position = put.get(&partition).filter(|position| **position <= offset)?;
-            Some(format!("isolated the bad record at offset {offset} of {partition} (position {position}): "))
+            Some((partition, offset, *position))
         });
-        failure.message.insert_str(0, found.as_deref().unwrap_or("could not isolate a bad record: "));
+        let Some((partition, offset, position)) = found else {
+            return failure.prepend_location("could not isolate a bad record");
+        };
+
+        let location = format!("isolated the bad record at offset {offset} of {partition} (position {position})");
+        failure.prepend_location(&location);
+        failure.details.record = Some((partition, offset));
+        failure.details.position = Some(position);
     }
 }

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use super::dead_letter::to_dead_letter;
 use super::topic::{self, DEAD_LETTER_MAX_BYTES, DeadLetterSettings, headers_size};
 use crate::delivery::Delivery;
+use crate::failure::Failure;
 use crate::outgoing::OutgoingRecord;
-use crate::phase::Failure;
 use connect_backend::{BackendError, ConsumerRecord, Header, ReadBatch, RecordReader, StartOffset, TopicAdmin};
 use connect_failpoints::Failpoint;
 

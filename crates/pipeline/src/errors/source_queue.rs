@@ -19,8 +19,8 @@ use super::dead_letter::finish_source_dead_letter;
 use super::failed_step::FailedStep;
 use super::oversized::OversizedRecordHandler;
 use super::topic::{self, DeadLetterSettings};
+use crate::failure::Failure;
 use crate::outgoing::OutgoingRecord;
-use crate::phase::Failure;
 use crate::record_error::RecordError;
 use connect_backend::{BackendError, ProducerRecord, TopicAdmin};
 

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use bytestring::ByteString;
 
-use crate::phase::{Failure, Phase};
+use crate::failure::Failure;
+use crate::phase::Phase;
 use connect_backend::{BackendError, Header, NewTopic, TopicAdmin};
 
 /// The partition count of a new dead letter topic, the same as in Java.
@@ -52,6 +53,7 @@ pub(super) fn creation_failure(DeadLetterSettings { topic, .. }: &DeadLetterSett
              check errors.deadletterqueue.topic.replication.factor"
         ),
     )
+    .with_setting("errors.deadletterqueue.topic.replication.factor")
 }
 
 pub(super) fn headers_size(headers: &[Header]) -> usize {

@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use connect_api::{SinkRecord, TopicPartition};
 
 use crate::convert::SinkConverter;
-use crate::phase::Failure;
+use crate::failure::Failure;
 use crate::phase_cell::PhaseCell;
 use crate::remote_chain::Chain;
 use connect_backend::{BlockAllocator, PackedRecords, ReadBatch};

@@ -9,7 +9,8 @@ use connect_api::{ConnectError, Props, SinkTask, SinkTaskContext, TopicPartition
 
 use super::batch_records::{BatchRecords, PackedPut, PutOutcome};
 use super::progress::SinkProgress;
-use crate::phase::{Failure, Phase};
+use crate::failure::Failure;
+use crate::phase::Phase;
 use crate::phase_cell::PhaseCell;
 use connect_backend::PackedRecords;
 use connect_failpoints::Failpoint;

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::skipped_offsets::SkippedOffsets;
 use crate::convert::{RetryOptions, SinkConverter};
 use crate::errors::{ErrorAction, ErrorHandling, FailedAttempts, RecordId};
-use crate::phase::Failure;
+use crate::failure::Failure;
 use crate::phase_cell::PhaseCell;
 use crate::remote_chain::Chain;
 use connect_backend::ReadBatch;

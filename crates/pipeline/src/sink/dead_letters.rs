@@ -28,7 +28,8 @@ use tokio::time::{Instant, sleep};
 use crate::control::Control;
 use crate::delivery::with_deadline;
 use crate::errors::{DeadLetterQueue, ErrorHandling};
-use crate::phase::{Failure, Phase, join_causes};
+use crate::failure::{Failure, join_causes};
+use crate::phase::Phase;
 use crate::phase_cell::PhaseCell;
 use connect_tap::{Snapshot, Step, TaskTap, Trace};
 
@@ -109,9 +110,12 @@ impl DeadLetterWriter {
             self.blocks_commits |= is_already_put && !is_skipped;
             if !is_skipped && result.is_ok() {
                 self.errors.suspect(&errant.partition, errant.offset, &errant.error);
-                let failure = Failure::new(Phase::Put, &errant.error);
-                let location = format!("the record of {} at offset {}", errant.partition, errant.offset);
-                result = Err(Failure { message: format!("{location}: {}", failure.message), ..failure });
+
+                let mut failure = Failure::new(Phase::Put, &errant.error);
+                failure.details.record = Some((errant.partition.clone(), errant.offset));
+                failure.prepend_location(&format!("the record of {} at offset {}", errant.partition, errant.offset));
+
+                result = Err(failure);
             }
             self.enqueue(errant);
         }

@@ -8,7 +8,8 @@ use tokio::time::Instant;
 
 use super::backoff::{BrokerBackoff, ResponseFuture};
 use super::progress::DiscoveredTopics;
-use crate::phase::{Failure, Phase};
+use crate::failure::Failure;
+use crate::phase::Phase;
 use crate::task_partitions::PartitionSelector;
 use connect_backend::{BackendError, TopicAdmin};
 

@@ -14,7 +14,8 @@ use super::discovery::MISSING_TOPIC_INTERVAL;
 use super::progress::SinkProgress;
 use super::start_offsets::{LogBound, NO_RESET_HINT, OffsetReset, StartOffsetResolver};
 use crate::control::Control;
-use crate::phase::{Failure, Phase};
+use crate::failure::Failure;
+use crate::phase::Phase;
 use crate::task_partitions::PartitionSelector;
 use connect_backend::{BackendError, ReadBatch, RecordReader, StartOffset};
 
@@ -278,7 +279,8 @@ impl AssignedPartitions {
         let is_due = |lost: &mut LostPosition| lost.check_at.is_none_or(|check_at| Instant::now() >= check_at);
         let Some(mut lost_position) = self.lost_position.take_if(is_due) else { return Ok(None) };
         if self.start_offsets.reset == OffsetReset::None {
-            return Err(Failure::from_message(Phase::Consume, format!("{}; {NO_RESET_HINT}", lost_position.reason)));
+            return Err(Failure::from_message(Phase::Consume, format!("{}; {NO_RESET_HINT}", lost_position.reason))
+                .with_setting("consumer.override.auto.offset.reset"));
         }
         // The error may also mean that the topic was deleted and recreated. Wait for a topic discovery, which detects
         // that case and reopens the partitions.

@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use super::SinkLoop;
 use crate::control::Directive;
 use crate::errors::Fault;
-use crate::phase::{Failure, Phase};
+use crate::failure::Failure;
+use crate::phase::Phase;
 use connect_failpoints::Failpoint;
 
 /// The settings of a sink that skips records that make `put` fail permanently.

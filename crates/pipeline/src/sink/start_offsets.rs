@@ -12,7 +12,8 @@ use super::group::ConsumerGroup;
 use super::progress::{DiscoveredTopics, StartOffsets};
 use crate::control::{Control, Directive};
 use crate::delivery::time_left;
-use crate::phase::{Failure, Phase};
+use crate::failure::Failure;
+use crate::phase::Phase;
 use connect_backend::{BackendError, RecordReader};
 
 /// Where to start in a partition that has no valid offset (`auto.offset.reset`).
@@ -164,7 +165,7 @@ impl StartOffsetResolver {
             (OffsetReset::Latest, _) => self.fetch_bounds(partitions, LogBound::End, reader, control).await,
             (OffsetReset::None, Some(partition)) => {
                 let message = format!("{partition} has no committed offset, and {NO_RESET_HINT}");
-                Err(Failure::from_message(Phase::Consume, message))
+                Err(Failure::from_message(Phase::Consume, message).with_setting("consumer.override.auto.offset.reset"))
             }
         }
     }

@@ -8,7 +8,8 @@ use tokio::time::{Instant, sleep};
 use super::{SEND_RETRY_DELAY, SourceTaskRunner};
 use crate::control::Directive;
 use crate::delivery::{Delivery, end_transaction};
-use crate::phase::{Failure, Phase};
+use crate::failure::Failure;
+use crate::phase::Phase;
 use connect_failpoints::Failpoint;
 use connect_storage::offset_store::{ConnectorOffsets, OffsetError};
 

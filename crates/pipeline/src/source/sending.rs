@@ -9,8 +9,9 @@ use super::polled::PolledBatch;
 use super::{SEND_RETRY_DELAY, SourceTaskRunner, await_while_delivering};
 use crate::control::Directive;
 use crate::delivery::{time_left, with_deadline};
+use crate::failure::Failure;
 use crate::outgoing::OutgoingRecord;
-use crate::phase::{Failure, Phase};
+use crate::phase::Phase;
 
 impl SourceTaskRunner {
     /// Waits until the writer has accepted all converted records. Returns `false` if the caller must check the

@@ -8,7 +8,8 @@ use super::polled::PolledBatch;
 use super::{SourceTaskRunner, flush_offsets};
 use crate::control::Directive;
 use crate::delivery::{time_left, with_deadline};
-use crate::phase::{Failure, Phase};
+use crate::failure::Failure;
+use crate::phase::Phase;
 use connect_storage::offset_store::OffsetError;
 
 /// The time limit for a failed task to abort its transaction.

@@ -6,7 +6,8 @@ use tokio::time::sleep;
 
 use super::{SourceTaskRunner, await_while_delivering};
 use crate::control::Directive;
-use crate::phase::{Failure, Phase};
+use crate::failure::Failure;
+use crate::phase::Phase;
 use crate::stall::StallCause;
 use crate::transaction_init::InitTransactionsError;
 

@@ -219,7 +219,7 @@ fn stall_status_round_trips() {
         let status = StatusRecord { state, worker_id, ownership, stall, ..StatusRecord::unknown() };
         StatusTopicRecord::Status(UnitId::Task("a".into(), 0), Some(status))
     };
-    let stall = StallStatus { since_ms: 5, cause: "put() has not returned".into(), detail: None };
+    let stall = StallStatus { since_ms: 5, cause: "put() has not returned".into(), ..StallStatus::default() };
     let record = build(Some(Box::new(stall)));
     let (key, value) = (record.key(), record.value().unwrap());
     let text = std::str::from_utf8(&value).unwrap().to_owned();
@@ -244,6 +244,7 @@ fn ownership_fields_round_trip() {
         ownership: Some(ownership),
         restart: None,
         stall: None,
+        failure: None,
         skipped: None,
         runtime: None,
     };

@@ -82,7 +82,8 @@ impl RecordMapping {
                 let type_name = other.type_name();
                 return Err(SqlError::data(format!(
                     "the record value is a {type_name}, not a struct with a schema; {SCHEMA_HINT}"
-                )));
+                ))
+                .with_setting("value.converter"));
             }
         };
         let key = match self.key_mode {
@@ -96,12 +97,15 @@ impl RecordMapping {
 fn key_schema(key: &SchemaAndValue) -> Result<&SchemaRef> {
     match (&key.value, &key.schema) {
         (Value::Struct(key), _) => Ok(key.schema()),
-        (Value::Null, _) => Err(SqlError::data("the record has no key, which pk.mode=record_key requires")),
+        (Value::Null, _) => {
+            Err(SqlError::data("the record has no key, which pk.mode=record_key requires").with_setting("pk.mode"))
+        }
         (Value::Array(_) | Value::Map(_), _) | (_, None) => {
             let type_name = key.value.type_name();
             Err(SqlError::data(format!(
                 "the record key is a {type_name} without a schema that maps to a column; {SCHEMA_HINT}"
-            )))
+            ))
+            .with_setting("key.converter"))
         }
         (_, Some(schema)) => Ok(schema),
     }
@@ -291,7 +295,8 @@ fn key_fields(mapping: &RecordMapping, schemas: RecordSchemas<'_>) -> Result<Vec
                 let type_name = single.name();
                 Err(SqlError::data(format!(
                     "the record key is a {type_name}, so pk.fields must list exactly one column"
-                )))
+                ))
+                .with_setting("pk.fields"))
             }
         },
         (KeyMode::RecordValue, RecordSchemas { value: Some(value), .. }) => {
@@ -327,7 +332,8 @@ fn named_fields(
     }
     let field = |name: &String| match schema.field(name) {
         Some((index, field)) => Ok(column_field(field, is_key, source_for(index))),
-        None => Err(SqlError::data(format!("the record {part} has no field {name}, which is listed in pk.fields"))),
+        None => Err(SqlError::data(format!("the record {part} has no field {name}, which is listed in pk.fields"))
+            .with_setting("pk.fields")),
     };
     names.iter().map(field).collect()
 }

@@ -42,7 +42,8 @@ impl TableNameMapper {
             _ => Err(SqlError::data(format!(
                 "invalid table name {name}: expected TABLE or SCHEMA.TABLE; set table.name.format or \
                  table.name.normalize=true, or map the topic {topic} to a table in topics.to.tables.mapping"
-            ))),
+            ))
+            .with_setting("table.name.format")),
         }
     }
 

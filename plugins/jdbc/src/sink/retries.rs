@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use connect_api::{ConnectError, SinkTaskContext};
+use connect_api::{ConnectError, Remedy, SinkTaskContext};
 
 use super::settings::SinkSettings;
 
@@ -52,7 +52,9 @@ impl RetryBudget {
     pub fn retry_or_fail(&mut self, error: ConnectError, context: &SinkTaskContext) -> ConnectError {
         if !self.has_remaining() {
             let max_retries = self.max_retries;
-            return ConnectError::fatal(format!("{error}; giving up after {max_retries} retries (max.retries)"));
+            let message = format!("{error}; giving up after {max_retries} retries (max.retries)");
+
+            return ConnectError::fatal(message).with_remedy(Remedy::Wait);
         }
         self.remaining -= 1;
         context.timeout(self.backoff);

@@ -67,7 +67,8 @@ fn next_step(table: Option<&Arc<Table>>, target: &SinkTarget, ddl_policy: DdlPol
         return match ddl_policy.auto_create {
             true if target.is_delete => Ok(PrepareStep::Skip),
             true => Ok(PrepareStep::CreateTable(target.layout.new_columns())),
-            false => Err(SqlError::new(ErrorReason::Missing, "does not exist, and auto.create is false")),
+            false => Err(SqlError::new(ErrorReason::Missing, "does not exist, and auto.create is false")
+                .with_setting("auto.create")),
         };
     };
     let (mut keys, mut non_keys, mut missing) = (vec![], vec![], vec![]);
@@ -98,7 +99,9 @@ fn next_step(table: Option<&Arc<Table>>, target: &SinkTarget, ddl_policy: DdlPol
         } else {
             ""
         };
-        return reject(&missing, &format!("auto.evolve is false{remedy}"));
+        let rejected: Result<_> = reject(&missing, &format!("auto.evolve is false{remedy}"));
+
+        return rejected.map_err(|error| error.with_setting("auto.evolve"));
     }
     match missing.iter().find(|field| !field.can_be_added()) {
         Some(field) => reject(&[*field], "cannot add a column for a required field without a default value"),

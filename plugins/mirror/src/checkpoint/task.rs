@@ -65,6 +65,7 @@ async fn continue_last_round(checkpointer: &mut Checkpointer, deadline: Instant)
 impl SourceTask for MirrorCheckpointTask {
     async fn initialize(&mut self, context: SourceTaskContext) -> Result<()> {
         self.health = context.health().clone();
+        self.health.set_input_setting(Some("offset-syncs.topic.location"));
         Ok(())
     }
 

@@ -248,7 +248,8 @@ fn key_rows(format: Format) -> RowBuilder {
     let mut wrapper: Option<SchemaRef> = None;
     Box::new(move |record| {
         if record.key.value.is_null() {
-            return Err(ConnectError::data("the record has no key, which store.kafka.keys=true requires"));
+            return Err(ConnectError::data("the record has no key, which store.kafka.keys=true requires")
+                .with_setting("store.kafka.keys"));
         }
         if format != Format::Parquet {
             return Ok(record.key.clone());
@@ -272,7 +273,8 @@ fn header_rows(format: Format) -> Result<RowBuilder> {
     let wrapper = wrapper_schema("RecordHeaders", "headers", &list);
     Ok(Box::new(move |record| {
         if record.headers.is_empty() {
-            return Err(ConnectError::data("the record has no headers, which store.kafka.headers=true requires"));
+            return Err(ConnectError::data("the record has no headers, which store.kafka.headers=true requires")
+                .with_setting("store.kafka.headers"));
         }
         let headers = record.headers.iter().map(|header| {
             let value = convert_to_string(&header.value.value)?.ok_or_else(|| {

@@ -61,6 +61,8 @@ pub(super) struct CommitterStatus {
 pub(super) enum StopReason {
     /// Another task has claimed the commit log.
     Fenced,
+    /// The store has rejected a request.
+    Rejected(crate::store::StoreError),
     Failed(String),
 }
 
@@ -68,6 +70,7 @@ impl From<LogError> for StopReason {
     fn from(error: LogError) -> Self {
         match error {
             LogError::Fenced => StopReason::Fenced,
+            LogError::Store(error) => StopReason::Rejected(error),
             error => StopReason::Failed(error.to_string()),
         }
     }

@@ -73,9 +73,9 @@ impl Rejections {
         }
         let (partition, offset) = (&record.original, record.original_offset);
         if !self.tolerates {
-            return Err(ConnectError::data(format!(
-                "the record of {partition} at offset {offset} cannot be written: {reason}; errors.tolerance is none"
-            )));
+            return Err(
+                ConnectError::data(format!("{reason}; errors.tolerance is none")).with_record(partition, offset)
+            );
         }
         self.dropped += 1;
         tracing::warn!(%partition, offset, reason, "skipping a record that cannot be written");

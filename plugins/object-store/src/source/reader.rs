@@ -101,6 +101,7 @@ impl Reader {
         let listing = self.list()?;
         let next_check = self.settings.scan_interval + started.elapsed();
         self.check(&listing, history)?;
+        self.health.set_input_setting((listing.total == 0).then_some("file.path.regex"));
         let mut missing_input = (listing.total == 0).then(|| {
             format!(
                 "{} has no file to read; check format, file.path.regex, and that store.url is a directory",
@@ -152,7 +153,7 @@ impl Reader {
             client.store.visit("", &mut |file| listing.add(file)).await?;
             Ok::<_, StoreError>(listing)
         };
-        Ok(self.remote.wait(client.retry(list))?.map_err(|error| ConnectError::fatal(error.message))?)
+        Ok(self.remote.wait(client.retry(list))?.map_err(|error| error.into_fatal())?)
     }
 
     /// Enforces the limit on files, and has the first task warn about files that are not read as users may expect.
@@ -163,7 +164,8 @@ impl Reader {
                 "{} has {total} files to read, but max.files is {limit}; every worker keeps an offset for each file in \
                  memory, so select fewer with file.path.regex, or raise max.files",
                 self.remote.url("")
-            )));
+            ))
+            .with_setting("max.files"));
         }
         if self.settings.task_index > 0 {
             return Ok(());
@@ -229,7 +231,8 @@ impl Reader {
                     return Err(ConnectError::fatal(format!(
                         "{change}; if those rows are the same, set the file's offset to {{\"row\": {rows}}} to \
                          continue, or else set behavior.on.changed.files to skip or reread"
-                    )));
+                    ))
+                    .with_setting("behavior.on.changed.files"));
                 }
                 OnChange::Skip => {
                     tracing::warn!("{change}; skipping it");

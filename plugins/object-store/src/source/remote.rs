@@ -99,7 +99,7 @@ impl RemoteFile {
             Ok(bytes) => bytes.ok_or(Interruption::Changed),
             Err(error) if error.kind == StoreErrorKind::NotFound => Err(Interruption::Deleted),
             Err(error) if error.fault == Fault::File => Err(Interruption::InvalidFile(error.without_location())),
-            Err(error) => Err(ConnectError::fatal(error.message).into()),
+            Err(error) => Err(error.into_fatal().into()),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Describes a failed request to a store.
 
+use connect_api::{ConnectError, Remedy};
+
 /// How a caller should react to a failed request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StoreErrorKind {
@@ -60,6 +62,22 @@ impl StoreError {
     /// Adds what was attempted, and where, to the message.
     pub fn at(self, action: &str, location: impl std::fmt::Display) -> Self {
         StoreError { message: format!("cannot {action} {location}: {}", self.message), ..self }
+    }
+
+    /// Returns the remedy that the connector's health suggests.
+    pub fn suggested_remedy(&self) -> Remedy {
+        match self.fault {
+            Fault::Credentials => Remedy::EditCredentials,
+            Fault::Bucket | Fault::Region => Remedy::EditConfig,
+            Fault::Permission | Fault::File | Fault::Other => Remedy::Wait,
+        }
+    }
+
+    /// Converts this into the error that fails a task.
+    pub fn into_fatal(self) -> ConnectError {
+        let remedy = self.suggested_remedy();
+
+        ConnectError::fatal(self.message).with_remedy(remedy)
     }
 
     /// Returns the cause and the remedy.

@@ -26,7 +26,7 @@ pub struct SettingError {
 
 impl From<SettingError> for ConnectError {
     fn from(error: SettingError) -> Self {
-        ConnectError::config(error.to_string())
+        ConnectError::config(error.to_string()).with_setting(error.setting)
     }
 }
 

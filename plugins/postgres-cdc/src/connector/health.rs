@@ -49,7 +49,10 @@ impl TaskHealth {
 
     /// Reports an error that will be retried. It is shown until the outage [ends](TaskHealth::end_outage).
     pub fn retrying(&self, error: &ConnectError) {
-        self.reporter.set(OUTAGE, outage(&self.server, error.message()));
+        let mut condition = outage(&self.server, error.message());
+        condition.setting = error.setting().map(str::to_owned);
+
+        self.reporter.set(OUTAGE, condition);
         self.reporter.clear(CONNECTING);
 
         self.set_backlog(None);

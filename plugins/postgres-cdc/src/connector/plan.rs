@@ -180,7 +180,8 @@ impl StartupRules {
             (None, SnapshotMode::Never) if offset.is_some() => Err(ConnectError::config(format!(
                 "{SNAPSHOT_MODE}: the last run stopped during a snapshot, but snapshots are now disabled. Set it to \
                  initial"
-            ))),
+            ))
+            .with_setting(SNAPSHOT_MODE)),
             (None, SnapshotMode::Never) => match slot {
                 None => Ok(StartupPlan::NewSlot),
                 Some(slot) if slot.is_lost => {
@@ -265,13 +266,15 @@ impl StartupRules {
             return ConnectError::retriable(format!(
                 "{problem}. A broken connection releases it within wal_sender_timeout. Each connector needs its own \
                  {SLOT_NAME}"
-            ));
+            ))
+            .with_setting(SLOT_NAME);
         }
         ConnectError::config(format!(
             "{SLOT_NAME}: {problem}, and this connector has no offset. Each connector needs its own slot: choose \
              another name. If the process belongs to an earlier run of this task, restart the task after \
              wal_sender_timeout"
         ))
+        .with_setting(SLOT_NAME)
     }
 
     /// Rejects a slot that was created for another output plugin or database.
@@ -282,12 +285,14 @@ impl StartupRules {
                 "{SLOT_NAME}: the slot {name} uses the plugin {plugin}, but only pgoutput is supported. Choose \
                  another name, and set {SNAPSHOT_MODE}=when_needed to take a new snapshot so that no changes are \
                  lost"
-            )));
+            ))
+            .with_setting(SLOT_NAME));
         }
         if *database != self.database {
             return Err(ConnectError::config(format!(
                 "{SLOT_NAME}: the slot {name} belongs to the database {database}. Choose another name"
-            )));
+            ))
+            .with_setting(SLOT_NAME));
         }
         Ok(())
     }
@@ -323,6 +328,7 @@ impl StartupRules {
             ),
         };
         ConnectError::fatal(format!("{problem}. To take a new snapshot, set {SNAPSHOT_MODE}=when_needed"))
+            .with_setting(SNAPSHOT_MODE)
     }
 }
 

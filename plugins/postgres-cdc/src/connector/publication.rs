@@ -244,7 +244,8 @@ impl Publication {
                 "{PUBLICATION_NAME}: {name} does not publish {missing}, and the server would reject these statements \
                  on {} if it did. Give those tables a primary key, or choose another name",
                 table_list(&keyless_tables)
-            )));
+            ))
+            .with_setting(PUBLICATION_NAME));
         }
         Ok(())
     }
@@ -334,7 +335,8 @@ impl Publication {
                      selected, so nothing would be captured. Add the partitions to table.include.list, or run: \
                      {remedy}",
                     table_list(&fully_uncaptured_tables)
-                )));
+                ))
+                .with_setting(PUBLICATION_NAME));
             }
             tracing::warn!(
                 tables,
@@ -371,7 +373,9 @@ impl Publication {
     ) -> Result<Option<String>> {
         let name = identifier(&self.name);
         let options = self.options();
-        let reject = |setting: &str, reason: String| Err(ConnectError::config(format!("{setting}: {reason}")));
+        let reject = |setting: &str, reason: String| {
+            Err(ConnectError::config(format!("{setting}: {reason}")).with_setting(setting))
+        };
         match (self.autocreate_mode, existing) {
             (AutocreateMode::Disabled, None) => {
                 let remedy = format!("Create it with CREATE PUBLICATION, or change {PUBLICATION_AUTOCREATE_MODE}");

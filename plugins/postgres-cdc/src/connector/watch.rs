@@ -262,6 +262,7 @@ fn publication_changed_error(publication: &Publication, change: &str) -> Connect
          of the affected tables. Give each connector its own publication.name",
         publication.name
     ))
+    .with_setting("publication.name")
 }
 
 #[cfg(test)]

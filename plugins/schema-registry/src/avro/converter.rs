@@ -173,6 +173,7 @@ impl Format for AvroFormat {
                         "cannot read the record (schema {id}) with the latest version of subject {subject}: \
                          {error}; set use.latest.version=false to read records with the writer's schema"
                     ))
+                    .with_setting("use.latest.version")
                 })?,
         };
         for warning in input.warnings {

@@ -94,7 +94,8 @@ impl Resolution {
                 return Err(ConnectError::data(format!(
                     "resolving the Avro schema against the latest version takes more than {MAX_SIZE} steps; set \
                      use.latest.version=false to read records with the writer's schema"
-                )));
+                ))
+                .with_setting("use.latest.version"));
             }
         }
         Ok(Resolution { writer: writer.clone(), root, named })

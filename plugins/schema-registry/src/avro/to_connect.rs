@@ -341,7 +341,8 @@ impl<'a> SchemaMapper<'a> {
             if !members.insert(name.clone()) {
                 return Err(ConnectError::data(format!(
                     "a union has two types named {name}; set enhanced.avro.schema.support=true to use their full names"
-                )));
+                ))
+                .with_setting("enhanced.avro.schema.support"));
             }
             let (schema, decoder) = self.map_type(avro, TypeContext { optional: true, ..TypeContext::default() })?;
             builder = builder.field(name, schema);

@@ -118,7 +118,8 @@ pub fn valid_name(name: &str, scrub: bool) -> Result<String> {
     Err(ConnectError::data(format!(
         "invalid Protobuf name '{name}': a name may contain only ASCII letters, digits and underscores, and must \
          not start with a digit; set scrub.invalid.names=true to replace such names"
-    )))
+    ))
+    .with_setting("scrub.invalid.names"))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use connect_json::{Json, Object};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::http::{HttpClient, HttpSettings, RegistryResponse, truncate_message};
-use super::rejection::{RequestTarget, classify};
+use super::rejection::{RequestTarget, classify, wrong_setting};
 use super::subject::context_of;
 use super::{NewSchema, Reference, SchemaId, SchemaKind, StoredSchema};
 
@@ -223,6 +223,7 @@ fn unexpected_response(description: &str) -> ConnectError {
     ConnectError::retriable(format!(
         "unexpected response to the schema registry request {description}; check the path in schema.registry.url"
     ))
+    .with_setting("schema.registry.url")
 }
 
 /// Builds the error for a rejected request, with the registry's message and a remedy.
@@ -236,13 +237,19 @@ fn rejection_error(
     let code = object.and_then(|object| number(object, "error_code"));
     let message = object.and_then(|object| object.get("message")).and_then(Json::as_str).unwrap_or_default();
     let (kind, remedy) = classify(target, response.status, code);
+    let setting = wrong_setting(response.status, code);
     let code = code.map_or_else(|| response.status.to_string(), |code| code.to_string());
-    ConnectError::new(
+    let error = ConnectError::new(
         kind,
         format!(
             "the schema registry at {} rejected the request {description} ({code}): {}; {remedy}",
             response.url,
             truncate_message(message)
         ),
-    )
+    );
+
+    match setting {
+        Some(setting) => error.with_setting(setting),
+        None => error,
+    }
 }

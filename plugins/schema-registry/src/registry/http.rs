@@ -109,7 +109,9 @@ impl HttpClient {
         let HttpSettings { endpoints, first, tls, login, headers, connect_timeout, read_timeout, retries, proxy } =
             settings;
         let proxy = proxy.map(|(host, port)| Proxy::builder(ProxyProtocol::Http).host(&host).port(port).build());
-        let proxy = proxy.transpose().map_err(|_| ConnectError::config("proxy.host is not a valid host name"))?;
+        let proxy = proxy
+            .transpose()
+            .map_err(|_| ConnectError::config("proxy.host is not a valid host name").with_setting("proxy.host"))?;
         let config = Agent::config_builder()
             .http_status_as_error(false)
             // Do not follow redirects. Credentials must not be forwarded to another address, and without credentials

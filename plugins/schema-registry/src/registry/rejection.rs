@@ -54,6 +54,17 @@ pub fn remedy(status: u16, code: Option<i64>) -> &'static str {
     }
 }
 
+/// Returns the converter's setting to look at after a response.
+pub fn wrong_setting(status: u16, code: Option<i64>) -> Option<&'static str> {
+    match (status, code) {
+        (401, _) => Some("basic.auth.user.info"),
+        (407, _) => Some("proxy.host"),
+        (300..=399, _) | (404, None | Some(404)) => Some("schema.registry.url"),
+        (_, Some(OPERATION_NOT_PERMITTED)) => Some("auto.register.schemas"),
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::RequestTarget::*;

@@ -50,6 +50,7 @@ impl SubjectStrategy {
                     "{part}.subject.name.strategy needs the name of a record, but the schema's type has no name; \
                      use TopicNameStrategy"
                 ))
+                .with_setting(format!("{part}.subject.name.strategy"))
             })
         };
         Ok(match self {

@@ -6,7 +6,7 @@ use std::fmt;
 
 use bytes::{Buf, Bytes};
 use connect_api::converter::RawHeader;
-use connect_api::{ConnectError, Result};
+use connect_api::{ConnectError, Remedy, Result};
 
 /// The magic byte that precedes an id.
 const MAGIC_BYTE: u8 = 0;
@@ -101,7 +101,8 @@ fn id(bytes: &Bytes) -> Result<(SchemaId, usize)> {
             "the record ({} bytes) does not start with the magic byte 0 and a schema id; its producer did not use a \
              schema registry, so read it with another converter",
             bytes.len()
-        ))),
+        ))
+        .with_remedy(Remedy::EditConfig)),
     }
 }
 

@@ -168,7 +168,8 @@ impl EventRouterConfig {
             _ => {
                 return Err(ConnectError::data(format!(
                     "the column {column} set in {TIMESTAMP} does not have a timestamp type"
-                )));
+                ))
+                .with_setting(TIMESTAMP));
             }
         };
         Ok(time.map(|time| time / units_per_ms))

@@ -224,7 +224,8 @@ impl Transformation for LogicalTopicRouter {
         let replacement = config.opt_string(KEY_REPLACEMENT).filter(|replacement| !replacement.is_empty());
         let identifier_rule = match (regex, replacement) {
             (Some(_), None) => {
-                return Err(ConnectError::config(format!("{KEY_REGEX} requires {KEY_REPLACEMENT} to be set")));
+                return Err(ConnectError::config(format!("{KEY_REGEX} requires {KEY_REPLACEMENT} to be set"))
+                    .with_setting(KEY_REPLACEMENT));
             }
             (Some(regex), Some(replacement)) if adds_key_field => Some(RenameRule::new(regex, replacement)?),
             _ => None,

@@ -5,7 +5,7 @@ use std::error::Error;
 use std::io;
 
 use connect_api::sink::Offsets;
-use connect_api::{ConnectError, ErrorKind, Props, Severity, TestOutcome, TopicPartition};
+use connect_api::{ConnectError, ErrorKind, Props, Remedy, Severity, TestOutcome, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::{Setting, SettingResult};
@@ -259,6 +259,7 @@ pub struct Health {
     /// What the oldest wait is for, and a number that distinguishes it from earlier waits.
     pub waiting_for: Option<(String, u64)>,
     pub backlog: Option<BacklogReport>,
+    pub input_setting: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -267,6 +268,7 @@ pub struct ConditionReport {
     pub severity: Severity,
     pub message: String,
     pub setting: Option<String>,
+    pub remedy: Option<String>,
     pub progress: Option<(u64, u64)>,
 }
 
@@ -327,6 +329,8 @@ pub struct ErrorReport {
     /// Whether the cause is outside the record, such as the network, so that the record must not be skipped.
     #[serde(default)]
     external: bool,
+    remedy: Option<String>,
+    setting: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -342,12 +346,15 @@ impl From<&ConnectError> for ErrorReport {
     fn from(error: &ConnectError) -> Self {
         let causes = || std::iter::successors(error.source(), |cause| (*cause).source());
         let trace: Vec<String> = causes().map(ToString::to_string).collect();
+        let errors = || std::iter::once(error).chain(causes().filter_map(|cause| cause.downcast_ref()));
 
         ErrorReport {
             kind: error.kind(),
             message: error.message().to_owned(),
             trace: (!trace.is_empty()).then(|| trace.join("\nCaused by: ")),
             external: causes().any(is_external),
+            remedy: errors().find_map(ConnectError::remedy).map(|remedy| remedy.name().to_owned()),
+            setting: errors().find_map(ConnectError::setting).map(str::to_owned),
         }
     }
 }
@@ -361,8 +368,14 @@ fn is_external(cause: &(dyn Error + 'static)) -> bool {
 }
 
 impl From<ErrorReport> for ConnectError {
-    fn from(ErrorReport { kind, message, trace, external }: ErrorReport) -> Self {
+    fn from(ErrorReport { kind, message, trace, external, remedy, setting }: ErrorReport) -> Self {
+        let remedy = remedy.as_deref().and_then(Remedy::from_name);
         let error = ConnectError::new(kind, message);
+
+        let error = match setting {
+            Some(setting) => error.with_setting(setting).with_remedy(remedy.unwrap_or(Remedy::EditConfig)),
+            None => error.with_remedy(remedy.unwrap_or(Remedy::Guess)),
+        };
 
         match (trace, external) {
             (trace, true) => error.caused_by(external_cause(trace.unwrap_or_else(|| "an external failure".to_owned()))),

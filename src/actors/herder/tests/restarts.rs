@@ -20,7 +20,12 @@ fn status_from_old_run_does_not_complete_restart() {
         // The old run keeps reporting stalls and RUNNING, even after it has been instructed to stop.
         let keep_reporting = async {
             for detail in 0.. {
-                let stall = Stall { cause: StallCause::Acks, since: Instant::now(), detail: Some(detail.to_string()) };
+                let stall = Stall {
+                    cause: StallCause::Acks,
+                    since: Instant::now(),
+                    detail: Some(detail.to_string()),
+                    diagnosis: Box::default(),
+                };
                 run_in_actor(&herder, move |herder, _| {
                     let (units, mut unit_context) = herder.split();
                     let task = wanted::parse_unit_name(TASK);

@@ -2,10 +2,10 @@
 //
 // A task fails with a whole batch, so skipping the record that an error names would also skip the good records before
 // it. The worker therefore restarts the task to write one record at a time. The task then fails again, with everything
-// before the bad record committed, and its trace names that record.
+// before the bad record committed, and its health names that record.
 
 import { parseJson } from '../../api/json';
-import type { ConnectorStatus, MoveOffsetsRequest } from '../../api/types';
+import type { MoveOffsetsRequest, TaskFailures } from '../../api/types';
 
 export interface BadRecord {
   topic: string;
@@ -18,15 +18,18 @@ export interface BadRecord {
   error: string;
 }
 
-// Only the start of a trace is written by the worker. The rest may quote a record, so it must not be searched.
-const ISOLATED =
-  /^failed in ([^:]*): isolated the bad record at offset (\d+) of ([\w.-]+)-(\d+) \(position (\d+)\): (.*)/;
-const NO_RECORD_AT_FAULT = /^failed in [^:]*: could not isolate a bad record: /;
+type Task = TaskFailures['tasks'][number];
 
-export function parseBadRecord(trace: string): BadRecord | undefined {
-  const [, phase = '', offset, topic, partition, position, error = ''] = trace.match(ISOLATED) ?? [];
-  if (!offset || !topic || !position) return undefined;
-  return { topic, partition: Number(partition), offset: BigInt(offset), position: BigInt(position), phase, error };
+function badRecord({ failure, reason }: Task): BadRecord | undefined {
+  if (!failure?.record || !failure.position) return undefined;
+
+  return {
+    ...failure.record,
+    offset: BigInt(failure.record.offset.text),
+    position: BigInt(failure.position.text),
+    phase: failure.phase ?? '',
+    error: reason ?? '',
+  };
 }
 
 export interface Search {
@@ -37,27 +40,33 @@ export interface Search {
   remarks: string[];
 }
 
-function failures(status: ConnectorStatus): Map<number, string> {
-  return new Map(status.tasks.filter((task) => task.state === 'FAILED').map((task) => [task.id, task.trace ?? '']));
+function failedTasks(health: TaskFailures): Task[] {
+  return health.tasks.filter((task) => task.state === 'FAILED');
 }
 
-export function startSearch(status: ConnectorStatus): Search {
-  return { waiting: failures(status), records: [], remarks: [] };
+export function startSearch(health: TaskFailures): Search {
+  const waiting = new Map(failedTasks(health).map(({ task, trace = '' }) => [task, trace]));
+
+  return { waiting, records: [], remarks: [] };
 }
 
-/** Updates a search with a newer status. */
-export function advanceSearch(search: Search, status: ConnectorStatus): Search {
-  const traces = failures(status);
+/** Updates a search with a newer health. */
+export function advanceSearch(search: Search, health: TaskFailures): Search {
+  const failures = new Map(failedTasks(health).map((failed) => [failed.task, failed]));
   const next: Search = { waiting: new Map(), records: [...search.records], remarks: [...search.remarks] };
+
   for (const [task, formerTrace] of search.waiting) {
-    const trace = traces.get(task);
-    const record = parseBadRecord(trace ?? '');
-    if (trace === undefined) next.waiting.set(task, null);
+    const failed = failures.get(task);
+    const record = failed && badRecord(failed);
+    const trace = failed?.trace ?? '';
+
+    if (!failed) next.waiting.set(task, null);
     // The restart may be over before the first poll. A record from an earlier search is still the bad one.
     else if (record) next.records.push(record);
-    else if (trace === formerTrace && !NO_RECORD_AT_FAULT.test(trace)) next.waiting.set(task, formerTrace);
+    else if (trace === formerTrace && !failed.failure?.isolating) next.waiting.set(task, formerTrace);
     else next.remarks.push(`Task ${task} ${trace.split('\n')[0]}`);
   }
+
   return next;
 }
 

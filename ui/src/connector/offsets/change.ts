@@ -2,13 +2,13 @@
 // savepoint, changes the offsets and restores the former state, even if the page is closed meanwhile.
 
 import { ApiError, api, path } from '../../api/client';
-import { parseOffsetsBody } from '../../api/json';
+import { parseFailuresBody, parseOffsetsBody } from '../../api/json';
 import type {
   ConnectorOffset,
   ConnectorOffsets,
-  ConnectorStatus,
   MoveOffsetsRequest,
   MoveOffsetsResponse,
+  TaskFailures,
 } from '../../api/types';
 import { waitUntil } from '../wait';
 import { advanceSearch, type Search, startSearch } from './bad-records';
@@ -30,8 +30,8 @@ export async function lookUp(name: string, at: string | number, signal?: AbortSi
   return (await api.get(path`connectors/${name}/offsets/lookup`, options)).offsets;
 }
 
-const fetchStatus = (name: string, signal?: AbortSignal) =>
-  api.get<ConnectorStatus>(path`connectors/${name}/status`, { signal });
+const fetchFailures = (name: string, signal?: AbortSignal) =>
+  api.get<TaskFailures>(path`connectors/${name}/health`, { signal, parse: parseFailuresBody });
 
 export function previewChange(name: string, target: Target, signal: AbortSignal): Promise<MoveOffsetsResponse> {
   return api.post(path`connectors/${name}/offsets/move`, {
@@ -55,11 +55,11 @@ export async function changeOffsets(name: string, target: Target, note: string):
 
 /** Restarts the failed tasks to write the records before the bad ones, and returns what they found. */
 export async function findBadRecords(name: string, signal: AbortSignal): Promise<Search> {
-  let search = startSearch(await fetchStatus(name, signal));
+  let search = startSearch(await fetchFailures(name, signal));
   if (search.waiting.size === 0) throw new Error('No task has failed, so there is nothing to skip.');
   await api.post(path`connectors/${name}/isolate-failure`);
   await waitUntil(async () => {
-    search = advanceSearch(search, await fetchStatus(name, signal));
+    search = advanceSearch(search, await fetchFailures(name, signal));
     return search.waiting.size === 0;
   }, ISOLATION_TIMEOUT_MS);
   return {

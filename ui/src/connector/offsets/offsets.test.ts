@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { parseJson, stringifyJson } from '../../api/json';
-import type { ConnectorStatus } from '../../api/types';
-import { advanceSearch, parseBadRecord, skipRequest, startSearch } from './bad-records';
+import { parseFailuresBody, parseJson, stringifyJson } from '../../api/json';
+import type { TaskFailures } from '../../api/types';
+import { advanceSearch, skipRequest, startSearch } from './bad-records';
 import { offsetRows, offsetText, parseOffset } from './positions';
 
-const FOUND = 'isolated the bad record at offset 9007199254740993 of a-b-3 (position 9007199254740992): no JSON';
+const RECORD = '"record":{"topic":"a-b","partition":3,"offset":9007199254740993}';
+const FAILED = `{"phase":"convert","isolating":false,${RECORD}}`;
+const FOUND = `{"phase":"convert","isolating":true,${RECORD},"position":9007199254740992}`;
 
 function at(partition: number, offset: bigint) {
   return {
@@ -14,13 +16,13 @@ function at(partition: number, offset: bigint) {
   };
 }
 
-/** A task is given by its state, or by the trace with which it failed. */
-function status(connector: string, ...tasks: string[]): ConnectorStatus {
-  const task = (text: string, id: number) =>
-    text.startsWith('failed')
-      ? { id, state: 'FAILED', worker_id: 'w', trace: text }
-      : { id, state: text, worker_id: 'w' };
-  return { name: 'c', type: 'sink', connector: { state: connector, worker_id: 'w' }, tasks: tasks.map(task) };
+/** A task is given by its failure, or by `null` if it runs. */
+function health(...failures: (string | null)[]): TaskFailures {
+  const tasks = failures.map((failure, id) =>
+    failure ? `{"task":${id},"state":"FAILED","trace":"broke","failure":${failure}}` : `{"task":${id},"state":"RUNNING"}`,
+  );
+
+  return parseFailuresBody(`{"tasks":[${tasks}]}`);
 }
 
 test('rows are exact, in numeric order, and include partitions without an offset', () => {
@@ -42,23 +44,22 @@ test('typed offsets keep every digit', () => {
   for (const text of ['5', '{"a"']) assert.equal(typeof parseOffset(text, false), 'string');
 });
 
-test('only the start of a trace names the bad record', () => {
-  assert.equal(parseBadRecord(`failed in convert: ${FOUND}`)?.offset, 9007199254740993n);
-  assert.equal(parseBadRecord(`failed in put: could not isolate a bad record: ${FOUND}`), undefined);
-  assert.equal(parseBadRecord(`failed in put: bad value\nfailed in put: ${FOUND}`), undefined);
+test('a record that the search has not isolated is not skipped', () => {
+  const search = advanceSearch(startSearch(health(FAILED)), health(`{"isolating":true,${RECORD}}`));
+  assert.deepEqual([search.waiting.size, search.records], [0, []]);
 });
 
 test('the search waits until each task has failed again', () => {
-  const failed = status('RUNNING', 'failed in put: a', 'failed in put: b');
+  const failed = health(FAILED, FAILED);
   let search = advanceSearch(startSearch(failed), failed);
   assert.equal(search.waiting.size, 2);
-  search = advanceSearch(search, status('RUNNING', `failed in put: ${FOUND}`, 'RUNNING'));
+  search = advanceSearch(search, health(FOUND, null));
   search = advanceSearch(search, failed);
-  assert.deepEqual([search.waiting.size, search.records.length, search.remarks], [0, 1, ['Task 1 failed in put: b']]);
+  assert.deepEqual([search.waiting.size, search.records.length, search.remarks], [0, 1, ['Task 1 broke']]);
 });
 
 test('the request to skip a record keeps every digit, and names the phase for the advice', () => {
-  const record = parseBadRecord(`failed in convert: ${FOUND}`);
+  const [record] = advanceSearch(startSearch(health(FAILED)), health(FOUND)).records;
   assert.ok(record);
   assert.equal(
     stringifyJson(skipRequest([record])),

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::*;
-use crate::phase::Failure;
+use crate::failure::Failure;
 use crate::transaction::TransactionBoundary;
 
 const SECOND: Duration = Duration::from_secs(1);

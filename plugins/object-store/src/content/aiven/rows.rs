@@ -46,7 +46,8 @@ fn raw<'a>(value: &'a Value, part: &str) -> Result<&'a [u8]> {
             "format.output.type=csv stores only bytes, but the {part} has the type {}; set {part}.converter to \
              ByteArrayConverter, or choose another format",
             other.type_name()
-        ))),
+        ))
+        .with_setting("format.output.type")),
     }
 }
 
@@ -90,8 +91,10 @@ fn json_field(field: Field, record: &SinkRecord) -> Result<Value> {
 
 /// Formats a time as Java does, with three decimals or none.
 fn iso_instant(millis: i64) -> Result<String> {
-    let time = jiff::Timestamp::from_millisecond(millis)
-        .map_err(|_| ConnectError::data("the timestamp is after the year 9999; remove it from format.output.fields"))?;
+    let time = jiff::Timestamp::from_millisecond(millis).map_err(|_| {
+        ConnectError::data("the timestamp is after the year 9999; remove it from format.output.fields")
+            .with_setting("format.output.fields")
+    })?;
     Ok(if millis % 1000 == 0 { format!("{time:.0}") } else { format!("{time:.3}") })
 }
 
@@ -160,7 +163,8 @@ impl TypedRows {
                     "the header {:?} occurs twice, but this format stores headers as a map; use \
                      format.output.type=jsonl or csv",
                     header.key
-                )));
+                ))
+                .with_setting("format.output.type"));
             }
             entries.push((header.key.clone().into(), header.value.value.clone()));
         }
@@ -175,6 +179,7 @@ impl TypedRows {
             ConnectError::data(
                 "the headers differ in type; set header.converter to ByteArrayConverter or StringConverter",
             )
+            .with_setting("header.converter")
         })?;
         Ok((map, entries))
     }
@@ -185,6 +190,7 @@ fn entry_cells(map: &SchemaRef, entries: &[(Value, Value)]) -> Result<Vec<(ByteS
     let cell = |(key, value): &(Value, Value)| Some((key.as_str()?.into(), map.value_schema()?.clone(), value.clone()));
     entries.iter().map(cell).collect::<Option<_>>().ok_or_else(|| {
         ConnectError::data("the keys of the map are not strings; set format.output.envelope=true to store it")
+            .with_setting("format.output.envelope")
     })
 }
 
@@ -194,6 +200,7 @@ fn schema_of(data: &SchemaAndValue, part: &str) -> Result<SchemaRef> {
         None if data.value.is_null() => Ok(schema::OPTIONAL_BYTES.clone()),
         None => Err(ConnectError::data(format!(
             "the {part} has no schema; use a {part}.converter that provides one, or format.output.type=jsonl"
-        ))),
+        ))
+        .with_setting("format.output.type")),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use connect_api::{Condition, HealthReporter};
+use connect_api::{Condition, HealthReporter, Remedy};
 use parking_lot::Mutex;
 
 use crate::store::{Progress, StoreError};
@@ -110,8 +110,10 @@ impl Outages {
         let mut state = self.state.lock();
         change(&mut state);
 
+        let remedy = state.error().map_or(Remedy::Wait, StoreError::suggested_remedy);
+
         match state.describe(&self.url) {
-            Some(message) => self.health.set(CONDITION, Condition::blocked(message)),
+            Some(message) => self.health.set(CONDITION, Condition::blocked(message).with_remedy(remedy)),
             None => self.health.clear(CONDITION),
         }
     }

@@ -48,6 +48,7 @@ fn chunk_too_large() -> ConnectError {
          surrogate-key with more distinct values in the signal, or lower incremental.snapshot.chunk.size",
         DUPLICATE_KEYS_BYTES_MAX >> 20
     ))
+    .with_setting("incremental.snapshot.chunk.size")
 }
 
 #[cfg(test)]
