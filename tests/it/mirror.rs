@@ -219,3 +219,27 @@ async fn records_offsets_and_heartbeats_reach_the_target() {
     };
     worker.eventually("the command line shows the lag and the converter", is_described).await;
 }
+
+/// The slow tests in `migration` follow the whole guide on two brokers.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cut_over_moves_a_group_to_its_exact_offset() {
+    let flow = Flow::on_shared_broker(1).await;
+    let group = unique("group");
+    flow.write(0..50).await;
+    flow.commit(&group, 37).await;
+
+    let worker = flow.start_worker(&[]).await;
+    for connector in ["Source", "Checkpoint"] {
+        flow.put(&worker, connector, &[("groups", &group), ("sync.group.offsets.enabled", "false")]).await;
+    }
+    flow.wait_for_copies(&worker, 0..50).await;
+
+    let mut command = tokio::process::Command::new(binary());
+    command.args(["cutover", "--compare", "--quiet-period", "1s", "--wait", "90s"]);
+    command.args(["--group", &group, "--url", worker.url()]).kill_on_drop(true);
+
+    let output = command.output().await.unwrap();
+    assert!(output.status.success(), "{output:?}\n{}", worker.log_tail());
+
+    flow.wait_for_translation(&worker, &group, 37..38).await;
+}

@@ -65,7 +65,6 @@ impl Load {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: runs in .ci/full"]
 async fn paths_take_turns_without_losing_or_repeating_a_record() {
     let flow = Flow::on_shared_broker(3).await;
     let worker = flow.start_worker(&[]).await;

@@ -14,7 +14,6 @@ use super::{PluginPath, copy_to_file, get_json, wait_for_lines, wait_for_text};
 const PIN: &str = "pin-4711-of-a-program";
 
 #[tokio::test]
-#[ignore = "slow: runs in .ci/full"]
 async fn python_source_and_sink_move_records_and_resume_from_altered_offsets() {
     let plugins = PluginPath::with_fixture();
     let worker = plugins.start_worker(&[]).await;
