@@ -159,7 +159,7 @@ pub(super) fn with_causes(error: &(dyn Error + 'static)) -> String {
 }
 
 pub(super) fn join_causes(error: &(dyn Error + 'static), separator: &str) -> String {
-    let causes = successors(Some(error), |error| error.source());
+    let causes = successors(Some(error), |cause| (*cause).source());
     causes.map(ToString::to_string).collect::<Vec<_>>().join(separator)
 }
 
