@@ -6,6 +6,7 @@
 //! A [`Client`] owns no threads or connections between requests. It can be created, used and dropped on any thread,
 //! including a thread of a tokio runtime, which a request blocks until it ends.
 
+mod plain;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -16,11 +17,14 @@ use std::sync::OnceLock;
 use std::time::Duration;
 use std::{fmt, iter, thread};
 
-use reqwest::header::HeaderValue;
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Proxy, redirect};
 
 pub use reqwest::{Method, Url};
 pub use tls::Tls;
+
+const USER_AGENT: &str = concat!("connect-node/", env!("CARGO_PKG_VERSION"));
+const CONNECT_TIMED_OUT: &str = "the connection attempt timed out";
 
 /// The limits and TLS settings of a [`Client`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -114,6 +118,22 @@ impl Request {
     pub fn bearer(self, token: &str) -> Self {
         self.header("Authorization", &format!("Bearer {token}"))
     }
+
+    /// Validates the headers. `shown` names the URL in errors.
+    fn header_map(&self, shown: &str) -> Result<HeaderMap, Error> {
+        let mut headers = HeaderMap::new();
+
+        for (name, value) in &self.headers {
+            let invalid = |problem: &str| Error::Invalid(format!("the {name} header for {shown} {problem}"));
+            let name = HeaderName::try_from(name).map_err(|_| invalid("has an invalid name"))?;
+            let mut value = HeaderValue::from_str(value).map_err(|_| invalid("contains a control character"))?;
+
+            value.set_sensitive(true);
+            headers.append(name, value);
+        }
+
+        Ok(headers)
+    }
 }
 
 /// A response with any status. Its `Debug` output omits the body.
@@ -142,7 +162,7 @@ impl fmt::Debug for Response {
     }
 }
 
-/// An HTTP client. Reuse it where possible, because its first request loads the system's certificates.
+/// An HTTP client. Reuse it where possible, because its first HTTPS request loads the system's certificates.
 pub struct Client {
     options: Options,
     material: tls::Material,
@@ -162,14 +182,18 @@ impl Client {
         let url = parse_url(&request.url)?;
         let shown = without_secrets(&url);
         let use_proxy = (self.options.use_proxy || self.options.proxy.is_some()) && !is_local(&url);
+
+        if let Some(uri) = plain::target(&url, &self.options, use_proxy) {
+            return block_on(plain::exchange(request, uri, &shown, &self.options), &shown);
+        }
+
         let cell = if use_proxy { &self.proxied } else { &self.direct };
         let client = cell.get_or_init(|| self.build(use_proxy)).as_ref().map_err(Error::clone)?;
+
+        let headers = request.header_map(&shown)?;
         let mut builder = client.request(request.method, url);
-        for (name, value) in &request.headers {
-            let mut value = HeaderValue::from_str(value)
-                .map_err(|_| Error::Invalid(format!("the {name} header for {shown} contains a control character")))?;
-            value.set_sensitive(true);
-            builder = builder.header(name.as_str(), value);
+        for (name, value) in &headers {
+            builder = builder.header(name, value);
         }
         if let Some(body) = request.body {
             builder = builder.body(body);
@@ -177,26 +201,13 @@ impl Client {
         if let Some(timeout) = request.timeout {
             builder = builder.timeout(timeout);
         }
-        let failed = |cause: String| Error::Transport { url: shown.clone(), cause };
-        // A runtime cannot be started on a thread that already belongs to one.
-        let run = || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let runtime = runtime.map_err(|error| failed(error.to_string()))?;
-            let response = runtime.block_on(exchange(builder, &shown, self.options.max_response_bytes));
-            // A name lookup that outlived the timeout cannot be cancelled, so do not wait for it.
-            runtime.shutdown_background();
-            response
-        };
-        thread::scope(|scope| {
-            let thread = thread::Builder::new().name("http-request".into()).spawn_scoped(scope, run);
-            let thread = thread.map_err(|error| failed(format!("cannot start a thread: {error}")))?;
-            thread.join().unwrap_or_else(|_| Err(failed("the HTTP client panicked".into())))
-        })
+
+        block_on(exchange(builder, &shown, self.options.max_response_bytes), &shown)
     }
 
     fn build(&self, use_proxy: bool) -> Result<reqwest::Client, Error> {
         let builder = reqwest::Client::builder()
-            .user_agent(concat!("connect-node/", env!("CARGO_PKG_VERSION")))
+            .user_agent(USER_AGENT)
             .connect_timeout(self.options.connect_timeout)
             .timeout(self.options.timeout)
             .redirect(redirect::Policy::none())
@@ -218,9 +229,30 @@ impl fmt::Debug for Client {
     }
 }
 
+/// Runs an exchange on a new thread, because a runtime cannot be started on a thread that already belongs to one.
+fn block_on(exchange: impl Future<Output = Result<Response, Error>> + Send, url: &str) -> Result<Response, Error> {
+    let failed = |cause: String| Error::Transport { url: url.to_owned(), cause };
+
+    let run = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| failed(error.to_string()))?;
+        let response = runtime.block_on(exchange);
+
+        // A name lookup that outlived the timeout cannot be cancelled, so do not wait for it.
+        runtime.shutdown_background();
+        response
+    };
+
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().name("http-request".into()).spawn_scoped(scope, run);
+        let thread = thread.map_err(|error| failed(format!("cannot start a thread: {error}")))?;
+        thread.join().unwrap_or_else(|_| Err(failed("the HTTP client panicked".into())))
+    })
+}
+
 async fn exchange(request: reqwest::RequestBuilder, url: &str, limit: usize) -> Result<Response, Error> {
     let failed = |error: reqwest::Error| match (error.is_connect(), error.is_timeout()) {
-        (true, true) => Error::Connect { url: url.to_owned(), cause: "the connection attempt timed out".into() },
+        (true, true) => Error::Connect { url: url.to_owned(), cause: CONNECT_TIMED_OUT.into() },
         (true, false) => Error::Connect { url: url.to_owned(), cause: root_cause(error) },
         (false, true) => Error::Timeout { url: url.to_owned() },
         (false, false) => Error::Transport { url: url.to_owned(), cause: root_cause(error) },
@@ -228,14 +260,23 @@ async fn exchange(request: reqwest::RequestBuilder, url: &str, limit: usize) -> 
     let mut response = request.send().await.map_err(failed)?;
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(failed)? {
-        if body.len() + chunk.len() > limit {
-            return Err(Error::TooLarge { url: url.to_owned(), limit });
-        }
-        body.extend_from_slice(&chunk);
+        append_chunk(&mut body, &chunk, url, limit)?;
     }
-    let headers = response.headers().iter();
-    let headers = headers.map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into()));
-    Ok(Response { status: response.status().as_u16(), headers: headers.collect(), body })
+
+    Ok(Response { status: response.status().as_u16(), headers: header_list(response.headers()), body })
+}
+
+fn append_chunk(body: &mut Vec<u8>, chunk: &[u8], url: &str, limit: usize) -> Result<(), Error> {
+    if body.len() + chunk.len() > limit {
+        return Err(Error::TooLarge { url: url.to_owned(), limit });
+    }
+
+    body.extend_from_slice(chunk);
+    Ok(())
+}
+
+fn header_list(headers: &HeaderMap) -> Vec<(String, String)> {
+    headers.iter().map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into())).collect()
 }
 
 /// Returns the most specific message of an error. The outer ones only name the layer that failed.

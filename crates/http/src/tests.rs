@@ -131,3 +131,58 @@ fn sends_requests_through_the_configured_proxy() {
     assert!(client.send(Request::get("http://issuer.invalid/token")).unwrap().is_success());
     assert!(proxy.join().unwrap().starts_with("GET http://issuer.invalid/token "));
 }
+
+#[test]
+fn certificates_are_loaded_only_when_the_caller_follows_a_redirect_to_https() {
+    let (certificate, key) = self_signed("server");
+    let mut acceptor = SslAcceptor::mozilla_intermediate_v5(SslMethod::tls()).unwrap();
+    acceptor.set_certificate(&certificate).unwrap();
+    acceptor.set_private_key(&key).unwrap();
+    let acceptor = acceptor.build();
+
+    let (secure, _) = serve(move |stream| respond(acceptor.accept(stream).unwrap(), OK));
+    let redirect = format!("HTTP/1.1 307 X\r\nLocation: https://{secure}/\r\nContent-Length: 0\r\n\r\n");
+    let (address, _) = serve(move |stream| respond(stream, &redirect));
+
+    let tls = Tls { trusted_pem: Some(pem(&certificate)), ..Tls::default() };
+    let client = Client::new(Options { tls, ..Options::default() }).unwrap();
+
+    let response = client.send(Request::get(&format!("http://{address}/"))).unwrap();
+    assert!(client.direct.get().is_none() && client.proxied.get().is_none());
+
+    let (_, location) = response.headers.iter().find(|(name, _)| name == "location").unwrap();
+    assert_eq!(client.send(Request::get(location)).unwrap().body, b"hello");
+}
+
+#[test]
+fn plain_requests_behave_like_those_through_reqwest() {
+    let client = Client::new(Options { max_response_bytes: 5, ..Options::default() }).unwrap();
+    let chunked = "HTTP/1.1 404 X\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n1\r\ny\r\n0\r\n\r\n";
+    let truncated = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhe";
+    let too_large = "HTTP/1.1 200 OK\r\n\r\nhello!";
+
+    for response in [OK, chunked, truncated, too_large, "not HTTP", ""] {
+        // A login in the URL selects reqwest.
+        let [plain, through_reqwest] = ["", "user@"].map(|login| {
+            let (address, server) = serve(move |stream| respond(stream, response));
+            let result = client.send(Request::put(&format!("http://{login}{address}/a b?c=d#e")));
+
+            let head = server.join().unwrap();
+            let mut lines: Vec<_> = head.lines().filter(|line| !line.starts_with("authorization")).collect();
+            lines.sort_unstable();
+
+            format!("{lines:?} {result:?}").replace(&address, "server")
+        });
+
+        assert_eq!(plain, through_reqwest);
+    }
+}
+
+#[test]
+fn http_request_still_uses_the_proxy() {
+    let (address, server) = serve(|stream| respond(stream, OK));
+    let client = Client::new(Options { proxy: Some(format!("http://{address}")), ..Options::default() }).unwrap();
+
+    client.send(Request::get("http://service.invalid/a")).unwrap();
+    assert!(server.join().unwrap().starts_with("GET http://service.invalid/a "));
+}
