@@ -37,7 +37,10 @@ impl Job {
         Job::spawn(async move {
             loop {
                 let error = work().await.err();
-                error.iter().for_each(|error| tracing::warn!(%error, "{failure}"));
+                if let Some(error) = &error {
+                    tracing::warn!(%error, "{failure}");
+                }
+
                 let is_transient = error.is_some_and(|error| error.is_retriable());
                 tokio::time::sleep(if is_transient { interval.min(RETRY_DELAY.1) } else { interval }).await;
             }
@@ -79,7 +82,7 @@ pub fn watch_work(
 ) -> (Job, watch::Receiver<Option<Vec<String>>>) {
     let (sender, receiver) = watch::channel(None);
     let job = Job::spawn(async move {
-        let mut retry_delay = RETRY_DELAY.0;
+        let mut failures = 0;
         loop {
             // Running tasks are left alone while a cluster is unreachable.
             let work = discovery.discover().await.unwrap_or_else(|error| Work {
@@ -88,7 +91,9 @@ pub fn watch_work(
                 ..Work::default()
             });
             let problem = summarize(&work.problems);
-            problem.iter().for_each(|problem| tracing::warn!("{problem}; retrying"));
+            if let Some(problem) = &problem {
+                tracing::warn!("{problem}; retrying");
+            }
             context.set_missing_input(problem.as_deref().or(work.missing_input.as_deref()));
 
             if work.is_idle {
@@ -101,12 +106,13 @@ pub fn watch_work(
             }
             let delay = match (problem, interval) {
                 (Some(_), _) => {
-                    let delay = interval.map_or(retry_delay, |interval| interval.min(retry_delay));
-                    retry_delay = RETRY_DELAY.1.min(retry_delay * 2);
-                    delay
+                    let delay = connect_backoff::exponential(RETRY_DELAY.0, failures, RETRY_DELAY.1);
+                    failures = failures.saturating_add(1);
+
+                    interval.map_or(delay, |interval| interval.min(delay))
                 }
                 (None, Some(interval)) => {
-                    retry_delay = RETRY_DELAY.0;
+                    failures = 0;
                     interval
                 }
                 (None, None) => return,

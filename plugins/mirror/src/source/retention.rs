@@ -88,7 +88,10 @@ pub fn watch(
                 health.clear(UNCHECKED_CONDITION);
             }
 
-            let backoff = FIRST_RECHECK_DELAY.max(delay * 2).min(interval);
+            let backoff = match delay {
+                Duration::ZERO => FIRST_RECHECK_DELAY.min(interval),
+                _ => connect_backoff::exponential(delay, 1, interval),
+            };
             delay = match outcome {
                 Outcome::Fine => interval,
                 Outcome::Shortfall => backoff.min(WARNING_INTERVAL),

@@ -49,7 +49,8 @@ impl Suspension {
 pub struct Suspensions {
     entries: BTreeMap<usize, Suspension>,
     retry_at: Instant,
-    retry_delay: Duration,
+    /// The rounds of retries since the first of the current suspensions.
+    rounds: u32,
     health: HealthReporter,
     /// The keys of the conditions that are set.
     published: Vec<String>,
@@ -61,7 +62,7 @@ impl Suspensions {
         Suspensions {
             entries: BTreeMap::new(),
             retry_at: Instant::now(),
-            retry_delay: RETRY_DELAY.0,
+            rounds: 0,
             health,
             published: Vec::new(),
             has_changed: false,
@@ -76,8 +77,8 @@ impl Suspensions {
 
         let now = Instant::now();
         if self.entries.values().all(|entry| entry.cause == Cause::DataLoss) {
-            self.retry_delay = RETRY_DELAY.0;
-            self.retry_at = now + self.retry_delay;
+            self.rounds = 0;
+            self.retry_at = now + RETRY_DELAY.0;
         }
 
         if !self.entries.contains_key(&index) || cause == Cause::DataLoss {
@@ -118,8 +119,8 @@ impl Suspensions {
     /// Schedules the next round of retries, if one was due at `started_at`.
     pub fn end_round(&mut self, started_at: Instant) {
         if started_at >= self.retry_at {
-            self.retry_delay = RETRY_DELAY.1.min(self.retry_delay * 2);
-            self.retry_at = Instant::now() + self.retry_delay;
+            self.rounds = self.rounds.saturating_add(1);
+            self.retry_at = Instant::now() + connect_backoff::exponential(RETRY_DELAY.0, self.rounds, RETRY_DELAY.1);
         }
     }
 
