@@ -8,6 +8,7 @@ mod log;
 mod offsets;
 mod positions;
 mod records;
+mod seeds;
 mod status;
 mod topics;
 mod write_lease;
@@ -39,6 +40,9 @@ struct TestCluster {
 impl TestCluster {
     async fn new() -> TestCluster {
         static COUNT: AtomicU64 = AtomicU64::new(0);
+
+        seeds::seed_thread();
+
         let name = format!("storage-{}", COUNT.fetch_add(1, Ordering::Relaxed));
         let cluster = TestCluster { backend: memory::open(&name), name };
         for (purpose, topic, partitions) in [
