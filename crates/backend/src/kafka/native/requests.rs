@@ -385,27 +385,14 @@ impl Client {
             Some(name) if names.len() == 1 => format!("describing topic {name}"),
             _ => format!("describing {} topics", names.len()),
         };
-        let names: Vec<CString> =
-            names.into_iter().map(|name| c_string("the topic name", name)).collect::<Result<_>>()?;
-        let op = Op::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS;
-        let pending = PendingRequest::start(self, op, what.clone(), timeout, |options, queue| {
-            let mut pointers: Vec<*const c_char> = names.iter().map(|name| name.as_ptr()).collect();
-            // SAFETY: all arguments are valid during the calls, which copy any data that they retain.
-            unsafe {
-                let topics = rd::rd_kafka_TopicCollection_of_topic_names(pointers.as_mut_ptr(), pointers.len());
-                let topics = Owned::new(topics, rd::rd_kafka_TopicCollection_destroy)?;
-                rd::rd_kafka_DescribeTopics(self.ptr(), topics.ptr(), options.ptr(), queue);
-            }
-            Ok(())
-        })?;
-        let response = pending.response().await?;
+
+        let names = Vec::from_iter(names);
+        let described = self.request_topic_descriptions(&names, &what, timeout, |_| Ok(())).await?;
+
         let mut descriptions = BTreeMap::new();
         // SAFETY: the response is valid and owns all the data read here.
         unsafe {
-            let mut count = 0;
-            let result = rd::rd_kafka_event_DescribeTopics_result(response.ptr());
-            let topics = rd::rd_kafka_DescribeTopics_result_topics(result, &mut count).cast_const();
-            for topic in pointer_slice(topics, count) {
+            for topic in described.descriptions() {
                 let name = copy_c_string(rd::rd_kafka_TopicDescription_name(*topic));
                 let error = rd::rd_kafka_TopicDescription_error(*topic);
                 if !error.is_null() {

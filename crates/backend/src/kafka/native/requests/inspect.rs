@@ -16,7 +16,8 @@ impl Client {
     /// Returns the operations that the brokers authorize on a topic (KIP-430), or `None` if they report none.
     pub(in crate::kafka) async fn topic_rights(&self, name: &str, timeout: Duration) -> Result<Option<TopicRights>> {
         let what = format!("describing topic {name}");
-        let described = self.describe_one_topic(name, &what, timeout, |options| {
+        let names = [name];
+        let described = self.request_topic_descriptions(&names, &what, timeout, |options| {
             // SAFETY: the options are valid during the call, and the caller owns the error that it returns.
             let error = unsafe {
                 let error = rd::rd_kafka_AdminOptions_set_include_authorized_operations(options.ptr(), 1);
@@ -25,7 +26,7 @@ impl Client {
             error.map_or(Ok(()), Err)
         });
         let described = described.await?;
-        let Some(topic) = described.description() else { return Ok(None) };
+        let Some(&topic) = described.descriptions().first() else { return Ok(None) };
 
         // SAFETY: the response is valid and owns all the data read here. The operations are read as integers, because
         // a newer broker may report some that the enum lacks.

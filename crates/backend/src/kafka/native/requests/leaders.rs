@@ -21,7 +21,8 @@ impl Client {
         timeout: Duration,
     ) -> Result<Vec<PartitionLeader>> {
         let what = format!("looking up the leaders of topic {name}");
-        let described = self.describe_one_topic(name, &what, timeout, |options| {
+        let names = [name];
+        let described = self.request_topic_descriptions(&names, &what, timeout, |options| {
             let Some(id) = broker else { return Ok(()) };
             let mut text: [c_char; ERROR_TEXT_BYTES] = [0; ERROR_TEXT_BYTES];
 
@@ -31,7 +32,7 @@ impl Client {
             check(code, Operation::Request, &what)
         });
         let described = described.await?;
-        let Some(topic) = described.description() else { return Ok(Vec::new()) };
+        let Some(&topic) = described.descriptions().first() else { return Ok(Vec::new()) };
 
         // SAFETY: the response is valid and owns all the data read here.
         unsafe {
