@@ -4,7 +4,11 @@
 #[cfg(feature = "mirror")]
 mod batches;
 #[cfg(feature = "mirror")]
+mod logins;
+#[cfg(feature = "mirror")]
 mod source;
+#[cfg(not(feature = "mirror"))]
+mod stub;
 
 use std::sync::Arc;
 
@@ -13,14 +17,18 @@ use connect_backend::{ClientSettings, SendPermit};
 use connect_config::connector::{CONNECTOR_VERSION, ConfigInfos};
 use connect_config::{ClientKind, WorkerConfig};
 use connect_converters::byte_array::CLASS as BYTE_ARRAY_CONVERTER;
-use connect_login::ConfigError;
 use connect_metrics::TaskMetrics;
 use connect_pipeline::{Control, Delivery, Failure, Phase, TopicTracker};
 
 use crate::plugins::InstalledPlugin;
 use crate::runtime::plugin_runtime::DefaultConverters;
+#[cfg(not(feature = "mirror"))]
+pub use stub::{check_logins, source_task, worker_settings};
 #[cfg(feature = "mirror")]
-pub use source::{migration_settings, source_task, worker_settings};
+pub use {
+    logins::{check_client_logins, check_logins, trust_brokers},
+    source::{migration_settings, source_task, worker_settings},
+};
 
 const PACKAGE: &str = "org.apache.kafka.connect.mirror.";
 const CONVERTER_SETTINGS: [&str; 3] = ["key.converter", "value.converter", "header.converter"];
@@ -93,21 +101,6 @@ pub fn allow_large_records(producer: &mut ClientSettings) {
     producer.entry("message.max.bytes".into()).or_insert_with(|| MAX_COPY_BYTES.to_string());
 }
 
-#[cfg(not(feature = "mirror"))]
-pub fn worker_settings(_: &WorkerConfig, _: &InstalledPlugin, _: &Props) -> Props {
-    Props::new()
-}
-
-#[cfg(not(feature = "mirror"))]
-pub fn source_task(
-    _: &crate::runtime::deps::Deps,
-    _: &InstalledPlugin,
-    _: &str,
-    _: &Props,
-) -> connect_api::Result<Option<UnattachedTask>> {
-    Ok(None)
-}
-
 /// Removes the values that a validation result took from the worker. Its converters do not apply, and Kafka's
 /// connectors report none of these values either, because they define the common settings themselves.
 pub fn clear_inherited_values(plugin: &InstalledPlugin, props: &Props, infos: &mut ConfigInfos) {
@@ -117,48 +110,6 @@ pub fn clear_inherited_values(plugin: &InstalledPlugin, props: &Props, infos: &m
             info.value.value = None;
         }
     }
-}
-
-/// The entry in [`WorkerConfig::props`] that lists the brokers from [`trust_brokers`]. It is not a setting for users.
-#[cfg(feature = "mirror")]
-const TRUSTED_BROKERS: &str = "(brokers of the mirror flow)";
-
-/// Exempts the clients of these brokers from [`check_logins`]. The file of `connect-node mirror` comes from the
-/// operator, so the logins in it are as trusted as a worker's own.
-#[cfg(feature = "mirror")]
-pub fn trust_brokers<'a>(worker: &mut WorkerConfig, brokers: impl IntoIterator<Item = &'a str>) {
-    let trusted = worker.props.entry(TRUSTED_BROKERS.to_owned()).or_default();
-    trusted.extend(brokers.into_iter().flat_map(|broker| [broker, ","]));
-}
-
-/// Applies the rules for connectors' logins to the clients of a built-in MirrorMaker connector or task.
-#[cfg(feature = "mirror")]
-pub fn check_logins(worker: &WorkerConfig, plugin: &InstalledPlugin, props: &Props) -> Result<(), ConfigError> {
-    if !is_built_in(plugin) {
-        return Ok(());
-    }
-
-    check_client_logins(worker, props)
-}
-
-/// Applies the rules for connectors' logins to the clients that the built-in code would open for these settings.
-#[cfg(feature = "mirror")]
-pub fn check_client_logins(worker: &WorkerConfig, props: &Props) -> Result<(), ConfigError> {
-    let logins = crate::logins::WorkerLogins::new(worker);
-    let trusted = worker.props.get(TRUSTED_BROKERS).map(|brokers| brokers.split(',').collect());
-    connect_mirror::clients::ClientProps::all(props).try_for_each(|client| {
-        if trusted.as_ref().is_some_and(|trusted| connect_config::worker::brokers(&client.props).is_subset(trusted)) {
-            return Ok(());
-        }
-        // These clients inherit nothing, so the connector has chosen all of their settings.
-        let checked = logins.check(&worker.client, &client.props, &client.props);
-        checked.map_err(|error| ConfigError { setting: client.full_name(&error.setting), ..error })
-    })
-}
-
-#[cfg(not(feature = "mirror"))]
-pub fn check_logins(_: &WorkerConfig, _: &InstalledPlugin, _: &Props) -> Result<(), ConfigError> {
-    Ok(())
 }
 
 /// Like [`check_logins`], for a stored configuration. The worker's settings may have changed since it was validated.
