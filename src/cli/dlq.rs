@@ -20,12 +20,11 @@ use serde::Serialize;
 use tokio::runtime::Runtime;
 
 use crate::cli::route::prefers_worker;
-use crate::cli::table::{Align, format_rows};
 use crate::plugins::Registry;
 use crate::service::dead_letter;
 use cluster::{ClusterReader, DeadLetterQueue};
 use connect_backend::{Backend, ConsumerRecord, TopicPartition};
-use connect_commands::{Connection, UsageError};
+use connect_commands::{Connection, Table, UsageError};
 use connect_config::WorkerConfig;
 use connect_pipeline::DeadLetterHeaders;
 use connect_rest_model::DeadLetter;
@@ -263,14 +262,17 @@ fn table(summaries: &[QueueSummary]) -> String {
     if summaries.is_empty() {
         return "no connector has a dead letter queue (errors.deadletterqueue.topic.name)\n".to_owned();
     }
-    let heading = ["CONNECTOR", "TOPIC", "RECORDS", "NOT REPLAYED", "NEWEST"].map(str::to_owned);
-    let row = |summary: &QueueSummary| {
+
+    let mut table = Table::new(&["CONNECTOR", "TOPIC", "RECORDS", "NOT REPLAYED", "NEWEST"]).align_right(&[2, 3]);
+    for summary in summaries {
+        let connector = escape_for_terminal(&summary.connector);
+        let topic = escape_for_terminal(&summary.topic);
         let newest = summary.newest.map_or_else(|| "-".to_owned(), format_time);
-        let (connector, topic) = (escape_for_terminal(&summary.connector), escape_for_terminal(&summary.topic));
-        [connector, topic, summary.records.to_string(), summary.not_replayed.to_string(), newest]
-    };
-    let rows: Vec<_> = std::iter::once(heading).chain(summaries.iter().map(row)).collect();
-    format_rows([Align::Left, Align::Left, Align::Right, Align::Right, Align::Left], &rows).concat()
+
+        table.row([connector, topic, summary.records.to_string(), summary.not_replayed.to_string(), newest]);
+    }
+
+    table.to_string()
 }
 
 // ---- show ----

@@ -14,6 +14,5 @@ pub(crate) mod program;
 pub mod quickstart;
 mod route;
 pub mod standalone;
-mod table;
 pub mod topics;
 pub mod transform;

@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use serde::Serialize;
 
-use crate::cli::table::{Align, format_rows};
 use crate::plugins::{InstalledPlugin, Programs, Registry};
 use connect_client::{Client, Error, Request};
-use connect_commands::{Connection, Console, UsageError, escape};
+use connect_commands::{Connection, Console, Table, UsageError, escape};
 use connect_config::environment;
 use connect_config::worker::JavaConfig;
 use connect_java_host::{DiscoveredPlugin, JavaRuntime};
@@ -194,9 +193,12 @@ impl PluginRow {
 impl Report {
     /// Formats an aligned table. If a plugin cannot run, the reason follows on its own line.
     fn table(&self) -> String {
-        let heading = ["TYPE", "CLASS", "VERSION", "PLACE"];
-        let rows: Vec<_> = std::iter::once(heading).chain(self.plugins.iter().map(PluginRow::columns)).collect();
-        let mut lines = format_rows([Align::Left; 4], &rows).into_iter();
+        let mut table = Table::new(&["TYPE", "CLASS", "VERSION", "PLACE"]);
+        for plugin in &self.plugins {
+            table.row(plugin.columns());
+        }
+
+        let mut lines = table.lines().into_iter().map(|line| format!("{line}\n"));
         let mut text = lines.next().unwrap_or_default();
         for (plugin, line) in self.plugins.iter().zip(lines) {
             text.push_str(&line);

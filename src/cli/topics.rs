@@ -18,11 +18,10 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 
 use crate::cli::route::prefers_worker;
-use crate::cli::table::{Align, format_rows};
 use connect_backend::{
     self, Ack, Backend, ClientSettings, Isolation, ProducerRecord, ReadBatch, RecordWriter, StartOffset, TopicPartition,
 };
-use connect_commands::{Connection, UsageError};
+use connect_commands::{Connection, Table, UsageError};
 use connect_config::client_settings::brokers;
 use connect_config::text;
 pub use internal::{InternalTopics, internal_topics_in};
@@ -174,9 +173,12 @@ fn format_topics(topics: &BTreeMap<String, i32>, is_terminal: bool) -> String {
         return topics.iter().map(|(name, partitions)| format!("{name}\t{partitions}\n")).collect();
     }
 
-    let rows = topics.iter().map(|(name, partitions)| [name.clone(), partitions.to_string()]);
-    let rows: Vec<_> = std::iter::once(["TOPIC", "PARTITIONS"].map(str::to_owned)).chain(rows).collect();
-    format_rows([Align::Left, Align::Right], &rows).concat()
+    let mut table = Table::new(&["TOPIC", "PARTITIONS"]).align_right(&[1]);
+    for (name, partitions) in topics {
+        table.row([name, &partitions.to_string()]);
+    }
+
+    table.to_string()
 }
 
 /// Runs a `topics` subcommand to completion against the backend for [`Arguments::servers`]. `internal_topics` holds a

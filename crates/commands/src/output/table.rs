@@ -1,5 +1,7 @@
 //! Tables with one line per row and no borders, so that `grep` and `sort` work on them.
 
+use std::fmt;
+
 use super::{Line, Style};
 
 /// A table whose columns are as wide as their widest cell, and two spaces apart.
@@ -50,6 +52,13 @@ impl Table {
             pending += after + 2;
         }
         line
+    }
+}
+
+/// Shows the lines without styles, each followed by a newline.
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.lines().iter().try_for_each(|line| writeln!(f, "{line}"))
     }
 }
 
