@@ -1,4 +1,4 @@
-//! `connect-node leave --hand-back`: prepares the internal topics for Java workers. The command:
+//! `connect-node hand-back`: prepares the internal topics for Java workers. The command:
 //!
 //! * removes the records that only connect-node understands,
 //! * overwrites aborted records, which a Java worker without exactly-once support would take as committed, and

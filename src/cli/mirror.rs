@@ -42,7 +42,7 @@ pub struct Arguments {
     /// Run only the flows that write to these clusters.
     #[arg(long, value_name = "ALIAS", num_args = 1.., value_delimiter = ',')]
     clusters: Vec<String>,
-    /// Instead of running the flows, prepare their internal topics for Kafka's script, like `leave --hand-back`. Stop
+    /// Instead of running the flows, prepare their internal topics for Kafka's script, like `hand-back`. Stop
     /// all mirror processes first.
     #[arg(long)]
     pub hand_back: bool,

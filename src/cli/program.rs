@@ -123,10 +123,18 @@ enum Command {
     Evict(evict::Arguments),
     /// Hand the internal topics back to Java workers after all connect-node workers have stopped. This does not stop a
     /// worker.
+    ///
+    /// Remove the records that dead workers left in the config topic. If a key's latest record was aborted, write its
+    /// last committed value again. Restore expired sink offsets from connect-node's backup. Fails if any worker is
+    /// still alive.
+    HandBack {
+        /// The configuration file that the workers used.
+        worker_properties: Option<PathBuf>,
+    },
+    // Not a clap alias, because `leave` alone sounds as if it stopped a worker, and must remain an error.
+    /// An alias of `hand-back`, which needs the flag `--hand-back`.
     Leave {
-        /// Required, to confirm the hand-back. Remove the records that dead workers left in the config topic. If a
-        /// key's latest record was aborted, write its last committed value again. Restore expired sink offsets from
-        /// connect-node's backup. Fails if any worker is still alive.
+        /// Required, to confirm the hand-back.
         #[arg(long, required = true)]
         hand_back: bool,
         /// The configuration file that the workers used.
@@ -226,7 +234,7 @@ impl Program {
                 let open_file = |path: &Path, flow: Option<&str>| mirror::open_flow(path, flow, &self.registry);
                 migration::run_cut_over(&arguments, &open_file, &Console::stdio())
             }
-            Command::Leave { hand_back: _, worker_properties } => {
+            Command::HandBack { worker_properties } | Command::Leave { hand_back: _, worker_properties } => {
                 logging::init(filter.as_deref().or(Some("warn")))?;
                 let config = read_group_config(worker_properties.as_deref())?;
                 let backend = open_worker_backend(&config)?;
@@ -514,6 +522,15 @@ mod tests {
         };
         assert_eq!(worker_properties, Some(PathBuf::from("a.properties")));
         assert_eq!(connectors, [PathBuf::from("b.json")]);
+    }
+
+    #[test]
+    fn hand_back_needs_a_flag_only_as_leave() {
+        let parse = |line: &str| Arguments::try_parse_from(line.split(' ')).map(|arguments| arguments.command);
+
+        assert!(matches!(parse("connect-node hand-back a"), Ok(Command::HandBack { worker_properties: Some(_) })));
+        assert!(matches!(parse("connect-node leave --hand-back a"), Ok(Command::Leave { .. })));
+        assert!(parse("connect-node leave a").is_err());
     }
 
     #[test]

@@ -44,6 +44,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "undrain",
             "rebalance",
             "evict",
+            "hand-back",
             "leave",
         ],
     ),
