@@ -105,7 +105,7 @@ const SETTINGS_BY_TEST: &[(&str, &[&str])] = &[
         &["access.oidc.client.scopes", "access.oidc.client.parameters", "access.oidc.client.token"],
     ),
     ("host_check_allows_listed_and_advertised_names", &["rest.allowed.hosts"]),
-    ("worker_serves_the_ui_unless_it_is_disabled", &["ui.enabled"]),
+    ("worker_serves_the_ui_unless_it_is_disabled", &["ui.enabled", "ui.enable"]),
     ("ui_directory_serves_only_its_own_files", &["ui.directory"]),
     ("ui_may_contact_only_the_sign_in_origins", &["ui.oidc.origins"]),
     ("admin_is_served_only_on_admin_listeners", &["admin.listeners"]),
