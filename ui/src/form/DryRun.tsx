@@ -55,9 +55,9 @@ export function DryRun({ editor }: { editor: Editor }) {
   };
   if (name !== undefined && !canSeeRecords(name)) return null;
   return (
-    <section class="dry-run" aria-label="Dry run">
+    <section class="dry-run" aria-label="Trial">
       <h3>
-        Dry run <span class="muted">{name === undefined ? 'needs a name for the connector' : 'writes nothing'}</span>
+        Trial <span class="muted">{name === undefined ? 'needs a name for the connector' : 'writes nothing'}</span>
       </h3>
       <div class="row">
         <Select

@@ -1,4 +1,4 @@
-// Turns pasted text into the records of a dry run.
+// Turns pasted text into the records of a trial.
 
 import { JsonLiteral, type JsonNode, memberOf, parseJson, stringOf } from '../api/json';
 import type { RecordView } from '../api/types';

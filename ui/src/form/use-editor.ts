@@ -22,7 +22,7 @@ export interface Editor {
   type: ConnectorType;
   plugins: PluginInfo[];
   draft: Draft;
-  /** The draft without the values that must not be sent, for validations and dry runs. */
+  /** The draft without the values that must not be sent, for validations and trials. */
   sendable: Draft;
   changes: SettingChange[];
   /** Whether leaving the form would lose anything. */

@@ -52,7 +52,7 @@ browserTest('a failing test stops a save, and leads to each setting', async ({ t
   });
   await control(page, 'name').focus();
   await waitUntilValid(page);
-  await shows(region(page, 'Dry run'), 'but not the target');
+  await shows(region(page, 'Trial'), 'but not the target');
   assert.equal(tested.length, 0, 'only a click may start a test');
 
   await saveButton(page).click();

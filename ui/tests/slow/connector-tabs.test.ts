@@ -34,7 +34,7 @@ browserTest(
 
     await openTab(page, 'Dead letters');
     await shows(pane(page, 'Record of tapped'), `${MARKUP}\\u202e`);
-    await button(page, 'Dry run').click();
+    await button(page, 'Trial').click();
     await shows(page.getByRole('dialog'), '0 of 1 recent dead letter passes');
     await tab.assertAccessible();
     await page.keyboard.press('Escape');
@@ -48,7 +48,7 @@ browserTest(
     await openTab(operator.page, 'Dead letters');
     await shows(region(operator.page, 'Dead letter'), 'you do not have the records grant');
     assert.ok(!(await operator.page.content()).includes('onerror'));
-    assert.equal(await operator.page.getByText(/^(Edit|Replay…|Dry run)$/).count(), 0);
+    assert.equal(await operator.page.getByText(/^(Edit|Replay…|Trial)$/).count(), 0);
     await button(operator.page, 'Pause').click();
     await showsHealth(page, 'Paused');
   },

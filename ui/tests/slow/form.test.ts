@@ -117,6 +117,6 @@ browserTest('an expression is validated and tried', async ({ tab, page, cluster 
   await page.getByLabel('Records to try').fill('apple\nplum');
   await page.getByRole('button', { name: 'Run', exact: true }).click();
   await page.getByText('1 of 2 pasted records filtered out').waitFor();
-  await page.getByRole('region', { name: 'Dry run' }).getByText('APPLE!').waitFor();
+  await page.getByRole('region', { name: 'Trial' }).getByText('APPLE!').waitFor();
   await tab.screenshot('form expression');
 });

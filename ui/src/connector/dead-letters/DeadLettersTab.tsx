@@ -67,7 +67,7 @@ export function DeadLettersTab({ connector }: ConnectorProps) {
     <>
       {connector.canSeeRecords && (
         <Button small icon="play" onClick={() => setDialog('trial')}>
-          Dry run
+          Trial
         </Button>
       )}
       {connector.canEdit && (

@@ -22,7 +22,7 @@ export function TrialDialog({ connector, onClose }: DialogProps) {
     </span>
   );
   return (
-    <Dialog title="Dry run of the newest dead letters" wide footer={footer} onClose={onClose}>
+    <Dialog title="Trial of the newest dead letters" wide footer={footer} onClose={onClose}>
       <Loaded resource={trial}>
         {() => (
           <Effects

@@ -20,7 +20,7 @@ export function tryDeadLetters(
   return api.post(path`connectors/${name}/trial`, { body, signal, parse: parseRecordsBody<TrialResponse> });
 }
 
-/** Summarizes a dry run. `steps` names what was tried, such as "its converters and transformations". */
+/** Summarizes a trial. `steps` names what was tried, such as "its converters and transformations". */
 export function trialEffect({ data, error }: Resource<TrialResponse>, steps: string): Effect {
   if (error) return { kind: 'info', text: `The dead letters could not be tried: ${visible(error.message)}` };
   if (!data) return { kind: 'info', icon: 'clock', text: 'Trying recent dead letters…' };
