@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-/// A worker after its start (`bench/side-by-side`), and during a large snapshot (`bench/databases`).
-const WORKER_MIB: (usize, usize) = (43, 130);
+/// A worker without connectors (`bench/idle`), and during a large snapshot (`bench/databases`).
+const WORKER_MIB: (usize, usize) = (42, 130);
 
-/// How many idle tasks take one MiB (`bench/idle`: 61 MiB for 1,000 sinks).
-const TASKS_PER_MIB: usize = 16;
+/// How many idle tasks take one MiB (`bench/idle`: 71 MiB for 1,000 sinks).
+const TASKS_PER_MIB: usize = 14;
 
 /// A JVM with one connector (`bench/java-plugins`: 983 MiB for ten), and with a busy one (`bench/real-plugins`).
 const JVM_MIB: (usize, usize) = (95, 650);
 
-/// The peak of a JVM that connectors share (`bench/shared-jvm`: 1,308 MiB for a worker with ten in one JVM).
+/// The peak of a JVM that connectors share: a full heap of 1 GiB, and the JVM's own memory.
 const SHARED_JVM_PEAK_MIB: usize = 1150;
 
 /// What each further connector adds to a JVM (`bench/java-plugins`: 175 MiB for a worker with ten in one JVM).
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn the_idle_estimate_is_within_a_tenth_of_the_benchmarks() {
         for (loads, measured) in [
-            (loads(1000, |_| None), 103),
+            (loads(1000, |_| None), 113),
             (loads(10, |number| Some(number.to_string())), 983),
             (loads(10, |_| Some("shared".into())), 175),
         ] {
@@ -101,6 +101,6 @@ mod tests {
         assert_eq!(jvms(&loads(6, |number| Some(number.to_string())), 3), 4);
         assert_eq!(jvms(&loads(6, |_| Some("shared".into())), 3), 1);
         assert!(estimate(&loads(1, |_| Some("own".into())), 10).idle_mib >= WORKER_MIB.0 + JVM_MIB.0);
-        assert_eq!(estimate(&[], 0), Estimate { workers: 1, jvms: 0, idle_mib: 43, busy_mib: 130 });
+        assert_eq!(estimate(&[], 0), Estimate { workers: 1, jvms: 0, idle_mib: 42, busy_mib: 130 });
     }
 }
