@@ -22,7 +22,15 @@ impl Shutdown {
     /// Requests shutdown. Only the first call sets the time, so repeated requests do not extend any deadline.
     pub fn request(&self) {
         let now = lease::now();
-        self.0.send_if_modified(|requested| requested.is_none() && requested.replace(now).is_none());
+
+        self.0.send_if_modified(|requested| {
+            if requested.is_some() {
+                return false;
+            }
+
+            *requested = Some(now);
+            true
+        });
     }
 
     /// Returns when shutdown was requested, if it was.

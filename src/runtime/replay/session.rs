@@ -153,7 +153,7 @@ impl Session<'_> {
         }
         let found = self.clients.backend.admin().find_topics(std::slice::from_ref(queue)).await?;
         // The id is 0 if the brokers do not have topic ids.
-        let is_same = |id| id == 0 || [id, 0].map(replays::queue_id).contains(queue_id);
+        let is_same = |id| id == 0 || *queue_id == replays::queue_id(id) || *queue_id == replays::queue_id(0);
         let is_deleted = !found.get(queue).is_some_and(|topic| is_same(topic.id));
         Ok(is_deleted.then(|| format!("the topic {queue} has been deleted since the replay was requested")))
     }

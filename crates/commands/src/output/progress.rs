@@ -44,7 +44,10 @@ pub struct Progress {
 impl Progress {
     pub(super) fn start(text: &str, status_line: Arc<Mutex<StatusLine>>, is_terminal: bool) -> Progress {
         let text = Arc::new(Mutex::new(text.to_owned()));
-        let (shared_text, started, (stop, stopped)) = (text.clone(), Instant::now(), mpsc::channel());
+        let shared_text = text.clone();
+        let started = Instant::now();
+        let (stop, stopped) = mpsc::channel();
+
         let (mut delay, interval) = if is_terminal { TERMINAL_DELAYS } else { LOG_DELAYS };
         let report = move || {
             while stopped.recv_timeout(delay) == Err(RecvTimeoutError::Timeout) {
