@@ -268,7 +268,10 @@ fn converter_handles_headers_unless_header_converter_exists() {
 
 #[test]
 fn documentation_lists_sources_without_exactly_once_support() {
-    let (text, settings) = (include_str!("../../docs/guides/exactly-once.md"), props([("file", "in"), ("topic", "t")]));
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guides/exactly-once.md");
+    let text = std::fs::read_to_string(path).unwrap();
+    let settings = props([("file", "in"), ("topic", "t")]);
+
     for plugin in Registry::built_in().iter() {
         let PluginKind::Source(make, _) = plugin.kind else { continue };
         let is_supported = make().exactly_once_support(&settings) == ExactlyOnceSupport::Supported;

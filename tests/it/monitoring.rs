@@ -10,6 +10,7 @@ use flate2::read::GzDecoder;
 use regex::Regex;
 use serde_json::{Value, json};
 
+use crate::support::docs::read_page;
 use crate::support::faulty::SINK;
 use crate::support::node::{Setup, TestNode, WAIT_TIMEOUT};
 use crate::support::prometheus::Prometheus;
@@ -89,9 +90,11 @@ fn dashboard_queries() -> Vec<String> {
 }
 
 /// Returns the group of rules that the manual gives for the CPU panel of Strimzi's dashboard.
-fn strimzi_cpu_group() -> &'static str {
-    let (_, rest) = include_str!("../../docs/reference/metrics.md").split_once("```yaml\ngroups:\n").unwrap();
-    rest.split_once("```").unwrap().0
+fn strimzi_cpu_group() -> String {
+    let page = read_page("docs/reference/metrics.md");
+    let (_, rest) = page.split_once("```yaml\ngroups:\n").unwrap();
+
+    rest.split_once("```").unwrap().0.to_owned()
 }
 
 /// Waits until `check` accepts the result of an expression.
@@ -130,7 +133,7 @@ async fn check_rules(prometheus: &Prometheus) {
     for rule in rules {
         assert_eq!(rule["health"], "ok", "{rule}");
         assert!(!rule["alerts"].to_string().contains("error expanding template"), "{rule}");
-        let remedies = include_str!("../../docs/guides/troubleshoot.md");
+        let remedies = read_page("docs/guides/troubleshoot.md");
         assert!(remedies.contains(rule["name"].as_str().unwrap()), "no remedy for {rule}");
         for name in metric_name.find_iter(rule["query"].as_str().unwrap()) {
             if prometheus.query(name.as_str()).await.is_empty() {

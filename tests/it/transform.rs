@@ -77,7 +77,7 @@ fn deeply_nested_record_error_names_the_limit() {
 
 #[test]
 fn expressions_give_the_result_in_the_manual() {
-    let page = include_str!("../../docs/plugins/expressions.md");
+    let page = crate::support::docs::read_page("docs/plugins/expressions.md");
     let mut examples = page.split("```json\n").skip(1).filter_map(|block| block.split("```").next());
     let config = examples.next().unwrap();
     let (input, expected) = examples.next().unwrap().split_once('\n').unwrap();

@@ -166,7 +166,9 @@ mod tests {
 
     #[test]
     fn guide_lists_every_short_name_with_its_default_version() {
-        let guide = include_str!("../../../docs/guides/install-plugins.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/install-plugins.md");
+        let guide = std::fs::read_to_string(path).unwrap();
+
         for name in short_names() {
             let row = format!("| `{name}` | {} |", Request::parse(name).unwrap().id.version.unwrap());
             assert!(guide.contains(&row), "{row}");

@@ -1,7 +1,11 @@
 //! Parses the tables in docs/reference/worker-config.md.
 
+use std::sync::LazyLock;
+
+use crate::support::docs::read_page;
+
 /// The manual page, which is generated from the worker's settings table.
-const PAGE: &str = include_str!("../../../docs/reference/worker-config.md");
+static PAGE: LazyLock<String> = LazyLock::new(|| read_page("docs/reference/worker-config.md"));
 
 /// The status of a setting that has an effect.
 pub const SUPPORTED: &str = "supported";

@@ -8,6 +8,13 @@ use std::path::Path;
 /// whose names start with `documentation_`, must then run one at a time, because several write to the same page.
 const WRITE_VARIABLE: &str = "CONNECT_NODE_WRITE_DOCS";
 
+/// Reads a page by its path in the repository. With `include_str!`, each edit of the page would recompile the tests.
+pub fn read_page(file: &str) -> String {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+
+    fs::read_to_string(path).unwrap_or_else(|error| panic!("cannot read {file}: {error}"))
+}
+
 /// Asserts that the section of `file` between `<!-- generated: PART -->` and `<!-- end -->` equals `text`.
 pub fn assert_generated(file: &str, part: &str, text: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
@@ -37,7 +44,7 @@ trap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT
 
 /// Returns the `sh` code blocks of a document.
 pub fn shell_blocks(file: &str) -> Vec<String> {
-    let document = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap();
+    let document = read_page(file);
     let parts = document.split("```sh\n").skip(1);
     parts.map(|part| part.split("```").next().unwrap_or_default().to_owned()).collect()
 }

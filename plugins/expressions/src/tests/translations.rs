@@ -3,11 +3,13 @@
 
 use super::*;
 
-const MANUAL: &str = include_str!("../../../../docs/plugins/expressions.md");
+const MANUAL_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/plugins/expressions.md");
 
 #[track_caller]
 fn assert_in_manual(text: &str) {
-    assert!(MANUAL.contains(&format!("`{}`", text.replace('|', "\\|"))), "the manual lacks {text}");
+    let manual = std::fs::read_to_string(MANUAL_PATH).unwrap();
+
+    assert!(manual.contains(&format!("`{}`", text.replace('|', "\\|"))), "the manual lacks {text}");
 }
 
 #[track_caller]
