@@ -26,7 +26,6 @@ mod golden;
 mod guards;
 mod health;
 mod history;
-mod hot_paths;
 mod https;
 mod installed_plugins;
 mod internal_topics;

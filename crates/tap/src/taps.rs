@@ -352,6 +352,15 @@ mod tests {
         samples.iter().filter_map(|sample| sample.trace.input.record.kafka_offset).collect()
     }
 
+    #[test]
+    fn closed_tap_does_not_touch_the_state_of_a_task() {
+        let task = Taps::default().register("a", 0);
+
+        assert!(!task.wants_sample());
+        assert!(!task.begin_sample());
+        assert!(task.0.state.lock().is_none());
+    }
+
     #[tokio::test(start_paused = true)]
     async fn each_task_samples_five_records_per_second_while_the_tap_is_open() {
         let taps = Taps::default();

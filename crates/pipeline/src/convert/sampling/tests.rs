@@ -167,3 +167,50 @@ async fn closed_tap_keeps_only_the_last_rejected_source_record() {
     assert!(tap.samples_after(0).is_empty());
     assert_eq!(tap.last_rejected()[0].trace.input.record.value.value, Value::Int64(2));
 }
+
+/// Opens the tap when it sees a record. A converter that checked the tap for each record would sample the next one.
+struct OpenTap(Arc<Taps>);
+
+impl Transformation for OpenTap {
+    fn config(&self) -> ConfigDef {
+        ConfigDef::new()
+    }
+    fn configure(&mut self, _: &Props) -> connect_api::Result<()> {
+        Ok(())
+    }
+    fn apply(&mut self, record: Record) -> connect_api::Result<Option<Record>> {
+        self.0.poll("c");
+        Ok(Some(record))
+    }
+}
+
+fn chain_that_opens(taps: &Arc<Taps>) -> TransformChain {
+    let props = [("transforms", "open"), ("transforms.open.type", "OpenTap")];
+    let props = Props::from(props.map(|(name, value)| (name.to_owned(), value.to_owned())));
+
+    TransformChain::from_props(&props, |_, _| Ok(Box::new(OpenTap(taps.clone()))), |_, _| Ok(Box::new(Never))).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn source_checks_a_closed_tap_once_per_batch() {
+    let taps = Arc::<Taps>::default();
+    let phase = phase_of(&taps);
+    let mut converter = SourceConverter::new(chain_that_opens(&taps), test_converters::converters());
+
+    for sample_count in [0, 3] {
+        assert!(converter.convert_until_error(&polled(&[0; 3]), &mut Vec::new(), &phase, NO_RETRY).is_ok());
+        assert_eq!(taps.poll("c").samples_after(0).len(), sample_count);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn sink_checks_a_closed_tap_once_per_batch() {
+    let taps = Arc::<Taps>::default();
+    let phase = phase_of(&taps);
+    let mut converter = SinkConverter::new(chain_that_opens(&taps), test_converters::converters());
+
+    for sample_count in [0, 3] {
+        converter.convert(&mut batch(&[(0, ""); 3]), &mut Vec::new(), &phase).unwrap();
+        assert_eq!(taps.poll("c").samples_after(0).len(), sample_count);
+    }
+}
