@@ -99,6 +99,18 @@ pub trait SourceTask: Send {
         false
     }
 
+    /// Returns whether the runtime may poll the task again before its last batch is committed, which is faster for a
+    /// backlog. Called once, after [`SourceTask::start`]. Defaults to `false`.
+    ///
+    /// Return `true` only if `poll` neither releases the upstream data of earlier batches nor takes its position from
+    /// the stored offsets again. Otherwise records are lost or repeated.
+    ///
+    /// This applies only to exactly-once delivery with `transaction.boundary=poll`, and is ignored for a
+    /// [blocking](SourceTask::blocking) task. In the other modes, no task waits for a commit between its polls.
+    fn allows_poll_ahead(&self) -> bool {
+        false
+    }
+
     /// Returns whether the runtime should call [`SourceTask::commit_record`]. This costs memory, because every record
     /// is retained until its offset is durable. Defaults to `false`.
     fn wants_commit_record(&self) -> bool {

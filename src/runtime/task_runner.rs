@@ -183,10 +183,9 @@ pub fn prepare(
         commit.timer().start(deps.config.offset_flush_interval);
     }
 
-    // Many Java plugins release the records of a poll when they are polled again. A blocking task would hold up a
-    // commit that runs on its thread.
+    // A blocking task would hold up a commit that runs on its thread.
     if let Some(CommitTarget::Source { delivery, .. }) = &prepared.commit
-        && (java.is_some() || prepared.blocking)
+        && prepared.blocking
     {
         delivery.forbid_polling_ahead();
     }

@@ -3,6 +3,7 @@
 mod failures;
 mod features;
 mod kills;
+mod poll_ahead;
 mod projects;
 
 use std::fs;

@@ -92,6 +92,11 @@ impl JavaSourceTask {
 
 #[async_trait]
 impl SourceTask for JavaSourceTask {
+    /// Kafka Connect commits each batch before the next poll, and many plugins release its records in that poll.
+    fn allows_poll_ahead(&self) -> bool {
+        false
+    }
+
     async fn initialize(&mut self, context: SourceTaskContext) -> Result<()> {
         self.offsets = Some(context.offset_storage_reader().clone());
         self.health = context.health().clone();

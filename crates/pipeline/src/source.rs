@@ -117,6 +117,9 @@ impl SourceTaskRunner {
         let props = std::mem::take(&mut self.props);
         self.task.start(props).await.map_err(|error| Failure::new(Phase::Start, &error))?;
         self.delivery.mark_task_started();
+        if !self.task.allows_poll_ahead() {
+            self.delivery.forbid_polling_ahead();
+        }
         if let Some(acknowledgements) = self.task.acknowledgements() {
             self.delivery.set_ack_listener(acknowledgements);
         }

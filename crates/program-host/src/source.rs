@@ -24,6 +24,7 @@ pub struct ProgramSourceTask {
     connection: Option<Connection>,
     signals: Arc<SourceSignals>,
     wants_commit_records: bool,
+    allows_poll_ahead: bool,
     acknowledgements: Option<Arc<dyn Acknowledgements>>,
     /// Whether the last request was `poll` or `drain`.
     is_polling: bool,
@@ -47,6 +48,7 @@ impl ProgramSourceTask {
             connection: None,
             signals: Arc::default(),
             wants_commit_records: false,
+            allows_poll_ahead: false,
             acknowledgements: None,
             is_polling: false,
             unclaimed: None,
@@ -158,6 +160,10 @@ fn mismatch(record: &SourceRecord, error: &ConnectError) -> ConnectError {
 
 #[async_trait]
 impl SourceTask for ProgramSourceTask {
+    fn allows_poll_ahead(&self) -> bool {
+        self.allows_poll_ahead
+    }
+
     fn wants_commit_record(&self) -> bool {
         self.wants_commit_records
     }
@@ -181,11 +187,13 @@ impl SourceTask for ProgramSourceTask {
 
         let request = ToProgram::StartSource { plugin: self.plugin.instance(props), defines_transactions };
         let (response, _) = connection.call(&request, &[]).await?;
-        let FromProgram::SourceStarted { wants_commit_records, wants_acknowledgements } = response else {
+        let FromProgram::SourceStarted { wants_commit_records, wants_acknowledgements, allows_poll_ahead } = response
+        else {
             return Err(unexpected_response());
         };
 
         self.wants_commit_records = wants_commit_records;
+        self.allows_poll_ahead = allows_poll_ahead.unwrap_or(false);
         if wants_acknowledgements {
             let sender = connection.sender.clone();
             self.acknowledgements = Some(Arc::new(AckForwarder { sender, runtime: Handle::current() }));
@@ -346,5 +354,18 @@ mod tests {
         while task.poll().await.is_ok() {}
 
         assert_eq!(task.poll().await.unwrap_err().message(), "an earlier poll has failed");
+    }
+
+    #[tokio::test]
+    async fn python_source_is_polled_ahead_only_if_it_says_so() {
+        for (class, expected) in [("Counter", true), ("Queue", false)] {
+            let (_directory, plugin) = fixture(class);
+            let mut task = ProgramSourceTask::new(plugin);
+
+            task.initialize(SourceTaskContext::new(Arc::new(MemoryOffsets::default()))).await.unwrap();
+            task.start(counter("none")).await.unwrap();
+
+            assert_eq!(task.allows_poll_ahead(), expected, "{class}");
+        }
     }
 }

@@ -138,6 +138,10 @@ struct Generator {
 
 #[async_trait]
 impl SourceTask for DatagenSourceTask {
+    fn allows_poll_ahead(&self) -> bool {
+        true
+    }
+
     async fn initialize(&mut self, context: SourceTaskContext) -> Result<()> {
         self.context = Some(context);
         Ok(())

@@ -380,6 +380,10 @@ struct TaskState {
 
 #[async_trait]
 impl SourceTask for DirectorySourceTask {
+    fn allows_poll_ahead(&self) -> bool {
+        true
+    }
+
     async fn initialize(&mut self, context: SourceTaskContext) -> Result<()> {
         self.context = Some(context);
         Ok(())

@@ -274,6 +274,10 @@ struct TaskState {
 
 #[async_trait]
 impl SourceTask for FileStreamSourceTask {
+    fn allows_poll_ahead(&self) -> bool {
+        true
+    }
+
     async fn initialize(&mut self, context: SourceTaskContext) -> Result<()> {
         context.health().set_input_setting(Some(FILE));
         self.context = Some(context);

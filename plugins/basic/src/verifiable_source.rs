@@ -123,6 +123,10 @@ struct TaskState {
 
 #[async_trait]
 impl SourceTask for VerifiableSourceTask {
+    fn allows_poll_ahead(&self) -> bool {
+        true
+    }
+
     fn wants_commit_record(&self) -> bool {
         true
     }

@@ -48,6 +48,10 @@ struct Schedule {
 
 #[async_trait]
 impl SourceTask for MirrorHeartbeatTask {
+    fn allows_poll_ahead(&self) -> bool {
+        true
+    }
+
     async fn initialize(&mut self, context: SourceTaskContext) -> Result<()> {
         self.health = context.health().clone();
         Ok(())

@@ -139,6 +139,10 @@ impl ObjectStoreSourceTask {
 
 #[async_trait]
 impl SourceTask for ObjectStoreSourceTask {
+    fn allows_poll_ahead(&self) -> bool {
+        true
+    }
+
     async fn initialize(&mut self, context: SourceTaskContext) -> Result<()> {
         self.context = Some(context);
         Ok(())

@@ -36,6 +36,9 @@ class Source(Connector):
 
     # Set this if each record has an offset, from which `read` continues without skipping or repeating a record.
     exactly_once: bool = False
+    # With exactly-once delivery, lets the worker take more records while it commits the last ones. `read` runs ahead of
+    # the commits in any case, so release data only in `committed`.
+    allows_poll_ahead: bool = False
     # The seconds until `read` is called again after it has returned.
     poll_interval: float = 1.0
     # The seconds between calls of `partitions`.

@@ -114,8 +114,10 @@ class Server:
         return OK
 
     def on_start_source(self, request: Message, body: bytes) -> Response:
-        self._running = SourceTask(*self._prepare(request["plugin"]), request, self._link, self._callback_timeout)
-        return {"type": "source_started"}, b""
+        kind, settings = self._prepare(request["plugin"])
+        self._running = SourceTask(kind, settings, request, self._link, self._callback_timeout)
+
+        return {"type": "source_started", "allows_poll_ahead": kind.allows_poll_ahead is True}, b""
 
     def on_start_sink(self, request: Message, body: bytes) -> Response:
         self._running = SinkTask(*self._prepare(request["plugin"]), request, self._link)

@@ -42,6 +42,7 @@ impl RunningSource {
         Ok(without_body(FromProgram::SourceStarted {
             wants_commit_records: self.task.wants_commit_record(),
             wants_acknowledgements: listener.is_some_and(|listener| self.link.acknowledgements.set(listener).is_ok()),
+            allows_poll_ahead: Some(self.task.allows_poll_ahead() && !self.task.blocking()),
         }))
     }
 

@@ -31,6 +31,10 @@ impl Acknowledgements for Listener {
 
 #[async_trait]
 impl SourceTask for OneRecord {
+    fn allows_poll_ahead(&self) -> bool {
+        true
+    }
+
     fn acknowledgements(&self) -> Option<Arc<dyn Acknowledgements>> {
         Some(Arc::new(Listener(self.context.as_ref()?.health().clone())))
     }
@@ -98,7 +102,10 @@ async fn source_gets_notifications_and_its_poll_can_be_cancelled() {
         let mut worker = Worker { socket, conditions: Vec::new() };
         let plugin = Instance { class: "One".to_owned(), settings: Props::new() };
         let (started, _) = worker.call(ToProgram::StartSource { plugin, defines_transactions: true }, &[]);
-        assert!(matches!(started, FromProgram::SourceStarted { wants_acknowledgements: true, .. }));
+        assert!(matches!(
+            started,
+            FromProgram::SourceStarted { wants_acknowledgements: true, allows_poll_ahead: Some(true), .. }
+        ));
 
         let (FromProgram::Records(polled), batch) = worker.call(ToProgram::Poll, &[]) else { panic!("no records") };
         assert_eq!((polled.commits, polled.aborts), (vec![], vec![1]));

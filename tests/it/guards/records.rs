@@ -167,6 +167,13 @@ pub(super) const GUARDS: &[Guard] = &[
         test: "pipeline::source::tests::transactions::backlog::early_offsets_are_not_committed_without_their_records",
     },
     Guard {
+        name: "a source task is polled ahead only if it allows that",
+        file: "crates/pipeline/src/source.rs",
+        guard: "if !self.task.allows_poll_ahead() {",
+        removed: "if false {",
+        test: "pipeline::source::tests::transactions::backlog::ready_polls_share_a_transaction_if_the_task_allows_it",
+    },
+    Guard {
         name: "a source task's commit is not called while a later poll is uncommitted",
         file: "crates/pipeline/src/delivery/transactions.rs",
         guard: "self.current.has_poll_boundary() && (",

@@ -53,6 +53,7 @@ class CounterSettings:
 class Counter(Source):
     settings: CounterSettings
     exactly_once = True
+    allows_poll_ahead = True
     poll_interval = partitions_interval = 0.05
 
     def partitions(self):

@@ -50,7 +50,8 @@ struct RunningTask {
     failures: BTreeMap<usize, ReaderFailure>,
     /// The last failure of a ping, until the server has responded again.
     ping_failure: Option<ReaderFailure>,
-    next_ping_at: Instant,
+    /// `None` if health checks are off.
+    next_ping_at: Option<Instant>,
     lag_metrics: Arc<LagMetrics>,
 }
 
@@ -79,6 +80,10 @@ impl ReaderFailure {
 
 #[async_trait]
 impl SourceTask for JdbcSourceTask {
+    fn allows_poll_ahead(&self) -> bool {
+        true
+    }
+
     fn plugin_metrics(&self) -> Option<Arc<dyn PluginMetrics>> {
         self.running.as_ref().map(|running| running.lag_metrics.clone() as Arc<dyn PluginMetrics>)
     }
@@ -109,6 +114,7 @@ impl SourceTask for JdbcSourceTask {
         let readers = create_readers(inputs, &settings, context).await?;
         let lag_metrics = Arc::new(LagMetrics::new(readers.iter().map(TableReader::name)));
         let other_tables = OtherTables::new(readers.iter().map(TableReader::name).collect());
+        let next_ping_at = settings.checks_health.then(|| Instant::now() + PING_INTERVAL);
 
         report_connecting(context.health(), &settings.database.url);
         self.running = Some(RunningTask {
@@ -117,7 +123,7 @@ impl SourceTask for JdbcSourceTask {
             other_tables,
             failures: BTreeMap::new(),
             ping_failure: None,
-            next_ping_at: Instant::now() + PING_INTERVAL,
+            next_ping_at,
             lag_metrics,
         });
         Ok(())
@@ -173,7 +179,7 @@ impl RunningTask {
         }
 
         let Some(failure) = self.failures.values().next() else {
-            if Instant::now() >= self.next_ping_at {
+            if self.next_ping_at.is_some_and(|ping_at| Instant::now() >= ping_at) {
                 self.ping().await;
             }
             return Ok(vec![]);
@@ -187,7 +193,7 @@ impl RunningTask {
     async fn advance_reader(&mut self, index: usize) -> Result<Vec<SourceRecord>> {
         let result = self.readers[index].advance(&mut self.reader_context).await;
         self.lag_metrics.set(index, self.readers[index].lag());
-        self.next_ping_at = Instant::now() + PING_INTERVAL;
+        self.postpone_ping(PING_INTERVAL);
 
         let result = result.map_err(|error| self.schedule_retry(index, error));
         if result.as_ref().is_err_and(|error| !error.is_retriable()) {
@@ -223,12 +229,18 @@ impl RunningTask {
 
         let delay =
             self.ping_failure.as_ref().map_or(PING_INTERVAL, |failure| backoff(failure.attempts, PING_INTERVAL));
-        self.next_ping_at = Instant::now() + delay;
+        self.postpone_ping(delay);
 
         if self.ping_failure.is_none() {
             self.check_other_tables().await;
         }
         self.report_health();
+    }
+
+    fn postpone_ping(&mut self, delay: Duration) {
+        if let Some(ping_at) = &mut self.next_ping_at {
+            *ping_at = Instant::now() + delay;
+        }
     }
 
     /// Reports the outcome of a request to the server.
@@ -245,10 +257,12 @@ impl RunningTask {
 
         let obstacle =
             obstacle_condition(self.readers.iter().map(TableReader::obstacle), self.other_tables.is_any_readable());
-        if obstacle.as_ref().is_some_and(|condition| condition.severity == Severity::Blocked) {
+        if let Some(ping_at) = self.next_ping_at
+            && obstacle.as_ref().is_some_and(|condition| condition.severity == Severity::Blocked)
+        {
             // Skipped tables are otherwise retried so rarely that the condition would outlast its cause.
             for reader in self.readers.iter_mut().filter(|reader| reader.obstacle().is_some()) {
-                reader.due = reader.due.min(self.next_ping_at);
+                reader.due = reader.due.min(ping_at);
             }
         }
         match obstacle {
@@ -257,7 +271,8 @@ impl RunningTask {
         }
 
         if self.is_caught_up() {
-            health.confirm_caught_up(self.time_until_next_request());
+            // Without pings, the confirmation expires and the task becomes quiet.
+            health.confirm_caught_up(self.time_until_next_request().min(PING_INTERVAL));
         }
     }
 
@@ -271,7 +286,9 @@ impl RunningTask {
     }
 
     fn time_until_next_request(&self) -> Duration {
-        self.time_until_due().min(self.next_ping_at.saturating_duration_since(Instant::now()))
+        let until_ping = self.next_ping_at.map(|ping_at| ping_at.saturating_duration_since(Instant::now()));
+
+        self.time_until_due().min(until_ping.unwrap_or(Duration::MAX))
     }
 
     /// Returns the index of the ready reader that has waited longest.

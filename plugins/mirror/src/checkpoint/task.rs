@@ -63,6 +63,10 @@ async fn continue_last_round(checkpointer: &mut Checkpointer, deadline: Instant)
 
 #[async_trait]
 impl SourceTask for MirrorCheckpointTask {
+    fn allows_poll_ahead(&self) -> bool {
+        true
+    }
+
     async fn initialize(&mut self, context: SourceTaskContext) -> Result<()> {
         self.health = context.health().clone();
         self.health.set_input_setting(Some("offset-syncs.topic.location"));

@@ -406,6 +406,10 @@ fn parse_partition(text: &str) -> Result<TopicPartition> {
 
 #[async_trait]
 impl SourceTask for MirrorSourceTask {
+    fn allows_poll_ahead(&self) -> bool {
+        true
+    }
+
     async fn initialize(&mut self, context: SourceTaskContext) -> Result<()> {
         self.context = Some(context);
         Ok(())

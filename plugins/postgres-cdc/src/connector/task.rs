@@ -72,6 +72,10 @@ enum TaskState {
 
 #[async_trait]
 impl SourceTask for PostgresConnectorTask {
+    fn allows_poll_ahead(&self) -> bool {
+        true
+    }
+
     fn plugin_metrics(&self) -> Option<Arc<dyn PluginMetrics>> {
         self.running.as_ref().map(|running| running.metrics.clone() as Arc<dyn PluginMetrics>)
     }

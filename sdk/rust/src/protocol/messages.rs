@@ -124,6 +124,7 @@ pub enum FromProgram {
         wants_commit_records: bool,
         #[serde(default)]
         wants_acknowledgements: bool,
+        allows_poll_ahead: Option<bool>,
     },
     /// With a batch of source records, or no body if there are none.
     Records(Polled),

@@ -59,6 +59,9 @@ impl CounterTask {
 
 #[async_trait]
 impl SourceTask for CounterTask {
+    fn allows_poll_ahead(&self) -> bool {
+        self.cluster.allows_poll_ahead.load(Ordering::SeqCst)
+    }
     async fn initialize(&mut self, context: SourceTaskContext) -> connect_api::Result<()> {
         let committed = context.offset_storage_reader().offset(&source_partition()).await?;
         self.next = committed.and_then(|offset| offset.get("next").and_then(Value::as_i64)).unwrap_or(0);
@@ -127,6 +130,7 @@ struct TestCluster {
     /// How long each `poll` takes, and whether it then waits for numbers.
     poll_time: Mutex<Duration>,
     waits_in_poll: AtomicBool,
+    allows_poll_ahead: AtomicBool,
     /// A number that the converter skips, or -1.
     skipped: AtomicI64,
     metrics: Metrics,
@@ -168,6 +172,7 @@ impl TestCluster {
             had_early_commit_call: AtomicBool::new(false),
             poll_time: Mutex::default(),
             waits_in_poll: AtomicBool::new(false),
+            allows_poll_ahead: AtomicBool::new(true),
             skipped: AtomicI64::new(-1),
             metrics,
             registration,

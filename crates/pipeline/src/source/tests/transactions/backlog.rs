@@ -31,13 +31,11 @@ fn start_with_converter(
 }
 
 #[tokio::test(start_paused = true)]
-async fn ready_polls_share_a_transaction_unless_that_is_forbidden() {
+async fn ready_polls_share_a_transaction_if_the_task_allows_it() {
     for (is_forbidden, largest) in [(false, 20 * BATCH - BEFORE_BACKLOG), (true, BATCH)] {
         let cluster = TestCluster::new(format!("backlog-ready-{is_forbidden}"), 20 * BATCH).await;
+        cluster.allows_poll_ahead.store(!is_forbidden, Ordering::SeqCst);
         let run = cluster.start(TransactionBoundary::Poll);
-        if is_forbidden {
-            run.delivery.forbid_polling_ahead();
-        }
 
         advance(MILLISECOND).await;
 
