@@ -101,6 +101,18 @@ fn rescale(decimal: Arc<Decimal>, scale: i32) -> Result<Value> {
     is_exact.then(|| Decimal::new(&decimal.unscaled / factor, scale).into()).ok_or_else(mismatch)
 }
 
+/// Builds a struct from one value for each field. A value that is valid for its field stays as it is, because the
+/// worker's own structs reach a program this way too.
+pub(super) fn conform_fields(schema: SchemaRef, mut values: Vec<Value>) -> Result<Value> {
+    for (field, value) in schema.fields().iter().zip(&mut values) {
+        if !value.is_null() && field.schema.validate(value).is_err() {
+            *value = conform(&field.schema, std::mem::take(value)).map_err(|error| within(&field.name, &error))?;
+        }
+    }
+
+    Ok(Struct::from_values(schema, values)?.into())
+}
+
 fn to_struct(schema: &SchemaRef, entries: Vec<(Value, Value)>) -> Result<Value> {
     let mut values = vec![Value::Null; schema.fields().len()];
 

@@ -88,6 +88,33 @@ fn values_get_the_types_of_their_schemas_only_without_loss() {
 }
 
 #[test]
+fn integers_in_a_struct_value_get_the_types_of_their_fields() {
+    let decode = |field: &connect_api::SchemaRef, content: Value| {
+        let mut writer = value::Writer::default();
+        writer.tagged(value::STRUCT, &0u32.to_le_bytes());
+        writer.value(&content, 0).unwrap();
+
+        let schemas = [SchemaBuilder::new_struct().field("x", field.clone()).build()];
+        value::Reader { input: writer.out.into(), schemas: &schemas }.value(0)
+    };
+    let price = logical::decimal(2).build();
+    let list = SchemaBuilder::array(schema::INT8.clone()).build();
+
+    for (field, content, expected) in [
+        (&price, Value::Int64(3), Decimal::new(300, 2).into()),
+        (&price, Decimal::new(1501, 3).into(), Decimal::new(1501, 3).into()),
+        (&schema::INT32, Value::Int64(3), Value::Int32(3)),
+        (&list, vec![Value::Int64(3)].into(), vec![Value::Int8(3)].into()),
+    ] {
+        let Value::Struct(decoded) = decode(field, content).unwrap() else { panic!("not a struct") };
+        assert_eq!(decoded.values(), [expected]);
+    }
+
+    let error = decode(&schema::INT8, Value::Int64(128)).unwrap_err();
+    assert!(error.message().contains("x: the number does not fit"), "{error}");
+}
+
+#[test]
 fn sizes_and_nesting_are_bounded() {
     assert!(encode_value(&nested(DEPTH_MAX + 1)).is_err());
 

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use connect_api::{ByteString, ConnectError, Decimal, Result, SchemaRef, Struct, Value};
+use connect_api::{ByteString, ConnectError, Decimal, Result, SchemaRef, Value};
 
+use super::conform::conform_fields;
 use super::schema_table::SchemaTable;
 use super::{DEPTH_MAX, malformed};
 
@@ -21,7 +22,7 @@ pub(super) const STRING: u8 = 9;
 const BYTES: u8 = 10;
 const ARRAY: u8 = 11;
 const MAP: u8 = 12;
-const STRUCT: u8 = 13;
+pub(super) const STRUCT: u8 = 13;
 const DECIMAL: u8 = 14;
 const DATE: u8 = 15;
 const TIME: u8 = 16;
@@ -200,7 +201,7 @@ impl Reader<'_> {
             _ => {
                 let schema = schema_at(self.schemas, number)?;
                 let values = self.values(schema.fields().len(), depth)?;
-                Ok(Struct::from_values(schema, values)?.into())
+                conform_fields(schema, values)
             }
         }
     }
