@@ -11,6 +11,13 @@ pub(super) const GUARDS: &[Guard] = &[
         test: "object_store::sink::tests::simulation::competing_owners_write_each_record_once",
     },
     Guard {
+        name: "a field with the name of a directory is not an error that can be tolerated",
+        file: "plugins/object-store/src/sink/open_files.rs",
+        guard: "check(&record.value.value).map_err(ConnectError::config)?;",
+        removed: "check(&record.value.value).map_err(ConnectError::data)?;",
+        test: "object_store::sink::tests::field_named_like_a_directory_fails_the_task_and_drops_nothing",
+    },
+    Guard {
         name: "a record that is already in a file is not written again",
         file: "plugins/object-store/src/sink/open_files.rs",
         guard: "if writer.is_duplicate(record)? {",

@@ -202,7 +202,9 @@ fn write_record<'a>(
     if !rules.encoder.ignores(record) {
         let keeps_columns = rules.columns.are_kept.unwrap_or(writer.keeps_columns());
         if !keeps_columns {
+            // A clash usually affects every record, so `errors.tolerance` would drop the whole topic.
             rules.columns.check_template().map_err(ConnectError::config)?;
+            rules.columns.check(&record.value.value).map_err(ConnectError::config)?;
         }
 
         let written = match place(record, now, rules, groups, keeps_columns) {
@@ -225,9 +227,6 @@ fn place<'a, 'b>(
 ) -> std::result::Result<PlacedRecord<'b>, String> {
     let group = groups.find(record, now, &*rules.layout)?;
     let time = rules.rotation.interval.map(|_| rules.layout.record_time(record, now)).transpose()?;
-    if !keeps_columns {
-        rules.columns.check(&record.value.value)?;
-    }
     Ok(PlacedRecord { record, group, time, now, omits_fields: !keeps_columns && !rules.columns.omitted.is_empty() })
 }
 

@@ -188,6 +188,34 @@ async fn unsupported_record_follows_the_error_tolerance() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn field_named_like_a_directory_fails_the_task_and_drops_nothing() {
+    for has_reporter in [false, true] {
+        let mut fixture = Fixture { has_reporter, ..Fixture::with_flush_size(2) };
+        fixture.props.insert("errors.tolerance".into(), "all".into());
+        fixture.columns.reserved.push("year".into());
+
+        let mut batch = records(0, 0..2);
+        batch[1].value.value = vec![(Value::text("year"), Value::Int64(1999))].into();
+
+        let mut sink = fixture.start(1);
+        sink.put(&batch[..1]).await.unwrap();
+        let error = sink.put(&batch[1..]).await.unwrap_err();
+
+        assert_eq!(error.kind(), ErrorKind::Config, "{error}");
+        assert!(sink.context.take_errant_records().is_empty());
+        assert_eq!(pre_commit(&mut sink, 1).await, 0);
+        drop(sink);
+
+        fixture.columns.are_kept = Some(true);
+        let mut sink = fixture.start(1);
+        sink.put(&batch).await.unwrap();
+
+        assert_eq!(pre_commit(&mut sink, 2).await, 2);
+        assert_eq!(fixture.offsets(0), [0, 1]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn records_before_a_fatal_one_are_published() {
     for has_reporter in [false, true] {
         let (fixture, mut batch) = (Fixture::with_flush_size(10), records(0, 0..4));
