@@ -59,6 +59,21 @@ pub struct Definition {
     pub declared_state: Option<&'static str>,
 }
 
+impl Definition {
+    /// Returns the name of a setting or field in which two definitions differ, or `None` if they are equal.
+    fn first_difference<'a>(&'a self, other: &'a Definition) -> Option<&'a str> {
+        if self.name != other.name {
+            return Some("name");
+        }
+        if self.initial_state != other.initial_state {
+            return Some("initial_state");
+        }
+
+        let mut settings = self.config.keys().chain(other.config.keys()).map(String::as_str);
+        settings.find(|setting| self.config.get(*setting) != other.config.get(*setting))
+    }
+}
+
 /// The result of reading all paths.
 #[derive(Default)]
 pub struct Files {
@@ -185,8 +200,20 @@ impl Files {
         }
 
         if let Some(other) = self.connectors.get(definition.name.trim()) {
-            return Err(format!("connector {} is also defined in {}; remove one", other.name, other.file.display()));
+            if let Some(difference) = definition.first_difference(other) {
+                return Err(format!(
+                    "connector {} is also defined in {}, with a different {difference}; remove one",
+                    other.name,
+                    other.file.display()
+                ));
+            }
+
+            // A resource never replaces its conversion, which applies even if a kustomization omits the resource.
+            if definition.is_resource || !other.is_resource {
+                return Ok(());
+            }
         }
+
         self.connectors.insert(definition.name.trim().to_owned(), definition);
         Ok(())
     }
@@ -329,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_are_searched_once_and_duplicates_are_errors() {
+    fn directories_are_searched_once_and_conflicts_are_errors() {
         let directory = tempfile::tempdir().unwrap();
         let write = |name: &str, content: &str| {
             let path = directory.path().join(name);
@@ -346,7 +373,7 @@ mod tests {
         assert_eq!(files.connectors.keys().collect::<Vec<_>>(), ["a", "b"]);
         assert_eq!((files.errors.len(), files.skipped.len()), (0, 2));
 
-        write("shop/copy.json", r#"{"name": "a", "connector.class": "X"}"#);
+        write("shop/copy.json", r#"{"name": "a", "connector.class": "Y"}"#);
         write("z.json", r#"{"name": "a package"}"#);
         let errors = Files::read(&paths, None).errors;
         assert!(errors[0].contains("copy.json: connector a is also defined in"), "{errors:?}");

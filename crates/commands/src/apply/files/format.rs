@@ -5,6 +5,9 @@
 
 use connect_config::text::strimzi_hint;
 
+use super::documents;
+use crate::yaml;
+
 pub fn has_yaml_ending(file_name: &str) -> bool {
     file_name.ends_with(".yaml") || file_name.ends_with(".yml")
 }
@@ -32,20 +35,30 @@ pub fn is_yaml(text: &str, file_name: &str) -> Result<bool, String> {
     if lines.iter().all(|line| line.value().is_none()) {
         return Ok(!has_assignment && (has_yaml_ending(file_name) || has_structure(&lines)));
     }
+    if is_named_properties {
+        return Ok(is_misnamed_yaml(&text, &lines));
+    }
     if has_yaml_ending(file_name) || has_structure(&lines) {
         return Ok(true);
     }
     if !has_assignment {
-        require_one_meaning(&lines, is_named_properties)?;
+        require_one_meaning(&lines)?;
     }
     Ok(false)
 }
 
-/// Checks that a file with only `name: value` lines can be read as properties, although it may be meant as YAML.
-fn require_one_meaning(lines: &[Line], is_named_properties: bool) -> Result<(), String> {
-    let has_escape = |line: &Line| !is_named_properties && line.text.contains('\\');
+/// Returns whether a `*.properties` file has a YAML structure that would be lost in properties. Indentation alone
+/// counts only if the file is also valid as YAML.
+fn is_misnamed_yaml(text: &str, lines: &[Line]) -> bool {
+    let is_unmistakable = lines.iter().any(|line| line.is_marker() || line.text == "config:");
+    let is_valid = || yaml::parse(text).is_ok_and(|parsed| documents::classify(&parsed, "").is_ok());
 
-    match lines.iter().find(|line| line.has_yaml_syntax() || has_escape(line)) {
+    has_structure(lines) && (is_unmistakable || is_valid())
+}
+
+/// Checks that a file with only `name: value` lines can be read as properties, although it may be meant as YAML.
+fn require_one_meaning(lines: &[Line]) -> Result<(), String> {
+    match lines.iter().find(|line| line.has_yaml_syntax() || line.text.contains('\\')) {
         Some(line) => Err(format!(
             "line {}: this could be YAML or properties, with different values; name the file *.yaml or start it with \
              a --- line, or write properties as name=value",
@@ -68,6 +81,10 @@ impl Line<'_> {
         let (name, rest) = self.text.split_once(':')?;
         let is_name = !name.trim_end().contains(['=', ' ']);
         (is_name && (rest.is_empty() || rest.starts_with(char::is_whitespace))).then(|| rest.trim_start())
+    }
+
+    fn is_marker(&self) -> bool {
+        matches!(self.text.split_whitespace().next(), Some("---" | "-" | "%YAML" | "<<:"))
     }
 
     fn is_assignment(&self) -> bool {
@@ -102,7 +119,6 @@ fn starts_json(line: &str) -> bool {
 
 /// Returns whether there is a document marker, a list, or something nested below a `name:` line.
 fn has_structure(lines: &[Line]) -> bool {
-    let is_marker = |line: &Line| matches!(line.text.split_whitespace().next(), Some("---" | "-" | "%YAML" | "<<:"));
     let is_nested = |pair: &[Line]| {
         let [line, next] = pair else { return false };
         let Some(value) = line.value() else { return false };
@@ -112,7 +128,7 @@ fn has_structure(lines: &[Line]) -> bool {
         let is_setting = next.value().is_some() || (next.is_assignment() && !next.text.contains("=\""));
         next.indentation > line.indentation && !next.text.starts_with("-----") && (opens_block || !is_setting)
     };
-    lines.iter().any(is_marker) || lines.windows(2).any(is_nested)
+    lines.iter().any(Line::is_marker) || lines.windows(2).any(is_nested)
 }
 
 #[cfg(test)]
@@ -156,9 +172,9 @@ mod tests {
         for (line, expected) in [
             ("topics: a", [Some(false), Some(true), Some(false)]),
             ("separator: |", [Some(false), Some(true), Some(false)]),
-            ("topics: \"a\"", [None, Some(true), None]),
-            ("topics: [a, b]", [None, Some(true), None]),
-            ("password: abc #1", [None, Some(true), None]),
+            ("topics: \"a\"", [None, Some(true), Some(false)]),
+            ("topics: [a, b]", [None, Some(true), Some(false)]),
+            ("password: abc #1", [None, Some(true), Some(false)]),
             ("topics.regex: a\\\\.b", [None, Some(true), Some(false)]),
             ("separator: \\t", [None, Some(true), Some(false)]),
         ] {

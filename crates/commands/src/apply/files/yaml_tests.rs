@@ -237,3 +237,37 @@ fn a_kustomization_that_decides_the_cluster_is_an_error() {
         assert!(field.is_none_or(|field| errors[0].contains(field)), "{line}: {errors:?}");
     }
 }
+
+#[test]
+fn a_resource_may_stand_beside_its_conversion_if_they_are_equal() {
+    let json = r#"{"name": "a", "config": {"connector.class": "X", "tasks.max": "2"}}"#;
+
+    for name in ["a.json", "z.json"] {
+        let read = |spec| read_directory(&[("a.yaml", &resource("a", "c", spec)), (name, json)], None);
+
+        let files = read("  tasksMax: 2");
+        assert_eq!(connectors(&files), ["a class=X tasks.max=2"]);
+        assert!(files.connectors["a"].file.ends_with(name));
+
+        for (spec, difference) in
+            [("  tasksMax: 3", "tasks.max"), ("", "tasks.max"), ("  tasksMax: 2\n  state: paused", "initial_state")]
+        {
+            let errors = read(spec).errors;
+            assert!(errors.len() == 1 && errors[0].contains(difference), "{spec}: {errors:?}");
+        }
+    }
+}
+
+#[test]
+fn a_properties_file_with_colons_is_read_as_properties() {
+    for (lines, expected) in [
+        ("password: abc #1", "password=abc #1"),
+        ("topics.regex: [a-z]+", "topics.regex=[a-z]+"),
+        ("quote: \"", "quote=\""),
+        ("prefix:\n  topics: a", "prefix= topics=a"),
+    ] {
+        let files = read_named("a.properties", format!("connector.class: X\n{lines}"));
+
+        assert_eq!(connectors(&files), [format!("a class=X {expected}")]);
+    }
+}
