@@ -5,6 +5,9 @@ use connect_api::{Condition, HealthReporter};
 
 use crate::url::JdbcUrl;
 
+/// The setting that decides whether a connector contacts its database just to report its health.
+pub const HEALTH_CHECKS_ENABLED: &str = "health.checks.enabled";
+
 /// The key of the condition that lasts until a connection has been opened.
 pub const CONNECTING: &str = "connecting";
 

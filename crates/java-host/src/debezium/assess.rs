@@ -88,7 +88,9 @@ impl Assessor {
 
         let poll_interval = millis("poll.interval.ms").unwrap_or(DEFAULT_POLL_INTERVAL);
 
-        let is_monitored = setting("connector.class").is_some_and(|class| MONITORED_CLASSES.contains(&class));
+        let checks_health = setting("health.checks.enabled").is_none_or(|value| value.eq_ignore_ascii_case("true"));
+        let is_monitored =
+            checks_health && setting("connector.class").is_some_and(|class| MONITORED_CLASSES.contains(&class));
         let keep_alive_interval = millis("connect.keep.alive.interval.ms").unwrap_or_default();
         let silence_max = (!is_monitored).then_some(keep_alive_interval.max(EVIDENCE_LIFETIME));
 

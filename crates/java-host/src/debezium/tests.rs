@@ -166,6 +166,14 @@ fn heartbeat_events_of_the_server_are_evidence_for_one_keepalive_interval() {
 }
 
 #[test]
+fn silent_postgres_gives_no_evidence_without_health_checks() {
+    let state = DebeziumState { since_last_event: Some(Duration::from_secs(61)), ..connected() };
+
+    assert_eq!(Task::with_settings(&[]).next(&state), IDLE);
+    assert_eq!(Task::with_settings(&[("health.checks.enabled", "false")]).next(&state), Assessment::default());
+}
+
+#[test]
 fn snapshot_shows_its_progress_and_may_be_all_that_the_task_does() {
     let ended = DebeziumState { is_connected: false, ..connected() };
     let running = DebeziumState { is_snapshot_running: true, has_snapshot_ended: false, ..ended.clone() };

@@ -4,6 +4,7 @@ use connect_api::config_def::ParsedValues;
 use connect_api::{ConfigDef, ConfigKey, Importance, Recommender, Type, Validator};
 
 use crate::Granularity;
+use crate::health::HEALTH_CHECKS_ENABLED;
 use crate::settings::{credentials_provider, grouped};
 
 /// The class name of Aiven's connector.
@@ -306,5 +307,13 @@ fn output_keys() -> Vec<ConfigKey> {
         key(BATCH_MAX_ROWS, Type::Int, Low, "The maximum number of rows in a batch.")
             .default_value(1000)
             .validator(Validator::at_least(1)),
+        key(
+            HEALTH_CHECKS_ENABLED,
+            Type::Boolean,
+            Low,
+            "Whether an idle task checks between its queries that the server responds. Turn it off to let a \
+             serverless database sleep. The connector's health is then quiet between queries.",
+        )
+        .default_value(true),
     ]
 }

@@ -16,6 +16,7 @@ use super::definition::{
 use super::offsets::ReadPosition;
 use super::selection::TableSelection;
 use super::user_query::UserQuery;
+use crate::health::HEALTH_CHECKS_ENABLED;
 use crate::url::with_parameters;
 use crate::{Granularity, JdbcUrl, NumericMapping, Product, Settings, Zone};
 
@@ -51,6 +52,8 @@ pub(super) struct SourceSettings {
     pub poll_interval: Duration,
     pub table_poll_interval: Duration,
     pub batch_rows: usize,
+    /// Whether a task pings the server between its queries.
+    pub checks_health: bool,
 }
 
 /// Validation errors, each with the setting that must be changed.
@@ -136,6 +139,7 @@ impl SourceSettings {
             poll_interval: duration(config.int(POLL_INTERVAL_MS).into()),
             table_poll_interval: duration(config.long(TABLE_POLL_INTERVAL_MS)),
             batch_rows: usize::try_from(config.int(BATCH_MAX_ROWS)).unwrap_or(1),
+            checks_health: config.bool(HEALTH_CHECKS_ENABLED),
         })
     }
 }

@@ -1,7 +1,8 @@
 //! Defines the connector's own settings. Names, types and defaults match Debezium's, which has all of them except
-//! `slot.retention.warning.bytes`.
+//! `slot.retention.warning.bytes` and `health.checks.enabled`.
 
 use connect_api::{ConfigDef, ConfigKey, Importance, ParsedValue, Type, Validator};
+use connect_jdbc::health::HEALTH_CHECKS_ENABLED;
 
 use super::unsupported::{REMEDY, unsupported_keys};
 use crate::records::{choice, config_keys, key};
@@ -85,7 +86,8 @@ pub(super) fn definition() -> ConfigDef {
 
 /// Returns the definitions of the settings that the slot monitor reads.
 pub(super) fn monitor_definition() -> ConfigDef {
-    let is_monitored = |key: &ConfigKey| [SLOT_NAME, SLOT_RETENTION_WARNING_BYTES].contains(&key.name.as_str());
+    let is_monitored =
+        |key: &ConfigKey| [SLOT_NAME, SLOT_RETENTION_WARNING_BYTES, HEALTH_CHECKS_ENABLED].contains(&key.name.as_str());
 
     connection().into_iter().chain(slot().into_iter().filter(is_monitored)).fold(ConfigDef::new(), ConfigDef::define)
 }
@@ -246,6 +248,14 @@ fn slot() -> Vec<ConfigKey> {
         )
         .default_value(5_000_000_000_i64)
         .validator(Validator::at_least(0)),
+        key(
+            HEALTH_CHECKS_ENABLED,
+            Type::Boolean,
+            Low,
+            "Whether a worker logs in every 10 seconds to check the slot, even while the connector is stopped. Turn it \
+             off to let a serverless database sleep. Nothing then warns about the WAL that the slot retains.",
+        )
+        .default_value(true),
     ]
 }
 

@@ -7,6 +7,7 @@ mod retention;
 use std::time::Duration;
 
 use connect_api::{Condition, HealthReporter, Monitor, Props, async_trait};
+use connect_jdbc::health::HEALTH_CHECKS_ENABLED;
 use connect_jdbc::url::ServerConfig;
 use connect_jdbc::{ErrorReason, JdbcUrl, Result, SqlError};
 use tokio::time::{Instant, timeout};
@@ -39,8 +40,8 @@ const LIMITS: &str = "\
 
 /// Reports how much WAL a connector's slot retains, and warns before that causes harm.
 ///
-/// It reads only the connection settings, `slot.name`, `slot.retention.warning.bytes` and `snapshot.mode`, so it also
-/// works with the configuration of Debezium's own connector.
+/// It reads only the connection settings, `slot.name`, `slot.retention.warning.bytes`, `health.checks.enabled` and
+/// `snapshot.mode`, so it also works with the configuration of Debezium's own connector.
 #[derive(Default)]
 pub struct SlotMonitor {
     /// The login that the server has last rejected, and when to try it again.
@@ -56,7 +57,7 @@ struct MonitorSettings {
 }
 
 impl MonitorSettings {
-    /// Returns `None` if the settings are unusable, or if the connector has no slot.
+    /// Returns `None` if the settings are unusable or turn the checks off, or if the connector has no slot.
     fn parse(props: &Props) -> Option<MonitorSettings> {
         let mode = props.get(SNAPSHOT_MODE).and_then(|mode| SnapshotMode::from_setting(mode.trim()));
         if mode == Some(SnapshotMode::InitialOnly) {
@@ -64,6 +65,9 @@ impl MonitorSettings {
         }
 
         let config = monitor_definition().parse(props).ok()?;
+        if !config.bool(HEALTH_CHECKS_ENABLED) {
+            return None;
+        }
 
         Some(MonitorSettings {
             server: server(&config, props).ok()?,
@@ -173,5 +177,30 @@ mod tests {
         let settings = MonitorSettings::parse(&debezium).unwrap();
 
         assert_eq!((&*settings.slot, settings.warning_bytes), ("debezium", 5_000_000_000));
+    }
+
+    #[tokio::test]
+    async fn stopped_connector_does_not_log_in_without_health_checks() {
+        let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = server.local_addr().unwrap().port().to_string();
+
+        for is_enabled in [false, true] {
+            let settings = props([
+                ("database.hostname", "127.0.0.1"),
+                ("database.port", port.as_str()),
+                ("database.user", "me"),
+                ("database.dbname", "shop"),
+                ("health.checks.enabled", is_enabled.to_string().as_str()),
+            ]);
+            let health = HealthReporter::default();
+            let mut monitor = SlotMonitor::default();
+
+            let has_connected = tokio::select! {
+                _ = server.accept() => true,
+                () = monitor.check(&settings, false, &health) => false,
+            };
+
+            assert_eq!(has_connected, is_enabled);
+        }
     }
 }

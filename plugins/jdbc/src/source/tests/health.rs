@@ -1,6 +1,6 @@
 //! Tests for the conditions that the source task reports.
 
-use connect_api::{HealthReport, Severity};
+use connect_api::{HealthReport, Severity, SourceTask, SourceTaskContext};
 
 use super::*;
 
@@ -31,6 +31,33 @@ async fn task_is_blocked_until_it_has_connected_and_then_caught_up() {
     let report = source.context().health().report();
     assert_eq!(report.conditions, []);
     assert!(report.caught_up.unwrap().1 < Duration::from_secs(10), "one query must not vouch for a whole hour");
+}
+
+#[tokio::test]
+async fn task_without_health_checks_sleeps_until_its_next_query() {
+    let db = TestDatabase::new(&[ORDERS]).await;
+
+    for (enabled, expected_seconds) in [("true", 0..10), ("false", 3000..3601)] {
+        let settings = [("mode", "bulk"), ("poll.interval.ms", "3600000"), ("health.checks.enabled", enabled)];
+        let mut configs = task_configs(JdbcSourceConnector::default(), db.settings(&settings), 1).await.unwrap();
+
+        let context = SourceTaskContext::new(Arc::new(db.offsets.clone()));
+        let mut task = JdbcSourceTask::default();
+        task.initialize(context.clone()).await.unwrap();
+        task.start(configs.remove(0)).await.unwrap();
+
+        let catch_up = async {
+            while context.health().report().caught_up.is_none() {
+                task.poll().await.unwrap();
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(TIMEOUT, catch_up).await.unwrap();
+
+        let (_, confirmed_for) = context.health().report().caught_up.unwrap();
+        assert!(confirmed_for < Duration::from_secs(10), "a task that checks nothing must become quiet");
+        assert!(expected_seconds.contains(&task.poll_interval().as_secs()), "{enabled}");
+    }
 }
 
 #[tokio::test]
