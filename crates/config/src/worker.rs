@@ -283,7 +283,8 @@ impl WorkerConfig {
             jaas_file::with_jaas_credentials(providers.resolve_at_startup(&unresolved)?.into_settings(), variables)?;
         let definition = definition();
         access_names::check_settings(&props, &definition)?;
-        let (props, metrics_listeners, environment_warnings) = apply_java_environment(props, variables);
+        let (mut props, metrics_listeners, environment_warnings) = apply_java_environment(props, variables);
+        let timeout_warning = remove_invalid_session_timeout(&mut props);
         let config = definition.parse(&without_empty_port(&props))?;
         let (clients, problems, client_warnings) = build_client_props(&props);
         if !problems.is_empty() {
@@ -295,6 +296,8 @@ impl WorkerConfig {
             .chain(providers.warnings())
             .chain(teams.check_logins(&clients.consumer)?)
             .chain(environment_warnings)
+            .chain(timeout_warning)
+            .chain(access_names::variable_warnings(variables))
             .chain(java::discovery_warning(&config))
             .chain(rest::collect_warnings(&config, &props, &listeners));
         let warnings = ignored_setting_warnings(&props).chain(value_warnings).chain(client_warnings).collect();
@@ -383,6 +386,19 @@ fn apply_java_environment(
     let MetricsListeners { listeners, mut warnings } = MetricsListeners::extract(&mut props, variables);
     warnings.extend(InheritedOptions::read(variables).warnings);
     (props, listeners, warnings)
+}
+
+/// Removes a `session.timeout.ms` that is not a number, and returns a warning. It must not stop the worker, because
+/// earlier releases ignored the setting.
+fn remove_invalid_session_timeout(props: &mut Props) -> Option<String> {
+    const NAME: &str = "session.timeout.ms";
+
+    if props.get(NAME)?.trim().parse::<i32>().is_ok() {
+        return None;
+    }
+
+    props.remove(NAME);
+    Some(format!("{NAME} is not a 32-bit integer, so its default applies; write it in milliseconds, such as 10000"))
 }
 
 /// Returns a warning for each ignored setting whose value would have an effect in Java.

@@ -1,5 +1,6 @@
-//! Rejects unknown and misspelled names of `access.*` settings and of their environment variables. Other unknown
-//! settings get only a warning, but a worker that ignores one of these may make every client an administrator.
+//! Rejects likely misspellings of the `access.*` settings that protect the API, and of their environment variables.
+//! Other unknown settings get only a warning, but a worker that ignores one of these may make every client an
+//! administrator.
 
 use std::collections::BTreeMap;
 
@@ -14,22 +15,21 @@ const FIRST_WORD: &str = "access";
 /// The prefix of the CORS settings. Other programs use such names too, and ignoring one grants nothing.
 const CORS_PREFIX: &str = "access.control.";
 
-/// Confluent's CORS settings. Ignoring them grants nothing, and configurations from its platform have them.
-const HARMLESS_SETTINGS: [&str; 2] = ["access.control.allow.headers", "access.control.skip.options"];
+/// The prefix of the teams' settings, which are not in the definition.
+const TEAM_PREFIX: &str = "access.team";
 
 /// What users put before a name by mistake, without separators.
 const STRAY_PREFIXES: [&str; 7] = ["", "connect", "connectnode", "kafka", "kafkaconnect", "rest", "connectrest"];
 
-/// The beginnings of variables that are meant for the worker, whatever follows.
-const VARIABLE_PREFIXES: [&str; 2] = ["connect_access_", "connect_node_access_"];
+/// The beginnings of variables that are meant for the worker.
+const VARIABLE_PREFIXES: [&str; 2] = ["connect_node_", "connect_"];
 
-/// Fails if a worker setting is unknown, and starts with `access` or resembles a setting that does.
+/// Fails if a worker setting is unknown, and resembles one that protects the API.
 pub(super) fn check_settings(props: &Props, definition: &ConfigDef) -> Result<()> {
     for name in table::unknown_settings(props, definition) {
-        let first_word = name.split(['.', '_', '-']).next().unwrap_or_default().to_ascii_lowercase();
         let intended = similar_setting(&name, definition);
 
-        if (intended.is_some() || is_same_or_typo(&first_word, FIRST_WORD)) && !HARMLESS_SETTINGS.contains(&&*name) {
+        if intended.is_some() || starts_like_protection(&name, definition) {
             return Err(unknown_setting(&name, intended));
         }
     }
@@ -62,7 +62,7 @@ pub(crate) fn check_variables(variables: &BTreeMap<String, String>, props: &Prop
         // If the setting has a value, the variable may be where a config provider or a script has taken it from.
         let is_meant_for_worker = match similar_setting(variable, &definition) {
             Some(intended) => !props.contains_key(intended),
-            None => VARIABLE_PREFIXES.iter().any(|prefix| variable.to_ascii_lowercase().starts_with(prefix)),
+            None => access_name_in(variable).is_some_and(|name| starts_like_protection(&name, &definition)),
         };
 
         if is_meant_for_worker {
@@ -77,14 +77,44 @@ pub(crate) fn check_variables(variables: &BTreeMap<String, String>, props: &Prop
     Ok(())
 }
 
+/// Warns about the variables that look like `access.*` settings, but are not reported as unknown settings.
+pub(super) fn variable_warnings(variables: &BTreeMap<String, String>) -> impl Iterator<Item = String> {
+    let ignored = variables.keys().filter(|variable| variable.starts_with("CONNECT_NODE_ACCESS_"));
+
+    ignored.map(|variable| format!("environment variable {} is not a worker setting", names::printable(variable, None)))
+}
+
+/// Returns `access_x` for a variable such as `CONNECT_NODE_ACCESS_X`.
+fn access_name_in(variable: &str) -> Option<String> {
+    let variable = variable.to_ascii_lowercase();
+    let name = VARIABLE_PREFIXES.iter().find_map(|prefix| variable.strip_prefix(prefix))?;
+
+    name.starts_with("access_").then(|| name.to_owned())
+}
+
+/// Returns the names of the settings that protect the API.
+fn protections(definition: &ConfigDef) -> impl Iterator<Item = &str> {
+    let names = definition.keys().iter().map(|key| key.name.as_str());
+
+    names.filter(|name| name.starts_with(FIRST_WORD) && !name.starts_with(CORS_PREFIX))
+}
+
+/// Returns whether a name starts with the words of a setting that protects the API, with up to one typo in each.
+fn starts_like_protection(name: &str, definition: &ConfigDef) -> bool {
+    let name = name.to_ascii_lowercase();
+
+    protections(definition).chain([TEAM_PREFIX]).any(|known| {
+        let mut words = name.split(['.', '_', '-']);
+        known.split('.').all(|intended| words.next().is_some_and(|word| is_same_or_typo(word, intended)))
+    })
+}
+
 /// Returns the `access.*` setting from which a name differs only in case, separators, a stray prefix and one typo.
 fn similar_setting<'a>(name: &str, definition: &'a ConfigDef) -> Option<&'a str> {
     let letters = |text: &str| text.replace(['.', '_', '-', ' '], "").to_ascii_lowercase();
     let written = letters(name);
 
-    let names = definition.keys().iter().map(|key| key.name.as_str());
-    let mut known = names.filter(|name| name.starts_with(FIRST_WORD) && !name.starts_with(CORS_PREFIX));
-    known.find(|known| {
+    protections(definition).find(|known| {
         let known = letters(known);
         STRAY_PREFIXES.iter().any(|prefix| is_same_or_typo(&written, &format!("{prefix}{known}")))
     })
@@ -110,8 +140,7 @@ mod tests {
     use super::*;
     use crate::WorkerConfig;
 
-    /// Loads a worker from variables, and returns the error, if any.
-    fn error_with(more: &[(&str, &str)]) -> Option<String> {
+    fn load_with(more: &[(&str, &str)]) -> Result<WorkerConfig> {
         let mut variables = props([
             ("CONNECT_BOOTSTRAP_SERVERS", "localhost:9092"),
             ("CONNECT_KEY_CONVERTER", "StringConverter"),
@@ -119,11 +148,29 @@ mod tests {
         ]);
         variables.extend(more.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
 
-        WorkerConfig::load(None, &variables).err().map(|error| error.to_string())
+        WorkerConfig::load(None, &variables)
+    }
+
+    fn error_with(more: &[(&str, &str)]) -> Option<String> {
+        load_with(more).err().map(|error| error.to_string())
     }
 
     #[test]
-    fn unknown_and_misspelled_settings_are_rejected() {
+    fn unrelated_access_names_get_a_warning() {
+        let config = load_with(&[
+            ("CONNECT_ACCESS_CONTROL_ALLOW_CREDENTIALS", "true"),
+            ("CONNECT_ACCESS_LOG_ENABLED", "true"),
+            ("CONNECT_ACCESS_TOKEN", "a"),
+            ("CONNECT_NODE_ACCESS_TOKEN", "a"),
+        ])
+        .unwrap();
+
+        assert_eq!(config.unknown_keys, ["access.control.allow.credentials", "access.log.enabled", "access.token"]);
+        assert!(config.warnings.iter().any(|warning| warning.contains("CONNECT_NODE_ACCESS_TOKEN")));
+    }
+
+    #[test]
+    fn misspelled_settings_are_rejected() {
         let check = |name: &str| check_settings(&props([(name, "x")]), &definition());
 
         for name in
@@ -133,7 +180,7 @@ mod tests {
             assert!(check_access_spelling(&props([(name, "x")])).is_err(), "{name}");
         }
         assert!(check("access.team.shop.topics").is_ok() && check("rest.access.control.allow.origin").is_ok());
-        for name in ["access.roles", "access.teams.shop.topics", "acces.user.files", "access.oidc.audiences"] {
+        for name in ["access.file.path", "access.teams.shop.topics", "acces.user.files", "access.oidc.audiences"] {
             assert!(check(name).is_err(), "{name}");
         }
         for name in
@@ -146,7 +193,7 @@ mod tests {
     #[test]
     fn variables_without_effect_are_rejected() {
         let variables = "CONNECT_ACCESS_FILES CONNECT_ACESS_FILE CONNECT_ACCESS__FILE CONNECT_NODE_ACCESS_FILE \
-                         CONNECT_NODE_ACCESS_ROLES connect_access_file CONECT_ACCESS_FILE ACCESS_USERS_FILE";
+                         CONNECT_NODE_ACCESS_TEAM_A_TOPICS connect_access_file CONECT_ACCESS_FILE ACCESS_USERS_FILE";
         for variable in variables.split(' ') {
             assert!(error_with(&[(variable, "/a")]).expect(variable).contains("leave the REST API open"), "{variable}");
         }

@@ -34,6 +34,16 @@ fn minimal_config_has_java_defaults() {
 }
 
 #[test]
+fn invalid_session_timeout_gets_a_warning_and_the_default() {
+    for (value, seconds, warns) in [("10s", 10, true), ("", 10, true), ("9999999999", 10, true), ("3000 ", 3, false)] {
+        let config = WorkerConfig::from_props(props(&format!("{MINIMAL_CONFIG}session.timeout.ms={value}"))).unwrap();
+
+        assert_eq!(config.session_timeout, Duration::from_secs(seconds), "{value}");
+        assert_eq!(config.warnings.iter().any(|warning| warning.contains("session.timeout.ms")), warns, "{value}");
+    }
+}
+
+#[test]
 fn prefixes_are_split_out() {
     let config = WorkerConfig::from_props(props(&format!(
         "{MINIMAL_CONFIG}value.converter.schemas.enable=false\nconsumer.max.poll.records=5\n\

@@ -39,6 +39,7 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
         "A failed worker's connectors and tasks are reassigned immediately. Java waits five minutes.",
     ),
     ("rest.advertised.port", "values", "Must be a valid port. Java accepts any integer."),
+    ("session.timeout.ms", "values", "A non-integer falls back to the default with a warning. Java rejects it."),
     (
         "plugin.discovery",
         "values",
