@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use connect_api::{ConfigKey, Props};
 
 use super::health::OverviewRequest;
@@ -27,123 +26,121 @@ use connect_rest_model::{DrainResponse, PinsResponse, PlacementView, TaskMove};
 use connect_storage::config_records::TargetState;
 use connect_storage::records::RawConfig;
 
+/// The future of an operation. The traits return it instead of using `async_trait`, whose lifetime bounds keep the
+/// compiler from caching which types are `Send`. That doubled the time to type-check this crate.
+pub type Pending<'a, T> = futures_util::future::BoxFuture<'a, HerderResult<T>>;
+
 /// Manages the connectors and workers of a cluster.
 ///
 /// [`ConnectService`](super::ConnectService) is the implementation. The trait lets the HTTP layer be tested without a
 /// worker. Arguments are owned because a request keeps running if its caller stops waiting.
-#[async_trait]
 pub trait ManagementApi: Send + Sync {
     /// Returns the number of requests that are waiting to start.
     fn queue_length(&self) -> usize;
 
     /// Returns the API version, the build commit and the Kafka cluster id.
-    async fn server_info(&self) -> HerderResult<ServerInfo>;
+    fn server_info(&self) -> Pending<'_, ServerInfo>;
 
     /// Returns a status message if the worker has joined the cluster and holds its lease.
-    async fn health(&self) -> HerderResult<String>;
+    fn health(&self) -> Pending<'_, String>;
 
     /// Identifies this process to a worker that probes it.
-    async fn identity(&self) -> HerderResult<WorkerIdentity>;
+    fn identity(&self) -> Pending<'_, WorkerIdentity>;
 
     /// Probes a member on behalf of a worker that cannot reach it. `nonce` comes from the member's record, and tells
     /// apart processes that have the same worker id.
-    async fn can_reach_worker(&self, worker_id: String, nonce: u64) -> HerderResult<IndirectProbeResponse>;
+    fn can_reach_worker(&self, worker_id: String, nonce: u64) -> Pending<'_, IndirectProbeResponse>;
 
     /// Handles a query from a worker that is gathering rates, logs or the like. The response is sealed too.
-    async fn observe(&self, query: SealedQuery) -> HerderResult<Vec<u8>>;
+    fn observe(&self, query: SealedQuery) -> Pending<'_, Vec<u8>>;
 
     /// Summarizes the workers, and the health of the connectors that the caller may view.
-    async fn overview(&self, caller: Arc<Caller>, request: OverviewRequest) -> HerderResult<Overview>;
+    fn overview(&self, caller: Arc<Caller>, request: OverviewRequest) -> Pending<'_, Overview>;
 
     /// Returns the recent total rates, and the separate rates of some connectors.
-    async fn cluster_series(&self, caller: Arc<Caller>, connectors: Vec<String>) -> HerderResult<ClusterSeries>;
+    fn cluster_series(&self, caller: Arc<Caller>, connectors: Vec<String>) -> Pending<'_, ClusterSeries>;
 
     /// Returns the connectors whose health and dead letters this worker exposes as metrics. Asks no other worker.
-    async fn reported_connectors(&self) -> HerderResult<Vec<ReportedConnector>>;
+    fn reported_connectors(&self) -> Pending<'_, Vec<ReportedConnector>>;
 
     /// Returns the health of a connector, with its tasks, pipeline and errors.
-    async fn connector_health(&self, caller: Arc<Caller>, name: String) -> HerderResult<ConnectorHealth>;
+    fn connector_health(&self, caller: Arc<Caller>, name: String) -> Pending<'_, ConnectorHealth>;
 
     /// Returns the recent rates and lag of a connector.
-    async fn connector_series(&self, name: String) -> HerderResult<ConnectorSeries>;
+    fn connector_series(&self, name: String) -> Pending<'_, ConnectorSeries>;
 
     /// Returns a connector's recent log lines from all workers. If there are none, waits up to `wait` for some.
-    async fn logs(&self, caller: Arc<Caller>, query: LogQuery, wait: Duration) -> HerderResult<ConnectorLogs>;
+    fn logs(&self, caller: Arc<Caller>, query: LogQuery, wait: Duration) -> Pending<'_, ConnectorLogs>;
 
     /// Lists the members and, if `page` is given, one page of units.
-    async fn cluster(&self, page: Option<UnitsPage>) -> HerderResult<ClusterView>;
+    fn cluster(&self, page: Option<UnitsPage>) -> Pending<'_, ClusterView>;
 
     /// Checks the brokers, the internal topics and all workers, without changing anything.
-    async fn cluster_checks(&self) -> HerderResult<connect_rest_model::ClusterChecks>;
+    fn cluster_checks(&self) -> Pending<'_, connect_rest_model::ClusterChecks>;
 
     /// Proposes the moves that even out the CPU load, and changes nothing.
-    async fn rebalance_plan(&self, caller: Arc<Caller>) -> HerderResult<connect_rest_model::RebalancePlan>;
+    fn rebalance_plan(&self, caller: Arc<Caller>) -> Pending<'_, connect_rest_model::RebalancePlan>;
 
     /// Removes another worker from the cluster.
-    async fn evict(&self, worker_id: String) -> HerderResult<EvictedWorker>;
+    fn evict(&self, worker_id: String) -> Pending<'_, EvictedWorker>;
 
     /// Lists the workers with their labels and drains, and the tasks of the connectors that the caller may view.
-    async fn placement(&self, caller: Arc<Caller>) -> HerderResult<PlacementView>;
+    fn placement(&self, caller: Arc<Caller>) -> Pending<'_, PlacementView>;
 
     /// Drains the worker with this id or name. Without `force`, fails if a connector could run nowhere else.
-    async fn drain(&self, worker: String, force: bool) -> HerderResult<DrainResponse>;
+    fn drain(&self, worker: String, force: bool) -> Pending<'_, DrainResponse>;
 
     /// Ends the drain of the worker with this id or name.
-    async fn undrain(&self, worker: String) -> HerderResult<DrainResponse>;
+    fn undrain(&self, worker: String) -> Pending<'_, DrainResponse>;
 
     /// Pins tasks to workers, which moves them there.
-    async fn move_tasks(&self, moves: Vec<TaskMove>) -> HerderResult<PinsResponse>;
+    fn move_tasks(&self, moves: Vec<TaskMove>) -> Pending<'_, PinsResponse>;
 
     /// Removes the pins of one connector, or of all.
-    async fn unpin_tasks(&self, connector: Option<String>) -> HerderResult<PinsResponse>;
+    fn unpin_tasks(&self, connector: Option<String>) -> Pending<'_, PinsResponse>;
 
     /// Lists the names of all connectors.
-    async fn connectors(&self) -> HerderResult<Vec<String>>;
+    fn connectors(&self) -> Pending<'_, Vec<String>>;
 
     /// Lists all connectors with their `info`, their `status` or both. If `status` is requested, connectors that have
     /// no status yet are omitted.
-    async fn expanded_connectors(&self, info: bool, status: bool) -> HerderResult<BTreeMap<String, ExpandedConnector>>;
+    fn expanded_connectors(&self, info: bool, status: bool) -> Pending<'_, BTreeMap<String, ExpandedConnector>>;
 
     /// Returns the configuration and task ids of a connector.
-    async fn connector_info(&self, name: String) -> HerderResult<ConnectorInfo>;
+    fn connector_info(&self, name: String) -> Pending<'_, ConnectorInfo>;
 
     /// Returns the status of a connector and its tasks.
-    async fn connector_status(&self, name: String) -> HerderResult<ConnectorStatus>;
+    fn connector_status(&self, name: String) -> Pending<'_, ConnectorStatus>;
 
     /// Returns the task configurations of a connector.
-    async fn tasks(&self, connector: String) -> HerderResult<Vec<TaskInfo>>;
+    fn tasks(&self, connector: String) -> Pending<'_, Vec<TaskInfo>>;
 
     /// Returns the status of one task.
-    async fn task_status(&self, connector: String, task: u32) -> HerderResult<TaskStatus>;
+    fn task_status(&self, connector: String, task: u32) -> Pending<'_, TaskStatus>;
 
     /// Creates a connector. Fails if the name is taken.
-    async fn create_connector(
+    fn create_connector(
         &self,
         name: String,
         config: RawConfig,
         initial_state: Option<TargetState>,
-    ) -> HerderResult<ConnectorInfo>;
+    ) -> Pending<'_, ConnectorInfo>;
 
     /// Creates a connector or replaces its configuration. The flag is `true` if the connector was created.
-    async fn put_config(
+    fn put_config(
         &self,
         name: String,
         config: RawConfig,
         precondition: Precondition,
-    ) -> HerderResult<(bool, ConnectorInfo)>;
+    ) -> Pending<'_, (bool, ConnectorInfo)>;
 
     /// Changes individual settings (KIP-477). A `None` value removes the setting.
-    async fn patch_config(
-        &self,
-        name: String,
-        changes: RawConfig,
-        precondition: Precondition,
-    ) -> HerderResult<ConnectorInfo>;
+    fn patch_config(&self, name: String, changes: RawConfig, precondition: Precondition) -> Pending<'_, ConnectorInfo>;
 
-    async fn delete_connector(&self, name: String, precondition: Precondition) -> HerderResult<()>;
+    fn delete_connector(&self, name: String, precondition: Precondition) -> Pending<'_, ()>;
 
     /// Checks a connector change without applying it.
-    async fn dry_run(&self, name: String, change: ConnectorChange) -> HerderResult<DryRun>;
+    fn dry_run(&self, name: String, change: ConnectorChange) -> Pending<'_, DryRun>;
 
     /// Returns a service that makes its requests on behalf of `author`.
     fn with_author(self: Arc<Self>, author: Author) -> Arc<dyn ManagementApi>;
@@ -155,90 +152,85 @@ pub trait ManagementApi: Send + Sync {
     }
 
     /// Returns a page of the history of one connector, or of all connectors that the author may view.
-    async fn history(&self, query: connect_history::Query) -> HerderResult<HistoryPage>;
+    fn history(&self, query: connect_history::Query) -> Pending<'_, HistoryPage>;
 
     /// Returns the change that wrote each connector's current configuration.
-    async fn latest_changes(&self) -> HerderResult<BTreeMap<String, ChangeInfo>>;
+    fn latest_changes(&self) -> Pending<'_, BTreeMap<String, ChangeInfo>>;
 
     /// Stores an earlier version of a configuration again. Also returns the offset of the new connector record, unless
     /// this is a dry run.
-    async fn roll_back(
+    fn roll_back(
         &self,
         name: String,
         request: RollbackRequest,
         precondition: Precondition,
         is_dry_run: bool,
-    ) -> HerderResult<(RollbackResponse, Option<i64>)>;
+    ) -> Pending<'_, (RollbackResponse, Option<i64>)>;
 
     /// Records in the history that the author is about to see record contents from `source`, such as `the tap`. Repeated
     /// calls yield one entry in ten minutes.
-    async fn record_view(&self, connector: String, source: &'static str) -> HerderResult<()>;
+    fn record_view(&self, connector: String, source: &'static str) -> Pending<'_, ()>;
 
     /// Pauses, resumes or stops a connector.
-    async fn set_target_state(&self, name: String, target: TargetState) -> HerderResult<()>;
+    fn set_target_state(&self, name: String, target: TargetState) -> Pending<'_, ()>;
 
     /// Restarts a connector without its tasks, and waits for the result.
-    async fn restart_connector(&self, name: String) -> HerderResult<()>;
+    fn restart_connector(&self, name: String) -> Pending<'_, ()>;
 
     /// Restarts one task.
-    async fn restart_task(&self, connector: String, task: u32) -> HerderResult<()>;
+    fn restart_task(&self, connector: String, task: u32) -> Pending<'_, ()>;
 
     /// Restarts a connector and its tasks as requested (KIP-745). The returned status shows them as RESTARTING.
-    async fn restart(&self, name: String, request: RestartRequest) -> HerderResult<ConnectorStatus>;
+    fn restart(&self, name: String, request: RestartRequest) -> Pending<'_, ConnectorStatus>;
 
     /// Lists the topics that a connector has used. The list is empty for an unknown connector.
-    async fn active_topics(&self, connector: String) -> HerderResult<Vec<String>>;
+    fn active_topics(&self, connector: String) -> Pending<'_, Vec<String>>;
 
     /// Clears the list of topics that a connector has used.
-    async fn reset_active_topics(&self, connector: String) -> HerderResult<()>;
+    fn reset_active_topics(&self, connector: String) -> Pending<'_, ()>;
 
     /// Returns the current offsets of a connector.
-    async fn offsets(&self, connector: String) -> HerderResult<ConnectorOffsets>;
+    fn offsets(&self, connector: String) -> Pending<'_, ConnectorOffsets>;
 
     /// Changes the offsets of a stopped connector.
-    async fn move_offsets(&self, connector: String, to: OffsetTarget) -> HerderResult<OffsetChangeResult>;
+    fn move_offsets(&self, connector: String, to: OffsetTarget) -> Pending<'_, OffsetChangeResult>;
 
     /// Describes the effect of an offset change. The connector may be running.
-    async fn preview_offsets(&self, connector: String, to: OffsetTarget) -> HerderResult<OffsetsPreview>;
+    fn preview_offsets(&self, connector: String, to: OffsetTarget) -> Pending<'_, OffsetsPreview>;
 
     /// Stops a connector, makes a savepoint, changes its offsets and restores its former state.
-    async fn stop_and_move_offsets(
+    fn stop_and_move_offsets(
         &self,
         connector: String,
         to: Destination,
         is_dry_run: bool,
-    ) -> HerderResult<MoveOffsetsResponse>;
+    ) -> Pending<'_, MoveOffsetsResponse>;
 
     /// Lists the savepoints of a connector.
-    async fn savepoints(&self, connector: String) -> HerderResult<Vec<SavepointSummary>>;
+    fn savepoints(&self, connector: String) -> Pending<'_, Vec<SavepointSummary>>;
 
     /// Returns a savepoint with its offsets.
-    async fn savepoint(&self, connector: String, name: String) -> HerderResult<SavepointInfo>;
+    fn savepoint(&self, connector: String, name: String) -> Pending<'_, SavepointInfo>;
 
     /// Saves the current offsets. Fails if the name is taken.
-    async fn create_savepoint(&self, connector: String, name: String) -> HerderResult<SavepointInfo>;
+    fn create_savepoint(&self, connector: String, name: String) -> Pending<'_, SavepointInfo>;
 
-    async fn delete_savepoint(&self, connector: String, name: String) -> HerderResult<()>;
+    fn delete_savepoint(&self, connector: String, name: String) -> Pending<'_, ()>;
 
     /// Opens a connector's tap on all workers, and returns the records that its tasks have sampled.
-    async fn tap(&self, connector: String, request: super::TapRequest)
-    -> HerderResult<connect_rest_model::TapResponse>;
+    fn tap(&self, connector: String, request: super::TapRequest) -> Pending<'_, connect_rest_model::TapResponse>;
 
     /// Runs records through a new instance of a connector's converters and transformations.
-    async fn trial(&self, connector: String, trial: super::Trial) -> HerderResult<connect_rest_model::TrialResponse>;
+    fn trial(&self, connector: String, trial: super::Trial) -> Pending<'_, connect_rest_model::TrialResponse>;
 
     /// Tries a configuration against the systems that the connector would use.
-    async fn test_connection(
-        &self,
-        connector: String,
-        config: super::TrialConfig,
-    ) -> HerderResult<ConnectionTestResponse>;
+    fn test_connection(&self, connector: String, config: super::TrialConfig) -> Pending<'_, ConnectionTestResponse>;
 
     /// Validates a connector configuration. Works without Kafka, and while the worker is starting.
-    async fn validate(&self, plugin: String, config: RawConfig) -> HerderResult<ConfigInfos>;
+    fn validate(&self, plugin: String, config: RawConfig) -> Pending<'_, ConfigInfos>;
 
     /// Lists the settings of a plugin. Works without Kafka, and while the worker is starting.
-    async fn plugin_definition(&self, plugin: String, version: Option<String>) -> HerderResult<Vec<ConfigKey>>;
+    fn plugin_definition(&self, plugin: String, version: Option<String>) -> Pending<'_, Vec<ConfigKey>>;
 
     /// Returns the operations on dead letters and topics, if the service has access to topics.
     fn records(&self) -> Option<&dyn super::RecordsApi> {
@@ -251,16 +243,16 @@ pub trait ManagementApi: Send + Sync {
     }
 
     /// Lists all known loggers.
-    async fn loggers(&self) -> HerderResult<BTreeMap<String, LoggerInfo>>;
+    fn loggers(&self) -> Pending<'_, BTreeMap<String, LoggerInfo>>;
 
     /// Returns the level of one logger.
-    async fn logger(&self, name: String) -> HerderResult<LoggerInfo>;
+    fn logger(&self, name: String) -> Pending<'_, LoggerInfo>;
 
     /// Sets the level of a logger and its descendants on this worker. Returns the loggers that changed.
-    async fn set_logger_level(&self, name: String, level: String) -> HerderResult<Vec<String>>;
+    fn set_logger_level(&self, name: String, level: String) -> Pending<'_, Vec<String>>;
 
     /// Sets the level of a logger on all workers. They apply it asynchronously.
-    async fn set_cluster_logger_level(&self, name: String, level: String) -> HerderResult<()>;
+    fn set_cluster_logger_level(&self, name: String, level: String) -> Pending<'_, ()>;
 }
 
 /// The options of `POST /connectors/{n}/restart?includeTasks=..&onlyFailed=..`.

@@ -8,7 +8,6 @@ mod slots;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use connect_access::Role;
 use connect_access::secrets::SecretTexts;
 use connect_api::{ConnectError, Props};
@@ -21,7 +20,7 @@ use connect_storage::records::non_null_settings;
 
 use super::errors::connector_not_found;
 use super::permissions::{check_migrated_groups, foreign_groups};
-use super::{ConnectService, HerderError, HerderResult, MigrationApi, Needs, RequestContext};
+use super::{ConnectService, HerderError, HerderResult, MigrationApi, Needs, Pending, RequestContext};
 use crate::runtime::connector_plugin;
 use crate::runtime::mirror::{check_client_logins, migration_settings};
 use slots::{Slot, Slots};
@@ -238,38 +237,29 @@ fn best_partner(source: &Props, candidates: impl Iterator<Item = (String, Props)
         .max_by_key(|(_, config)| PREFERRED_SETTINGS.map(|name| agrees(config, name, "")))
 }
 
-#[async_trait]
 impl MigrationApi for ConnectService {
-    async fn migration_status(&self, connector: String, groups: Vec<String>) -> HerderResult<MigrationStatus> {
+    fn migration_status(&self, connector: String, groups: Vec<String>) -> Pending<'_, MigrationStatus> {
         let migrations = self.migrations.clone();
 
         self.run(Needs::LATEST_CONFIG, move |context| async move {
             FlowRequest::new(context, migrations, connector, Role::View).await?.status(&groups).await
         })
-        .await
     }
 
-    async fn cut_over(
-        &self,
-        connector: String,
-        request: CutOverRequest,
-        is_dry_run: bool,
-    ) -> HerderResult<CutOverResponse> {
+    fn cut_over(&self, connector: String, request: CutOverRequest, is_dry_run: bool) -> Pending<'_, CutOverResponse> {
         let migrations = self.migrations.clone();
 
         self.run(Needs::LATEST_CONFIG, move |context| async move {
             FlowRequest::new(context, migrations, connector, Role::Edit).await?.cut_over(&request, is_dry_run).await
         })
-        .await
     }
 
-    async fn compare(&self, connector: String, request: ComparisonRequest) -> HerderResult<ComparisonProgress> {
+    fn compare(&self, connector: String, request: ComparisonRequest) -> Pending<'_, ComparisonProgress> {
         let migrations = self.migrations.clone();
 
         self.run(Needs::LATEST_CONFIG, move |context| async move {
             FlowRequest::new(context, migrations, connector, Role::Edit).await?.compare(&request).await
         })
-        .await
     }
 }
 

@@ -66,7 +66,7 @@ use crate::actors::queries::HerderState;
 use crate::runtime::deps::Deps;
 
 pub use crate::actors::queries::UnitsPage;
-pub use api::{ConnectorChange, DryRun, ManagementApi, OffsetChangeResult, OffsetTarget, RestartRequest};
+pub use api::{ConnectorChange, DryRun, ManagementApi, OffsetChangeResult, OffsetTarget, Pending, RestartRequest};
 #[cfg(test)]
 pub(crate) use cluster::INDIRECT_PROBES_MAX;
 use context::RequestContext;
@@ -160,11 +160,7 @@ impl ConnectService {
     }
 
     /// Runs a request on the executor, with a context that meets its needs.
-    async fn run<T, F>(
-        &self,
-        needs: Needs,
-        request: impl FnOnce(RequestContext) -> F + Send + 'static,
-    ) -> HerderResult<T>
+    fn run<T, F>(&self, needs: Needs, request: impl FnOnce(RequestContext) -> F + Send + 'static) -> Pending<'_, T>
     where
         T: Send + 'static,
         F: Future<Output = HerderResult<T>> + Send + 'static,
@@ -178,7 +174,8 @@ impl ConnectService {
                 None => error,
             })
         };
-        self.executor.run(run).await
+
+        Box::pin(self.executor.run(run))
     }
 
     /// Meets the needs of a request as far as possible. Returns the age of the view if it is outdated nevertheless.

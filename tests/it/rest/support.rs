@@ -19,7 +19,7 @@ use connect_node::service::Author;
 use connect_node::service::OverviewRequest;
 use connect_node::service::{
     ConnectorChange, Destination, DryRun, HerderError, HerderResult, ManagementApi, OffsetChangeResult, OffsetTarget,
-    Precondition, RestartRequest, UnitsPage,
+    Pending, Precondition, RestartRequest, UnitsPage,
 };
 use connect_rest_model::{ChangeInfo, HistoryPage, RollbackRequest, RollbackResponse};
 use connect_rest_model::{ClusterSeries, ConnectorHealth, ConnectorLogs, ConnectorSeries, Overview};
@@ -222,319 +222,393 @@ impl FakeService {
     }
 }
 
-#[async_trait::async_trait]
 impl ManagementApi for FakeService {
     fn queue_length(&self) -> usize {
         0
     }
 
-    async fn server_info(&self) -> HerderResult<ServerInfo> {
-        let [version, commit, kafka_cluster_id] = ["1", "c", "k"].map(str::to_owned);
-        Ok(ServerInfo { version, commit, kafka_cluster_id })
+    fn server_info(&self) -> Pending<'_, ServerInfo> {
+        Box::pin(async move {
+            let [version, commit, kafka_cluster_id] = ["1", "c", "k"].map(str::to_owned);
+            Ok(ServerInfo { version, commit, kafka_cluster_id })
+        })
     }
 
-    async fn health(&self) -> HerderResult<String> {
-        let Some(checks) = &self.health_checks else { return Ok("all is well".into()) };
-        let (reply, result) = oneshot::channel();
-        checks.send(reply).await.expect("the test expects a health check");
-        result.await.expect("the test responds to the health check")
+    fn health(&self) -> Pending<'_, String> {
+        Box::pin(async move {
+            let Some(checks) = &self.health_checks else { return Ok("all is well".into()) };
+            let (reply, result) = oneshot::channel();
+            checks.send(reply).await.expect("the test expects a health check");
+            result.await.expect("the test responds to the health check")
+        })
     }
 
-    async fn identity(&self) -> HerderResult<WorkerIdentity> {
-        Ok(WorkerIdentity { worker_id: "w:1".into(), nonce: "7".into(), process: "p".into(), replacement_age: None })
+    fn identity(&self) -> Pending<'_, WorkerIdentity> {
+        Box::pin(async move {
+            Ok(WorkerIdentity {
+                worker_id: "w:1".into(),
+                nonce: "7".into(),
+                process: "p".into(),
+                replacement_age: None,
+            })
+        })
     }
 
-    async fn can_reach_worker(&self, worker_id: String, nonce: u64) -> HerderResult<IndirectProbeResponse> {
-        self.record_call(format!("reaches {worker_id:?} {nonce}"));
-        result_for(&worker_id, IndirectProbeResponse { reaches: true })
+    fn can_reach_worker(&self, worker_id: String, nonce: u64) -> Pending<'_, IndirectProbeResponse> {
+        Box::pin(async move {
+            self.record_call(format!("reaches {worker_id:?} {nonce}"));
+            result_for(&worker_id, IndirectProbeResponse { reaches: true })
+        })
     }
 
-    async fn observe(&self, _: connect_node::peers::observe::SealedQuery) -> HerderResult<Vec<u8>> {
-        Ok(Vec::new())
+    fn observe(&self, _: connect_node::peers::observe::SealedQuery) -> Pending<'_, Vec<u8>> {
+        Box::pin(async move { Ok(Vec::new()) })
     }
 
-    async fn overview(&self, _: Arc<Caller>, _: OverviewRequest) -> HerderResult<Overview> {
-        Ok(Overview::default())
+    fn overview(&self, _: Arc<Caller>, _: OverviewRequest) -> Pending<'_, Overview> {
+        Box::pin(async move { Ok(Overview::default()) })
     }
 
-    async fn cluster_series(&self, _: Arc<Caller>, _: Vec<String>) -> HerderResult<ClusterSeries> {
-        Ok(ClusterSeries::default())
+    fn cluster_series(&self, _: Arc<Caller>, _: Vec<String>) -> Pending<'_, ClusterSeries> {
+        Box::pin(async move { Ok(ClusterSeries::default()) })
     }
 
-    async fn reported_connectors(&self) -> HerderResult<Vec<ReportedConnector>> {
-        Ok(Vec::new())
+    fn reported_connectors(&self) -> Pending<'_, Vec<ReportedConnector>> {
+        Box::pin(async move { Ok(Vec::new()) })
     }
 
-    async fn connector_health(&self, _: Arc<Caller>, _: String) -> HerderResult<ConnectorHealth> {
-        Err(HerderError::NotFound("no such connector".into()))
+    fn connector_health(&self, _: Arc<Caller>, _: String) -> Pending<'_, ConnectorHealth> {
+        Box::pin(async move { Err(HerderError::NotFound("no such connector".into())) })
     }
 
-    async fn connector_series(&self, _: String) -> HerderResult<ConnectorSeries> {
-        Ok(ConnectorSeries::default())
+    fn connector_series(&self, _: String) -> Pending<'_, ConnectorSeries> {
+        Box::pin(async move { Ok(ConnectorSeries::default()) })
     }
 
-    async fn logs(&self, _: Arc<Caller>, _: LogQuery, _: Duration) -> HerderResult<ConnectorLogs> {
-        Ok(ConnectorLogs::default())
+    fn logs(&self, _: Arc<Caller>, _: LogQuery, _: Duration) -> Pending<'_, ConnectorLogs> {
+        Box::pin(async move { Ok(ConnectorLogs::default()) })
     }
 
-    async fn cluster(&self, page: Option<UnitsPage>) -> HerderResult<ClusterView> {
-        self.record_call(format!("cluster {:?}", page.as_ref().map(|page| &page.after)));
-        Ok(cluster(page.is_some()))
+    fn cluster(&self, page: Option<UnitsPage>) -> Pending<'_, ClusterView> {
+        Box::pin(async move {
+            self.record_call(format!("cluster {:?}", page.as_ref().map(|page| &page.after)));
+            Ok(cluster(page.is_some()))
+        })
     }
 
-    async fn cluster_checks(&self) -> HerderResult<connect_rest_model::ClusterChecks> {
-        Ok(Default::default())
+    fn cluster_checks(&self) -> Pending<'_, connect_rest_model::ClusterChecks> {
+        Box::pin(async move { Ok(Default::default()) })
     }
 
-    async fn rebalance_plan(&self, _: Arc<Caller>) -> HerderResult<connect_rest_model::RebalancePlan> {
-        Ok(Default::default())
+    fn rebalance_plan(&self, _: Arc<Caller>) -> Pending<'_, connect_rest_model::RebalancePlan> {
+        Box::pin(async move { Ok(Default::default()) })
     }
 
-    async fn evict(&self, worker_id: String) -> HerderResult<EvictedWorker> {
-        self.record_call(format!("evict {worker_id:?}"));
-        result_for(&worker_id, EvictedWorker { worker_id: worker_id.clone(), incarnation: 7 })
+    fn evict(&self, worker_id: String) -> Pending<'_, EvictedWorker> {
+        Box::pin(async move {
+            self.record_call(format!("evict {worker_id:?}"));
+            result_for(&worker_id, EvictedWorker { worker_id: worker_id.clone(), incarnation: 7 })
+        })
     }
 
-    async fn placement(&self, _: Arc<Caller>) -> HerderResult<PlacementView> {
-        Ok(PlacementView::default())
+    fn placement(&self, _: Arc<Caller>) -> Pending<'_, PlacementView> {
+        Box::pin(async move { Ok(PlacementView::default()) })
     }
 
-    async fn drain(&self, worker: String, force: bool) -> HerderResult<DrainResponse> {
-        self.record_call(format!("drain {worker:?} {force}"));
-        result_for(&worker, DrainResponse::default())
+    fn drain(&self, worker: String, force: bool) -> Pending<'_, DrainResponse> {
+        Box::pin(async move {
+            self.record_call(format!("drain {worker:?} {force}"));
+            result_for(&worker, DrainResponse::default())
+        })
     }
 
-    async fn undrain(&self, worker: String) -> HerderResult<DrainResponse> {
-        self.record_call(format!("undrain {worker:?}"));
-        result_for(&worker, DrainResponse::default())
+    fn undrain(&self, worker: String) -> Pending<'_, DrainResponse> {
+        Box::pin(async move {
+            self.record_call(format!("undrain {worker:?}"));
+            result_for(&worker, DrainResponse::default())
+        })
     }
 
-    async fn move_tasks(&self, moves: Vec<TaskMove>) -> HerderResult<PinsResponse> {
-        self.record_call(format!("move {} tasks", moves.len()));
-        Ok(PinsResponse::default())
+    fn move_tasks(&self, moves: Vec<TaskMove>) -> Pending<'_, PinsResponse> {
+        Box::pin(async move {
+            self.record_call(format!("move {} tasks", moves.len()));
+            Ok(PinsResponse::default())
+        })
     }
 
-    async fn unpin_tasks(&self, connector: Option<String>) -> HerderResult<PinsResponse> {
-        self.record_call(format!("unpin {connector:?}"));
-        Ok(PinsResponse::default())
+    fn unpin_tasks(&self, connector: Option<String>) -> Pending<'_, PinsResponse> {
+        Box::pin(async move {
+            self.record_call(format!("unpin {connector:?}"));
+            Ok(PinsResponse::default())
+        })
     }
 
-    async fn connectors(&self) -> HerderResult<Vec<String>> {
-        Ok(self.connectors.clone())
+    fn connectors(&self) -> Pending<'_, Vec<String>> {
+        Box::pin(async move { Ok(self.connectors.clone()) })
     }
 
-    async fn expanded_connectors(&self, info: bool, status: bool) -> HerderResult<BTreeMap<String, ExpandedConnector>> {
-        Ok(expanded(info, status))
+    fn expanded_connectors(&self, info: bool, status: bool) -> Pending<'_, BTreeMap<String, ExpandedConnector>> {
+        Box::pin(async move { Ok(expanded(info, status)) })
     }
 
-    async fn connector_info(&self, name: String) -> HerderResult<ConnectorInfo> {
-        result_for(&name, info(&name, BTreeMap::new()))
+    fn connector_info(&self, name: String) -> Pending<'_, ConnectorInfo> {
+        Box::pin(async move { result_for(&name, info(&name, BTreeMap::new())) })
     }
 
-    async fn connector_status(&self, name: String) -> HerderResult<ConnectorStatus> {
-        result_for(&name, status(&name))
+    fn connector_status(&self, name: String) -> Pending<'_, ConnectorStatus> {
+        Box::pin(async move { result_for(&name, status(&name)) })
     }
 
-    async fn tasks(&self, connector: String) -> HerderResult<Vec<TaskInfo>> {
-        let config = [("task.class".to_owned(), "T".to_owned())].into();
-        result_for(&connector, vec![TaskInfo { id: ConnectorTaskId { connector: connector.clone(), task: 0 }, config }])
+    fn tasks(&self, connector: String) -> Pending<'_, Vec<TaskInfo>> {
+        Box::pin(async move {
+            let config = [("task.class".to_owned(), "T".to_owned())].into();
+            result_for(
+                &connector,
+                vec![TaskInfo { id: ConnectorTaskId { connector: connector.clone(), task: 0 }, config }],
+            )
+        })
     }
 
-    async fn task_status(&self, connector: String, task: u32) -> HerderResult<TaskStatus> {
-        result_for(&connector, TaskStatus { id: task, state: state("RUNNING", None) })
+    fn task_status(&self, connector: String, task: u32) -> Pending<'_, TaskStatus> {
+        Box::pin(async move { result_for(&connector, TaskStatus { id: task, state: state("RUNNING", None) }) })
     }
 
-    async fn create_connector(
+    fn create_connector(
         &self,
         name: String,
         config: RawConfig,
         initial_state: Option<TargetState>,
-    ) -> HerderResult<ConnectorInfo> {
-        self.record_call(format!("create {name:?} {initial_state:?} {config:?}"));
-        result_for(&name, info(&name, config))
+    ) -> Pending<'_, ConnectorInfo> {
+        Box::pin(async move {
+            self.record_call(format!("create {name:?} {initial_state:?} {config:?}"));
+            result_for(&name, info(&name, config))
+        })
     }
 
-    async fn put_config(
+    fn put_config(
         &self,
         name: String,
         config: RawConfig,
         precondition: Precondition,
-    ) -> HerderResult<(bool, ConnectorInfo)> {
-        self.record_call(format!("put {name:?} {config:?}{}", format_precondition(&precondition)));
-        let is_created = name.starts_with("new");
-        result_for(&name, (is_created, info(&name, config)))
+    ) -> Pending<'_, (bool, ConnectorInfo)> {
+        Box::pin(async move {
+            self.record_call(format!("put {name:?} {config:?}{}", format_precondition(&precondition)));
+            let is_created = name.starts_with("new");
+            result_for(&name, (is_created, info(&name, config)))
+        })
     }
 
-    async fn patch_config(
-        &self,
-        name: String,
-        changes: RawConfig,
-        precondition: Precondition,
-    ) -> HerderResult<ConnectorInfo> {
-        self.record_call(format!("patch {name:?} {changes:?}{}", format_precondition(&precondition)));
-        result_for(&name, info(&name, changes))
+    fn patch_config(&self, name: String, changes: RawConfig, precondition: Precondition) -> Pending<'_, ConnectorInfo> {
+        Box::pin(async move {
+            self.record_call(format!("patch {name:?} {changes:?}{}", format_precondition(&precondition)));
+            result_for(&name, info(&name, changes))
+        })
     }
 
-    async fn delete_connector(&self, name: String, precondition: Precondition) -> HerderResult<()> {
-        self.record_call(format!("delete {name:?}{}", format_precondition(&precondition)));
-        result_for(&name, ())
+    fn delete_connector(&self, name: String, precondition: Precondition) -> Pending<'_, ()> {
+        Box::pin(async move {
+            self.record_call(format!("delete {name:?}{}", format_precondition(&precondition)));
+            result_for(&name, ())
+        })
     }
 
-    async fn dry_run(&self, name: String, change: ConnectorChange) -> HerderResult<DryRun> {
-        self.record_call(format!("dry run {name:?} {change:?}"));
-        result_for(&name, DryRun { action: DryRunAction::Update, config: Default::default(), warnings: vec![] })
+    fn dry_run(&self, name: String, change: ConnectorChange) -> Pending<'_, DryRun> {
+        Box::pin(async move {
+            self.record_call(format!("dry run {name:?} {change:?}"));
+            result_for(&name, DryRun { action: DryRunAction::Update, config: Default::default(), warnings: vec![] })
+        })
     }
 
     fn with_author(self: Arc<Self>, _: Author) -> Arc<dyn ManagementApi> {
         self
     }
 
-    async fn history(&self, query: connect_history::Query) -> HerderResult<HistoryPage> {
-        self.record_call(format!("history {query:?}"));
-        result_for(query.connector.as_deref().unwrap_or_default(), HistoryPage::default())
+    fn history(&self, query: connect_history::Query) -> Pending<'_, HistoryPage> {
+        Box::pin(async move {
+            self.record_call(format!("history {query:?}"));
+            result_for(query.connector.as_deref().unwrap_or_default(), HistoryPage::default())
+        })
     }
 
-    async fn latest_changes(&self) -> HerderResult<BTreeMap<String, ChangeInfo>> {
-        Ok([("a".to_owned(), ChangeInfo::default())].into())
+    fn latest_changes(&self) -> Pending<'_, BTreeMap<String, ChangeInfo>> {
+        Box::pin(async move { Ok([("a".to_owned(), ChangeInfo::default())].into()) })
     }
 
-    async fn roll_back(
+    fn roll_back(
         &self,
         name: String,
         request: RollbackRequest,
         precondition: Precondition,
         is_dry_run: bool,
-    ) -> HerderResult<(RollbackResponse, Option<i64>)> {
-        let kind = if is_dry_run { "dry run roll back" } else { "roll back" };
-        self.record_call(format!("{kind} {name:?} {request:?} {precondition:?}"));
-        let response = RollbackResponse {
-            dry_run: is_dry_run,
-            name: name.clone(),
-            action: connect_rest_model::DryRunAction::Update,
-            restored_version: 1,
-            version: 3,
-            replaced_etag: None,
-            changes: Vec::new(),
-            config: BTreeMap::new(),
-            missing_secrets: Vec::new(),
-            message: String::new(),
-        };
-        result_for(&name, (response, (!is_dry_run).then_some(7)))
+    ) -> Pending<'_, (RollbackResponse, Option<i64>)> {
+        Box::pin(async move {
+            let kind = if is_dry_run { "dry run roll back" } else { "roll back" };
+            self.record_call(format!("{kind} {name:?} {request:?} {precondition:?}"));
+            let response = RollbackResponse {
+                dry_run: is_dry_run,
+                name: name.clone(),
+                action: connect_rest_model::DryRunAction::Update,
+                restored_version: 1,
+                version: 3,
+                replaced_etag: None,
+                changes: Vec::new(),
+                config: BTreeMap::new(),
+                missing_secrets: Vec::new(),
+                message: String::new(),
+            };
+            result_for(&name, (response, (!is_dry_run).then_some(7)))
+        })
     }
 
-    async fn record_view(&self, _: String, _: &'static str) -> HerderResult<()> {
-        Ok(())
+    fn record_view(&self, _: String, _: &'static str) -> Pending<'_, ()> {
+        Box::pin(async move { Ok(()) })
     }
 
-    async fn set_target_state(&self, name: String, target: TargetState) -> HerderResult<()> {
-        self.record_call(format!("target {name:?} {target:?}"));
-        result_for(&name, ())
+    fn set_target_state(&self, name: String, target: TargetState) -> Pending<'_, ()> {
+        Box::pin(async move {
+            self.record_call(format!("target {name:?} {target:?}"));
+            result_for(&name, ())
+        })
     }
 
-    async fn restart_connector(&self, name: String) -> HerderResult<()> {
-        self.record_call(format!("restart {name:?}"));
-        result_for(&name, ())
+    fn restart_connector(&self, name: String) -> Pending<'_, ()> {
+        Box::pin(async move {
+            self.record_call(format!("restart {name:?}"));
+            result_for(&name, ())
+        })
     }
 
-    async fn restart_task(&self, connector: String, task: u32) -> HerderResult<()> {
-        self.record_call(format!("restart task {connector:?} {task}"));
-        result_for(&connector, ())
+    fn restart_task(&self, connector: String, task: u32) -> Pending<'_, ()> {
+        Box::pin(async move {
+            self.record_call(format!("restart task {connector:?} {task}"));
+            result_for(&connector, ())
+        })
     }
 
-    async fn restart(&self, name: String, request: RestartRequest) -> HerderResult<ConnectorStatus> {
-        self.record_call(format!("restart {name:?} tasks={} failed={}", request.include_tasks, request.only_failed));
-        result_for(&name, status(&name))
+    fn restart(&self, name: String, request: RestartRequest) -> Pending<'_, ConnectorStatus> {
+        Box::pin(async move {
+            self.record_call(format!(
+                "restart {name:?} tasks={} failed={}",
+                request.include_tasks, request.only_failed
+            ));
+            result_for(&name, status(&name))
+        })
     }
 
-    async fn active_topics(&self, connector: String) -> HerderResult<Vec<String>> {
-        result_for(&connector, vec!["t".to_owned(), "u".to_owned()])
+    fn active_topics(&self, connector: String) -> Pending<'_, Vec<String>> {
+        Box::pin(async move { result_for(&connector, vec!["t".to_owned(), "u".to_owned()]) })
     }
 
-    async fn reset_active_topics(&self, connector: String) -> HerderResult<()> {
-        self.record_call(format!("reset topics {connector:?}"));
-        result_for(&connector, ())
+    fn reset_active_topics(&self, connector: String) -> Pending<'_, ()> {
+        Box::pin(async move {
+            self.record_call(format!("reset topics {connector:?}"));
+            result_for(&connector, ())
+        })
     }
 
-    async fn offsets(&self, connector: String) -> HerderResult<ConnectorOffsets> {
-        result_for(&connector, offsets())
+    fn offsets(&self, connector: String) -> Pending<'_, ConnectorOffsets> {
+        Box::pin(async move { result_for(&connector, offsets()) })
     }
 
-    async fn move_offsets(&self, connector: String, to: OffsetTarget) -> HerderResult<OffsetChangeResult> {
-        self.record_call(format!("move {connector:?} {to:?}"));
-        result_for(&connector, OffsetChangeResult { handled_by_plugin: connector != "elsewhere" })
+    fn move_offsets(&self, connector: String, to: OffsetTarget) -> Pending<'_, OffsetChangeResult> {
+        Box::pin(async move {
+            self.record_call(format!("move {connector:?} {to:?}"));
+            result_for(&connector, OffsetChangeResult { handled_by_plugin: connector != "elsewhere" })
+        })
     }
 
-    async fn stop_and_move_offsets(
+    fn stop_and_move_offsets(
         &self,
         connector: String,
         to: Destination,
         is_dry_run: bool,
-    ) -> HerderResult<MoveOffsetsResponse> {
-        self.record_call(format!("{} {connector:?} {to:?}", if is_dry_run { "preview" } else { "stop and move" }));
-        result_for(&connector, MoveOffsetsResponse { offsets: Vec::new(), savepoint: None, state: "RUNNING".into() })
+    ) -> Pending<'_, MoveOffsetsResponse> {
+        Box::pin(async move {
+            self.record_call(format!("{} {connector:?} {to:?}", if is_dry_run { "preview" } else { "stop and move" }));
+            result_for(
+                &connector,
+                MoveOffsetsResponse { offsets: Vec::new(), savepoint: None, state: "RUNNING".into() },
+            )
+        })
     }
 
-    async fn preview_offsets(&self, connector: String, to: OffsetTarget) -> HerderResult<OffsetsPreview> {
-        self.record_call(format!("preview {connector:?} {to:?}"));
-        let partition = empty_array();
-        let offset = PartitionPreview { partition, from: None, to: None, read_again: Some(3), left_out: None };
-        result_for(&connector, OffsetsPreview { offsets: vec![offset] })
+    fn preview_offsets(&self, connector: String, to: OffsetTarget) -> Pending<'_, OffsetsPreview> {
+        Box::pin(async move {
+            self.record_call(format!("preview {connector:?} {to:?}"));
+            let partition = empty_array();
+            let offset = PartitionPreview { partition, from: None, to: None, read_again: Some(3), left_out: None };
+            result_for(&connector, OffsetsPreview { offsets: vec![offset] })
+        })
     }
 
-    async fn savepoints(&self, connector: String) -> HerderResult<Vec<SavepointSummary>> {
-        result_for(&connector, vec![SavepointSummary { name: "s".into(), saved_ms: 5 }])
+    fn savepoints(&self, connector: String) -> Pending<'_, Vec<SavepointSummary>> {
+        Box::pin(async move { result_for(&connector, vec![SavepointSummary { name: "s".into(), saved_ms: 5 }]) })
     }
 
-    async fn savepoint(&self, connector: String, name: String) -> HerderResult<SavepointInfo> {
-        self.record_call(format!("savepoint {connector:?} {name:?}"));
-        result_for(&connector, SavepointInfo { name, saved_ms: 5, offsets: empty_array() })
+    fn savepoint(&self, connector: String, name: String) -> Pending<'_, SavepointInfo> {
+        Box::pin(async move {
+            self.record_call(format!("savepoint {connector:?} {name:?}"));
+            result_for(&connector, SavepointInfo { name, saved_ms: 5, offsets: empty_array() })
+        })
     }
 
-    async fn create_savepoint(&self, connector: String, name: String) -> HerderResult<SavepointInfo> {
-        self.savepoint(connector, name).await
+    fn create_savepoint(&self, connector: String, name: String) -> Pending<'_, SavepointInfo> {
+        Box::pin(async move { self.savepoint(connector, name).await })
     }
 
-    async fn delete_savepoint(&self, connector: String, name: String) -> HerderResult<()> {
-        self.record_call(format!("forget {connector:?} {name:?}"));
-        result_for(&connector, ())
+    fn delete_savepoint(&self, connector: String, name: String) -> Pending<'_, ()> {
+        Box::pin(async move {
+            self.record_call(format!("forget {connector:?} {name:?}"));
+            result_for(&connector, ())
+        })
     }
 
-    async fn tap(
+    fn tap(
         &self,
         connector: String,
         request: connect_node::service::TapRequest,
-    ) -> HerderResult<connect_rest_model::TapResponse> {
-        self.record_call(format!("tap {connector:?} {request:?}"));
-        result_for(&connector, connect_rest_model::TapResponse::default())
+    ) -> Pending<'_, connect_rest_model::TapResponse> {
+        Box::pin(async move {
+            self.record_call(format!("tap {connector:?} {request:?}"));
+            result_for(&connector, connect_rest_model::TapResponse::default())
+        })
     }
 
-    async fn test_connection(
+    fn test_connection(
         &self,
         connector: String,
         config: connect_node::service::TrialConfig,
-    ) -> HerderResult<ConnectionTestResponse> {
-        self.record_call(format!("test {connector:?} {config:?}"));
-        let (name, worker_id, outcome) = (connector.clone(), "w:1".into(), connect_rest_model::CheckOutcome::Ok);
-        result_for(&connector, ConnectionTestResponse { name, worker_id, outcome, checks: Vec::new() })
+    ) -> Pending<'_, ConnectionTestResponse> {
+        Box::pin(async move {
+            self.record_call(format!("test {connector:?} {config:?}"));
+            let (name, worker_id, outcome) = (connector.clone(), "w:1".into(), connect_rest_model::CheckOutcome::Ok);
+            result_for(&connector, ConnectionTestResponse { name, worker_id, outcome, checks: Vec::new() })
+        })
     }
 
-    async fn trial(
+    fn trial(
         &self,
         connector: String,
         trial: connect_node::service::Trial,
-    ) -> HerderResult<connect_rest_model::TrialResponse> {
-        self.record_call(format!("trial {connector:?} {trial:?}"));
-        result_for(&connector, connect_rest_model::TrialResponse::default())
+    ) -> Pending<'_, connect_rest_model::TrialResponse> {
+        Box::pin(async move {
+            self.record_call(format!("trial {connector:?} {trial:?}"));
+            result_for(&connector, connect_rest_model::TrialResponse::default())
+        })
     }
 
-    async fn validate(&self, plugin: String, config: RawConfig) -> HerderResult<ConfigInfos> {
-        self.record_call(format!("validate {plugin:?} {config:?}"));
-        result_for(&plugin, validation_result())
+    fn validate(&self, plugin: String, config: RawConfig) -> Pending<'_, ConfigInfos> {
+        Box::pin(async move {
+            self.record_call(format!("validate {plugin:?} {config:?}"));
+            result_for(&plugin, validation_result())
+        })
     }
 
-    async fn plugin_definition(&self, plugin: String, version: Option<String>) -> HerderResult<Vec<ConfigKey>> {
-        self.record_call(format!("definition {plugin:?} {version:?}"));
-        result_for(&plugin, vec![setting()])
+    fn plugin_definition(&self, plugin: String, version: Option<String>) -> Pending<'_, Vec<ConfigKey>> {
+        Box::pin(async move {
+            self.record_call(format!("definition {plugin:?} {version:?}"));
+            result_for(&plugin, vec![setting()])
+        })
     }
 
     fn records(&self) -> Option<&dyn connect_node::service::RecordsApi> {
@@ -545,22 +619,26 @@ impl ManagementApi for FakeService {
         Some(self)
     }
 
-    async fn loggers(&self) -> HerderResult<BTreeMap<String, LoggerInfo>> {
-        Ok([("a.B".to_owned(), logger(Some(7))), ("root".to_owned(), logger(None))].into())
+    fn loggers(&self) -> Pending<'_, BTreeMap<String, LoggerInfo>> {
+        Box::pin(async move { Ok([("a.B".to_owned(), logger(Some(7))), ("root".to_owned(), logger(None))].into()) })
     }
 
-    async fn logger(&self, name: String) -> HerderResult<LoggerInfo> {
-        result_for(&name, logger(None))
+    fn logger(&self, name: String) -> Pending<'_, LoggerInfo> {
+        Box::pin(async move { result_for(&name, logger(None)) })
     }
 
-    async fn set_logger_level(&self, name: String, level: String) -> HerderResult<Vec<String>> {
-        self.record_call(format!("level {name:?} {level}"));
-        result_for(&name, vec![name.clone()])
+    fn set_logger_level(&self, name: String, level: String) -> Pending<'_, Vec<String>> {
+        Box::pin(async move {
+            self.record_call(format!("level {name:?} {level}"));
+            result_for(&name, vec![name.clone()])
+        })
     }
 
-    async fn set_cluster_logger_level(&self, name: String, level: String) -> HerderResult<()> {
-        self.record_call(format!("level everywhere {name:?} {level}"));
-        result_for(&name, ())
+    fn set_cluster_logger_level(&self, name: String, level: String) -> Pending<'_, ()> {
+        Box::pin(async move {
+            self.record_call(format!("level everywhere {name:?} {level}"));
+            result_for(&name, ())
+        })
     }
 }
 
