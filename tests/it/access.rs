@@ -4,6 +4,7 @@
 mod compatibility;
 mod isolation;
 #[cfg(feature = "mirror")]
+#[cfg(feature = "slow-tests")]
 mod migration;
 mod records;
 mod secrets;

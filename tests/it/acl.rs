@@ -1,6 +1,7 @@
 //! Tests that a worker reports the missing ACL, and writes without transactions, if its principal has every permission
 //! except writing with the shared transactional ID. This file also provides the shared broker with ACLs enabled.
 
+#[cfg(feature = "slow-tests")]
 mod own_principal;
 
 use std::fs::{self, File};

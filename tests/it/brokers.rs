@@ -3,9 +3,12 @@
 //!
 //! Each of these tests takes half a minute and up to three brokers of its own, so they only run in `.ci/full`.
 
+#[cfg(feature = "slow-tests")]
 mod expiry;
+#[cfg(feature = "slow-tests")]
 mod idle;
 mod pipeline;
+#[cfg(feature = "slow-tests")]
 mod restarts;
 
 use serde_json::Value;

@@ -1,5 +1,6 @@
 //! Tests the commands that operate a cluster over REST, by running the binary against real workers.
 
+#[cfg(feature = "slow-tests")]
 mod java_worker;
 mod placement;
 mod terminal;

@@ -5,14 +5,21 @@
 //! A pair is a file source and a file sink that copy numbered lines through one topic. The victim is the worker that a
 //! test makes fail.
 
+#[cfg(feature = "slow-tests")]
 mod gossip;
+#[cfg(feature = "slow-tests")]
 mod kafka;
+#[cfg(feature = "slow-tests")]
 mod leader_change;
+#[cfg(feature = "slow-tests")]
 mod link_down;
+#[cfg(feature = "slow-tests")]
 mod multiple_failures;
 mod no_udp;
 pub mod pairs;
+#[cfg(feature = "slow-tests")]
 mod rebalance_delay;
+#[cfg(feature = "slow-tests")]
 mod slowness;
 
 use crate::kills::oracle::{ProgressSnapshot, check_file, check_topic};

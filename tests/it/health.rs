@@ -1,5 +1,6 @@
 //! Tests for the overview, and for the health, rates and logs of connectors, which any worker gathers from the others.
 
+#[cfg(feature = "slow-tests")]
 mod dependencies;
 mod modes;
 mod verdicts;

@@ -1,6 +1,7 @@
 //! Tests the history of connectors and rollbacks on running workers. `takeover/history.rs` covers Java workers.
 
 #[cfg(feature = "failpoints")]
+#[cfg(feature = "slow-tests")]
 mod kills;
 mod unwritable;
 

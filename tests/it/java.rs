@@ -5,6 +5,7 @@
 //! Under `cargo test`, the tests that use `shared_worker` share one worker and one JVM. Under nextest, each test starts
 //! its own.
 
+#[cfg(feature = "slow-tests")]
 mod avro;
 mod calls;
 mod chain;
@@ -15,18 +16,26 @@ mod debezium;
 mod discovery;
 mod errors;
 mod faults;
+#[cfg(feature = "slow-tests")]
 mod iceberg;
+#[cfg(feature = "slow-tests")]
 mod install;
 mod kafka;
 mod providers;
+#[cfg(feature = "slow-tests")]
 mod reload;
 mod runtime;
+#[cfg(feature = "slow-tests")]
 mod rust;
+#[cfg(feature = "slow-tests")]
 mod shared;
 mod sink;
+#[cfg(feature = "slow-tests")]
 mod slow_start;
 mod source;
+#[cfg(feature = "slow-tests")]
 mod takeover;
+#[cfg(feature = "slow-tests")]
 mod worker_steps;
 
 use std::path::Path;

@@ -5,15 +5,22 @@
 //! closely as possible, and `CONNECT_NODE_BIN` selects another executable.
 
 pub mod actors;
+#[cfg(feature = "slow-tests")]
 mod broker;
+#[cfg(feature = "slow-tests")]
 mod dead_letters;
+#[cfg(feature = "slow-tests")]
 mod exactly_once;
 mod failpoints;
+#[cfg(feature = "slow-tests")]
 mod mariadb;
+#[cfg(feature = "slow-tests")]
 mod offset_changes;
 pub mod oracle;
+#[cfg(feature = "slow-tests")]
 mod postgres;
 mod pruning;
+#[cfg(feature = "slow-tests")]
 mod replays;
 mod signals;
 mod startup_errors;

@@ -1,4 +1,9 @@
 //! Integration tests, built as a single binary with one module per feature.
+//!
+//! A module that has only slow tests needs the feature `slow-tests`, so that `.ci/run` does not compile it.
+
+// Some helpers serve only those modules.
+#![cfg_attr(not(feature = "slow-tests"), allow(dead_code, unused_imports))]
 
 mod access;
 mod acl;
@@ -11,8 +16,10 @@ mod broker_rejections;
 mod brokers;
 mod callbacks;
 mod commands;
+#[cfg(feature = "slow-tests")]
 mod compaction;
 mod conditions;
+#[cfg(feature = "slow-tests")]
 mod damaged_records;
 mod dlq;
 mod doctor;
@@ -33,6 +40,7 @@ mod java;
 mod jdbc;
 mod kafka_client;
 mod kills;
+#[cfg(feature = "slow-tests")]
 mod lag;
 mod lifecycle;
 mod limits;
@@ -50,7 +58,9 @@ mod object_restore;
 #[cfg(all(feature = "s3", feature = "azure", feature = "hdfs"))]
 mod object_store;
 mod offset_changes;
+#[cfg(feature = "slow-tests")]
 mod old_message_format;
+#[cfg(feature = "slow-tests")]
 mod own_worker;
 mod plugins;
 mod postgres_cdc;
@@ -64,6 +74,7 @@ mod scenarios;
 mod schema_registry;
 mod secure;
 mod settings_effects;
+#[cfg(feature = "slow-tests")]
 mod shared_consumers;
 mod sinks;
 mod stalls;
@@ -77,6 +88,7 @@ mod tidy;
 mod topic_creation;
 mod topics;
 mod transform;
+#[cfg(feature = "slow-tests")]
 mod truncation;
 mod vectors;
 mod workers;

@@ -1,12 +1,18 @@
 //! Tests the built-in MirrorMaker connectors on real brokers. A worker without `java.libs` runs the built-in classes.
 
+#[cfg(feature = "slow-tests")]
 mod admin;
 mod batches;
+#[cfg(feature = "slow-tests")]
 mod data_loss;
+#[cfg(feature = "slow-tests")]
 mod failover;
 mod failures;
+#[cfg(feature = "slow-tests")]
 mod java;
+#[cfg(feature = "slow-tests")]
 mod migration;
+#[cfg(feature = "slow-tests")]
 mod obstacles;
 
 use std::ops::Range;

@@ -7,7 +7,10 @@ mod crashes;
 mod destination;
 mod errors;
 mod files;
+#[cfg(feature = "slow-tests")]
 mod freezes;
 mod migration;
+#[cfg(feature = "slow-tests")]
 mod readers;
+#[cfg(feature = "slow-tests")]
 mod tutorial;

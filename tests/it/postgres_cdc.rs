@@ -5,6 +5,7 @@ mod connection_test;
 mod health;
 mod incremental;
 mod offsets;
+#[cfg(feature = "slow-tests")]
 mod outages;
 mod publications;
 mod recorded;

@@ -1,9 +1,12 @@
 //! Tests plugins that are programs, in real workers. The Python ones are in the fixture of `crates/program-host`.
 
+#[cfg(feature = "slow-tests")]
 mod failures;
 mod features;
+#[cfg(feature = "slow-tests")]
 mod kills;
 mod poll_ahead;
+#[cfg(feature = "slow-tests")]
 mod projects;
 
 use std::fs;

@@ -1,6 +1,7 @@
 //! Tests that plugins receive the resolved values of config provider references such as `${env:NAME}`, and that those
 //! values appear nowhere else.
 
+#[cfg(feature = "slow-tests")]
 mod jars;
 mod kubernetes;
 mod validation;

@@ -1,5 +1,6 @@
 //! Tests for the schema registry converters in a running worker.
 
+#[cfg(feature = "slow-tests")]
 mod clients;
 mod dropped_properties;
 

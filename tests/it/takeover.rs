@@ -22,10 +22,14 @@
 //! * B6: connect-node can take over again.
 
 mod crash;
+#[cfg(feature = "slow-tests")]
 mod exactly_once;
+#[cfg(feature = "slow-tests")]
 mod guide;
+#[cfg(feature = "slow-tests")]
 mod history;
 mod recorded;
+#[cfg(feature = "slow-tests")]
 mod round_trip;
 mod topics;
 mod view;

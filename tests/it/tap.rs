@@ -2,7 +2,9 @@
 //! transformations).
 
 mod batches;
+#[cfg(feature = "slow-tests")]
 mod java;
+#[cfg(feature = "slow-tests")]
 mod pipes;
 mod trial;
 

@@ -1,6 +1,8 @@
 //! Tests that worker processes on a real broker share connectors, hand them over and take over from each other.
 
+#[cfg(feature = "slow-tests")]
 mod addresses;
+#[cfg(feature = "slow-tests")]
 mod placement;
 mod upgrade;
 

@@ -1,7 +1,10 @@
 //! Tests the copying of whole batches, mostly by comparing it with the copying of single records.
 
+#[cfg(feature = "slow-tests")]
 mod differential;
+#[cfg(feature = "slow-tests")]
 mod old_broker;
+#[cfg(feature = "slow-tests")]
 mod secure_cluster;
 
 use std::sync::Arc;
