@@ -180,7 +180,11 @@ impl ManagementApi for ConnectService {
         let weak_caller = Arc::downgrade(&caller);
         let is_caller_waiting = move || weak_caller.strong_count() > 0;
         let patch = Patch::new(name, changes, precondition);
-        self.run(Needs::KAFKA, move |context| async move { patch.apply(&context, is_caller_waiting).await })
+
+        Box::pin(async move {
+            let _caller = caller;
+            self.run(Needs::KAFKA, move |context| async move { patch.apply(&context, is_caller_waiting).await }).await
+        })
     }
 
     fn delete_connector(&self, name: String, precondition: Precondition) -> Pending<'_, ()> {
