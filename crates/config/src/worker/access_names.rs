@@ -99,13 +99,19 @@ fn protections(definition: &ConfigDef) -> impl Iterator<Item = &str> {
     names.filter(|name| name.starts_with(FIRST_WORD) && !name.starts_with(CORS_PREFIX))
 }
 
-/// Returns whether a name starts with the words of a setting that protects the API, with up to one typo in each.
+/// Returns whether a name starts with the first two words of a setting that protects the API, with up to one typo in
+/// each, or names an `access.*` file other than a log.
 fn starts_like_protection(name: &str, definition: &ConfigDef) -> bool {
     let name = name.to_ascii_lowercase();
+    let words: Vec<&str> = name.split(['.', '_', '-']).collect();
+
+    if matches!(words[..], [FIRST_WORD, second, .., "file"] if second != "log") {
+        return true;
+    }
 
     protections(definition).chain([TEAM_PREFIX]).any(|known| {
-        let mut words = name.split(['.', '_', '-']);
-        known.split('.').all(|intended| words.next().is_some_and(|word| is_same_or_typo(word, intended)))
+        let mut words = words.iter();
+        known.split('.').take(2).all(|intended| words.next().is_some_and(|word| is_same_or_typo(word, intended)))
     })
 }
 
@@ -180,6 +186,9 @@ mod tests {
             assert!(check_access_spelling(&props([(name, "x")])).is_err(), "{name}");
         }
         assert!(check("access.team.shop.topics").is_ok() && check("rest.access.control.allow.origin").is_ok());
+        for name in ["access.users", "access.oidc.url", "access.roles.file", "access.allowed.dirs"] {
+            assert!(check(name).is_err(), "{name}");
+        }
         for name in ["access.file.path", "access.teams.shop.topics", "acces.user.files", "access.oidc.audiences"] {
             assert!(check(name).is_err(), "{name}");
         }
