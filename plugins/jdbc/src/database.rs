@@ -246,5 +246,5 @@ impl Database {
 /// which is a data exception (SQLSTATE class 22). Anything else, such as an event trigger that forbids DDL, must not
 /// cause records to be skipped.
 fn ddl_error(error: SqlError) -> SqlError {
-    if error.to_string().contains("SQLSTATE 22") { error } else { error.into_non_row_error() }
+    if error.sqlstate().starts_with("22") { error } else { error.into_non_row_error() }
 }

@@ -40,17 +40,39 @@ pub struct SqlError {
     reason: ErrorReason,
     message: String,
     setting: Option<&'static str>,
+    /// Empty unless the error comes from a server.
+    sqlstate: Box<str>,
+    /// MySQL's error number.
+    number: Option<u16>,
+    is_about_tls: bool,
 }
 
 impl SqlError {
     /// Creates an error with the given reason.
     pub fn new(reason: ErrorReason, message: impl Into<String>) -> Self {
-        SqlError { reason, message: message.into(), setting: None }
+        SqlError {
+            reason,
+            message: message.into(),
+            setting: None,
+            sqlstate: Box::default(),
+            number: None,
+            is_about_tls: false,
+        }
     }
 
     /// Creates an [`ErrorReason::Settings`] error.
     pub(crate) fn settings(message: impl Into<String>) -> Self {
         Self::new(ErrorReason::Settings, message)
+    }
+
+    /// Creates an [`ErrorReason::Settings`] error about certificates or keys.
+    #[cfg(any(feature = "postgres", feature = "mysql"))]
+    pub(crate) fn tls(message: impl Into<String>) -> Self {
+        SqlError { is_about_tls: true, ..Self::settings(message) }
+    }
+
+    pub(crate) fn is_about_tls(&self) -> bool {
+        self.is_about_tls
     }
 
     /// Creates an [`ErrorReason::Data`] error.
@@ -75,7 +97,7 @@ impl SqlError {
 
     /// Returns true if the user lacks a privilege for the statement.
     pub(crate) fn is_denied(&self) -> bool {
-        ["SQLSTATE 42501)", "(error 1142,", "(error 1143,"].iter().any(|code| self.message.contains(code))
+        self.sqlstate() == "42501" || matches!(self.number, Some(1142 | 1143))
     }
 
     /// Turns a [row error](Self::is_row_error) into a settings error, so that no record is skipped because of it. Used
@@ -83,6 +105,27 @@ impl SqlError {
     #[must_use]
     pub(crate) fn into_non_row_error(self) -> Self {
         if self.is_row_error() { SqlError { reason: ErrorReason::Settings, ..self } } else { self }
+    }
+
+    /// Adds the server's SQLSTATE and, for MySQL, its error number.
+    #[must_use]
+    pub fn with_codes(self, sqlstate: &str, number: Option<u16>) -> Self {
+        SqlError { sqlstate: sqlstate.into(), number, ..self }
+    }
+
+    /// Returns the server's SQLSTATE, or an empty string.
+    pub fn sqlstate(&self) -> &str {
+        &self.sqlstate
+    }
+
+    pub(crate) fn number(&self) -> Option<u16> {
+        self.number
+    }
+
+    /// Adds text to the end of the message.
+    #[must_use]
+    pub(crate) fn with_suffix(self, suffix: impl fmt::Display) -> Self {
+        SqlError { message: format!("{}{suffix}", self.message), ..self }
     }
 
     /// Names the connector setting to change.

@@ -42,7 +42,7 @@ const MYSQL_ALTER: &str = "\
     WHERE PRIVILEGE_TYPE = 'ALTER' AND REPLACE(GRANTEE, '''', '') = CURRENT_USER()";
 
 /// MySQL's error for a privilege that the user has on no column of a table.
-const MYSQL_TABLE_DENIED: &str = "(error 1142,";
+const MYSQL_TABLE_DENIED: u16 = 1142;
 
 /// Something that a connector does with a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -231,7 +231,7 @@ async fn is_denied_in_mysql(database: &Database, sql: &str) -> Result<bool> {
     match database.check_statement_privileges(sql).await {
         Ok(()) => Ok(false),
         Err(error) if error.is_retriable() => Err(error),
-        Err(error) => Ok(error.to_string().contains(MYSQL_TABLE_DENIED)),
+        Err(error) => Ok(error.number() == Some(MYSQL_TABLE_DENIED)),
     }
 }
 

@@ -38,20 +38,23 @@ pub(crate) const JDBC_LOGIN: LoginSettings = LoginSettings {
 impl LoginSettings {
     /// Returns the setting to look at after a failed login, and the remedy.
     pub fn diagnose(&self, error: &SqlError) -> (&'static str, &'static str) {
+        let has_code = |sqlstate, number| error.sqlstate() == sqlstate || error.number() == Some(number);
+
+        // The drivers and OpenSSL have no codes for these errors.
         let message = error.to_string();
         let mentions = |patterns: &[&str]| patterns.iter().any(|pattern| message.contains(pattern));
 
-        if mentions(&["SQLSTATE 28P01", "(error 1045,", "password missing"]) {
+        if has_code("28P01", 1045) || mentions(&["password missing"]) {
             (self.password, "Correct the password or the user name.")
         } else if mentions(&["pg_hba.conf"]) {
             (self.user, "Have an administrator allow this user, database and worker address in pg_hba.conf.")
-        } else if mentions(&["SQLSTATE 42501", "(error 1044,"]) {
+        } else if has_code("42501", 1044) {
             (self.user, "Have an administrator give this user access to the database, or use another user.")
-        } else if mentions(&["SQLSTATE 28000", "(error 1130,"]) {
+        } else if has_code("28000", 1130) {
             (self.user, "Use a user that exists and may log in from the worker's address.")
-        } else if mentions(&["SQLSTATE 3D000", "(error 1049,"]) {
+        } else if has_code("3D000", 1049) {
             (self.database, "Correct the name of the database, or create it.")
-        } else if mentions(&["TLS", "certificate"]) {
+        } else if error.is_about_tls() || mentions(&["TLS", "certificate"]) {
             (self.tls, "Check the TLS mode and the certificates.")
         } else {
             (self.address, "Check the location of the database, and that it is available to the worker.")
@@ -65,7 +68,7 @@ impl LoginSettings {
         }
 
         let (setting, _) = self.diagnose(&error);
-        SqlError::new(error.reason(), format!("{error} (see {setting})")).with_setting(setting)
+        error.with_suffix(format!(" (see {setting})")).with_setting(setting)
     }
 
     /// Runs `login` as the first check of a connection test. Returns `None` if it has failed.
@@ -103,8 +106,7 @@ pub(crate) fn explain_denial(error: SqlError, url: &JdbcUrl) -> SqlError {
         return error;
     }
 
-    SqlError::new(error.reason(), format!("{error}; {} lacks a privilege on {url}", JDBC_LOGIN.user))
-        .with_setting(JDBC_LOGIN.user)
+    error.with_suffix(format!("; {} lacks a privilege on {url}", JDBC_LOGIN.user)).with_setting(JDBC_LOGIN.user)
 }
 
 #[cfg(test)]
@@ -116,17 +118,19 @@ mod tests {
 
     #[test]
     fn each_failed_login_has_its_setting() {
-        for (message, setting) in [
-            ("password authentication failed for user \"a\" (SQLSTATE 28P01)", "password"),
-            ("Access denied for user 'a'@'b' (error 1045, SQLSTATE 28000)", "password"),
-            ("role \"a\" does not exist (SQLSTATE 28000)", "user"),
-            ("permission denied for database \"a\" (SQLSTATE 42501)", "user"),
-            ("database \"a\" does not exist (SQLSTATE 3D000)", "database"),
-            ("Unknown database 'a' (error 1049, SQLSTATE 42000)", "database"),
-            ("error performing TLS handshake: server does not support TLS", "tls"),
-            ("Connection refused (os error 111)", "address"),
+        for (message, sqlstate, number, setting) in [
+            ("password authentication failed", "28P01", None, "password"),
+            ("Access denied for user", "28000", Some(1045), "password"),
+            ("role does not exist", "28000", None, "user"),
+            ("permission denied for database", "42501", None, "user"),
+            ("database \"certificates\" does not exist", "3D000", None, "database"),
+            ("Unknown database", "42000", Some(1049), "database"),
+            ("error performing TLS handshake: server does not support TLS", "", None, "tls"),
+            ("Connection refused (os error 111)", "", None, "address"),
         ] {
-            assert_eq!(NAMES.diagnose(&SqlError::settings(message)).0, setting, "{message}");
+            let error = SqlError::settings(message).with_codes(sqlstate, number);
+
+            assert_eq!(NAMES.diagnose(&error).0, setting, "{message}");
         }
     }
 

@@ -40,6 +40,7 @@ pub(super) fn to_write_error(write: &Write<'_>, error: &Error) -> SqlError {
 fn from_server_error(error: &ServerError) -> SqlError {
     let ServerError { code, message, state } = error;
     SqlError::new(classify(*code, state), format!("{message} (error {code}, SQLSTATE {state})"))
+        .with_codes(state, Some(*code))
 }
 
 /// Classifies a server error. The error number takes precedence because many errors share the SQLSTATE HY000.

@@ -46,11 +46,11 @@ fn password_or_empty(password: Option<&Password>) -> &str {
 
 fn read(path: &Path) -> Result<Vec<u8>> {
     let content = connect_files::read(path, FILE_BYTES_MAX);
-    content.map_err(|error| SqlError::settings(format!("cannot read {}: {error}", path.display())))
+    content.map_err(|error| SqlError::tls(format!("cannot read {}: {error}", path.display())))
 }
 
 fn keystore_error(path: &Path, error: &StoreError) -> SqlError {
-    SqlError::settings(format!("cannot use the keystore {} specified in the URL: {error}", path.display()))
+    SqlError::tls(format!("cannot use the keystore {} specified in the URL: {error}", path.display()))
 }
 
 #[cfg(test)]

@@ -68,7 +68,7 @@ fn from_server_error(error: &DbError) -> SqlError {
     };
     // When disk space or lock slots run out, the hint identifies the relevant setting or limit.
     let hint = error.hint().filter(|_| reason == ErrorReason::Exhausted).map(|hint| format!(": {hint}"));
-    SqlError::new(reason, format!("{message} (SQLSTATE {state}){}", hint.unwrap_or_default()))
+    SqlError::new(reason, format!("{message} (SQLSTATE {state}){}", hint.unwrap_or_default())).with_codes(state, None)
 }
 
 /// Converts a client error. A socket error means that the server is unreachable. Other client errors are caused by

@@ -64,7 +64,7 @@ fn set_trusted_certificates(builder: &mut SslConnectorBuilder, path: &Path) -> R
     let file_name = path.display().to_string();
     let certificates = X509::stack_from_pem(&read(path)?).map_err(openssl_error(&file_name))?;
     if certificates.is_empty() {
-        return Err(SqlError::settings(format!("{file_name} does not contain a PEM certificate")));
+        return Err(SqlError::tls(format!("{file_name} does not contain a PEM certificate")));
     }
     let mut store = X509StoreBuilder::new().map_err(openssl_error(&file_name))?;
     certificates
@@ -82,7 +82,7 @@ fn set_client_identity(builder: &mut SslConnectorBuilder, tls: &TlsConfig) -> Re
         let file_name = path.display().to_string();
         let mut chain = X509::stack_from_pem(&read(path)?).map_err(openssl_error(&file_name))?.into_iter();
         let Some(leaf) = chain.next() else {
-            return Err(SqlError::settings(format!("{file_name} does not contain a PEM certificate")));
+            return Err(SqlError::tls(format!("{file_name} does not contain a PEM certificate")));
         };
         builder.set_certificate(&leaf).map_err(openssl_error(&file_name))?;
         chain.try_for_each(|issuer| builder.add_extra_chain_cert(issuer)).map_err(openssl_error(&file_name))?;
@@ -99,8 +99,7 @@ fn set_client_identity(builder: &mut SslConnectorBuilder, tls: &TlsConfig) -> Re
         for issuer in store.ca.into_iter().flatten() {
             builder.add_extra_chain_cert(issuer).map_err(openssl_error(&file_name))?;
         }
-        let key =
-            store.pkey.ok_or_else(|| SqlError::settings(format!("{file_name} does not contain a private key")))?;
+        let key = store.pkey.ok_or_else(|| SqlError::tls(format!("{file_name} does not contain a private key")))?;
         return builder.set_private_key(&key).map_err(openssl_error(&file_name));
     }
     let key = parse_private_key(&bytes, password).map_err(openssl_error(&file_name))?;
@@ -122,7 +121,7 @@ fn parse_private_key(bytes: &[u8], password: Option<&str>) -> std::result::Resul
 /// certificate.
 fn read(path: &Path) -> Result<Vec<u8>> {
     let mut content = connect_files::read(path, FILE_BYTES_MAX)
-        .map_err(|error| SqlError::settings(format!("cannot read {}: {error}", path.display())))?;
+        .map_err(|error| SqlError::tls(format!("cannot read {}: {error}", path.display())))?;
     if content.starts_with(BYTE_ORDER_MARK) {
         content.drain(..BYTE_ORDER_MARK.len());
     }
@@ -132,7 +131,7 @@ fn read(path: &Path) -> Result<Vec<u8>> {
 /// Returns a function that converts an OpenSSL error. These errors contain no secrets.
 fn openssl_error(file_name: &str) -> impl Fn(ErrorStack) -> SqlError + use<> {
     let file_name = file_name.to_owned();
-    move |error| SqlError::settings(format!("{file_name}: {error}"))
+    move |error| SqlError::tls(format!("{file_name}: {error}"))
 }
 
 #[cfg(test)]

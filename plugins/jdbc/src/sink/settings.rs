@@ -64,11 +64,13 @@ impl SinkSettings {
     /// Parses the settings. The error lists every problem.
     pub fn parse(props: &Props) -> connect_api::Result<SinkSettings> {
         let config = definition().parse(props)?;
-        let errors: Vec<String> =
-            cross_validate(&config, props).iter().map(|(name, reason)| format!("{name}: {reason}")).collect();
-        if !errors.is_empty() {
-            return Err(ConnectError::config(errors.join("; ")));
+
+        let problems = cross_validate(&config, props);
+        if let Some((first, _)) = problems.first() {
+            let errors: Vec<String> = problems.iter().map(|(name, reason)| format!("{name}: {reason}")).collect();
+            return Err(ConnectError::config(errors.join("; ")).with_setting(first.to_string()));
         }
+
         let database = Settings {
             attempts: config.int(ATTEMPTS).unsigned_abs(),
             backoff: Duration::from_millis(config.long(BACKOFF_MS).unsigned_abs()),

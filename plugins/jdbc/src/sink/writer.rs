@@ -17,17 +17,17 @@ use crate::{Database, Write, WriteAction};
 
 /// The number of immediate retries after a conflict such as a deadlock, before the whole `put` backs off.
 const IMMEDIATE_RETRIES: usize = 3;
-/// The substring that identifies PostgreSQL errors for a value that does not fit its column's type. These are the only
+/// The SQLSTATE class of PostgreSQL errors for a value that does not fit its column's type. These are the only
 /// row errors that do not name the column.
-const DATA_EXCEPTION: &str = "(SQLSTATE 22";
-/// Hints to append to errors that contain these substrings. They cover upserts without a usable unique index in
+const DATA_EXCEPTION: &str = "22";
+/// Hints to append to errors with this SQLSTATE or text. They cover upserts without a usable unique index in
 /// PostgreSQL and SQLite, and writes to generated columns in all databases.
 const REMEDIES: [(&str, &str); 6] = [
-    ("(SQLSTATE 42P10)", ADD_KEY_HINT),
+    ("42P10", ADD_KEY_HINT),
     ("ON CONFLICT clause does not match", ADD_KEY_HINT),
     ("INSERT or UPDATE rules", "replace the rules with triggers, or set insert.mode to insert or update"),
     ("ON CONFLICT does not support deferrable", "insert.mode=upsert needs a key that is NOT DEFERRABLE"),
-    ("(SQLSTATE 428C9)", EXCLUDE_FIELD_HINT),
+    ("428C9", EXCLUDE_FIELD_HINT),
     ("generated column", EXCLUDE_FIELD_HINT),
 ];
 const ADD_KEY_HINT: &str =
@@ -162,7 +162,7 @@ impl BatchWriter {
     /// bisection, with dry runs in which the row's later values are null.
     pub async fn add_column_context(&mut self, batch: Batch<'_>, row: usize, error: SqlError) -> SqlError {
         let message = error.to_string();
-        if !message.contains(DATA_EXCEPTION) {
+        if !error.sqlstate().starts_with(DATA_EXCEPTION) || error.number().is_some() {
             return error;
         }
         let fields = &batch.target(row).layout.fields;
@@ -192,9 +192,11 @@ impl BatchWriter {
 
 pub(super) fn with_remedy(error: SqlError) -> SqlError {
     let message = error.to_string();
-    match REMEDIES.iter().find(|(pattern, _)| message.contains(*pattern)) {
+
+    match REMEDIES.iter().find(|(pattern, _)| error.sqlstate() == *pattern || message.contains(*pattern)) {
         Some((_, remedy)) if error.reason() == ErrorReason::Rejected => {
-            SqlError::new(ErrorReason::Rejected, format!("{message}; {remedy}"))
+            let setting = if *remedy == EXCLUDE_FIELD_HINT { "fields.whitelist" } else { "insert.mode" };
+            error.with_suffix(format!("; {remedy}")).with_setting(setting)
         }
         _ => error,
     }

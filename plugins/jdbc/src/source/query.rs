@@ -164,9 +164,7 @@ impl SourceInput {
             }
             _ => None,
         };
-        remedy
-            .map_or(error.clone(), |remedy| SqlError::new(error.reason(), format!("{message}. {remedy}")))
-            .with_context(self)
+        remedy.map_or(error.clone(), |remedy| error.with_suffix(format!(". {remedy}"))).with_context(self)
     }
 
     /// Returns the statement that selects the maximum incrementing value, optionally only among rows after `after`. The

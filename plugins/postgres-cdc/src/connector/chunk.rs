@@ -380,7 +380,7 @@ fn read_failure(error: ConnectError, has_filter: bool) -> Result<StepOutcome> {
 fn classify_error(error: SqlError) -> ConnectError {
     let message = error.to_string();
     // SQLSTATE class 42 means an invalid query, except for insufficient_privilege.
-    let is_invalid_query = message.contains("(SQLSTATE 42") && !message.contains("(SQLSTATE 42501)");
+    let is_invalid_query = error.sqlstate().starts_with("42") && error.sqlstate() != "42501";
     match error.reason() {
         ErrorReason::Exhausted => ConnectError::config(message),
         ErrorReason::Rejected if !is_invalid_query => ConnectError::config(message),
@@ -540,7 +540,7 @@ mod tests {
             (ErrorReason::Rejected, "42601", true, false),
             (ErrorReason::Missing, "42703", true, false),
         ] {
-            let error = SqlError::new(reason, format!("failed (SQLSTATE {state})"));
+            let error = SqlError::new(reason, "failed").with_codes(state, None);
             for error in [classify_error(error.clone()), classify_sort_error(error, &[])] {
                 assert_eq!(
                     matches!(read_failure(error, has_filter), Ok(StepOutcome::Failed(_))),

@@ -88,7 +88,11 @@ impl StreamError {
             message.push_str(": ");
             message.push_str(advice);
         }
-        Self::new(kind, reason, message)
+
+        let mut converted = Self::new(kind, reason, message);
+        converted.error = converted.error.with_codes(&response.code, None);
+
+        converted
     }
 
     /// Returns the specific error condition.
