@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt};
 use hdfs_native::file::FileWriter;
 use hdfs_native::{Client, HdfsError, Result};
 use tokio::sync::Mutex;
@@ -21,7 +22,8 @@ const LEASE_RECOVERY_WAIT: Duration = Duration::from_secs(4);
 const STEP_BYTES: usize = 256 << 10;
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
-async fn step<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+/// The client's futures are boxed, because the compiler needs seconds to check them again in each caller.
+async fn step<T>(work: BoxFuture<'_, Result<T>>) -> Result<T> {
     let silence = |_| HdfsError::OperationFailed(format!("the data nodes did not respond for {STEP_TIMEOUT:?}"));
     let result = tokio::time::timeout(STEP_TIMEOUT, work).await.map_err(silence)?;
 
@@ -34,10 +36,10 @@ async fn write_and_sync(writer: &mut FileWriter, contents: Bytes) -> Result<()> 
     }
 
     for piece in contents.chunks(STEP_BYTES) {
-        step(writer.write_bytes(contents.slice_ref(piece))).await?;
+        step(writer.write_bytes(contents.slice_ref(piece)).boxed()).await?;
     }
 
-    match step(writer.hsync()).await {
+    match step(writer.hsync().boxed()).await {
         // Such a file cannot be synced. Its data is safe once it is closed.
         Err(HdfsError::OperationFailed(reason)) if reason.contains("not supported for erasure-coded") => Ok(()),
         synced => synced,
@@ -46,7 +48,7 @@ async fn write_and_sync(writer: &mut FileWriter, contents: Bytes) -> Result<()> 
 
 pub(super) async fn write_and_close(mut writer: FileWriter, contents: Bytes) -> Result<()> {
     write_and_sync(&mut writer, contents).await?;
-    step(writer.close()).await
+    step(writer.close().boxed()).await
 }
 
 /// Closes a file whose stream has failed or is closed already, and returns its length.
@@ -129,7 +131,7 @@ impl Upload for HdfsUpload {
         let close = |client: Client, path: String| async move {
             let length = match writer {
                 Some(mut writer) => {
-                    step(writer.close()).await?;
+                    step(writer.close().boxed()).await?;
                     client.get_file_info(&path).await?.length
                 }
                 None => recover(&client, &path).await?,
@@ -148,7 +150,7 @@ impl Drop for HdfsUpload {
         if let (Some(mut writer), Ok(runtime)) =
             (self.state.get_mut().writer.take(), tokio::runtime::Handle::try_current())
         {
-            runtime.spawn(async move { step(writer.close()).await });
+            runtime.spawn(async move { step(writer.close().boxed()).await });
         }
     }
 }
