@@ -77,6 +77,23 @@ pub enum BackendError {
     UnknownPartition(String),
 }
 
+/// Phrases in librdkafka's log lines about a failed authentication.
+const AUTH_FAILURE_PHRASES: [&str; 3] =
+    ["SASL authentication error", "mechanism handshake failed", "Failed to initialize SASL authentication"];
+/// Phrases in those lines that indicate a transient cause: a lost connection, a reauthentication less than a second after
+/// the previous one, or a KDC outage.
+const TRANSIENT_PHRASES: [&str; 4] =
+    ["Local: ", "not valid in current SASL state", "Cannot contact any KDC", "Cannot find KDC"];
+
+/// Returns whether a log line or an error quotes the words with which librdkafka reports rejected credentials.
+pub fn reports_auth_failure(line: &str) -> bool {
+    let contains_any = |phrases: &[&str]| phrases.iter().any(|phrase| line.contains(phrase));
+    contains_any(&AUTH_FAILURE_PHRASES) && !contains_any(&TRANSIENT_PHRASES)
+}
+
+/// What a connection error says if the server is not a broker, or expects another security protocol.
+pub const NOT_KAFKA_PROTOCOL: &str = "the response is not in the Kafka protocol";
+
 impl BackendError {
     /// Creates a [`BackendError::Damaged`] for the batch at this offset.
     pub fn damaged(partition: TopicPartition, offset: i64, cause: &str) -> BackendError {

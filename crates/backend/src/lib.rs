@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 pub use connect_api::TopicPartition;
 
-pub use error::{BackendError, Result};
+pub use error::{BackendError, NOT_KAFKA_PROTOCOL, Result, reports_auth_failure};
 pub use group_fallback::{TransientOffsets, with_group_fallbacks};
 pub use in_transactions::pipelined_writer;
 pub use packed::{BlockAllocator, PackedRecords};

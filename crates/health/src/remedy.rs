@@ -96,8 +96,10 @@ fn from_kind(symptoms: &Symptoms<'_>) -> Fix {
         return Fix::Edit(Some(setting));
     }
 
+    // This rules out the record, but a wrong address or token looks like an outage.
     if symptoms.error.external {
-        return Fix::Wait;
+        let is_outage = symptoms.has_kind(ErrorKind::Retriable) || symptoms.step == FailedStep::Kafka;
+        return if is_outage { Fix::Wait } else { Fix::Unknown };
     }
 
     match symptoms.step {
@@ -119,8 +121,12 @@ fn converter_setting(step: &FailedStep) -> Option<String> {
 }
 
 pub(crate) fn credential_setting(step: &FailedStep, settings: &Settings) -> Option<String> {
-    let is_converter = matches!(step, FailedStep::Converter(_));
-    let is_candidate = |name: &&String| !name.contains("ssl") && name.contains(".converter.") == is_converter;
+    let is_of_step = |name: &str| match step {
+        FailedStep::Converter(_) => name.contains(".converter."),
+        FailedStep::Kafka => name.contains(".override."),
+        _ => !name.contains(".converter."),
+    };
+    let is_candidate = |name: &&String| is_of_step(name) && !name.contains("ssl");
 
     let find = |names: Vec<&String>| {
         let with_ending = |ending: &&str| names.iter().find(|name| name.ends_with(*ending));

@@ -479,7 +479,7 @@ impl Delivery {
         }
         if let Some(error) = inner.writer.authentication_error().filter(|_| !inner.outbox.is_empty()) {
             return Err(Failure::from_message(Phase::Send, format!("records cannot be sent: {error}"))
-                .with_remedy(connect_api::Remedy::EditConfig));
+                .with_remedy(connect_api::Remedy::EditCredentials));
         }
         if inner.outbox.unsent_count() > 0 {
             // The lease can end at any time, also while the caller was waiting for something else.

@@ -5,7 +5,7 @@ use std::iter::successors;
 use std::time::Duration;
 
 use connect_api::{ConnectError, JavaException, Remedy};
-use connect_backend::BackendError;
+use connect_backend::{BackendError, reports_auth_failure};
 use connect_storage::failure_records::{Diagnosis, FailureStatus};
 
 use crate::errors::is_outage;
@@ -119,7 +119,12 @@ impl Failure {
 
         status.phase = self.phase.name().to_owned();
         status.error_start += self.trace_prefix().len();
-        status.diagnosis.is_external |= self.restartable_cause.is_some();
+
+        if !self.phase.is_user_code() && reports_auth_failure(&self.message) {
+            status.diagnosis.remedy = Some(Remedy::EditCredentials.name().to_owned());
+        } else if self.restartable_cause.is_some() && status.diagnosis.setting.is_none() {
+            status.diagnosis.remedy = Some(Remedy::Wait.name().to_owned());
+        }
 
         status
     }

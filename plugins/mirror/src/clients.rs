@@ -182,9 +182,14 @@ fn open_backend(settings: &ClientSettings) -> connect_backend::Result<Arc<dyn Ba
 
 /// Converts an error, keeping whether it is retriable.
 pub(crate) fn connect_error(error: BackendError) -> ConnectError {
-    match error.is_retriable() {
+    let converted = match error.is_retriable() {
         true => ConnectError::retriable(error.to_string()),
         false => ConnectError::fatal(error.to_string()),
+    };
+
+    match connect_backend::reports_auth_failure(converted.message()) {
+        true => converted.with_remedy(connect_api::Remedy::EditCredentials),
+        false => converted,
     }
 }
 

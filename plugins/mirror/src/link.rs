@@ -25,13 +25,17 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(6);
 const NO_RESPONSE: &str = "the brokers do not respond";
 
 /// Parts of connection errors, each with the client setting that it points to. The first match applies.
-const SETTING_HINTS: [(&str, &str); 5] = [
+const SETTING_HINTS: [(&str, &str); 6] = [
     ("Unsupported SASL mechanism", "sasl.mechanism"),
     ("SASL authentication", "sasl.jaas.config"),
     ("certificate could not be verified", "ssl.truststore.location"),
-    ("security.protocol", "security.protocol"),
+    (connect_backend::NOT_KAFKA_PROTOCOL, "security.protocol"),
+    (DISCONNECTED, "security.protocol"),
     ("SSL handshake", "security.protocol"),
 ];
+
+/// What librdkafka says both when a broker stops, and when it expects another security protocol.
+const DISCONNECTED: &str = "Disconnected";
 
 /// One kind of client in one cluster.
 pub struct Link {
@@ -153,6 +157,9 @@ impl WatchedLink {
         // A cluster that is down is rarely a matter of configuration, but a rejected login is.
         let condition = match setting.ends_with(BOOTSTRAP_SERVERS) {
             true => Condition::blocked(message),
+            false if message.contains(DISCONNECTED) => {
+                Condition::blocked(message).with_setting(setting).with_remedy(connect_api::Remedy::Wait)
+            }
             false => Condition::blocked(message).with_setting(setting),
         };
         self.health.set(&self.link.name, condition);

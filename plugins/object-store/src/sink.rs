@@ -361,7 +361,7 @@ impl RunningSink {
                     self.any_stopped.store(true, Ordering::Release);
 
                     let message = format!("cannot write {partition}: {error}");
-                    return Err(ConnectError::config(message).with_remedy(error.suggested_remedy()));
+                    return Err(error.add_remedy_to(ConnectError::config(message)));
                 }
                 Some(StopReason::Fenced) => fenced.push(partition.clone()),
                 None => {}

@@ -10,7 +10,6 @@ from datetime import datetime
 from typing import Any
 
 from ._errors import Remedy
-
 from ._values import to_millis
 
 

@@ -40,8 +40,8 @@ const CONNECTION_FAILURE_PHRASES: [&str; 3] = ["Connect to ", "Failed to resolve
 fn with_hint(connection_error: &str, bootstrap_servers: &str) -> String {
     if let Some((prefix, _)) = connection_error.split_once("Invalid response size") {
         return format!(
-            "{prefix}the response is not in the Kafka protocol; check that this is a broker's port and that \
-             security.protocol matches it"
+            "{prefix}{}; check that this is a broker's port and that security.protocol matches it",
+            crate::NOT_KAFKA_PROTOCOL
         );
     }
     if connection_error.contains("Disconnected") && !connection_error.contains("security.protocol") {

@@ -154,7 +154,10 @@ async fn probe(client: &StoreClient, path: &str, staging: &str, health: &HealthR
     match written {
         Err(error) if error.kind == StoreErrorKind::Permanent => {
             let message = format!("{} refuses writes: {}", client.store.url(""), error.without_location());
-            health.set(CONDITION, Condition::blocked(message).with_remedy(error.suggested_remedy()));
+            let mut condition = Condition::blocked(message);
+            condition.remedy = error.suggested_remedy();
+
+            health.set(CONDITION, condition);
         }
         _ => health.clear(CONDITION),
     }

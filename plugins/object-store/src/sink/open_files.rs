@@ -203,8 +203,10 @@ fn write_record<'a>(
         let keeps_columns = rules.columns.are_kept.unwrap_or(writer.keeps_columns());
         if !keeps_columns {
             // A clash usually affects every record, so `errors.tolerance` would drop the whole topic.
-            rules.columns.check_template().map_err(ConnectError::config)?;
-            rules.columns.check(&record.value.value).map_err(ConnectError::config)?;
+            let clash = |reason| ConnectError::config(reason).with_remedy(connect_api::Remedy::EditConfig);
+
+            rules.columns.check_template().map_err(clash)?;
+            rules.columns.check(&record.value.value).map_err(|it| clash(it).with_setting("partition.time.prefix"))?;
         }
 
         let written = match place(record, now, rules, groups, keeps_columns) {

@@ -64,20 +64,25 @@ impl StoreError {
         StoreError { message: format!("cannot {action} {location}: {}", self.message), ..self }
     }
 
-    /// Returns the remedy that the connector's health suggests.
-    pub fn suggested_remedy(&self) -> Remedy {
+    /// Returns the remedy that the connector's health suggests. Other faults may lie in the store or in the settings.
+    pub fn suggested_remedy(&self) -> Option<Remedy> {
         match self.fault {
-            Fault::Credentials => Remedy::EditCredentials,
-            Fault::Bucket | Fault::Region => Remedy::EditConfig,
-            Fault::Permission | Fault::File | Fault::Other => Remedy::Wait,
+            Fault::Credentials => Some(Remedy::EditCredentials),
+            Fault::Bucket | Fault::Region => Some(Remedy::EditConfig),
+            Fault::Permission | Fault::File | Fault::Other => None,
         }
     }
 
-    /// Converts this into the error that fails a task.
-    pub fn into_fatal(self) -> ConnectError {
-        let remedy = self.suggested_remedy();
+    /// Adds that remedy to the error with which a task fails.
+    pub fn add_remedy_to(&self, error: ConnectError) -> ConnectError {
+        match self.suggested_remedy() {
+            Some(remedy) => error.with_remedy(remedy),
+            None => error,
+        }
+    }
 
-        ConnectError::fatal(self.message).with_remedy(remedy)
+    pub fn into_fatal(self) -> ConnectError {
+        self.add_remedy_to(ConnectError::fatal(&self.message))
     }
 
     /// Returns the cause and the remedy.

@@ -54,7 +54,7 @@ export function ReplayDialog({ connector, onClose, onStarted }: DialogProps & { 
   );
   const trial = useLoad((signal) => tryDeadLetters(name, signal), [], { enabled: canSeeRecords });
   // The worker needs a topic for records without context headers, unless the connector has only one.
-  if (!asksForTopic && plan.error?.status === 400 && plan.error.message.includes('topic')) setAsksForTopic(true);
+  if (!asksForTopic && plan.error?.status === 400 && health.summary.type === 'sink') setAsksForTopic(true);
 
   async function replay(note: string) {
     const navigate = navigateLater();

@@ -19,10 +19,11 @@ use super::connections::Connections;
 use super::coordinator_refusals::{self, CoordinatorRefusals};
 use super::errors::{check, error_from_code};
 use super::expiry::{ConnectionExpiry, EXPIRING_CONNECTIONS_SETTING};
-use super::failures::{ClientFailures, is_auth_failure, reports_auth_failure};
+use super::failures::{ClientFailures, is_auth_failure};
 use super::ffi::{self, AnyCode};
 use super::text::{ERROR_TEXT_BYTES, buffer_to_string, c_string, copy_c_string};
 use crate::kafka::login::{Credentials, LOGIN_SETTING, Login};
+use crate::reports_auth_failure;
 use crate::{BackendError, ClientSettings, Result};
 
 /// The suffix of the line that librdkafka logs when it has no connections left.

@@ -429,7 +429,7 @@ mod tests {
         }
     }
 
-    /// Regenerate the page with `CONNECT_NODE_WRITE_DOCS=1 cargo test -p connect-backend reference_page`.
+    /// Regenerate the page with `bin/regenerate errors`.
     #[test]
     fn reference_page_matches_table() {
         let java = java_behaviour();

@@ -41,20 +41,6 @@ pub(super) fn is_auth_failure(code: AnyCode, text: &str) -> bool {
     code == Code::RD_KAFKA_RESP_ERR__AUTHENTICATION && !text.contains("Local: ")
 }
 
-/// Phrases in librdkafka's log lines about a failed authentication.
-const AUTH_FAILURE_PHRASES: [&str; 3] =
-    ["SASL authentication error", "mechanism handshake failed", "Failed to initialize SASL authentication"];
-/// Phrases in those lines that indicate a transient cause: a lost connection, a reauthentication less than a second after
-/// the previous one, or a KDC outage.
-const TRANSIENT_PHRASES: [&str; 4] =
-    ["Local: ", "not valid in current SASL state", "Cannot contact any KDC", "Cannot find KDC"];
-
-/// Like [`is_auth_failure`], but for a log line, which has no error code.
-pub(super) fn reports_auth_failure(line: &str) -> bool {
-    let contains_any = |phrases: &[&str]| phrases.iter().any(|phrase| line.contains(phrase));
-    contains_any(&AUTH_FAILURE_PHRASES) && !contains_any(&TRANSIENT_PHRASES)
-}
-
 impl ClientFailures {
     /// Records a broker response, which shows that authentication succeeded.
     pub(super) fn record_authenticated(&self) {
@@ -96,6 +82,7 @@ impl ClientFailures {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::reports_auth_failure;
 
     fn later(start: Instant, seconds: u64) -> Instant {
         start + Duration::from_secs(seconds)

@@ -110,7 +110,7 @@ impl Outages {
         let mut state = self.state.lock();
         change(&mut state);
 
-        let remedy = state.error().map_or(Remedy::Wait, StoreError::suggested_remedy);
+        let remedy = state.error().and_then(StoreError::suggested_remedy).unwrap_or(Remedy::Wait);
 
         match state.describe(&self.url) {
             Some(message) => self.health.set(CONDITION, Condition::blocked(message).with_remedy(remedy)),
