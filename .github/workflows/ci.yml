@@ -33,6 +33,6 @@ jobs:
           path: |
             ~/.cache/connect-node-ci
             ~/.m2/repository
-          key: tools-${{ hashFiles('.ci/*', 'tests/*/pom.xml', 'Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
+          key: tools-${{ hashFiles('.ci/*', 'tests/*/pom.xml', 'Cargo.*', '.cargo/*', 'rust-toolchain.toml') }}
           restore-keys: tools-
       - run: .ci/run

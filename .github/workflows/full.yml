@@ -33,7 +33,7 @@ jobs:
           path: |
             ~/.cache/connect-node-ci
             ~/.m2/repository
-          key: tools-${{ hashFiles('.ci/*', 'tests/*/pom.xml', 'Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
+          key: tools-${{ hashFiles('.ci/*', 'tests/*/pom.xml', 'Cargo.*', '.cargo/*', 'rust-toolchain.toml') }}
           restore-keys: tools-
       - uses: mamba-org/setup-micromamba@v2
         with:

@@ -1,7 +1,7 @@
 //! Tests that connect-node reproduces the test vectors, which pair inputs with the results recorded from Kafka Connect
 //! 4.3.0.
 //!
-//! `cargo test vectors -- --nocapture` reads the directory in CONNECT_NODE_VECTORS, or tests/vectors, runs each file
+//! `bin/test it --no-capture vectors` reads the directory in CONNECT_NODE_VECTORS, or tests/vectors, runs each file
 //! with its runner, and prints the number of vectors per class and how many passed. A file without a runner fails the
 //! test unless it is listed in tests/vectors/not-yet.txt. To add a runner, add a match arm to `runner`.
 

@@ -9,7 +9,7 @@ use super::{Arguments, EXIT_CODES};
 const INTRODUCTION: &str = "\
 # CLI reference
 
-<!-- Generated from the --help text. To update, run: CONNECT_NODE_WRITE_DOCS=1 cargo test --lib cli_reference -->
+<!-- Generated from the --help text. To update, run: bin/regenerate cli -->
 
 Run `connect-node help COMMAND` to see the same information in a terminal, and `connect-node --version` to print the
 version. [Operate a cluster](../guides/operate.md) shows the commands at work.
@@ -100,7 +100,7 @@ fn as_sentence(text: &str) -> String {
     format!("{}.", text.trim_end().trim_end_matches('.'))
 }
 
-/// Regenerate the page with `CONNECT_NODE_WRITE_DOCS=1 cargo test --lib cli_reference`.
+/// Regenerate the page with `bin/regenerate cli`.
 #[test]
 fn cli_reference_is_up_to_date() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/cli.md");

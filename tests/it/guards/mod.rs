@@ -7,7 +7,7 @@
 //! build, which takes minutes, so it must be requested explicitly:
 //!
 //! ```sh
-//! CONNECT_NODE_TESTS=full cargo test --test it guards::every_mutation_fails_its_test -- --ignored --nocapture
+//! CONNECT_NODE_TESTS=full bin/test it --profile full --run-ignored only --no-capture guards::
 //! ```
 //!
 //! Set `CONNECT_NODE_GUARD` to run only the guards whose name contains its value.

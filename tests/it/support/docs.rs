@@ -26,10 +26,7 @@ pub fn assert_generated(file: &str, part: &str, text: &str) {
     if std::env::var_os(WRITE_VARIABLE).is_some() {
         fs::write(&path, [&document[..start], "\n", text, "\n", &document[end..]].concat()).unwrap();
     } else {
-        let hint = format!(
-            "{file} is out of date; regenerate it with `{WRITE_VARIABLE}=1 cargo test --features failpoints --test it \
-             documentation_ -- --include-ignored --test-threads=1`"
-        );
+        let hint = format!("{file} is out of date; run `bin/regenerate sections`");
         assert_eq!(document[start..end].trim(), text.trim(), "{hint}");
     }
 }

@@ -222,7 +222,7 @@ fn document() -> String {
         .replace("{differences}", differences.trim_end())
 }
 
-/// Regenerate the file with `CONNECT_NODE_WRITE_DOCS=1 cargo test -p connect-config recorded`.
+/// Regenerate the file with `bin/regenerate settings`.
 #[test]
 fn settings_reference_is_up_to_date() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/worker-config.md");
