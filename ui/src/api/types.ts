@@ -4,7 +4,7 @@
 // Times are milliseconds since the Unix epoch, and rates are records per second. A figure that could not be measured is
 // null or absent, never 0. Bodies that contain a `JsonNode` must be read and written with the functions in json.ts.
 
-import type { JsonLiteral, JsonNode } from './json';
+import type { JsonNode } from './json';
 
 export type Config = Record<string, string>;
 
@@ -441,6 +441,7 @@ export interface ConditionView {
   message: string;
   task?: number;
   setting?: string;
+  remedy?: string;
   since_ms: number;
   done?: number;
   total?: number;
@@ -514,6 +515,8 @@ export interface UnitHealth {
   health: Health;
   reason?: string;
   trace?: string;
+  failure?: FailureView;
+  stall?: StallCauseView;
   restart?: RestartView;
   rate: number | null;
   lag_records: number | null;
@@ -521,16 +524,26 @@ export interface UnitHealth {
   cpu_cores?: number;
 }
 
-/** The part of a `ConnectorHealth` that names bad records. Its offsets keep every digit. */
-export interface TaskFailures {
-  tasks: (Pick<UnitHealth, 'state' | 'reason' | 'trace'> & { task: number; failure?: FailureView })[];
-}
-
 export interface FailureView {
   phase?: string;
-  record?: { topic: string; partition: number; offset: JsonLiteral };
+  step?: string;
+  record?: FailedRecord;
   isolating: boolean;
-  position?: JsonLiteral;
+  position?: number;
+  error: DiagnosisView;
+}
+
+export interface StallCauseView {
+  kind?: string;
+  phase?: string;
+  error: DiagnosisView;
+}
+
+export interface DiagnosisView {
+  kind?: string;
+  external: boolean;
+  remedy?: string;
+  setting?: string;
 }
 
 export interface PipelineStep {

@@ -287,7 +287,7 @@ fn with_progress(error: &ConnectError, snapshot: &SnapshotReader) -> ConnectErro
     let progress = snapshot.progress().message;
 
     ConnectError::new(error.kind(), format!("{error}. A restart repeats the unfinished {progress}"))
-        .with_remedy_of(&error)
+        .with_remedy_of(error)
 }
 
 /// Returns `true` if new tables were published. The task then reconnects to snapshot their existing rows.

@@ -4,8 +4,20 @@
 // it. The worker therefore restarts the task to write one record at a time. The task then fails again, with everything
 // before the bad record committed, and its health names that record.
 
-import { parseJson } from '../../api/json';
-import type { MoveOffsetsRequest, TaskFailures } from '../../api/types';
+import { type JsonLiteral, parseJson } from '../../api/json';
+import type { MoveOffsetsRequest, UnitHealth } from '../../api/types';
+
+/** The part of a `ConnectorHealth` that names bad records. Its offsets keep every digit. */
+export interface TaskFailures {
+  tasks: (Pick<UnitHealth, 'state' | 'reason' | 'trace'> & { task: number; failure?: ExactFailure })[];
+}
+
+interface ExactFailure {
+  phase?: string;
+  record?: { topic: string; partition: number; offset: JsonLiteral };
+  isolating: boolean;
+  position?: JsonLiteral;
+}
 
 export interface BadRecord {
   topic: string;

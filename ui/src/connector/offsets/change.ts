@@ -3,15 +3,9 @@
 
 import { ApiError, api, path } from '../../api/client';
 import { parseFailuresBody, parseOffsetsBody } from '../../api/json';
-import type {
-  ConnectorOffset,
-  ConnectorOffsets,
-  MoveOffsetsRequest,
-  MoveOffsetsResponse,
-  TaskFailures,
-} from '../../api/types';
+import type { ConnectorOffset, ConnectorOffsets, MoveOffsetsRequest, MoveOffsetsResponse } from '../../api/types';
 import { waitUntil } from '../wait';
-import { advanceSearch, type Search, startSearch } from './bad-records';
+import { advanceSearch, type Search, startSearch, type TaskFailures } from './bad-records';
 
 /** A little longer than a task writes single records. */
 const ISOLATION_TIMEOUT_MS = 75_000;

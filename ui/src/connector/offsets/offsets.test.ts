@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseFailuresBody, parseJson, stringifyJson } from '../../api/json';
-import type { TaskFailures } from '../../api/types';
-import { advanceSearch, skipRequest, startSearch } from './bad-records';
+import { advanceSearch, skipRequest, startSearch, type TaskFailures } from './bad-records';
 import { offsetRows, offsetText, parseOffset } from './positions';
 
 const RECORD = '"record":{"topic":"a-b","partition":3,"offset":9007199254740993}';
@@ -19,7 +18,9 @@ function at(partition: number, offset: bigint) {
 /** A task is given by its failure, or by `null` if it runs. */
 function health(...failures: (string | null)[]): TaskFailures {
   const tasks = failures.map((failure, id) =>
-    failure ? `{"task":${id},"state":"FAILED","trace":"broke","failure":${failure}}` : `{"task":${id},"state":"RUNNING"}`,
+    failure
+      ? `{"task":${id},"state":"FAILED","trace":"broke","failure":${failure}}`
+      : `{"task":${id},"state":"RUNNING"}`,
   );
 
   return parseFailuresBody(`{"tasks":[${tasks}]}`);
