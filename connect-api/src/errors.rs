@@ -76,13 +76,13 @@ impl Remedy {
 pub struct ConnectError {
     kind: ErrorKind,
     message: String,
-    source: Option<Box<dyn Error + Send + Sync>>,
-    /// Boxed to keep results small.
+    /// Boxed, because the size of a result decides how much stack the recursive codecs need.
     details: Option<Box<ErrorDetails>>,
 }
 
 #[derive(Debug, Default)]
 struct ErrorDetails {
+    source: Option<Box<dyn Error + Send + Sync>>,
     remedy: Option<Remedy>,
     setting: Option<String>,
     record: Option<(TopicPartition, i64)>,
@@ -93,7 +93,7 @@ struct ErrorDetails {
 impl ConnectError {
     /// Creates an error of the given kind.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        ConnectError { kind, message: message.into(), source: None, details: None }
+        ConnectError { kind, message: message.into(), details: None }
     }
 
     /// Creates an [`ErrorKind::Retriable`] error.
@@ -118,7 +118,7 @@ impl ConnectError {
 
     /// Attaches the underlying cause, which appears in the `trace` field of the connector or task status.
     pub fn caused_by(mut self, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        self.source = Some(source.into());
+        self.details.get_or_insert_default().source = Some(source.into());
         self
     }
 
@@ -233,6 +233,6 @@ impl fmt::Display for ConnectError {
 
 impl Error for ConnectError {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
-        self.source.as_deref().map(|source| source as &(dyn Error + 'static))
+        self.details.as_ref()?.source.as_deref().map(|source| source as &(dyn Error + 'static))
     }
 }
