@@ -13,8 +13,8 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "a field with the name of a directory is not an error that can be tolerated",
         file: "plugins/object-store/src/sink/open_files.rs",
-        guard: "check(&record.value.value).map_err(ConnectError::config)?;",
-        removed: "check(&record.value.value).map_err(ConnectError::data)?;",
+        guard: "ConnectError::config(reason)",
+        removed: "ConnectError::data(reason)",
         test: "object_store::sink::tests::field_named_like_a_directory_fails_the_task_and_drops_nothing",
     },
     Guard {

@@ -284,6 +284,10 @@ pub struct FaultySourceTask<const BLOCKING: bool, const EARLY: usize> {
 
 #[async_trait]
 impl<const BLOCKING: bool, const EARLY: usize> SourceTask for FaultySourceTask<BLOCKING, EARLY> {
+    fn allows_poll_ahead(&self) -> bool {
+        true
+    }
+
     fn blocking(&self) -> bool {
         BLOCKING
     }
