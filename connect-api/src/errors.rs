@@ -122,7 +122,8 @@ impl ConnectError {
         self
     }
 
-    /// Names what fixes the error. Without this, the remedy follows from the kind.
+    /// Names what fixes the error. Without this, the worker derives a remedy from the kind and, for a connector that
+    /// is not built in, from the message.
     #[must_use]
     pub fn with_remedy(mut self, remedy: Remedy) -> Self {
         self.details.get_or_insert_default().remedy = Some(remedy);
@@ -136,8 +137,8 @@ impl ConnectError {
         self
     }
 
-    /// Copies the remedy and the setting of an error that this one replaces. Those of a
-    /// [cause](ConnectError::caused_by) need no copy.
+    /// Copies the remedy and the setting of an error that this one replaces. The worker finds a
+    /// [cause](ConnectError::caused_by)'s remedy and setting by itself.
     #[must_use]
     pub fn with_remedy_of(mut self, other: &ConnectError) -> Self {
         if let Some(original) = &other.details {

@@ -106,7 +106,7 @@ pub struct UnitDetails {
     pub local_stall: Option<Option<StallView>>,
     /// Why the unit is not running.
     pub waiting: Option<String>,
-    /// The reason behind `waiting`, if it comes from the control plane.
+    /// The same reason as data, if it comes from the control plane.
     pub wait_reason: Option<connect_cluster::WaitReason>,
     /// Why the unit's status may be out of date.
     pub stale: Option<String>,

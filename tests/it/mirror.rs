@@ -19,6 +19,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use connect_node::backend::{ProducerRecord, TopicPartition};
+use rdkafka::admin::{AdminClient, AdminOptions};
+use rdkafka::client::DefaultClientContext;
+use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use serde_json::json;
 
 use crate::kills::oracle::TopicTail;
@@ -234,11 +237,19 @@ async fn cut_over_moves_a_group_to_its_exact_offset() {
     flow.write(0..50).await;
     flow.commit(&group, 37).await;
 
+    // Without the first ten records, each copy has a lower offset than its original.
+    let mut first_kept = TopicPartitionList::new();
+    first_kept.add_partition_offset(&flow.topic, 0, Offset::Offset(10)).unwrap();
+
+    let admin: AdminClient<DefaultClientContext> =
+        ClientConfig::new().set("bootstrap.servers", &flow.source.bootstrap).create().unwrap();
+    admin.delete_records(&first_kept, &AdminOptions::new()).await.unwrap();
+
     let worker = flow.start_worker(&[]).await;
     for connector in ["Source", "Checkpoint"] {
         flow.put(&worker, connector, &[("groups", &group), ("sync.group.offsets.enabled", "false")]).await;
     }
-    flow.wait_for_copies(&worker, 0..50).await;
+    flow.wait_for_copies(&worker, 10..50).await;
 
     let mut command = tokio::process::Command::new(binary());
     command.args(["cutover", "--compare", "--quiet-period", "1s", "--wait", "90s"]);
@@ -247,5 +258,5 @@ async fn cut_over_moves_a_group_to_its_exact_offset() {
     let output = command.output().await.unwrap();
     assert!(output.status.success(), "{output:?}\n{}", worker.log_tail());
 
-    flow.wait_for_translation(&worker, &group, 37..38).await;
+    flow.wait_for_translation(&worker, &group, 27..28).await;
 }

@@ -46,8 +46,8 @@ const OUTAGES: [&str; 16] = [
     "jvm",
 ];
 
-/// Phrases of errors with which a target rejects the content of one record. They go on to quote names and values, in
-/// which no other phrase means anything.
+/// Phrases of errors with which a target rejects the content of one record. These errors quote names and values, so
+/// they take precedence over all other phrases.
 const VIOLATIONS: [&str; 8] = [
     "constraint failed",
     "violates",

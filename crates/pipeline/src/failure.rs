@@ -15,7 +15,7 @@ use crate::transform_chain::ChainError;
 /// What separates an error from its cause in a trace, as in Java.
 const CAUSE_SEPARATOR: &str = "\nCaused by: ";
 
-/// A longer name of a setting or alias is left out of the status, which has to fit into one record.
+/// A longer name of a setting or alias is omitted from the status, which has to fit into one record.
 const NAME_MAX_BYTES: usize = 1024;
 
 /// The reason why a task or connector is FAILED.

@@ -54,7 +54,7 @@ pub struct DiagnosisView {
     /// `wait`, `edit_config`, `edit_credentials`, `skip_record`, or `guess` if only the message can tell.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remedy: Option<String>,
-    /// The setting to change. That of a converter or transformation that failed at a record has no prefix.
+    /// The setting to change. It has no prefix if a converter or transformation failed at a record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub setting: Option<String>,
 }

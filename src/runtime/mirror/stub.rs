@@ -1,4 +1,4 @@
-//! Stands in for the other modules in a build without the `mirror` feature.
+//! Replaces the other modules in a build without the `mirror` feature.
 
 use connect_api::Props;
 use connect_config::WorkerConfig;

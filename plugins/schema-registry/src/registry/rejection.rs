@@ -54,7 +54,7 @@ pub fn remedy(status: u16, code: Option<i64>) -> &'static str {
     }
 }
 
-/// Returns the converter's setting to look at after a response.
+/// Returns the converter's setting to check after a response.
 pub fn wrong_setting(status: u16, code: Option<i64>) -> Option<&'static str> {
     match (status, code) {
         (401, _) => Some("basic.auth.user.info"),
