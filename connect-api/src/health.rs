@@ -135,11 +135,16 @@ impl Backlog {
 #[derive(Debug, Clone, Default)]
 pub struct HealthReporter {
     state: Arc<Mutex<State>>,
+    /// See [`HealthReporter::with_prefix`].
+    prefix: Option<Arc<str>>,
 }
+
+/// The prefix of the reporter that set a condition, and the key that the plugin chose.
+type ConditionKey = (Option<Arc<str>>, String);
 
 #[derive(Debug, Default)]
 struct State {
-    conditions: BTreeMap<String, (Condition, Instant)>,
+    conditions: BTreeMap<ConditionKey, (Condition, Instant)>,
     waits: BTreeMap<u64, (String, Instant)>,
     next_wait: u64,
     backlog: Option<Backlog>,
@@ -168,23 +173,28 @@ impl HealthReporter {
     /// same.
     ///
     /// Clear a condition only on evidence that it has ended. If a retry cleared it, the health would flicker.
-    pub fn set(&self, key: &str, condition: Condition) {
+    pub fn set(&self, key: &str, mut condition: Condition) {
+        if let (Some(prefix), Some(setting)) = (&self.prefix, &mut condition.setting) {
+            setting.insert_str(0, prefix);
+        }
+
+        let key = (self.prefix.clone(), key.to_owned());
         let conditions = &mut self.lock().conditions;
 
-        if conditions.len() >= CONDITIONS_MAX && !conditions.contains_key(key) {
+        if conditions.len() >= CONDITIONS_MAX && !conditions.contains_key(&key) {
             let milder = conditions.iter().find(|(_, (known, _))| known.severity < condition.severity);
             let Some(milder) = milder.map(|(key, _)| key.clone()) else { return };
             conditions.remove(&milder);
         }
 
-        let continued = conditions.get(key).filter(|(known, _)| known.severity == condition.severity);
+        let continued = conditions.get(&key).filter(|(known, _)| known.severity == condition.severity);
         let since = continued.map_or_else(Instant::now, |(_, since)| *since);
-        conditions.insert(key.to_owned(), (condition, since));
+        conditions.insert(key, (condition, since));
     }
 
     /// Ends the condition with this key, if there is one.
     pub fn clear(&self, key: &str) {
-        self.lock().conditions.remove(key);
+        self.lock().conditions.remove(&(self.prefix.clone(), key.to_owned()));
     }
 
     /// Says what the plugin waits for, such as "a response from db:5432", until the returned guard is dropped. A wait
@@ -231,10 +241,22 @@ impl HealthReporter {
         HealthReport { conditions, waiting_for, backlog: state.backlog, caught_up: state.caught_up, input_setting }
     }
 
-    /// Runtime use only. Forgets what a plugin instance has reported, after it has stopped.
+    /// Runtime use only. Returns a handle for another plugin of the same task, whose settings start with `prefix`, such
+    /// as `transforms.route.`. Its conditions have their own keys, and their settings get the prefix.
+    #[must_use]
+    pub fn with_prefix(&self, prefix: &str) -> HealthReporter {
+        HealthReporter { state: self.state.clone(), prefix: Some(prefix.into()) }
+    }
+
+    /// Runtime use only. Forgets what a plugin instance has reported, after it has stopped. The conditions of handles
+    /// with another prefix remain, because a task's transformations outlive an instance of the task.
     pub fn reset(&self) {
         let mut state = self.lock();
-        *state = State { next_wait: state.next_wait, ..State::default() };
+
+        let mut conditions = std::mem::take(&mut state.conditions);
+        conditions.retain(|(prefix, _), _| *prefix != self.prefix);
+
+        *state = State { conditions, next_wait: state.next_wait, ..State::default() };
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -291,6 +313,21 @@ mod tests {
 
         health.clear("connection");
         assert_eq!(messages(&health), ["copying"]);
+    }
+
+    #[test]
+    fn prefixed_condition_names_the_full_setting_and_outlives_the_task_instance() {
+        let task = HealthReporter::default();
+        let step = task.with_prefix("transforms.route.");
+        step.set("key", Condition::warning("of the step").with_setting("topic"));
+        task.set("key", Condition::warning("of the task"));
+
+        task.reset();
+        assert_eq!(messages(&task), ["of the step"]);
+        assert_eq!(task.report().conditions[0].0.setting.as_deref(), Some("transforms.route.topic"));
+
+        step.clear("key");
+        assert!(messages(&task).is_empty());
     }
 
     #[test]

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use crate::config_def::ConfigDef;
 use crate::connector::Props;
 use crate::errors::Result;
+use crate::health::HealthReporter;
 use crate::record::Record;
 
 /// Transforms records one at a time (Java: `Transformation`). Each instance is used by a single task.
@@ -15,6 +16,11 @@ pub trait Transformation: Send {
 
     /// Configures the transformation. Called once, before any record is processed.
     fn configure(&mut self, props: &Props) -> Result<()>;
+
+    /// Gives the transformation a reporter for warnings, which appear in the connector's health and in trials. Name a
+    /// setting without its prefix. Called once after [`configure`](Self::configure), unless the plugin runs as a
+    /// separate program.
+    fn set_health(&mut self, _health: HealthReporter) {}
 
     /// Transforms a record, or returns `None` to drop it. The record is moved, not copied.
     fn apply(&mut self, record: Record) -> Result<Option<Record>>;
@@ -53,6 +59,9 @@ pub trait Predicate: Send {
 
     /// Configures the predicate. Called once, before any record is tested.
     fn configure(&mut self, props: &Props) -> Result<()>;
+
+    /// Like [`Transformation::set_health`].
+    fn set_health(&mut self, _health: HealthReporter) {}
 
     /// Returns whether the record matches.
     fn test(&mut self, record: &Record) -> Result<bool>;
