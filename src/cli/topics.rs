@@ -326,7 +326,7 @@ fn take_acks(writer: &dyn RecordWriter, acks: &mut Vec<Ack>) -> Result<()> {
     writer.take_acks(acks);
     acks.retain(|ack| matches!(ack, Ack::Failed { .. }));
     let failed = acks.iter().filter_map(|ack| match ack {
-        Ack::Failed { sequence, error } => Some((sequence, error)),
+        Ack::Failed { sequence, error, .. } => Some((sequence, error)),
         Ack::Delivered { .. } => None,
     });
     match failed.min_by_key(|(sequence, _)| **sequence) {

@@ -158,7 +158,7 @@ async fn write(writer: &Arc<dyn RecordWriter>, records: &[ProducerRecord]) -> Ve
                     assert_eq!(positions.insert(first + i, (partition, offset + i as i64)), None, "acknowledged twice");
                 }
             }
-            Ack::Failed { sequence, error } => panic!("record {sequence}: {error}"),
+            Ack::Failed { sequence, error, .. } => panic!("record {sequence}: {error}"),
         }
     }
     assert_eq!(positions.len(), records.len());
@@ -303,7 +303,7 @@ async fn write_and_count_acks(writer: &Arc<dyn RecordWriter>, records: &[Produce
     writer.take_acks(&mut acks);
     let counts = acks.iter().map(|ack| match ack {
         Ack::Delivered { count, .. } => *count,
-        Ack::Failed { sequence, error } => panic!("record {sequence}: {error}"),
+        Ack::Failed { sequence, error, .. } => panic!("record {sequence}: {error}"),
     });
     counts.sum()
 }

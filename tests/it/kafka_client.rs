@@ -43,8 +43,8 @@ async fn drain_acks(writer: &Arc<dyn RecordWriter>) -> (Vec<u64>, u64) {
         for ack in acks.drain(..) {
             match ack {
                 Ack::Delivered { count, .. } => delivered += count,
-                Ack::Failed { sequence, error: BackendError::Purged } => purged.push(sequence),
-                Ack::Failed { sequence, error } => panic!("record {sequence}: {error:?}"),
+                Ack::Failed { sequence, error: BackendError::Purged, .. } => purged.push(sequence),
+                Ack::Failed { sequence, error, .. } => panic!("record {sequence}: {error:?}"),
             }
         }
         if writer.in_flight() == 0 {

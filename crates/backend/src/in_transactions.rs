@@ -158,7 +158,7 @@ mod tests {
         handle.changed().await;
         let mut acks = Vec::new();
         handle.take_acks(&mut acks);
-        assert!(matches!(acks[..], [Ack::Failed { sequence: 0, error: BackendError::Fenced(_) }]), "{acks:?}");
+        assert!(matches!(acks[..], [Ack::Failed { sequence: 0, error: BackendError::Fenced(_), .. }]), "{acks:?}");
         handle.revoke();
         assert!(matches!(handle.send(&[record("b")]), Err(BackendError::Revoked)));
     }

@@ -2,6 +2,7 @@
 //! them. An acknowledgement reports either a delivery or a failure. All backends use this module. A "handle" is one
 //! task's `RecordWriter`. Several handles may share one Kafka producer, but each has its own [`Inbox`].
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,6 +41,8 @@ pub(super) struct InboxState {
     has_records_to_resend: bool,
     /// Whether `acks` contains a failure of any kind.
     has_failures: bool,
+    /// The highest sequence number that was delivered, by topic and partition. See [`InboxState::check_order`].
+    last_delivered: HashMap<String, HashMap<i32, u64>>,
 }
 
 /// The event that the handle's owner is waiting for.
@@ -101,6 +104,24 @@ impl InboxState {
         self.has_records_to_resend = true;
     }
 
+    /// Fails if a record was stored after a later record of its partition. A writer whose retries can reorder records
+    /// calls this for each delivery.
+    pub(super) fn check_order(&mut self, sequence: u64, topic: &str, partition: i32) -> Result<()> {
+        let partitions = match self.last_delivered.get_mut(topic) {
+            Some(partitions) => partitions,
+            None => self.last_delivered.entry(topic.to_owned()).or_default(),
+        };
+
+        let last = partitions.entry(partition).or_default();
+        if sequence < *last {
+            let message = format!("writing to {topic}-{partition}: a retried batch was stored after a later one");
+            return Err(BackendError::Retriable(message));
+        }
+
+        *last = sequence;
+        Ok(())
+    }
+
     /// Records a successful delivery.
     pub(super) fn mark_delivered(&mut self, sequence: u64, size: usize, partition: i32, offset: i64) {
         self.mark_range_delivered(sequence, 1, size, partition, offset);
@@ -131,7 +152,15 @@ impl InboxState {
 
     /// Records a failed delivery.
     pub(super) fn mark_failed(&mut self, sequence: u64, size: usize, error: BackendError) {
-        self.mark_range_failed(sequence, 1, size, &error);
+        self.mark_failed_in(None, sequence, size, error);
+    }
+
+    /// Records a failed delivery to a partition, which may be unknown.
+    pub(super) fn mark_failed_in(&mut self, partition: Option<i32>, sequence: u64, size: usize, error: BackendError) {
+        self.in_flight -= 1;
+        self.bytes -= size;
+        self.has_failures = true;
+        self.acks.push(Ack::Failed { sequence, error, partition });
     }
 
     /// Records the failure of `record_count` consecutive records with a total of `size` bytes.
@@ -139,7 +168,7 @@ impl InboxState {
         self.in_flight -= record_count as usize;
         self.bytes -= size;
         self.has_failures = true;
-        let failed = |sequence| Ack::Failed { sequence, error: error.clone() };
+        let failed = |sequence| Ack::Failed { sequence, error: error.clone(), partition: None };
         self.acks.extend((sequence..sequence + record_count).map(failed));
     }
 

@@ -61,7 +61,12 @@ pub enum Ack {
         offset: i64,
     },
     /// The record was not stored, or its outcome is unknown.
-    Failed { sequence: u64, error: BackendError },
+    Failed {
+        sequence: u64,
+        error: BackendError,
+        /// The partition that the record was sent to, if that is known.
+        partition: Option<i32>,
+    },
 }
 
 /// A record that was read.

@@ -871,7 +871,11 @@ mod tests {
                 let sequence = *sent;
                 self.acks.lock().push(match self.reductions_needed {
                     0 => Ack::Delivered { first: sequence, count: 1, partition: 0, offset: sequence as i64 },
-                    _ => Ack::Failed { sequence, error: BackendError::BatchTooLarge("too large".into()) },
+                    _ => Ack::Failed {
+                        sequence,
+                        error: BackendError::BatchTooLarge("too large".into()),
+                        partition: None,
+                    },
                 });
                 *sent += 1;
             }

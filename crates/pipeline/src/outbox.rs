@@ -8,12 +8,13 @@
 //!
 //! Brokers can also reject a record transiently, because its topic is temporarily missing or its batch was too large.
 //! The client also gives up on a record if the user has limited the retries or the delivery time. In these cases, later
-//! records of the same topic may already have been stored. They are sent again after the failed record, so that the
+//! records of its partition may already have been stored. They are sent again after the failed record, so that the
 //! newest record for each key is the last one in its topic.
 
 use std::collections::{HashSet, VecDeque};
 
 use connect_api::RecordMetadata;
+use connect_storage::warn_limit::WarnLimit;
 
 use super::submitted_records::SubmissionId;
 use connect_backend::{Ack, BackendError, ProducerRecord, RecordWriter};
@@ -32,6 +33,8 @@ struct SendState {
     acknowledged: bool,
     /// Whether Kafka rejected the record with a transient error.
     rejected: bool,
+    /// The partition of the last attempt, if the writer has reported one.
+    partition: Option<i32>,
     /// Whether no later record may be sent before this one is stored.
     is_barrier: bool,
 }
@@ -51,6 +54,7 @@ pub struct Outbox {
     draining: bool,
     /// Whether some record may be a barrier. Saves a search if there is none.
     may_have_barrier: bool,
+    repeat_warnings: WarnLimit,
 }
 
 /// The outcome of processing a batch of acknowledgements.
@@ -82,6 +86,7 @@ impl Outbox {
             stored: false,
             acknowledged: false,
             rejected: false,
+            partition: None,
             is_barrier: false,
         });
     }
@@ -184,6 +189,7 @@ impl Outbox {
                         let index = (first + nth - self.first_sequence) as usize;
                         let state = &mut self.send_states[index];
                         state.stored = true;
+                        state.partition = Some(*partition);
                         summary.bytes += self.records[index].size() as u64;
                         if !std::mem::replace(&mut state.acknowledged, true) {
                             let metadata = RecordMetadata { partition: *partition, offset: offset + nth as i64 };
@@ -191,15 +197,16 @@ impl Outbox {
                         }
                     }
                 }
-                Ack::Failed { error, sequence } => match error {
-                    BackendError::Purged => self.draining = true,
-                    BackendError::Retriable(_) => self.mark_rejected(*sequence),
+                Ack::Failed { error, sequence, partition } => match error {
+                    BackendError::Purged => _ = self.mark_failed(*sequence, *partition),
+                    BackendError::Retriable(_) => self.mark_rejected(*sequence, *partition),
                     BackendError::UnknownPartition(_) => {
-                        self.mark_rejected(*sequence);
+                        // The topic may return with another number of partitions.
+                        self.mark_rejected(*sequence, None);
                         summary.missing_topic_error = Some(error.clone());
                     }
                     BackendError::BatchTooLarge(_) => {
-                        self.mark_rejected(*sequence);
+                        self.mark_rejected(*sequence, *partition);
                         summary.batch_size_error = Some(error.clone());
                     }
                     BackendError::RecordTooLarge(_) => summary.oversized.push((*sequence, error.clone())),
@@ -268,9 +275,16 @@ impl Outbox {
         submission_id
     }
 
-    fn mark_rejected(&mut self, sequence: u64) {
-        self.send_states[(sequence - self.first_sequence) as usize].rejected = true;
+    fn mark_failed(&mut self, sequence: u64, partition: Option<i32>) -> &mut SendState {
         self.draining = true;
+
+        let state = &mut self.send_states[(sequence - self.first_sequence) as usize];
+        state.partition = partition;
+        state
+    }
+
+    fn mark_rejected(&mut self, sequence: u64, partition: Option<i32>) {
+        self.mark_failed(sequence, partition).rejected = true;
     }
 
     /// Resumes from the first unacknowledged record once the writer has reported all outstanding results. Does nothing
@@ -282,21 +296,46 @@ impl Outbox {
     }
 
     /// Schedules all unstored records for resending to a writer whose next sequence number is `next_sequence`. Stored
-    /// records that follow a rejected record of the same topic are resent too.
+    /// records that have overtaken one of them are resent too.
     pub fn restart(&mut self, next_sequence: u64) {
-        let mut rejected_topics = HashSet::new();
-        for (record, state) in self.records.iter().zip(&mut self.send_states) {
-            if std::mem::take(&mut state.rejected) {
-                rejected_topics.insert(record.topic.clone());
-            }
-            state.stored &= rejected_topics.is_empty() || !rejected_topics.contains(&record.topic);
+        let repeated = self.repeat_overtaking_records();
+        if repeated > 0 && self.repeat_warnings.allows(true) {
+            tracing::warn!(
+                records = repeated,
+                "Kafka stored records ahead of one that has to be resent; writing them again to restore the order, so \
+                 the topic will have duplicates"
+            );
         }
+
         let mut keep_flags = self.send_states.iter().map(|state| !state.stored);
         self.records.retain(|_| keep_flags.next().unwrap_or(true));
         self.send_states.retain(|state| !state.stored);
         self.first_sequence = next_sequence;
         self.accepted = 0;
         self.draining = false;
+    }
+
+    /// Marks the stored records that follow a failed one in its partition as not stored, and returns their number. A
+    /// rejected record whose partition is unknown counts for its whole topic.
+    fn repeat_overtaking_records(&mut self) -> usize {
+        let mut failed_partitions = HashSet::new();
+        let mut repeated = 0;
+
+        for (record, state) in self.records.iter().zip(&mut self.send_states) {
+            let (topic, partition) = (&*record.topic, state.partition.take());
+            let was_rejected = std::mem::take(&mut state.rejected);
+
+            if !state.stored && (was_rejected || partition.is_some()) {
+                failed_partitions.insert((topic, partition));
+            }
+
+            if state.stored && [partition, None].iter().any(|it| failed_partitions.contains(&(topic, *it))) {
+                state.stored = false;
+                repeated += 1;
+            }
+        }
+
+        repeated
     }
 
     fn drop_stored_front(&mut self) {
@@ -362,7 +401,7 @@ mod tests {
     }
 
     fn failed(sequence: u64, error: BackendError) -> Ack {
-        Ack::Failed { sequence, error }
+        Ack::Failed { sequence, error, partition: None }
     }
 
     #[test]
@@ -442,6 +481,23 @@ mod tests {
             outbox.process_acks(&[delivered(4, 4)], |id, _| seen.push(id.ordinal));
             assert_eq!(seen, [1, 2, 3, 0, 4]);
             assert!(outbox.is_empty());
+        }
+    }
+
+    #[test]
+    fn only_records_of_the_failed_partition_are_repeated() {
+        for error in [BackendError::Retriable("not now".into()), BackendError::Purged] {
+            let mut outbox = outbox(0..3);
+            let writer = RecordingWriter { capacity: Mutex::new(99), ..Default::default() };
+            outbox.send(&writer).unwrap();
+
+            let failure = Ack::Failed { sequence: 0, error, partition: Some(0) };
+            let elsewhere = Ack::Delivered { first: 1, count: 1, partition: 1, offset: 0 };
+            outbox.process_acks(&[failure, elsewhere, delivered(2, 1)], |_, _| ());
+            outbox.resume_when_drained(0);
+            outbox.send(&writer).unwrap();
+
+            assert_eq!(*writer.sent.lock().unwrap(), [0, 1, 2, 0, 2]);
         }
     }
 

@@ -45,7 +45,7 @@ impl RecordWriter for BufferingWriter {
             match value == "lost" {
                 true => {
                     let (sequence, error) = (sequence as u64, BackendError::Retriable("it is lost".into()));
-                    self.acks.lock().unwrap().push(Ack::Failed { sequence, error });
+                    self.acks.lock().unwrap().push(Ack::Failed { sequence, error, partition: None });
                 }
                 false => self.stored.lock().unwrap().push(value),
             }

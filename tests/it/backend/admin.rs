@@ -132,7 +132,7 @@ pub(super) async fn compacted_topic_rejects_record_without_key(backend: BackendU
     writer.flush(WAIT_TIMEOUT).await.unwrap();
     let mut acks = Vec::new();
     writer.take_acks(&mut acks);
-    assert!(matches!(acks[..], [Ack::Failed { sequence: 0, error: BackendError::Rejected(_) }]), "{acks:?}");
+    assert!(matches!(acks[..], [Ack::Failed { sequence: 0, error: BackendError::Rejected(_), .. }]), "{acks:?}");
     // The writer is still usable.
     assert_eq!(write_and_count_acks(&writer, &[record(&topic, "k", "v")]).await, 1);
 }

@@ -106,7 +106,7 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "records that overtook a retried record are resent after it",
         file: "crates/pipeline/src/outbox.rs",
-        guard: "state.stored &= rejected_topics.is_empty() || !rejected_topics.contains(&record.topic);",
+        guard: "state.stored = false;",
         removed: "",
         test: "pipeline::outbox::tests::records_that_overtook_a_retried_record_are_resent_and_acknowledged_once",
     },

@@ -191,7 +191,10 @@ async fn rejected_batch_is_not_acknowledged_by_the_success_of_the_next() {
     writer.take_acks(&mut acks);
     let is_reported = matches!(
         acks[..],
-        [Ack::Failed { sequence: 1, error: BackendError::Retriable(_) }, Ack::Delivered { first: 2, offset: 1, .. }]
+        [
+            Ack::Failed { sequence: 1, error: BackendError::Retriable(_), .. },
+            Ack::Delivered { first: 2, offset: 1, .. }
+        ]
     );
     assert!(is_reported, "{acks:?}");
 }

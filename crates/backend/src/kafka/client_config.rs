@@ -239,7 +239,8 @@ pub(super) fn shorter_transaction_timeout(settings: &ClientSettings) -> Option<&
 }
 
 /// Disables idempotence, for brokers that do not support or permit it. The producers of Java's worker are not
-/// idempotent either. Allows only one request in flight, so that retries cannot reorder records.
+/// idempotent either. Allows only one request in flight. librdkafka still builds the next request meanwhile, and sends
+/// it before a retry, so the writer checks the order of the deliveries.
 pub(super) fn without_idempotence(settings: &ClientSettings) -> ClientSettings {
     let mut adjusted = settings.clone();
     adjusted.insert("enable.idempotence".into(), "false".into());

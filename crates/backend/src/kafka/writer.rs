@@ -87,6 +87,8 @@ struct ProducerState {
     client: Client,
     /// Determines how delivery errors are classified.
     operation: Operation,
+    /// Whether a retry can reorder records, as it can without idempotence.
+    may_reorder: bool,
     /// A record of at least this size is sent in its own batch.
     batch_bytes: usize,
     handles: Arc<RwLock<Handles>>,
@@ -153,6 +155,7 @@ impl Producer {
         let shared = Arc::new(ProducerState {
             client,
             operation: if is_transactional { Operation::Transact } else { Operation::Produce },
+            may_reorder: settings.get("enable.idempotence").is_some_and(|value| value == "false"),
             batch_bytes: client_config::batch_bytes(&settings),
             handles,
             budget: InFlightBudget::new(max_bytes),
@@ -365,8 +368,15 @@ impl ProducerState {
                         let size = delivery.size();
                         bytes += size;
                         let sequence = delivery.tag() as u64 & SEQUENCE_MASK;
-                        let Some(error) = delivery.error(self.operation) else {
-                            state.mark_delivered(sequence, size, delivery.partition(), delivery.offset());
+                        let partition = delivery.partition();
+
+                        let mut error = delivery.error(self.operation);
+                        if self.may_reorder && error.is_none() {
+                            error = state.check_order(sequence, &delivery.topic(), partition).err();
+                        }
+
+                        let Some(error) = error else {
+                            state.mark_delivered(sequence, size, partition, delivery.offset());
                             continue;
                         };
                         let error = self.refine_error(error, size);
@@ -375,7 +385,7 @@ impl ProducerState {
                         {
                             state.mark_resend_needed();
                         }
-                        state.mark_failed(sequence, size, error);
+                        state.mark_failed_in((partition >= 0).then_some(partition), sequence, size, error);
                     }
                 });
                 self.budget.release(bytes);

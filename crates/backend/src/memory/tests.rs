@@ -56,8 +56,8 @@ async fn held_appends_are_purged_and_held_acks_are_not() {
     assert!(matches!(
         acks(&writer)[..],
         [
-            Ack::Failed { sequence: 0, error: BackendError::Purged },
-            Ack::Failed { sequence: 1, error: BackendError::Purged },
+            Ack::Failed { sequence: 0, error: BackendError::Purged, .. },
+            Ack::Failed { sequence: 1, error: BackendError::Purged, .. },
         ]
     ));
     faults("held").hold_appends(false);
@@ -103,8 +103,8 @@ async fn rejected_appends_are_dropped_and_lost_acks_are_stored() {
         matches!(
             acks[..],
             [
-                Ack::Failed { sequence: 0, error: BackendError::Rejected(_) },
-                Ack::Failed { sequence: 1, error: BackendError::Retriable(_) },
+                Ack::Failed { sequence: 0, error: BackendError::Rejected(_), .. },
+                Ack::Failed { sequence: 1, error: BackendError::Retriable(_), .. },
                 Ack::Delivered { first: 2, count: 1, offset: 1, .. },
             ]
         ),
@@ -123,7 +123,7 @@ async fn fatal_error_breaks_client_and_next_writer_gets_new_one() {
     shared.send(&[record("a", "2")]).unwrap();
     faults("fatal").hold_appends(false);
     for writer in [&broken, &shared] {
-        assert!(matches!(acks(writer)[..], [Ack::Failed { sequence: 0, error: BackendError::Fatal(_) }]));
+        assert!(matches!(acks(writer)[..], [Ack::Failed { sequence: 0, error: BackendError::Fatal(_), .. }]));
         assert!(matches!(writer.send(&[record("a", "3")]), Err(BackendError::Fatal(_))));
     }
     assert_eq!(writer(&backend).send(&[record("a", "4")]).unwrap(), 1);

@@ -51,9 +51,9 @@ impl Runs {
     /// Appends an acknowledgement of the lane to `translated`, split into one for each run that it covers.
     pub(super) fn translate(&mut self, ack: Ack, translated: &mut Vec<Ack>) {
         match ack {
-            Ack::Failed { sequence, error } => {
+            Ack::Failed { sequence, error, partition } => {
                 let (sequence, _) = self.acknowledge(sequence, 1);
-                translated.push(Ack::Failed { sequence, error });
+                translated.push(Ack::Failed { sequence, error, partition });
             }
             Ack::Delivered { first: start, count: total, partition, offset } => {
                 let mut done = 0;

@@ -212,7 +212,7 @@ fn record_without_a_partition_moves_its_topic_to_the_first_lane_once_the_others_
     assert_eq!(fixture.writer.send(&records).unwrap(), 0, "the caller has yet to see the failure");
 
     let acks = fixture.take_acks();
-    assert!(matches!(acks[..], [Ack::Failed { sequence: 25, error: BackendError::Purged }]), "{acks:?}");
+    assert!(matches!(acks[..], [Ack::Failed { sequence: 25, error: BackendError::Purged, .. }]), "{acks:?}");
 
     assert_eq!(fixture.writer.send(&records).unwrap(), 2);
     assert_eq!(fixture.in_flight_by_lane(), [27, 0]);
@@ -260,7 +260,7 @@ fn broken_client_is_reported_once_the_other_lanes_are_idle() {
 
     fixture.lane(0).deliver(usize::MAX);
     let acks = fixture.take_acks();
-    assert!(matches!(acks.last(), Some(Ack::Failed { sequence: 25, error: BackendError::Fatal(_) })), "{acks:?}");
+    assert!(matches!(acks.last(), Some(Ack::Failed { sequence: 25, error: BackendError::Fatal(_), .. })), "{acks:?}");
 }
 
 #[test]

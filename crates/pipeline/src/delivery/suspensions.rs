@@ -112,12 +112,12 @@ impl Inner {
         }
 
         for ack in acks {
-            let Ack::Failed { sequence, error } = ack else { continue };
+            let Ack::Failed { sequence, error, partition } = ack else { continue };
 
             if self.transactions.is_some() {
                 self.blame(*sequence, error);
             } else if self.note_rejection(*sequence, error) {
-                *error = BackendError::Purged;
+                (*error, *partition) = (BackendError::Purged, None);
             }
         }
     }

@@ -252,7 +252,7 @@ impl Appender {
                         self.handle_ack(sequence, Ok((partition, offset)));
                     }
                 }
-                Ack::Failed { sequence, error } => {
+                Ack::Failed { sequence, error, .. } => {
                     if leaves_writer_unusable(&error) {
                         writer_failure = Some(error.clone());
                     }

@@ -10,7 +10,7 @@ const LOW_FREE_BYTES: u64 = 1_000_000;
 
 fn expect_retriable_error(acks: &[Ack]) -> String {
     match acks {
-        [Ack::Failed { sequence: _, error: error @ BackendError::Retriable(_) }] => error.to_string(),
+        [Ack::Failed { error: error @ BackendError::Retriable(_), .. }] => error.to_string(),
         acks => panic!("{acks:?}"),
     }
 }

@@ -23,7 +23,7 @@ async fn fatal_error_fails_queued_and_new_records() {
     tokio::time::timeout(Duration::from_secs(10), writer.changed()).await.expect("the record should fail");
     let mut acks = Vec::new();
     writer.take_acks(&mut acks);
-    assert!(matches!(acks[..], [Ack::Failed { sequence: 0, error: BackendError::Fatal(_) }]), "{acks:?}");
+    assert!(matches!(acks[..], [Ack::Failed { sequence: 0, error: BackendError::Fatal(_), .. }]), "{acks:?}");
     let sent = writer.send(&[record]);
     assert!(matches!(sent, Err(BackendError::Fatal(_))), "{sent:?}");
     assert!(producer.fatal_error().is_some());
@@ -294,4 +294,36 @@ async fn broker_thread_does_not_send_expired_records() {
     send_one(&other);
     let ack = outcome(&other).await;
     assert!(matches!(ack, Ack::Delivered { offset, .. } if offset == stored), "{ack:?} after {stored} records");
+}
+
+#[tokio::test]
+async fn retry_without_idempotence_reports_the_overtaken_record() {
+    let cluster = mock_cluster(1);
+    cluster.create_topic("topic", 1, 1).unwrap();
+
+    let settings = [("bootstrap.servers", cluster.bootstrap_servers()), ("batch.size", "1".to_owned())];
+    let settings = client_config::producer(&settings.map(|(name, value)| (name.to_owned(), value)).into());
+    let producer = Producer::start(&client_config::without_idempotence(&settings)).unwrap();
+    let writer = KafkaWriter::new(producer, 1000).unwrap();
+
+    // The delay gives the client time to build the second request while the first is in flight.
+    cluster.broker_round_trip_time(1, Duration::from_millis(100)).unwrap();
+    let error = rdkafka::types::RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS;
+    cluster.request_errors(RDKafkaApiKey::Produce, &[error]);
+
+    let record = ProducerRecord::keyed("topic", "key", None);
+    assert_eq!(writer.send(&[record.clone(), record]).unwrap(), 2);
+    writer.flush(Duration::from_secs(30)).await.unwrap();
+
+    let mut acks = Vec::new();
+    writer.take_acks(&mut acks);
+
+    match acks[..] {
+        // On a busy machine, the response may arrive first.
+        [Ack::Delivered { first: 0, count: 2, .. }] => {}
+        [Ack::Delivered { first: 1, .. }, Ack::Failed { sequence: 0, ref error, partition: Some(0) }] => {
+            assert!(error.is_retriable(), "{error}");
+        }
+        _ => panic!("the reordering was not reported: {acks:?}"),
+    }
 }
