@@ -31,6 +31,7 @@ mod restart_schedule;
 mod restart_state;
 mod running;
 mod shared;
+mod status_repair;
 mod stores;
 mod task_configs;
 #[cfg(test)]
@@ -116,6 +117,7 @@ struct BackgroundWork {
     cleanups: PendingCleanups,
     offset_backups: OffsetBackupSchedule,
     early_ids: EarlyIdQueue,
+    wrong_statuses: status_repair::WrongStatuses,
     /// Whether the config topic's transactional id has been acquired or is being acquired.
     is_transactional_id_requested: bool,
 }
@@ -376,6 +378,7 @@ impl Actor for Herder {
         // A previous herder may have left the suspended gauge set.
         self.units.update_suspended_metric();
         self.schedule_offset_backups(context);
+        context.run_interval(status_repair::INTERVAL, |herder, _| herder.repair_statuses());
         self.follow_plugins(self.deps.plugins.clone(), context);
         self.start_opening(context);
     }

@@ -62,6 +62,15 @@ pub struct HoldStates {
     pub is_held: bool,
 }
 
+/// Herder to status actor: the stored state of a unit that has a lease is wrong. The record is written unless the unit
+/// has a pending write, so that slow brokers do not cause more writes.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct RepairStatus {
+    pub unit: UnitId,
+    pub record: StatusRecord,
+}
+
 /// Status actor to herder.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
@@ -142,6 +151,11 @@ impl StatusActor {
     #[cfg(test)]
     pub(super) fn has_failed(&self, unit: &UnitId) -> bool {
         self.queues.get(unit).is_some_and(|queue| queue.failures > 0)
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_held(&self, unit: &UnitId) -> bool {
+        self.held.contains(unit)
     }
 
     fn start_next_write(&mut self, unit: UnitId, context: &mut Context<Self>) {
@@ -274,6 +288,21 @@ impl Handler<HoldStates> for StatusActor {
             self.held.remove(&unit);
             self.start_next_write(unit, context);
         }
+    }
+}
+
+impl Handler<RepairStatus> for StatusActor {
+    type Result = ();
+    fn handle(&mut self, RepairStatus { unit, record }: RepairStatus, context: &mut Context<Self>) {
+        self.held.remove(&unit);
+
+        let queue = self.queues.entry(unit.clone()).or_default();
+        if queue.writing.is_none() && queue.waiting.is_empty() {
+            tracing::info!(%unit, "the stored status is out of date; writing it again");
+            queue.waiting.push_back((Some(record), WritePurpose::State));
+        }
+
+        self.start_next_write(unit, context);
     }
 }
 

@@ -339,7 +339,11 @@ impl Herder {
     pub(super) fn suspend_unit(&mut self, unit: &UnitId, claim: u64, suspend: bool) {
         let (units, mut unit_context) = self.split();
         units.suspend(unit, claim, suspend, &mut unit_context);
-        self.writes.hold_states(unit, suspend);
+
+        // A sealed unit has no states to hold back. It is never resumed, so a hold would block those of its next run.
+        if !self.writes.is_sealed(unit, claim) {
+            self.writes.hold_states(unit, suspend);
+        }
     }
 
     /// Discards the records that are queued for the config and status topics, because the lease or the incarnation has

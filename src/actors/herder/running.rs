@@ -11,7 +11,7 @@ use connect_pipeline::{SkippedSummary, Stall, StallCause};
 use connect_rest_model::StallView;
 use connect_storage::config_records::TargetState;
 use connect_storage::failure_records::FailureStatus;
-use connect_storage::status_records::{SkippedStatus, StallStatus, UnitState};
+use connect_storage::status_records::{SkippedStatus, StallStatus, StatusRecord, UnitState};
 
 use super::restart_state::RestartState;
 use crate::runtime::wall_clock::wall_clock_ms;
@@ -121,6 +121,17 @@ impl RunningUnit {
     /// Returns whether there is a state or stall to report in addition to the claim.
     pub(super) fn has_status_to_report(&self) -> bool {
         self.state.0 != UnitState::Unassigned || self.stalled.is_some()
+    }
+
+    /// Returns whether a status record shows the unit's current state.
+    pub(super) fn is_described_by(&self, record: &StatusRecord) -> bool {
+        let (state, failure) = &self.state;
+
+        record.state == *state
+            && record.trace.as_ref() == failure.as_ref().map(|(trace, _)| trace)
+            && record.stall.as_deref() == self.recorded_stall()
+            && record.restart.as_deref() == self.restart_state.status()
+            && record.skipped == self.skipped
     }
 
     /// Sets or clears the stall, and returns whether the status record has to change.

@@ -8,6 +8,7 @@ mod policy;
 mod probes;
 mod restarts;
 mod status_metrics;
+mod status_repair;
 mod task_sets;
 mod views;
 

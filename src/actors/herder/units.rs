@@ -509,18 +509,31 @@ impl RunningUnits {
             return;
         }
 
-        let running = &self.running[unit];
-        let Some(fields) = context.plane.ownership_fields(&unit_name(unit)) else { return };
+        if let Some(record) = self.state_record(unit, context.plane, context.topic_state) {
+            context.writes.write(unit.clone(), Some(record), WritePurpose::State);
+        }
+    }
+
+    /// Builds the record of a running unit's current state. Returns `None` if its claim is no longer valid.
+    pub(super) fn state_record(
+        &self,
+        unit: &UnitId,
+        plane: &ControlPlane,
+        topic_state: &TopicState,
+    ) -> Option<StatusRecord> {
+        let running = self.running.get(unit)?;
+        let fields = plane.ownership_fields(&unit_name(unit))?;
         let (state, failure) = running.state.clone();
         let restart = running.restart_state.status().cloned().map(Box::new);
         let stall = running.recorded_stall().cloned().map(Box::new);
         let skipped = running.skipped.clone();
         let mut record =
-            StatusRecord { restart, stall, skipped, ..self.record(state, failure, unit, fields, context.topic_state) };
+            StatusRecord { restart, stall, skipped, ..self.record(state, failure, unit, fields, topic_state) };
         if let Some(plugin) = &running.plugin {
             (record.version, record.runtime) = (Some(plugin.version.to_string()), Some(plugin.runtime.into()));
         }
-        context.writes.write(unit.clone(), Some(record), WritePurpose::State);
+
+        Some(record)
     }
 
     /// Builds a unit's status record.
