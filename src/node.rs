@@ -177,7 +177,7 @@ impl Node {
         warn_about_missing_providers(&config.providers, &registry);
         check_converters(&config, &registry)?;
         let certificates = ListenerCertificates::read(&mut config.rest)?;
-        let access_files = AccessFiles::load(&config.rest)?;
+        let access_files = AccessFiles::load(&config.rest, &config.teams)?;
         let listeners = open_listeners(&mut config, &mode, &access_files)?;
         let address = listeners.first().context("`listeners` must not be empty")?.socket.local_addr()?;
         let is_distributed = matches!(mode, StorageMode::Cluster | StorageMode::MirrorFlow);

@@ -75,7 +75,7 @@ pub fn run(registry: Registry, arguments: &Arguments) -> Result<()> {
             progress.set("Looking for plugins");
             let registry = check_plugins(registry, &config, &mut report.checks);
             report.checks.extend(preflight::check_listeners(&config, source.is_some()));
-            report.checks.push(preflight::check_access_files(&config));
+            report.checks.extend(preflight::check_access_files(&config));
             progress.set("Checking the brokers");
             let worker = Worker { config, is_standalone, registry };
             let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail};
 use connect_access::oidc::{self, Issuer};
 use connect_access::settings::AllowedPaths;
-use connect_access::{ANONYMOUS, AccessControl, InvalidEntry, Rules, Users};
+use connect_access::{ANONYMOUS, AccessControl, InvalidEntry, Rules, TeamGap, Users};
+use connect_config::teams::Teams;
 use connect_config::worker::rest::{
     Authentication, ClientAuth, OidcClientConfig, OidcConfig, RestConfig, password_file,
 };
@@ -62,10 +63,11 @@ struct WatchedFile {
 
 impl AccessFiles {
     /// Reads the files. Fails if one is invalid, because there are no previous rules to fall back on.
-    pub(super) fn load(config: &RestConfig) -> Result<Self> {
+    pub(super) fn load(config: &RestConfig, teams: &Teams) -> Result<Self> {
         let has_certificates =
             [&config.tls, &config.admin_tls].into_iter().flatten().any(|tls| tls.client_auth != ClientAuth::None);
-        let control = Arc::new(AccessControl::new(issuer(&config.access.oidc)?, has_certificates));
+        let control =
+            Arc::new(AccessControl::new(issuer(&config.access.oidc)?, has_certificates).with_teams(teams.clone()));
         let passwords = match config.authentication {
             Authentication::Open => None,
             Authentication::BasicAuth => Some(password_file(&environment::variables())?),
@@ -103,6 +105,8 @@ impl AccessFiles {
     /// that a slow issuer cannot delay the removal of a user.
     pub(super) fn reload_on_change(self, runtime: &Runtime) {
         let AccessFiles { control, files } = self;
+        log_team_gaps(&control);
+
         if control.issuer().is_some() {
             let refresh = |control: &mut Arc<AccessControl>| {
                 if let Some(issuer) = control.issuer() {
@@ -117,6 +121,14 @@ impl AccessFiles {
             };
             runtime.spawn(repeat((control, files), poll).boxed());
         }
+    }
+}
+
+fn log_team_gaps(control: &AccessControl) {
+    let gaps = control.team_gaps();
+
+    for TeamGap { message, remedy } in gaps.mistyped_patterns.iter().chain(&gaps.unlimited_editors) {
+        tracing::warn!("{message}. {remedy}");
     }
 }
 
@@ -156,6 +168,9 @@ impl WatchedFile {
         let problem = match self.apply(control, false) {
             Ok(()) => {
                 tracing::info!(target: connect_access::audit::TARGET, %file, "reloaded {name}");
+                if self.kind == FileKind::Access {
+                    log_team_gaps(control);
+                }
                 None
             }
             Err(error) => {
@@ -255,7 +270,8 @@ mod tests {
     #[test]
     fn only_complete_and_valid_changes_take_effect() {
         let directory = tempfile::tempdir().unwrap();
-        let AccessFiles { control, mut files } = AccessFiles::load(&config(&directory, "anonymous=view")).unwrap();
+        let AccessFiles { control, mut files } =
+            AccessFiles::load(&config(&directory, "anonymous=view"), &Teams::default()).unwrap();
         let mut poll = |content| {
             config(&directory, content);
             files[0].poll(&control);
@@ -275,7 +291,7 @@ mod tests {
         let (mut config, users) = (config(&directory, "ann=view"), directory.path().join("users"));
         fs::write(&users, "ann=a").unwrap();
         config.access.users_file = Some(users);
-        let AccessFiles { control, mut files } = AccessFiles::load(&config).unwrap();
+        let AccessFiles { control, mut files } = AccessFiles::load(&config, &Teams::default()).unwrap();
         for file in &mut files {
             fs::remove_file(&file.path).unwrap();
             (0..2).for_each(|_| file.poll(&control));
@@ -290,7 +306,7 @@ mod tests {
     #[test]
     fn unusable_file_prevents_the_start() {
         let directory = tempfile::tempdir().unwrap();
-        let error = |config: &RestConfig| format!("{:#}", AccessFiles::load(config).err().unwrap());
+        let error = |config: &RestConfig| format!("{:#}", AccessFiles::load(config, &Teams::default()).err().unwrap());
         assert!(error(&config(&directory, "a=view\nb=root")).contains("line 2: unknown role"));
         let mut exposed = config(&directory, "a=view");
         exposed.access.allowed_paths = vec![directory.path().to_owned()];

@@ -10,6 +10,7 @@ use super::certificates::ListenerCertificates;
 use super::{check_converters, listeners};
 use crate::plugins::Registry;
 use crate::service::checks::plugins::PLUGINS;
+use crate::service::checks::teams;
 
 const LISTENERS: &str = "listeners";
 const ACCESS_FILES: &str = "access files";
@@ -20,11 +21,11 @@ pub(crate) fn check_default_converters(config: &WorkerConfig, registry: &Registr
 }
 
 /// Reads the access file and the users files. The OIDC issuer is not contacted.
-pub(crate) fn check_access_files(config: &WorkerConfig) -> Check {
-    match AccessFiles::load(&config.rest) {
-        Ok(_) => Check::ok(ACCESS_FILES),
+pub(crate) fn check_access_files(config: &WorkerConfig) -> Vec<Check> {
+    match AccessFiles::load(&config.rest, &config.teams) {
+        Ok(files) => [Check::ok(ACCESS_FILES)].into_iter().chain(teams::check(&files.control)).collect(),
         Err(error) => {
-            Check::failure(ACCESS_FILES, format!("{error:#}"), "The worker will not start until this is fixed")
+            vec![Check::failure(ACCESS_FILES, format!("{error:#}"), "The worker will not start until this is fixed")]
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use connect_access::{AccessControl, Caller, Credentials, Requirement, SignInMethod};
+use connect_access::{AccessControl, Caller, Credentials, Requirement, Role, SignInMethod};
 use warp::http::{HeaderMap, StatusCode, header};
 
 use super::audit::AuditLine;
@@ -115,7 +115,16 @@ impl AccessPolicy {
         connector: Option<&str>,
         headers: &HeaderMap,
     ) -> Result<(), ApiError> {
-        let Err(forbidden) = caller.check(requirement, connector) else { return Ok(()) };
+        let Err(forbidden) = caller.check(requirement, connector) else {
+            if let (Requirement::Role(Role::Edit) | Requirement::RoleAndRecords(Role::Edit), Some(connector)) =
+                (requirement, connector)
+            {
+                self.control.check_team_is_certain(caller, connector)?;
+            }
+
+            return Ok(());
+        };
+
         let (methods, has_roles) = (self.control.sign_in_methods(), self.control.has_roles());
         let hint = match methods.iter().find(|method| **method != SignInMethod::Certificate) {
             _ if caller.user.is_some() => return Err(forbidden.into()),

@@ -5,6 +5,7 @@ pub(crate) mod kafka;
 pub(crate) mod ordering;
 pub(crate) mod plugins;
 pub(crate) mod rollback;
+pub(crate) mod teams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -64,6 +65,11 @@ impl RequestContext {
         let mut checks = checks::combine(&reports, &gathered.missing, &addresses.collect());
         checks.extend(topics.into_iter().chain(clocks).chain(self.check_connectors()));
         checks.iter_mut().for_each(|check| check.message = hide(&check.message).into_owned());
+
+        if !self.author.caller.is_admin() {
+            checks.retain(|check| check.name != teams::EDITORS);
+        }
+
         ClusterChecks { checks }
     }
 
@@ -118,6 +124,7 @@ impl RequestContext {
         }
         checks.extend(self.check_plugins());
         checks.extend(self.check_access());
+        checks.extend(teams::check(&self.deps.access));
         checks.extend(self.check_history_writes());
         let members = self.cluster(None).await?.members;
         let unheard = members.iter().filter(|member| member.heard == Some(false)).map(|it| it.worker_id.clone());

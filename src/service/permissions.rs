@@ -50,6 +50,10 @@ pub(super) async fn check_settings(
     let name = config.get("name").filter(|name| caller.can(Role::Edit, name));
     let team = find_team(&deps.config, caller, name, &config)?;
 
+    if team.is_none() {
+        deps.access.check_team_is_certain(caller, name.map_or("", String::as_str))?;
+    }
+
     // The limits depend on the plugin, which may have just been installed.
     if deps.plugins.is_reloading() {
         let availability = plugin_availability(&deps.registry(), &config);

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Instant;
 
+use connect_config::teams::Teams;
 use parking_lot::RwLock;
 
 use crate::oidc::{self, Issuer};
 use crate::password_hash;
 use crate::throttle::Throttle;
 use crate::users::TOKEN_PREFIX;
-use crate::{Caller, Rules, SignInMethod, Users};
+use crate::{Caller, Forbidden, Rules, SignInMethod, TeamGap, TeamGaps, Users};
 
 /// The `Authorization` header of a request. It does not implement `Debug`, because it holds secrets.
 #[derive(Clone, PartialEq, Eq)]
@@ -68,6 +69,8 @@ pub struct AccessControl {
     has_certificates: bool,
     /// Why a file's current content is not in use, by file.
     file_problems: RwLock<BTreeMap<String, String>>,
+    teams: Teams,
+    team_gaps: RwLock<TeamGaps>,
 }
 
 /// A user whose credentials are valid.
@@ -89,8 +92,33 @@ impl AccessControl {
         AccessControl { issuer, has_certificates, ..AccessControl::default() }
     }
 
+    /// Sets the worker's teams. Call this before [`AccessControl::set_rules`].
+    #[must_use]
+    pub fn with_teams(self, teams: Teams) -> Self {
+        let team_gaps = RwLock::new(TeamGaps::find(&teams, &Rules::default()));
+
+        AccessControl { teams, team_gaps, ..self }
+    }
+
     pub fn set_rules(&self, rules: Rules) {
+        *self.team_gaps.write() = TeamGaps::find(&self.teams, &rules);
         *self.rules.write() = Some(rules);
+    }
+
+    pub fn team_gaps(&self) -> TeamGaps {
+        self.team_gaps.read().clone()
+    }
+
+    /// Fails if an editor wants to change a connector that may lack its team because of a mistyped pattern.
+    pub fn check_team_is_certain(&self, caller: &Caller, connector: &str) -> Result<(), Forbidden> {
+        if caller.is_admin() || self.teams.of(connector).is_some() {
+            return Ok(());
+        }
+
+        match self.team_gaps.read().mistyped_patterns.first() {
+            Some(TeamGap { message, remedy }) => Err(Forbidden(format!("the worker setting {message}. {remedy}"))),
+            None => Ok(()),
+        }
     }
 
     /// Replaces the users of one file. From the first call on, clients need credentials or a grant for `anonymous`.

@@ -14,6 +14,7 @@ mod password_hash;
 mod rules;
 pub mod secrets;
 pub mod settings;
+mod team_gaps;
 pub mod throttle;
 mod users;
 
@@ -21,4 +22,5 @@ pub use caller::{ANONYMOUS, Caller, Forbidden, Requirement, SignInMethod};
 pub use control::{AccessControl, Credentials, SignInError};
 pub use grant::{Grant, Role};
 pub use rules::{InvalidEntry, Rules};
+pub use team_gaps::{TeamGap, TeamGaps};
 pub use users::{Token, Users};

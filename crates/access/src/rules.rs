@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use openssl::sha::sha256;
 
-use crate::{ANONYMOUS, Grant};
+use crate::{ANONYMOUS, Grant, Role};
 
 /// The prefix of an entry for a group.
 const GROUP_PREFIX: &str = "group.";
@@ -53,6 +53,24 @@ impl Rules {
             }
         }
         Ok(rules)
+    }
+
+    /// Returns the entry's name and the pattern for each `edit` grant, unless that entry also grants `admin`.
+    pub(crate) fn editors(&self) -> Vec<(String, &str)> {
+        let users = self.users.iter().map(|(user, grants)| (user.clone(), grants));
+        let groups = self.groups.iter().map(|(group, grants)| (format!("{GROUP_PREFIX}{group}"), grants));
+        let shared = [(AUTHENTICATED.to_owned(), &self.authenticated), (ANONYMOUS.to_owned(), &self.anonymous)];
+
+        let mut editors = Vec::new();
+
+        for (name, grants) in users.chain(groups).chain(shared) {
+            if grants.iter().all(|grant| grant.role < Role::Admin) {
+                let edits = grants.iter().filter(|grant| grant.role == Role::Edit);
+                editors.extend(edits.map(|grant| (name.clone(), grant.pattern())));
+            }
+        }
+
+        editors
     }
 
     pub(crate) fn has_groups(&self) -> bool {

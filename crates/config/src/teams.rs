@@ -3,6 +3,7 @@
 //!
 //! A binding belongs to the worker and not to a connector's configuration, so no request can change it.
 
+mod mistakes;
 mod patterns;
 #[cfg(test)]
 mod tests;
@@ -192,6 +193,24 @@ impl Teams {
     /// Returns the team of the connector with this name.
     pub fn of(&self, connector: &str) -> Option<&Arc<Team>> {
         self.0.iter().find(|team| team.connectors.matches(connector.trim()))
+    }
+
+    /// Returns whether every name that an editor's pattern matches belongs to a team.
+    pub fn covers(&self, editor_pattern: &str) -> bool {
+        let mut patterns = self.0.iter().flat_map(|team| team.connectors.iter());
+
+        patterns.any(|pattern| patterns::covers(pattern, editor_pattern))
+    }
+
+    /// Describes each connector pattern that is evidently mistyped, given the patterns of all editors.
+    pub fn mistyped_patterns(&self, editors: &[&str]) -> Vec<String> {
+        let unlimited: Vec<&str> = editors.iter().copied().filter(|editor| !self.covers(editor)).collect();
+        let patterns = self.0.iter().flat_map(|team| team.connectors.iter().map(move |pattern| (team, pattern)));
+
+        patterns
+            .filter(|(_, pattern)| mistakes::is_mistyped(pattern, editors, &unlimited))
+            .map(|(team, pattern)| format!("{} has the mistyped pattern `{pattern}`", team.setting("connectors")))
+            .collect()
     }
 
     /// Returns the login that applies to a connector with these settings, if its team has one.

@@ -322,3 +322,29 @@ async fn editors_reach_neither_the_standard_streams_nor_the_target_of_a_link() {
     fixture.wait_for("team", "/connectors/shop-files/health", "symbolic link").await;
     assert!(!text(&fixture.get("ops", "/topics/shop.lines/records").await).contains("password"));
 }
+
+#[tokio::test]
+async fn mistyped_pattern_does_not_lift_the_limits() {
+    let other_team = [
+        ("access.team.web.connectors", "web-*"),
+        ("access.team.web.topics", "web.*"),
+        ("access.team.web.paths", "DIR/open/web"),
+    ];
+    let fixture = start(&[&[("access.team.shop.connectors", "shop-.*")], &SHOP[1..], &other_team].concat()).await;
+
+    create(&fixture, "ops", "shop-a", shop_sink(json!({}))).await;
+    create(&fixture, "ci", "web-a", with(file_sink("DIR/open/web/out"), json!({"topics": "web.orders"}))).await;
+
+    assert_refused(&fixture, json!({"topics": "web.orders"}), "`shop-.*`").await;
+    assert_eq!(fixture.send("team", "DELETE", "/connectors/shop-a", Value::Null).await.status, 403);
+    assert_eq!(fixture.send("team", "PUT", "/connectors/shop-a/pause", Value::Null).await.status, 202);
+
+    for report in [text(&fixture.get("ops", "/cluster/checks").await), fixture.worker.log()] {
+        for finding in ["`shop-.*`", "the editor team,", "the editor ci,"] {
+            assert!(report.contains(finding), "{finding}: {report}");
+        }
+    }
+
+    let for_viewer = text(&fixture.get("viewer", "/cluster/checks").await);
+    assert!(for_viewer.contains("`shop-.*`") && !for_viewer.contains("the editor"), "{for_viewer}");
+}

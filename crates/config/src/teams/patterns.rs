@@ -62,6 +62,12 @@ fn is_match(pattern: &str, name: &str) -> bool {
     true
 }
 
+/// Returns whether `pattern` matches every name that an editor's pattern matches. The editor's wildcards are taken as
+/// text, which only a `*` can match.
+pub(super) fn covers(pattern: &str, editor_pattern: &str) -> bool {
+    is_match(pattern, editor_pattern)
+}
+
 fn overlap(one: &str, other: &str) -> bool {
     match (ends(one), ends(other)) {
         (None, _) => is_match(other, one),
