@@ -254,7 +254,10 @@ mod tests {
     #[test]
     fn exception_is_reported_with_its_root_cause() {
         let trace = "a.Oops: no login\n\tat a.B\nCaused by: a.Wrapper\nCaused by: java.net.ConnectException: refused\n";
-        let error = read(|frame| _ = frame.u8(FAILED).u8(3).text("a.Oops").text("no login").text(trace)).err().unwrap();
+        let error =
+            read(|frame| _ = frame.u8(FAILED).u8(3).text("a.Oops").text("no login").text(trace).text("guess").text(""))
+                .err()
+                .unwrap();
         assert_eq!(error.message(), "a.Oops: no login; caused by java.net.ConnectException: refused");
         assert!(error.is_retriable());
         assert!(describe_exception("a", "Caused by: java.lang.ClassNotFoundException: a.B").contains("plugin.path"));

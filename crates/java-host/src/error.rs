@@ -5,7 +5,7 @@ use std::error::Error;
 use std::iter::successors;
 use std::sync::Arc;
 
-use connect_api::{ConnectError, ErrorKind, JavaException};
+use connect_api::{ConnectError, ErrorKind, JavaException, Remedy};
 
 #[derive(Debug, Clone)]
 pub struct JvmError {
@@ -13,6 +13,8 @@ pub struct JvmError {
     /// The user-facing message.
     message: Arc<str>,
     cause: Option<Cause>,
+    remedy: Option<Remedy>,
+    setting: Option<Arc<str>>,
     /// Set if a transient problem kept the JVM from starting, so that a retry may succeed.
     pub transient_cause: Option<TransientCause>,
 }
@@ -36,7 +38,14 @@ enum Cause {
 impl JvmError {
     /// Creates a fatal error that originates in the worker.
     pub fn fatal(message: impl Into<Arc<str>>) -> Self {
-        JvmError { kind: ErrorKind::Fatal, message: message.into(), cause: None, transient_cause: None }
+        JvmError {
+            kind: ErrorKind::Fatal,
+            message: message.into(),
+            cause: None,
+            remedy: None,
+            setting: None,
+            transient_cause: None,
+        }
     }
 
     /// Creates an error from a Java exception. The stack trace becomes the cause, so that statuses show it in full.
@@ -50,7 +59,13 @@ impl JvmError {
         let exception = || Cause::Exception(Arc::new(JavaException::new(class, message, trace.trim_end())));
         let cause = (!trace.is_empty()).then(exception);
         let message = if message.is_empty() { class.to_owned() } else { format!("{class}: {message}") };
-        JvmError { kind, cause, ..JvmError::fatal(message) }
+        JvmError { kind, cause, remedy: Some(Remedy::Guess), ..JvmError::fatal(message) }
+    }
+
+    /// Replaces what the error says about its fix.
+    #[must_use]
+    pub fn with_remedy(self, remedy: Option<Remedy>, setting: Option<&str>) -> Self {
+        JvmError { remedy, setting: setting.map(Arc::from), ..self }
     }
 
     /// Marks the error as a transient startup failure.
@@ -70,7 +85,16 @@ impl JvmError {
 
     /// Creates a `ConnectError` for one caller.
     pub fn to_connect_error(&self) -> ConnectError {
-        let error = ConnectError::new(self.kind, &*self.message);
+        let mut error = ConnectError::new(self.kind, &*self.message);
+
+        if let Some(setting) = &self.setting {
+            error = error.with_setting(&**setting);
+        }
+
+        if let Some(remedy) = self.remedy {
+            error = error.with_remedy(remedy);
+        }
+
         match &self.cause {
             Some(Cause::Text(text)) => error.caused_by(text.to_string()),
             Some(Cause::Exception(exception)) => error.caused_by(JavaException::clone(exception)),
@@ -90,8 +114,18 @@ impl From<ConnectError> for JvmError {
         let causes: Vec<String> =
             successors(error.source(), |cause| (*cause).source()).map(ToString::to_string).collect();
         let cause = (!causes.is_empty()).then(|| Cause::Text(causes.join("\nCaused by: ").into()));
-        JvmError { kind: error.kind(), cause, ..JvmError::fatal(error.message()) }
+        let (remedy, setting) = remedy_of(&error);
+
+        JvmError { kind: error.kind(), cause, ..JvmError::fatal(error.message()) }.with_remedy(remedy, setting)
     }
+}
+
+/// Returns the remedy and the setting that an error or one of its causes names.
+pub fn remedy_of(error: &ConnectError) -> (Option<Remedy>, Option<&str>) {
+    let causes = || successors(Some(error as &(dyn Error + 'static)), |cause| (*cause).source());
+    let errors = || causes().filter_map(|cause| cause.downcast_ref::<ConnectError>());
+
+    (errors().find_map(ConnectError::remedy), errors().find_map(ConnectError::setting))
 }
 
 #[cfg(test)]

@@ -72,8 +72,9 @@
 //! * `Started`: source task: u8 1 if it needs Ack frames. Sink task: u8 1 if it opened the shared buffer. Connector:
 //!   text task class, text version.
 //! * `Configs`: list of props.
-//! * `Failed`: failure: u8 (0 fatal, 1 config, 2 data, 3 retriable), text class, text message, text trace. This fails
-//!   one call, and the connector or task remains until Stop. A unit that failed to start has already been stopped.
+//! * `Failed`: failure: u8 (0 fatal, 1 config, 2 data, 3 retriable), text class, text message, text trace, text
+//!   remedy, text setting. The last two may be empty. This fails one call, and the connector or task remains until Stop.
+//!   A unit that failed to start has already been stopped.
 //! * `Stopped`.
 //! * `Batch`: see `batches.rs`.
 //! * `Polled`.
@@ -634,7 +635,11 @@ impl Payload {
         };
         let (class, message, trace) = (self.text()?, self.text()?, self.text()?);
         let [class, message, trace] = [class, message, trace].map(Option::unwrap_or_default);
-        Ok(JvmError::exception(kind, &class, &message, &trace))
+
+        let remedy = self.text()?.and_then(|name| connect_api::Remedy::from_name(&name));
+        let setting = self.text()?.filter(|name| !name.is_empty());
+
+        Ok(JvmError::exception(kind, &class, &message, &trace).with_remedy(remedy, setting.as_deref()))
     }
 }
 

@@ -23,7 +23,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use connect_api::{
-    ConnectError, ErrorKind, Header, JavaException, Predicate, Record, Result, SchemaAndValue, Transformation, Value,
+    ConnectError, ErrorKind, Header, JavaException, Predicate, Record, Remedy, Result, SchemaAndValue, Transformation,
+    Value,
 };
 use tokio::time::timeout;
 
@@ -312,11 +313,14 @@ fn write_failure(out: &mut FrameBuilder, kind: ErrorKind, error: &ConnectError) 
 
     if let Some(JavaException { class, message, trace, .. }) = error.source().and_then(|cause| cause.downcast_ref()) {
         out.text(class).text(message).text(trace);
-        return;
+    } else {
+        let causes: Vec<String> =
+            successors(error.source(), |cause| (*cause).source()).map(ToString::to_string).collect();
+        out.text("").text(error.message()).text(&causes.join("\nCaused by: "));
     }
 
-    let causes: Vec<String> = successors(error.source(), |cause| (*cause).source()).map(ToString::to_string).collect();
-    out.text("").text(error.message()).text(&causes.join("\nCaused by: "));
+    let (remedy, setting) = crate::error::remedy_of(error);
+    out.text(remedy.map_or("", Remedy::name)).text(setting.unwrap_or_default());
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::iter::successors;
 use std::time::Duration;
 
-use connect_api::{ConnectError, JavaException, Remedy};
+use connect_api::{ConnectError, Remedy};
 use connect_backend::{BackendError, reports_auth_failure};
 use connect_storage::failure_records::{Diagnosis, FailureStatus};
 
@@ -140,9 +140,7 @@ pub(super) fn diagnose(error: &(dyn Error + 'static)) -> Diagnosis {
     let causes = || successors(Some(error), |cause| (*cause).source());
     let plugin_errors = || causes().filter_map(|cause| cause.downcast_ref::<ConnectError>());
 
-    let is_from_java = causes().any(|cause| cause.is::<JavaException>());
-    let remedy = plugin_errors().find_map(ConnectError::remedy).or(is_from_java.then_some(Remedy::Guess));
-
+    let remedy = plugin_errors().find_map(ConnectError::remedy);
     let outermost = plugin_errors().next();
     let is_kafka_outage = causes().any(|cause| cause.downcast_ref().is_some_and(BackendError::is_retriable));
 
@@ -195,11 +193,11 @@ mod tests {
     }
 
     #[test]
-    fn only_java_exceptions_are_left_to_guessing() {
+    fn only_marked_errors_are_left_to_guessing() {
         let own = ConnectError::fatal("connection refused");
         assert_eq!(diagnose(&own), Diagnosis { kind: Some("fatal".into()), ..Diagnosis::default() });
 
-        let foreign = own.caused_by(JavaException::new("a.Oops", "", ""));
+        let foreign = own.caused_by(ConnectError::fatal("a.Oops").with_remedy(Remedy::Guess));
         assert_eq!(diagnose(&foreign).remedy.as_deref(), Some("guess"));
     }
 }

@@ -30,7 +30,7 @@ impl FakeHost {
 
     pub async fn send_failure(&mut self, kind: u8, message: &str) {
         let mut out = host_frame(FromHost::Failed);
-        out.u8(kind).text("a.Oops").text(message).text("a.Oops\n\tat a.B");
+        out.u8(kind).text("a.Oops").text(message).text("a.Oops\n\tat a.B").text("guess").text("");
         self.send(out).await;
     }
 }
@@ -123,7 +123,16 @@ async fn errant_records_are_reported_before_call_returns() {
     let (mut connection, mut host) =
         connection(EventHandlers { reports: context.errant_record_reporter(), ..EventHandlers::default() });
     let mut reported = host_frame(FromHost::ErrantRecord);
-    reported.text("orders").i32(2).i64(7).u8(DATA_ERROR).text("a.Bad").text("no number").bytes(None);
+    reported
+        .text("orders")
+        .i32(2)
+        .i64(7)
+        .u8(DATA_ERROR)
+        .text("a.Bad")
+        .text("no number")
+        .bytes(None)
+        .text("guess")
+        .text("");
     host.send(reported).await;
     host.send(host_frame(FromHost::AwaitingErrantRecords)).await;
     host.send(host_frame(FromHost::Done)).await;

@@ -63,7 +63,16 @@ const RETRIABLE_ERROR: u8 = 3;
 
 /// Appends a rejection with the given part and error kind to a response.
 fn append_rejection(response: &mut FrameBuilder, part: i32, kind: u8) {
-    response.u8(2).i32(part).u8(kind).text("a.Bad").text("no number").text("a.Bad\n\tat a.B").u8(0);
+    response
+        .u8(2)
+        .i32(part)
+        .u8(kind)
+        .text("a.Bad")
+        .text("no number")
+        .text("a.Bad\n\tat a.B")
+        .text("guess")
+        .text("")
+        .u8(0);
 }
 
 fn expect_rejection<T>(result: ChainResult<T>) -> RecordRejection {

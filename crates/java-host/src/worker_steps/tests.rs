@@ -159,3 +159,18 @@ fn reordered_map_counts_as_changed() {
     assert_eq!(changed_parts(&input, &input.clone()), 0);
     assert_eq!(changed_parts(&input, &record([2, 1])), VALUE);
 }
+
+#[test]
+fn failure_keeps_its_remedy_and_setting() {
+    let named = ConnectError::data("no such field").with_remedy(Remedy::EditCredentials).with_setting("field");
+    let wrapped = ConnectError::fatal("failed").caused_by(named);
+    let plain = ConnectError::fatal("connection refused");
+
+    for (error, expected) in [(wrapped, (Some(Remedy::EditCredentials), Some("field"))), (plain, (None, None))] {
+        let mut out = FrameBuilder::new(ToHost::StepResult);
+        write_failure(&mut out, ErrorKind::Data, &error);
+
+        let restored = payload_of(&out.finish()).failure().unwrap().to_connect_error();
+        assert_eq!((restored.remedy(), restored.setting()), expected);
+    }
+}

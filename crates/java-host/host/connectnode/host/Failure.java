@@ -81,7 +81,20 @@ final class Failure {
             return inWorker.write(out);
         }
         String message = error.getMessage() == null ? error.getClass().getSimpleName() : error.getMessage();
-        return out.u8(kind).text(error.getClass().getName()).text(message).text(trace(error));
+        String remedy = isWordedByHost(error) ? "" : "guess";
+        return out.u8(kind).text(error.getClass().getName()).text(message).text(trace(error)).text(remedy).text("");
+    }
+
+    /** Whether this host has created the root cause, whose words the health would otherwise use to guess a remedy. */
+    private static boolean isWordedByHost(Throwable error) {
+        Throwable root = error;
+        for (int i = 0; root.getCause() != null && i < MAX_CAUSES; i++) {
+            root = root.getCause();
+        }
+
+        StackTraceElement[] frames = root.getStackTrace();
+        return root instanceof WorkerError
+            || frames.length > 0 && frames[0].getClassName().startsWith(Failure.class.getPackageName() + ".");
     }
 
     static String trace(Throwable error) {

@@ -10,20 +10,24 @@ final class WorkerError extends RuntimeException {
     private final int kind;
     private final String className;
     private final String causes;
+    private final String remedy;
+    private final String setting;
 
-    private WorkerError(int kind, String className, String message, String causes) {
+    private WorkerError(int kind, String className, String message, String causes, String remedy, String setting) {
         super(message, null, false, false);
         this.kind = kind;
         this.className = className;
         this.causes = causes;
+        this.remedy = remedy;
+        this.setting = setting;
     }
 
     static WorkerError read(In in) {
-        return new WorkerError(in.u8(), in.text(), in.text(), in.text());
+        return new WorkerError(in.u8(), in.text(), in.text(), in.text(), in.text(), in.text());
     }
 
     Out write(Out out) {
-        return out.u8(kind).text(className).text(getMessage()).text(causes);
+        return out.u8(kind).text(className).text(getMessage()).text(causes).text(remedy).text(setting);
     }
 
     int kind() {
