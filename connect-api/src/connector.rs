@@ -100,6 +100,18 @@ pub trait Connector: Send {
         None
     }
 
+    /// Describes what the connector keeps in its external system and would leave behind if it were deleted, such as
+    /// `the replication slot "orders"`. It must not do I/O. The default is nothing.
+    fn external_resources(&self, _props: &Props) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Drops the [external resources](Connector::external_resources) at a user's request, after the tasks have stopped.
+    /// The instance is never started. It must not drop anything that another client is using.
+    async fn drop_external_resources(&mut self, _props: &Props) -> Result<()> {
+        Ok(())
+    }
+
     /// Returns whether the callbacks block their thread. A blocking plugin runs on a dedicated, named thread; a
     /// non-blocking plugin runs as an async task.
     fn blocking(&self) -> bool {

@@ -12,6 +12,7 @@ use async_trait::async_trait;
 
 use crate::connector::Props;
 use crate::errors::Remedy;
+use crate::tables::TableReporter;
 
 /// The maximum number of conditions that a reporter keeps. A new condition beyond it replaces a less severe one.
 pub const CONDITIONS_MAX: usize = 100;
@@ -137,6 +138,7 @@ pub struct HealthReporter {
     state: Arc<Mutex<State>>,
     /// See [`HealthReporter::with_prefix`].
     prefix: Option<Arc<str>>,
+    tables: TableReporter,
 }
 
 /// The prefix of the reporter that set a condition, and the key that the plugin chose.
@@ -228,11 +230,17 @@ impl HealthReporter {
         self.lock().input_setting = setting.map(str::to_owned);
     }
 
+    /// Returns the handle through which a task, or one of its transformations, reports on tables.
+    pub fn tables(&self) -> TableReporter {
+        self.tables.clone()
+    }
+
     /// Returns what the plugin currently reports. Used by the runtime and by tests.
     pub fn report(&self) -> HealthReport {
         let state = self.lock();
 
         let mut conditions: Vec<_> = state.conditions.values().cloned().collect();
+        conditions.extend(self.tables.conditions());
         conditions.sort_by_key(|(condition, since)| (std::cmp::Reverse(condition.severity), *since));
 
         let waiting_for = state.waits.values().next().cloned();
@@ -245,12 +253,16 @@ impl HealthReporter {
     /// as `transforms.route.`. Its conditions have their own keys, and their settings get the prefix.
     #[must_use]
     pub fn with_prefix(&self, prefix: &str) -> HealthReporter {
-        HealthReporter { state: self.state.clone(), prefix: Some(prefix.into()) }
+        HealthReporter { prefix: Some(prefix.into()), ..self.clone() }
     }
 
     /// Runtime use only. Forgets what a plugin instance has reported, after it has stopped. The conditions of handles
     /// with another prefix remain, because a task's transformations outlive an instance of the task.
     pub fn reset(&self) {
+        if self.prefix.is_none() {
+            self.tables.clear_statuses();
+        }
+
         let mut state = self.lock();
 
         let mut conditions = std::mem::take(&mut state.conditions);

@@ -23,6 +23,7 @@ mod plugin;
 mod rebalance;
 mod record;
 mod status;
+pub mod tables;
 mod tap;
 mod topics;
 mod worker;
@@ -66,6 +67,7 @@ pub use plugin::{ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, V
 pub use rebalance::{PlannedMove, PlannedWorker, RebalancePlan};
 pub use record::{HeaderView, RecordData, RecordView};
 pub use status::{ConnectorStatus, RestartView, SkippedView, StallView, TaskStatus, UnitStatus};
+pub use tables::{DismissMarksRequest, DismissMarksResponse, TableList, TableMark, TableView};
 pub use tap::{
     RecordTrace, StepKind, StepOutcome, StepTrace, TapResponse, TapSample, TrialInput, TrialRequest, TrialResponse,
 };

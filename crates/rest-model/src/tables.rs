@@ -1,0 +1,79 @@
+//! Defines the REST bodies for the tables of a connector. Java workers do not have these endpoints.
+
+use serde::{Deserialize, Serialize};
+
+use crate::MissingWorker;
+
+/// The response to `GET /connectors/{name}/tables`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct TableList {
+    /// Sorted by name. Empty if the plugin does not report on tables.
+    pub tables: Vec<TableView>,
+    /// The responding worker's clock, from which ages should be computed.
+    pub time_ms: i64,
+    /// The workers whose tasks' tables may be missing from the list.
+    pub missing: Vec<MissingWorker>,
+}
+
+/// A table that a connector reads or writes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct TableView {
+    /// `schema.table` for a source, and the name in the target for a sink.
+    pub name: String,
+    /// The topic of its records, as the plugin names it.
+    pub topic: Option<String>,
+    /// `pending`, `copying`, `streaming`, `waiting` or `not_captured`, or `inactive` if no running task reports it.
+    pub state: String,
+    /// The number of existing rows that have been copied.
+    pub rows_done: Option<u64>,
+    /// The estimated number of rows to copy.
+    pub rows_total: Option<u64>,
+    /// The time of the latest change since the task started.
+    pub last_change_ms: Option<i64>,
+    /// What is wrong at present.
+    pub problem: Option<String>,
+    /// The SQL statement that fixes the problem.
+    pub statement: Option<String>,
+    /// The setting to look at.
+    pub setting: Option<String>,
+    /// How the copy is known to differ.
+    pub marks: Vec<TableMark>,
+}
+
+impl TableView {
+    /// Returns whether an operator should look at the table.
+    pub fn needs_attention(&self) -> bool {
+        self.problem.is_some() || !self.marks.is_empty() || matches!(self.state.as_str(), "waiting" | "not_captured")
+    }
+}
+
+/// A known difference between a table and its copy. It lasts until it is repaired or dismissed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct TableMark {
+    /// `missing_rows`, `extra_rows` or `wrong_values`.
+    pub difference: String,
+    pub message: String,
+    pub since_ms: i64,
+}
+
+/// The body of `POST /connectors/{name}/tables/dismiss`. It needs either `tables` or `all`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct DismissMarksRequest {
+    /// The tables whose marks to remove, named as in the list.
+    pub tables: Vec<String>,
+    /// Whether to remove the marks of all tables.
+    pub all: bool,
+}
+
+/// The response to `POST /connectors/{name}/tables/dismiss`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct DismissMarksResponse {
+    /// The tables that had marks.
+    pub dismissed: Vec<String>,
+}
