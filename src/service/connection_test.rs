@@ -5,6 +5,7 @@
 //! except for a history entry if its result may quote a record.
 
 mod calls;
+mod known_jars;
 mod records;
 mod report;
 mod routing;
@@ -202,6 +203,11 @@ impl TestRun<'_> {
         let class = &config.plugin.class;
         if config.plugin.java.is_some() {
             test.skipped(CONNECTION, format!("{class} runs from a JAR, so only its own validation ran"));
+
+            if timeout_at(self.deadline, Box::pin(known_jars::check(class, &config.settings, &test))).await.is_err() {
+                test.skipped(CONNECTION, "no time was left to check for lost data");
+            }
+
             return Ok(test.findings());
         }
 

@@ -32,6 +32,8 @@
 #[cfg(not(any(feature = "postgres", feature = "mysql", feature = "sqlite")))]
 compile_error!("connect-jdbc needs one of its features: postgres, mysql, sqlite");
 
+#[cfg(feature = "mysql")]
+pub mod binlog_check;
 mod connect_type;
 mod connection;
 mod conversion;

@@ -1,5 +1,6 @@
 //! Tests for the JDBC connectors against a real MariaDB server.
 
+mod binlog_check;
 mod statements;
 
 use std::sync::Arc;
