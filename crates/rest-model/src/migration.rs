@@ -29,7 +29,7 @@ pub struct TopicMigration {
     /// The name of the copy in the target cluster.
     pub remote_topic: String,
     pub partitions: i32,
-    /// `complete`, `copying`, `incomplete` if records are missing in the copy, or `unknown`.
+    /// `complete`, `copying`, `suspended`, `incomplete` if records are missing in the copy, or `unknown`.
     pub state: String,
     /// The number of offsets at the ends of the partitions that have no copy yet, if that is known.
     pub uncopied: Option<u64>,
@@ -80,7 +80,7 @@ pub struct CheckpointView {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MigrationProblem {
     /// `unavailable`, `undiscovered`, `copying`, `writing`, `active`, `searching`, `lost`, `retention`,
-    /// `untranslatable`, `target`, `selection`, `unverified` or `different`.
+    /// `suspended`, `untranslatable`, `target`, `selection`, `unverified` or `different`.
     pub kind: String,
     /// Whether waiting may solve it.
     pub temporary: bool,

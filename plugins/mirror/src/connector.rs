@@ -142,6 +142,7 @@ impl Connector for MirrorConnector {
                 let discovery = discovery.with_health(health.clone());
                 let (job, items) = watch_work(discovery, settings.interval("refresh.topics"), context);
 
+                jobs.extend(source::lost_copies::watch(&settings, health.clone())?);
                 jobs.extend(source::retention::watch(&settings, items.clone(), health)?);
                 (job, items)
             }

@@ -6,7 +6,7 @@ mod details;
 use bytes::{Buf, BufMut, Bytes};
 use connect_api::TopicPartition;
 
-pub use details::{CheckpointDetails, DETAILS_HEADER, Gap, SyncDetails, SyncRecord, TopicIds, details_of};
+pub use details::{CheckpointDetails, DETAILS_HEADER, Gap, SyncDetails, SyncKind, SyncRecord, TopicIds, details_of};
 
 /// The version at the start of checkpoint and heartbeat values.
 const VERSION: i16 = 0;

@@ -2,8 +2,9 @@
 //!
 //! Everything is read from the two clusters, and nothing from the running connectors, which may be minutes behind.
 //! `selection` finds the topics and groups, and `survey` gathers the facts about them. `history` checks that the target
-//! still has the oldest records, and `lead` examines the groups that are further there. `assessment` decides what the
-//! facts mean, and `cut_over` acts on that. `comparison` reads whole partitions.
+//! still has the oldest records, `restarts` that it has lost none in between, and `lead` examines the groups that are
+//! further there. `assessment` decides what the facts mean, and `cut_over` acts on that. `comparison` reads whole
+//! partitions.
 
 mod assessment;
 mod comparison;
@@ -14,6 +15,8 @@ mod flow;
 mod history;
 mod lead;
 mod reading;
+mod restarts;
+mod schema_ids;
 mod selection;
 mod survey;
 #[cfg(test)]

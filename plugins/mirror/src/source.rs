@@ -2,7 +2,7 @@
 //!
 //! The connector finds the topics and creates their remote topics (`topics`), and keeps their settings and ACLs up to
 //! date (`sync`). It skips the topics that would circle between clusters (`cycles`), and warns of remote topics that
-//! keep less than their sources (`retention`).
+//! keep less than their sources (`retention`) or have lost records (`lost_copies`).
 //!
 //! Each `task` copies its `partition`s. It tracks the acknowledgements and the lag (`progress`), writes offset syncs
 //! (`sync_writer`), and watches both clusters for deleted and recreated topics (`monitor`). It learns of rejected
@@ -13,6 +13,7 @@ mod batches;
 pub(crate) mod cycles;
 mod gate;
 mod lookup;
+pub(crate) mod lost_copies;
 mod monitor;
 mod partition;
 mod progress;

@@ -43,7 +43,7 @@ fn table<const N: usize>(headings: [&str; N], numbers: &[usize], rows: impl Iter
 fn state(state: &str) -> Line {
     let style = match state {
         "complete" | "ready" | "committed" | "moved" => Style::Green,
-        "incomplete" | "blocked" => Style::Red,
+        "incomplete" | "suspended" | "blocked" => Style::Red,
         _ => Style::Yellow,
     };
 

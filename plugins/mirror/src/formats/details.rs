@@ -13,8 +13,10 @@ use super::{OffsetSync, get_offset};
 pub const DETAILS_HEADER: &str = "mirror";
 /// The first byte of the header. A header with another version counts as absent.
 const VERSION: u8 = 1;
-/// Follows the topic in the key of a position. No topic has such a name, so other readers never use the record.
-const POSITION_SUFFIX: &str = ":position";
+/// What follows the topic in the key of a record that is not an offset sync. No topic has such a name, so other readers
+/// never use the record.
+const SUFFIXES: [(SyncKind, &str); 3] =
+    [(SyncKind::Position, ":position"), (SyncKind::Suspension, ":suspended"), (SyncKind::Loss, ":lost")];
 
 // The flags of an offset sync.
 const IS_FIRST: u8 = 1;
@@ -126,26 +128,38 @@ impl SyncDetails {
     }
 }
 
+/// What a record of the offset syncs topic states about a source partition. Compaction keeps the last of each kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SyncKind {
+    /// The record at `upstream` has a copy at `downstream`.
+    OffsetSync,
+    /// Nothing is left to copy before `upstream`. `downstream` is the offset after the task's last copy, or 0 if it has
+    /// made none.
+    Position,
+    /// The task has suspended the partition at `upstream`. This holds until the next offset sync.
+    Suspension,
+    /// The target has lost copies of the `run` offsets before `upstream`. A run of 0 means that they were copied again.
+    Loss,
+}
+
 /// A record of the offset syncs topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SyncRecord {
     pub sync: OffsetSync,
     /// `None` if Kafka's MirrorMaker or an earlier release wrote the record.
     pub details: Option<SyncDetails>,
-    /// Whether the record is a *position* and not an offset sync. It then states that the source partition has nothing
-    /// left to copy before `upstream`. `downstream` is the offset after the task's last copy, or 0 if it has made none.
-    pub is_position: bool,
+    pub kind: SyncKind,
 }
 
 impl SyncRecord {
     /// Encodes the record of a source partition for the offset syncs topic with this name.
     pub fn encode(&self, partition: &TopicPartition, topic: &ByteString) -> ProducerRecord {
-        let (key, value) = match self.is_position {
-            true => {
-                let name = [&partition.topic, POSITION_SUFFIX].concat();
+        let (key, value) = match SUFFIXES.into_iter().find(|(kind, _)| *kind == self.kind) {
+            Some((_, suffix)) => {
+                let name = [&partition.topic, suffix].concat();
                 self.sync.encode(&TopicPartition::new(name, partition.partition))
             }
-            false => self.sync.encode(partition),
+            None => self.sync.encode(partition),
         };
         let header = self.details.map(|details| (ByteString::from_static(DETAILS_HEADER), Some(details.encode())));
 
@@ -161,11 +175,13 @@ impl SyncRecord {
         let (partition, sync) = OffsetSync::decode(key, value)?;
         let details = SyncDetails::decode(details);
 
-        let position = partition.topic.strip_suffix(POSITION_SUFFIX);
-        let position = position.map(|topic| TopicPartition::new(topic, partition.partition));
-        let record = SyncRecord { sync, details, is_position: position.is_some() };
+        for (kind, suffix) in SUFFIXES {
+            if let Some(topic) = partition.topic.strip_suffix(suffix) {
+                return Some((TopicPartition::new(topic, partition.partition), SyncRecord { sync, details, kind }));
+            }
+        }
 
-        Some((position.unwrap_or(partition), record))
+        Some((partition, SyncRecord { sync, details, kind: SyncKind::OffsetSync }))
     }
 }
 
@@ -223,8 +239,8 @@ mod tests {
         let details =
             SyncDetails { ids: IDS, run: 1, is_first: true, reads_committed: true, gap, is_transformed: false };
 
-        for is_position in [false, true] {
-            let record = SyncRecord { sync, details: Some(details), is_position };
+        for kind in [SyncKind::OffsetSync, SyncKind::Position, SyncKind::Suspension, SyncKind::Loss] {
+            let record = SyncRecord { sync, details: Some(details), kind };
             let encoded = record.encode(&partition, &"syncs".into());
             let key = encoded.key.unwrap();
             let value = encoded.value.unwrap();
@@ -233,7 +249,7 @@ mod tests {
             assert_eq!(SyncRecord::decode(&key, &value, &header), Some((partition.clone(), record)));
             assert!((0..header.len()).all(|length| SyncDetails::decode(&header[..length]).is_none()));
             assert_eq!(SyncDetails::decode(&[&[2], &header[1..]].concat()), None);
-            assert_eq!((key, value) == sync.encode(&partition), !is_position);
+            assert_eq!((key, value) == sync.encode(&partition), kind == SyncKind::OffsetSync);
         }
     }
 

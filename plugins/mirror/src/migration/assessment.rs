@@ -1,6 +1,7 @@
 //! Decides from a survey whether a move is safe, and which offsets it has to commit.
 
 mod groups;
+mod leftovers;
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use connect_api::{ConnectError, TopicPartition};
 use connect_backend::GroupActivity;
 use connect_rest_model::{CutOverRequest, MigrationStatus, TopicMigration};
 
-use super::findings::{Findings, Kind, Subject, list};
+use super::findings::{Findings, Kind, Subject, checklist, list};
 use super::flow::Offsets;
 use super::history::{History, Replica};
 use super::survey::{PartitionFacts, Survey};
@@ -87,6 +88,7 @@ impl<'a> Assessor<'a> {
         }
 
         self.check_omissions();
+        self.warn_of_leftovers();
 
         if survey.groups.is_empty() && !survey.topics.is_empty() {
             self.warn(format!(
@@ -100,6 +102,11 @@ impl<'a> Assessor<'a> {
                  older records, and the groups get no offsets in the further partitions",
                 list(&survey.widened_topics)
             ));
+        }
+        if !survey.has_offset_syncs {
+            self.warn(
+                "with emit.offset-syncs.enabled=false, only --compare finds copies that the target has lost".to_owned(),
+            );
         }
         if survey.copies_aborted_records {
             self.warn(
@@ -140,7 +147,7 @@ impl<'a> Assessor<'a> {
         }
 
         if !omissions.other_groups.is_empty() {
-            let groups = list(&omissions.other_groups);
+            let groups = checklist(&omissions.other_groups);
             self.warn(format!("these groups also have offsets in the topics, but are not selected: {groups}"));
         }
     }
@@ -184,7 +191,8 @@ impl<'a> Assessor<'a> {
         let mut uncopied = Some(0);
         let mut lost = Vec::new();
         let mut foreign = Vec::new();
-        let mut shortfall = None;
+        let mut holes = Vec::new();
+        let mut rules = None;
         for (number, facts) in (0..).zip(partitions) {
             let id = TopicPartition::new(topic, number);
             match facts {
@@ -202,7 +210,8 @@ impl<'a> Assessor<'a> {
                 PartitionFacts::Copied(replica, history) => {
                     self.check_progress(subject, &id, replica, *history);
                     uncopied = uncopied.map(|sum| sum + replica.progress.uncopied);
-                    shortfall = replica.rules.shortfall.as_ref();
+                    rules = Some(&replica.rules);
+                    holes.extend(replica.progress.lost_before.map(|end| format!("{id} before source offset {end}")));
                     foreign.extend(replica.progress.foreign.map(|offset| format!("{offset} of partition {number}")));
                     if let History::LostFrom(offset) = history {
                         lost.push(format!("{id} from offset {offset}"));
@@ -211,14 +220,23 @@ impl<'a> Assessor<'a> {
             }
         }
 
+        if !holes.is_empty() {
+            let message =
+                format!("cluster {target} has lost copies of {}, as after an unclean leader election", list(&holes));
+            self.report_less_history(topic, Kind::Lost, message, "copy the topic again");
+        }
         if !lost.is_empty() {
             let message = format!(
                 "the oldest records in cluster {source} were deleted from {remote_topic} or never copied to it: {}",
                 list(&lost)
             );
-            self.report_less_history(topic, Kind::Lost, message, "copy the topic again");
+            let remedy = match rules.is_some_and(|rules| rules.has_size_limit) {
+                true => "raise retention.bytes or set the producer's compression.type, and copy the topic again",
+                false => "copy the topic again",
+            };
+            self.report_less_history(topic, Kind::Lost, message, remedy);
         }
-        if let Some(shortfall) = shortfall {
+        if let Some(shortfall) = rules.and_then(|rules| rules.shortfall.as_ref()) {
             let message = format!("{remote_topic} in cluster {target} keeps less than {topic}: {shortfall}");
             self.report_less_history(topic, Kind::Retention, message, "change the remote topic's settings");
         }
@@ -228,7 +246,8 @@ impl<'a> Assessor<'a> {
 
         let kinds = self.findings.kinds(subject);
         let state = match uncopied {
-            _ if !lost.is_empty() => "incomplete",
+            _ if !lost.is_empty() || !holes.is_empty() => "incomplete",
+            _ if kinds.contains(&Kind::Suspended) => "suspended",
             _ if kinds.contains(&Kind::Unavailable) || kinds.contains(&Kind::Untranslatable) => "unknown",
             Some(0) if kinds.contains(&Kind::Searching) => "unknown",
             Some(0) => "complete",
@@ -242,7 +261,13 @@ impl<'a> Assessor<'a> {
         let log = &replica.progress.source;
         let uncopied = replica.progress.uncopied;
 
-        if uncopied > 0 && !self.survey.activity.followed.contains(id) {
+        if uncopied > 0 && replica.progress.is_suspended {
+            let message = format!(
+                "{id} is suspended, so its last {uncopied} offsets are not copied; the health of the source connector \
+                 has the cause and the remedy, such as behavior.on.data.loss=warn if records expired before their copy"
+            );
+            self.findings.add(subject, Kind::Suspended, message);
+        } else if uncopied > 0 && !self.survey.activity.followed.contains(id) {
             let kind = if replica.copied_to() <= log.start { Kind::Undiscovered } else { Kind::Copying };
             let message = format!(
                 "the last {uncopied} offsets of {id} are not copied yet; if that does not change, check the health of \

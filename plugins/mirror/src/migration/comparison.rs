@@ -74,7 +74,7 @@ impl Migration {
         let history = self.check_histories(&replicas, SEARCH_TIME).await?[&id];
         let source_start = match history {
             History::KeptFrom(offset) | History::LostFrom(offset) => offset,
-            History::SizeLimited | History::Unchecked => replica.progress.source.start,
+            History::Unchecked => replica.progress.source.start,
         };
 
         // The copies of what the source has deleted need not be read.
@@ -89,13 +89,14 @@ impl Migration {
             source_range: source_start..replica.copied_to(),
             target_range: first_copy.unwrap_or(remote.start)..remote.end,
             ignores_timestamps: replica.rules.replaces_timestamps,
+            lacks_timestamps: false,
             progress: sender,
         };
         let allowances = Allowances {
             source_compacts: replica.rules.source_compacts,
             remote_compacts: replica.rules.remote_compacts,
             source_lacks_oldest: source_start > 0,
-            remote_lacks_oldest: request.accept_less_history || history == History::SizeLimited,
+            remote_lacks_oldest: request.accept_less_history,
             source_end: replica.copied_to(),
         };
 
@@ -109,6 +110,8 @@ struct Passes {
     source_range: Range<i64>,
     target_range: Range<i64>,
     ignores_timestamps: bool,
+    /// Whether a source record without a timestamp has been read.
+    lacks_timestamps: bool,
     progress: watch::Sender<ComparisonProgress>,
 }
 
@@ -117,6 +120,15 @@ impl Passes {
         let mut differences = Differences::new(&id);
         loop {
             differences.counts.records = self.match_records(&mut ledger).await?;
+
+            // A producer gives the current time to a record that has no timestamp.
+            if !ledger.is_balanced() && self.lacks_timestamps && !self.ignores_timestamps {
+                self.ignores_timestamps = true;
+                differences = Differences::new(&id);
+                ledger = ledger.start_over();
+                continue;
+            }
+
             if !ledger.is_balanced() {
                 self.look_for_explanations(&mut ledger).await?;
             }
@@ -189,7 +201,8 @@ impl Passes {
             true => Digest { timestamp: 0, ..Digest::of(record) },
             false => Digest::of(record),
         };
-        let digests = self.scan(side).next().await?.iter().map(digest).collect();
+        let digests: Vec<Digest> = self.scan(side).next().await?.iter().map(digest).collect();
+        self.lacks_timestamps |= side == Cluster::Source && digests.iter().any(|digest| digest.timestamp < 0);
 
         let percent = 100 - (u128::from(self.remaining()) * 100).div_ceil(u128::from(total)) as u32;
         self.progress.send_modify(|progress| progress.percent = percent);

@@ -64,6 +64,8 @@ impl Migration {
         let unstable_groups = unstable_groups?;
 
         let mut survey = self.survey(&selection, SEARCH_TIME).await?;
+        survey.topics_with_schema_ids = self.flow.topics_with_schema_ids(&survey).await;
+
         let followed = match request.allow_writes {
             true => self.followed_partitions(&survey, &first_ends).await?,
             false => BTreeSet::new(),

@@ -12,22 +12,19 @@ pub struct Digest {
     pub key: u64,
     /// The hash of the value and the headers.
     pub content: u64,
-    /// The size of the key and the value.
-    pub bytes: u32,
+    pub has_schema_id: bool,
     pub is_tombstone: bool,
 }
 
 impl Digest {
     pub fn of(record: &ConsumerRecord) -> Digest {
-        let bytes: usize = [&record.key, &record.value].into_iter().flatten().map(|bytes| bytes.len()).sum();
-
         Digest {
             offset: record.offset,
             // The producer cannot send the timestamp 0.
             timestamp: if record.timestamp == 0 { 1 } else { record.timestamp },
             key: hash(&record.key),
             content: hash((&record.value, &record.headers)),
-            bytes: u32::try_from(bytes).unwrap_or(u32::MAX),
+            has_schema_id: has_schema_id(record),
             is_tombstone: record.value.is_none(),
         }
     }
@@ -36,6 +33,18 @@ impl Digest {
     pub fn identity(&self) -> u64 {
         hash((self.key, self.content, self.timestamp))
     }
+}
+
+/// Returns whether a record looks like the output of Confluent's or Apicurio's serializers.
+fn has_schema_id(record: &ConsumerRecord) -> bool {
+    let is_id_header = |name: &str| {
+        matches!(name, "__key_schema_id" | "__value_schema_id") || name.starts_with("apicurio.") && name.ends_with("Id")
+    };
+    // The ID has four bytes after a zero byte. No schema has the ID 0, but a small 64-bit number starts like that.
+    let starts_with_id = |bytes: &[u8]| matches!(*bytes, [0, a, b, c, d, ..] if i32::from_be_bytes([a, b, c, d]) > 0);
+
+    [&record.key, &record.value].into_iter().flatten().any(|bytes| starts_with_id(bytes))
+        || record.headers.iter().any(|(name, _)| is_id_header(name))
 }
 
 fn hash(value: impl Hash) -> u64 {

@@ -6,12 +6,15 @@ use connect_rest_model::MigrationProblem;
 
 /// The most names that one message lists.
 const LISTED_NAMES_MAX: usize = 10;
+/// The same for a message whose names the user has to go through.
+const CHECKLIST_NAMES_MAX: usize = 1000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Unavailable,
     Selection,
     Lost,
+    Suspended,
     Untranslatable,
     Retention,
     /// A group's state in the target cluster is in the way.
@@ -31,6 +34,7 @@ impl Kind {
             Kind::Unavailable => MigrationProblem::UNAVAILABLE,
             Kind::Selection => "selection",
             Kind::Lost => "lost",
+            Kind::Suspended => "suspended",
             Kind::Untranslatable => "untranslatable",
             Kind::Retention => "retention",
             Kind::Target => "target",
@@ -100,8 +104,17 @@ impl<'a> Findings<'a> {
 
 /// Joins the first few names.
 pub fn list(names: impl IntoIterator<Item = impl ToString>) -> String {
+    join(names, LISTED_NAMES_MAX)
+}
+
+/// Joins all names, unless there are very many.
+pub fn checklist(names: impl IntoIterator<Item = impl ToString>) -> String {
+    join(names, CHECKLIST_NAMES_MAX)
+}
+
+fn join(names: impl IntoIterator<Item = impl ToString>, limit: usize) -> String {
     let mut names = names.into_iter();
-    let listed: Vec<String> = names.by_ref().take(LISTED_NAMES_MAX).map(|name| name.to_string()).collect();
+    let listed: Vec<String> = names.by_ref().take(limit).map(|name| name.to_string()).collect();
 
     match names.count() {
         0 => listed.join(", "),

@@ -11,7 +11,7 @@ use connect_config::ClientKind;
 use crate::clients::{Client, Cluster, connect_error, in_cluster};
 use crate::connector::{DISABLED, Kind};
 use crate::definition;
-use crate::filter::Filter;
+use crate::filter::{Filter, Patterns};
 use crate::link::Link;
 use crate::policy::ReplicationPolicy;
 use crate::settings::Settings;
@@ -30,10 +30,13 @@ pub struct Flow {
     pub target: Side,
     pub policy: ReplicationPolicy,
     pub replication: Replication,
+    /// The elements of the setting `topics`.
+    pub topic_patterns: BTreeMap<String, Patterns>,
     pub group_filter: Filter,
     pub hidden_groups: BTreeSet<String>,
     /// Whether a copy has the key, the value and the headers of its record.
     pub keeps_content: bool,
+    pub has_offset_syncs: bool,
 }
 
 /// The clients for one of the two clusters.
@@ -54,14 +57,18 @@ impl Flow {
             return Err(ConnectError::config(DISABLED));
         }
 
+        let compile = |text: &String| Some((text.clone(), Patterns::new(std::slice::from_ref(text)).ok()?));
+
         Ok(Flow {
             source: Side::new(Cluster::Source, &copying, &grouping)?,
             target: Side::new(Cluster::Target, &copying, &grouping)?,
             policy: copying.policy.clone(),
             replication: Replication::new(&copying)?,
+            topic_patterns: copying.parsed.list("topics").iter().filter_map(compile).collect(),
             group_filter: grouping.group_filter()?,
             hidden_groups: BTreeSet::new(),
             keeps_content: copying.passes_bytes_through(),
+            has_offset_syncs: copying.parsed.bool("emit.offset-syncs.enabled"),
         })
     }
 

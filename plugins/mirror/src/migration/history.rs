@@ -18,11 +18,6 @@ use crate::clients::in_cluster;
 use crate::now_ms;
 use crate::translation::{CopyProgress, Reason, Translation};
 
-/// The most that a record takes on disk besides its key, its value and its headers.
-const RECORD_OVERHEAD_BYTES: i64 = 80;
-/// How much larger than the first record the others are assumed to be at most, on average.
-const SIZE_TOLERANCE: i64 = 2;
-
 /// A source partition whose remote partition exists.
 #[derive(Debug, Clone)]
 pub struct Replica {
@@ -37,14 +32,6 @@ impl Replica {
     pub fn copied_to(&self) -> i64 {
         self.progress.source.end.saturating_sub_unsigned(self.progress.uncopied)
     }
-
-    /// Returns whether the remote log may be as large as the source's size limit, given one of its records.
-    fn may_fill_size_limit(&self, sample: &Digest) -> bool {
-        let offsets = self.progress.remote.end - self.progress.remote.start;
-        let bytes = offsets.saturating_mul((i64::from(sample.bytes) + RECORD_OVERHEAD_BYTES) * SIZE_TOLERANCE);
-
-        self.progress.remote.start > 0 && self.rules.retention_bytes.is_some_and(|limit| bytes >= limit)
-    }
 }
 
 /// Whether the copy of a partition reaches as far back as it should.
@@ -52,8 +39,6 @@ impl Replica {
 pub enum History {
     /// It has the records from this source offset on. The source may delete any earlier ones at any time.
     KeptFrom(i64),
-    /// It lacks the oldest records, and is as large as the source's size limit.
-    SizeLimited,
     /// The record at this source offset has no copy.
     LostFrom(i64),
     /// The search for the copy of the oldest record has not finished.
@@ -136,13 +121,8 @@ impl Migration {
 
         // The clusters delete whole segments, which end at different records.
         let mut by_retention: BTreeMap<i64, Vec<TopicPartition>> = BTreeMap::new();
-        for (id, history) in histories.iter_mut().filter(|(_, history)| matches!(history, History::LostFrom(_))) {
-            let replica = &replicas[id];
-            let first_copy = (remote_partition(&self.flow.policy, id), replica.progress.remote.start);
-
-            if self.first_in_target.get(&first_copy).is_some_and(|first| replica.may_fill_size_limit(first)) {
-                *history = History::SizeLimited;
-            } else if let Some(retention_ms) = replica.rules.retention_ms {
+        for (id, _) in histories.iter().filter(|(_, history)| matches!(history, History::LostFrom(_))) {
+            if let Some(retention_ms) = replicas[id].rules.retention_ms {
                 by_retention.entry(retention_ms).or_default().push(id.clone());
             }
         }

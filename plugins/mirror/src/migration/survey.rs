@@ -24,6 +24,9 @@ pub struct Survey {
     /// The topics whose remote topics have more partitions.
     pub widened_topics: Vec<String>,
     pub copies_aborted_records: bool,
+    pub has_offset_syncs: bool,
+    /// A status does not sample the records for this.
+    pub topics_with_schema_ids: Result<BTreeSet<String>>,
     /// What happened in the source cluster while it was watched. A status does not watch it.
     pub activity: Activity,
 }
@@ -54,6 +57,8 @@ pub struct GroupFacts {
     pub offsets: Vec<OffsetFacts>,
     /// The partitions of its topics that have records, but no offset of the group.
     pub unread_partitions: Vec<TopicPartition>,
+    /// Whether the target cluster has a topic with the name of each changelog.
+    pub has_changelogs_in_target: bool,
 }
 
 pub struct OffsetFacts {
@@ -107,7 +112,8 @@ impl Migration {
 
         let mut ids = selection.partitions();
         ids.retain(|id| id.partition < remote_count(&id.topic));
-        let (replicas, mut unknown) = self.replicas(&ids, search_time).await?;
+        let (mut replicas, mut unknown) = self.replicas(&ids, search_time).await?;
+        self.check_restarts(&mut replicas).await?;
         let histories = self.check_histories(&replicas, search_time).await?;
 
         let mut facts = |id: TopicPartition| match replicas.get(&id) {
@@ -129,6 +135,8 @@ impl Migration {
             omissions: selection.omissions.clone(),
             widened_topics: widened_topics.map(|(topic, _)| topic.clone()).collect(),
             copies_aborted_records: self.flow.source.isolation == Isolation::ReadUncommitted,
+            has_offset_syncs: self.flow.has_offset_syncs,
+            topics_with_schema_ids: Ok(BTreeSet::new()),
             activity: Activity::default(),
         })
     }
@@ -189,11 +197,14 @@ impl Migration {
             };
 
             let offsets = positions.into_iter().zip(&mut located).map(facts).collect();
-            let is_active_in_target = target.is_active;
-            groups.insert(
-                name.clone(),
-                GroupFacts { source: source.clone(), is_active_in_target, offsets, unread_partitions },
-            );
+            let group = GroupFacts {
+                source: source.clone(),
+                is_active_in_target: target.is_active,
+                offsets,
+                unread_partitions,
+                has_changelogs_in_target: source.changelogs.iter().all(|it| selection.target_topics.contains_key(it)),
+            };
+            groups.insert(name.clone(), group);
         }
         Ok(groups)
     }

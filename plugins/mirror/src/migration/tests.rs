@@ -2,6 +2,8 @@
 
 mod comparison;
 mod cut_over;
+mod leftovers;
+mod losses;
 
 use std::ops::Range;
 

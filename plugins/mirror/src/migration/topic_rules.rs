@@ -1,45 +1,90 @@
-//! Reads the settings that decide which records a topic and its copy keep.
+//! Reads the settings that decide which records a topic and its copy keep, and finds those that differ.
 
 use std::collections::BTreeMap;
 
 use connect_api::{ConnectError, Result};
-use connect_backend::{TopicAdmin, TopicSettings};
+use connect_backend::{SettingSource, TopicAdmin, TopicSettings};
+use futures_util::future::try_join_all;
 
-use super::flow::Flow;
+use super::flow::{Flow, REQUEST_TIMEOUT, Side};
+use crate::background::CONCURRENT_REQUESTS;
 use crate::clients::in_cluster;
 use crate::source::retention;
+
+/// The settings that describe the brokers of one cluster, and so are expected to differ.
+const CLUSTER_SETTINGS: [&str; 3] =
+    ["follower.replication.throttled.replicas", "leader.replication.throttled.replicas", "message.format.version"];
 
 /// What explains a difference between a source topic and its remote topic.
 #[derive(Debug, Clone, Default)]
 pub struct TopicRules {
     /// The age at which the source may delete a record.
     pub retention_ms: Option<i64>,
-    /// The size of a partition from which the source may delete records.
-    pub retention_bytes: Option<i64>,
+    /// Whether the remote topic deletes records because of their total size.
+    pub has_size_limit: bool,
     pub source_compacts: bool,
     pub remote_compacts: bool,
     /// Whether the target cluster replaces the timestamps of the copies.
     pub replaces_timestamps: bool,
     /// In what way the remote topic keeps less than the source topic.
     pub shortfall: Option<String>,
+    /// The other settings that differ, each as in `min.insync.replicas is 1 instead of 2`.
+    pub changes: Vec<String>,
+}
+
+/// A topic in one of the clusters.
+struct Description {
+    settings: TopicSettings,
+    /// The lowest among its partitions, because a reassignment adds replicas for a while.
+    replication_factor: Option<usize>,
 }
 
 impl TopicRules {
-    fn new(source: &TopicSettings, remote: &TopicSettings) -> TopicRules {
-        let limit = |name: &str| {
-            let limit: i64 = source.get(name)?.value.trim().parse().ok()?;
-            (limit >= 0 && has_word(source, "cleanup.policy", "delete")).then_some(limit)
-        };
+    fn new(source: &Description, remote: &Description) -> TopicRules {
+        let shortfall = retention::shortfall(&source.settings, &remote.settings);
+        let mut changes = changes(source, remote);
+        changes.retain(|change| Some(change) != shortfall.as_ref());
 
+        let source = &source.settings;
+        let remote = &remote.settings;
         TopicRules {
-            retention_ms: limit("retention.ms"),
-            retention_bytes: limit("retention.bytes"),
+            retention_ms: retention_limit(source, "retention.ms"),
+            has_size_limit: retention_limit(remote, "retention.bytes").is_some(),
             source_compacts: has_word(source, "cleanup.policy", "compact"),
             remote_compacts: has_word(remote, "cleanup.policy", "compact"),
             replaces_timestamps: has_word(remote, "message.timestamp.type", "LogAppendTime"),
-            shortfall: retention::shortfall(source, remote),
+            shortfall,
+            changes,
         }
     }
+}
+
+fn changes(source: &Description, remote: &Description) -> Vec<String> {
+    let mut changes = Vec::new();
+
+    for (name, setting) in source.settings.iter().filter(|(name, _)| !CLUSTER_SETTINGS.contains(&name.as_str())) {
+        let old = setting.value.trim();
+        let new = match remote.settings.get(name) {
+            Some(setting) => setting.value.trim(),
+            None if setting.source == SettingSource::Topic => "not set",
+            None => continue,
+        };
+
+        if new != old {
+            changes.push(format!("{name} is {new} instead of {old}"));
+        }
+    }
+
+    if let Some((old, new)) = source.replication_factor.zip(remote.replication_factor).filter(|(old, new)| new < old) {
+        changes.push(format!("replication.factor is {new} instead of {old}"));
+    }
+    changes
+}
+
+fn retention_limit(settings: &TopicSettings, name: &str) -> Option<i64> {
+    let limit: i64 = settings.get(name)?.value.trim().parse().ok()?;
+
+    (limit >= 0 && has_word(settings, "cleanup.policy", "delete")).then_some(limit)
 }
 
 fn has_word(settings: &TopicSettings, name: &str, word: &str) -> bool {
@@ -51,12 +96,35 @@ impl Flow {
     pub async fn topic_rules(&self, topics: &[String]) -> Result<BTreeMap<String, TopicRules>> {
         let remote_topics: Vec<String> = topics.iter().map(|topic| self.policy.remote_topic(topic)).collect();
 
-        let source = settings(&*self.replication.source, &self.source.alias, topics).await?;
-        let remote = settings(&*self.replication.target, &self.target.alias, &remote_topics).await?;
+        let (source, remote) = tokio::try_join!(
+            describe(&*self.replication.source, &self.source, topics),
+            describe(&*self.replication.target, &self.target, &remote_topics),
+        )?;
 
         let rules = source.iter().zip(&remote).map(|(source, remote)| TopicRules::new(source, remote));
         Ok(topics.iter().cloned().zip(rules).collect())
     }
+}
+
+/// Describes each topic, in order.
+async fn describe(admin: &dyn TopicAdmin, side: &Side, topics: &[String]) -> Result<Vec<Description>> {
+    let settings = settings(admin, &side.alias, topics).await?;
+
+    let mut factors = Vec::new();
+    for topics in topics.chunks(CONCURRENT_REQUESTS) {
+        let requests: Vec<_> = topics.iter().map(|topic| replication_factor(side, topic)).collect();
+        factors.extend(try_join_all(requests).await?);
+    }
+
+    let described = settings.into_iter().zip(factors);
+    Ok(described.map(|(settings, replication_factor)| Description { settings, replication_factor }).collect())
+}
+
+async fn replication_factor(side: &Side, topic: &str) -> Result<Option<usize>> {
+    let mut reader = side.reader()?;
+    let partitions = reader.partition_leaders(topic, None, REQUEST_TIMEOUT).await.map_err(in_cluster(&side.alias))?;
+
+    Ok(partitions.iter().map(|partition| partition.replicas.len()).min())
 }
 
 /// Returns the settings of each topic, in order.
@@ -68,4 +136,17 @@ async fn settings(admin: &dyn TopicAdmin, alias: &str, topics: &[String]) -> Res
         None => Err(ConnectError::retriable(format!("cluster {alias} did not describe topic {topic}"))),
     };
     topics.iter().map(take).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lower_replication_factor_is_reported() {
+        let topic = |factor| Description { settings: TopicSettings::new(), replication_factor: Some(factor) };
+
+        assert_eq!(changes(&topic(3), &topic(2)), ["replication.factor is 2 instead of 3"]);
+        assert_eq!(changes(&topic(2), &topic(3)), [""; 0]);
+    }
 }

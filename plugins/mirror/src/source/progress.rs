@@ -11,7 +11,7 @@ use connect_api::{Acknowledgements, Backlog, Metric, PluginMetrics, RecordMetada
 use connect_backend::ConsumerRecord;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::formats::{OffsetSync, SyncRecord, TopicIds};
+use crate::formats::{OffsetSync, SyncKind, SyncRecord, TopicIds};
 use crate::now_ms;
 use crate::policy::ReplicationPolicy;
 use crate::translation::{Reports, Sampler};
@@ -67,6 +67,8 @@ struct PartitionProgress {
     /// The topics that the next records are read from and meant for.
     ids: TopicIds,
     sampler: Sampler,
+    /// The value of `stored` when a suspension was last queued.
+    stored_at_suspension: Option<u64>,
 }
 
 pub struct Progress {
@@ -136,7 +138,7 @@ impl Progress {
         for (upstream, downstream) in runs.iter().cloned().flatten().zip(remote_offset..) {
             let is_due = state.sampler.add(OffsetSync { upstream, downstream }, state.ids, &mut self.reports, spacing);
             if is_due && self.syncs.len() < QUEUED_SYNCS_MAX {
-                self.syncs.extend(state.sampler.take_sync().map(|sync| (partition, sync)));
+                self.syncs.extend(state.sampler.take_syncs().map(|sync| (partition, sync)));
             }
         }
     }
@@ -151,7 +153,7 @@ impl Progress {
         self.partitions[partition].sampler.set_remote_end(end);
     }
 
-    /// Returns the [position](SyncRecord::is_position) of a partition that the task has read beyond its last copy.
+    /// Returns the [position](SyncKind::Position) of a partition that the task has read beyond its last copy.
     pub fn position(&self, partition: usize) -> Option<SyncRecord> {
         let state = &self.partitions[partition];
         let has_read = state.stored > 0 || state.in_flight > 0;
@@ -189,9 +191,24 @@ impl Progress {
     pub fn queue_pending_syncs(&mut self) {
         for (index, state) in self.partitions.iter_mut().enumerate() {
             if self.syncs.len() < QUEUED_SYNCS_MAX {
-                self.syncs.extend(state.sampler.take_sync().map(|sync| (index, sync)));
+                self.syncs.extend(state.sampler.take_syncs().map(|sync| (index, sync)));
             }
         }
+    }
+
+    /// Queues the record which states that a partition is suspended, unless the last one still holds.
+    pub fn queue_suspension(&mut self, partition: usize) {
+        let state = &mut self.partitions[partition];
+        if state.stored_at_suspension.replace(state.stored) == Some(state.stored) {
+            return;
+        }
+
+        let sync = OffsetSync { upstream: state.next.unwrap_or_default(), downstream: 0 };
+        let suspension = SyncRecord { sync, details: None, kind: SyncKind::Suspension };
+
+        // A pending offset sync goes first, because it would end the suspension.
+        let records = state.sampler.take_syncs().chain([suspension]);
+        self.syncs.extend(records.map(|record| (partition, record)));
     }
 
     /// Ends the tracking of records with increasing numbers. A record without metadata was skipped.
@@ -222,7 +239,7 @@ impl Progress {
             let copy = OffsetSync { upstream, downstream: metadata.offset };
             let is_due = state.sampler.add(copy, run.ids, &mut self.reports, spacing);
             if is_due && self.syncs.len() < QUEUED_SYNCS_MAX {
-                self.syncs.extend(state.sampler.take_sync().map(|sync| (run.partition, sync)));
+                self.syncs.extend(state.sampler.take_syncs().map(|sync| (run.partition, sync)));
             }
         }
         while self.runs.pop_front_if(|run| run.unacknowledged == 0).is_some() {}

@@ -100,6 +100,11 @@ impl Suspensions {
         self.entries.get(&index).is_some_and(|entry| entry.cause == Cause::DataLoss)
     }
 
+    /// Returns the suspended partitions that are not being retried at the moment.
+    pub fn waiting(&self) -> impl Iterator<Item = usize> {
+        self.entries.iter().filter(|(_, entry)| entry.retry.is_none()).map(|(index, _)| *index)
+    }
+
     /// Returns whether a partition may be read now, either normally or as a retry.
     pub fn may_read(&self, index: usize, now: Instant) -> bool {
         let is_due = |entry: &Suspension| entry.awaits_retry() && now >= self.retry_at.max(entry.not_before);

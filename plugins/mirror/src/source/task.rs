@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::ASSIGNED_PARTITIONS;
 use super::batches::{BatchSetup, Batches, report_path};
 use super::gate::{Blame, Gate, Rejection};
-use super::lookup::Lookup;
+use super::lookup::{Lookup, Presence};
 use super::monitor::Monitor;
 use super::partition::{Doubt, Partition};
 use super::progress::SharedProgress;
@@ -373,9 +373,16 @@ impl Copier {
     }
 
     fn send_syncs(&mut self) {
-        if let Some(sync_writer) = &mut self.sync_writer {
-            sync_writer.send();
+        let Some(sync_writer) = &mut self.sync_writer else { return };
+
+        for index in self.suspensions.waiting() {
+            // The connector creates a deleted remote topic again without the user's help.
+            if repair::remote_presence(self.remote_topics.as_ref(), &self.partitions[index]) != Presence::Missing {
+                self.progress.lock().queue_suspension(index);
+            }
         }
+
+        sync_writer.send();
     }
 }
 

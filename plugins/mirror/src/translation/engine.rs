@@ -76,7 +76,7 @@ impl Engine {
 
     /// Forgets the offset syncs, because their topic is read again.
     pub fn clear_syncs(&mut self) {
-        self.locators.values_mut().for_each(|locator| locator.history.clear());
+        self.locators.values_mut().for_each(|locator| locator.history.reset());
     }
 
     /// Learns from a stored checkpoint of this remote partition.

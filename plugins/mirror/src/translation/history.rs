@@ -1,10 +1,14 @@
 //! Keeps a bounded selection of one partition's offset syncs.
 
 use super::gaps::Suspects;
-use crate::formats::{OffsetSync, SyncDetails, SyncRecord, TopicIds};
+use super::losses::{Loss, Losses};
+use super::outcome::Restart;
+use crate::formats::{OffsetSync, SyncDetails, SyncKind, SyncRecord, TopicIds};
 
 /// The number of offset syncs at which the history is thinned out. At most 220 remain, for any 63-bit offsets.
 const SYNCS_MAX: usize = 256;
+/// The number of restarts that are remembered. A cut-over fetches two records for each.
+const RESTARTS_MAX: usize = 8;
 
 /// A record's offsets on both sides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,42 +37,96 @@ pub struct SyncHistory {
     before_rewind: Vec<Anchor>,
     /// The details of the newest record, if it had any.
     pub details: Option<SyncDetails>,
-    /// The source task's last [position](SyncRecord::is_position).
+    /// The source task's last [position](SyncKind::Position).
     pub position: Option<OffsetSync>,
     pub suspects: Suspects,
+    pub restarts: Vec<Restart>,
+    pub losses: Losses,
+    pub is_suspended: bool,
     /// Changes whenever conclusions from the earlier anchors may no longer hold.
     pub generation: u64,
 }
 
 impl SyncHistory {
-    pub fn add(&mut self, SyncRecord { sync, details, is_position }: SyncRecord) {
+    pub fn add(&mut self, SyncRecord { sync, details, kind }: SyncRecord) {
+        match (kind, details) {
+            (SyncKind::OffsetSync, _) => self.add_sync(sync, details),
+            (SyncKind::Position, _) => self.add_position(sync, details),
+            (SyncKind::Suspension, _) => self.is_suspended = true,
+            (SyncKind::Loss, Some(details)) => self.losses.add_record(sync, details),
+            (SyncKind::Loss, None) => {}
+        }
+    }
+
+    fn add_position(&mut self, position: OffsetSync, details: Option<SyncDetails>) {
+        if details.is_some_and(|details| details.ids.contradict(self.ids())) {
+            self.clear();
+        }
+        self.position = Some(position);
+
+        // A position must not vouch for offset syncs that name no topics.
+        if self.syncs.is_empty() {
+            self.details = details;
+        }
+    }
+
+    fn add_sync(&mut self, sync: OffsetSync, details: Option<SyncDetails>) {
         let last = self.syncs.last().map(|last| OffsetSync { upstream: last.upstream, downstream: last.downstream });
+        let loss = details.and_then(|details| self.loss_before(sync, details));
 
         // The remote topic was recreated or truncated, so the earlier copies may be gone.
-        let has_shrunk = !is_position && last.is_some_and(|last| sync.downstream <= last.downstream && sync != last);
+        let has_shrunk = last.is_some_and(|last| sync.downstream <= last.downstream && sync != last);
         let is_replaced = has_shrunk || details.is_some_and(|details| details.ids.contradict(self.ids()));
         if is_replaced {
             self.clear();
         }
 
-        if is_position {
-            self.position = Some(sync);
-
-            // A position must not vouch for offset syncs that name no topics.
-            if self.syncs.is_empty() {
-                self.details = details;
-            }
-            return;
-        }
-
         if let Some(details) = details {
-            self.add_suspects(last.filter(|_| !is_replaced), sync, details);
+            let last = last.filter(|_| !is_replaced);
+            self.add_suspects(last, sync, details);
+            self.update_restarts(last, sync, details);
         }
         self.details = details;
         self.position.take_if(|position| sync.upstream < position.upstream);
+        self.is_suspended = false;
 
         let run = details.map_or(0, |details| details.run.min(sync.upstream).min(sync.downstream));
         self.add_anchor(Anchor { upstream: sync.upstream, downstream: sync.downstream, run });
+
+        self.losses.note_sync(sync, self.ids(), self.is_recopying());
+        if let Some(loss) = loss {
+            self.losses.add(loss);
+        }
+    }
+
+    /// Returns the records whose copies a new offset sync has overwritten, unless the task is copying them again.
+    fn loss_before(&self, sync: OffsetSync, SyncDetails { ids, is_first, .. }: SyncDetails) -> Option<Loss> {
+        let may_be_new_topic = sync.downstream == 0 && (ids.remote == 0 || self.ids().remote == 0);
+
+        // Any other offset sync that goes back is a late one from a task that has been replaced.
+        if !is_first || may_be_new_topic || ids.contradict(self.ids()) {
+            return None;
+        }
+
+        let (kept, lost) = self.syncs.split_at(self.syncs.partition_point(|old| old.downstream < sync.downstream));
+        let first_lost = lost.first()?;
+
+        let start = match first_lost.back_to(first_lost.upstream - (first_lost.downstream - sync.downstream)) {
+            Some(overwritten) => overwritten.upstream,
+            None => kept.last().map_or(0, |anchor| anchor.upstream + 1),
+        };
+        (start < sync.upstream).then_some(Loss { ids, start, end: sync.upstream })
+    }
+
+    fn update_restarts(&mut self, last: Option<OffsetSync>, sync: OffsetSync, details: SyncDetails) {
+        let is_comparable = !details.is_transformed && !self.is_transformed();
+        if let Some(OffsetSync { upstream, downstream }) = last.filter(|_| details.is_first && is_comparable) {
+            self.restarts.push(Restart { upstream, downstream, resumed_at: sync.upstream });
+        }
+
+        // A record that is copied again does not need its old copy.
+        self.restarts.retain(|restart| restart.upstream < sync.upstream);
+        self.restarts.drain(..self.restarts.len().saturating_sub(RESTARTS_MAX));
     }
 
     fn add_suspects(&mut self, last: Option<OffsetSync>, sync: OffsetSync, details: SyncDetails) {
@@ -121,7 +179,18 @@ impl SyncHistory {
         self.syncs = kept;
     }
 
+    /// Forgets where the copies are.
     pub fn clear(&mut self) {
+        *self = SyncHistory {
+            losses: std::mem::take(&mut self.losses),
+            is_suspended: self.is_suspended,
+            generation: self.generation + 1,
+            ..SyncHistory::default()
+        };
+    }
+
+    /// Forgets everything, because the offset syncs topic is read again.
+    pub fn reset(&mut self) {
         *self = SyncHistory { generation: self.generation + 1, ..SyncHistory::default() };
     }
 
@@ -161,7 +230,11 @@ mod tests {
     use super::*;
 
     fn add(history: &mut SyncHistory, (upstream, downstream): (i64, i64)) {
-        history.add(SyncRecord { sync: OffsetSync { upstream, downstream }, details: None, is_position: false });
+        history.add(SyncRecord {
+            sync: OffsetSync { upstream, downstream },
+            details: None,
+            kind: SyncKind::OffsetSync,
+        });
     }
 
     fn history(syncs: &[(i64, i64)]) -> SyncHistory {

@@ -474,6 +474,9 @@ impl Locator {
             remote: remote.start..remote.end,
             uncopied: uncopied.unsigned_abs(),
             foreign: self.barrier().filter(|(_, reason)| *reason == Reason::ForeignRecords).map(|(offset, _)| offset),
+            lost_before: self.history.losses.current().filter(|loss| loss.affects(self.logs)).map(|loss| loss.end),
+            restarts: if self.uses_syncs() { self.history.restarts.clone() } else { Vec::new() },
+            is_suspended: self.history.is_suspended,
         }
     }
 }

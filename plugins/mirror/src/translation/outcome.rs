@@ -102,7 +102,8 @@ impl fmt::Display for Unknown {
             Unknown::WrongSyncs(remote) => write!(
                 f,
                 "the copies are not in partition {remote}; give the source and checkpoint connectors the same \
-                 replication.policy.class, remove transformations that rename topics, or copy a recreated topic again"
+                 replication.policy.class, remove transformations that rename topics, or copy the topic again if it \
+                 was recreated or has lost its last records"
             ),
             Unknown::Unavailable(error) => f.write_str(error),
         }
@@ -120,4 +121,19 @@ pub struct CopyProgress {
     pub uncopied: u64,
     /// The first remote offset between two copies that is known to hold another producer's record.
     pub foreign: Option<i64>,
+    /// The source offset before which the target has lost copies that it had acknowledged.
+    pub lost_before: Option<i64>,
+    /// The last few restarts of the source task.
+    pub restarts: Vec<Restart>,
+    /// Whether the source task has suspended the partition, and has copied nothing since.
+    pub is_suspended: bool,
+}
+
+/// The last record that a source task is known to have copied before it restarted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Restart {
+    pub upstream: i64,
+    pub downstream: i64,
+    /// The source offset of the first copy after the restart.
+    pub resumed_at: i64,
 }

@@ -1,6 +1,6 @@
 //! Chooses the offset syncs of one partition from the copies that the target cluster has stored.
 
-use crate::formats::{Gap, OffsetSync, SyncDetails, SyncRecord, TopicIds};
+use crate::formats::{Gap, OffsetSync, SyncDetails, SyncKind, SyncRecord, TopicIds};
 
 /// Counts the reports in which the worker acknowledges a task's records.
 ///
@@ -38,6 +38,8 @@ pub struct Sampler {
     /// The first gap that was not taken for a transaction marker.
     first_gap: Option<Gap>,
     has_reported_marker: bool,
+    /// The offset sync of the last copy before the remote offsets went back. Readers need it to notice the loss.
+    before_truncation: Option<SyncRecord>,
 }
 
 impl Sampler {
@@ -67,8 +69,14 @@ impl Sampler {
     }
 
     fn begin_run(&mut self, copy: OffsetSync, ids: TopicIds, reports: &Reports) {
-        if ids.contradict(self.ids) || self.last_copy.is_some_and(|last| copy.downstream <= last.downstream) {
+        if ids.contradict(self.ids) {
             *self = Sampler::default();
+        } else if self.last_copy.is_some_and(|last| copy.downstream <= last.downstream) {
+            // If that offset sync was written to the target cluster, it may be lost too.
+            self.is_pending = true;
+
+            let before_truncation = self.take_sync();
+            *self = Sampler { before_truncation, ..Sampler::default() };
         }
 
         self.ids = ids;
@@ -90,8 +98,13 @@ impl Sampler {
         self.is_urgent = true;
     }
 
+    /// Returns the offset syncs that have not been taken yet.
+    pub fn take_syncs(&mut self) -> impl Iterator<Item = SyncRecord> + use<> {
+        self.before_truncation.take().into_iter().chain(self.take_sync())
+    }
+
     /// Returns the offset sync of the last copy, unless it already has one.
-    pub fn take_sync(&mut self) -> Option<SyncRecord> {
+    pub(super) fn take_sync(&mut self) -> Option<SyncRecord> {
         let sync = self.last_copy.filter(|_| self.is_pending)?;
         let details = SyncDetails {
             ids: self.ids,
@@ -105,7 +118,7 @@ impl Sampler {
         self.is_pending = false;
         self.is_urgent = false;
 
-        Some(SyncRecord { sync, details: Some(details), is_position: false })
+        Some(SyncRecord { sync, details: Some(details), kind: SyncKind::OffsetSync })
     }
 
     /// Returns the record which states that nothing is left to copy before `next`, unless an offset sync implies it.
@@ -116,6 +129,10 @@ impl Sampler {
         }
 
         let sync = OffsetSync { upstream: next, downstream: last_copy.map_or(0, |last| last.downstream + 1) };
-        Some(SyncRecord { sync, details: Some(SyncDetails { ids, ..SyncDetails::default() }), is_position: true })
+        Some(SyncRecord {
+            sync,
+            details: Some(SyncDetails { ids, ..SyncDetails::default() }),
+            kind: SyncKind::Position,
+        })
     }
 }

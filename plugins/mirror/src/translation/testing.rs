@@ -5,7 +5,7 @@ use std::ops::Range;
 use connect_api::{Props, TopicPartition};
 use connect_backend::ProducerRecord;
 
-use crate::formats::{OffsetSync, SyncDetails, SyncRecord, TopicIds};
+use crate::formats::{OffsetSync, SyncDetails, SyncKind, SyncRecord, TopicIds};
 use crate::testing::{TestCluster, config};
 
 pub const SYNCS: &str = "mm2-offset-syncs.b.internal";
@@ -68,7 +68,8 @@ impl Clusters {
     }
 
     pub async fn sync(&self, upstream: i64, downstream: i64, details: Option<SyncDetails>) {
-        self.write_sync(SyncRecord { sync: OffsetSync { upstream, downstream }, details, is_position: false }).await;
+        self.write_sync(SyncRecord { sync: OffsetSync { upstream, downstream }, details, kind: SyncKind::OffsetSync })
+            .await;
     }
 
     pub async fn write_sync(&self, record: SyncRecord) {

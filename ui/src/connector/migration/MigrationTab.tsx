@@ -23,6 +23,7 @@ const TONES: Record<string, Tone> = {
   copying: 'accent',
   active: 'accent',
   incomplete: 'bad',
+  suspended: 'bad',
   blocked: 'bad',
 };
 

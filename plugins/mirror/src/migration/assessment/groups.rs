@@ -7,7 +7,7 @@ use connect_backend::{GroupActivity, OffsetAndMetadata};
 use connect_rest_model::{GroupMigration, GroupOffset};
 
 use super::{Assessor, kind_of};
-use crate::migration::findings::{Kind, Subject, list};
+use crate::migration::findings::{Kind, Subject, checklist, list};
 use crate::migration::flow::{Offsets, remote_partition};
 use crate::migration::survey::{GroupFacts, OffsetFacts};
 use crate::translation::{Reason, Translation};
@@ -16,6 +16,7 @@ impl<'a> Assessor<'a> {
     pub(super) fn group(&mut self, name: &'a str, group: &'a GroupFacts) -> GroupMigration {
         let has_moved = self.request.moved_groups.iter().any(|moved| moved == name);
         self.check_source_group(name, group, has_moved);
+        self.check_changelogs(name, group, has_moved);
 
         let mut commits = Offsets::new();
         let mut ahead = Vec::new();
@@ -23,6 +24,7 @@ impl<'a> Assessor<'a> {
         let mut reasons = BTreeSet::new();
         for facts in &group.offsets {
             self.check_translation(name, facts);
+            self.check_lost_copies(name, facts, has_moved);
             if !has_moved || facts.committed.is_none() {
                 commits.extend(self.commit_for(group, facts));
             }
@@ -120,6 +122,44 @@ impl<'a> Assessor<'a> {
         }
     }
 
+    /// Refuses a Kafka Streams application that would not find its state. It looks for the changelogs by name.
+    fn check_changelogs(&mut self, name: &'a str, group: &GroupFacts, has_moved: bool) {
+        let arrives = |topic: &str| self.survey.topics.contains_key(topic) && self.policy.remote_topic(topic) == topic;
+        let missing: Vec<&String> = group.source.changelogs.iter().filter(|topic| !arrives(topic)).collect();
+        if missing.is_empty() {
+            return;
+        }
+
+        let message = format!(
+            "group {name} has its Kafka Streams state in topics that the flow does not copy under the same name: {}",
+            checklist(missing)
+        );
+
+        // Another flow may have moved them.
+        if group.has_changelogs_in_target && (self.request.allow_other_topics || has_moved) {
+            return self.warn(message);
+        }
+
+        let remedy = match self.policy.is_identity {
+            true => "add them to the setting topics",
+            false => "copy them with the IdentityReplicationPolicy",
+        };
+        self.findings.add(Subject::Group(name), Kind::Lost, format!("{message}; {remedy}"));
+    }
+
+    fn check_lost_copies(&mut self, name: &'a str, facts: &OffsetFacts, has_moved: bool) {
+        let Some(end) = self.survey.replica(&facts.id).and_then(|replica| replica.progress.lost_before) else { return };
+
+        if !has_moved && facts.source.as_ref().is_some_and(|source| source.offset < end) {
+            let message = format!(
+                "group {name} would skip records of {} whose copies were lost; let it read up to offset {end} in \
+                 cluster {} first, or copy the topic again",
+                facts.id, self.policy.source_alias
+            );
+            self.findings.add(Subject::Group(name), Kind::Lost, message);
+        }
+    }
+
     fn check_translation(&mut self, name: &'a str, facts: &OffsetFacts) {
         let id = &facts.id;
         let (kind, message) = match &facts.located.translation {
@@ -200,7 +240,7 @@ impl<'a> Assessor<'a> {
 
     /// Returns the state of a group if it or one of its topics has a problem.
     fn state_with_problems(&self, name: &'a str, group: &'a GroupFacts) -> Option<&'static str> {
-        let subjects = group.source.topics().into_iter().map(Subject::Topic).chain([Subject::Group(name)]);
+        let subjects = group.source.needed_topics().map(Subject::Topic).chain([Subject::Group(name)]);
         let kinds: Vec<Kind> = subjects.flat_map(|subject| self.findings.kinds(subject)).collect();
 
         if kinds.contains(&Kind::Active) {

@@ -57,6 +57,10 @@ impl Ledger {
         }
     }
 
+    pub fn start_over(self) -> Ledger {
+        Ledger::new(self.allowances, self.capacity)
+    }
+
     /// Enters a record. Returns whether it has cancelled one of the other side, or `None` if it is not in the share.
     pub fn enter(&mut self, side: Cluster, digest: Digest) -> Option<bool> {
         let identity = Some(digest.identity()).filter(|identity| self.share.contains(identity))?;

@@ -107,6 +107,8 @@ async fn only_retention_explains_a_missing_beginning() {
     assert_eq!(counts(&fixture.compare().await), [5, 0, 0, 0, 0]);
 
     fixture.set("retention.bytes", "1000").await;
-    let result = fixture.compare().await;
-    assert_eq!((counts(&result), result.expired), ([0; 5], 5));
+    assert_eq!(counts(&fixture.compare().await), [5, 0, 0, 0, 0]);
+
+    fixture.set("retention.ms", "1000").await;
+    assert_eq!(counts(&fixture.compare().await), [0; 5]);
 }

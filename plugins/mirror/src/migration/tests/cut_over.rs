@@ -8,7 +8,7 @@ use crate::formats::Checkpoint;
 
 impl Fixture {
     /// Also has the group `g` at the source offset 60.
-    async fn with_group() -> Fixture {
+    pub(super) async fn with_group() -> Fixture {
         let fixture = Fixture::copied().await;
         commit(&fixture.source, "g", "t", 60).await;
 
@@ -36,14 +36,14 @@ impl Fixture {
         self.target.write(&[ProducerRecord { timestamp: Some(self.epoch_ms), ..record }]).await;
     }
 
-    async fn assert_safe(&self, request: &CutOverRequest) -> CutOverResponse {
+    pub(super) async fn assert_safe(&self, request: &CutOverRequest) -> CutOverResponse {
         let response = self.migration().cut_over(request, false).await;
         assert!(response.safe, "{response:#?}");
 
         response
     }
 
-    async fn assert_refused(&self, request: &CutOverRequest, kind: &str, reason: &str) {
+    pub(super) async fn assert_refused(&self, request: &CutOverRequest, kind: &str, reason: &str) {
         assert_refusal(&self.migration().cut_over(request, false).await, kind, reason);
     }
 
@@ -60,13 +60,13 @@ impl Fixture {
 }
 
 #[track_caller]
-fn assert_refusal(response: &CutOverResponse, kind: &str, reason: &str) {
+pub(super) fn assert_refusal(response: &CutOverResponse, kind: &str, reason: &str) {
     let has_reason = response.status.problems.iter().any(|it| it.kind == kind && it.message.contains(reason));
 
     assert!(!response.safe && response.changed_groups.is_empty() && has_reason, "{kind}: {response:#?}");
 }
 
-fn all() -> CutOverRequest {
+pub(super) fn all() -> CutOverRequest {
     CutOverRequest::default()
 }
 
@@ -233,16 +233,16 @@ async fn retention_explains_missing_copies_and_must_not_be_shorter() {
         let fixture = Fixture::with_group().await;
         fixture.set(setting, value).await;
         fixture.target.hooks().truncate_before("a.t", 0, 20);
-        fixture.assert_safe(&all()).await;
+        fixture.assert_safe(&CutOverRequest { accept_less_history: setting == "retention.bytes", ..all() }).await;
 
         fixture.target.backend.admin().set_topic_setting("a.t", setting, "999").await.unwrap();
         fixture.assert_refused(&all(), "retention", &format!("{setting} is 999 instead of 1000")).await;
     }
 
     let fixture = Fixture::with_group().await;
-    fixture.set("retention.bytes", "1000000000").await;
+    fixture.set("retention.bytes", "1000").await;
     fixture.target.hooks().truncate_before("a.t", 0, 20);
-    fixture.assert_refused(&all(), "lost", "t-0 from offset 10").await;
+    fixture.assert_refused(&all(), "lost", "t-0 from offset 10; raise retention.bytes").await;
 }
 
 #[tokio::test(start_paused = true)]

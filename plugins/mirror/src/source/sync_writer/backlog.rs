@@ -30,8 +30,8 @@ impl Backlog {
         }
     }
 
-    /// Drops every other record of each partition, but neither its first nor its last two, which may be an offset sync
-    /// and a position. Older records are thinned out more often, so the selection is densest near the end.
+    /// Drops every other record of each partition, but neither its first nor its last three, which may be of different
+    /// kinds. Older records are thinned out more often, so the selection is densest near the end.
     fn thin_out(&mut self) {
         let mut counts = vec![0_usize; self.confirmed.len()];
         self.records.iter().for_each(|(partition, _)| counts[*partition] += 1);
@@ -41,7 +41,7 @@ impl Backlog {
             let rank = seen[*partition];
             seen[*partition] += 1;
 
-            rank.is_multiple_of(2) || rank + 2 >= counts[*partition]
+            rank.is_multiple_of(2) || rank + 3 >= counts[*partition]
         });
     }
 

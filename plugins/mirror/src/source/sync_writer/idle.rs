@@ -12,7 +12,7 @@ use crate::offsets::{resume_position, source_partition};
 use crate::source::progress::SharedProgress;
 use crate::translation::fetch_logs;
 
-/// What has become of a partition's [position](SyncRecord::is_position).
+/// What has become of a partition's [position](crate::formats::SyncKind::Position).
 #[derive(Clone, Copy, Default)]
 struct Position {
     /// The position at the last check.

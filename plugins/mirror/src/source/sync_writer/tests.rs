@@ -2,7 +2,7 @@ use connect_api::testing::{MemoryOffsets, SourceRunner};
 use connect_backend::{BackendError, memory};
 
 use super::backlog::Backlog;
-use crate::formats::{OffsetSync, SyncRecord};
+use crate::formats::{OffsetSync, SyncKind, SyncRecord};
 use crate::source::{ASSIGNED_PARTITIONS, MirrorSourceTask};
 use crate::translation::TopicReader;
 use crate::translation::testing::{Clusters, SYNCS, records};
@@ -65,18 +65,22 @@ async fn position_after_a_marker_is_written_once_it_is_stored() {
     let mut runner = start(&clusters).await;
     poll(&mut runner).await;
     let last = stored(&clusters).await.pop().unwrap();
-    assert_eq!((last.sync.upstream, last.details.unwrap().run, last.is_position), (9, 9, false));
+    assert_eq!((last.sync.upstream, last.details.unwrap().run, last.kind), (9, 9, SyncKind::OffsetSync));
 
     runner.commit().await.unwrap();
     poll(&mut runner).await;
-    let positions: Vec<_> = stored(&clusters).await.iter().filter(|it| it.is_position).map(|it| it.sync).collect();
+    let positions: Vec<_> =
+        stored(&clusters).await.iter().filter(|it| it.kind == SyncKind::Position).map(|it| it.sync).collect();
     assert_eq!(positions, [OffsetSync { upstream: 11, downstream: 10 }]);
 }
 
 #[test]
 fn long_backlog_keeps_the_first_and_the_last_sync_of_each_partition() {
-    let sync =
-        |upstream| SyncRecord { sync: OffsetSync { upstream, downstream: 0 }, details: None, is_position: false };
+    let sync = |upstream| SyncRecord {
+        sync: OffsetSync { upstream, downstream: 0 },
+        details: None,
+        kind: SyncKind::OffsetSync,
+    };
     let mut backlog = Backlog::new(2);
 
     backlog.extend([(1, sync(7))].into_iter());

@@ -286,7 +286,7 @@ impl Copier {
 }
 
 /// Returns whether a partition's copy exists. If the remote topics are unknown, it counts as hidden.
-fn remote_presence(remote: Option<&Lookup>, partition: &Partition) -> Presence {
+pub(super) fn remote_presence(remote: Option<&Lookup>, partition: &Partition) -> Presence {
     remote.map_or(Presence::Hidden, |remote| remote.presence(&partition.remote_topic, partition.id.partition))
 }
 

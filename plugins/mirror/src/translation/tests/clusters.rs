@@ -5,7 +5,7 @@ use std::time::Duration;
 use connect_api::TopicPartition;
 use connect_backend::{ProducerRecord, memory};
 
-use crate::formats::{OffsetSync, SyncDetails, SyncRecord};
+use crate::formats::{OffsetSync, SyncDetails, SyncKind, SyncRecord};
 use crate::translation::Translation::{Earlier, Exact, NotCopied};
 use crate::translation::scan::ENTRIES_MAX;
 use crate::translation::testing::{Clusters, SYNCS, partition, records};
@@ -84,7 +84,7 @@ async fn tail_is_compared_up_to_the_ends_of_both_logs() {
 
     // The source task has dropped the last ten records.
     let sync = OffsetSync { upstream: 30, downstream: 20 };
-    clusters.write_sync(SyncRecord { sync, details: Some(clusters.details(0).await), is_position: true }).await;
+    clusters.write_sync(SyncRecord { sync, details: Some(clusters.details(0).await), kind: SyncKind::Position }).await;
     assert_eq!(translate(&clusters, [25]).await, exact([20]));
     assert_eq!(uncopied(&clusters).await, 0);
 }
