@@ -45,6 +45,7 @@ pub struct SinkTaskContext {
 struct ContextState {
     assignment: Vec<TopicPartition>,
     topic_ids: BTreeMap<String, u128>,
+    partition_counts: BTreeMap<String, usize>,
     requests: SinkRequests,
     /// Whether the connector tolerates errors, or `None` if errant record reporting is disabled.
     tolerates: Option<bool>,
@@ -201,6 +202,12 @@ impl SinkTaskContext {
         self.lock().topic_ids.get(topic).copied().filter(|id| *id != 0)
     }
 
+    /// Returns the number of partitions of one of the connector's topics, including those of other tasks. Returns
+    /// `None` for other topics, and in a plugin program. Java has no equivalent.
+    pub fn partition_count(&self, topic: &str) -> Option<usize> {
+        self.lock().partition_counts.get(topic).copied()
+    }
+
     /// Returns a reporter for records that the task cannot write.
     ///
     /// Returns `None` unless the connector has a dead letter queue (`errors.deadletterqueue.topic.name`) or logs errors
@@ -290,6 +297,11 @@ impl SinkTaskContext {
     /// Runtime use only. Sets the IDs of the task's topics, where 0 means unknown.
     pub fn set_topic_ids(&self, ids: BTreeMap<String, u128>) {
         self.lock().topic_ids = ids;
+    }
+
+    /// Runtime use only. Sets the number of partitions of each of the connector's topics.
+    pub fn set_partition_counts(&self, counts: BTreeMap<String, usize>) {
+        self.lock().partition_counts = counts;
     }
 }
 

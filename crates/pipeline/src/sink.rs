@@ -157,6 +157,7 @@ impl SinkTaskRunner {
         let SinkSettings { group, reset, max_poll_records, refresh_interval, commit_timeout, task_commits_offsets } =
             self.settings;
         let phase = &self.control.phase;
+        let offset_store = self.offset_backups.clone();
         let group = ConsumerGroup::new(self.committed, group, self.sharing, self.offset_backups, self.admin.clone());
         let start_offsets = StartOffsetResolver::new(group.clone(), reset, commit_timeout);
         let packed_put = self.packed_put.filter(|_| is_fast_path);
@@ -169,6 +170,7 @@ impl SinkTaskRunner {
             dead_letters: DeadLetterWriter::new(self.errors, task.context(), phase.tap().cloned()),
             task,
             discovery: TopicDiscovery::new(self.admin, self.selection, refresh_interval),
+            offset_store,
             partitions: AssignedPartitions::new(self.reader, start_offsets),
             batch: CurrentBatch::new(
                 self.converter,
@@ -191,6 +193,8 @@ impl SinkTaskRunner {
 struct SinkLoop {
     task: SinkCallbacks,
     discovery: TopicDiscovery,
+    /// Knows the topics that sources will create.
+    offset_store: Arc<ConnectorOffsets>,
     partitions: AssignedPartitions,
     batch: CurrentBatch,
     dead_letters: DeadLetterWriter,
@@ -659,10 +663,13 @@ impl SinkLoop {
             closed?;
         }
         self.partitions.progress.update_topics(discovered, &assigned);
+        self.task.set_partition_counts(&self.partitions.progress);
         self.open(self.partitions.progress.unopened(&assigned)).await?;
         let stall_reasons = &self.control.phase.stall_reasons;
         stall_reasons.health().set_input_setting(Some(self.discovery.selection.setting()));
-        stall_reasons.set_missing_input(self.discovery.selection.missing(self.partitions.progress.topics()).as_deref());
+        let expected = || self.offset_store.expected_topics();
+        let missing = self.discovery.selection.missing(self.partitions.progress.topics(), expected);
+        stall_reasons.set_missing_input(missing.as_deref());
         match self.partitions.progress.unopened(&assigned).first() {
             None => stall_reasons.end(StallCause::Partitions),
             Some(missing) => {

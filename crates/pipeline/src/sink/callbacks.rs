@@ -111,6 +111,14 @@ impl SinkCallbacks {
         self.context.take_timeout()
     }
 
+    /// Sets the partition counts that the task sees in its context. They also change if another task gets a partition.
+    pub(super) fn set_partition_counts(&self, progress: &SinkProgress) {
+        let topics = progress.topics().iter();
+        let counts = topics.map(|(name, topic)| (name.clone(), topic.partitions.unsigned_abs() as usize));
+
+        self.context.set_partition_counts(counts.collect());
+    }
+
     /// Sets the assignment that the task sees in its context.
     pub(super) fn assign(&self, progress: &SinkProgress) {
         self.context.set_assignment(progress.partitions());
