@@ -1,6 +1,7 @@
 //! Follows the guide "Move to another Kafka cluster" on two brokers, with a file and with connectors in a cluster.
 
 mod applications;
+mod streams;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,6 +10,7 @@ use std::process::Stdio;
 use connect_node::backend::{NewTopic, TopicPartition};
 use rdkafka::admin::{AdminClient, AdminOptions};
 use rdkafka::client::DefaultClientContext;
+use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use serde_json::Value;
 use tokio::process::Command;
@@ -305,4 +307,18 @@ async fn active_group_deleted_copy_and_unreachable_broker_are_refused() {
     flow.source_broker.stop();
     flow.assert_refused("", "unavailable", &format!("cluster A at {}", flow.source.bootstrap)).await;
     assert!(flow.target_offsets("behind").await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: starts two brokers"]
+async fn record_without_a_timestamp_equals_its_copy() {
+    let flow = Move::start(Mode::File, true, false).await;
+    flow.source.write(&numbered("orders", 0..10)).await;
+
+    // The backend's writers reject such a record.
+    let producer: FutureProducer =
+        ClientConfig::new().set("bootstrap.servers", &flow.source.bootstrap).create().unwrap();
+    producer.send(FutureRecord::to("orders").key("k").payload("10").timestamp(-1), None).await.unwrap();
+
+    flow.cut_over(" --compare").await;
 }
