@@ -11,8 +11,10 @@ use crate::convert::store;
 use crate::error::{Result, fail};
 use crate::evaluate::Evaluator;
 use crate::fields;
+use crate::functions::time;
 use crate::infer::{Type, infer};
 use crate::node::Node;
+use crate::temporal::{MILLISECOND, Temporal};
 use crate::val::{Val, data_ref, lookup};
 
 pub enum Target {
@@ -56,6 +58,10 @@ impl Assignment {
 
     pub fn target(&self) -> &Target {
         &self.statement.target
+    }
+
+    pub fn node(&self) -> &Node {
+        &self.statement.node
     }
 
     pub fn apply(&mut self, record: &mut Record, budget: &Budget, skips_tombstones: bool) -> Result<()> {
@@ -111,7 +117,8 @@ impl Statement {
                 record.kafka_partition = non_negative(partition.as_i64())?.map(|partition| partition as i32);
             }
             Target::Timestamp => {
-                let timestamp = store(&evaluate(record)?, Some(&logical::OPTIONAL_TIMESTAMP_SCHEMA), budget)?;
+                let timestamp = cut_to_milliseconds(evaluate(record)?)?;
+                let timestamp = store(&timestamp, Some(&logical::OPTIONAL_TIMESTAMP_SCHEMA), budget)?;
                 record.timestamp = non_negative(if let Value::Timestamp(ms) = timestamp { Some(ms) } else { None })?;
             }
         }
@@ -176,6 +183,8 @@ fn retyped(existing: &SchemaRef, declared: &SchemaRef) -> SchemaRef {
     }
 
     let default = existing.default_value().map(|default| Val::read((default, Some(existing))));
+    // Debezium gives a column with `DEFAULT now()` the start of 1970 as text, which must not replace nulls.
+    let default = default.filter(|default| default.as_str().is_none() || Temporal::of(declared).is_none());
     let default = default.and_then(|default| store(&default, Some(declared), &Budget::default()).ok());
     let with_default = default.and_then(|default| builder.clone().default_value(default).try_build().ok());
     with_default.unwrap_or_else(|| builder.build())
@@ -210,6 +219,17 @@ fn has_null_parent(data: &SchemaAndValue, path: &[ByteString], budget: &Budget) 
         }
     }
     Ok(false)
+}
+
+/// Unlike a field, a record's timestamp cannot be declared with a more precise type.
+fn cut_to_milliseconds(val: Val) -> Result<Val> {
+    let nanos = match val {
+        Val::Timestamp(nanos) => nanos,
+        Val::String(text) => time::read_timestamp(&text)?,
+        other => return Ok(other),
+    };
+
+    Ok(Val::Timestamp(nanos.saturating_sub(nanos.rem_euclid(MILLISECOND))))
 }
 
 fn non_negative(number: Option<i64>) -> Result<Option<i64>> {

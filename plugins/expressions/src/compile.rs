@@ -12,7 +12,7 @@ use crate::budget::Budget;
 use crate::error::{Error, Result, fail};
 use crate::evaluate::Evaluator;
 use crate::functions::pattern::{Pattern, PatternFunction};
-use crate::functions::{self, library};
+use crate::functions::{self, hash, library, time};
 use crate::node::{Loop, LoopBody, Node, Path, VARIABLES, Variable};
 use crate::operators::{Arithmetic, Comparison};
 use crate::source::Source;
@@ -252,12 +252,16 @@ impl<'a> Compiler<'a> {
             return Ok(Node::Pattern(Box::new(pattern), arguments));
         }
 
+        hash::add_secret(name, &mut arguments, self.source.hmac_secret)?;
+        time::check_literals(name, &arguments)?;
+
         // An empty optional is represented as null.
         match (name, arguments.len()) {
             ("optional.none", 0) => Ok(Node::Constant(Val::Null)),
             ("optional.of", 1) => Ok(arguments.remove(0)),
             ("hasValue", 1) => Ok(is_not_null(arguments.remove(0))),
             ("or" | "orValue", 2) => Ok(Node::Coalesce(Box::new([arguments.remove(0), arguments.remove(0)]))),
+            ("catch", 2) => Ok(Node::Catch(Box::new([arguments.remove(0), arguments.remove(0)]))),
             (_, count) => {
                 // The only function without arguments is `now`, which is not constant.
                 let is_constant = count > 0 && arguments.iter().all(|argument| argument.constant().is_some());

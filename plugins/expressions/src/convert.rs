@@ -8,7 +8,7 @@ use connect_api::{Logical, Schema, SchemaRef, SchemaType, Struct, Value};
 use crate::budget::{Budget, descend};
 use crate::decimal::{self, PRECISION, VARIABLE_SCALE};
 use crate::error::{Result, fail, failure};
-use crate::functions::library;
+use crate::functions::{library, time};
 use crate::operators::{Comparison, is_number};
 use crate::temporal::{TEXT_TIMESTAMPS, Temporal};
 use crate::val::{Val, element_schema, widen};
@@ -116,7 +116,13 @@ fn scalar(val: &Val, schema: &SchemaRef, budget: &Budget) -> Result<Value> {
     let type_name = schema_type.name();
 
     if let Some(temporal) = Temporal::of(schema) {
-        let count = temporal.count(val)?;
+        let count = match val {
+            Val::String(text) if temporal.is_timestamp => {
+                temporal.count(&Val::Timestamp(time::read_timestamp(text)?))?
+            }
+            Val::String(text) => temporal.count(&time::read_duration(text, budget)?)?,
+            _ => temporal.count(val)?,
+        };
         let physical = match schema_type {
             SchemaType::Int32 => Value::Int32(narrow(count, type_name)?),
             _ => Value::Int64(narrow(count, type_name)?),

@@ -47,6 +47,7 @@ impl<'a> Evaluator<'a> {
             }
             _ => match self.evaluate(node)? {
                 Val::Bool(result) => Ok(result),
+                Val::Null if node.is_optional() => Ok(false),
                 other => fail!("a condition must be true or false, but this one is of type {}", other.type_name()),
             },
         }
@@ -72,11 +73,12 @@ impl<'a> Evaluator<'a> {
                 Val::Null => self.evaluate(&operands[1]),
                 present => Ok(present),
             },
+            Node::Catch(operands) => self.catch(operands),
             Node::List(elements) => self.list(elements),
             Node::Map(entries) => self.map(entries),
             Node::Loop(repetition) => self.repeat(repetition),
-            Node::Call(function, arguments) => function.call(&self.all(arguments)?, budget),
-            Node::Pattern(pattern, arguments) => pattern.call(&self.all(arguments)?, budget),
+            Node::Call(function, arguments) => self.call(node, arguments, |vals| function.call(vals, budget)),
+            Node::Pattern(pattern, arguments) => self.call(node, arguments, |vals| pattern.call(vals, budget)),
         }
     }
 
@@ -96,6 +98,32 @@ impl<'a> Evaluator<'a> {
             vals.push(self.evaluate(node)?);
         }
         Ok(vals)
+    }
+
+    /// Calls a function, unless `.?` has made its first argument null. The others are not evaluated then.
+    fn call(&mut self, call: &Node, arguments: &[Node], function: impl FnOnce(&[Val]) -> Result<Val>) -> Result<Val> {
+        let mut vals = Vec::with_capacity(arguments.len());
+        for argument in arguments {
+            let val = self.evaluate(argument)?;
+            if val.is_null() && vals.is_empty() && call.is_optional() {
+                return Ok(Val::Null);
+            }
+
+            vals.push(val);
+        }
+
+        function(&vals)
+    }
+
+    fn catch(&mut self, [attempt, fallback]: &[Node; 2]) -> Result<Val> {
+        match self.evaluate(attempt) {
+            Err(Error::Failed(message)) => {
+                // This fails again if the attempt has exhausted the budget.
+                self.budget.spend(ERROR_STEPS + message.len())?;
+                self.evaluate(fallback)
+            }
+            result => result,
+        }
     }
 
     /// Implements `||`, `&&`, `exists` and `all`. As CEL specifies, a decisive term wins over the errors of the others.
@@ -149,7 +177,11 @@ impl<'a> Evaluator<'a> {
     }
 
     fn repeat(&mut self, Loop { range, body, steps }: &Loop) -> Result<Val> {
-        let range = self.evaluate(range)?;
+        let range = match self.evaluate(range)? {
+            Val::Null if range.is_optional() => return Ok(Val::Null),
+            range => range,
+        };
+
         let items = match (range.elements(self.budget)?, range.entries(self.budget)?) {
             (Some(elements), _) => elements,
             (_, Some(entries)) => {
@@ -322,7 +354,7 @@ fn schema_property(schema: &Schema, name: &str) -> Val {
 
 #[cold]
 fn selection_error(path: &Path, position: usize, container: &Val) -> Error {
-    let parent = path.fields[..position].iter().fold(path.operand_name.clone(), |text, field| text + "." + field);
+    let parent = path.name(position);
     let field = &path.fields[position];
     let remedy = format!("test for it with has(), or write .?{field} to get null");
 

@@ -1,10 +1,12 @@
 //! Lists the functions that expressions can call, and implements those that the `cel` crate lacks.
 
+mod decimals;
+pub mod hash;
 mod json;
 pub mod library;
 pub mod pattern;
+pub mod time;
 
-use std::fmt::Write;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -12,20 +14,18 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use connect_api::Decimal;
-use sha2::{Digest, Sha256};
+use sha2::{Sha256, Sha512};
 
 use crate::budget::Budget;
 use crate::convert::exact_double;
 use crate::decimal;
 use crate::error::{Result, fail, failure};
-use crate::operators::Comparison;
+use crate::operators::{Comparison, find_entry};
 use crate::temporal::MILLISECOND;
 use crate::val::Val;
 
 /// The cost of a call, apart from the size of its arguments.
 const CALL_STEPS: usize = 10;
-/// An upper bound on the bytes that `formatTime` writes for each byte of its pattern.
-const TIME_TEXT_GROWTH: usize = 20;
 
 /// The type of a function's result, from which the schema of a new field is derived.
 #[derive(Clone, Copy)]
@@ -48,6 +48,10 @@ pub enum Returns {
     Scaled,
     /// Like `Scaled`, but a double if its first argument is one.
     Rounded,
+    /// A decimal without places if its argument is a decimal, and otherwise a double.
+    Whole,
+    /// The fields of both arguments.
+    Merged,
     Schemaless,
 }
 
@@ -55,7 +59,7 @@ pub enum Returns {
 type Native = fn(&[Val], &Budget) -> Result<Option<Val>>;
 
 pub struct Function {
-    name: &'static str,
+    pub name: &'static str,
     /// The number of arguments, including the receiver.
     arity: RangeInclusive<usize>,
     pub returns: Returns,
@@ -75,6 +79,7 @@ static FUNCTIONS: &[Function] = &[
     own("size", 1, Returns::Int, |arguments, _| Ok(arguments[0].item_count().map(|count| Val::Int(count as i64)))),
     own("type", 1, Returns::String, |arguments, _| Ok(Some(Val::string(arguments[0].type_name())))),
     own("dyn", 1, Returns::First, |arguments, _| Ok(Some(arguments[0].clone()))),
+    own("merge", 2, Returns::Merged, merge),
     // Conversions
     standard("bool", 1..=1, Returns::Bool),
     standard("bytes", 1..=1, Returns::Bytes),
@@ -106,8 +111,10 @@ static FUNCTIONS: &[Function] = &[
     // Encodings
     own("base64.decode", 1, Returns::Bytes, decode_base64),
     own("base64.encode", 1, Returns::String, |arguments, _| Ok(map_bytes(arguments, |bytes| STANDARD.encode(bytes)))),
+    own("hmacSha256", 2, Returns::String, hash::hmac::<Sha256>),
+    own("hmacSha512", 2, Returns::String, hash::hmac::<Sha512>),
     own("parseJson", 1, Returns::Schemaless, json::parse),
-    own("sha256", 1, Returns::String, |arguments, _| Ok(map_bytes(arguments, sha256))),
+    own("sha256", 1, Returns::String, |arguments, _| Ok(map_bytes(arguments, hash::sha256))),
     own("toJson", 1, Returns::String, json::write),
     // Numbers
     own("divide", 3, Returns::Scaled, divide),
@@ -115,15 +122,16 @@ static FUNCTIONS: &[Function] = &[
     own("math.abs", 1, Returns::Common, decimal_abs),
     own("math.greatest", 2, Returns::Common, |arguments, budget| pick(Comparison::Greater, arguments, budget)),
     own("math.least", 2, Returns::Common, |arguments, budget| pick(Comparison::Less, arguments, budget)),
-    own("math.ceil", 1, Returns::Double, whole_number),
-    own("math.floor", 1, Returns::Double, whole_number),
-    own("math.round", 1, Returns::Double, whole_number),
+    own("math.ceil", 1, Returns::Whole, whole_number),
+    own("math.floor", 1, Returns::Whole, whole_number),
+    own("math.round", 1, Returns::Whole, whole_number),
     standard("math.bitAnd", 2..=2, Returns::Int),
     standard("math.bitOr", 2..=2, Returns::Int),
     standard("math.isNaN", 1..=1, Returns::Bool),
     standard("math.sqrt", 1..=1, Returns::Double),
     // Times
-    own("formatTime", 2, Returns::String, format_time),
+    Function { name: "formatTime", arity: 2..=3, returns: Returns::String, native: time::format },
+    Function { name: "parseTime", arity: 2..=3, returns: Returns::Timestamp, native: time::parse },
     own("fromMillis", 1, Returns::Timestamp, from_millis),
     own("now", 0, Returns::Timestamp, now),
     own("toMillis", 1, Returns::Int, to_millis),
@@ -157,12 +165,18 @@ fn check_arity(name: &str, arity: &RangeInclusive<usize>, count: usize) -> Resul
 }
 
 impl Function {
+    /// Returns whether the function has a result for null, so that `.?` does not skip it.
+    pub fn takes_null(&self) -> bool {
+        matches!(self.name, "dyn" | "toJson" | "type")
+    }
+
     pub fn call(&self, arguments: &[Val], budget: &Budget) -> Result<Val> {
         budget.spend(CALL_STEPS)?;
         budget.spend_bytes(arguments.iter().filter_map(Val::as_bytes).map(<[u8]>::len).sum())?;
 
         match (self.native)(arguments, budget).map_err(|error| error.at(self.name))? {
             Some(result) => Ok(result),
+            None if arguments.iter().any(decimals::has_decimal) => decimals::call(self.name, arguments, budget),
             None => library::call(self.name, arguments, budget),
         }
     }
@@ -171,7 +185,11 @@ impl Function {
 /// Returns the error for arguments that a function does not accept.
 fn wrong_types<T>(name: &str, arguments: &[Val]) -> Result<T> {
     let types = arguments.iter().map(Val::type_name).collect::<Vec<_>>().join(", ");
-    let remedy = if arguments.iter().any(Val::is_null) { "test for null first" } else { "convert the arguments" };
+    let remedy = match arguments.iter().position(Val::is_null) {
+        Some(0) => "test for null first, or select the field with .? to get null",
+        Some(_) => "test for null first",
+        None => "convert the arguments",
+    };
     fail!("{name} cannot be applied to ({types}); {remedy}")
 }
 
@@ -187,8 +205,26 @@ fn map_bytes(arguments: &[Val], map: fn(&[u8]) -> String) -> Option<Val> {
     arguments[0].as_bytes().map(map).map(Val::string)
 }
 
-fn sha256(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+/// Sets the entries of the second map in the first. Nested maps are replaced, and null has no entries.
+fn merge(arguments: &[Val], budget: &Budget) -> Result<Option<Val>> {
+    let Some(base) = arguments[0].entries(budget)? else { return Ok(None) };
+    let Some(changes) = arguments[1].entries(budget)? else {
+        return Ok(arguments[1].is_null().then_some(Val::Map(base)));
+    };
+    budget.spend_items(2 * (base.len() + changes.len()))?;
+
+    let mut merged = Vec::with_capacity(base.len() + changes.len());
+    for (key, value) in base.iter() {
+        merged.push((key.clone(), find_entry(&changes, key, budget, 0)?.unwrap_or(value).clone()));
+    }
+
+    for entry in changes.iter() {
+        if find_entry(&base, &entry.0, budget, 0)?.is_none() {
+            merged.push(entry.clone());
+        }
+    }
+
+    Ok(Some(Val::Map(Arc::new(merged))))
 }
 
 fn decode_base64(arguments: &[Val], _: &Budget) -> Result<Option<Val>> {
@@ -267,9 +303,9 @@ fn now(_: &[Val], _: &Budget) -> Result<Option<Val>> {
     Ok(Some(Val::Timestamp(ms as i128 * MILLISECOND)))
 }
 
-fn from_millis(arguments: &[Val], _: &Budget) -> Result<Option<Val>> {
-    let [Val::Int(ms)] = arguments else { return Ok(None) };
-    Ok(Some(Val::Timestamp(i128::from(*ms) * MILLISECOND)))
+fn from_millis(arguments: &[Val], budget: &Budget) -> Result<Option<Val>> {
+    let Val::Int(ms) = decimals::int_if_whole(&arguments[0], budget)? else { return Ok(None) };
+    Ok(Some(Val::Timestamp(i128::from(ms) * MILLISECOND)))
 }
 
 fn to_millis(arguments: &[Val], _: &Budget) -> Result<Option<Val>> {
@@ -289,15 +325,4 @@ fn truncate(arguments: &[Val], _: &Budget) -> Result<Option<Val>> {
         Val::Duration(nanos) => nanos.checked_sub(nanos.rem_euclid(*unit)).map(Val::Duration),
         _ => None,
     })
-}
-
-fn format_time(arguments: &[Val], budget: &Budget) -> Result<Option<Val>> {
-    let [Val::Timestamp(nanos), Val::String(pattern)] = arguments else { return Ok(None) };
-    budget.spend_bytes(pattern.len() * TIME_TEXT_GROWTH)?;
-
-    let mut text = String::new();
-    match write!(text, "{}", library::date_time(*nanos)?.format(pattern)) {
-        Ok(()) => Ok(Some(Val::string(text))),
-        Err(_) => fail!("the pattern is invalid; use the syntax of strftime, such as %Y-%m-%d"),
-    }
 }

@@ -1,12 +1,14 @@
 //! Derives the schema of an expression's result from the schemas of a record. It never reads values, so all records
 //! with the same schemas get the same result, even if it is null.
 
+pub mod mismatch;
+
 use connect_api::schema::{self, logical};
 use connect_api::{Logical, Record, Schema, SchemaBuilder, SchemaRef, SchemaType};
 
 use crate::budget::Budget;
 use crate::decimal::{self, VARIABLE_SCALE};
-use crate::fields::check_size;
+use crate::fields::{check_size, with_field};
 use crate::functions::Returns;
 use crate::functions::pattern::PatternFunction;
 use crate::node::{Loop, LoopBody, Node, Path, Variable};
@@ -244,7 +246,7 @@ impl Inference<'_> {
             Node::Cases { cases, otherwise } => {
                 self.common(cases.iter().map(|(_, result)| result).chain([&**otherwise]))
             }
-            Node::Coalesce(operands) => self.common(operands.iter()),
+            Node::Coalesce(operands) | Node::Catch(operands) => self.common(operands.iter()),
             Node::List(elements) => list_of(&self.common(elements)),
             Node::Map(entries) => struct_of(entries.iter().map(|(key, value)| (key.constant(), self.type_of(value)))),
             Node::Loop(repetition) => self.repetition(repetition),
@@ -322,6 +324,32 @@ impl Inference<'_> {
         }
     }
 
+    fn merged(&mut self, base: &Node, changes: &Node) -> Type {
+        let is_literal = matches!(changes, Node::Map(_) | Node::Constant(_));
+        let base = self.type_of(base);
+        let changes = self.type_of(changes);
+
+        let (Some(base_schema), Some(changes_schema)) = (base.schema(), changes.field_schema()) else {
+            return unify(base, changes);
+        };
+        let may_be_null = !is_literal && changes_schema.is_optional();
+
+        let fields = match (base_schema.schema_type(), changes_schema.schema_type()) {
+            (SchemaType::Struct(_), SchemaType::Struct(_)) => changes_schema.fields(),
+            (SchemaType::Map(..), _) => return base.nullable_if(true),
+            _ => return changes.nullable_if(true),
+        };
+
+        let merged = fields.iter().try_fold(base_schema.clone(), |merged, field| {
+            let old = base_schema.field(&field.name).map_or(Type::Null, |(_, old)| Type::copied(Some(&old.schema)));
+            let new = Type::copied(Some(&field.schema));
+            let schema = (if may_be_null { unify(old, new) } else { new }).field_schema()?;
+
+            with_field(&merged, std::slice::from_ref(&field.name), Some(&schema)).ok()
+        });
+        merged.filter(|schema| check_size(schema).is_ok()).map_or(Type::Unknown, |schema| Type::calculated(&schema))
+    }
+
     fn call(&mut self, returns: Returns, arguments: &[Node]) -> Type {
         match returns {
             Returns::Bool => Type::calculated(&schema::BOOLEAN),
@@ -335,6 +363,11 @@ impl Inference<'_> {
             Returns::Common => self.common(arguments).nullable_if(true),
             Returns::First => self.type_of(&arguments[0]).nullable_if(true),
             Returns::Schemaless => Type::Schemaless,
+            Returns::Merged => self.merged(&arguments[0], &arguments[1]),
+            Returns::Whole => match self.type_of(&arguments[0]).kind() {
+                Kind::Decimal(_) => Type::decimal(Some(0)),
+                _ => Type::calculated(&schema::FLOAT64),
+            },
             Returns::Decimal => match self.type_of(&arguments[0]) {
                 Type::Schemaless => Type::Schemaless,
                 argument => Type::decimal(argument.scale()),

@@ -27,6 +27,7 @@ mod tests;
 mod transformation;
 mod type_names;
 mod val;
+mod warnings;
 
 use connect_api::Plugin;
 

@@ -37,6 +37,8 @@ pub enum Node {
     },
     /// The first operand unless it is null, and otherwise the second.
     Coalesce(Box<[Node; 2]>),
+    /// The first operand unless it fails, and otherwise the second.
+    Catch(Box<[Node; 2]>),
     List(Vec<Node>),
     Map(Vec<(Node, Node)>),
     Loop(Box<Loop>),
@@ -80,6 +82,13 @@ pub struct Path {
     pub optional_from: Option<usize>,
 }
 
+impl Path {
+    /// Returns how messages refer to the path up to this many fields.
+    pub fn name(&self, length: usize) -> String {
+        self.fields[..length].iter().fold(self.operand_name.clone(), |text, field| text + "." + field)
+    }
+}
+
 /// One of CEL's macros over the elements of a list or the keys of a map.
 pub struct Loop {
     pub range: Node,
@@ -103,11 +112,16 @@ pub enum LoopBody {
 }
 
 impl Node {
-    /// Returns whether a selection from this node yields null instead of failing if there is no such field.
+    /// Returns whether this node is covered by a `.?`. A selection, call or loop then passes on its null, and a
+    /// selection yields null if there is no such field.
     pub fn is_optional(&self) -> bool {
         match self {
             Node::Path(path) => path.optional_from.is_some(),
             Node::Index { is_optional, .. } => *is_optional,
+            Node::Call(function, _) if function.takes_null() => false,
+            Node::Call(_, arguments) | Node::Pattern(_, arguments) => arguments.first().is_some_and(Node::is_optional),
+            Node::Catch(operands) => operands[0].is_optional(),
+            Node::Loop(repetition) => repetition.range.is_optional(),
             _ => false,
         }
     }

@@ -1,13 +1,14 @@
 //! Implements the predicate.
 
-use connect_api::{ConfigDef, ConnectError, Predicate, Props, Record, Result};
+use connect_api::{ConfigDef, ConnectError, HealthReporter, Predicate, Props, Record, Result};
 
 use crate::budget::Budget;
 use crate::compile;
 use crate::error::unless_tombstone;
 use crate::evaluate::Evaluator;
 use crate::node::Node;
-use crate::settings::Setting;
+use crate::settings::{Setting, hmac_secret_key};
+use crate::warnings::Warnings;
 
 const CONDITION: Setting<Node> = Setting {
     name: "condition",
@@ -21,11 +22,13 @@ const CONDITION: Setting<Node> = Setting {
 #[derive(Default)]
 pub struct ExpressionPredicate {
     condition: Option<Node>,
+    warnings: Warnings,
+    health: HealthReporter,
 }
 
 impl Predicate for ExpressionPredicate {
     fn config(&self) -> ConfigDef {
-        ConfigDef::new().define(CONDITION.key())
+        ConfigDef::new().define(CONDITION.key()).define(hmac_secret_key())
     }
 
     fn configure(&mut self, props: &Props) -> Result<()> {
@@ -33,9 +36,15 @@ impl Predicate for ExpressionPredicate {
         Ok(())
     }
 
+    fn set_health(&mut self, health: HealthReporter) {
+        self.health = health;
+    }
+
     fn test(&mut self, record: &Record) -> Result<bool> {
         let condition =
             self.condition.as_ref().ok_or_else(|| ConnectError::fatal("the predicate is not configured"))?;
+
+        self.warnings.check_types(CONDITION.name, condition, record, &self.health);
 
         let skips_tombstones = true;
         let matches = Evaluator::new(record, &Budget::default(), skips_tombstones).test(condition);

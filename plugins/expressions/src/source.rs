@@ -23,15 +23,17 @@ pub struct Source<'a> {
     text: &'a str,
     /// The same text, with each byte of a quoted literal replaced by a quote and each byte of a comment by a space.
     code: String,
+    /// The key of the HMAC functions in the text.
+    pub hmac_secret: Option<&'a str>,
 }
 
 /// Runs `compile` on a thread whose stack is large enough. A panic in the parser becomes an error.
-pub fn with_source<T: Send>(text: &str, compile: fn(&Source) -> Result<T>) -> Result<T> {
+pub fn with_source<T: Send>(text: &str, hmac_secret: Option<&str>, compile: fn(&Source) -> Result<T>) -> Result<T> {
     if text.len() > TEXT_BYTES_MAX {
         return fail!("the text is longer than {TEXT_BYTES_MAX} bytes; split it into several transformations");
     }
 
-    let source = Source { text, code: mask_literals(text) };
+    let source = Source { text, code: mask_literals(text), hmac_secret };
     if source.code.matches(|character| OPERATORS.contains(character)).count() > OPERATORS_MAX {
         return fail!("the text has more than {OPERATORS_MAX} operators; split it into several transformations");
     }

@@ -5,6 +5,7 @@ mod language;
 mod limits;
 mod schemas;
 mod translations;
+mod warnings;
 
 use connect_api::schema::{self, logical};
 use connect_api::testing::props;

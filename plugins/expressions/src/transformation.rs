@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use connect_api::config_def::{ParsedValues, Recommender};
 use connect_api::{
-    ByteString, ConfigDef, ConfigKey, ConnectError, Importance, Props, Record, Result, Transformation, Type, Validator,
+    ByteString, ConfigDef, ConfigKey, ConnectError, HealthReporter, Importance, Props, Record, Result, Transformation,
+    Type, Validator,
 };
 use connect_transforms::support::RecordPart;
 
@@ -15,9 +16,10 @@ use crate::error::{self, fail, unless_tombstone};
 use crate::evaluate::Evaluator;
 use crate::fields::FieldEdit;
 use crate::node::Node;
-use crate::settings::Setting;
+use crate::settings::{Setting, hmac_secret_key};
 use crate::statements::{self, Removal};
 use crate::val::Val;
+use crate::warnings::Warnings;
 
 const FILTER: Setting<Node> = Setting {
     name: "filter",
@@ -28,13 +30,13 @@ const FILTER: Setting<Node> = Setting {
 const TOPIC: Setting<Node> = Setting {
     name: "topic",
     compile: compile::expression,
-    documentation: "The CEL expression for the new topic, such as 'orders-' + value.country. If the result is null, \
+    documentation: "The CEL expression for the new topic, such as 'orders-' + key.country. If the result is null, \
                     the record keeps its topic.",
 };
 const SET: Setting<Vec<Assignment>> = Setting {
     name: "set",
     compile: statements::assignments,
-    documentation: "Assignments with semicolons between them, such as key = value.id; value.gross = value.net * 1.19. \
+    documentation: "Assignments with semicolons between them, such as key = key.id; value.gross = value.net * 1.19. \
                     They can set key, value, their fields, headers.NAME, partition and timestamp, and run in order. \
                     To declare a type, write value.count: int32 = 1.",
 };
@@ -52,15 +54,16 @@ const TOPIC_BYTES_MAX: usize = 249;
 /// Filters, routes and edits records.
 #[derive(Default)]
 pub struct ExpressionTransformation {
-    filter: Option<Node>,
-    topic: Option<Node>,
-    assignments: Vec<Assignment>,
+    filter: Option<(Node, Warnings)>,
+    topic: Option<(Node, Warnings)>,
+    assignments: Vec<(Assignment, Warnings)>,
     removed_fields: Vec<(RecordPart, FieldEdit)>,
     removed_headers: Vec<ByteString>,
     /// The fields whose schemas may have changed, with children before their parents.
     edited_fields: Vec<(RecordPart, FieldEdit)>,
     drops_tombstones: bool,
     skips_tombstones: bool,
+    health: HealthReporter,
 }
 
 struct TombstoneModes;
@@ -83,7 +86,7 @@ impl Transformation for ExpressionTransformation {
 
         // The order in which they apply, which is also the order in a form.
         let keys = [FILTER.key(), TOPIC.key(), SET.key(), REMOVE.key()].map(ConfigKey::optional);
-        let keys = (1..).zip(keys.into_iter().chain([tombstones]));
+        let keys = (1..).zip(keys.into_iter().chain([tombstones, hmac_secret_key()]));
         keys.fold(ConfigDef::new(), |definition, (order_in_group, key)| {
             definition.define(ConfigKey { order_in_group, ..key })
         })
@@ -95,10 +98,10 @@ impl Transformation for ExpressionTransformation {
         let removals = REMOVE.read(&config)?.unwrap_or_default();
 
         *self = ExpressionTransformation {
-            filter: FILTER.read(&config)?,
-            topic: TOPIC.read(&config)?,
+            filter: FILTER.read(&config)?.map(with_warnings),
+            topic: TOPIC.read(&config)?.map(with_warnings),
             edited_fields: edited_fields(&assignments, &removals),
-            assignments,
+            assignments: assignments.into_iter().map(with_warnings).collect(),
             drops_tombstones: config.string(TOMBSTONES) == "drop",
             skips_tombstones: config.string(TOMBSTONES) != "evaluate",
             ..Default::default()
@@ -119,6 +122,10 @@ impl Transformation for ExpressionTransformation {
         Ok(())
     }
 
+    fn set_health(&mut self, health: HealthReporter) {
+        self.health = health;
+    }
+
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
         Ok(self.apply_to(&mut record)?.then_some(record))
     }
@@ -130,14 +137,23 @@ impl Transformation for ExpressionTransformation {
 
         let budget = Budget::default();
         let mut evaluator = Evaluator::new(record, &budget, self.skips_tombstones);
-        if let Some(filter) = &self.filter
-            && unless_tombstone(FILTER.name, evaluator.test(filter))? == Some(false)
-        {
-            return Ok(false);
+        if let Some((filter, warnings)) = &mut self.filter {
+            warnings.check_types(FILTER.name, filter, record, &self.health);
+
+            if unless_tombstone(FILTER.name, evaluator.test(filter))? == Some(false) {
+                return Ok(false);
+            }
         }
 
-        let topic = self.topic.as_ref().map(|topic| evaluator.evaluate(topic).and_then(topic_name));
-        let topic = unless_tombstone(TOPIC.name, topic.unwrap_or(Ok(None)))?.flatten();
+        let mut topic = None;
+        if let Some((node, warnings)) = &mut self.topic {
+            warnings.check_types(TOPIC.name, node, record, &self.health);
+
+            match unless_tombstone(TOPIC.name, evaluator.evaluate(node).and_then(topic_name))? {
+                Some(name) => topic = name,
+                None => warnings.report_skipped_tombstone(TOPIC.name, "topic", &self.health),
+            }
+        }
 
         self.edit(record, &budget)?;
 
@@ -150,8 +166,15 @@ impl Transformation for ExpressionTransformation {
 
 impl ExpressionTransformation {
     fn edit(&mut self, record: &mut Record, budget: &Budget) -> Result<()> {
-        for assignment in &mut self.assignments {
-            unless_tombstone(SET.name, assignment.apply(record, budget, self.skips_tombstones))?;
+        for (assignment, warnings) in &mut self.assignments {
+            warnings.check_types(SET.name, assignment.node(), record, &self.health);
+
+            let applied = unless_tombstone(SET.name, assignment.apply(record, budget, self.skips_tombstones))?;
+            if applied.is_none()
+                && let Some(part) = identifying_part(assignment.target())
+            {
+                warnings.report_skipped_tombstone(SET.name, part, &self.health);
+            }
         }
 
         for (part, field) in &mut self.removed_fields {
@@ -165,6 +188,19 @@ impl ExpressionTransformation {
             field.make_name_unique(part.select_mut(record), budget)?;
         }
         Ok(())
+    }
+}
+
+fn with_warnings<T>(expression: T) -> (T, Warnings) {
+    (expression, Warnings::default())
+}
+
+/// Returns the name of a target that determines which record a tombstone deletes.
+fn identifying_part(target: &Target) -> Option<&'static str> {
+    match target {
+        Target::Whole(RecordPart::Key) | Target::Field(RecordPart::Key, _) => Some("key"),
+        Target::Partition => Some("partition"),
+        _ => None,
     }
 }
 

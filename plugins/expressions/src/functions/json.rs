@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use connect_api::{Bytes, Decimal};
+use connect_api::{Bytes, Decimal, SchemaAndValue};
 use connect_json::{Json, writer};
 use serde_json::value::RawValue;
 
 use crate::budget::{Budget, descend};
 use crate::convert;
 use crate::decimal;
-use crate::error::{Result, fail, failure};
+use crate::error::{Error, Result, fail, failure};
 use crate::val::Val;
 
 /// Pays for the parsed tree, which can be many times larger than its text.
@@ -75,11 +75,60 @@ fn fraction(text: &str, double: f64, budget: &Budget) -> Result<Val> {
 }
 
 pub fn write(arguments: &[Val], budget: &Budget) -> Result<Option<Val>> {
-    let value = convert::store(&arguments[0], None, budget)?;
-
     let mut text = Vec::new();
-    writer::write_value(&mut text, &value).map_err(|error| failure!("{error}"))?;
+    write_val(&mut text, &arguments[0], budget, 0)?;
     budget.spend_bytes(text.len())?;
 
     Ok(Some(Val::string(String::from_utf8_lossy(&text).into_owned())))
+}
+
+/// Writes a value as it would be stored without a schema, except that a decimal can have any number of digits.
+fn write_val(out: &mut Vec<u8>, val: &Val, budget: &Budget, depth: usize) -> Result<()> {
+    if !matches!(val, Val::Data(SchemaAndValue { schema: None, .. })) {
+        if let Some(elements) = val.elements(budget)? {
+            return write_list(out, elements.iter(), budget, depth);
+        }
+
+        if let Some(entries) = val.entries(budget)? {
+            return write_map(out, &entries, budget, depth);
+        }
+    }
+
+    match (convert::store(val, None, budget), val) {
+        (Err(_), Val::Decimal(_)) => out.extend(decimal::of(val, budget)?.to_plain_string().bytes()),
+        (stored, _) => writer::write_value(out, &stored?)?,
+    }
+    Ok(())
+}
+
+fn write_list<'a>(
+    out: &mut Vec<u8>,
+    elements: impl IntoIterator<Item = &'a Val>,
+    budget: &Budget,
+    depth: usize,
+) -> Result<()> {
+    budget.spend_items(1)?;
+    writer::write_array(out, depth, elements, |out, element, _| write_val(out, element, budget, descend(depth)?))
+}
+
+/// Like the JSON converter, writes an array of pairs unless all keys are stored as strings.
+fn write_map(out: &mut Vec<u8>, entries: &[(Val, Val)], budget: &Budget, depth: usize) -> Result<()> {
+    budget.spend_items(1)?;
+
+    if !entries.iter().all(|(key, _)| matches!(key, Val::String(_) | Val::Timestamp(_) | Val::Duration(_))) {
+        return writer::write_array(out, depth, entries, |out, (key, value), _| {
+            write_list(out, [key, value], budget, depth)
+        });
+    }
+
+    writer::write_object(out, depth, entries, |out, (key, value), _| {
+        writer::write_name(out, convert::store(key, None, budget)?.as_str().unwrap_or_default());
+        write_val(out, value, budget, descend(depth)?)
+    })
+}
+
+impl From<writer::WriteError> for Error {
+    fn from(error: writer::WriteError) -> Error {
+        failure!("{error}")
+    }
 }

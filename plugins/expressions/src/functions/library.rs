@@ -31,6 +31,10 @@ static LIBRARY: LazyLock<Env> = LazyLock::new(|| {
     env
 });
 
+pub fn has_function(name: &str) -> bool {
+    LIBRARY.function(name).is_some()
+}
+
 pub fn call(name: &str, arguments: &[Val], budget: &Budget) -> Result<Val> {
     spend_for_growth(name, arguments, budget)?;
 

@@ -45,7 +45,7 @@ fn standard_expressions_have_the_results_of_the_cel_interpreter() {
         let tree = PrattParser::new().enable_optional_syntax(true).parse(text).unwrap();
         let expected = cel::Value::resolve_val(&tree, &context).map(|val| library::from_cel(val.as_ref()).unwrap());
 
-        let node = with_source(text, compile::expression);
+        let node = with_source(text, None, compile::expression);
         let found = node.and_then(|node| Evaluator::new(&Record::default(), &Budget::default(), false).evaluate(&node));
         assert_eq!(format!("{:?}", found.ok()), format!("{:?}", expected.ok()), "{text}");
     }
@@ -164,4 +164,100 @@ fn common_mistakes_fail_validation_with_a_remedy() {
 
     let error = ExpressionPredicate::default().configure(&props([("condition", "'true'")])).unwrap_err();
     assert!(error.message().contains("remove the quotes"), "{error}");
+}
+
+#[test]
+fn optional_selection_covers_the_calls_that_follow_it() {
+    assert_true(
+        &record(ORDER),
+        &[
+            "value.?none.lower().trim() == null && sha256(value.?other) == null && value.?s.upper() == 'GRÜSSE'",
+            "value.?none.extract('a') == null && value.?none.split(',')[0].size().orValue(3) == 3",
+            "value.?none.map(x, x).size() == null && parseJson(value.?none).a == null",
+            "value.?none.substring(0, value.none.size()) == null",
+            "!value.?none.startsWith('a') && !value.?none.exists(x, true)",
+            "toJson(value.?none) == 'null' && type(value.?none) == null_type && !value.?none.hasValue()",
+        ],
+    );
+
+    assert_rejects("filter", "value.?s.startsWith(value.?none)", record(ORDER), "test for null first");
+    assert_rejects("filter", "value.none.lower() == ''", record(ORDER), "select the field with .?");
+}
+
+#[test]
+fn functions_keep_the_digits_of_decimals() {
+    assert_true(
+        &record_of(row("new")),
+        &[
+            "'%d%% %.1f %f %s'.format([1, value.price, value.price, value.price]) == '1% 20.0 19.990000 19.99'",
+            "'%.2f'.format([decimal('12345678901234567890.125')]) == '12345678901234567890.13'",
+            "'%x %.1e'.format([decimal('255.0'), value.price]) == '%x %.1e'.format([255, 19.99])",
+            "math.floor(value.price) == 19 && math.ceil(-value.price) == -19 && math.round(value.price) == 20",
+            "math.ceil(decimal('9007199254740992.1')) == 9007199254740993",
+            "math.sqrt(decimal('2.25')) == 1.5 && !math.isNaN(value.price) && math.bitAnd(decimal(6), 3) == 2",
+            "[value.price, 3, 20.5].sort().reverse() == [20.5, 19.99, 3] && fromMillis(decimal(5)).toMillis() == 5",
+            "toJson([decimal('1.234567890123456789'), decimal('1.50')]) == '[1.234567890123456789,1.5]'",
+            "toJson({1: decimal('1e20')}) == '[[1,100000000000000000000]]'",
+        ],
+    );
+
+    assert_rejects("filter", "math.bitOr(value.price, 1) == 1", record_of(row("new")), "applied to (decimal, int)");
+}
+
+#[test]
+fn catch_covers_errors_but_not_tombstones_or_the_limit() {
+    assert_true(
+        &record(ORDER),
+        &["int(value.s).catch(-1) == -1 && value.n.catch(1 / 0) == 5", "value.none.catch(1) == null"],
+    );
+    assert_eq!(apply("set", "value = parseJson(value).catch({})", record("null")), record("null"));
+    assert_rejects("filter", "(decimal(value) > 0).catch(true)", record(r#""1e999999999""#), "exceeds the limit");
+}
+
+#[test]
+fn merge_replaces_and_adds_entries() {
+    assert_true(
+        &record(ORDER),
+        &[
+            r#"toJson({'a': {'c': 1}, 'z': 1}.merge(value.m).merge({'b': null})) == '{"a":{"b":1},"z":1,"b":null}'"#,
+            "value.m.merge(value.none) == value.m && value.?none.merge(value.m) == null",
+        ],
+    );
+
+    assert_rejects("set", "value = value.merge(value.l)", record(ORDER), "merge cannot be applied to (map, list)");
+}
+
+#[test]
+fn times_are_parsed_and_formatted_in_zones() {
+    for (arguments, expected) in [
+        ("'01.03.2024', '%d.%m.%Y'", "2024-03-01T00:00:00Z"),
+        ("'2024-03-01 1 PM', '%F %I %p', '+05:30'", "2024-03-01T07:30:00Z"),
+        ("'2024-03-01 12:00:00.5 -0100', '%F %T.%f %z', 'Asia/Tokyo'", "2024-03-01T13:00:00.5Z"),
+        ("'2024-03-31 02:30', '%F %R', 'Europe/Berlin'", "2024-03-31T01:30:00Z"),
+        ("'2024-10-27 02:30', '%F %R', 'Europe/Berlin'", "2024-10-27T00:30:00Z"),
+        ("'60', '%s', 'Asia/Tokyo'", "1970-01-01T00:01:00Z"),
+    ] {
+        assert_true(&record(ORDER), &[&format!("parseTime({arguments}) == timestamp('{expected}')")]);
+    }
+    assert_true(&record(ORDER), &["timestamp.formatTime('%F %R %Z', 'Pacific/Auckland') == '2024-03-02 01:30 NZDT'"]);
+
+    assert_rejects("set", "timestamp = value.parseTime('%F')", record(r#""2023-02-29""#), "not a time with this");
+    assert_invalid("topic", "timestamp.formatTime('%F', 'Europe/Pari')", "unknown time zone");
+    assert_invalid("set", "timestamp = value.parseTime('%F %Z')", "%Z is ambiguous");
+}
+
+/// The digests are those of test case 2 in RFC 4231.
+#[test]
+fn hmac_takes_its_key_from_a_setting() {
+    let filter =
+        "value.hmacSha256().startsWith('5bdcc146bf60754e') && hmacSha512(value).startsWith('164b7a7bfcf819e2')";
+    let mut transformation = configured(&[("filter", filter), ("hmac.secret", "Jefe")]);
+    assert!(transformation.apply(record(r#""what do ya want for nothing?""#)).unwrap().is_some());
+    assert!(!transformation.apply(record("1")).unwrap_err().message().contains("Jefe"));
+
+    for (secret, expected) in [("", "needs a key"), ("${env:KEY}", "unresolved reference")] {
+        let error = transformation.configure(&props([("filter", filter), ("hmac.secret", secret)])).unwrap_err();
+        assert!(error.message().contains(expected), "{error}");
+    }
+    assert_invalid("set", "key = hmacSha256(key, 'Jefe')", "its key is the setting hmac.secret");
 }

@@ -31,6 +31,10 @@ fn new_fields_get_a_schema_that_does_not_depend_on_values() {
         ("value.note", original("note"), "null"),
         ("value.?at", optional(micro_timestamp()), "1709296200000005"),
         ("value.at + duration('1s')", optional(micro_timestamp()), "1709296201000005"),
+        ("value.?note.lower()", schema::OPTIONAL_STRING.clone(), "null"),
+        ("int(value.status).catch(null)", schema::OPTIONAL_INT64.clone(), "null"),
+        ("math.floor(value.price)", optional(logical::decimal(0)), "19"),
+        ("{'id': value.id, 'ok': 1}.merge({'ok': true})", optional(pair.clone()), "Struct{id=7,ok=true}"),
         ("value.id * 2", schema::OPTIONAL_INT64.clone(), "14"),
         ("value.id > 9 ? 1.5 : 2", schema::OPTIONAL_FLOAT64.clone(), "2.0"),
         ("value.id > 9 ? value.status : null", schema::OPTIONAL_STRING.clone(), "null"),
@@ -67,6 +71,8 @@ fn declared_types_set_the_schema() {
         ("float32! = 0.1", schema::FLOAT32.clone(), "0.1"),
         ("decimal(9, 3) = value.price / 2", money.optional().build(), "9.995"),
         ("date = value.at.truncate(duration('24h'))", logical::OPTIONAL_DATE_SCHEMA.clone(), "2024-03-01"),
+        ("date = '2024-03-01'", logical::OPTIONAL_DATE_SCHEMA.clone(), "2024-03-01"),
+        ("time = '01:30:00'", logical::OPTIONAL_TIME_SCHEMA.clone(), "01:30:00.000"),
         ("time = duration('90m')", logical::OPTIONAL_TIME_SCHEMA.clone(), "01:30:00.000"),
         ("io.debezium.time.ZonedTimestamp! = value.at", zoned.build(), "2024-03-01T12:30:00.000005Z"),
         ("map<int8!>! = {value.status: 1}", counts.build(), "{new=1}"),
@@ -185,4 +191,29 @@ fn entries_of_a_map_keep_the_type_of_the_map() {
     let settings = [("set", "value.labels.b = value.labels.a"), ("remove", "value.labels.a")];
     assert_eq!(configured(&settings).apply(labels("a")).unwrap(), Some(labels("b")));
     assert_rejects("set", "value.labels.b: string = 'x'", labels("a"), "all entries of a map have one type");
+}
+
+#[test]
+fn text_becomes_a_timestamp() {
+    let set = "timestamp = value.exact; value: struct<at: timestamp, exact: io.debezium.time.MicroTimestamp> = value";
+    let edited =
+        apply("set", set, record(r#"{"at": "1970-01-01T01:00:01+01:00", "exact": "1970-01-01T00:00:00.0019Z"}"#));
+
+    assert_eq!(edited.timestamp, Some(1));
+    assert_eq!(edited.value.value.to_string(), "Struct{at=1970-01-01T00:00:01.000Z,exact=1900}");
+    assert_rejects("set", "value: date = value", record(r#""01-03-24""#), "use parseTime()");
+
+    let text = SchemaBuilder::new(SchemaType::String).optional().default_value("1970-01-01T00:00:00Z").build();
+    let unset = record_of(structure(SchemaBuilder::new_struct(), vec![("at", text, Value::Null)]));
+    assert_eq!(field_schema(&apply("set", "value.at: timestamp = value.at", unset), "at").default_value(), None);
+}
+
+#[test]
+fn fields_that_are_merged_from_a_nullable_struct_are_optional() {
+    let [insert, delete] = [change("c", None, Some("new")), change("d", Some("new"), None)]
+        .map(|event| apply("set", "value = value.source.merge(value.after)", event));
+
+    assert_eq!(insert.value.schema, delete.value.schema);
+    assert!(keeps("value.table == 'orders' && value.price == 19.99", insert));
+    assert!(keeps("value.table == 'orders' && value.price == null", delete));
 }
