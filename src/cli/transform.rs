@@ -9,7 +9,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow, ensure};
-use connect_api::{ConnectError, Props, Record, SourcePartition, SourceRecord};
+use connect_api::{Condition, ConnectError, HealthReporter, Props, Record, SourcePartition, SourceRecord};
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
@@ -55,6 +55,27 @@ struct ErrorLine {
     error: String,
 }
 
+/// Prints the conditions of the transformations and predicates to standard error.
+#[derive(Default)]
+struct Warnings {
+    health: HealthReporter,
+    printed: Vec<Condition>,
+}
+
+impl Warnings {
+    fn print_new(&mut self) -> io::Result<()> {
+        let current: Vec<_> = self.health.report().conditions.into_iter().map(|(condition, _)| condition).collect();
+
+        for condition in current.iter().filter(|condition| !self.printed.contains(condition)) {
+            let setting = condition.setting.as_deref().unwrap_or("transforms");
+            writeln!(io::stderr(), "warning: {setting}: {}", hide(&condition.message))?;
+        }
+
+        self.printed = current;
+        Ok(())
+    }
+}
+
 /// Transforms the records on standard input and writes the results to standard output. Returns an error if any record
 /// fails.
 pub fn run(registry: Registry, arguments: &Arguments) -> Result<()> {
@@ -74,12 +95,14 @@ pub fn run(registry: Registry, arguments: &Arguments) -> Result<()> {
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let _context = runtime.enter();
-    let mut chain = TransformPreview::new(&connector, &registry)?;
+    let warnings = Warnings::default();
+    let mut chain = TransformPreview::new(&connector, &registry, &warnings.health)?;
     if let TransformPreview::Java(chain, _) = &mut chain {
         runtime.block_on(chain.start())?;
     }
     let parser = RecordParser::new(&connector, worker, &registry);
-    let result = transform_lines(&runtime, &mut chain, parser, &mut io::stdin().lock(), &mut io::stdout().lock());
+    let result =
+        transform_lines(&runtime, &mut chain, warnings, parser, &mut io::stdin().lock(), &mut io::stdout().lock());
     if let TransformPreview::Java(chain, _) = &mut chain {
         // Ignore an error from stopping the JVM, so that it does not hide the result of transforming the records.
         drop(runtime.block_on(chain.stop()));
@@ -129,6 +152,7 @@ fn resolve_settings(connector: Props, prefixes: &[&str], worker: Option<&Path>) 
 fn transform_lines(
     runtime: &Runtime,
     chain: &mut TransformPreview,
+    mut warnings: Warnings,
     mut parser: RecordParser<'_>,
     input: &mut impl Read,
     output: &mut impl Write,
@@ -164,6 +188,8 @@ fn transform_lines(
             // Redact secrets, because the output is typically saved and used for comparisons.
             writeln!(output, "{}", hide(&output_line))?;
         }
+
+        warnings.print_new()?;
     }
     ensure!(failed == 0, "{failed} of {records} records could not be transformed");
     Ok(())
@@ -258,9 +284,10 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let mut output = Vec::new();
         let registry = Registry::built_in();
-        let mut chain = TransformPreview::new(&connector, &registry).unwrap();
+        let warnings = Warnings::default();
+        let mut chain = TransformPreview::new(&connector, &registry, &warnings.health).unwrap();
         let parser = RecordParser::new(&connector, None, &registry);
-        let result = transform_lines(&runtime, &mut chain, parser, &mut lines.as_bytes(), &mut output);
+        let result = transform_lines(&runtime, &mut chain, warnings, parser, &mut lines.as_bytes(), &mut output);
         (String::from_utf8(output).unwrap(), result.is_ok())
     }
 

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use connect_api::{ConnectError, Props, Record, Result, SinkRecord, SourceRecord, async_trait};
+use connect_api::{ConnectError, HealthReporter, Props, Record, Result, SinkRecord, SourceRecord, async_trait};
 use connect_java_host::{
     ChainFailure, ChainPart, ChainSettings, JavaChain, JavaRuntime, KillHandle, PluginSpec, RecordRejection, TaskName,
 };
@@ -20,6 +20,13 @@ use connect_pipeline::{ChainStep, RejectedRecord, RemoteChain, RemoteError};
 use connect_rest_model::ConnectorTaskId;
 use connect_tap::TaskTap;
 
+/// Where a chain reports its records and its conditions.
+#[derive(Default)]
+pub struct ChainObservers {
+    pub tap: Option<TaskTap>,
+    pub health: HealthReporter,
+}
+
 /// Creates the JVM chain for a task of the connector class `class`, and the kill handle for its JVM. Errors name the
 /// offending setting.
 pub fn for_task(
@@ -29,7 +36,7 @@ pub fn for_task(
     (reason, java): &(ChainReason, &Arc<JavaRuntime>),
     registry: &Registry,
     worker: &WorkerConfig,
-    tap: Option<TaskTap>,
+    ChainObservers { tap, health }: ChainObservers,
 ) -> Result<(Box<dyn RemoteChain>, KillHandle)> {
     let chain_entries = chain_plugins(connector, default_converters(worker).map(|converter| Some(converter?.0)));
     for chain_plugin in &chain_entries {
@@ -43,7 +50,7 @@ pub fn for_task(
             )));
         }
     }
-    let mut chain = chain_settings(connector, worker, worker_plugins(registry, java, connector, worker)?)?;
+    let mut chain = chain_settings(connector, worker, worker_plugins(registry, java, connector, worker, &health)?)?;
     // Resolve aliases here, so that they refer to the same classes as in the worker, regardless of what else the jars
     // contain.
     let qualify = |kind, plugin: &mut PluginSpec| {
@@ -170,8 +177,9 @@ mod tests {
             let connector = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
             let id = ConnectorTaskId { connector: "orders".to_owned(), task: 0 };
             let jvm_choice = select_chain(&registry, &connector, default_converters(&worker));
-            let chain = jvm_choice
-                .map(|jvm_choice| for_task(&id, "a.Source", &connector, &jvm_choice, &registry, &worker, None));
+            let chain = jvm_choice.map(|jvm_choice| {
+                for_task(&id, "a.Source", &connector, &jvm_choice, &registry, &worker, ChainObservers::default())
+            });
             chain.transpose().map(|chain| chain.is_some())
         };
         let own = [("transforms", "t"), ("transforms.t.type", "Own")];

@@ -18,7 +18,7 @@ use connect_java_host::{
 use crate::plugins::Registry;
 use crate::runtime::error_handling;
 use crate::runtime::iceberg;
-use crate::runtime::java_chain;
+use crate::runtime::java_chain::{self, ChainObservers};
 use crate::runtime::task_runner::{TASK_CLASS, TaskInputs, converter_settings};
 use crate::runtime::worker_steps::worker_plugins;
 use connect_backend::{BlockAllocator, PackedRecords};
@@ -62,9 +62,9 @@ impl JavaTask {
         inputs: &mut TaskInputs,
         registry: &Registry,
         worker: &WorkerConfig,
-        tap: Option<TaskTap>,
+        ChainObservers { tap, health }: ChainObservers,
     ) -> Result<Self> {
-        let worker_plugins = worker_plugins(registry, java, &inputs.connector_props, worker)?;
+        let worker_plugins = worker_plugins(registry, java, &inputs.connector_props, worker, &health)?;
         let is_chain_separate = error_handling::is_configured(&inputs.connector_props) || !worker_plugins.is_empty();
         let dead_letters_skipped_records = error_handling::dead_letters_skipped_records(&inputs.connector_props);
         let chain = chain_settings(&inputs.connector_props, worker, worker_plugins)?;

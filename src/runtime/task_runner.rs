@@ -18,7 +18,7 @@ use crate::runtime::deps::Deps;
 use crate::runtime::error_handling;
 use crate::runtime::exactly_once::{self, TaskSetRef};
 use crate::runtime::executor::{self, RunnerResult};
-use crate::runtime::java_chain;
+use crate::runtime::java_chain::{self, ChainObservers};
 use crate::runtime::java_task::JavaTask;
 use crate::runtime::lease::Lease;
 use crate::runtime::limits::{self, TopicLimits, TopicUse};
@@ -123,10 +123,15 @@ pub fn prepare(
     mirror::apply_default_converters(plugin, &mut inputs.connector_props);
     limits::pass_allowed_paths(&deps.config, &inputs.id.connector, plugin, &mut inputs.props);
     let plugin_status = selected.log_and_describe(&registry, &inputs.connector_props);
-    let tap = control.phase.tap();
+
+    let kind = if matches!(plugin.factory, PluginFactory::Sink(..)) { TaskKind::Sink } else { TaskKind::Source };
+    let registration = register_metrics(deps, &inputs, kind);
+    let metrics = registration.metrics();
+    let observers = || ChainObservers { tap: control.phase.tap().cloned(), health: metrics.health().clone() };
+
     let java = plugin.java.as_ref();
     let java = java
-        .map(|java| JavaTask::new(&java.runtime, &java.discovered, &mut inputs, &registry, &deps.config, tap.cloned()));
+        .map(|java| JavaTask::new(&java.runtime, &java.discovered, &mut inputs, &registry, &deps.config, observers()));
     let java = java.transpose().map_err(|error| Failure::new(Phase::Configure, &error))?.map(Arc::new);
     // A chain that runs in the worker is built later, inside the runner. Until then, `Local(())` stands for it.
     let (chain_location, kill_handle) = match (&java, &selected.java_chain) {
@@ -138,7 +143,7 @@ pub fn prepare(
             jvm_choice,
             &registry,
             &deps.config,
-            tap.cloned(),
+            observers(),
         )
         .map(|(chain, kill_handle)| (Chain::Remote(chain), Some(kill_handle)))
         .map_err(|error| Failure::new(Phase::Configure, &error))?,
@@ -149,6 +154,10 @@ pub fn prepare(
     {
         return Err(Failure::from_message(Phase::Configure, REPLAY_UNSUPPORTED));
     }
+
+    count_filtered_in_jvm(&control, &metrics, &chain_location, kind);
+    let chain = PendingChain { location: chain_location, metrics };
+
     let prepared = match &plugin.factory {
         PluginFactory::Source(connector, make) => {
             // Check that the connector supports its transaction boundary. Java connectors are not checked, because that
@@ -167,12 +176,12 @@ pub fn prepare(
                 let buffer_bytes = mirror::buffer_bytes(&deps.config, plugin, &inputs.connector_props);
                 Ok(NewSourceTask { blocking: task.blocking(), task, buffer_bytes, attach_mirror })
             })?;
-            prepare_source(task, inputs, chain_location, deps, offsets, lease, control)?
+            prepare_source(task, inputs, chain, deps, offsets, lease, control)?
         }
         PluginFactory::Sink(_, make) => {
             let (make, factory) = (make.clone(), java.clone());
             let make: MakeSinkTask = Box::new(move || factory.as_ref().map_or_else(|| make(), |java| java.sink()));
-            prepare_sink(make, java.as_deref(), inputs, chain_location, deps, offsets, control)?
+            prepare_sink(make, java.as_deref(), inputs, chain, deps, offsets, control)?
         }
         _ => return Err(Failure::from_message(Phase::Configure, format!("{} has no tasks", plugin.class))),
     };
@@ -190,7 +199,7 @@ pub fn prepare(
         delivery.forbid_polling_ahead();
     }
 
-    Ok(PreparedRunner { kill_handle, plugin: plugin_status, ..prepared })
+    Ok(PreparedRunner { registration: Some(registration), kill_handle, plugin: plugin_status, ..prepared })
 }
 
 /// The other workers leave a live worker's tasks alone for the session timeout after its lease has ended. They use
@@ -205,10 +214,17 @@ fn construct<T>(make: impl FnOnce() -> connect_api::Result<T>) -> Result<T, Fail
     result.map_err(|error| Failure::new(Phase::Configure, &error))
 }
 
-fn register_metrics(deps: &Deps, id: &ConnectorTaskId, kind: TaskKind, connector: &Props) -> TaskRegistration {
+fn register_metrics(deps: &Deps, inputs: &TaskInputs, kind: TaskKind) -> TaskRegistration {
+    let id = &inputs.id;
+
+    // A replay runs beside the connector's own task 0, and must not show up as that task.
+    if inputs.replay.is_some() {
+        return Metrics::new().register_task(&id.connector, id.task, kind);
+    }
+
     let registration = deps.metrics.register_task(&id.connector, id.task, kind);
     // Invalid settings are reported when the chain is built.
-    let steps = StepSettings::parse_all(connector).unwrap_or_default();
+    let steps = StepSettings::parse_all(&inputs.connector_props).unwrap_or_default();
     registration.set_transformations(steps.into_iter().map(|step| step.alias).collect());
     registration
 }
@@ -226,6 +242,12 @@ fn count_filtered_in_jvm(control: &Control, metrics: &TaskMetrics, chain_locatio
     }
 }
 
+/// A chain that has not started yet, and the metrics of its task.
+struct PendingChain {
+    location: Chain<()>,
+    metrics: Arc<TaskMetrics>,
+}
+
 /// A source task that has been created but not initialized.
 struct NewSourceTask {
     task: Box<dyn SourceTask>,
@@ -239,16 +261,13 @@ struct NewSourceTask {
 fn prepare_source(
     NewSourceTask { task, blocking, buffer_bytes, attach_mirror }: NewSourceTask,
     inputs: TaskInputs,
-    chain_location: Chain<()>,
+    PendingChain { location, metrics }: PendingChain,
     deps: &Arc<Deps>,
     offsets: Arc<ConnectorOffsets>,
     lease: &Lease,
     control: Control,
 ) -> Result<PreparedRunner, Failure> {
     let TaskInputs { id, props, connector_props, topics, task_set, .. } = inputs;
-    let registration = register_metrics(deps, &id, TaskKind::Source, &connector_props);
-    let metrics = registration.metrics();
-    count_filtered_in_jvm(&control, &metrics, &chain_location, TaskKind::Source);
     let (delivery, transactions) =
         source_delivery(deps, &id, &connector_props, task_set, buffer_bytes, attach_mirror.is_some(), metrics.clone())?;
     if let Some(attach) = attach_mirror {
@@ -280,7 +299,7 @@ fn prepare_source(
     let deps = deps.clone();
     let make: MakeSourceRunner = Box::new(move || {
         control.phase.enter(Phase::Configure);
-        let converter = build_chain(chain_location, SourceConverter::new, &deps, &connector_props, &metrics)?;
+        let converter = build_chain(location, SourceConverter::new, &deps, &connector_props, &metrics)?;
         let mut context = SourceTaskContext::new(Arc::new(WaitingOffsetReader::new(offsets.clone(), &control)));
         if delivery.has_task_defined_boundaries() {
             context = context.with_transactions(TransactionContext::default());
@@ -308,7 +327,7 @@ fn prepare_source(
         run: Box::pin(run_source(make)),
         channels,
         commit: Some(commit),
-        registration: Some(registration),
+        registration: None,
         kill_handle: None,
         plugin: None,
     })
@@ -393,7 +412,7 @@ fn prepare_sink(
     make: MakeSinkTask,
     java: Option<&JavaTask>,
     inputs: TaskInputs,
-    chain_location: Chain<()>,
+    PendingChain { location, metrics }: PendingChain,
     deps: &Arc<Deps>,
     offset_backups: Arc<ConnectorOffsets>,
     control: Control,
@@ -403,13 +422,6 @@ fn prepare_sink(
     let packed_put = java.and_then(JavaTask::packed_put);
     let task_commits_offsets = java.is_some_and(JavaTask::commits_offsets);
     let (blocking, task) = construct(|| make().map(|task| (task.blocking(), task)))?;
-    let registration = match replay {
-        // A replay runs beside the connector's own task 0, and must not show up as that task.
-        Some(_) => Metrics::new().register_task(&id.connector, id.task, TaskKind::Sink),
-        None => register_metrics(deps, &id, TaskKind::Sink, &connector_props),
-    };
-    let metrics = registration.metrics();
-    count_filtered_in_jvm(&control, &metrics, &chain_location, TaskKind::Sink);
     let config_failure = |error: ConnectError| Failure::new(Phase::Configure, &error);
     let (consumer, subscription) =
         consumer_and_topics(deps, &id.connector, &connector_props, replay.as_deref()).map_err(config_failure)?;
@@ -448,7 +460,7 @@ fn prepare_sink(
     let (commit_target, deps) = (Some(CommitTarget::Sink(commit_signal.clone())), deps.clone());
     let run = async move {
         control.phase.enter(Phase::Configure);
-        let converter = build_chain(chain_location, SinkConverter::new, &deps, &connector_props, &metrics)?;
+        let converter = build_chain(location, SinkConverter::new, &deps, &connector_props, &metrics)?;
         let reader = clients.backend.shared_reader(&settings, isolation);
         let reader = reader
             .map_err(|error| Failure::from_message(Phase::Configure, format!("cannot create a consumer: {error}")))?;
@@ -480,8 +492,16 @@ fn prepare_sink(
         };
         runner.run().await
     };
-    let (run, registration) = (Box::pin(run), Some(registration));
-    Ok(PreparedRunner { blocking, run, channels, commit: commit_target, registration, kill_handle: None, plugin: None })
+    let run = Box::pin(run);
+    Ok(PreparedRunner {
+        blocking,
+        run,
+        channels,
+        commit: commit_target,
+        registration: None,
+        kill_handle: None,
+        plugin: None,
+    })
 }
 
 /// Returns the consumer settings and topics of a sink task. During a replay, the dead letter queue replaces the
@@ -517,7 +537,9 @@ fn build_chain<T>(
                     metrics.publish_converter(is_key, plugin_metrics);
                 }
             }
-            Ok(Chain::Local(make(transforms.with_counters(metrics.step_counters()), converters)))
+
+            let transforms = transforms.with_counters(metrics.step_counters()).with_health(metrics.health());
+            Ok(Chain::Local(make(transforms, converters)))
         }
         Chain::Remote(remote) => Ok(Chain::Remote(remote)),
         Chain::InTask => Ok(Chain::InTask),

@@ -1,10 +1,10 @@
 //! Runs a connector's transformations without a task, to preview their effect.
 
-use connect_api::{Props, Result};
+use connect_api::{HealthReporter, Props, Result};
 use connect_java_host::KillHandle;
 
 use crate::plugins::Registry;
-use crate::runtime::java_chain;
+use crate::runtime::java_chain::{self, ChainObservers};
 use crate::runtime::java_task::CONVERTERS;
 use crate::runtime::plugin_runtime::{default_converters, select_chain};
 use crate::runtime::task_runner;
@@ -26,17 +26,21 @@ pub enum TransformPreview {
 
 impl TransformPreview {
     /// Builds the transformations from a connector's settings. Its converters are ignored.
-    pub fn new(connector: &Props, registry: &Registry) -> Result<TransformPreview> {
+    pub fn new(connector: &Props, registry: &Registry, health: &HealthReporter) -> Result<TransformPreview> {
         let (connector, worker) = with_json_converters(connector)?;
         let id = ConnectorTaskId { connector: connector.get("name").cloned().unwrap_or_default(), task: 0 };
         let class = connector.get("connector.class").map(String::as_str).unwrap_or_default();
         match select_chain(registry, &connector, default_converters(&worker)) {
             Some(jvm_choice) => {
+                let observers = ChainObservers { tap: None, health: health.clone() };
                 let (chain, kill_handle) =
-                    java_chain::for_task(&id, class, &connector, &jvm_choice, registry, &worker, None)?;
+                    java_chain::for_task(&id, class, &connector, &jvm_choice, registry, &worker, observers)?;
                 Ok(TransformPreview::Java(chain, kill_handle))
             }
-            None => task_runner::transformations(registry, &connector).map(TransformPreview::Native),
+            None => {
+                let chain = task_runner::transformations(registry, &connector)?;
+                Ok(TransformPreview::Native(chain.with_health(health)))
+            }
         }
     }
 }

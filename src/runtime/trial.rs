@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::{
-    ConnectError, Props, Record, Result, SinkRecord, SourcePartition, SourceRecord, TimestampType, TopicPartition,
+    ConnectError, HealthReporter, Props, Record, Result, SinkRecord, SourcePartition, SourceRecord, TimestampType,
+    TopicPartition,
 };
 use connect_java_host::{JavaRuntime, KillHandle};
 use tokio::runtime::Handle;
@@ -14,6 +15,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 use crate::runtime::deps::Deps;
+use crate::runtime::java_chain::ChainObservers;
 use crate::runtime::plugin_runtime::{ChainReason, default_converters, select};
 use crate::runtime::transform_preview::with_json_converters;
 use crate::runtime::{connector_plugin, java_chain, task_runner};
@@ -46,8 +48,15 @@ pub struct TrialRecords {
     pub are_raw: bool,
 }
 
-/// Returns one trace per record, until the traces exceed [`TRIAL_BYTES_MAX`]. This blocks and calls plugin code.
-pub fn run(deps: &Deps, connector: &Props, input: TrialRecords, deadline: Instant) -> Result<Vec<Trace>> {
+/// Returns one trace per record, until the traces exceed [`TRIAL_BYTES_MAX`]. This blocks and calls plugin code. The
+/// transformations and predicates report their warnings to `health`.
+pub fn run(
+    deps: &Deps,
+    connector: &Props,
+    input: TrialRecords,
+    health: &HealthReporter,
+    deadline: Instant,
+) -> Result<Vec<Trace>> {
     let registry = &deps.registry();
     let plugin =
         connector_plugin::find(registry, connector).map_err(|error| ConnectError::config(error.to_string()))?;
@@ -55,12 +64,20 @@ pub fn run(deps: &Deps, connector: &Props, input: TrialRecords, deadline: Instan
     selected.check_runtime(connector)?;
     let java_connector = || Some((ChainReason::Requested, &selected.plugin.java.as_ref()?.runtime));
     match java_connector().or(selected.java_chain) {
-        Some(jvm_choice) => Handle::current().block_on(run_in_jvm(deps, connector, &jvm_choice, input, deadline)),
-        None => run_in_worker(deps, connector, input, deadline),
+        Some(jvm_choice) => {
+            Handle::current().block_on(run_in_jvm(deps, connector, &jvm_choice, input, health, deadline))
+        }
+        None => run_in_worker(deps, connector, input, health, deadline),
     }
 }
 
-fn run_in_worker(deps: &Deps, connector: &Props, input: TrialRecords, deadline: Instant) -> Result<Vec<Trace>> {
+fn run_in_worker(
+    deps: &Deps,
+    connector: &Props,
+    input: TrialRecords,
+    health: &HealthReporter,
+    deadline: Instant,
+) -> Result<Vec<Trace>> {
     let runtime = Handle::current();
 
     if input.are_raw {
@@ -68,11 +85,11 @@ fn run_in_worker(deps: &Deps, connector: &Props, input: TrialRecords, deadline: 
             task_runner::transformations_and_converters(&deps.registry(), &deps.config, connector)
                 .map_err(|failure| ConnectError::config(failure.message))?;
         let batches = input.records.chunks(batch_size(&chain));
-        let mut converter = SinkConverter::new(chain, converters);
+        let mut converter = SinkConverter::new(chain.with_health(health), converters);
 
         runtime.block_on(trace_batches(batches, deadline, async |batch| converter.trace(batch).await))
     } else {
-        let mut chain = task_runner::transformations(&deps.registry(), connector)?;
+        let mut chain = task_runner::transformations(&deps.registry(), connector)?.with_health(health);
         let batches = input.records.chunks(batch_size(&chain));
         let is_traced = true;
 
@@ -126,6 +143,7 @@ async fn run_in_jvm(
     connector: &Props,
     jvm_choice: &(ChainReason, &Arc<JavaRuntime>),
     input: TrialRecords,
+    health: &HealthReporter,
     deadline: Instant,
 ) -> Result<Vec<Trace>> {
     let _turn = timeout_at(deadline, JVM_TURN.lock()).await.map_err(|_| timed_out())?;
@@ -137,8 +155,9 @@ async fn run_in_jvm(
     }
     settings.insert("java.process".to_owned(), "connector".to_owned());
     let (id, tap) = (ConnectorTaskId { connector: JVM_OWNER.to_owned(), task: 0 }, TaskTap::for_every_record());
+    let observers = ChainObservers { tap: Some(tap.clone()), health: health.clone() };
     let (mut chain, kill_handle): (_, KillHandle) =
-        java_chain::for_task(&id, JVM_OWNER, &settings, jvm_choice, &deps.registry(), worker, Some(tap.clone()))?;
+        java_chain::for_task(&id, JVM_OWNER, &settings, jvm_choice, &deps.registry(), worker, observers)?;
     let traced = timeout_at(deadline, async {
         chain.start().await?;
         let mut traces = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use connect_api::{ConnectError, Props, Result};
+use connect_api::{ConnectError, HealthReporter, Props, Result};
 use connect_config::WorkerConfig;
 use connect_java_host::{JavaRuntime, WorkerPlugin, WorkerPluginSpec};
 use connect_pipeline::{NamedPlugin, StepSettings, is_outage};
@@ -21,6 +21,7 @@ pub fn worker_plugins(
     java: &JavaRuntime,
     connector: &Props,
     worker: &WorkerConfig,
+    health: &HealthReporter,
 ) -> Result<Vec<WorkerPluginSpec>> {
     let mut specs = Vec::new();
 
@@ -33,11 +34,12 @@ pub fn worker_plugins(
                 continue;
             };
             let factory = choose_chain_plugin(registry, plugin, named.settings.get("plugin.version")).factory.clone();
+            let health = health.with_prefix(&named.prefix);
 
             specs.push(WorkerPluginSpec {
                 step,
                 is_predicate: kind == PluginCategory::Predicate,
-                create: Arc::new(move || create(&factory, &named)),
+                create: Arc::new(move || create(&factory, &named, health.clone())),
                 timeout: worker.task_callback_timeout.mul_f64(TIMEOUT_SHARE),
                 is_outage,
             });
@@ -47,10 +49,18 @@ pub fn worker_plugins(
     Ok(specs)
 }
 
-fn create(factory: &PluginFactory, named: &NamedPlugin) -> Result<WorkerPlugin> {
+fn create(factory: &PluginFactory, named: &NamedPlugin, health: HealthReporter) -> Result<WorkerPlugin> {
     match factory {
-        PluginFactory::Transformation(make) => named.transformation(|_, _| make()).map(WorkerPlugin::Transformation),
-        PluginFactory::Predicate(make) => named.predicate(|_, _| make()).map(WorkerPlugin::Predicate),
+        PluginFactory::Transformation(make) => {
+            let mut transformation = named.transformation(|_, _| make())?;
+            transformation.set_health(health);
+            Ok(WorkerPlugin::Transformation(transformation))
+        }
+        PluginFactory::Predicate(make) => {
+            let mut predicate = named.predicate(|_, _| make())?;
+            predicate.set_health(health);
+            Ok(WorkerPlugin::Predicate(predicate))
+        }
         _ => Err(ConnectError::config(format!("{} is neither a transformation nor a predicate", named.class))),
     }
 }

@@ -6,7 +6,7 @@ mod results;
 
 use std::time::Duration;
 
-use connect_api::{ConnectError, Props, Record, SchemaAndValue};
+use connect_api::{ConnectError, HealthReporter, Props, Record, SchemaAndValue};
 use tokio::time::Instant;
 
 use super::errors::{connector_not_found, redact_secrets};
@@ -105,10 +105,12 @@ impl RequestContext {
         let mut steps = Vec::from_iter((input.are_raw && is_sink).then(|| step_name(&Step::Converter).to_owned()));
         steps.extend(transformation_names(&connector));
 
+        let health = HealthReporter::default();
+        let chain_health = health.clone();
         let connector_name = name.to_owned();
         let results = call_plugin(&self.deps, UnitId::Connector(name.to_owned()), TRIAL, move |deps| {
             let record_count = input.records.len();
-            let traces = trial::run(deps, &connector, input, Instant::now() + TRIAL_TIMEOUT);
+            let traces = trial::run(deps, &connector, input, &chain_health, Instant::now() + TRIAL_TIMEOUT);
             let mut traces = traces.map_err(|error| with_causes("", &error))?;
             let untried = record_count - traces.len();
             if is_read_back {
@@ -124,7 +126,9 @@ impl RequestContext {
         })?;
 
         let note = note.into_iter().chain(omission).reduce(|first, second| format!("{first} {second}"));
-        Ok(TrialResponse { steps, results, missing, note })
+        let warnings = self.masked_report(name, None, &health.report()).conditions;
+
+        Ok(TrialResponse { steps, results, missing, note, warnings })
     }
 
     /// Returns the configuration to try, with its references resolved.

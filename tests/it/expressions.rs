@@ -4,6 +4,7 @@ use connect_node::backend::ProducerRecord;
 use serde_json::{Value, json};
 
 use crate::support::node::{Setup, lines, settings};
+use crate::support::process::binary;
 use crate::support::registry::FakeRegistry;
 use crate::support::unique;
 
@@ -145,4 +146,69 @@ async fn expressions_are_validated_and_tried_over_rest() {
     assert_eq!(last_step(1)["outcome"], "filtered");
     assert!(last_step(2).to_string().contains("value has no field n"), "{trial:?}");
     node.stop().await;
+}
+
+/// A chain that keeps all records, although it compares their strings with other types.
+pub const MISTYPED: [(&str, &str); 9] = [
+    ("key.converter", "org.apache.kafka.connect.storage.StringConverter"),
+    ("value.converter", "org.apache.kafka.connect.storage.StringConverter"),
+    ("transforms", "edit"),
+    ("transforms.edit.type", "connect.node.ExpressionTransformation"),
+    ("transforms.edit.filter", "string(value) != 1"),
+    ("transforms.edit.predicate", "all"),
+    ("predicates", "all"),
+    ("predicates.all.type", "connect.node.ExpressionPredicate"),
+    ("predicates.all.condition", "topic != true"),
+];
+
+/// Returns whether a response has the warnings of [`MISTYPED`].
+pub fn has_both_warnings(response: &Value) -> bool {
+    let text = response.to_string();
+    ["transforms.edit.filter", "predicates.all.condition"]
+        .iter()
+        .all(|name| text.contains(&format!(r#""setting":"{name}""#)))
+}
+
+#[tokio::test]
+async fn warnings_reach_the_health_the_trial_and_the_connection_test() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("source"), "1\n").unwrap();
+
+    let setup = Setup::memory();
+    setup.create_topic("orders", 1).await;
+    let node = setup.start().await;
+
+    for (name, class, topics) in [("source", "FileStreamSource", "topic"), ("sink", "FileStreamSink", "topics")] {
+        let file = directory.path().join(name);
+        let connector = [("connector.class", class), ("file", file.to_str().unwrap()), (topics, "orders")];
+        node.create(name, &[&connector[..], &MISTYPED].concat()).await;
+
+        let health = format!("/connectors/{name}/health");
+        node.until("the health warns", async || has_both_warnings(node.get(&health).await.body.json())).await;
+
+        let request = json!({"records": [{"topic": "t", "value": "1", "raw": true}]});
+        let trial = node.call("POST", &format!("/connectors/{name}/trial"), Some(request.to_string())).await;
+        assert!(has_both_warnings(&trial.body.json()["warnings"]), "{trial:?}");
+    }
+
+    let test = node.call("PATCH", "/connectors/sink/connection-test", Some("{}".to_owned())).await;
+    assert!(has_both_warnings(test.body.json()), "{test:?}");
+    node.stop().await;
+}
+
+#[test]
+fn transform_prints_each_warning_once_to_standard_error() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = directory.path().join("connector.json");
+    let input = directory.path().join("records");
+    std::fs::write(&config, settings(&MISTYPED).to_string()).unwrap();
+    std::fs::write(&input, format!("{}\n", json!({"topic": "t", "value": "a".repeat(200_000)})).repeat(2)).unwrap();
+
+    let mut command = std::process::Command::new(binary());
+    command.args(["transform", "--config"]).arg(config).stdin(std::fs::File::open(input).unwrap());
+    let output = command.output().unwrap();
+
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{errors}");
+    assert_eq!(errors.matches("warning: transforms.edit.filter: ").count(), 1, "{errors}");
 }

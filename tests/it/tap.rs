@@ -6,7 +6,7 @@ mod batches;
 mod java;
 #[cfg(feature = "slow-tests")]
 mod pipes;
-mod trial;
+pub mod trial;
 
 use std::collections::BTreeSet;
 use std::io::Write;

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
-use connect_api::{ConnectError, Predicate, Props, Record, Result, Transformation};
+use connect_api::{ConnectError, HealthReporter, Predicate, Props, Record, Result, Transformation};
 
 use super::chain_settings::{NamedPlugin, StepSettings};
 use super::failure::join_causes;
@@ -23,6 +23,8 @@ struct TransformStep {
     transformation: Box<dyn Transformation>,
     /// Selects the records to transform. `None` selects all records.
     predicate: Option<Box<dyn Predicate>>,
+    /// What the names of the predicate's settings start with.
+    predicate_prefix: String,
     /// Whether the predicate's result is inverted.
     negate: bool,
     /// Where to count the records that the step drops, and the step's index there.
@@ -74,9 +76,17 @@ impl TransformChain {
     ) -> Result<Self> {
         let make_step = |step: StepSettings| {
             let transformation = step.transformation.transformation(&transformation)?;
-            let predicate = step.predicate.map(|plugin| plugin.predicate(&predicate)).transpose()?;
+            let predicate = step.predicate.as_ref().map(|plugin| plugin.predicate(&predicate)).transpose()?;
+            let predicate_prefix = step.predicate.map(|plugin| plugin.prefix).unwrap_or_default();
 
-            Ok(TransformStep { alias: step.alias, transformation, predicate, negate: step.negate, counters: None })
+            Ok(TransformStep {
+                alias: step.alias,
+                transformation,
+                predicate,
+                predicate_prefix,
+                negate: step.negate,
+                counters: None,
+            })
         };
         let mut steps = StepSettings::parse_all(props)?.into_iter().map(make_step).collect::<Result<Vec<_>>>()?;
         let takes_batches = steps.iter_mut().any(|step| step.transformation.as_batch().is_some());
@@ -88,6 +98,18 @@ impl TransformChain {
     pub fn with_counters(mut self, counters: Option<Arc<StepCounters>>) -> Self {
         for (index, step) in self.steps.iter_mut().enumerate() {
             step.counters = counters.clone().map(|counters| (counters, index));
+        }
+        self
+    }
+
+    /// Lets the transformations and predicates report conditions.
+    pub fn with_health(mut self, health: &HealthReporter) -> Self {
+        for step in &mut self.steps {
+            step.transformation.set_health(health.with_prefix(&format!("transforms.{}.", step.alias)));
+
+            if let Some(predicate) = &mut step.predicate {
+                predicate.set_health(health.with_prefix(&step.predicate_prefix));
+            }
         }
         self
     }

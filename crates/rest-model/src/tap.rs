@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{MissingWorker, RecordView};
+use crate::{ConditionView, MissingWorker, RecordView};
 
 /// The response to `GET /connectors/{name}/tap`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -159,4 +159,7 @@ pub struct TrialResponse {
     /// Also says if records were left out because of their size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
+    /// What the transformations and predicates would report to the connector's health after these records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<ConditionView>,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use connect_api::sink::Offsets;
-use connect_api::{ConnectionTest, Props};
+use connect_api::{ConnectionTest, HealthReporter, Props};
 use connect_pipeline::{Failure, Phase, TopicSubscription};
 use connect_tap::Trace;
 use tokio::time::{Instant, timeout_at};
@@ -110,12 +110,20 @@ impl TestRun<'_> {
         };
 
         let (connector, input) = (settings.clone(), TrialRecords { records, are_raw: true });
+        let health = HealthReporter::default();
+        let chain_health = health.clone();
         let traced = self.call("processing the records", deadline, move |deps| {
-            let traces = trial::run(deps, &connector, input, deadline);
+            let traces = trial::run(deps, &connector, input, &chain_health, deadline);
             traces.map_err(|error| HerderError::BadRequest(Failure::new(Phase::Configure, &error).message))
         });
+        let traced = traced.await?;
 
-        match traced.await? {
+        for warning in self.context.masked_report(self.name, None, &health.report()).conditions {
+            let setting = warning.setting.unwrap_or_default();
+            self.findings.warning(RECORDS, &setting, warning.message, "Check the transformations and predicates.");
+        }
+
+        match traced {
             Ok(traces) => match self.record_view_of(&traces, deadline).await {
                 Ok(()) => Ok(traces),
                 Err(cause) => not_checked(&cause),

@@ -45,7 +45,12 @@ impl RequestContext {
         })
     }
 
-    pub(super) fn masked_report(&self, connector: &str, task: Option<u32>, report: &HealthReport) -> PluginReport {
+    pub(in crate::service) fn masked_report(
+        &self,
+        connector: &str,
+        task: Option<u32>,
+        report: &HealthReport,
+    ) -> PluginReport {
         let conditions = report.conditions.iter().take(CONDITIONS_MAX).map(|(condition, since)| {
             let Condition { severity, message, setting, remedy, progress, .. } = condition;
             let since_ms = wall_clock_ms().saturating_sub_unsigned(millis(since.elapsed()));

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::debezium::{Table, prerequisites};
 use super::{Config, Probe, jars, numbers, rows, start_worker};
+use crate::expressions::{MISTYPED, has_both_warnings};
 use crate::programs::PluginPath;
 use crate::support::batched::{self, BATCHED};
 use crate::support::java_plugins::{self, Journal, PREDICATE, SINK, SOURCE, TRANSFORMATION};
@@ -87,6 +88,25 @@ async fn java_sink_keeps_the_original_coordinates_of_routed_records() {
     let location = format!("failed in transform: the record of {}-0 at offset 3: transformation 'route'", probe.topic);
     assert!(trace.contains(&location), "{trace}");
     probe.request("DELETE", "").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn expressions_of_java_connectors_report_warnings() {
+    for class in [SOURCE, SINK] {
+        let probe = Probe::new("mistyped").await;
+        probe.write(&["1"]).await;
+        probe.put(class, &[&MISTYPED[..], &[("count", "1")]].concat()).await;
+
+        let health = format!("/connectors/{}/health", probe.name);
+        let warns = async || has_both_warnings(probe.worker.get(&health).await.body.json());
+        probe.worker.eventually("the health warns", warns).await;
+
+        let request = json!({"records": [{"topic": "t", "value": "1", "raw": true}]});
+        let trial = crate::tap::trial::run(probe.worker.url(), &probe.name, request).await;
+        assert!(has_both_warnings(&json!(trial.warnings)), "{trial:?}");
+        probe.request("DELETE", "").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -100,7 +100,7 @@ export function DryRun({ editor }: { editor: Editor }) {
   );
 }
 
-function summarize({ results, missing, note }: TrialResponse, origin: Origin, isStale: boolean): Effect[] {
+function summarize({ results, missing, note, warnings }: TrialResponse, origin: Origin, isStale: boolean): Effect[] {
   const count = (outcome?: string) => results.filter((trace) => finalStep(trace)?.outcome === outcome).length;
   const [passed, filtered, rejected] = [count(), count('filtered'), count('rejected')];
   const { noun, none } = ORIGINS[note ? 'topic' : origin];
@@ -108,6 +108,7 @@ function summarize({ results, missing, note }: TrialResponse, origin: Origin, is
   const add = (kind: Effect['kind'], text: Effect['text']) => effects.push({ kind, text });
   if (isStale) add('warn', 'The settings have changed since this run.');
   if (missing.length > 0) add('warn', `${plural(missing.length, 'worker')} did not send samples.`);
+  for (const { setting, message } of warnings ?? []) add('warn', setting ? `${setting}: ${message}` : message);
   const share = (part: number, outcome: string) => (
     <>
       <b>
