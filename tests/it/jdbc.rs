@@ -5,6 +5,7 @@ mod connection_test;
 mod dead_connections;
 mod health;
 mod mariadb;
+mod change_events;
 pub(crate) mod reports;
 mod sink;
 mod source;

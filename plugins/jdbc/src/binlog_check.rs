@@ -6,11 +6,11 @@ mod rules;
 
 use std::time::Duration;
 
-use connect_api::{ConnectionTest, Password, Props};
+use connect_api::{CapturedTables, ConnectionTest, Password, Props};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use self::rules::{SUBJECT, ServerFacts};
-use crate::{Database, Dialect, JdbcUrl, Product, Result, Row, Select, Settings};
+use crate::{Database, Dialect, JdbcUrl, Product, Result, Row, Select, Settings, fingerprint_query};
 
 /// The connectors that read a binary log.
 pub const CLASSES: [&str; 2] =
@@ -30,6 +30,14 @@ const TLS_SETTINGS: [(&str, &str); 5] = [
     ("database.ssl.keystore.password", "clientCertificateKeyStorePassword"),
 ];
 
+const TABLE_LIST: &str = "table.include.list";
+
+/// The maximum number of entries in that list that are checked for typos.
+const LIST_ENTRIES_MAX: usize = 200;
+
+const TABLES: &str = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES \
+                      WHERE TABLE_TYPE NOT LIKE '%VIEW' ORDER BY 1, 2 LIMIT 100000";
+
 const CHILD_TABLES: &str = "SELECT DISTINCT TABLE_SCHEMA, TABLE_NAME FROM information_schema.KEY_COLUMN_USAGE \
                             WHERE REFERENCED_TABLE_NAME IS NOT NULL ORDER BY 1, 2";
 
@@ -39,7 +47,7 @@ const UNSIGNED_COLUMNS: &str = "SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME FRO
 
 /// Logs in with the connector's settings, and reports what it finds.
 pub async fn run(props: &Props, test: &ConnectionTest) {
-    match tokio::time::timeout(TIMEOUT, Box::pin(read_facts(props))).await {
+    match tokio::time::timeout(TIMEOUT, Box::pin(read_facts(props, test))).await {
         Ok(Ok(facts)) => rules::report(&facts, props, test),
         Ok(Err(error)) => test.skipped(SUBJECT, format!("the server was not checked for missed changes: {error}")),
         Err(_) => {
@@ -48,9 +56,11 @@ pub async fn run(props: &Props, test: &ConnectionTest) {
     }
 }
 
-async fn read_facts(props: &Props) -> Result<ServerFacts> {
+async fn read_facts(props: &Props, test: &ConnectionTest) -> Result<ServerFacts> {
     let database = Database::for_connection_test(&Settings::new(url(props)?));
     let filter = rules::TableFilter::new(props);
+
+    report_captured_tables(&database, props, test).await?;
 
     let variables = query(&database, "SHOW GLOBAL VARIABLES").await?;
     let grants = query(&database, "SHOW GRANTS").await?;
@@ -79,6 +89,31 @@ async fn read_facts(props: &Props) -> Result<ServerFacts> {
         unchecked_tables: child_tables.len().saturating_sub(CHILD_TABLES_MAX),
         unsigned_columns: unsigned_columns.iter().map(|name| name.join(".")).collect(),
     })
+}
+
+/// Reports the tables for the test of a copy's sink, and warns if the filters miss what the user probably means.
+async fn report_captured_tables(database: &Database, props: &Props, test: &ConnectionTest) -> Result<()> {
+    let filter = rules::TableFilter::new(props);
+    let mut tables = query(database, TABLES).await?;
+    tables.retain(|[schema, table, _]| filter.captures(schema, table));
+
+    let entries = props.get(TABLE_LIST).map_or(".*", String::as_str).split(',').take(LIST_ENTRIES_MAX);
+    for entry in entries {
+        let filter = rules::TableFilter::new(&Props::from([(TABLE_LIST.to_owned(), entry.to_owned())]));
+
+        if !tables.iter().any(|[schema, table, _]| filter.captures(schema, table)) {
+            let remedy = "Check the names of the database and the table, and that the user may read it.";
+            test.warning("tables", TABLE_LIST, format!("no table matches {entry}"), remedy);
+        }
+    }
+
+    // A copy reads only one database.
+    if let Some([name, ..]) = tables.first() {
+        let fingerprint = query(database, fingerprint_query(Product::MySql)).await?.pop().map(|[id, ..]| id);
+        let names = tables.iter().map(|[_, table, _]| (None, table.clone())).collect();
+        test.set_captured_tables(CapturedTables::new("mysql", name, fingerprint, names));
+    }
+    Ok(())
 }
 
 /// Returns the first three columns of each row as text. A missing one is empty.

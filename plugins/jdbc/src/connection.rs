@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use crate::error::{ErrorReason, Result};
 use crate::rows::{Rows, Select};
 use crate::settings::Settings;
-use crate::table::{Table, TableFilter, TableName};
+use crate::table::{Table, TableDetails, TableFilter, TableName};
 use crate::url::JdbcUrl;
 use crate::watchdog::Watchdog;
 use crate::write::{TransactionEnd, Write};
@@ -102,6 +102,10 @@ impl Connection {
 
     pub async fn table(&mut self, name: &TableName) -> Result<Option<Table>> {
         dispatch!(self, connection => connection.table(name).await)
+    }
+
+    pub async fn table_details(&mut self, table: &Table) -> Result<TableDetails> {
+        dispatch!(self, connection => connection.table_details(table).await)
     }
 
     pub async fn now(&mut self) -> Result<i64> {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use crate::connection::{Connection, IdleSlot};
 use crate::dialect::dml::StatementTarget;
-use crate::dialect::{Dialect, NewColumn};
+use crate::dialect::{Dialect, NewColumn, Product};
 use crate::error::{Result, SqlError};
 use crate::health::{CONNECTING, outage, report_connecting};
 use crate::login::JDBC_LOGIN;
 use crate::rows::{Row, Rows, Select};
 use crate::settings::Settings;
-use crate::table::{Table, TableFilter, TableName};
+use crate::table::{Table, TableDetails, TableFilter, TableName};
 use crate::url::JdbcUrl;
 use crate::write::{TransactionEnd, Write, WriteAction};
 
@@ -109,6 +109,12 @@ impl Database {
         self.idle.put_unless_broken(connection, result)
     }
 
+    pub(crate) async fn table_details(&self, table: &Table) -> Result<TableDetails> {
+        let mut connection = self.connection().await?;
+        let result = connection.watchdog().watch(Box::pin(connection.table_details(table))).await;
+        self.idle.put_unless_broken(connection, result.map_err(SqlError::into_non_row_error))
+    }
+
     /// Returns the server's current time in microseconds since the epoch. The timestamps that the server writes to rows
     /// come from this clock.
     pub async fn now(&self) -> Result<i64> {
@@ -171,7 +177,7 @@ impl Database {
         self.write_transaction(writes, TransactionEnd::RollBack).await
     }
 
-    async fn write_transaction(&self, writes: &[Write<'_>], end: TransactionEnd) -> Result<()> {
+    pub(crate) async fn write_transaction(&self, writes: &[Write<'_>], end: TransactionEnd) -> Result<()> {
         let writes: Vec<Write<'_>> = writes.iter().filter(|write| !write.is_empty()).copied().collect();
         if writes.is_empty() {
             return Ok(());
@@ -187,7 +193,10 @@ impl Database {
         let add_context = |error: SqlError| error.with_context(format_args!("table {table}"));
         let collation = self.key_collation(table).await.map_err(add_context)?;
         let statement = self.dialect().create_table(table, columns, &self.settings.zone, collation.as_deref());
-        self.execute(&[statement.map_err(add_context)?]).await.map_err(ddl_error).map_err(add_context)
+        self.execute(&[statement.map_err(add_context)?]).await.map_err(ddl_error).map_err(add_context)?;
+
+        tracing::info!(%table, "created the table");
+        Ok(())
     }
 
     /// Adds columns to a table. Fails with [`AlreadyExists`](crate::ErrorReason::AlreadyExists) if one of them already
@@ -195,7 +204,36 @@ impl Database {
     pub async fn add_columns(&self, table: &TableName, columns: &[NewColumn]) -> Result<()> {
         let statements = self.dialect().add_columns(table, columns, &self.settings.zone);
         let add_context = |error: SqlError| error.with_context(format_args!("table {table}"));
-        self.execute(&statements.map_err(add_context)?).await.map_err(ddl_error).map_err(add_context)
+        self.execute(&statements.map_err(add_context)?).await.map_err(ddl_error).map_err(add_context)?;
+
+        tracing::info!(%table, "added columns to the table");
+        Ok(())
+    }
+
+    /// Runs DDL as one transaction. An error names the statement, so that an administrator can run it.
+    pub(crate) async fn change_schema(&self, statement: &str) -> Result<()> {
+        let sql = match self.dialect().product {
+            Product::Postgres | Product::MySql => statement.to_owned(),
+            // Dropping a table to rebuild it must not cascade. The next connection has the URL's setting again.
+            Product::Sqlite => format!("PRAGMA foreign_keys = OFF; BEGIN IMMEDIATE; {statement}; COMMIT"),
+        };
+
+        let result = Box::pin(self.execute(&[sql])).await;
+        if self.dialect().product == Product::Sqlite && !self.settings.is_replica {
+            drop(self.idle.take());
+        }
+
+        result.map_err(|error| error.with_statement(statement))?;
+        tracing::info!(statement, "changed the schema");
+        Ok(())
+    }
+
+    /// Returns MySQL's best collation for keys in `utf8mb4`, whatever the database's character set is.
+    pub(crate) async fn unicode_key_collation(&self, table: &TableName) -> Result<String> {
+        Ok(match Box::pin(self.key_collation(table)).await? {
+            Some(collation) if collation.ends_with("_nopad_bin") => "utf8mb4_nopad_bin".to_owned(),
+            collation => collation.unwrap_or_else(|| "utf8mb4_bin".to_owned()),
+        })
     }
 
     /// Fails if the user may not write these columns. MySQL's catalog hides the columns for which the user has no

@@ -1,13 +1,18 @@
 //! Implements the SQL syntax of each database: identifier quoting and statement generation.
 //!
-//! `ddl` creates and alters tables, and `dml` writes rows. This module only builds strings.
+//! `ddl` creates tables and columns, `alter` changes them, `native` chooses the types for change events, and `dml`
+//! writes rows. This module only builds strings.
 
+mod alter;
 mod ddl;
 pub(crate) mod dml;
+mod native;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use alter::Alteration;
 pub use ddl::NewColumn;
+pub(crate) use native::{NativeTypes, Origin};
 
 use crate::table::TableName;
 

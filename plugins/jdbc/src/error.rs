@@ -45,6 +45,13 @@ pub struct SqlError {
     /// MySQL's error number.
     number: Option<u16>,
     is_about_tls: bool,
+    is_duplicate: bool,
+    /// The SQL that fixes the error.
+    statement: Option<Box<str>>,
+    /// The SQL that drops the violated constraint. That is only a fix if the row is known to be right.
+    constraint_removal: Option<Box<str>>,
+    /// The message without the table, and without any values that the server has quoted.
+    summary: Option<Box<str>>,
 }
 
 impl SqlError {
@@ -57,6 +64,10 @@ impl SqlError {
             sqlstate: Box::default(),
             number: None,
             is_about_tls: false,
+            is_duplicate: false,
+            statement: None,
+            constraint_removal: None,
+            summary: None,
         }
     }
 
@@ -107,6 +118,11 @@ impl SqlError {
         if self.is_row_error() { SqlError { reason: ErrorReason::Settings, ..self } } else { self }
     }
 
+    #[must_use]
+    pub(crate) fn with_reason(self, reason: ErrorReason) -> Self {
+        SqlError { reason, ..self }
+    }
+
     /// Adds the server's SQLSTATE and, for MySQL, its error number.
     #[must_use]
     pub fn with_codes(self, sqlstate: &str, number: Option<u16>) -> Self {
@@ -139,10 +155,72 @@ impl SqlError {
         self.setting
     }
 
+    /// Says whether the error is a violation of a unique index.
+    #[must_use]
+    pub(crate) fn with_duplicate(self, is_duplicate: bool) -> Self {
+        SqlError { is_duplicate, ..self }
+    }
+
+    pub(crate) fn is_duplicate(&self) -> bool {
+        self.is_duplicate && self.is_row_error()
+    }
+
+    /// Names the SQL that fixes the error.
+    #[must_use]
+    pub(crate) fn with_statement(self, statement: impl Into<Box<str>>) -> Self {
+        SqlError { statement: Some(statement.into()), ..self }
+    }
+
+    pub(crate) fn statement(&self) -> Option<&str> {
+        self.statement.as_deref()
+    }
+
+    #[must_use]
+    pub(crate) fn with_constraint_removal(self, statement: Option<String>) -> Self {
+        SqlError { constraint_removal: statement.map(Box::from), ..self }
+    }
+
+    pub(crate) fn constraint_removal(&self) -> Option<&str> {
+        self.constraint_removal.as_deref()
+    }
+
+    /// Copies the statement and the setting of another error.
+    #[must_use]
+    pub(crate) fn with_fix_of(self, other: &SqlError) -> Self {
+        SqlError { statement: other.statement.clone(), setting: other.setting, ..self }
+    }
+
+    pub(crate) fn message_with_statement(&self) -> String {
+        match &self.statement {
+            Some(statement) => format!("{}. To fix it, run: {statement};", self.message),
+            None => self.message.clone(),
+        }
+    }
+
+    /// Returns a message that does not quote a record.
+    pub(crate) fn summary(&self) -> &str {
+        self.summary.as_deref().unwrap_or(&self.message)
+    }
+
+    #[must_use]
+    pub(crate) fn with_summary(self, summary: impl Into<Box<str>>) -> Self {
+        SqlError { summary: Some(summary.into()), ..self }
+    }
+
+    /// Names the table in the message, but not in the summary, which is shown beside the table's name.
+    #[must_use]
+    pub(crate) fn in_table(self, table: impl fmt::Display) -> Self {
+        let summary = self.summary().to_owned();
+
+        self.with_context(format_args!("table {table}")).with_summary(summary)
+    }
+
     /// Prefixes the message with the operation or object that failed: `table public.orders: ...`.
     #[must_use]
     pub fn with_context(self, context: impl fmt::Display) -> Self {
-        SqlError { message: format!("{context}: {}", self.message), ..self }
+        let summary = self.summary.as_ref().map(|summary| format!("{context}: {summary}").into());
+
+        SqlError { message: format!("{context}: {}", self.message), summary, ..self }
     }
 }
 
@@ -162,10 +240,11 @@ impl From<SqlError> for ConnectError {
             ErrorReason::Data | ErrorReason::ForeignKey => ErrorKind::Data,
             ErrorReason::Missing | ErrorReason::AlreadyExists | ErrorReason::Rejected => ErrorKind::Fatal,
         };
-        let converted = ConnectError::new(kind, error.message);
+        let converted = ConnectError::new(kind, error.message_with_statement());
 
         match (error.setting, error.reason) {
             (Some(setting), _) => converted.with_setting(setting),
+            (None, _) if error.statement.is_some() => converted.with_remedy(Remedy::Wait),
             (None, ErrorReason::Settings) => converted.with_remedy(Remedy::EditConfig),
             (None, _) => converted,
         }

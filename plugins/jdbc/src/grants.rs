@@ -31,6 +31,10 @@ const POSTGRES_SEQUENCES: &str = "\
     WHERE d.adrelid = pg_catalog.to_regclass($1::text) \
     AND CASE WHEN s.relkind = 'S' THEN NOT pg_catalog.has_sequence_privilege(s.oid, 'USAGE, UPDATE') END";
 
+/// Returns a row if the user may create schemas.
+const POSTGRES_CREATE: &str =
+    "SELECT 1 AS granted WHERE pg_catalog.has_database_privilege(current_database(), 'CREATE')";
+
 const MYSQL_SESSION: &str = "SELECT CURRENT_USER() AS account, DATABASE() AS current_database";
 
 /// Returns a row if the account has `ALTER` on a table. Takes the database, the database again, and the table.
@@ -106,6 +110,17 @@ pub(crate) fn connect_remedy(url: &JdbcUrl, error: &SqlError) -> Option<String> 
     error.to_string().contains("permission denied for database").then(|| administrator_remedy(None, &statement))
 }
 
+/// Returns the grant that lets a PostgreSQL user skip triggers and foreign keys. Before version 15, only superusers can.
+pub(crate) fn replica_role(url: &JdbcUrl) -> Grant {
+    let user = postgres_login(url).and_then(|(_, user)| user).unwrap_or_default();
+    let user = Dialect::new(Product::Postgres).quote(user);
+
+    Grant {
+        problem: format!("a foreign key or trigger would reject or change rows, and the user {user} may not skip it"),
+        statement: format!("GRANT SET ON PARAMETER session_replication_role TO {user}"),
+    }
+}
+
 /// Returns the database and the user of a PostgreSQL URL. The default database is named after the user.
 fn postgres_login(url: &JdbcUrl) -> Option<(&str, Option<&str>)> {
     let JdbcUrl::Postgres(server) = url else { return None };
@@ -147,6 +162,12 @@ pub(crate) async fn missing_on_sequences(
 async fn missing_in_postgres(database: &Database, table: &TableName, needed: &[Privilege]) -> Result<Vec<Grant>> {
     let schema = table.schema.clone().map_or(Value::Null, Value::from);
     let rows = query(database, POSTGRES_PRIVILEGES, vec![schema, Value::from(table.name.clone())]).await?;
+
+    // In replicate mode, the sink creates a missing schema.
+    let lacks_schema = rows.first().and_then(|row| row.get(2)).is_some_and(Value::is_null);
+    if lacks_schema && database.settings().is_replica && !query(database, POSTGRES_CREATE, vec![]).await?.is_empty() {
+        return Ok(vec![]);
+    }
 
     Ok(rows.first().map(|row| postgres_grants(row, &table.name, needed)).unwrap_or_default())
 }

@@ -34,6 +34,9 @@ const SET_UTC_TIME_ZONE: &str = "SET time_zone = '+00:00'";
 const SET_AUTOCOMMIT: &str = "SET autocommit = 1";
 /// Makes a string that is too long for its column an error instead of truncating it, as Java's drivers do.
 const SET_STRICT_MODE: &str = "SET sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_TRANS_TABLES')";
+/// Skips foreign keys, keeps a zero in an `AUTO_INCREMENT` column, and limits the wait for a locked row.
+const SET_REPLICA: &str = "SET foreign_key_checks = 0, innodb_lock_wait_timeout = @@lock_wait_timeout, \
+                           sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'NO_AUTO_VALUE_ON_ZERO')";
 /// The number of prepared statements that the driver caches. It is small because a prepared statement with many
 /// parameters uses a lot of server memory.
 const STATEMENT_CACHE_SIZE: usize = 8;
@@ -70,6 +73,9 @@ impl Connection {
         if let Some(wait) = settings.lock_timeout {
             let statement = format!("SET lock_wait_timeout = {}", wait.as_secs().max(1));
             conn.query_drop(statement.as_str()).await.map_err(|error| to_sql_error(&error))?;
+        }
+        if settings.is_replica {
+            conn.query_drop(SET_REPLICA).await.map_err(|error| to_sql_error(&error))?;
         }
         let row = conn.query_first::<Row, _>(MAX_PACKET_QUERY).await.map_err(|error| to_sql_error(&error))?;
         let max_packet = row.and_then(|row| text(&row, 0)?.parse().ok()).unwrap_or(usize::MAX);

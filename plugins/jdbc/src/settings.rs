@@ -35,6 +35,9 @@ pub struct Settings {
     /// How long a statement waits for a table lock. `None` uses the server's timeout, which may be unlimited. SQLite
     /// uses `busy_timeout` from the URL instead.
     pub lock_timeout: Option<Duration>,
+    /// Whether sessions write rows that another database has checked. They then skip foreign keys and, on PostgreSQL,
+    /// triggers.
+    pub is_replica: bool,
     /// The time scale of the checks that a connection is still alive while waiting for a response. It is checked twice
     /// per interval, and closed after three intervals without a sign of life.
     pub probe_interval: Duration,
@@ -56,6 +59,7 @@ impl Settings {
             quote_identifiers: true,
             create_if_missing: true,
             lock_timeout: None,
+            is_replica: false,
             probe_interval: Duration::from_secs(20),
             health: HealthReporter::default(),
         }

@@ -6,7 +6,11 @@
 //! * `settings` parses both vendors' setting names.
 //! * `names`, `layout` and `targets` map a record to a table and columns, and `batch` holds the rows of a `put`.
 //! * `retries` limits how long a `put` is retried.
-//! * `tables` caches table definitions and creates missing tables and columns.
+//! * `table_cache` creates and alters tables. `tables` finds missing columns, and `evolution` and `capacity` find those
+//!   that are too narrow or too strict for change events.
+//! * `statement` and `cells` convert values for their columns, and `moved_rows` follows a changed key.
+//! * `replication`, with `claims` and `conflicts`, lets one table wait while the others go on.
+//! * `reports` tells the worker about each table.
 //! * `writer` writes rows, with one statement for consecutive rows that have the same table and columns.
 //!   `search` chooses the rows to try next after the database rejects a batch.
 //!
@@ -23,12 +27,22 @@
 //! * A tombstone is rejected if deletes are disabled. Java throws a `NullPointerException`.
 
 mod batch;
+mod capacity;
+mod cells;
+mod claims;
+mod conflicts;
 mod connection_test;
+mod evolution;
 mod layout;
+mod moved_rows;
 mod names;
+mod replication;
+mod reports;
 mod retries;
 mod search;
 mod settings;
+mod statement;
+mod table_cache;
 mod tables;
 mod targets;
 #[cfg(all(test, feature = "sqlite"))]
@@ -38,6 +52,7 @@ mod writer;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use connect_api::sink::Offsets;
 use connect_api::{
     ConfigDef, ConfigValue, ConnectError, ConnectionTest, Connector, ConnectorContext, ErrorKind, Plugin, Props,
     Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext, TopicPartition, async_trait,
@@ -48,6 +63,7 @@ use crate::health::{outage, waiting_for_response};
 use crate::login::explain_denial;
 use crate::url::JdbcUrl;
 use batch::{Batch, BatchRows};
+use replication::Replication;
 use retries::RetryBudget;
 use search::BatchSplitter;
 use settings::SinkSettings;
@@ -119,6 +135,8 @@ impl SinkConnector for JdbcSinkConnector {
 pub struct JdbcSinkTask {
     context: SinkTaskContext,
     running: Option<RunningTask>,
+    /// Takes the place of `running` in replicate mode.
+    replication: Option<Replication>,
 }
 
 #[async_trait]
@@ -133,10 +151,16 @@ impl SinkTask for JdbcSinkTask {
         settings.database.health = self.context.health().clone();
         let (writer, retries) = (BatchWriter::new(&settings), RetryBudget::new(&settings));
         writer.connect().await?;
+
+        if settings.replicates() {
+            self.replication = Some(Replication::start(self.context.clone(), settings, writer).await?);
+            return Ok(());
+        }
+
         self.running = Some(RunningTask {
             context: self.context.clone(),
+            targets: TargetCache::new(&settings),
             url: settings.database.url,
-            targets: TargetCache::new(settings.names, settings.mapping),
             writer,
             retries,
             interrupted: None,
@@ -144,16 +168,39 @@ impl SinkTask for JdbcSinkTask {
         Ok(())
     }
 
+    async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        if let Some(replication) = &self.replication {
+            replication.open(partitions);
+        }
+        Ok(())
+    }
+
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        if let Some(replication) = &mut self.replication {
+            return replication.put(records).await;
+        }
+
         let Some(running) = &mut self.running else {
             return Err(ConnectError::fatal("the task was called before it was started"));
         };
         if records.is_empty() { Ok(()) } else { running.put(records).await.map_err(fatal_to_config_error) }
     }
 
+    async fn pre_commit(&mut self, offsets: &Offsets) -> Result<Offsets> {
+        let mut offsets = offsets.clone();
+
+        if let Some(replication) = &self.replication {
+            replication.limit_offsets(&mut offsets);
+        }
+        Ok(offsets)
+    }
+
     /// Discards the saved progress of a `put` that was waiting to be retried. Different records may later have the same
     /// offsets, for example if the topic is recreated.
-    async fn close(&mut self, _partitions: &[TopicPartition]) -> Result<()> {
+    async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        if let Some(replication) = &mut self.replication {
+            replication.close(partitions);
+        }
         if let Some(running) = &mut self.running {
             running.interrupted = None;
             self.context.health().clear(OUTAGE);
@@ -163,6 +210,7 @@ impl SinkTask for JdbcSinkTask {
 
     async fn stop(&mut self) -> Result<()> {
         self.running = None;
+        self.replication = None;
         Ok(())
     }
 }
@@ -309,7 +357,7 @@ fn fatal_to_config_error(error: ConnectError) -> ConnectError {
 }
 
 fn rejection_error(record: &SinkRecord, error: &SqlError) -> ConnectError {
-    let rejection = ConnectError::data(error.to_string()).with_remedy_of(&error.clone().into());
+    let rejection = ConnectError::data(error.message_with_statement()).with_remedy_of(&error.clone().into());
 
     rejection.with_record(&record.original, record.original_offset)
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use rusqlite::ffi::{SQLITE_CONSTRAINT_FOREIGNKEY, SQLITE_READONLY_DBMOVED};
+use rusqlite::ffi::{SQLITE_CONSTRAINT_FOREIGNKEY, SQLITE_CONSTRAINT_UNIQUE, SQLITE_READONLY_DBMOVED};
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::{Error, ErrorCode};
 
@@ -43,7 +43,12 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub async fn open(settings: &Arc<Settings>, file: &SqliteFile) -> Result<Connection> {
-        let (file, create_if_missing) = (file.clone(), settings.create_if_missing);
+        let create_if_missing = settings.create_if_missing;
+        let mut file = file.clone();
+        if settings.is_replica {
+            file.pragmas.push(("foreign_keys".to_owned(), "OFF".to_owned()));
+        }
+
         let connection = run_blocking(move || {
             if !create_if_missing && !file_exists(&file) {
                 return Err(SqlError::new(ErrorReason::Unreachable, "the file does not exist"));
@@ -76,6 +81,10 @@ impl Connection {
         let statements = statements.to_vec();
         self.run(move |conn| {
             let result = statements.iter().try_for_each(|statement| conn.execute_batch(statement));
+            if result.is_err() && !conn.is_autocommit() {
+                // The first error is the one to report.
+                _ = conn.execute_batch("ROLLBACK");
+            }
             result.map_err(|error| to_sql_error(&error))
         })
         .await
@@ -176,7 +185,7 @@ fn to_sql_error(error: &Error) -> SqlError {
         Some(ErrorCode::ConstraintViolation | ErrorCode::TypeMismatch | ErrorCode::TooBig) => ErrorReason::Data,
         Some(_) => ErrorReason::Rejected,
     };
-    SqlError::new(reason, message)
+    SqlError::new(reason, message).with_duplicate(has_code(error, SQLITE_CONSTRAINT_UNIQUE))
 }
 
 /// Detects file descriptor exhaustion. SQLite does not report why it cannot open a file. If opening another file fails

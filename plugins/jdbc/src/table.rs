@@ -1,5 +1,6 @@
 //! Defines the table and column metadata that is read from database catalogs.
 
+use std::collections::HashMap;
 use std::fmt;
 
 /// An unquoted table name.
@@ -62,6 +63,14 @@ pub struct Column {
     pub has_default: bool,
     /// The type without its length or precision, so that a value of any length can be cast to it.
     pub(crate) base_type: String,
+    /// Whether the database computes the column from the others.
+    pub(crate) is_generated: bool,
+    /// PostgreSQL's `GENERATED ALWAYS AS IDENTITY`.
+    pub(crate) is_always_identity: bool,
+    /// On MySQL, the collation of a string.
+    pub(crate) collation: Option<String>,
+    /// On SQLite, the expression of the default.
+    pub(crate) default: Option<String>,
 }
 
 /// The names of string types across all databases.
@@ -82,10 +91,60 @@ impl Column {
         name.starts_with("timestamp") && !name.ends_with("without time zone")
     }
 
-    /// Returns true for the date and time types of PostgreSQL and MySQL.
-    pub(crate) fn is_temporal(&self) -> bool {
-        self.base_type.starts_with("date") || self.base_type.starts_with("time")
+    /// Returns true if an insert must fill the column.
+    pub(crate) fn is_required(&self) -> bool {
+        !self.is_nullable && !self.has_default
     }
+
+    pub(crate) fn is_array(&self) -> bool {
+        self.base_type.ends_with("[]")
+    }
+
+    /// Returns the first word of the base type, without its schema.
+    pub(crate) fn type_word(&self) -> &str {
+        let word = self.base_type.split(['(', ' ', '[']).next().unwrap_or_default();
+
+        word.rsplit('.').next().unwrap_or(word)
+    }
+}
+
+/// What the sink needs to know about a table, besides its columns, to apply change events to it.
+#[derive(Debug, Default)]
+pub(crate) struct TableDetails {
+    /// The columns of each unique index that an upsert can use, including the primary key.
+    pub unique_keys: Vec<Vec<String>>,
+    /// Whether the table has foreign keys that this session checks.
+    pub checks_foreign_keys: bool,
+    /// On PostgreSQL, whether this session fires triggers of the table, including those of foreign keys.
+    pub fires_triggers: bool,
+    /// On PostgreSQL, whether tables other than partitions inherit from it.
+    pub has_heirs: bool,
+    /// On PostgreSQL, the name of the constraint.
+    pub primary_key_name: Option<String>,
+    /// On PostgreSQL, the labels of each enum column.
+    pub enum_labels: HashMap<String, Vec<String>>,
+    /// On MySQL and SQLite, the `CREATE TABLE` statement, if the user may see it.
+    pub definition: String,
+    /// On SQLite, the statements that create the table's indexes and triggers.
+    pub dependents: Vec<String>,
+}
+
+impl TableDetails {
+    pub fn has_unique_key(&self, columns: &[String]) -> bool {
+        self.unique_keys.iter().any(|key| is_same_key(key, columns))
+    }
+}
+
+/// Compares the columns of two keys, in any order.
+pub(crate) fn is_same_key(one: &[String], other: &[String]) -> bool {
+    one.len() == other.len() && one.iter().all(|name| other.contains(name))
+}
+
+/// Groups pairs of an index and a column, which are sorted by index.
+pub(crate) fn columns_by_index(pairs: &[(String, String)]) -> Vec<Vec<String>> {
+    let indexes = pairs.chunk_by(|one, next| one.0 == next.0);
+
+    indexes.map(|index| index.iter().map(|(_, column)| column.clone()).collect()).collect()
 }
 
 /// The table types that `table.types` can list.

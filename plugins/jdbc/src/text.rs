@@ -55,13 +55,11 @@ pub(crate) fn unsupported_value_error(value: &Value) -> SqlError {
 /// Returns the error for an unsupported Connect type, with a hint that depends on the schema name.
 pub(crate) fn unsupported_type_error(type_name: &str, schema: Option<&str>) -> SqlError {
     let remedy = match schema {
-        Some("io.debezium.data.VariableScaleDecimal") => {
-            "set decimal.handling.mode=string on the source connector to receive it as a string"
-        }
+        Some(name) if name.starts_with("io.debezium.") => "create the column yourself, or use insert.mode=replicate",
         // The `before` or `after` row of a Debezium change event.
         Some(name) if name.ends_with(".Value") => {
-            "use the ExtractNewRecordState transformation to unwrap Debezium change events, or Flatten to turn a \
-             struct into separate fields"
+            "set insert.mode=replicate to apply change events, or unwrap them with the ExtractNewRecordState \
+             transformation"
         }
         _ => {
             "use the Flatten transformation to turn a struct into separate fields, or ReplaceField to exclude the \

@@ -2,6 +2,7 @@
 
 use connect_api::schema::logical::{self, Logical};
 use connect_api::{Schema, SchemaRef, SchemaType, Value};
+use connect_change_events::FieldType;
 
 use super::{Dialect, Product};
 use crate::error::{Result, SqlError};
@@ -39,13 +40,19 @@ impl Dialect {
         key_collation: Option<&str>,
     ) -> Result<String> {
         let parts = columns.iter().map(|column| self.column_definition(column, zone, key_collation));
-        let mut parts = parts.collect::<Result<Vec<_>>>()?;
-        let keys: Vec<String> =
-            columns.iter().filter(|column| column.is_key).map(|column| self.quote(&column.name)).collect();
+        let keys = columns.iter().filter(|column| column.is_key);
+        let keys: Vec<String> = keys.map(|column| column.name.clone()).collect();
+
+        Ok(self.create_table_from(table, parts.collect::<Result<_>>()?, &keys))
+    }
+
+    /// Returns the `CREATE TABLE` statement for these column definitions.
+    pub(crate) fn create_table_from(&self, table: &TableName, mut parts: Vec<String>, keys: &[String]) -> String {
         if !keys.is_empty() {
-            parts.push(format!("PRIMARY KEY({})", keys.join(",")));
+            parts.push(format!("PRIMARY KEY({})", self.quote_all(keys)));
         }
-        Ok(format!("CREATE TABLE {} ( {})", self.quote_table(table), parts.join(", ")))
+
+        format!("CREATE TABLE {} ( {})", self.quote_table(table), parts.join(", "))
     }
 
     /// Returns the statements that add columns to a table.
@@ -122,6 +129,9 @@ impl Dialect {
             SchemaType::Array(Some(elements)) if self.product == Product::Postgres => {
                 return Ok(format!("{}[]", self.column_type(elements)?));
             }
+            SchemaType::Struct(_) if FieldType::of(schema) == FieldType::Decimal(None) => {
+                ["DECIMAL", "DECIMAL(65,30)", "TEXT"]
+            }
             other @ (SchemaType::Array(_) | SchemaType::Map(..) | SchemaType::Struct(_)) => {
                 return Err(unsupported_type_error(other.name(), schema.name()));
             }
@@ -135,7 +145,7 @@ impl Dialect {
     }
 
     /// Formats a value as a SQL literal.
-    fn literal(&self, value: &Value, zone: &Zone) -> Result<String> {
+    pub(crate) fn literal(&self, value: &Value, zone: &Zone) -> Result<String> {
         match (self.product, value) {
             (Product::MySql | Product::Sqlite, Value::Boolean(value)) => Ok(u8::from(*value).to_string()),
             (Product::MySql | Product::Sqlite, Value::Bytes(bytes)) => {

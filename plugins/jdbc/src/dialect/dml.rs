@@ -17,6 +17,8 @@ pub enum WriteAction {
     Update,
     /// Deletes the row with the same key.
     Delete,
+    /// Deletes one of the rows that have these values, for a table without a key. Null matches null.
+    DeleteOne,
 }
 
 /// The table and the unquoted column names of a statement.
@@ -37,6 +39,8 @@ pub(crate) struct ArrayParam {
     /// The type to which each element is cast: the column type without its length, because a cast to a type with a
     /// length silently truncates values.
     pub column_type: String,
+    /// Whether the values override a `GENERATED ALWAYS` identity, which only an insert can do.
+    pub is_identity: bool,
 }
 
 impl Dialect {
@@ -53,6 +57,18 @@ impl Dialect {
             WriteAction::Update => {
                 let set_clause = self.equality_list(target.non_keys, ", ");
                 format!("UPDATE {table} SET {set_clause} WHERE {}", self.equality_list(target.keys, " AND "))
+            }
+            WriteAction::DeleteOne => {
+                let is_mysql = self.product == Product::MySql;
+                let equals = |name: &String| format!("{} {} ?", self.quote(name), if is_mysql { "<=>" } else { "IS" });
+                let condition = target.keys.iter().map(equals).collect::<Vec<_>>().join(" AND ");
+
+                let row = format!("FROM {table} WHERE {condition} LIMIT 1");
+                if is_mysql {
+                    format!("DELETE {row}")
+                } else {
+                    format!("DELETE FROM {table} WHERE _rowid_ = (SELECT _rowid_ {row})")
+                }
             }
             WriteAction::Delete if row_count == 1 => {
                 format!("DELETE FROM {table} WHERE {}", self.equality_list(target.keys, " AND "))
@@ -115,7 +131,7 @@ impl Dialect {
     ) -> impl Iterator<Item = usize> + Clone {
         let (first, last) = match action {
             WriteAction::Update => (key_count..key_count + non_key_count, 0..key_count),
-            WriteAction::Delete => (0..key_count, 0..0),
+            WriteAction::Delete | WriteAction::DeleteOne => (0..key_count, 0..0),
             WriteAction::Insert | WriteAction::Upsert => (0..key_count + non_key_count, 0..0),
         };
         first.chain(last)
@@ -144,14 +160,38 @@ impl Dialect {
             pairs.collect::<Vec<_>>().join(separator)
         };
         let (key_values, non_key_values) = values.split_at(target.keys.len().min(values.len()));
+
+        let non_keys = target.non_keys.iter().zip(non_key_values).zip(&array_params[key_values.len()..]);
+        let updatable = non_keys.filter(|(_, param)| !param.is_identity);
+        let (updated, updated_values): (Vec<String>, Vec<String>) =
+            updatable.map(|((name, value), _)| (name.clone(), value.clone())).unzip();
+
         match action {
             WriteAction::Insert | WriteAction::Upsert => {
+                let has_identity = array_params.iter().any(|param| param.is_identity);
+                let overriding = if has_identity { " OVERRIDING SYSTEM VALUE" } else { "" };
+                let columns = self.columns(target);
                 let insert =
-                    format!("INSERT INTO {table}({}) SELECT {} FROM {rows}", self.columns(target), values.join(","));
-                if action == WriteAction::Upsert { format!("{insert} {}", self.on_conflict(target)) } else { insert }
+                    format!("INSERT INTO {table}({columns}){overriding} SELECT {} FROM {rows}", values.join(","));
+
+                let on_conflict = || self.on_conflict(StatementTarget { non_keys: &updated, ..target });
+                if action == WriteAction::Upsert { format!("{insert} {}", on_conflict()) } else { insert }
             }
+            // Some types, such as `json`, have no equality operator.
+            WriteAction::DeleteOne => {
+                let is_same = |(name, value): (&String, &String)| {
+                    format!("to_jsonb(t.{}) IS NOT DISTINCT FROM to_jsonb({value})", self.quote(name))
+                };
+                let condition = target.keys.iter().zip(key_values).map(is_same).collect::<Vec<_>>().join(" AND ");
+
+                format!(
+                    "DELETE FROM {table} WHERE (tableoid, ctid) = \
+                     (SELECT t.tableoid, t.ctid FROM {table} AS t, {rows} WHERE {condition} LIMIT 1)"
+                )
+            }
+            WriteAction::Update if updated.is_empty() => format!("SELECT FROM {rows}"),
             WriteAction::Update => {
-                let set_clause = equals(target.non_keys, non_key_values, "", ",");
+                let set_clause = equals(&updated, &updated_values, "", ",");
                 format!(
                     "UPDATE {table} AS t SET {set_clause} FROM {rows} WHERE {}",
                     equals(target.keys, key_values, "t.", " AND ")

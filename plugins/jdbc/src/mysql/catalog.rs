@@ -6,7 +6,7 @@ use mysql_async::{Error, Params, Row, Value};
 use super::errors::to_sql_error;
 use super::{Connection, text};
 use crate::error::Result;
-use crate::table::{Column, Table, TableFilter, TableKind, TableName};
+use crate::table::{Column, Table, TableDetails, TableFilter, TableKind, TableName, columns_by_index};
 
 /// The start of the query that lists tables. It excludes system tables, which Java's driver reports as a separate table
 /// type. System-versioned tables count as ordinary tables.
@@ -16,13 +16,21 @@ const TABLES: &str = "\
     WHERE TABLE_SCHEMA NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') AND ";
 
 const COLUMNS: &str = "\
-    SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, COLUMN_TYPE, IS_NULLABLE, EXTRA, COLUMN_DEFAULT \
+    SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, COLUMN_TYPE, IS_NULLABLE, EXTRA, COLUMN_DEFAULT, COLLATION_NAME \
     FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = COALESCE(?, DATABASE()) AND TABLE_NAME = ? \
     ORDER BY ORDINAL_POSITION";
 
 const PRIMARY_KEY: &str = "\
     SELECT COLUMN_NAME FROM information_schema.KEY_COLUMN_USAGE WHERE CONSTRAINT_NAME = 'PRIMARY' \
     AND TABLE_SCHEMA = ? AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION";
+
+const UNIQUE_KEYS: &str = "\
+    SELECT INDEX_NAME, COLUMN_NAME FROM information_schema.STATISTICS \
+    WHERE NON_UNIQUE = 0 AND TABLE_SCHEMA = ? AND TABLE_NAME = ? ORDER BY INDEX_NAME";
+
+const CHECKED_FOREIGN_KEYS: &str = "\
+    SELECT 1 FROM information_schema.KEY_COLUMN_USAGE \
+    WHERE REFERENCED_TABLE_NAME IS NOT NULL AND @@foreign_key_checks AND TABLE_SCHEMA = ? AND TABLE_NAME = ?";
 
 /// Selects the best available collation for key columns, which should distinguish keys that differ in case, accents or
 /// trailing spaces. It prefers MariaDB's `_nopad_bin`, then MySQL 8's `utf8mb4_0900_bin`. Older servers only have
@@ -79,6 +87,25 @@ impl Connection {
         }))
     }
 
+    pub async fn table_details(&mut self, table: &Table) -> Result<TableDetails> {
+        let params = vec![Value::from(table.name.schema.as_ref()), Value::from(&table.name.name)];
+        let pair = |row: &Row| (text(row, 0).unwrap_or_default(), text(row, 1).unwrap_or_default());
+        let indexes: Vec<(String, String)> = self.rows(UNIQUE_KEYS, params.clone()).await?.iter().map(pair).collect();
+
+        let show = format!("SHOW CREATE TABLE {}", self.settings.dialect().quote_table(&table.name));
+        let shown = match self.conn.query_first::<Row, _>(show).await.map_err(|error| to_sql_error(&error)) {
+            Err(error) if error.is_denied() => None,
+            result => result?,
+        };
+
+        Ok(TableDetails {
+            unique_keys: columns_by_index(&indexes),
+            checks_foreign_keys: !self.rows(CHECKED_FOREIGN_KEYS, params).await?.is_empty(),
+            definition: shown.and_then(|row| text(&row, 1)).unwrap_or_default(),
+            ..TableDetails::default()
+        })
+    }
+
     async fn rows(&mut self, sql: &str, params: Vec<Value>) -> Result<Vec<Row>> {
         let params = if params.is_empty() { Params::Empty } else { Params::Positional(params) };
         self.conn.exec(sql, params).await.map_err(|error| to_sql_error(&error))
@@ -99,5 +126,8 @@ fn column(row: &Row) -> Column {
         is_nullable,
         is_auto_increment,
         has_default: has_default || is_auto_increment || extra.contains("generated"),
+        is_generated: extra.contains("virtual generated") || extra.contains("stored generated"),
+        collation: text(row, 7),
+        ..Column::default()
     }
 }

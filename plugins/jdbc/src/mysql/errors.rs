@@ -4,6 +4,9 @@ use mysql_async::{DriverError, Error, ServerError};
 
 use crate::error::{ErrorReason, SqlError, classify_sqlstate, is_socket_error};
 use crate::write::Write;
+use crate::{Dialect, Product};
+
+const DUPLICATE_ENTRY: u16 = 1062;
 
 /// Converts a driver error to a classified [`SqlError`].
 pub(super) fn to_sql_error(error: &Error) -> SqlError {
@@ -29,18 +32,38 @@ pub(super) fn to_sql_error(error: &Error) -> SqlError {
 /// If the server generates the primary key, a duplicate is therefore not the record's fault, and is not treated as a
 /// row error.
 pub(super) fn to_write_error(write: &Write<'_>, error: &Error) -> SqlError {
-    const DUPLICATE_ENTRY: u16 = 1062;
     let is_duplicate_key =
         matches!(error, Error::Server(error) if error.code == DUPLICATE_ENTRY && error.message.ends_with("PRIMARY'"));
     let is_key_generated = write.generated_columns().any(|column| write.table.primary_key == [column.name.as_str()]);
-    let error = to_sql_error(error).with_context(format_args!("table {}", write.table.name));
+    let error =
+        to_sql_error(error).in_table(&write.table.name).with_constraint_removal(constraint_removal(write, error));
     if is_duplicate_key && is_key_generated { error.into_non_row_error() } else { error }
+}
+
+/// Returns the statement that drops the constraint which a row has violated. Only the message names it.
+fn constraint_removal(write: &Write<'_>, error: &Error) -> Option<String> {
+    let Error::Server(ServerError { code, message, .. }) = error else { return None };
+
+    let (kind, name) = match *code {
+        DUPLICATE_ENTRY => ("INDEX", message.rsplit(['\'', '.']).nth(1)?),
+        3819 | 4025 => ("CONSTRAINT", message.split(['\'', '`']).nth(1)?),
+        _ => return None,
+    };
+
+    let dialect = Dialect::new(Product::MySql);
+    Some(format!("ALTER TABLE {} DROP {kind} {}", dialect.quote_table(&write.table.name), dialect.quote(name)))
 }
 
 fn from_server_error(error: &ServerError) -> SqlError {
     let ServerError { code, message, state } = error;
-    SqlError::new(classify(*code, state), format!("{message} (error {code}, SQLSTATE {state})"))
-        .with_codes(state, Some(*code))
+    let converted = SqlError::new(classify(*code, state), format!("{message} (error {code}, SQLSTATE {state})"));
+    let converted = converted.with_codes(state, Some(*code)).with_duplicate(*code == DUPLICATE_ENTRY);
+
+    // A value is quoted as in `Duplicate entry 'a' for key 'name'`.
+    match message.split_once('\'').zip(message.rsplit_once("' for ")).filter(|_| converted.is_row_error()) {
+        Some(((start, _), (_, end))) => converted.with_summary(format!("{start}... for {end} (error {code})")),
+        None => converted,
+    }
 }
 
 /// Classifies a server error. The error number takes precedence because many errors share the SQLSTATE HY000.
@@ -73,7 +96,7 @@ fn classify(code: u16, state: &str) -> ErrorReason {
         1216 | 1217 | 1451 | 1452 => ErrorReason::ForeignKey,
         // Null not allowed, duplicate key, out of range, truncated, incorrect value, no default, too long, failed check
         // constraint.
-        1048 | 1062 | 1169 | 1264 | 1265 | 1292 | 1364 | 1366 | 1367 | 1406 | 1586 | 3140 | 3819 | 4025 => {
+        1048 | 1062 | 1138 | 1169 | 1264 | 1265 | 1292 | 1364 | 1366 | 1367 | 1406 | 1586 | 3140 | 3819 | 4025 => {
             ErrorReason::Data
         }
         // The table has no partition for the row.

@@ -92,7 +92,7 @@ impl Connection {
 fn prepare(write: &Write<'_>, settings: &Settings, max_packet: usize) -> Result<Vec<PreparedWrite>> {
     let (columns, dialect) = (write.columns()?, settings.dialect());
     let order = Dialect::param_order(write.action, write.keys.len(), write.non_keys.len());
-    let is_per_row = write.action == WriteAction::Update;
+    let is_per_row = matches!(write.action, WriteAction::Update | WriteAction::DeleteOne);
     let max_rows = max_rows_per_statement(write, dialect, max_packet);
     // A delete sends each key twice: once to select the row, and once for `ORDER BY`.
     let packet_budget =
@@ -129,7 +129,7 @@ fn prepare(write: &Write<'_>, settings: &Settings, max_packet: usize) -> Result<
 fn max_rows_per_statement(write: &Write<'_>, dialect: Dialect, max_packet: usize) -> usize {
     let rows_max = MAX_PARAMS / (write.keys.len() + write.non_keys.len()).max(1);
     let rows_max = match write.action {
-        WriteAction::Update => return usize::MAX,
+        WriteAction::Update | WriteAction::DeleteOne => return usize::MAX,
         WriteAction::Delete => MAX_ROWS_PER_DELETE.min(rows_max / 2),
         WriteAction::Insert | WriteAction::Upsert => rows_max,
     };

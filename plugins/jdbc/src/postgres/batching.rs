@@ -71,6 +71,7 @@ impl SideEffects {
         let events = match action {
             WriteAction::Insert => ON_INSERT,
             WriteAction::Delete => ON_DELETE,
+            WriteAction::DeleteOne => return Batching::PerRow,
             // An update that moves a row to another partition fires insert triggers.
             WriteAction::Upsert | WriteAction::Update => ON_INSERT | ON_UPDATE,
         };

@@ -10,7 +10,7 @@ use super::errors::to_sql_error;
 use super::session::in_transaction;
 use crate::error::Result;
 use crate::joins::OuterJoinedTables;
-use crate::table::{Column, Table, TableFilter, TableKind, TableName};
+use crate::table::{Column, Table, TableDetails, TableFilter, TableKind, TableName};
 
 /// Lists tables. `$1` holds the relation kinds, and `$2` is the schema pattern or null. Excludes system tables, which
 /// Java's driver reports as a separate table type.
@@ -21,7 +21,7 @@ const TABLES: &str = "\
 
 /// Lists the columns of a table. `$1` is the quoted table name, which is resolved through the search path. A column's
 /// type may be a domain, which can be based on another domain and can specify a length. The query follows such a chain
-/// down to the base type, and reports that type without a length.
+/// down to the base type, and reports that type without a length. Servers before version 12 lack `attgenerated`.
 const COLUMNS: &str = "\
     WITH RECURSIVE below(id, base, next) AS (\
     SELECT t.oid, t.oid, t.typbasetype FROM pg_catalog.pg_attribute a \
@@ -33,7 +33,8 @@ const COLUMNS: &str = "\
     a.attnotnull OR t.typnotnull, \
     a.attidentity <> '' OR coalesce(pg_catalog.pg_get_expr(d.adbin, d.adrelid) LIKE 'nextval(%', false), \
     a.atthasdef OR a.attidentity <> '', \
-    pg_catalog.array_position(i.indkey::int2[], a.attnum) \
+    pg_catalog.array_position(i.indkey::int2[], a.attnum), \
+    a.attidentity = 'a', a.atthasdef AND coalesce(pg_catalog.to_jsonb(a) ->> 'attgenerated', '') <> '' \
     FROM pg_catalog.pg_attribute a \
     JOIN pg_catalog.pg_class c ON c.oid = a.attrelid \
     JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
@@ -42,6 +43,27 @@ const COLUMNS: &str = "\
     LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum \
     LEFT JOIN pg_catalog.pg_index i ON i.indrelid = a.attrelid AND i.indisprimary \
     WHERE a.attrelid = pg_catalog.to_regclass($1)::oid AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
+
+/// Lists facts about the table `$1`, each as its kind, a name and a list. See [`TableDetails`].
+const DETAILS: &str = "\
+    WITH RECURSIVE own(id) AS (SELECT pg_catalog.to_regclass($1)::oid), \
+    enforced(id) AS (SELECT id FROM own WHERE current_setting('session_replication_role') <> 'replica' \
+    UNION SELECT inhrelid FROM pg_catalog.pg_inherits JOIN enforced ON inhparent = id) \
+    SELECT 'unique'::text, ''::text, ARRAY(SELECT attname::text FROM pg_catalog.pg_attribute WHERE attrelid = id \
+    AND attnum = ANY ((indkey::int2[])[0:pg_catalog.cardinality(indoption::int2[]) - 1])) \
+    FROM pg_catalog.pg_index JOIN own ON indrelid = id \
+    WHERE indisunique AND indimmediate AND indisvalid AND indpred IS NULL AND indexprs IS NULL \
+    UNION ALL SELECT 'primary', conname::text, '{}' FROM pg_catalog.pg_constraint JOIN own ON conrelid = id \
+    WHERE contype = 'p' \
+    UNION ALL SELECT 'foreign', '', '{}' FROM pg_catalog.pg_constraint JOIN enforced ON conrelid = id \
+    WHERE contype = 'f' \
+    UNION ALL SELECT 'trigger', '', '{}' FROM pg_catalog.pg_trigger JOIN enforced ON tgrelid = id \
+    WHERE tgenabled = 'O' \
+    UNION ALL SELECT 'heirs', '', '{}' FROM pg_catalog.pg_class c JOIN own ON c.oid = id \
+    WHERE relkind = 'r' AND relhassubclass \
+    UNION ALL SELECT 'enum', attname::text, array_agg(enumlabel::text) FROM pg_catalog.pg_attribute \
+    JOIN own ON attrelid = id JOIN pg_catalog.pg_type t ON t.oid = atttypid \
+    JOIN pg_catalog.pg_enum ON enumtypid IN (t.oid, t.typelem, t.typbasetype) GROUP BY attname";
 
 /// Lists the `NOT NULL` columns of a table, together with the table name. A domain can also forbid nulls.
 const NOT_NULL_COLUMNS: &str = "\
@@ -74,6 +96,27 @@ impl Connection {
         Ok(Some(Table { name, columns, primary_key: keys.into_iter().map(|(_, name)| name).collect() }))
     }
 
+    pub async fn table_details(&mut self, table: &Table) -> Result<TableDetails> {
+        let quoted = self.settings.dialect().quote_table(&table.name);
+        let params: &[(&(dyn ToSql + Sync), Type)] = &[(&quoted, Type::TEXT)];
+        let request = async { self.client.query_typed(DETAILS, params).await.map_err(|error| to_sql_error(&error)) };
+
+        let mut details = TableDetails::default();
+        for row in in_transaction(&self.client, &self.settings, request).await? {
+            match get::<&str>(&row, 0)? {
+                "unique" => details.unique_keys.push(get(&row, 2)?),
+                "primary" => details.primary_key_name = get(&row, 1)?,
+                "foreign" => details.checks_foreign_keys = true,
+                "trigger" => details.fires_triggers = true,
+                "heirs" => details.has_heirs = true,
+                _ => {
+                    details.enum_labels.insert(get(&row, 1)?, get(&row, 2)?);
+                }
+            }
+        }
+        Ok(details)
+    }
+
     /// Returns whether each result column is nullable. All columns count as nullable if they come from several tables,
     /// or from a single table on the nullable side of an outer join.
     pub(super) async fn nullable_columns(&self, sql: &str, statement: &Statement) -> Result<Vec<bool>> {
@@ -104,6 +147,9 @@ fn column(row: &Row) -> Result<Column> {
         is_nullable: !get::<bool>(row, 5)?,
         is_auto_increment: get(row, 6)?,
         has_default: get(row, 7)?,
+        is_always_identity: get(row, 9)?,
+        is_generated: get(row, 10)?,
+        ..Column::default()
     })
 }
 

@@ -7,6 +7,7 @@ use tokio_postgres::error::DbError;
 
 use crate::error::{ErrorReason, SqlError, classify_sqlstate, is_socket_error};
 use crate::write::Write;
+use crate::{Dialect, Product};
 
 /// SQLSTATE codes.
 const UNIQUE_VIOLATION: &str = "23505";
@@ -32,7 +33,9 @@ pub(super) fn to_write_error(write: &Write<'_>, error: &Error) -> SqlError {
     let detail = duplicate.and_then(DbError::detail).unwrap_or_default();
     // The detail has the form `Key (id)=(7) already exists.`
     let key = detail.split_once('(').and_then(|(_, rest)| rest.split_once(")=(")).map(|(key, _)| key.trim_matches('"'));
-    let error = to_sql_error(error).with_context(format_args!("table {}", write.table.name));
+    let removal = error.as_db_error().and_then(constraint_removal);
+    let error = to_sql_error(error).in_table(&write.table.name).with_duplicate(duplicate.is_some());
+    let error = error.with_constraint_removal(removal);
     match write.generated_columns().find(|column| key == Some(&column.name)) {
         Some(column) => {
             let remedy = format!("the sequence of column {} returns used values; advance it with setval", column.name);
@@ -40,6 +43,23 @@ pub(super) fn to_write_error(write: &Write<'_>, error: &Error) -> SqlError {
         }
         None => error,
     }
+}
+
+/// Returns the statement that drops the constraint which a row has violated.
+fn constraint_removal(error: &DbError) -> Option<String> {
+    let dialect = Dialect::new(Product::Postgres);
+    let schema = dialect.quote(error.schema()?);
+    let name = dialect.quote(error.constraint()?);
+
+    if let Some(domain) = error.datatype() {
+        return Some(format!("ALTER DOMAIN {schema}.{} DROP CONSTRAINT {name}", dialect.quote(domain)));
+    }
+
+    let drop = format!("ALTER TABLE {schema}.{} DROP CONSTRAINT", dialect.quote(error.table()?));
+    Some(match error.code().code() {
+        UNIQUE_VIOLATION => format!("{drop} IF EXISTS {name}; DROP INDEX IF EXISTS {schema}.{name}"),
+        _ => format!("{drop} {name}"),
+    })
 }
 
 /// Converts a server error. The detail field is omitted because it contains row values.
@@ -68,7 +88,14 @@ fn from_server_error(error: &DbError) -> SqlError {
     };
     // When disk space or lock slots run out, the hint identifies the relevant setting or limit.
     let hint = error.hint().filter(|_| reason == ErrorReason::Exhausted).map(|hint| format!(": {hint}"));
-    SqlError::new(reason, format!("{message} (SQLSTATE {state}){}", hint.unwrap_or_default())).with_codes(state, None)
+    let converted = SqlError::new(reason, format!("{message} (SQLSTATE {state}){}", hint.unwrap_or_default()));
+    let converted = converted.with_codes(state, None);
+
+    // A data exception may quote the value.
+    match message.split_once('"').filter(|_| state.starts_with("22")) {
+        Some((start, _)) => converted.with_summary(format!("{start}... (SQLSTATE {state})")),
+        None => converted,
+    }
 }
 
 /// Converts a client error. A socket error means that the server is unreachable. Other client errors are caused by

@@ -18,6 +18,10 @@ use crate::url::JdbcUrl;
 /// Makes the text form of values independent of the server's defaults.
 const OUTPUT_FORMATS: &str = "SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 'ISO'; \
                               SET LOCAL IntervalStyle = 'iso_8601'; SET LOCAL extra_float_digits = 1";
+/// Turns off triggers and foreign keys if the user may do so. Managed services have their own rules for that, so the
+/// only reliable check is to try.
+const REPLICA_ROLE: &str = "; DO 'BEGIN SET LOCAL session_replication_role = replica; \
+                            EXCEPTION WHEN insufficient_privilege THEN NULL; END'";
 /// The maximum number of pipelined requests. It is limited because, after an error, every request in flight also fails
 /// and is logged by the server.
 const IN_FLIGHT_MAX: usize = 64;
@@ -25,6 +29,9 @@ const IN_FLIGHT_MAX: usize = 64;
 /// Returns statements that apply our settings until the end of the current transaction.
 pub(super) fn local_settings(settings: &Settings) -> String {
     let mut sql = OUTPUT_FORMATS.to_owned();
+    if settings.is_replica {
+        sql.push_str(REPLICA_ROLE);
+    }
     if let JdbcUrl::Postgres(server) = &settings.url
         && let Some(search_path) = &server.search_path
     {

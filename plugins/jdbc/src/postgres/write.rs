@@ -90,7 +90,9 @@ impl Connection {
     /// round to the old type.
     async fn prepare_write(&mut self, write: &Write<'_>, batching: Batching) -> Result<PreparedWrite> {
         let prepared = prepare(write, batching, &self.settings)?;
-        let table = if prepared.may_round { self.table(&write.table.name).await? } else { None };
+        // A replica's values are known to fit the old type.
+        let may_round = prepared.may_round && !self.settings.is_replica;
+        let table = if may_round { self.table(&write.table.name).await? } else { None };
         match table.filter(|table| table != write.table) {
             Some(table) => prepare(&Write { table: &table, ..*write }, batching, &self.settings),
             None => Ok(prepared),
@@ -165,6 +167,7 @@ fn prepare(write: &Write<'_>, batching: Batching, settings: &Settings) -> Result
         array_params.push(ArrayParam {
             element_type: array.element.name(),
             column_type: cast(array.element, &column.base_type, values),
+            is_identity: column.is_always_identity && (settings.is_replica || !write.keys.is_empty()),
         });
         arrays.push(array);
     }

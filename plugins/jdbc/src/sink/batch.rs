@@ -8,11 +8,13 @@ use connect_api::{SinkRecord, Value};
 
 use super::layout::KafkaCoordinates;
 use super::targets::SinkTarget;
+use crate::table::TableName;
 
 /// The records of a `put` that were converted to rows, and their targets.
 pub(super) struct BatchRows {
     rows: Vec<RowRef>,
-    /// Each run of consecutive rows with the same target, as the target and the run's end index.
+    /// Each run of consecutive rows with the same target, as the target and the run's end index. A row whose key
+    /// changes is a run of its own.
     target_runs: Vec<(Arc<SinkTarget>, usize)>,
 }
 
@@ -34,13 +36,21 @@ impl BatchRows {
         });
         let end = self.rows.len();
         match self.target_runs.last_mut() {
-            Some((last, last_end)) if Arc::ptr_eq(last, target) => *last_end = end,
+            Some((last, last_end)) if Arc::ptr_eq(last, target) && !target.change.moves_row => *last_end = end,
             _ => self.target_runs.push((target.clone(), end)),
         }
     }
 
     pub fn len(&self) -> usize {
         self.rows.len()
+    }
+
+    pub fn record_index(&self, row: usize) -> usize {
+        self.rows[row].record_index
+    }
+
+    pub fn tables(&self) -> impl Iterator<Item = &TableName> {
+        self.target_runs.iter().map(|(target, _)| &target.table)
     }
 
     fn target_and_run_end(&self, row: usize) -> &(Arc<SinkTarget>, usize) {
@@ -63,6 +73,10 @@ impl<'a> Batch<'a> {
     }
 
     pub fn target(self, row: usize) -> &'a SinkTarget {
+        self.shared_target(row)
+    }
+
+    pub fn shared_target(self, row: usize) -> &'a Arc<SinkTarget> {
         let (target, _) = self.rows.target_and_run_end(row);
         target
     }
@@ -98,7 +112,6 @@ mod tests {
 
     use super::super::layout::{KeyMode, RecordMapping, RecordSchemas, RowLayout};
     use super::*;
-    use crate::table::TableName;
 
     fn target(table: &str, key_mode: KeyMode) -> Arc<SinkTarget> {
         let mapping = RecordMapping {
@@ -111,7 +124,12 @@ mod tests {
         };
         let schemas = RecordSchemas { key: Some(&schema::INT32), value: Some(&schema::STRING) };
         let layout = RowLayout::new(&mapping, schemas).unwrap();
-        Arc::new(SinkTarget { table: TableName::new(None, table), layout, is_delete: false })
+        Arc::new(SinkTarget {
+            table: TableName::new(None, table),
+            layout,
+            is_delete: false,
+            change: Default::default(),
+        })
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Implements the connection test of the sink. The server checks the statements for the sample records, but runs none
 //! of them, because even a write that is rolled back fires triggers and advances sequences.
 
+mod changes;
+mod planned;
 mod records;
 mod sqlite_file;
 mod triggers;
@@ -10,18 +12,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use connect_api::{ConnectionTest, Props, SinkRecord, Value};
+use connect_change_events::is_change_record;
 
-use self::records::{JSON_KEY, JSON_KEY_REMEDY, RecordProblems, is_change_event, unwritable_field};
+use self::records::{JSON_KEY, JSON_KEY_REMEDY, RecordProblems, unwritable_field};
 use self::values::{has_json_key, postgres_rejection};
 use super::layout::{KeyMode, RowLayout};
 use super::names::TOPIC_PLACEHOLDER;
 use super::settings::{AUTO_CREATE, AUTO_EVOLVE, DELETE_ENABLED, INSERT_MODE, SinkSettings, TABLE_NAME_FORMAT};
+use super::statement::StatementRows;
 use super::tables::{PrepareStep, ResolvedTarget, plan_step};
-use super::targets::SinkTarget;
+use super::targets::{SinkTarget, TargetCache};
 use super::writer::with_remedy;
 use crate::grants::{self, Grant, Privilege};
 use crate::login::JDBC_LOGIN;
-use crate::{Column, Database, ErrorReason, JdbcUrl, Product, Result, SqlError, Table, TableName, Write, WriteAction};
+use crate::{Column, Database, ErrorReason, JdbcUrl, Product, Result, SqlError, Table, TableName, WriteAction};
 
 /// The maximum number of topics whose tables are checked.
 const TOPICS_MAX: usize = 50;
@@ -86,13 +90,17 @@ fn skips_bad_records(props: &Props) -> bool {
 
 impl SinkTest<'_> {
     async fn check_topics(&self, is_new_file: bool) -> Result<()> {
+        if let Some(source) = self.test.captured_tables() {
+            return Box::pin(self.check_planned(&source, is_new_file)).await;
+        }
+
         let sampled_topics = self.test.samples().iter().map(|record| &*record.topic);
         let topics: BTreeSet<&str> = self.test.topics().iter().map(String::as_str).chain(sampled_topics).collect();
 
         if topics.len() > TOPICS_MAX {
             self.test.skipped("tables", format!("only the tables of the first {TOPICS_MAX} topics were checked"));
         }
-        if topics.is_empty() && self.settings.names.format.contains(TOPIC_PLACEHOLDER) {
+        if topics.is_empty() && (self.settings.replicates() || self.settings.names.format.contains(TOPIC_PLACEHOLDER)) {
             self.test.skipped("tables", "no topic is known yet, so the tables are not known either");
         } else if topics.is_empty() {
             self.check_destination("", is_new_file).await?;
@@ -101,13 +109,18 @@ impl SinkTest<'_> {
         for topic in topics.into_iter().take(TOPICS_MAX) {
             self.test.begin(format!("checking the table for {topic}"), TABLE_NAME_FORMAT);
 
+            if self.settings.replicates() {
+                Box::pin(self.check_events(topic, is_new_file)).await?;
+                continue;
+            }
+
             let destination = self.check_destination(topic, is_new_file).await?;
             self.check_samples(topic, &destination).await?;
         }
         Ok(())
     }
 
-    /// Checks the name of a topic's table, that the table exists or can be created, and the privileges on it.
+    /// Checks the name of a topic's table, and the table.
     async fn check_destination(&self, topic: &str, is_new_file: bool) -> Result<Destination> {
         let Ok(name) = self.settings.names.table_for(topic) else {
             let message = format!("the table name for the topic {topic} is neither TABLE nor SCHEMA.TABLE");
@@ -115,6 +128,11 @@ impl SinkTest<'_> {
             return Ok(Destination::Unknown);
         };
 
+        self.check_table(name, is_new_file).await
+    }
+
+    /// Checks that a table exists or can be created, and the privileges on it.
+    async fn check_table(&self, name: TableName, is_new_file: bool) -> Result<Destination> {
         let table = match &self.database {
             None if !is_new_file => return Ok(Destination::Unknown),
             None => None,
@@ -173,11 +191,11 @@ impl SinkTest<'_> {
             }
         }
 
-        if self.settings.action == WriteAction::Upsert && table.primary_key.is_empty() {
+        if self.settings.action == WriteAction::Upsert && table.primary_key.is_empty() && !self.settings.replicates() {
             let remedy = "Add a primary key, unless the table has a unique index on exactly the key columns.";
             self.test.warning(&subject, INSERT_MODE, "the table has no primary key for upserts", remedy);
         }
-        Ok(())
+        self.check_constraints(table).await
     }
 
     /// Returns the privileges for the configured writes. A statement that finds rows by key also reads them.
@@ -258,10 +276,10 @@ impl SinkTest<'_> {
         }
 
         let applies_changes = self.settings.action != WriteAction::Insert && self.settings.mapping.delete_enabled;
-        if !applies_changes && samples.iter().copied().any(is_change_event) {
+        if !applies_changes && samples.iter().any(|record| is_change_record(record)) {
             let message = "the records are database changes, but the sink does not apply both updates and deletes";
-            let remedy = "To keep a copy of the table, set insert.mode=upsert, pk.mode=record_key and \
-                          delete.enabled=true. Without delete.enabled, a tombstone fails the task.";
+            let remedy = "To keep a copy of the table, set insert.mode=replicate, and do not unwrap the events. \
+                          Without delete.enabled, a tombstone fails the task.";
             let setting = if self.settings.action == WriteAction::Insert { INSERT_MODE } else { DELETE_ENABLED };
             self.test.warning(&subject, setting, message, remedy);
         }
@@ -290,16 +308,16 @@ impl SinkTest<'_> {
                 errors.push(SqlError::data(JSON_KEY));
             }
             (Err(error), _) => errors.push(error),
-            (Ok(layout), Some(name)) if errors.is_empty() => {
+            (Ok(layout), Some(_)) if errors.is_empty() => {
                 let is_new_layout = !checked_layouts.contains(&layout);
-                let target = SinkTarget { table: name.clone(), layout, is_delete: record.value.value.is_null() };
+                let target = TargetCache::new(&self.settings).target_for(record)?.clone();
 
                 match self.check_target(record, &target, table, is_new_layout).await {
                     Err(error) if error.reason() == ErrorReason::Unreachable => return Err(error),
                     // A lock is no problem of the configuration.
                     result => errors.extend(result.err().filter(|error| !error.is_retriable())),
                 }
-                checked_layouts.extend(is_new_layout.then_some(target.layout));
+                checked_layouts.extend(is_new_layout.then_some(layout));
             }
             (Ok(_), _) => {}
         }
@@ -316,21 +334,28 @@ impl SinkTest<'_> {
     ) -> Result<()> {
         let (dialect, zone) = (self.settings.database.dialect(), &self.settings.database.zone);
 
+        if is_new_layout && target.change.is_captured && !target.is_delete {
+            self.check_fidelity(target, table.map(|table| &**table));
+        }
+
         // A missing table has been reported already, so look for what would fail next.
         let mut ddl_policy = self.settings.ddl_policy;
         ddl_policy.auto_create = true;
 
         match plan_step(dialect.product, table, target, ddl_policy)? {
             PrepareStep::Skip => Ok(()),
+            // Every field has a native type.
+            PrepareStep::CreateTable(_) | PrepareStep::AddColumns(_) if self.settings.replicates() => Ok(()),
             PrepareStep::CreateTable(columns) => dialect.create_table(&target.table, &columns, zone, None).map(drop),
             PrepareStep::AddColumns(columns) => {
                 // MySQL does not reveal the privileges of roles, so there the earlier warning has to do.
                 if is_new_layout && dialect.product == Product::Postgres {
-                    self.check_privileges(&target.table, &[Privilege::Alter]).await?;
+                    self.check_privileges(table.map_or(&target.table, |table| &table.name), &[Privilege::Alter])
+                        .await?;
                 }
                 dialect.add_columns(&target.table, &columns, zone).map(drop)
             }
-            PrepareStep::Write(resolved) => self.check_write(record, target, &resolved, is_new_layout).await,
+            PrepareStep::Write(resolved) => Box::pin(self.check_write(record, target, resolved, is_new_layout)).await,
         }
     }
 
@@ -338,15 +363,27 @@ impl SinkTest<'_> {
         &self,
         record: &SinkRecord,
         target: &SinkTarget,
-        ResolvedTarget { table, keys, non_keys }: &ResolvedTarget,
+        resolved: ResolvedTarget,
         is_new_layout: bool,
     ) -> Result<()> {
         let Some(database) = &self.database else { return Ok(()) };
-        let action = if target.is_delete { WriteAction::Delete } else { self.settings.action };
+        let action = target.action(self.settings.action);
+        let filled = [&resolved.keys[..], &resolved.non_keys[..]].concat();
+
+        let coordinates = target.layout.kafka_coordinates(record);
+        let values: Vec<&Value> = target.layout.row(record, coordinates.as_ref()).collect();
+        let rows = StatementRows::new(database.dialect().product, action, target, resolved, &values)?;
+        let table = &rows.table;
+
+        let will_alter =
+            target.change.is_captured && self.check_alterations(database, target, &rows, is_new_layout).await?;
+        if will_alter || self.settings.replicates() {
+            return Ok(());
+        }
 
         let inserts = matches!(action, WriteAction::Insert | WriteAction::Upsert);
         if inserts {
-            let written: Vec<&String> = keys.iter().chain(non_keys).collect();
+            let written: Vec<&String> = filled.iter().collect();
             if is_new_layout {
                 self.report_grants(&table.name, &grants::missing_on_sequences(database, &table.name, &written).await?);
             }
@@ -363,9 +400,8 @@ impl SinkTest<'_> {
             }
         }
 
-        let coordinates = target.layout.kafka_coordinates(record);
-        let values: Vec<&Value> = target.layout.row(record, coordinates.as_ref()).collect();
-        let write = Write { table, action, keys, non_keys, values: &values };
+        let values = rows.values();
+        let write = rows.as_write(action, &values);
 
         database.check_write(&write).await.map_err(with_remedy)?;
 
@@ -374,7 +410,7 @@ impl SinkTest<'_> {
             return Ok(());
         }
 
-        let mut cells = keys.iter().chain(non_keys).zip(&values);
+        let mut cells = rows.columns.iter().zip(values.iter());
         let rejection = cells.find_map(|(name, value)| postgres_rejection(table.column(name)?, value));
         rejection.map_or(Ok(()), Err)
     }
@@ -382,5 +418,5 @@ impl SinkTest<'_> {
 
 /// Returns a column that an insert must fill, but that is not among those written.
 fn required_column<'a>(table: &'a Table, written: &[&String]) -> Option<&'a Column> {
-    table.columns.iter().find(|column| !column.is_nullable && !column.has_default && !written.contains(&&column.name))
+    table.columns.iter().find(|column| column.is_required() && !written.contains(&&column.name))
 }

@@ -1,6 +1,7 @@
 //! Derives the columns of a record from its schemas and the settings, and extracts the record's values in column order.
 
 use connect_api::{SchemaAndValue, SchemaRef, SchemaType, SinkRecord, Value, schema};
+use connect_change_events::{FieldType, SourceColumn};
 
 use crate::dialect::NewColumn;
 use crate::error::{Result, SqlError};
@@ -37,6 +38,7 @@ impl KeyMode {
 }
 
 /// The settings that map records to rows.
+#[derive(Clone)]
 pub(super) struct RecordMapping {
     /// `pk.mode`.
     pub key_mode: KeyMode,
@@ -130,12 +132,17 @@ pub(super) struct ColumnField {
     /// The column name. The table may spell it in a different case.
     pub name: String,
     pub schema: SchemaRef,
+    pub field_type: FieldType,
     /// Whether the column is part of the key.
     pub is_key: bool,
     source: ValueSource,
 }
 
 impl ColumnField {
+    fn new(name: &str, schema: &SchemaRef, is_key: bool, source: ValueSource) -> ColumnField {
+        ColumnField { name: name.to_owned(), schema: schema.clone(), field_type: FieldType::of(schema), is_key, source }
+    }
+
     /// Returns the definition of the column to create for this field.
     pub fn new_column(&self) -> NewColumn {
         NewColumn { name: self.name.clone(), schema: self.schema.clone(), is_key: self.is_key }
@@ -146,11 +153,33 @@ impl ColumnField {
         self.source == ValueSource::Value
     }
 
-    /// Returns true for a Debezium temporal type that is an integer count of days or fractions of a second.
+    /// Returns the position among the fields of the record's value, or of the row in a change event.
+    pub fn position_in_row(&self) -> Option<usize> {
+        if let ValueSource::ValueField(position) = self.source { Some(position) } else { None }
+    }
+
+    /// Returns true for one of Debezium's own types for dates and times.
     pub fn is_debezium_temporal(&self) -> bool {
-        let name = self.schema.name().and_then(|name| name.strip_prefix("io.debezium.time."));
-        let is_time = name.is_some_and(|name| ["Date", "Time", "Timestamp"].iter().any(|end| name.ends_with(end)));
-        is_time && matches!(self.schema.schema_type(), SchemaType::Int32 | SchemaType::Int64)
+        self.schema.name().and_then(|name| name.strip_prefix("io.debezium.time.")).is_some_and(|name| name != "Year")
+    }
+
+    pub fn is_nullable_with_default(&self) -> bool {
+        self.schema.is_optional() && self.schema.default_value().is_some_and(|default| !default.is_null())
+    }
+
+    /// Returns true if the default is recognizably Debezium's substitute for a function, such as `now()`.
+    pub fn has_computed_default(&self) -> bool {
+        let Some(default) = self.schema.default_value().and_then(|value| self.field_type.to_plain(value)) else {
+            return false;
+        };
+
+        match self.field_type {
+            FieldType::Uuid => default.as_str() == Some("00000000-0000-0000-0000-000000000000"),
+            FieldType::Date | FieldType::Timestamp(_) | FieldType::ZonedTimestamp => {
+                default.as_str().is_some_and(|text| "1970-01-01 00:00:00+00:00".starts_with(text))
+            }
+            _ => SourceColumn::of(&self.schema).type_name.ends_with("SERIAL"),
+        }
     }
 
     /// Returns true if the column can be added to a table that already has rows.
@@ -161,13 +190,15 @@ impl ColumnField {
 }
 
 /// The columns of all records that have the same schemas.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Default, PartialEq)]
 pub(super) struct RowLayout {
     /// The fields, with the key fields first.
     pub fields: Vec<ColumnField>,
     /// Indexes into `fields`, in the column order of a new table.
     creation_order: Vec<usize>,
     replace_null_with_default: bool,
+    /// The field of a change event that holds the row, or `None` if the value is the row.
+    image: Option<&'static str>,
 }
 
 impl RowLayout {
@@ -194,7 +225,56 @@ impl RowLayout {
         }
         let mut creation_order: Vec<usize> = (0..fields.len()).collect();
         creation_order.sort_by_key(|position| column_sort_key(&fields[*position], schemas.value));
-        Ok(RowLayout { fields, creation_order, replace_null_with_default: mapping.replace_null_with_default })
+        Ok(RowLayout {
+            fields,
+            creation_order,
+            replace_null_with_default: mapping.replace_null_with_default,
+            image: None,
+        })
+    }
+
+    /// Builds the layout for the row that change events delete or write. That of a truncation has no fields.
+    pub fn for_event(mapping: &RecordMapping, schemas: RecordSchemas<'_>, is_delete: bool) -> Result<RowLayout> {
+        if schemas.key.is_none() && schemas.value.is_none() {
+            return Ok(RowLayout::default());
+        }
+
+        let image = if is_delete { "before" } else { "after" };
+        let mut layout = RowLayout { image: Some(image), ..RowLayout::new(mapping, schemas)? };
+        for field in &mut layout.fields {
+            // Only the row's fields describe their columns in the source.
+            if let Some((_, in_row)) = schemas.value.and_then(|row| row.field(&field.name)) {
+                let name = SourceColumn::of(&in_row.schema).name.unwrap_or(&in_row.name);
+                *field = ColumnField::new(name, &in_row.schema, field.is_key, field.source);
+            }
+        }
+
+        if is_delete && schemas.key.is_some() {
+            layout.fields.retain(|field| field.is_key);
+            layout.creation_order.clear();
+        }
+        Ok(layout)
+    }
+
+    pub fn key_count(&self) -> usize {
+        self.fields.iter().take_while(|field| field.is_key).count()
+    }
+
+    /// Returns a field in which `replace.null.with.default` replaces a null of these records.
+    pub fn replaced_null<'a>(&self, records: impl Iterator<Item = &'a SinkRecord> + Clone) -> Option<&ColumnField> {
+        let has_null = |position: usize| {
+            records.clone().any(|record| struct_values(self.row_of(record)).get(position).is_some_and(Value::is_null))
+        };
+
+        let mut fields = self.fields.iter().filter(|_| self.replace_null_with_default);
+        fields.find(|field| field.is_nullable_with_default() && field.position_in_row().is_some_and(has_null))
+    }
+
+    fn row_of<'a>(&self, record: &'a SinkRecord) -> &'a Value {
+        match (&record.value.value, self.image) {
+            (Value::Struct(envelope), Some(image)) => envelope.get(image).unwrap_or(&Value::Null),
+            (value, _) => value,
+        }
     }
 
     /// Returns the columns of a new table.
@@ -218,7 +298,7 @@ impl RowLayout {
         record: &'a SinkRecord,
         kafka_coordinates: Option<&'a KafkaCoordinates>,
     ) -> impl Iterator<Item = &'a Value> {
-        let (key, value) = (&record.key.value, &record.value.value);
+        let (key, value) = (&record.key.value, self.row_of(record));
         let (key_values, field_values) = (struct_values(key), struct_values(value));
         self.fields.iter().map(move |field| {
             let field_value = match field.source {
@@ -255,7 +335,7 @@ fn column_sort_key<'a>(field: &'a ColumnField, value: Option<&SchemaRef>) -> (us
 }
 
 fn column_field(field: &schema::Field, is_key: bool, source: ValueSource) -> ColumnField {
-    ColumnField { name: field.name.to_string(), schema: field.schema.clone(), is_key, source }
+    ColumnField::new(&field.name, &field.schema, is_key, source)
 }
 
 /// Returns the field for a record value that is a plain string. Fails if a setting requires the value to have fields.
@@ -271,12 +351,7 @@ fn string_value_field(mapping: &RecordMapping, keys: &[ColumnField]) -> Result<C
     if keys.iter().any(|key| key.name == *name) {
         return reject("and its column name is used by a key column; change string.output.value.column.name");
     }
-    Ok(ColumnField {
-        name: name.clone(),
-        schema: schema::OPTIONAL_STRING.clone(),
-        is_key: false,
-        source: ValueSource::Value,
-    })
+    Ok(ColumnField::new(name, &schema::OPTIONAL_STRING, false, ValueSource::Value))
 }
 
 fn key_fields(mapping: &RecordMapping, schemas: RecordSchemas<'_>) -> Result<Vec<ColumnField>> {
@@ -285,12 +360,7 @@ fn key_fields(mapping: &RecordMapping, schemas: RecordSchemas<'_>) -> Result<Vec
         (KeyMode::Kafka, _) => Ok(kafka_fields(names)),
         (KeyMode::RecordKey, RecordSchemas { key: Some(key), .. }) => match (key.schema_type(), &names[..]) {
             (SchemaType::Struct(_), _) => named_fields(key, names, "key", ValueSource::KeyField),
-            (_, [name]) => Ok(vec![ColumnField {
-                name: name.clone(),
-                schema: key.clone(),
-                is_key: true,
-                source: ValueSource::Key,
-            }]),
+            (_, [name]) => Ok(vec![ColumnField::new(name, key, true, ValueSource::Key)]),
             (single, _) => {
                 let type_name = single.name();
                 Err(SqlError::data(format!(
@@ -308,11 +378,9 @@ fn key_fields(mapping: &RecordMapping, schemas: RecordSchemas<'_>) -> Result<Vec
 
 fn kafka_fields(names: &[String]) -> Vec<ColumnField> {
     let schemas = [&*schema::STRING, &*schema::INT32, &*schema::INT64].into_iter().enumerate();
-    let field = |(part, schema): (usize, &SchemaRef)| ColumnField {
-        name: names.get(part).map_or(KAFKA_KEYS[part], String::as_str).to_owned(),
-        schema: schema.clone(),
-        is_key: true,
-        source: ValueSource::KafkaCoordinate(part),
+    let field = |(part, schema): (usize, &SchemaRef)| {
+        let name = names.get(part).map_or(KAFKA_KEYS[part], String::as_str);
+        ColumnField::new(name, schema, true, ValueSource::KafkaCoordinate(part))
     };
     schemas.map(field).collect()
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use connect_change_events::SourceTable;
+
 use crate::dialect::{Dialect, Product};
 use crate::error::{Result, SqlError};
 use crate::table::TableName;
@@ -10,12 +12,13 @@ use crate::table::TableName;
 pub(super) const TOPIC_PLACEHOLDER: &str = "${topic}";
 
 /// The settings that map topics to tables.
+#[derive(Clone)]
 pub(super) struct TableNameMapper {
     /// Used to parse qualified names.
     pub dialect: Dialect,
     /// The database name that may precede a schema. PostgreSQL allows only the database of the connection.
     pub database: Option<String>,
-    /// `table.name.format`.
+    /// `table.name.format`. It is empty if replicate mode keeps the names of the source.
     pub format: String,
     /// `table.name.normalize`: whether to replace every character except ASCII letters and digits with `_`.
     pub normalize: bool,
@@ -30,8 +33,47 @@ impl TableNameMapper {
     pub fn table_for(&self, topic: &str) -> Result<TableName> {
         let name = match self.topic_to_table.get(topic) {
             Some(name) => name.clone(),
-            None => self.format_name(topic),
+            None => self.normalized(self.format.replace(TOPIC_PLACEHOLDER, topic)),
         };
+        self.parse(name, topic)
+    }
+
+    /// Returns the table for a change event in replicate mode.
+    pub fn table_for_source(&self, topic: &str, source: SourceTable<'_>) -> Result<TableName> {
+        if self.topic_to_table.contains_key(topic) {
+            return self.table_for(topic);
+        }
+
+        if self.format.is_empty() {
+            let keeps_schema = source.is_postgres() && self.dialect.product == Product::Postgres;
+            let (schema, name) = match source.schema {
+                schema if keeps_schema => (schema, source.name.to_owned()),
+                None | Some("public") => (None, source.name.to_owned()),
+                Some(schema) => (None, format!("{schema}_{}", source.name)),
+            };
+            return Ok(TableName::new(schema, self.normalized(name)));
+        }
+
+        // The names are filled in after the format is split, so that their dots and quotes stay a part of them. Until
+        // then, they are control characters.
+        let parts = [
+            ("${source.db}", "\u{1}", source.database),
+            ("${source.schema}", "\u{2}", source.schema.unwrap_or(source.database)),
+            ("${source.table}", "\u{3}", source.name),
+        ];
+        let fill = |text: String| parts.iter().fold(text, |text, (_, marker, name)| text.replace(marker, name));
+
+        let format = self.format.replace(TOPIC_PLACEHOLDER, topic);
+        let format = parts.iter().fold(format, |text, (placeholder, marker, _)| text.replace(placeholder, marker));
+        if self.normalize {
+            return Ok(TableName::new(None, self.normalized(fill(format))));
+        }
+
+        let TableName { schema, name } = self.parse(format, topic)?;
+        Ok(TableName { schema: schema.map(fill), name: fill(name) })
+    }
+
+    fn parse(&self, name: String, topic: &str) -> Result<TableName> {
         if self.dialect.product == Product::Sqlite {
             // SQLite has no schemas, so a dot is part of the table name.
             return Ok(TableName { schema: None, name: self.dialect.split_name(&name).join(".") });
@@ -47,8 +89,7 @@ impl TableNameMapper {
         }
     }
 
-    fn format_name(&self, topic: &str) -> String {
-        let name = self.format.replace(TOPIC_PLACEHOLDER, topic);
+    fn normalized(&self, name: String) -> String {
         if self.normalize { name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '_', "_") } else { name }
     }
 }
@@ -75,6 +116,19 @@ mod tests {
             (Product::Sqlite, "\"${topic}\"", false, "public.orders", TableName::new(None, "public.orders")),
         ] {
             assert_eq!(names(product, format, normalize).table_for(topic), Ok(table), "{format} {topic}");
+        }
+    }
+
+    #[test]
+    fn source_names_keep_their_dots_and_quotes() {
+        let source = SourceTable { connector: "postgresql", database: "shop", schema: Some("eu"), name: "a.\"é" };
+
+        for (product, format, table) in [
+            (Product::Postgres, "", TableName::new(Some("eu"), "a.\"é")),
+            (Product::MySql, "", TableName::new(None, "eu_a.\"é")),
+            (Product::Postgres, "${source.db}.${source.table}_1", TableName::new(Some("shop"), "a.\"é_1")),
+        ] {
+            assert_eq!(names(product, format, false).table_for_source("t", source), Ok(table));
         }
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use connect_api::{
     ConfigDef, ConfigKey, ConfigValue, ConnectError, Importance, ParsedConfig, ParsedValue, Props, Type, Validator,
 };
+use connect_change_events::Placeholder;
 
 use super::layout::{KeyMode, RecordMapping};
 use super::names::TableNameMapper;
@@ -28,7 +29,7 @@ const BATCH_SIZE: &str = "batch.size";
 pub(super) const DELETE_ENABLED: &str = "delete.enabled";
 pub(super) const TABLE_NAME_FORMAT: &str = "table.name.format";
 const TABLE_NAME_NORMALIZE: &str = "table.name.normalize";
-const TOPICS_TO_TABLES: &str = "topics.to.tables.mapping";
+pub(super) const TOPICS_TO_TABLES: &str = "topics.to.tables.mapping";
 const PK_MODE: &str = "pk.mode";
 const PK_FIELDS: &str = "pk.fields";
 const FIELDS_WHITELIST: &str = "fields.whitelist";
@@ -39,6 +40,19 @@ pub(super) const AUTO_CREATE: &str = "auto.create";
 pub(super) const AUTO_EVOLVE: &str = "auto.evolve";
 const MAX_RETRIES: &str = "max.retries";
 const RETRY_BACKOFF_MS: &str = "retry.backoff.ms";
+const PLACEHOLDER: &str = "unavailable.value.placeholder";
+const CONVERTER_REPLACES_NULL: &str = "value.converter.replace.null.with.default";
+
+/// The defaults that differ in replicate mode.
+const REPLICATE_DEFAULTS: [(&str, &str); 5] = [
+    (PK_MODE, "record_key"),
+    (DELETE_ENABLED, "true"),
+    (AUTO_CREATE, "true"),
+    (AUTO_EVOLVE, "true"),
+    (REPLACE_NULL_WITH_DEFAULT, "false"),
+];
+/// How long a locked table holds up the others in replicate mode. PostgreSQL's autovacuum gives way after one second.
+const REPLICATE_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parsed settings of a sink task.
 pub(super) struct SinkSettings {
@@ -58,12 +72,22 @@ pub(super) struct SinkSettings {
     pub max_retries: u32,
     /// `retry.backoff.ms`: the delay before each retry.
     pub retry_backoff: Duration,
+    /// `unavailable.value.placeholder`.
+    pub placeholder: Placeholder,
+    /// A setting of the sink or its converter that replaces null with a field's default.
+    pub null_replacing_setting: Option<&'static str>,
 }
 
 impl SinkSettings {
+    /// Returns true for `insert.mode=replicate`.
+    pub fn replicates(&self) -> bool {
+        self.database.is_replica
+    }
+
     /// Parses the settings. The error lists every problem.
     pub fn parse(props: &Props) -> connect_api::Result<SinkSettings> {
-        let config = definition().parse(props)?;
+        let config = parse_config(props)?;
+        let is_replica = replicates(props);
 
         let problems = cross_validate(&config, props);
         if let Some((first, _)) = problems.first() {
@@ -77,13 +101,16 @@ impl SinkSettings {
             zone: Zone::parse(config.string(ZONE))?,
             quote_identifiers: config.bool(AIVEN_QUOTE_IDENTIFIERS)
                 && !config.string(CONFLUENT_QUOTE_IDENTIFIERS).eq_ignore_ascii_case("never"),
+            is_replica,
+            lock_timeout: is_replica.then_some(REPLICATE_LOCK_TIMEOUT),
             ..Settings::new(url(&config, props)?)
         };
         let pairs = config.opt_list(TOPICS_TO_TABLES).unwrap_or_default().iter();
+        let keeps_names = is_replica && !props.contains_key(TABLE_NAME_FORMAT);
         let names = TableNameMapper {
             dialect: database.dialect(),
             database: database.catalog().map(str::to_owned),
-            format: config.string(TABLE_NAME_FORMAT).to_owned(),
+            format: if keeps_names { String::new() } else { config.string(TABLE_NAME_FORMAT).to_owned() },
             normalize: config.bool(TABLE_NAME_NORMALIZE),
             topic_to_table: pairs.filter_map(|pair| topic_and_table(pair)).collect(),
         };
@@ -104,6 +131,8 @@ impl SinkSettings {
             batch_rows: (config.int(BATCH_SIZE).unsigned_abs() as usize).max(1),
             max_retries: config.int(MAX_RETRIES).unsigned_abs(),
             retry_backoff: Duration::from_millis(config.int(RETRY_BACKOFF_MS).unsigned_abs().into()),
+            placeholder: Placeholder::new(config.string(PLACEHOLDER)),
+            null_replacing_setting: null_replacing_setting(&config, props),
         })
     }
 }
@@ -111,12 +140,38 @@ impl SinkSettings {
 /// Validates each setting, both individually and in combination with the others.
 pub(super) fn validate(props: &Props) -> Vec<ConfigValue> {
     let mut values = definition().validate(props);
-    let conflicts = definition().parse(props).map(|config| cross_validate(&config, props)).unwrap_or_default();
+    let conflicts = parse_config(props).map(|config| cross_validate(&config, props)).unwrap_or_default();
     for (name, reason) in conflicts {
         let matching = values.iter_mut().filter(|value| value.name == name);
         matching.for_each(|value| value.errors.push(format!("{name}: {reason}")));
     }
     values
+}
+
+fn replicates(props: &Props) -> bool {
+    props.get(INSERT_MODE).is_some_and(|mode| mode.trim().eq_ignore_ascii_case("replicate"))
+}
+
+fn parse_config(props: &Props) -> connect_api::Result<ParsedConfig> {
+    let mut props = props.clone();
+
+    if replicates(&props) {
+        for (name, value) in REPLICATE_DEFAULTS {
+            props.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+        }
+    }
+    definition().parse(&props)
+}
+
+/// The worker's converter is unknown here, and is assumed to be the JSON converter with its defaults.
+fn null_replacing_setting(config: &ParsedConfig, props: &Props) -> Option<&'static str> {
+    if config.bool(REPLACE_NULL_WITH_DEFAULT) {
+        return Some(REPLACE_NULL_WITH_DEFAULT);
+    }
+
+    let is_json = props.get("value.converter").is_none_or(|class| class.trim().ends_with("JsonConverter"));
+    let keeps_null = props.get(CONVERTER_REPLACES_NULL).is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
+    (is_json && !keeps_null).then_some(CONVERTER_REPLACES_NULL)
 }
 
 fn url(config: &ParsedConfig, props: &Props) -> crate::Result<JdbcUrl> {
@@ -126,7 +181,7 @@ fn url(config: &ParsedConfig, props: &Props) -> crate::Result<JdbcUrl> {
 
 fn action(config: &ParsedConfig) -> WriteAction {
     match config.string(INSERT_MODE).to_ascii_lowercase().as_str() {
-        "upsert" => WriteAction::Upsert,
+        "upsert" | "replicate" => WriteAction::Upsert,
         "update" => WriteAction::Update,
         // All inserts are multi-row, so Aiven's `multi` mode is the same as `insert`.
         _ => WriteAction::Insert,
@@ -142,8 +197,18 @@ fn topic_and_table(pair: &str) -> Option<(String, String)> {
 /// Finds conflicts between individually valid settings. Returns the setting to change and the reason for each conflict.
 fn cross_validate(config: &ParsedConfig, props: &Props) -> Vec<(&'static str, String)> {
     let (key_mode, key_count) = (KeyMode::from_name(config.string(PK_MODE)), config.list(PK_FIELDS).len());
-    let needs_key = action(config) != WriteAction::Insert;
+    let needs_key = action(config) != WriteAction::Insert && !replicates(props);
     let conflict_rules = [
+        (
+            replicates(props) && key_mode != KeyMode::RecordKey,
+            PK_MODE,
+            "must be record_key or unset with insert.mode=replicate",
+        ),
+        (
+            replicates(props) && key_count > 0,
+            PK_FIELDS,
+            "must be empty with insert.mode=replicate, which uses the whole record key",
+        ),
         (
             needs_key && key_mode == KeyMode::None,
             PK_MODE,
@@ -239,10 +304,10 @@ fn write_keys() -> Vec<ConfigKey> {
             INSERT_MODE,
             High,
             "How records are written: insert adds a row, upsert adds or updates a row, and update changes an \
-             existing row.",
+             existing row. replicate applies change events to keep a copy of their tables, and needs no other setting.",
         )
         .default_value("insert")
-        .validator(Validator::one_of_ignoring_case(&["insert", "multi", "upsert", "update"])),
+        .validator(Validator::one_of_ignoring_case(&["insert", "multi", "upsert", "update", "replicate"])),
         int_key(BATCH_SIZE, 3000, 0, Medium, "The maximum number of rows in one statement."),
         bool_key(
             DELETE_ENABLED,
@@ -259,7 +324,9 @@ fn mapping_keys() -> Vec<ConfigKey> {
         string_key(
             TABLE_NAME_FORMAT,
             Medium,
-            "The format of the destination table name. ${topic} is replaced with the topic name.",
+            "The format of the destination table name. ${topic} is replaced with the topic name. With \
+             insert.mode=replicate, it can also have ${source.db}, ${source.schema} and ${source.table}, and tables \
+             keep their names unless it is set.",
         )
         .default_value("${topic}")
         .validator(Validator::non_empty()),
@@ -308,6 +375,13 @@ fn mapping_keys() -> Vec<ConfigKey> {
         )
         .default_value("record_value")
         .validator(Validator::non_empty()),
+        string_key(
+            PLACEHOLDER,
+            Importance::Low,
+            "What the source sends instead of a large value that an update did not change. The column keeps its value.",
+        )
+        .default_value(Placeholder::DEFAULT)
+        .validator(Validator::non_empty()),
         list_key(
             TIMESTAMP_FIELDS,
             "Not supported. Use the TimestampConverter transformation to convert numbers to timestamps.",
@@ -324,7 +398,12 @@ fn table_keys() -> Vec<ConfigKey> {
             Importance::Medium,
             "Whether to create the destination table if it does not exist.",
         ),
-        bool_key(AUTO_EVOLVE, false, Importance::Medium, "Whether to add missing columns to the destination table."),
+        bool_key(
+            AUTO_EVOLVE,
+            false,
+            Importance::Medium,
+            "Whether to add missing columns to the destination table and, for change events, to widen and relax them.",
+        ),
     ]
 }
 

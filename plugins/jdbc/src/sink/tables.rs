@@ -1,20 +1,18 @@
-//! Caches the definitions of destination tables, and creates the tables and columns that rows need.
+//! Matches the fields of a target with the columns of its table, and finds the tables and columns that are missing.
 //!
 //! A target is a destination table together with the record fields that are written to it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use connect_api::SchemaBuilder;
+
 use super::layout::ColumnField;
 use super::targets::SinkTarget;
 use crate::dialect::{NewColumn, Product};
 use crate::error::{ErrorReason, Result, SqlError};
-use crate::table::{Table, TableName};
-use crate::{Column, Database};
+use crate::table::{Column, Table};
 
-/// The maximum number of attempts to prepare a table. Several may be needed, because another task can change the table
-/// after this task has read its definition.
-const MAX_PREPARE_ATTEMPTS: usize = 10;
 /// PostgreSQL's maximum identifier length. Longer names are truncated.
 const MAX_IDENTIFIER_BYTES: usize = 63;
 
@@ -55,7 +53,7 @@ pub(super) fn plan_step(
 ) -> Result<PrepareStep> {
     let (definition, fields) = (table.map(|table| &**table), &target.layout.fields);
 
-    match check_temporal_fields(product, definition, fields).and_then(|()| next_step(table, target, ddl_policy)) {
+    match next_step(table, target, ddl_policy) {
         step @ Ok(PrepareStep::Write(_) | PrepareStep::Skip) => step,
         step => check_name_collisions(product, definition, fields).and(step),
     }
@@ -87,7 +85,7 @@ fn next_step(table: Option<&Arc<Table>>, target: &SinkTarget, ddl_policy: DdlPol
         let names: Vec<&str> = fields.iter().map(|field| field.name.as_str()).collect();
         Err(SqlError::data(format!("missing column {}: {reason}", names.join(", "))))
     };
-    if target.is_delete {
+    if target.is_delete && !(target.change.is_captured && ddl_policy.auto_evolve && keeps_identity(target, &missing)) {
         return reject(&missing, "the key column is needed to identify the row to delete");
     }
     if !ddl_policy.auto_evolve {
@@ -103,35 +101,42 @@ fn next_step(table: Option<&Arc<Table>>, target: &SinkTarget, ddl_policy: DdlPol
 
         return rejected.map_err(|error| error.with_setting("auto.evolve"));
     }
+    if target.change.is_captured {
+        return Ok(PrepareStep::AddColumns(missing.into_iter().map(relaxed_column).collect()));
+    }
     match missing.iter().find(|field| !field.can_be_added()) {
         Some(field) => reject(&[*field], "cannot add a column for a required field without a default value"),
         None => Ok(PrepareStep::AddColumns(missing.iter().map(|field| field.new_column()).collect())),
     }
 }
 
-/// Fails if one of Debezium's integer temporal values would be written to a date or time column. PostgreSQL and MySQL
-/// would misread the digits: 120000 milliseconds, or two minutes, would become 12:00:00. SQLite stores times as numbers
-/// anyway.
-fn check_temporal_fields(product: Product, table: Option<&Table>, fields: &[ColumnField]) -> Result<()> {
-    let Some(table) = table.filter(|_| product != Product::Sqlite) else { return Ok(()) };
-    let temporal_fields = fields.iter().filter(|field| field.is_debezium_temporal());
-    match temporal_fields.filter_map(|field| find_column(table, field, fields)).find(|column| column.is_temporal()) {
-        Some(column) => Err(SqlError::data(format!(
-            "column {} is a date or time column, but the field is a Debezium integer; set \
-             time.precision.mode=connect on the source connector",
-            column.name
-        ))),
-        None => Ok(()),
+/// Returns whether deletes can go on after these columns have been added. Without a default, they would match no row,
+/// which replicate mode reports.
+fn keeps_identity(target: &SinkTarget, missing: &[&ColumnField]) -> bool {
+    target.change.origin.is_some() || missing.iter().all(|field| field.can_be_added())
+}
+
+/// Returns a column that can be added to a table with rows. The source fills a required column with later updates.
+fn relaxed_column(field: &ColumnField) -> NewColumn {
+    if field.can_be_added() {
+        return field.new_column();
+    }
+
+    NewColumn { name: field.name.clone(), schema: SchemaBuilder::like(&field.schema).optional().build(), is_key: false }
+}
+
+/// Returns the form in which the database compares the name of a column.
+pub(super) fn comparable_name(product: Product, name: &str) -> String {
+    match product {
+        Product::Postgres => name[..name.floor_char_boundary(MAX_IDENTIFIER_BYTES)].to_owned(),
+        Product::MySql | Product::Sqlite => name.to_ascii_lowercase(),
     }
 }
 
 /// Fails if the name of a missing column collides with another column name in the database. Every attempt to add the
 /// column would fail as a duplicate.
 fn check_name_collisions(product: Product, table: Option<&Table>, fields: &[ColumnField]) -> Result<()> {
-    let normalize = |name: &str| match product {
-        Product::Postgres => name[..name.floor_char_boundary(MAX_IDENTIFIER_BYTES)].to_owned(),
-        Product::MySql | Product::Sqlite => name.to_ascii_lowercase(),
-    };
+    let normalize = |name: &str| comparable_name(product, name);
     let existing = table.into_iter().flat_map(|table| &table.columns);
     let mut seen: HashMap<String, &str> =
         existing.map(|column| (normalize(&column.name), column.name.as_str())).collect();
@@ -162,81 +167,13 @@ fn find_column<'a>(table: &'a Table, field: &ColumnField, fields: &[ColumnField]
     })
 }
 
-/// A cache of table definitions that applies `auto.create` and `auto.evolve`.
-pub(super) struct TableCache {
-    ddl_policy: DdlPolicy,
-    cached: HashMap<TableName, Arc<Table>>,
-    /// Whether the cache has already been refreshed during the current `put`.
-    is_refreshed: bool,
-}
-
-impl TableCache {
-    pub fn new(ddl_policy: DdlPolicy) -> Self {
-        TableCache { ddl_policy, cached: HashMap::new(), is_refreshed: false }
-    }
-
-    /// Marks the start of a new `put`.
-    pub fn start_put(&mut self) {
-        self.is_refreshed = false;
-    }
-
-    /// Clears the cache, at most once per `put` because a `put` may have many bad rows. Returns false if it was already
-    /// cleared.
-    pub fn refresh_once(&mut self) -> bool {
-        let was_refreshed = std::mem::replace(&mut self.is_refreshed, true);
-        if !was_refreshed {
-            self.cached.clear();
-        }
-        !was_refreshed
-    }
-
-    /// Creates the table and its columns if they are missing. Returns `None` if the rows need not be written.
-    pub async fn prepare(&mut self, database: &Database, target: &SinkTarget) -> Result<Option<ResolvedTarget>> {
-        let name = &target.table;
-        for _ in 0..MAX_PREPARE_ATTEMPTS {
-            let table = self.table(database, name).await?;
-            let step = plan_step(database.dialect().product, table.as_ref(), target, self.ddl_policy);
-            let ddl_result = match step.map_err(|error| error.with_context(format_args!("table {name}")))? {
-                PrepareStep::Write(resolved) => return Ok(Some(resolved)),
-                PrepareStep::Skip => return Ok(None),
-                PrepareStep::CreateTable(columns) => database.create_table(name, &columns).await,
-                PrepareStep::AddColumns(columns) => database.add_columns(name, &columns).await,
-            };
-            self.cached.remove(name);
-            match ddl_result {
-                Ok(()) => tracing::info!(table = %name, "created the table or added columns to it"),
-                // Another task made the same change first.
-                Err(error) if error.reason() == ErrorReason::AlreadyExists => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Err(SqlError::new(
-            ErrorReason::Contention,
-            format!(
-                "table {name}: cannot be created or altered; it is being changed concurrently, or another object has \
-                 the same name"
-            ),
-        ))
-    }
-
-    async fn table(&mut self, database: &Database, name: &TableName) -> Result<Option<Arc<Table>>> {
-        if let Some(table) = self.cached.get(name) {
-            return Ok(Some(table.clone()));
-        }
-        let table = database.table(name).await?.map(Arc::new);
-        if let Some(table) = &table {
-            self.cached.insert(name.clone(), table.clone());
-        }
-        Ok(table)
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use connect_api::{SchemaBuilder, SchemaRef, SchemaType, schema};
+    use connect_api::{SchemaRef, SchemaType, schema};
 
     use super::super::layout::{KeyMode, RecordMapping, RecordSchemas, RowLayout};
     use super::*;
+    use crate::table::TableName;
 
     const ALLOW_DDL: DdlPolicy = DdlPolicy { auto_create: true, auto_evolve: true };
     const FORBID_DDL: DdlPolicy = DdlPolicy { auto_create: false, auto_evolve: false };
@@ -258,7 +195,7 @@ mod tests {
         let value = (!fields.is_empty()).then(|| value.build());
         let layout =
             RowLayout::new(&mapping, RecordSchemas { key: Some(&schema::INT64), value: value.as_ref() }).unwrap();
-        SinkTarget { table: TableName::new(None, "t"), layout, is_delete: value.is_none() }
+        SinkTarget { table: TableName::new(None, "t"), layout, is_delete: value.is_none(), change: Default::default() }
     }
 
     fn table(columns: &[&str]) -> Table {
@@ -307,36 +244,6 @@ mod tests {
         assert!(step(None, &delete, FORBID_DDL).starts_with("Missing: "));
         assert_eq!(step(Some(&["id", "name"]), &delete, ALLOW_DDL), "write id | ");
         assert!(step(Some(&["name"]), &delete, ALLOW_DDL).starts_with("Data: missing column id: "));
-    }
-
-    #[test]
-    fn cache_is_refreshed_at_most_once_per_put() {
-        let mut tables = TableCache::new(ALLOW_DDL);
-        for _ in 0..2 {
-            tables.start_put();
-            tables.cached.insert(TableName::new(None, "t"), Arc::new(table(&["id"])));
-            assert!(tables.refresh_once() && tables.cached.is_empty());
-            tables.cached.insert(TableName::new(None, "t"), Arc::new(table(&["id"])));
-            assert!(!tables.refresh_once() && !tables.cached.is_empty());
-        }
-    }
-
-    #[test]
-    fn debezium_integers_are_rejected_for_temporal_columns() {
-        let days = SchemaBuilder::new(SchemaType::Int32).name("io.debezium.time.Date").build();
-        let order = target(&[("day", &days)]);
-        let check = |product, base_type: &str| {
-            let mut table = table(&["id", "day"]);
-            table.columns[1].base_type = base_type.to_owned();
-            check_temporal_fields(product, Some(&table), &order.layout.fields)
-        };
-        for (product, base_type) in [(Product::MySql, "date"), (Product::Postgres, "timestamp without time zone")] {
-            let error = check(product, base_type).unwrap_err().to_string();
-            assert!(error.contains("column day ") && error.contains("time.precision.mode=connect"), "{error}");
-        }
-        for (product, base_type) in [(Product::MySql, "int(11)"), (Product::Sqlite, "date")] {
-            assert_eq!(check(product, base_type), Ok(()), "{base_type}");
-        }
     }
 
     /// If the collision were not detected, the sink would keep trying to add the column.

@@ -3,11 +3,15 @@
 
 use std::sync::Arc;
 
-use connect_api::{ByteString, SchemaRef, SinkRecord};
+use connect_api::{ByteString, SchemaRef, SinkRecord, Struct, Value};
+use connect_change_events::{ChangeEvent, KeyChange, Operation, Placeholder, SourceTable, is_change_record};
 
-use super::layout::{RecordMapping, RecordSchemas, RowLayout};
+use super::layout::{ColumnField, RecordMapping, RecordSchemas, RowLayout};
 use super::names::TableNameMapper;
-use crate::error::Result;
+use super::settings::SinkSettings;
+use crate::WriteAction;
+use crate::dialect::Origin;
+use crate::error::{Result, SqlError};
 use crate::table::TableName;
 
 /// The maximum number of cached targets, which bounds memory use if schemas keep changing.
@@ -20,39 +24,182 @@ pub(super) struct SinkTarget {
     pub layout: RowLayout,
     /// Whether the records delete rows.
     pub is_delete: bool,
+    pub change: Change,
+}
+
+/// What is special about records from change data capture.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Change {
+    /// Whether the records are change events, which may have been unwrapped.
+    pub is_captured: bool,
+    /// Only known in replicate mode.
+    pub origin: Option<Origin>,
+    /// The positions of the row's fields whose values are omitted.
+    pub omitted: Vec<usize>,
+    /// Whether each record is one half of a change of a key.
+    pub moves_row: bool,
+}
+
+impl SinkTarget {
+    /// Returns the action for the rows, given that of `insert.mode`.
+    pub fn action(&self, configured: WriteAction) -> WriteAction {
+        let is_keyless = self.change.origin.is_some() && self.layout.key_count() == 0;
+
+        match (self.is_delete, is_keyless) {
+            (true, true) => WriteAction::DeleteOne,
+            (true, false) => WriteAction::Delete,
+            (false, true) => WriteAction::Insert,
+            (false, false) => configured,
+        }
+    }
+
+    pub fn is_truncation(&self) -> bool {
+        self.layout.fields.is_empty()
+    }
+
+    pub fn omits(&self, field: &ColumnField) -> bool {
+        !field.is_key && field.position_in_row().is_some_and(|position| self.change.omitted.contains(&position))
+    }
+
+    pub fn omitted_fields(&self) -> impl Iterator<Item = &ColumnField> {
+        self.layout.fields.iter().filter(|field| self.omits(field))
+    }
+}
+
+/// Reads a record in replicate mode. See [`ChangeEvent::read`].
+pub(super) fn read_event(record: &SinkRecord) -> Result<Option<ChangeEvent<'_>>> {
+    ChangeEvent::read(record).map_err(|error| {
+        let (setting, remedy) = match record.value.value {
+            Value::Struct(_) => ("transforms", "insert.mode=replicate needs events that nothing has unwrapped"),
+            _ => ("value.converter", "use a converter that provides schemas"),
+        };
+        SqlError::data(format!("{}; {remedy}", error.message())).with_setting(setting)
+    })
 }
 
 /// A cache of targets by topic and schemas.
 pub(super) struct TargetCache {
     names: TableNameMapper,
     mapping: RecordMapping,
+    placeholder: Placeholder,
     entries: Vec<CacheEntry>,
+}
+
+/// Everything about a record that determines its target, except for its topic.
+struct Lookup<'a> {
+    schemas: RecordSchemas<'a>,
+    source: Option<SourceTable<'a>>,
+    is_delete: bool,
+    change: Change,
 }
 
 struct CacheEntry {
     topic: ByteString,
     key: Option<SchemaRef>,
     value: Option<SchemaRef>,
+    source: Option<[String; 3]>,
     target: Arc<SinkTarget>,
 }
 
 impl TargetCache {
-    pub fn new(names: TableNameMapper, mapping: RecordMapping) -> Self {
-        TargetCache { names, mapping, entries: Vec::new() }
+    pub fn new(settings: &SinkSettings) -> Self {
+        TargetCache {
+            names: settings.names.clone(),
+            mapping: settings.mapping.clone(),
+            placeholder: settings.placeholder.clone(),
+            entries: Vec::new(),
+        }
+    }
+
+    pub fn names(&self) -> &TableNameMapper {
+        &self.names
+    }
+
+    pub fn placeholder(&self) -> &Placeholder {
+        &self.placeholder
     }
 
     /// Returns the target of a record, or an error if the record cannot be mapped to a table.
     pub fn target_for(&mut self, record: &SinkRecord) -> Result<&Arc<SinkTarget>> {
         let schemas = self.mapping.schemas(record)?;
+        let change = Change {
+            is_captured: is_change_record(record),
+            origin: None,
+            omitted: if let Value::Struct(row) = &record.value.value { self.omitted(row) } else { vec![] },
+            moves_row: KeyChange::of(record).is_some(),
+        };
+
+        self.find(record, Lookup { schemas, source: None, is_delete: schemas.value.is_none(), change })
+    }
+
+    /// Returns the targets for what an event deletes and for what it writes. An update without a key does both.
+    pub fn targets_for_event(
+        &mut self,
+        record: &SinkRecord,
+        event: &ChangeEvent<'_>,
+    ) -> Result<[Option<Arc<SinkTarget>>; 2]> {
+        let key = match &record.key.value {
+            Value::Null => None,
+            Value::Struct(key) => Some(key.schema()),
+            _ => {
+                let message = "the record key is not a struct; use a key converter that provides schemas";
+                return Err(SqlError::data(message).with_setting("key.converter"));
+            }
+        };
+
+        let old_row = event.before.map(|row| RecordSchemas { key: None, value: Some(row.schema()) });
+        let deleted = match (event.operation, key) {
+            (Operation::Update, None) => old_row,
+            _ if !self.mapping.delete_enabled => None,
+            (Operation::Truncate, _) => Some(RecordSchemas { key: None, value: None }),
+            (Operation::Delete, Some(_)) => Some(RecordSchemas { key, value: event.before.map(Struct::schema) }),
+            (Operation::Delete, None) => old_row,
+            _ => None,
+        };
+        let written = event.after.map(|row| RecordSchemas { key, value: Some(row.schema()) });
+
+        let moves_row = KeyChange::of(record).is_some();
+        let may_omit = moves_row || event.operation == Operation::Update;
+        let omitted = event.after.filter(|_| may_omit).map(|row| self.omitted(row)).unwrap_or_default();
+
+        let origin = Some(if event.table.is_postgres() { Origin::Postgres } else { Origin::Other });
+        let mut targets = [None, None];
+        for (index, (schemas, omitted)) in [(deleted, vec![]), (written, omitted)].into_iter().enumerate() {
+            let Some(schemas) = schemas else { continue };
+
+            let change = Change { is_captured: true, origin, omitted, moves_row };
+            let lookup = Lookup { schemas, source: Some(event.table), is_delete: index == 0, change };
+            targets[index] = Some(self.find(record, lookup)?.clone());
+        }
+        Ok(targets)
+    }
+
+    /// Returns the table of a record in replicate mode, if it has one.
+    pub fn table_of_event(&self, record: &SinkRecord) -> Option<TableName> {
+        self.names.table_for_source(&record.topic, ChangeEvent::read(record).ok()??.table).ok()
+    }
+
+    fn omitted(&self, row: &Struct) -> Vec<usize> {
+        let values = row.values().iter().enumerate();
+
+        values.filter(|(_, value)| self.placeholder.matches(value)).map(|(position, _)| position).collect()
+    }
+
+    fn find(&mut self, record: &SinkRecord, lookup: Lookup<'_>) -> Result<&Arc<SinkTarget>> {
+        let source = lookup.source.map(name_parts);
         let is_same = |entry: &CacheEntry| {
             entry.topic == record.topic
-                && schemas == RecordSchemas { key: entry.key.as_ref(), value: entry.value.as_ref() }
+                && entry.target.is_delete == lookup.is_delete
+                && entry.target.change == lookup.change
+                && entry.source.as_ref().map(|parts| parts.each_ref().map(String::as_str)) == source
+                && lookup.schemas == RecordSchemas { key: entry.key.as_ref(), value: entry.value.as_ref() }
         };
+
         match self.entries.iter().position(is_same) {
             // Move the entry to the front, because the next record usually has the same target.
             Some(index) => self.entries.swap(0, index),
             None => {
-                let entry = self.build_entry(record, schemas)?;
+                let entry = self.build_entry(record, lookup)?;
                 self.entries.truncate(MAX_CACHED_TARGETS - 1);
                 self.entries.insert(0, entry);
             }
@@ -60,14 +207,28 @@ impl TargetCache {
         Ok(&self.entries[0].target)
     }
 
-    fn build_entry(&self, record: &SinkRecord, schemas: RecordSchemas<'_>) -> Result<CacheEntry> {
-        let table = self.names.table_for(&record.topic)?;
-        let layout = RowLayout::new(&self.mapping, schemas)?;
+    fn build_entry(&self, record: &SinkRecord, lookup: Lookup<'_>) -> Result<CacheEntry> {
+        let Lookup { schemas, source, is_delete, change } = lookup;
+
+        let table = match source {
+            Some(source) => self.names.table_for_source(&record.topic, source)?,
+            None => self.names.table_for(&record.topic)?,
+        };
+        let layout = match source {
+            Some(_) => RowLayout::for_event(&self.mapping, schemas, is_delete)?,
+            None => RowLayout::new(&self.mapping, schemas)?,
+        };
+
         Ok(CacheEntry {
             topic: record.topic.clone(),
             key: schemas.key.cloned(),
             value: schemas.value.cloned(),
-            target: Arc::new(SinkTarget { table, layout, is_delete: schemas.value.is_none() }),
+            source: source.map(|source| name_parts(source).map(str::to_owned)),
+            target: Arc::new(SinkTarget { table, layout, is_delete, change }),
         })
     }
+}
+
+fn name_parts(source: SourceTable<'_>) -> [&str; 3] {
+    [source.database, source.schema.unwrap_or_default(), source.name]
 }

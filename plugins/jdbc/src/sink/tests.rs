@@ -232,7 +232,7 @@ async fn string_values_are_written_to_dedicated_column() {
     assert!(error.contains("missing column letter") && error.contains("JsonConverter"), "{error}");
 }
 
-/// Debezium uses nested structs for variable-scale decimals and for the rows in a change event.
+/// Debezium uses nested structs for geometries and for the rows in a change event.
 #[tokio::test]
 async fn nested_struct_error_suggests_remedy() {
     let db = TestDatabase::new();
@@ -240,7 +240,7 @@ async fn nested_struct_error_suggests_remedy() {
     let price = |name: &str| SchemaBuilder::new_struct().name(name).field("scale", schema::INT32.clone()).build();
     for (name, remedy) in [
         ("Price", "Flatten"),
-        ("io.debezium.data.VariableScaleDecimal", "decimal.handling.mode"),
+        ("io.debezium.data.geometry.Point", "insert.mode=replicate"),
         ("shop.public.orders.Value", "ExtractNewRecordState"),
     ] {
         let price = Struct::from_values(price(name), vec![Value::Int32(2)]).unwrap();

@@ -2,18 +2,23 @@
 //!
 //! A row error is an error that is caused by the values of a row, as opposed to the connection or the settings.
 
+use std::collections::HashSet;
 use std::ops::Range;
 
-use connect_api::Value;
-
 use super::batch::Batch;
+use super::moved_rows::MovedRows;
+use super::reports::Reports;
 use super::search::Bisection;
 use super::settings::SinkSettings;
-use super::tables::{ResolvedTarget, TableCache};
+use super::statement::{StatementRows, run_all};
+use super::table_cache::{ReadyRows, Run, TableCache};
 use super::targets::SinkTarget;
-use crate::dialect::dml;
+use crate::dialect::{Alteration, dml};
 use crate::error::{ErrorReason, Result, SqlError};
-use crate::{Database, Write, WriteAction};
+use crate::grants::{self, Privilege};
+use crate::login::JDBC_LOGIN;
+use crate::write::TransactionEnd;
+use crate::{Database, Product, TableName, WriteAction};
 
 /// The number of immediate retries after a conflict such as a deadlock, before the whole `put` backs off.
 const IMMEDIATE_RETRIES: usize = 3;
@@ -38,15 +43,22 @@ const EXCLUDE_FIELD_HINT: &str = "exclude the field with fields.whitelist or the
 pub(super) struct BatchWriter {
     database: Database,
     tables: TableCache,
+    moved_rows: MovedRows,
+    reports: Reports,
     action: WriteAction,
     batch_rows: usize,
 }
 
-/// The rows of one statement.
-struct StatementRows<'a> {
-    resolved: ResolvedTarget,
-    action: WriteAction,
-    values: Vec<&'a Value>,
+/// The statements of a transaction that has not been sent yet.
+#[derive(Default)]
+struct Transaction<'a> {
+    statements: Vec<StatementRows<'a>>,
+    /// The tables that the statements write.
+    tables: HashSet<&'a TableName>,
+    /// Whether the statements so far may be committed before the others are known.
+    may_split: bool,
+    /// See [`ReadyRows::unmet`].
+    unmet: Vec<(&'a TableName, Alteration, SqlError)>,
 }
 
 impl BatchWriter {
@@ -54,6 +66,8 @@ impl BatchWriter {
         BatchWriter {
             database: Database::new(settings.database.clone()),
             tables: TableCache::new(settings.ddl_policy),
+            moved_rows: MovedRows::default(),
+            reports: Reports::new(settings),
             action: settings.action,
             batch_rows: settings.batch_rows,
         }
@@ -74,11 +88,13 @@ impl BatchWriter {
         self.action != WriteAction::Insert
     }
 
-    /// Writes these rows atomically.
+    /// Writes these rows atomically, except that change events are committed in parts around a truncation, a changed key
+    /// or a change of their table.
     pub async fn write(&mut self, batch: Batch<'_>, rows: Range<usize>) -> Result<()> {
-        let mut retries_left = IMMEDIATE_RETRIES;
+        // In replicate mode, other tables are written before the next attempt.
+        let mut retries_left = if self.database.settings().is_replica { 0 } else { IMMEDIATE_RETRIES };
         loop {
-            let Err(error) = self.try_write(batch, rows.clone()).await else { return Ok(()) };
+            let Err(error) = Box::pin(self.try_write(batch, rows.clone())).await else { return Ok(()) };
             let should_retry = match error.reason() {
                 ErrorReason::Contention if retries_left > 0 => {
                     retries_left -= 1;
@@ -91,7 +107,7 @@ impl BatchWriter {
                 | ErrorReason::ForeignKey => false,
                 // A table may have changed since its definition was cached.
                 ErrorReason::Data | ErrorReason::Missing | ErrorReason::AlreadyExists | ErrorReason::Rejected => {
-                    self.tables.refresh_once()
+                    self.tables.refresh_once(batch.rows.tables())
                 }
             };
             if !should_retry {
@@ -101,25 +117,156 @@ impl BatchWriter {
     }
 
     async fn try_write(&mut self, batch: Batch<'_>, rows: Range<usize>) -> Result<()> {
-        let runs = self.prepare(batch, rows).await?;
-        self.database.write(&runs.iter().map(StatementRows::as_write).collect::<Vec<_>>()).await
-    }
+        let transaction = self.prepare(batch, rows.clone(), TransactionEnd::Commit).await?;
 
-    /// Groups rows into statements, and creates any missing tables and columns.
-    async fn prepare<'a>(&mut self, batch: Batch<'a>, rows: Range<usize>) -> Result<Vec<StatementRows<'a>>> {
-        let mut runs = Vec::new();
-        for run in batch.runs(rows, self.batch_rows) {
-            let target = batch.target(run.start);
-            let action = if target.is_delete { WriteAction::Delete } else { self.action };
-            let prepared = self.tables.prepare(&self.database, target).await;
-            if prepared.as_ref().is_err_and(SqlError::is_row_error) {
-                self.check_privileges(action, target).await?;
-            }
-            if let Some(resolved) = prepared? {
-                runs.push(StatementRows { resolved, action, values: batch.values(run) });
+        let result = run_all(&self.database, &transaction.statements, TransactionEnd::Commit).await;
+        result.map_err(|error| self.explain(error, &transaction, batch.target(rows.start)))?;
+
+        let mut reported = HashSet::new();
+        for row in batch.runs(rows, usize::MAX).into_iter().rev().map(|run| run.end - 1) {
+            if reported.insert(&batch.target(row).table) {
+                self.reports.written(batch.target(row), batch.record(row));
             }
         }
-        Ok(runs)
+        for (table, alteration, error) in &transaction.unmet {
+            self.reports.unmet(table, alteration, error);
+        }
+        Ok(())
+    }
+
+    /// Groups rows into statements, and creates or alters their tables.
+    async fn prepare<'a>(
+        &mut self,
+        batch: Batch<'a>,
+        rows: Range<usize>,
+        end: TransactionEnd,
+    ) -> Result<Transaction<'a>> {
+        let may_split = end == TransactionEnd::Commit && self.is_idempotent();
+        let mut transaction = Transaction { may_split, ..Transaction::default() };
+
+        for run in batch.runs(rows, self.batch_rows) {
+            let target = batch.target(run.start);
+
+            if !target.is_truncation() {
+                Box::pin(self.add_statement(batch, run, &mut transaction)).await?;
+            } else if may_split {
+                self.commit_earlier_rows(target, &mut transaction).await?;
+                Box::pin(self.tables.truncate(&self.database, target)).await?;
+                self.reports.truncated(&target.table);
+            }
+        }
+        Ok(transaction)
+    }
+
+    async fn add_statement<'a>(
+        &mut self,
+        batch: Batch<'a>,
+        run: Range<usize>,
+        transaction: &mut Transaction<'a>,
+    ) -> Result<()> {
+        let target = batch.target(run.start);
+        let values = batch.values(run.clone());
+        let unprepared = Run { target, action: target.action(self.action), values: &values };
+
+        let ready = match self.tables.ready(&self.database, unprepared) {
+            Some(ready) => Some(ready),
+            None => Box::pin(self.prepare_table(unprepared, transaction)).await?,
+        };
+        let Some(ReadyRows { mut rows, unmet }) = ready else { return Ok(()) };
+
+        if transaction.may_split && needs_old_row(batch, run.start) {
+            self.commit_earlier_rows(target, transaction).await?;
+            Box::pin(self.move_row(batch, run.start, &mut rows)).await?;
+        }
+
+        let product = self.database.dialect().product;
+        let replicates = target.change.origin.is_some();
+        let is_partial = !target.change.moves_row && target.omitted_fields().next().is_some();
+        rows.choose_upsert(product, self.tables.details(&target.table), replicates, is_partial);
+
+        self.reports.check_rows(batch, run, &rows, product);
+
+        // Only the key of a table's latest rows matters.
+        transaction
+            .unmet
+            .retain(|(table, unmet, _)| **table != target.table || !matches!(unmet, Alteration::SetKey(_)));
+        transaction.unmet.extend(unmet.into_iter().map(|(alteration, error)| (&target.table, alteration, error)));
+        transaction.tables.insert(&target.table);
+        transaction.statements.push(rows);
+        Ok(())
+    }
+
+    async fn prepare_table<'a>(
+        &mut self,
+        run: Run<'a, '_>,
+        transaction: &mut Transaction<'a>,
+    ) -> Result<Option<ReadyRows<'a>>> {
+        self.commit_earlier_rows(run.target, transaction).await?;
+
+        let prepared = self.tables.prepare(&self.database, run, &mut self.reports).await;
+        if prepared.as_ref().is_err_and(SqlError::is_row_error) {
+            self.check_privileges(run.action, run.target).await?;
+        }
+        prepared
+    }
+
+    /// Commits the statements so far if the next step for change events depends on their effect on its table.
+    async fn commit_earlier_rows(&self, target: &SinkTarget, transaction: &mut Transaction<'_>) -> Result<()> {
+        if transaction.may_split && target.change.is_captured && transaction.tables.contains(&target.table) {
+            let result = Box::pin(run_all(&self.database, &transaction.statements, TransactionEnd::Commit)).await;
+            result.map_err(|error| self.explain(error, transaction, target))?;
+
+            transaction.statements.clear();
+            transaction.tables.clear();
+        }
+        Ok(())
+    }
+
+    async fn move_row(&mut self, batch: Batch<'_>, row: usize, rows: &mut StatementRows<'_>) -> Result<()> {
+        let target = batch.target(row);
+        if target.is_delete {
+            return self.moved_rows.save(&self.database, batch.record(row), rows).await;
+        }
+
+        if !self.moved_rows.restore(&self.database, batch.record(row), target, rows).await? {
+            self.reports.lost_values(target, "of a row whose key changed");
+        }
+        Ok(())
+    }
+
+    /// Adds the remedy to the error of change events, for which skipping a record would lose a good row.
+    fn explain(&self, error: SqlError, transaction: &Transaction<'_>, target: &SinkTarget) -> SqlError {
+        match transaction.unmet.first() {
+            _ if error.is_retriable() || error.is_denied() => error,
+            _ if error.reason() == ErrorReason::ForeignKey && target.change.is_captured => {
+                let remedy = foreign_key_remedy(self.database.dialect().product);
+                error.with_suffix(format!("; {remedy}")).with_setting(JDBC_LOGIN.address)
+            }
+            Some((_, _, cause)) => error.with_suffix(format!("; {cause}")).with_fix_of(cause),
+            None => error,
+        }
+    }
+
+    /// Adds the statement that lets a waiting table continue.
+    pub async fn explain_wait(&self, table: &TableName, error: SqlError) -> SqlError {
+        if let Some(removal) = error.constraint_removal().map(str::to_owned) {
+            return error.with_statement(removal);
+        }
+        if error.reason() == ErrorReason::Contention {
+            return error.with_context("waiting for another session to release its lock");
+        }
+        if !error.is_denied() {
+            return error;
+        }
+
+        let existing = self.database.table(table).await.ok().flatten();
+        let mut needed = vec![Privilege::Select, Privilege::Insert, Privilege::Update, Privilege::Delete];
+        needed.extend(existing.is_none().then_some(Privilege::Create));
+
+        let name = existing.as_ref().map_or(table, |existing| &existing.name);
+        let grants = Box::pin(grants::missing(&self.database, name, &needed)).await.unwrap_or_default();
+        let statements: Vec<String> = grants.into_iter().map(|grant| grant.statement).collect();
+        if statements.is_empty() { error } else { error.with_statement(statements.join("; ")) }
     }
 
     /// Fails if the database user lacks privileges on the target. Columns that the user cannot access appear to be
@@ -134,11 +281,29 @@ impl BatchWriter {
     }
 }
 
-impl StatementRows<'_> {
-    fn as_write(&self) -> Write<'_> {
-        let ResolvedTarget { table, keys, non_keys } = &self.resolved;
-        Write { table, action: self.action, keys, non_keys, values: &self.values }
-    }
+/// Returns whether a row is one half of a changed key, and the new row omits values or is not known yet.
+fn needs_old_row(batch: Batch<'_>, row: usize) -> bool {
+    let target = batch.target(row);
+    let is_complete = |new: &SinkTarget| {
+        new.table == target.table && new.change.moves_row && !new.is_delete && new.change.omitted.is_empty()
+    };
+    let new_row = row + usize::from(target.is_delete);
+
+    target.change.moves_row && !(new_row < batch.rows.len() && is_complete(batch.target(new_row)))
+}
+
+/// Says how to keep foreign keys from rejecting change events, whose tables arrive in no particular order.
+pub(super) fn foreign_key_remedy(product: Product) -> String {
+    let change = match product {
+        Product::Postgres => {
+            "add options=-c%20session_replication_role=replica to connection.url. Both need a superuser, or GRANT SET \
+             ON PARAMETER session_replication_role"
+        }
+        Product::MySql => "add sessionVariables=foreign_key_checks=0 to connection.url",
+        Product::Sqlite => "remove foreign_keys from connection.url",
+    };
+
+    format!("use insert.mode=replicate, or {change}")
 }
 
 // Error attribution: finding the row and the column that caused an error.
@@ -161,32 +326,40 @@ impl BatchWriter {
     /// Adds the name of the rejected column to an error if the database did not include it. The column is found by
     /// bisection, with dry runs in which the row's later values are null.
     pub async fn add_column_context(&mut self, batch: Batch<'_>, row: usize, error: SqlError) -> SqlError {
-        let message = error.to_string();
-        if !error.sqlstate().starts_with(DATA_EXCEPTION) || error.number().is_some() {
+        let is_explained = error.number().is_some() || error.statement().is_some();
+        if !error.sqlstate().starts_with(DATA_EXCEPTION) || is_explained {
             return error;
         }
-        let fields = &batch.target(row).layout.fields;
-        let mut search = Bisection::new(fields.len());
+
+        let message = error.to_string();
+        let Ok(Some(StatementRows { columns, .. })) = self.prepare_row(batch, row).await else { return error };
+
+        let mut search = Bisection::new(columns.len());
         while let Some(prefix_len) = search.next() {
             let attempt = self.dry_run_prefix(batch, row, prefix_len).await;
             search.record_result(prefix_len, attempt.is_err_and(|error| error.to_string() == message));
         }
-        error.with_context(format_args!("column {}", fields[search.first_bad_index()].name))
+        error.with_context(format_args!("column {}", columns[search.first_bad_index()]))
     }
 
     /// Writes rows and rolls them back.
     async fn dry_run(&mut self, batch: Batch<'_>, rows: Range<usize>) -> Result<()> {
-        let runs = self.prepare(batch, rows).await?;
-        self.database.dry_run(&runs.iter().map(StatementRows::as_write).collect::<Vec<_>>()).await
+        let transaction = self.prepare(batch, rows.clone(), TransactionEnd::RollBack).await?;
+
+        let result = Box::pin(run_all(&self.database, &transaction.statements, TransactionEnd::RollBack)).await;
+        result.map_err(|error| self.explain(error, &transaction, batch.target(rows.start)))
     }
 
     /// Like `dry_run`, for a single row in which all but the first `prefix_len` values are null.
     async fn dry_run_prefix(&mut self, batch: Batch<'_>, row: usize, prefix_len: usize) -> Result<()> {
-        let mut runs = self.prepare(batch, row..row + 1).await?;
-        for run in &mut runs {
-            run.values[prefix_len..].fill(&Value::Null);
-        }
-        self.database.dry_run(&runs.iter().map(StatementRows::as_write).collect::<Vec<_>>()).await
+        let Some(mut statement) = self.prepare_row(batch, row).await? else { return Ok(()) };
+
+        statement.keep_values(prefix_len);
+        Box::pin(run_all(&self.database, &[statement], TransactionEnd::RollBack)).await
+    }
+
+    async fn prepare_row<'a>(&mut self, batch: Batch<'a>, row: usize) -> Result<Option<StatementRows<'a>>> {
+        Ok(self.prepare(batch, row..row + 1, TransactionEnd::RollBack).await?.statements.pop())
     }
 }
 
@@ -194,7 +367,7 @@ pub(super) fn with_remedy(error: SqlError) -> SqlError {
     let message = error.to_string();
 
     match REMEDIES.iter().find(|(pattern, _)| error.sqlstate() == *pattern || message.contains(*pattern)) {
-        Some((_, remedy)) if error.reason() == ErrorReason::Rejected => {
+        Some((_, remedy)) if error.reason() == ErrorReason::Rejected && error.statement().is_none() => {
             let setting = if *remedy == EXCLUDE_FIELD_HINT { "fields.whitelist" } else { "insert.mode" };
             error.with_suffix(format!("; {remedy}")).with_setting(setting)
         }

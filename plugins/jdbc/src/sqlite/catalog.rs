@@ -5,7 +5,7 @@ use rusqlite::{Error, Row};
 use super::{Connection, to_sql_error};
 use crate::error::Result;
 use crate::joins::View;
-use crate::table::{Column, Table, TableFilter, TableKind, TableName};
+use crate::table::{Column, Table, TableDetails, TableFilter, TableKind, TableName, columns_by_index};
 
 const TABLES: &str = "SELECT name, type FROM sqlite_schema \
                       WHERE type IN ('table', 'view') AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY name";
@@ -13,6 +13,15 @@ const TABLES: &str = "SELECT name, type FROM sqlite_schema \
 /// Lists the columns of a table. `hidden` is 1 for hidden columns of virtual tables, and 2 or 3 for generated columns.
 const COLUMNS: &str = "SELECT name, type, \"notnull\", dflt_value, pk, hidden FROM pragma_table_xinfo(?) \
                        WHERE hidden <> 1 ORDER BY cid";
+
+const UNIQUE_KEYS: &str = "SELECT l.name, coalesce(i.name, '') FROM pragma_index_list(?) l, \
+                           pragma_index_info(l.name) i WHERE l.\"unique\" AND NOT l.partial ORDER BY l.name";
+
+const CHECKED_FOREIGN_KEYS: &str = "SELECT 1 FROM pragma_foreign_key_list(?), pragma_foreign_keys WHERE foreign_keys";
+
+/// Lists the statements that create a table's indexes and triggers, and last the table itself.
+const DEFINITIONS: &str =
+    "SELECT sql FROM sqlite_schema WHERE tbl_name = ? COLLATE NOCASE AND sql IS NOT NULL ORDER BY type = 'table'";
 
 const VIEWS: &str = "SELECT name, sql FROM sqlite_schema WHERE type = 'view'";
 
@@ -28,6 +37,25 @@ impl Connection {
             let is_wanted = |kind: &str| TableKind::from_name(kind).is_some_and(|kind| kinds.contains(&kind));
             let wanted = rows.into_iter().filter(|(_, kind)| is_wanted(kind));
             Ok(wanted.map(|(name, _)| TableName { schema: None, name }).collect())
+        })
+        .await
+    }
+
+    pub async fn table_details(&mut self, table: &Table) -> Result<TableDetails> {
+        let name = table.name.name.clone();
+        let primary_key = table.primary_key.clone();
+
+        self.run(move |conn| {
+            let indexes = query_all(conn, UNIQUE_KEYS, &[&name], |row| Ok((row.get(0)?, row.get(1)?)))?;
+            let mut unique_keys = columns_by_index(&indexes);
+            // An alias of the row id has no index.
+            unique_keys.push(primary_key);
+
+            let mut dependents: Vec<String> = query_all(conn, DEFINITIONS, &[&name], |row| row.get(0))?;
+            let definition = dependents.pop().unwrap_or_default();
+            let checks_foreign_keys = !query_all(conn, CHECKED_FOREIGN_KEYS, &[&name], |_| Ok(()))?.is_empty();
+
+            Ok(TableDetails { unique_keys, checks_foreign_keys, definition, dependents, ..TableDetails::default() })
         })
         .await
     }
@@ -72,7 +100,10 @@ fn parse_column(row: &Row<'_>) -> rusqlite::Result<(i64, Column)> {
         type_name,
         is_nullable: row.get::<_, i64>(2)? == 0 && key_position == 0,
         is_auto_increment: false,
-        has_default: default.is_some_and(|default| !default.eq_ignore_ascii_case("NULL")) || hidden > 0,
+        has_default: default.as_ref().is_some_and(|default| !default.eq_ignore_ascii_case("NULL")) || hidden > 0,
+        is_generated: hidden > 0,
+        default,
+        ..Column::default()
     };
     Ok((key_position, column))
 }

@@ -26,7 +26,7 @@ impl Connection {
             let begin_result = conn.transaction_with_behavior(TransactionBehavior::Immediate);
             let transaction = begin_result.map_err(|error| to_sql_error(&error))?;
             for PreparedWrite { table, sql, rows } in prepared {
-                let add_context = |error| to_sql_error(&error).with_context(format_args!("table {table}"));
+                let add_context = |error| to_sql_error(&error).in_table(&table);
                 let mut statement = transaction.prepare(&sql).map_err(add_context)?;
                 for row in rows {
                     statement.execute(params_from_iter(row)).map_err(add_context)?;

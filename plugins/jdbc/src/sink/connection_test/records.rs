@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use connect_api::{ConnectionTest, SinkRecord, Value};
+use connect_change_events::FieldType;
 
 use crate::sink::layout::RecordMapping;
 use crate::{Dialect, SqlError, Table};
 
-const UNWRAP_REMEDY: &str = "Add a transformation of the type io.debezium.transforms.ExtractNewRecordState to this \
-                             sink. On the source, it would not change the records that are already in the topic.";
+const UNWRAP_REMEDY: &str = "To keep a copy of the table, set insert.mode=replicate. Otherwise add a transformation of \
+                             the type io.debezium.transforms.ExtractNewRecordState to this sink.";
 
 pub(super) const JSON_KEY: &str = "the record key is a JSON object that is read as one string";
 pub(super) const JSON_KEY_REMEDY: &str =
@@ -61,7 +62,7 @@ impl RecordProblems {
     /// Reports each error once. It is only a warning if the task would skip those records and write the others.
     pub fn report(&self, test: &ConnectionTest, subject: &str, skips_bad_records: bool) {
         for (message, (error, count)) in &self.errors {
-            let (cause, setting, remedy) = explain(message, error.is_denied());
+            let (cause, setting, remedy) = explain(message, error);
             let message = format!("{count} of {} recent records cannot be written: {cause}", self.record_count);
 
             if skips_bad_records && error.is_row_error() && self.writable_count > 0 {
@@ -74,14 +75,15 @@ impl RecordProblems {
 }
 
 /// Splits an error message into its cause, the setting to change and the remedy.
-fn explain(message: &str, is_denied: bool) -> (&str, &'static str, String) {
-    if is_denied {
+fn explain<'a>(message: &'a str, error: &SqlError) -> (&'a str, &'static str, String) {
+    if error.is_denied() {
         return (message, "connection.user", "Have an administrator grant the privilege.".to_owned());
     }
 
     let (cause, hint) = message.split_once("; ").unwrap_or((message, "change the setting, the table or the records"));
     let fix = FIXES.iter().find(|(pattern, ..)| message.contains(pattern));
-    let (setting, remedy) = fix.map_or(("transforms", None), |(_, setting, remedy)| (*setting, *remedy));
+    let fallback = error.setting().unwrap_or("transforms");
+    let (setting, remedy) = fix.map_or((fallback, None), |(_, setting, remedy)| (*setting, *remedy));
 
     (cause, setting, remedy.map_or_else(|| format!("To fix this: {hint}."), str::to_owned))
 }
@@ -98,19 +100,13 @@ pub(super) fn unwritable_field(
     row.schema().fields().iter().zip(row.values()).find_map(|(field, value)| {
         // An existing column accepts a null of any type, and PostgreSQL's accepts some arrays that a new one cannot.
         let has_column = table.is_some_and(|table| table.column(&field.name).is_some());
-        if !mapping.includes(&field.name) || has_column && !matches!(value, Value::Struct(_) | Value::Map(_)) {
+        let is_nested =
+            matches!(value, Value::Struct(_) | Value::Map(_)) && !FieldType::is_debezium_type(&field.schema);
+        if !mapping.includes(&field.name) || has_column && !is_nested {
             return None;
         }
 
         let error = dialect.column_type(&field.schema).err()?;
         Some(error.with_context(format_args!("field {}", field.name)))
     })
-}
-
-/// Returns whether a record comes from Debezium or the built-in CDC connector, whether or not it has been unwrapped.
-pub(super) fn is_change_event(record: &SinkRecord) -> bool {
-    let schema_name = if let Value::Struct(row) = &record.value.value { row.schema().name() } else { None };
-
-    record.headers.iter().any(|header| header.key.starts_with("__debezium."))
-        || schema_name.is_some_and(|name| name.ends_with(".Envelope"))
 }

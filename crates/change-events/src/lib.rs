@@ -1,0 +1,20 @@
+//! Reads change events in Debezium's format, for any sink. It does no I/O, and knows nothing about the destination.
+//!
+//! * [`ChangeEvent`] reads the envelope: the operation, the table, and the row before and after the change.
+//! * [`FieldType`] says what a field holds, and converts its values to plain ones without losing precision.
+//! * [`Placeholder`] recognizes an omitted value: a large one that an update did not change, and does not repeat.
+
+mod event;
+mod field_type;
+mod geometry;
+mod placeholder;
+mod plain;
+mod temporal;
+#[cfg(test)]
+mod tests;
+
+pub use event::{ChangeEvent, KeyChange, Operation, SourceTable, is_change_record};
+pub use field_type::{FieldType, SourceColumn};
+pub use placeholder::Placeholder;
+pub use plain::to_json;
+pub use temporal::TimeUnit;

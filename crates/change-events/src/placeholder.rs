@@ -1,0 +1,61 @@
+//! Recognizes the placeholder for an omitted value, in each of the forms that it takes.
+
+use connect_api::{Decimal, Value};
+
+use crate::to_json;
+
+/// The name-based UUID of the default placeholder, which stands for an array of UUIDs.
+const DEFAULT_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
+
+/// A source's `unavailable.value.placeholder`.
+#[derive(Debug, Clone)]
+pub struct Placeholder {
+    bytes: Vec<u8>,
+    text: String,
+    /// The form for an `hstore` that is sent as JSON.
+    json: String,
+    decimal: Option<Decimal>,
+}
+
+impl Placeholder {
+    pub const DEFAULT: &str = "__debezium_unavailable_value";
+
+    /// Parses the setting, which is either text, or `hex:` followed by hexadecimal digits.
+    pub fn new(setting: &str) -> Placeholder {
+        let bytes = setting.strip_prefix("hex:").and_then(decode_hex).unwrap_or_else(|| setting.into());
+        let text = String::from_utf8_lossy(&bytes).into_owned();
+        let json = to_json(&vec![(Value::text(&*text), Value::text(&*text))].into());
+
+        // A short placeholder would be an ordinary number.
+        let decimal = Decimal::from_bytes(&bytes, 0).ok().filter(|_| bytes.len() > size_of::<u128>());
+        Placeholder { bytes, text, json, decimal }
+    }
+
+    /// Returns whether a field's value has been omitted.
+    pub fn matches(&self, value: &Value) -> bool {
+        match value {
+            Value::String(text) => **text == *self.text || **text == *self.json,
+            Value::Bytes(bytes) => **bytes == *self.bytes,
+            Value::Decimal(number) => self.decimal.as_ref().is_some_and(|own| own.unscaled == number.unscaled),
+            Value::Array(elements) => match &elements[..] {
+                [only] => self.matches(only) || only.as_str() == Some(DEFAULT_UUID),
+                numbers => numbers.iter().map(byte).eq(self.bytes.iter().copied().map(Some)),
+            },
+            Value::Map(entries) => matches!(&entries[..], [(key, _)] if self.matches(key)),
+            Value::Struct(parts) => match parts.schema().name() {
+                Some("io.debezium.data.SparseDoubleVector") => parts.get("dimensions") == Some(&Value::Int16(0)),
+                Some(name) if name.starts_with("io.debezium.") => parts.values().iter().any(|part| self.matches(part)),
+                _ => false,
+            },
+            _ => false,
+        }
+    }
+}
+
+fn byte(number: &Value) -> Option<u8> {
+    if let Value::Date(day) = number { u8::try_from(*day).ok() } else { u8::try_from(number.as_i64()?).ok() }
+}
+
+fn decode_hex(digits: &str) -> Option<Vec<u8>> {
+    digits.as_bytes().chunks(2).map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok()).collect()
+}

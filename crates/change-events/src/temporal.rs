@@ -1,0 +1,181 @@
+//! Formats dates and times, which arrive as numbers, ISO 8601 strings or structs, depending on `time.precision.mode`.
+
+use connect_api::java_text::calendar::gregorian_date;
+use connect_api::{Struct, Value};
+use connect_java_compat::calendar::epoch_day;
+
+const NANOS_PER_SECOND: i128 = 1_000_000_000;
+const NANOS_PER_DAY: i128 = 86_400 * NANOS_PER_SECOND;
+
+/// PostgreSQL's first and last day. Debezium's numbers for the infinities lie beyond them.
+const FIRST_DAY: i128 = -2_440_588;
+const LAST_DAY: i128 = 2_145_042_905;
+
+/// The unit of a time that arrives as a number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TimeUnit {
+    Millis,
+    Micros,
+    Nanos,
+}
+
+impl TimeUnit {
+    fn nanos(self) -> i128 {
+        match self {
+            TimeUnit::Millis => 1_000_000,
+            TimeUnit::Micros => 1000,
+            TimeUnit::Nanos => 1,
+        }
+    }
+}
+
+pub(crate) fn date(value: &Value) -> Option<String> {
+    let nanos = nanos_since_1970(value, NANOS_PER_DAY)?;
+
+    Some(format_day(nanos.div_euclid(NANOS_PER_DAY), ""))
+}
+
+/// Formats a timestamp in UTC, followed by `zone`.
+pub(crate) fn timestamp(value: &Value, unit: TimeUnit, zone: &str) -> Option<String> {
+    let nanos = nanos_since_1970(value, unit.nanos())?;
+    let time = format!(" {}{zone}", format_time(nanos.rem_euclid(NANOS_PER_DAY)));
+
+    Some(format_day(nanos.div_euclid(NANOS_PER_DAY), &time))
+}
+
+pub(crate) fn time(value: &Value, unit: TimeUnit) -> Option<String> {
+    let nanos = match value {
+        Value::String(text) => parse_time(text.trim_end_matches('Z'))?,
+        Value::Struct(parts) => time_of_day(parts),
+        other => number(other)? * unit.nanos(),
+    };
+
+    Some(format_time(nanos))
+}
+
+pub(crate) fn zoned_time(value: &Value) -> Option<String> {
+    let Value::Struct(parts) = value else { return Some(value.as_str()?.replace('Z', "+00:00")) };
+    let offset = part(parts, "offsetSeconds") * NANOS_PER_SECOND;
+    let sign = if offset < 0 { "" } else { "+" };
+
+    Some(format!("{}{sign}{}", format_time(time_of_day(parts)), format_time(offset)))
+}
+
+/// Formats an interval as an ISO 8601 duration.
+pub(crate) fn interval(value: &Value, unit: TimeUnit) -> Option<String> {
+    let (units, nanos) = match value {
+        Value::String(text) => return Some(text.to_string()),
+        Value::Struct(parts) => {
+            let units = ["years", "months", "days", "hours", "minutes"].map(|name| part(parts, name));
+            (units, part(parts, "seconds") * NANOS_PER_SECOND + part(parts, "nanos"))
+        }
+        other => {
+            let nanos = number(other)? * unit.nanos();
+            ([0, 0, nanos / NANOS_PER_DAY, 0, 0], nanos % NANOS_PER_DAY)
+        }
+    };
+
+    let [years, months, days, hours, minutes] = units;
+    let sign = if nanos < 0 { "-" } else { "" };
+    let seconds = nanos.abs() / NANOS_PER_SECOND;
+    Some(format!("P{years}Y{months}M{days}DT{hours}H{minutes}M{sign}{seconds}{}S", fraction(nanos)))
+}
+
+fn nanos_since_1970(value: &Value, unit_nanos: i128) -> Option<i128> {
+    match value {
+        Value::Int64(i64::MAX) => Some(i128::MAX),
+        Value::Int64(i64::MIN) => Some(i128::MIN),
+        // Older releases of Debezium use the JDBC driver's infinities for every unit.
+        Value::Int64(9_223_372_036_825_200_000) => Some(i128::MAX),
+        Value::Int64(-9_223_372_036_832_400_000) => Some(i128::MIN),
+        Value::String(text) => parse_timestamp(text),
+        Value::Struct(parts) => match parts.get("specialValue").and_then(Value::as_str) {
+            Some(special) => parse_timestamp(special),
+            None => {
+                let [year, month, day] = ["year", "month", "day"].map(|name| i32::try_from(part(parts, name)).ok());
+                let offset = part(parts, "offsetSeconds") * NANOS_PER_SECOND;
+                Some(start_of_day(year?, month?, day?)? + time_of_day(parts) - offset)
+            }
+        },
+        other => Some(number(other)? * unit_nanos),
+    }
+}
+
+fn number(value: &Value) -> Option<i128> {
+    match value {
+        Value::Date(number) | Value::Time(number) => Some((*number).into()),
+        Value::Timestamp(number) => Some((*number).into()),
+        other => other.as_i64().map(i128::from),
+    }
+}
+
+fn part(parts: &Struct, name: &str) -> i128 {
+    parts.get(name).and_then(number).unwrap_or(0)
+}
+
+fn time_of_day(parts: &Struct) -> i128 {
+    let seconds = (part(parts, "hour") * 60 + part(parts, "minute")) * 60 + part(parts, "second");
+
+    seconds * NANOS_PER_SECOND + part(parts, "nanos")
+}
+
+fn start_of_day(year: i32, month: i32, day: i32) -> Option<i128> {
+    let is_valid = (1..=12).contains(&month) && (1..=31).contains(&day);
+
+    is_valid.then(|| i128::from(epoch_day(year.into(), month.into(), day.into())) * NANOS_PER_DAY)
+}
+
+/// Parses a date with an optional time and offset. The year may have a sign, and more than four digits.
+fn parse_timestamp(text: &str) -> Option<i128> {
+    let text = match text {
+        "infinity" | "POSITIVE_INFINITY" => return Some(i128::MAX),
+        "-infinity" | "NEGATIVE_INFINITY" => return Some(i128::MIN),
+        text => text.trim_end_matches('Z'),
+    };
+
+    let (date, time) = text.split_once('T').unwrap_or((text, "0"));
+    let (time, offset) = time.find(['+', '-']).map_or((time, "0"), |sign| time.split_at(sign));
+
+    let (year_and_month, day) = date.rsplit_once('-')?;
+    let (year, month) = year_and_month.rsplit_once('-')?;
+    let midnight = start_of_day(year.parse().ok()?, month.parse().ok()?, day.parse().ok()?)?;
+
+    Some(midnight + parse_time(time)? - parse_time(offset)?)
+}
+
+/// Parses `[-]HH[:MM[:SS[.fraction]]]`.
+fn parse_time(text: &str) -> Option<i128> {
+    let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+
+    let mut nanos: i128 = format!("{fraction:0<9.9}").parse().ok()?;
+    for (digits, seconds) in whole.splitn(3, ':').zip([3600, 60, 1]) {
+        nanos += i128::from(digits.parse::<u32>().ok()?) * seconds * NANOS_PER_SECOND;
+    }
+    Some(sign * nanos)
+}
+
+fn format_day(day: i128, time: &str) -> String {
+    if !(FIRST_DAY..=LAST_DAY).contains(&day) {
+        return if day < 0 { "-infinity" } else { "infinity" }.to_owned();
+    }
+
+    let (year, month, day) = gregorian_date(day as i64);
+    let (year, era) = if year > 0 { (year, "") } else { (1 - year, " BC") };
+    format!("{year:04}-{month:02}-{day:02}{time}{era}")
+}
+
+/// MySQL's times can be negative, or longer than a day.
+fn format_time(nanos: i128) -> String {
+    let sign = if nanos < 0 { "-" } else { "" };
+    let seconds = nanos.abs() / NANOS_PER_SECOND;
+
+    format!("{sign}{:02}:{:02}:{:02}{}", seconds / 3600, seconds / 60 % 60, seconds % 60, fraction(nanos))
+}
+
+fn fraction(nanos: i128) -> String {
+    match nanos.abs() % NANOS_PER_SECOND {
+        0 => String::new(),
+        nanos => format!(".{nanos:09}").trim_end_matches('0').to_owned(),
+    }
+}

@@ -1,0 +1,153 @@
+//! Chooses the nearest native column type for a field of a change event.
+
+use connect_api::Schema;
+use connect_change_events::{FieldType, SourceColumn};
+
+use super::Product;
+
+/// Built-in types of PostgreSQL that a field's schema alone does not tell from others.
+const POSTGRES_TYPES: &str = "box cidr circle datemultirange daterange inet int4multirange int4range int8multirange \
+    int8range interval json jsonb jsonpath line lseg macaddr macaddr8 money nummultirange numrange oid path pg_lsn point \
+    polygon timetz tsmultirange tsquery tsrange tstzmultirange tstzrange tsvector varbit xml";
+const POSTGRES_SHAPES: [&str; 7] = ["BOX", "CIRCLE", "LINE", "LSEG", "PATH", "POINT", "POLYGON"];
+
+/// The characters that the strings of a MySQL key share. It holds 3,072 bytes, and a character takes up to four.
+const MYSQL_KEY_CHARS: u32 = 760;
+/// Longer strings get a `LONGTEXT`, which does not count towards MySQL's limit for the size of a row.
+const MYSQL_VARCHAR_CHARS: u32 = 255;
+
+/// The kind of database that change events come from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Postgres,
+    Other,
+}
+
+/// Chooses the column types of one table.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NativeTypes<'a> {
+    pub product: Product,
+    pub origin: Origin,
+    pub key_count: usize,
+    /// MySQL's collation that distinguishes all strings.
+    pub key_collation: &'a str,
+}
+
+impl NativeTypes<'_> {
+    /// Returns the type for a field.
+    pub fn for_schema(&self, schema: &Schema, is_key: bool) -> String {
+        self.for_type(&FieldType::of(schema), SourceColumn::of(schema), is_key)
+    }
+
+    pub fn for_type(&self, field_type: &FieldType, source: SourceColumn<'_>, is_key: bool) -> String {
+        let is_shape = self.origin == Origin::Postgres && POSTGRES_SHAPES.contains(&source.type_name);
+
+        match self.product {
+            Product::Postgres => self.postgres(field_type, source),
+            Product::MySql if is_shape => self.mysql_text(None, is_key),
+            Product::MySql => self.mysql(field_type, source, is_key),
+            // A column with numeric affinity would round a decimal to 15 digits.
+            Product::Sqlite => match field_type {
+                FieldType::Boolean | FieldType::Int16 | FieldType::Int32 | FieldType::Int64 => "INTEGER",
+                FieldType::Float32 | FieldType::Float64 => "REAL",
+                FieldType::Bytes | FieldType::Geometry if !is_shape => "BLOB",
+                _ => "TEXT",
+            }
+            .to_owned(),
+        }
+    }
+
+    fn postgres(&self, field_type: &FieldType, source: SourceColumn<'_>) -> String {
+        if let FieldType::Array(elements) = field_type {
+            let type_name = source.type_name.trim_start_matches('_');
+            return format!("{}[]", self.postgres(elements, SourceColumn { type_name, ..source }));
+        }
+
+        let source_type = source.type_name.to_ascii_lowercase();
+        let (element, brackets) = source_type.strip_prefix('_').map_or((&*source_type, ""), |name| (name, "[]"));
+        if self.origin == Origin::Postgres && POSTGRES_TYPES.split(' ').any(|name| name == element) {
+            return format!("{element}{brackets}");
+        }
+
+        let name = match field_type {
+            FieldType::Boolean if self.origin == Origin::Postgres && source_type == "bit" => "bit(1)",
+            FieldType::Boolean => "boolean",
+            FieldType::Int16 => "smallint",
+            FieldType::Int32 => "integer",
+            FieldType::Int64 => "bigint",
+            FieldType::UnsignedInt64 => "numeric(20,0)",
+            FieldType::Float32 => "real",
+            FieldType::Float64 => "double precision",
+            FieldType::Decimal(Some((precision @ 1..=1000, scale))) if scale <= precision => {
+                return format!("numeric({precision},{scale})");
+            }
+            FieldType::Decimal(_) => "numeric",
+            FieldType::Text => match (&*source_type, source.length) {
+                ("bpchar", Some(length)) => return format!("char({length})"),
+                ("varchar" | "char", Some(length)) => return format!("varchar({length})"),
+                ("numeric" | "decimal", _) => "numeric",
+                _ => "text",
+            },
+            // Unlike `jsonb`, this keeps the text of either type.
+            FieldType::Json if self.origin == Origin::Postgres => "json",
+            FieldType::Json => "jsonb",
+            FieldType::Uuid => "uuid",
+            FieldType::Bytes | FieldType::Geometry => "bytea",
+            FieldType::Bits(Some(length)) => return format!("bit({length})"),
+            FieldType::Bits(None) => "varbit",
+            FieldType::Date => "date",
+            FieldType::Time(_) => "time",
+            FieldType::ZonedTime => "timetz",
+            FieldType::Timestamp(_) => "timestamp",
+            FieldType::ZonedTimestamp => "timestamptz",
+            FieldType::Interval(_) => "interval",
+            FieldType::Opaque | FieldType::SparseVector | FieldType::Array(_) => "text",
+        };
+        name.to_owned()
+    }
+
+    fn mysql(&self, field_type: &FieldType, source: SourceColumn<'_>, is_key: bool) -> String {
+        let name = match field_type {
+            FieldType::Boolean => "BOOLEAN",
+            FieldType::Int16 => "SMALLINT",
+            FieldType::Int32 => "INT",
+            FieldType::Int64 => "BIGINT",
+            FieldType::UnsignedInt64 => "BIGINT UNSIGNED",
+            // The server shows only six digits of a `FLOAT`.
+            FieldType::Float32 | FieldType::Float64 => "DOUBLE",
+            FieldType::Decimal(Some((precision @ 1..=65, scale @ 0..=30))) if scale <= precision => {
+                return format!("DECIMAL({precision},{scale})");
+            }
+            FieldType::Decimal(_) => "DECIMAL(65,30)",
+            FieldType::Json | FieldType::Array(_) if !is_key => "JSON",
+            FieldType::Geometry if self.origin == Origin::Other => "GEOMETRY",
+            FieldType::Bytes if is_key => return format!("VARBINARY({})", self.mysql_key_chars()),
+            FieldType::Bytes | FieldType::Geometry => "LONGBLOB",
+            FieldType::Bits(Some(length @ 1..=64)) => return format!("BIT({length})"),
+            FieldType::Date => "DATE",
+            FieldType::Time(_) => "TIME(6)",
+            // A `TIMESTAMP` ends in 2038.
+            FieldType::Timestamp(_) | FieldType::ZonedTimestamp => "DATETIME(6)",
+            FieldType::Uuid => return self.mysql_text(Some(36), is_key),
+            FieldType::Text if source.type_name.ends_with("CHAR") => return self.mysql_text(source.length, is_key),
+            _ => return self.mysql_text(None, is_key),
+        };
+        name.to_owned()
+    }
+
+    fn mysql_text(&self, length: Option<u32>, is_key: bool) -> String {
+        if is_key {
+            let length = length.unwrap_or(u32::MAX).min(self.mysql_key_chars());
+            return format!("VARCHAR({length}) CHARACTER SET utf8mb4 COLLATE {}", self.key_collation);
+        }
+
+        match length {
+            Some(length @ ..=MYSQL_VARCHAR_CHARS) => format!("VARCHAR({length}) CHARACTER SET utf8mb4"),
+            _ => "LONGTEXT CHARACTER SET utf8mb4".to_owned(),
+        }
+    }
+
+    fn mysql_key_chars(&self) -> u32 {
+        MYSQL_KEY_CHARS / self.key_count.max(1) as u32
+    }
+}

@@ -1,0 +1,149 @@
+//! Converts the values of Debezium's types to what their columns accept.
+
+use std::collections::BTreeMap;
+
+use connect_api::{Bytes, SchemaType, Struct, Value};
+use connect_change_events::{FieldType, to_json};
+
+use super::capacity::Capacity;
+use super::layout::ColumnField;
+use crate::error::{Result, SqlError};
+use crate::text::write_hex;
+use crate::{Column, Product};
+
+/// A field, and the column to which it is written.
+#[derive(Clone, Copy)]
+pub(super) struct Binding<'a> {
+    pub product: Product,
+    pub field: &'a ColumnField,
+    pub column: &'a Column,
+    pub capacity: Capacity,
+}
+
+impl<'a> Binding<'a> {
+    pub fn new(product: Product, field: &'a ColumnField, column: &'a Column) -> Self {
+        Binding { product, field, column, capacity: Capacity::of(product, column) }
+    }
+
+    /// Returns whether the field's values have to be converted. Outside replicate mode, the number and string columns
+    /// that `auto.create` makes for Debezium's types get the values as they arrive, as in Java.
+    pub fn needs_conversion(&self, replicates: bool) -> bool {
+        let schema = &self.field.schema;
+
+        if replicates {
+            let is_integer = matches!(self.field.field_type, FieldType::Int16 | FieldType::Int32 | FieldType::Int64);
+            let is_text = self.field.field_type == FieldType::Text;
+            return !(is_integer && self.capacity.is_number() || is_text && self.capacity.is_string());
+        }
+
+        let element = schema.value_schema().unwrap_or(schema);
+        let is_struct = matches!(element.schema_type(), SchemaType::Struct(_));
+        let is_native = match self.capacity {
+            Capacity::Bits | Capacity::Other => self.product != Product::Sqlite,
+            capacity => capacity.is_temporal(),
+        };
+        let is_single_bit = self.field.field_type == FieldType::Boolean && self.capacity == Capacity::Bits;
+
+        is_single_bit || FieldType::is_debezium_type(schema) && (is_struct || is_native)
+    }
+
+    /// Returns whether, outside replicate mode, the column gets a date or time as a number or as text.
+    pub fn stores_raw_time(&self) -> bool {
+        let replicates = false;
+
+        self.field.is_debezium_temporal() && !self.needs_conversion(replicates)
+    }
+
+    pub fn convert(&self, value: &Value) -> Result<Value> {
+        self.convert_as(&self.field.field_type, value).ok_or_else(|| {
+            let type_name = self.field.schema.name().unwrap_or(value.type_name());
+            SqlError::data(format!("column {}: the value is not a valid {type_name}", self.column.name))
+        })
+    }
+
+    fn convert_as(&self, field_type: &FieldType, value: &Value) -> Option<Value> {
+        let is_mysql = self.product == Product::MySql;
+
+        match (field_type, value, self.capacity) {
+            (FieldType::Array(element_type), Value::Array(elements), _) if self.column.is_array() => {
+                let elements = elements.iter().map(|element| self.convert_as(element_type, element));
+                return elements.collect::<Option<Vec<Value>>>().map(Value::from);
+            }
+            (FieldType::Geometry, Value::Struct(shape), Capacity::Geometry) if is_mysql => {
+                return mysql_geometry(shape);
+            }
+            (FieldType::Geometry, _, Capacity::Other | Capacity::Chars(_) | Capacity::Text(_)) => {
+                if let Some(text) = FieldType::shape_text(value) {
+                    return Some(text.into());
+                }
+            }
+            // Without the source's type, an unknown type looks like bytes.
+            (FieldType::Bytes, _, Capacity::Other) if self.product == Product::Postgres => {
+                return FieldType::Opaque.to_plain(value);
+            }
+            _ => {}
+        }
+
+        self.adapt(field_type, field_type.to_plain(value)?)
+    }
+
+    /// Adapts a plain value to the column.
+    fn adapt(&self, field_type: &FieldType, value: Value) -> Option<Value> {
+        let is_mysql = self.product == Product::MySql;
+        let is_sqlite = self.product == Product::Sqlite;
+
+        Some(match (&value, self.capacity) {
+            (Value::Array(_), _) => to_json(&value).into(),
+            (Value::Boolean(bit), Capacity::Bits) if !is_mysql => Value::text(if *bit { "1" } else { "0" }),
+            (Value::String(bits), Capacity::Bits) if is_mysql => {
+                Bytes::copy_from_slice(&u64::from_str_radix(bits, 2).ok()?.to_be_bytes()).into()
+            }
+            (Value::String(text), Capacity::Bytes(_)) => Bytes::copy_from_slice(text.as_bytes()).into(),
+            (Value::String(text), Capacity::Time(_) | Capacity::Timestamp(_)) if is_mysql => {
+                Value::text(text.trim_end_matches("+00:00"))
+            }
+            (Value::String(json), Capacity::Other)
+                if *field_type == FieldType::Json && self.column.type_word() == "hstore" =>
+            {
+                hstore(json)?.into()
+            }
+            (Value::Bytes(wkb), Capacity::Geometry) => {
+                let mut digits = String::new();
+                write_hex(&mut digits, wkb).ok()?;
+                digits.into()
+            }
+            // SQLite would store NaN as NULL, and MySQL has no such numbers.
+            (Value::Float32(number), _) if !number.is_finite() => self.not_finite((*number).into()),
+            (Value::Float64(number), _) if !number.is_finite() => self.not_finite(*number),
+            (Value::Float32(_) | Value::Float64(_), capacity) if capacity.is_string() => to_json(&value).into(),
+            // Widening 0.1 in binary would give 0.10000000149011612.
+            (Value::Float32(number), _) if is_sqlite => Value::Float64(number.to_string().parse().ok()?),
+            _ => value,
+        })
+    }
+
+    fn not_finite(&self, number: f64) -> Value {
+        let is_storable = self.product == Product::Sqlite && !number.is_nan() && !self.capacity.is_string();
+        let number = Value::Float64(number);
+
+        if is_storable { number } else { number.to_string().into() }
+    }
+}
+
+/// MySQL stores a geometry as its SRID, followed by its WKB.
+fn mysql_geometry(shape: &Struct) -> Option<Value> {
+    let Value::Bytes(wkb) = shape.get("wkb")? else { return None };
+    let srid = shape.get("srid").and_then(Value::as_i64).unwrap_or(0) as u32;
+
+    Some(Bytes::from([&srid.to_le_bytes()[..], &wkb[..]].concat()).into())
+}
+
+fn hstore(json: &str) -> Option<String> {
+    let entries: BTreeMap<String, Option<String>> = serde_json::from_str(json).ok()?;
+
+    let quote = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
+    let pair = |(key, value): (&String, &Option<String>)| {
+        format!("{}=>{}", quote(key), value.as_deref().map_or_else(|| "NULL".to_owned(), quote))
+    };
+    Some(entries.iter().map(pair).collect::<Vec<_>>().join(","))
+}

@@ -1,0 +1,39 @@
+//! Sets aside the rows that violate a unique index of the target, so that later events can resolve the conflict.
+//!
+//! After a restart, old events meet newer rows. An old event may then give a row a value that has since moved to
+//! another row. Waiting would never end, because the event that frees the value comes later.
+
+use connect_api::{SinkRecord, Struct, Value};
+use connect_change_events::{ChangeEvent, Operation, Placeholder};
+
+/// Returns whether a later record makes it unnecessary to write `old`. That record then gets the values that it omits.
+pub(super) fn supersede(old: &SinkRecord, later: &mut [SinkRecord], placeholder: &Placeholder) -> bool {
+    let Ok(Some(ChangeEvent { table, after: Some(old_row), .. })) = ChangeEvent::read(old) else { return false };
+
+    let replaces_row = |record: &&mut SinkRecord| {
+        let has_same_key = record.key.value == old.key.value;
+        let applies =
+            |event: ChangeEvent<'_>| event.table == table && (has_same_key || event.operation == Operation::Truncate);
+
+        (has_same_key || record.key.value.is_null()) && ChangeEvent::read(record).ok().flatten().is_some_and(applies)
+    };
+    let Some(successor) = later.iter_mut().find(replaces_row) else { return false };
+
+    if let Some(envelope) = with_omitted_values(&successor.value.value, old_row, placeholder) {
+        successor.value.value = envelope.into();
+    }
+    true
+}
+
+fn with_omitted_values(envelope: &Value, old_row: &Struct, placeholder: &Placeholder) -> Option<Struct> {
+    let Value::Struct(envelope) = envelope else { return None };
+    let Value::Struct(row) = envelope.get("after")? else { return None };
+
+    let values =
+        row.schema().fields().iter().zip(row.values()).map(|(field, value)| {
+            old_row.get(&field.name).filter(|_| placeholder.matches(value)).unwrap_or(value).clone()
+        });
+    let row = Struct::from_values(row.schema().clone(), values.collect()).ok()?;
+
+    Struct::clone(envelope).with("after", row).ok()
+}

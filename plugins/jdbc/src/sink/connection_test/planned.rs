@@ -1,0 +1,126 @@
+//! Checks the target of a new copy against the tables that its source would read.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use connect_api::CapturedTables;
+use connect_change_events::SourceTable;
+
+use super::SinkTest;
+use crate::grants::Privilege;
+use crate::login::JDBC_LOGIN;
+use crate::sink::names::TOPIC_PLACEHOLDER;
+use crate::sink::settings::TABLE_NAME_FORMAT;
+use crate::{Database, Result, Select, TableName, fingerprint_query};
+
+const SUBJECT: &str = "tables";
+
+/// How long to look at tables, so that a large database does not make the test time out.
+const TIME_MAX: Duration = Duration::from_secs(8);
+
+/// The number of tables that a finding names.
+const NAMES_MAX: usize = 20;
+
+impl SinkTest<'_> {
+    pub(super) async fn check_planned(&self, source: &CapturedTables, is_new_file: bool) -> Result<()> {
+        let names = self.target_names(source)?;
+
+        match &self.database {
+            Some(database) if is_source(database, source).await? => {
+                let message = "the target is the source database itself";
+                self.test.failed(SUBJECT, JDBC_LOGIN.address, message, "Choose another database.");
+            }
+            Some(database) => self.check_planned_tables(database, names).await?,
+            None if is_new_file => self.report_tables("will be created", &names),
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Returns no names if they depend on the topics, which do not exist yet.
+    fn target_names(&self, source: &CapturedTables) -> Result<BTreeSet<TableName>> {
+        let mapper = &self.settings.names;
+        let mut names = BTreeSet::new();
+        if mapper.format.contains(TOPIC_PLACEHOLDER) || !mapper.topic_to_table.is_empty() {
+            return Ok(names);
+        }
+
+        let CapturedTables { connector, database, tables, .. } = source;
+        for (schema, name) in tables {
+            let table = SourceTable { connector, database, schema: schema.as_deref(), name };
+
+            if let Some(shared) = names.replace(mapper.table_for_source("", table)?) {
+                let message = format!("several source tables would be written to {shared}");
+                self.test.failed(SUBJECT, TABLE_NAME_FORMAT, message, "Change the format, or copy only one of them.");
+            }
+        }
+        Ok(names)
+    }
+
+    async fn check_planned_tables(&self, database: &Database, mut names: BTreeSet<TableName>) -> Result<()> {
+        let started = Instant::now();
+        let [mut missing, mut empty, mut filled] = [const { BTreeSet::new() }; 3];
+        let mut checked_schemas = BTreeSet::new();
+
+        while started.elapsed() < TIME_MAX
+            && let Some(name) = names.pop_first()
+        {
+            let mut needed = self.write_privileges();
+
+            let Some(table) = database.table(&name).await? else {
+                if checked_schemas.insert(name.schema.clone()) {
+                    needed.push(Privilege::Create);
+                    self.check_privileges(&name, &needed).await?;
+                }
+                missing.insert(name);
+                continue;
+            };
+
+            self.check_constraints(&table).await?;
+            if self.check_privileges(&table.name, &needed).await? {
+                let group = if has_rows(database, &table.name).await? { &mut filled } else { &mut empty };
+                group.insert(name);
+            }
+        }
+
+        self.report_tables("will be created", &missing);
+        self.report_tables("exist and are empty", &empty);
+
+        for (state, tables) in [("already have rows", filled), ("were not checked for rows in time", names)] {
+            if !tables.is_empty() {
+                let remedy = "Empty them first. Otherwise rows with the same key are overwritten, and the others stay.";
+                self.test.warning(SUBJECT, JDBC_LOGIN.address, format!("these {state}: {}", list(&tables)), remedy);
+            }
+        }
+        Ok(())
+    }
+
+    fn report_tables(&self, state: &str, tables: &BTreeSet<TableName>) {
+        if !tables.is_empty() {
+            self.test.passed(SUBJECT, format!("these {state}: {}", list(tables)));
+        }
+    }
+}
+
+async fn is_source(database: &Database, source: &CapturedTables) -> Result<bool> {
+    let sql = fingerprint_query(database.dialect().product).to_owned();
+    let rows = database.fetch_all(&Select { sql, ..Select::default() }).await?;
+
+    let found = rows.iter().flat_map(|row| &row.values).map(|value| value.as_str());
+    Ok(found.eq([source.fingerprint.as_deref(), Some(source.database.as_str())]))
+}
+
+async fn has_rows(database: &Database, table: &TableName) -> Result<bool> {
+    let sql = format!("SELECT 1 AS found FROM {} LIMIT 1", database.dialect().quote_table(table));
+
+    Ok(!database.fetch_all(&Select { sql, ..Select::default() }).await?.is_empty())
+}
+
+fn list(tables: &BTreeSet<TableName>) -> String {
+    let first: Vec<String> = tables.iter().take(NAMES_MAX).map(TableName::to_string).collect();
+
+    match tables.len() - first.len() {
+        0 => first.join(", "),
+        omitted => format!("{} and {omitted} others", first.join(", ")),
+    }
+}

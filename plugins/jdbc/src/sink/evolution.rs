@@ -1,0 +1,210 @@
+//! Decides how a table has to change so that it stores the rows of change events exactly.
+
+use connect_api::Value;
+use connect_change_events::{FieldType, SourceColumn};
+
+use super::capacity::Capacity;
+use super::cells::Binding;
+use super::statement::StatementRows;
+use super::targets::SinkTarget;
+use crate::dialect::{Alteration, Dialect, NativeTypes, NewColumn, Origin};
+use crate::error::Result;
+use crate::table::{Table, TableDetails, is_same_key};
+use crate::{Column, Product, WriteAction, Zone};
+
+/// Compares a target with its table.
+pub(super) struct Evolution<'a> {
+    pub dialect: Dialect,
+    pub target: &'a SinkTarget,
+    /// See [`NativeTypes::key_collation`].
+    pub key_collation: &'a str,
+}
+
+impl Evolution<'_> {
+    fn types(&self) -> NativeTypes<'_> {
+        NativeTypes {
+            product: self.dialect.product,
+            origin: self.target.change.origin.unwrap_or(Origin::Other),
+            key_count: self.target.layout.key_count(),
+            key_collation: self.key_collation,
+        }
+    }
+
+    fn replicates(&self) -> bool {
+        self.target.change.origin.is_some()
+    }
+
+    /// Returns the statement that creates the table with native types. The source enforces its constraints, so only
+    /// the key is repeated.
+    pub fn create_table(&self, columns: &[NewColumn]) -> String {
+        let definition = |column: &NewColumn| {
+            let type_name = self.types().for_schema(&column.schema, column.is_key);
+            format!("{} {type_name}{}", self.dialect.quote(&column.name), if column.is_key { " NOT NULL" } else { "" })
+        };
+        let keys = self.target.layout.fields.iter().filter(|field| field.is_key);
+        let keys: Vec<String> = keys.map(|field| field.name.clone()).collect();
+
+        self.dialect.create_table_from(&self.target.table, columns.iter().map(definition).collect(), &keys)
+    }
+
+    /// Returns the statement that adds a column with a native type. Its default fills the existing rows.
+    pub fn add_column(&self, column: &NewColumn) -> Result<String> {
+        let product = self.dialect.product;
+        let type_name = self.types().for_schema(&column.schema, column.is_key);
+        let table = self.dialect.quote_table(&self.target.table);
+        let statement = format!("ALTER TABLE {table} ADD {} {type_name}", self.dialect.quote(&column.name));
+
+        let field = self.target.layout.fields.iter().find(|field| field.name == column.name);
+        let default = column.schema.default_value().filter(|default| !default.is_null());
+        let Some((field, default)) = field.filter(|field| !field.has_computed_default()).zip(default) else {
+            return Ok(statement);
+        };
+
+        let base_type = type_name.to_ascii_lowercase();
+        let planned = Column { name: column.name.clone(), type_name, base_type, ..Column::default() };
+        let literal = self.dialect.literal(&Binding::new(product, field, &planned).convert(default)?, &Zone::UTC)?;
+
+        Ok(match (product, planned.type_word()) {
+            // For these types, MySQL accepts only an expression.
+            (Product::MySql, "longtext" | "longblob" | "json") => format!("{statement} DEFAULT ({literal})"),
+            (Product::Sqlite, "text") if !literal.ends_with('\'') => format!("{statement} DEFAULT '{literal}'"),
+            _ => format!("{statement} DEFAULT {literal}"),
+        })
+    }
+
+    /// Returns the alterations that the rows need. Constraints are only relaxed if a write `has_failed`, because a
+    /// trigger may satisfy them.
+    pub fn alterations(&self, rows: &StatementRows<'_>, details: &TableDetails, has_failed: bool) -> Vec<Alteration> {
+        if !self.target.change.is_captured || self.target.is_delete {
+            return vec![];
+        }
+
+        let new_key = self.new_key(rows, details);
+        let values = rows.values();
+        let mut alterations = vec![];
+        let mut nullable: Vec<&Column> = vec![];
+
+        for (position, binding) in rows.bindings(self.dialect.product) {
+            let cells = || values.iter().copied().skip(position).step_by(rows.columns.len());
+
+            let unfit = cells().find(|value| !self.fits(&binding, value));
+            let unfit = unfit.or_else(|| self.is_unfit_key(&binding, new_key.is_some()).then_some(&Value::Null));
+            alterations.extend(unfit.and_then(|value| self.widen(&binding, value)));
+
+            if let Some(labels) = details.enum_labels.get(&binding.column.name) {
+                alterations.extend(cells().find_map(|value| new_label(binding.column, labels, value)));
+            }
+            if has_failed && !binding.column.is_nullable && cells().any(Value::is_null) {
+                nullable.push(binding.column);
+            }
+        }
+
+        if has_failed {
+            let fields = &self.target.layout.fields;
+            let has_field = |column: &Column| fields.iter().any(|field| field.name.eq_ignore_ascii_case(&column.name));
+            nullable.extend(rows.table.columns.iter().filter(|column| column.is_required() && !has_field(column)));
+        }
+        nullable.retain(|column| !rows.table.primary_key.contains(&column.name));
+
+        alterations.extend(new_key);
+        alterations.extend(nullable.into_iter().cloned().map(Alteration::DropNotNull));
+        alterations
+    }
+
+    /// Returns whether `auto.evolve` makes an alteration. Outside replicate mode, it only adds columns to a key, and
+    /// leaves SQLite's types alone.
+    pub fn is_automatic(&self, table: &Table, alteration: &Alteration) -> bool {
+        match alteration {
+            _ if self.replicates() => true,
+            Alteration::SetKey(keys) => table.primary_key.iter().all(|name| keys.contains(name)),
+            Alteration::Widen { .. } => self.dialect.product != Product::Sqlite,
+            Alteration::DropNotNull(_) | Alteration::AddLabel { .. } => true,
+        }
+    }
+
+    fn new_key(&self, rows: &StatementRows<'_>, details: &TableDetails) -> Option<Alteration> {
+        let old = &rows.table.primary_key;
+        let new = rows.keys();
+
+        let is_needed = if new.is_empty() {
+            self.replicates() && !old.is_empty() && old.iter().all(|name| rows.columns.contains(name))
+        } else {
+            let is_known = self.replicates() || rows.action == WriteAction::Upsert && !old.is_empty();
+            is_known && !is_same_key(old, new) && !details.has_unique_key(new)
+        };
+        is_needed.then(|| Alteration::SetKey(new.to_vec()))
+    }
+
+    fn fits(&self, binding: &Binding<'_>, value: &Value) -> bool {
+        let Binding { product, capacity, column, .. } = *binding;
+
+        match value {
+            _ if !capacity.holds(product, value) => false,
+            _ if !self.replicates() => true,
+            // The copy shows 4.00 where the source does.
+            Value::Decimal(number) if product == Product::Postgres => {
+                capacity.exact_digits().is_none_or(|(_, scale)| i64::from(number.scale) <= i64::from(scale))
+            }
+            Value::Bytes(_) => product == Product::Sqlite || !capacity.is_string(),
+            Value::String(_) if capacity.is_string() => true,
+            Value::String(label) if product == Product::MySql && column.type_word() == "enum" => {
+                column.type_name.contains(&format!("'{}'", label.replace('\'', "''")))
+            }
+            Value::String(_) => matches!(capacity, Capacity::Other | Capacity::Uuid) || !is_free_text(binding),
+            _ => true,
+        }
+    }
+
+    /// Returns whether MySQL cannot index a key column, or would merge keys that the source tells apart.
+    fn is_unfit_key(&self, binding: &Binding<'_>, is_new_key: bool) -> bool {
+        if binding.product != Product::MySql || !binding.field.is_key {
+            return false;
+        }
+
+        let is_exact = |collation: &String| collation == self.key_collation || collation.ends_with("nopad_bin");
+        let merges_keys = self.target.change.origin == Some(Origin::Postgres)
+            && binding.field.field_type == FieldType::Text
+            && binding.capacity.is_string()
+            && !binding.column.collation.as_ref().is_none_or(is_exact);
+
+        merges_keys || is_new_key && matches!(binding.capacity, Capacity::Text(_))
+    }
+
+    fn widen(&self, binding: &Binding<'_>, value: &Value) -> Option<Alteration> {
+        let Binding { product, capacity, column, field } = *binding;
+
+        let wider = match is_free_text(binding) {
+            true => FieldType::Text,
+            false => capacity.widen(product, field.field_type.element(), value),
+        };
+        let source = capacity.longer_string(product, SourceColumn::of(&field.schema), value);
+        let brackets = if column.is_array() { "[]" } else { "" };
+        let type_name = self.types().for_type(&wider, source, field.is_key) + brackets;
+
+        // The length of a MySQL key is limited, so there may be no type for the value.
+        let planned = Column { base_type: type_name.to_ascii_lowercase(), type_name, ..Column::default() };
+        let is_futile = capacity.is_string() && !Capacity::of(product, &planned).holds(product, value);
+
+        (!is_futile).then(|| Alteration::Widen { column: column.clone(), type_name: planned.type_name })
+    }
+}
+
+/// Returns whether the source's column is known to be a string, and not a type that is only sent as one.
+fn is_free_text(binding: &Binding<'_>) -> bool {
+    let field = binding.field;
+
+    field.field_type == FieldType::Text
+        && ["CHAR", "TEXT"].iter().any(|suffix| SourceColumn::of(&field.schema).type_name.ends_with(suffix))
+}
+
+fn new_label(column: &Column, labels: &[String], value: &Value) -> Option<Alteration> {
+    if let Value::Array(elements) = value {
+        return elements.iter().find_map(|element| new_label(column, labels, element));
+    }
+
+    let is_array_text = |text: &str| column.is_array() && text.starts_with('{');
+    let label = value.as_str().filter(|label| !is_array_text(label) && labels.iter().all(|known| known != label))?;
+    let type_name = column.base_type.trim_end_matches("[]").to_owned();
+
+    Some(Alteration::AddLabel { type_name, label: label.to_owned() })
+}

@@ -1,0 +1,363 @@
+//! Drives the writer in replicate mode, in which one table's trouble does not stop the others.
+//!
+//! Each partition is written on its own. One that cannot be written is rewound to its first unwritten record and
+//! paused, so its records wait in the topic. After a delay it is resumed, which tries them again.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::slice;
+use std::time::{Duration, Instant};
+
+use connect_api::sink::Offsets;
+use connect_api::tables::{Difference, TableState, TableStatus};
+use connect_api::{SinkRecord, SinkTaskContext, TopicPartition};
+use connect_change_events::{ChangeEvent, Operation};
+
+use super::batch::{Batch, BatchRows};
+use super::claims::Claims;
+use super::conflicts::supersede;
+use super::search::BatchSplitter;
+use super::settings::SinkSettings;
+use super::targets::{TargetCache, read_event};
+use super::writer::BatchWriter;
+use crate::error::{ErrorReason, Result, SqlError};
+use crate::login::JDBC_LOGIN;
+
+/// The maximum number of records that a task sets aside because of unique indexes.
+const CONFLICTS_MAX: usize = 1000;
+/// The delay before a retry is this multiple of the time that the waiting tables' attempts take together.
+const DELAY_FACTOR: u32 = 3;
+const DELAY_MAX: Duration = Duration::from_secs(60);
+/// How long after a new claim the task looks for a claim that another task made at the same time.
+const CLAIM_CHECK_DELAY: Duration = Duration::from_secs(10);
+
+/// The state of a task in replicate mode.
+pub(super) struct Replication {
+    context: SinkTaskContext,
+    targets: TargetCache,
+    writer: BatchWriter,
+    claims: Claims,
+    /// When to compare the claims with those of the other tasks.
+    claim_check: Option<Instant>,
+    backoff: Duration,
+    waits: BTreeMap<TopicPartition, Wait>,
+}
+
+/// A partition with records that could not be written.
+struct Wait {
+    table: String,
+    /// The offset of the first such record.
+    offset: i64,
+    retry_at: Instant,
+    state: WaitState,
+}
+
+enum WaitState {
+    Paused,
+    /// The records are being read again.
+    Resumed,
+    /// The partition goes on without these records. See [`conflicts`](super::conflicts).
+    Conflicts(Vec<SinkRecord>),
+}
+
+/// The index of the first record that was not written, and the reason.
+type Stop = (usize, SqlError);
+
+impl Replication {
+    pub async fn start(
+        context: SinkTaskContext,
+        settings: SinkSettings,
+        writer: BatchWriter,
+    ) -> connect_api::Result<Self> {
+        let mut claims = Claims::new(context.clone(), settings.database.dialect().product);
+        claims.load().await?;
+
+        Ok(Replication {
+            context,
+            backoff: settings.retry_backoff,
+            targets: TargetCache::new(&settings),
+            writer,
+            claims,
+            claim_check: None,
+            waits: BTreeMap::new(),
+        })
+    }
+
+    /// Lists the tables that earlier runs have written from these partitions.
+    pub fn open(&self, partitions: &[TopicPartition]) {
+        let tables = self.context.health().tables();
+        let topics: BTreeSet<&str> = partitions.iter().map(|partition| &*partition.topic).collect();
+
+        for (table, topic) in self.claims.topics() {
+            if topics.contains(topic) && tables.status(table).is_none() {
+                tables.set(table, TableStatus::new(TableState::Streaming).with_topic(topic));
+            }
+        }
+    }
+
+    pub fn close(&mut self, partitions: &[TopicPartition]) {
+        for wait in partitions.iter().filter_map(|partition| self.waits.remove(partition)) {
+            self.context.health().tables().remove(&wait.table);
+        }
+    }
+
+    /// Keeps the offsets from passing a record that has not been written.
+    pub fn limit_offsets(&self, offsets: &mut Offsets) {
+        for (partition, wait) in &self.waits {
+            if let Some(offset) = offsets.get_mut(partition) {
+                *offset = wait.offset.min(*offset);
+            }
+        }
+    }
+
+    pub async fn put(&mut self, records: &[SinkRecord]) -> connect_api::Result<()> {
+        if self.claim_check.is_some_and(|time| time <= Instant::now()) && self.claims.load().await.is_ok() {
+            self.claim_check = None;
+        }
+
+        let mut groups: HashMap<TopicPartition, Vec<SinkRecord>> = HashMap::new();
+        for run in records.chunk_by(|one, next| one.original == next.original) {
+            groups.entry(run[0].original.clone()).or_default().extend_from_slice(run);
+        }
+        self.schedule_retries(&mut groups);
+
+        // After a failure to connect, the other partitions would each wait for the same timeout.
+        let mut outage: Option<SqlError> = None;
+        for (partition, records) in groups {
+            let error = self.put_partition(&partition, records, outage.as_ref()).await?;
+            outage = outage.or(error.filter(|error| error.reason() == ErrorReason::Unreachable));
+        }
+
+        let pending = self.waits.values().filter(|wait| !matches!(wait.state, WaitState::Resumed));
+        if let Some(next) = pending.map(|wait| wait.retry_at).min() {
+            self.context.timeout(next.saturating_duration_since(Instant::now()).max(Duration::from_millis(1)));
+        }
+        Ok(())
+    }
+
+    fn schedule_retries(&mut self, groups: &mut HashMap<TopicPartition, Vec<SinkRecord>>) {
+        for (partition, wait) in &mut self.waits {
+            let is_due = wait.retry_at <= Instant::now();
+
+            match wait.state {
+                WaitState::Paused => {
+                    // These records were read before the rewind.
+                    groups.remove(partition);
+
+                    if is_due {
+                        self.context.offset(Offsets::from([(partition.clone(), wait.offset)]));
+                        self.context.resume(slice::from_ref(partition));
+                        wait.state = WaitState::Resumed;
+                    }
+                }
+                WaitState::Conflicts(_) if is_due => {
+                    groups.entry(partition.clone()).or_default();
+                }
+                WaitState::Conflicts(_) | WaitState::Resumed => {}
+            }
+        }
+    }
+
+    /// Writes the records of a partition, or makes it wait. Returns the error for which it was paused.
+    async fn put_partition(
+        &mut self,
+        partition: &TopicPartition,
+        mut records: Vec<SinkRecord>,
+        outage: Option<&SqlError>,
+    ) -> connect_api::Result<Option<SqlError>> {
+        let started = Instant::now();
+        // A superseded record is still needed until its successor has been written.
+        let earlier_wait = self.waits.get(partition).filter(|wait| matches!(wait.state, WaitState::Conflicts(_)));
+        let mut rewind_to = earlier_wait.map_or(i64::MAX, |wait| wait.offset);
+
+        let mut conflicts = self.take_conflicts(partition, &mut records);
+        let room = CONFLICTS_MAX.saturating_sub(self.conflict_count());
+        let mut conflict_error = None;
+
+        self.writer.start_put();
+        let mut rest = &mut records[..];
+        while let Err((index, error)) = self.write(rest, outage).await {
+            let (done, later) = rest.split_at_mut(index + 1);
+            let record = &done[index];
+            rewind_to = rewind_to.min(record.original_offset);
+
+            if error.is_duplicate() && !record.key.value.is_null() && conflicts.len() < room {
+                if !supersede(record, later, self.targets.placeholder()) {
+                    conflicts.push(record.clone());
+                    conflict_error = Some(error);
+                }
+            } else if !self.skip(record, &error)? {
+                self.context.offset(Offsets::from([(partition.clone(), rewind_to)]));
+                self.context.pause(slice::from_ref(partition));
+                self.begin_wait(record, rewind_to, WaitState::Paused, error.clone(), started).await;
+                return Ok(Some(error));
+            }
+            rest = later;
+        }
+
+        match (conflicts.first().cloned(), conflict_error, self.waits.get_mut(partition)) {
+            (Some(first), Some(error), _) => {
+                self.begin_wait(&first, rewind_to, WaitState::Conflicts(conflicts), error, started).await;
+            }
+            (Some(_), None, Some(wait)) => wait.state = WaitState::Conflicts(conflicts),
+            _ => self.end_wait(partition),
+        }
+        Ok(None)
+    }
+
+    /// Takes the records that are set aside, without those that `records` supersede. If they are due for a retry, they
+    /// are added to `records` instead.
+    fn take_conflicts(&mut self, partition: &TopicPartition, records: &mut Vec<SinkRecord>) -> Vec<SinkRecord> {
+        let Some(Wait { state: WaitState::Conflicts(conflicts), retry_at, .. }) = self.waits.get_mut(partition) else {
+            return vec![];
+        };
+
+        // The worker may have rewound the partition, and then delivers the records again.
+        let next_offset = records.first().map_or(i64::MAX, |record| record.original_offset);
+        let mut conflicts = std::mem::take(conflicts);
+        conflicts
+            .retain(|old| old.original_offset < next_offset && !supersede(old, records, self.targets.placeholder()));
+
+        if *retry_at <= Instant::now() {
+            records.splice(..0, conflicts.drain(..));
+        }
+        conflicts
+    }
+
+    fn conflict_count(&self) -> usize {
+        let count = |wait: &Wait| if let WaitState::Conflicts(records) = &wait.state { records.len() } else { 0 };
+
+        self.waits.values().map(count).sum()
+    }
+
+    /// Writes records in order, up to the first that cannot be written.
+    async fn write(&mut self, records: &[SinkRecord], outage: Option<&SqlError>) -> std::result::Result<(), Stop> {
+        let mut rows = BatchRows::with_capacity(records.len());
+        let built = self.build_rows(records, &mut rows);
+
+        let batch = Batch { rows: &rows, records };
+        let mut splitter = BatchSplitter::new(rows.len());
+        while let Some(chunk) = splitter.next() {
+            let result = match outage {
+                Some(error) => Err(error.clone()),
+                None => self.writer.write(batch, chunk.clone()).await,
+            };
+
+            match result {
+                Ok(()) => splitter.mark_written(),
+                Err(error) if error.is_row_error() && chunk.len() > 1 => splitter.halve(),
+                Err(error) => {
+                    let error = self.writer.add_column_context(batch, chunk.start, error).await;
+                    return Err((rows.record_index(chunk.start), error));
+                }
+            }
+        }
+        built
+    }
+
+    fn build_rows(&mut self, records: &[SinkRecord], rows: &mut BatchRows) -> std::result::Result<(), Stop> {
+        let mut claimed = None;
+
+        for (index, record) in records.iter().enumerate() {
+            let stop = |error| (index, error);
+            let Some(event) = read_event(record).map_err(stop)? else { continue };
+
+            if claimed.replace(event.table) != Some(event.table) {
+                self.claim(record, &event).map_err(stop)?;
+            }
+            if event.operation != Operation::Truncate || self.can_truncate(record) {
+                for target in self.targets.targets_for_event(record, &event).map_err(stop)?.iter().flatten() {
+                    rows.push(index, record, target);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn claim(&mut self, record: &SinkRecord, event: &ChangeEvent<'_>) -> Result<()> {
+        let table = self.targets.names().table_for_source(&record.topic, event.table)?;
+
+        if self.claims.claim(&table, &record.original.topic, event.table)? {
+            self.claim_check = Some(Instant::now() + CLAIM_CHECK_DELAY);
+        }
+        Ok(())
+    }
+
+    /// A truncation is in only one partition, so it would also delete newer rows from the others. Marks such a table.
+    fn can_truncate(&self, record: &SinkRecord) -> bool {
+        let topic = &record.original.topic;
+        let Some(count @ 2..) = self.context.partition_count(topic) else { return true };
+
+        let message = format!(
+            "a truncation was not applied, because its order among the {count} partitions of the topic {topic} is \
+             unknown. Use topics with one partition"
+        );
+        self.context.health().tables().mark(&self.table_name(record), Difference::ExtraRows, message);
+        false
+    }
+
+    /// Skips a record if it is to blame and the connector tolerates errors. Fails if no table can be written.
+    fn skip(&self, record: &SinkRecord, error: &SqlError) -> connect_api::Result<bool> {
+        if error.reason() == ErrorReason::Settings && error.setting() == Some(JDBC_LOGIN.password) {
+            return Err(error.clone().into());
+        }
+
+        let reporter = self.context.errant_record_reporter();
+        let Some(reporter) = reporter.filter(|reporter| reporter.tolerates() && error.is_row_error()) else {
+            return Ok(false);
+        };
+
+        let message = format!("the change at offset {} of {} was skipped", record.original_offset, record.original);
+        self.context.health().tables().mark(&self.table_name(record), Difference::MissingRows, message);
+        reporter.report(record, error.clone().into()).map(|()| true)
+    }
+
+    async fn begin_wait(
+        &mut self,
+        record: &SinkRecord,
+        offset: i64,
+        state: WaitState,
+        error: SqlError,
+        started: Instant,
+    ) {
+        let partition = &record.original;
+        let table = self.table_name(record);
+        let error = match self.targets.table_of_event(record) {
+            Some(name) => self.writer.explain_wait(&name, error).await,
+            None => error,
+        };
+
+        if self.waits.get(partition).is_none_or(|wait| wait.table != table) {
+            self.end_wait(partition);
+            tracing::warn!(table, %partition, offset, %error, "cannot write the table; its records wait");
+        }
+
+        let mut status = TableStatus::new(TableState::Waiting).with_topic(&*partition.topic);
+        status = status.with_problem(error.summary());
+        if let Some(statement) = error.statement() {
+            status = status.with_statement(statement);
+        }
+        if let Some(setting) = error.setting() {
+            status = status.with_setting(setting);
+        }
+        self.context.health().tables().set(&table, status);
+
+        let attempts = started.elapsed() * self.waits.len().max(1) as u32;
+        let retry_at = Instant::now() + (attempts * DELAY_FACTOR).min(DELAY_MAX).max(self.backoff);
+        self.waits.insert(partition.clone(), Wait { table, offset, retry_at, state });
+    }
+
+    fn end_wait(&mut self, partition: &TopicPartition) {
+        let Some(Wait { table, .. }) = self.waits.remove(partition) else { return };
+        let tables = self.context.health().tables();
+
+        if self.waits.values().all(|other| other.table != table) {
+            tracing::info!(table, "the table no longer waits");
+            tables.set(&table, TableStatus::new(TableState::Streaming).with_topic(&*partition.topic));
+        }
+    }
+
+    /// Returns the name of a record's table, or else that of its topic.
+    fn table_name(&self, record: &SinkRecord) -> String {
+        self.targets.table_of_event(record).map_or_else(|| record.topic.to_string(), |table| table.to_string())
+    }
+}

@@ -1,0 +1,216 @@
+//! Reports the state of each table, and the ways in which it is known to differ from its source.
+
+use std::collections::{HashMap, HashSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use connect_api::tables::{Difference, TableReporter, TableState, TableStatus};
+use connect_api::{Condition, HealthReporter, SchemaType, SinkRecord};
+use connect_change_events::{ChangeEvent, FieldType, SourceColumn, TimeUnit};
+
+use super::batch::Batch;
+use super::layout::ColumnField;
+use super::settings::{INSERT_MODE, SinkSettings};
+use super::statement::StatementRows;
+use super::targets::SinkTarget;
+use crate::dialect::{Alteration, NewColumn, Origin};
+use crate::{Product, SqlError, TableName, WriteAction};
+
+pub(super) const NULL_REMEDY: &str = "Set replace.null.with.default=false on the sink, and \
+    value.converter.replace.null.with.default=false on both the source and the sink.";
+
+const NO_KEY: &str = "the source table has no key, so changes that are delivered again after a restart leave duplicate \
+    rows. Add a primary key to it, or set message.key.columns on the source";
+
+/// Reports on the tables of one task.
+pub(super) struct Reports {
+    health: HealthReporter,
+    tables: TableReporter,
+    /// See [`SinkSettings::null_replacing_setting`].
+    null_replacing_setting: Option<&'static str>,
+    /// The marks of this run. They are not repeated, so that a user can dismiss them.
+    marked: HashSet<(TableName, String)>,
+    /// The last target with all columns of each table that gets change events.
+    last_targets: HashMap<TableName, Arc<SinkTarget>>,
+}
+
+impl Reports {
+    pub fn new(settings: &SinkSettings) -> Self {
+        let health = settings.database.health.clone();
+
+        Reports {
+            tables: health.tables(),
+            health,
+            null_replacing_setting: settings.null_replacing_setting,
+            marked: HashSet::new(),
+            last_targets: HashMap::new(),
+        }
+    }
+
+    /// Marks a table for a state that lasts, or for an event that is likely to recur.
+    pub fn mark_once(&mut self, table: &TableName, difference: Difference, message: String) {
+        if self.marked.insert((table.clone(), message.clone())) {
+            self.tables.mark(&table.to_string(), difference, message);
+        }
+    }
+
+    /// Removes the marks of a table, which is now as empty as its source.
+    pub fn truncated(&mut self, table: &TableName) {
+        self.marked.retain(|(marked, _)| marked != table);
+        self.last_targets.remove(table);
+
+        for difference in [Difference::MissingRows, Difference::ExtraRows, Difference::WrongValues] {
+            self.tables.unmark(&table.to_string(), difference);
+        }
+    }
+
+    /// Reports that a table has been written, up to this record.
+    pub fn written(&self, target: &SinkTarget, record: &SinkRecord) {
+        let event = target.change.origin.and_then(|_| ChangeEvent::read(record).ok().flatten());
+        let is_copying = event.is_some_and(|event| event.is_within_snapshot());
+        let state = if is_copying { TableState::Copying } else { TableState::Streaming };
+
+        let name = target.table.to_string();
+        self.tables.record_change(&name, SystemTime::now());
+
+        // Only the partition that waits can tell when the wait is over.
+        if self.tables.status(&name).is_none_or(|status| status.state != TableState::Waiting) {
+            self.tables.set(&name, TableStatus::new(state).with_topic(&*record.original.topic));
+        }
+    }
+
+    /// Reports that rows were written without an alteration that they needed.
+    pub fn unmet(&mut self, table: &TableName, alteration: &Alteration, error: &SqlError) {
+        let name = table.to_string();
+
+        match (alteration, self.tables.status(&name)) {
+            (Alteration::Widen { .. }, _) => {
+                let message = format!("values were rounded, because {}", error.message_with_statement());
+                self.mark_once(table, Difference::WrongValues, message);
+            }
+            (Alteration::SetKey(_), Some(status)) if status.state != TableState::Waiting => {
+                let status = status.with_problem(alteration.reason());
+                self.tables.set(&name, status.with_statement(error.statement().unwrap_or_default()));
+            }
+            _ => {}
+        }
+    }
+
+    /// Reports what the settings or the encoding do to a run of change events.
+    pub fn check_rows(
+        &mut self,
+        batch: Batch<'_>,
+        rows: Range<usize>,
+        statement: &StatementRows<'_>,
+        product: Product,
+    ) {
+        let target = batch.shared_target(rows.start);
+        if !target.change.is_captured || target.is_delete {
+            return;
+        }
+
+        if let Some(field) = target.layout.replaced_null(rows.map(|row| batch.record(row))) {
+            let message = format!("NULL in column {} was stored as the column's default. {NULL_REMEDY}", field.name);
+            self.mark_once(&target.table, Difference::WrongValues, message);
+        }
+
+        if self.last_targets.get(&target.table).is_none_or(|last| !Arc::ptr_eq(last, target)) {
+            self.last_targets.insert(target.table.clone(), target.clone());
+            self.check_layout(target, statement, product);
+        }
+    }
+
+    fn check_layout(&mut self, target: &SinkTarget, statement: &StatementRows<'_>, product: Product) {
+        let table = &target.table;
+
+        if let Some((setting, risk)) = self.null_replacing_setting.zip(null_risk(target)) {
+            self.health.set("defaults", Condition::info(format!("table {table}: {risk}")).with_setting(setting));
+        }
+        if statement.action == WriteAction::Insert {
+            self.lost_values(target, "that an update did not change");
+        }
+
+        if target.change.origin.is_none() {
+            if let Some((_, binding)) = statement.bindings(product).find(|(_, binding)| binding.stores_raw_time()) {
+                let note = Condition::info(format!("table {table}: {}", raw_time(binding.field)));
+                self.health.set("raw times", note.with_setting(INSERT_MODE));
+            }
+            return;
+        }
+
+        if target.layout.key_count() == 0 {
+            self.mark_once(table, Difference::ExtraRows, NO_KEY.to_owned());
+        }
+        if let Some(loss) = target.layout.fields.iter().find_map(encoding_loss) {
+            self.mark_once(table, Difference::WrongValues, loss);
+        }
+    }
+
+    /// Marks a table if the target has omitted values, for which no stored row can stand in.
+    pub fn lost_values(&mut self, target: &SinkTarget, which: &str) {
+        if let Some(ColumnField { name, .. }) = target.omitted_fields().next() {
+            let message = format!("column {name} lacks a large value {which}. Set REPLICA IDENTITY FULL in the source");
+            self.mark_once(&target.table, Difference::WrongValues, message);
+        }
+    }
+
+    /// Marks a table whose existing rows will lack the source's values in a column that is about to be added.
+    pub async fn check_new_columns(&mut self, target: &SinkTarget, columns: &[NewColumn]) {
+        let fields = &target.layout.fields;
+        let old_fields = self.last_targets.get(&target.table).map_or(&[][..], |last| &last.layout.fields);
+
+        // PostgreSQL needs updates to fill a required column, but MySQL has implicit defaults.
+        let is_never_filled = target.is_delete || target.change.origin == Some(Origin::Other);
+        let cause = |(position, field): (usize, &ColumnField)| {
+            let is_gone = |old: &ColumnField| fields.iter().all(|field| field.name != old.name);
+            let cause = match old_fields.get(position) {
+                _ if columns.iter().all(|column| column.name != field.name) => return None,
+                Some(old) if old.field_type == field.field_type && is_gone(old) => "it may have been renamed",
+                _ if field.has_computed_default() => "the source computes its default",
+                _ if is_never_filled && !field.can_be_added() => "it has no default",
+                _ => return None,
+            };
+            Some(format!("older rows lack the values of the new column {}, because {cause}", field.name))
+        };
+
+        if let Some(message) = fields.iter().enumerate().find_map(cause).filter(|_| target.change.is_captured) {
+            self.mark_once(&target.table, Difference::WrongValues, message);
+
+            // Once the column exists, a restarted task could not tell. The worker retries a failed flush.
+            _ = self.tables.flush().await;
+        }
+    }
+}
+
+/// Describes the columns in which NULL can be mistaken for a default.
+pub(super) fn null_risk(target: &SinkTarget) -> Option<String> {
+    let fields = target.layout.fields.iter().filter(|field| field.is_nullable_with_default());
+    let names: Vec<&str> = fields.map(|field| field.name.as_str()).collect();
+
+    (!names.is_empty()).then(|| format!("NULL is replaced with the column's default in {}", names.join(", ")))
+}
+
+pub(super) fn raw_time(field: &ColumnField) -> String {
+    let form = if *field.schema.schema_type() == SchemaType::String { "text" } else { "a number" };
+
+    format!("column {} is a date or time in the source, but is stored as {form}", field.name)
+}
+
+/// Describes what a field has lost before it reached the sink.
+pub(super) fn encoding_loss(field: &ColumnField) -> Option<String> {
+    let source = SourceColumn::of(&field.schema);
+
+    let loss = match field.field_type.element() {
+        FieldType::Interval(TimeUnit::Micros) => "its months. Set interval.handling.mode=string on the source",
+        FieldType::Time(TimeUnit::Millis) | FieldType::Timestamp(TimeUnit::Millis) if source.scale > Some(3) => {
+            "its microseconds. Remove time.precision.mode from the source"
+        }
+        FieldType::Float64 if matches!(source.type_name, "NUMERIC" | "DECIMAL") => {
+            "its exact digits. Remove decimal.handling.mode from the source"
+        }
+        FieldType::Bits(None) => "its leading zeros, because the bit string has no fixed length",
+        _ => return None,
+    };
+    Some(format!("column {} arrives without {loss}", field.name))
+}

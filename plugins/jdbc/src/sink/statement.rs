@@ -1,0 +1,171 @@
+//! Holds the rows of one statement, with the columns and values that the table gets.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use connect_api::Value;
+
+use super::cells::Binding;
+use super::layout::ColumnField;
+use super::tables::ResolvedTarget;
+use super::targets::SinkTarget;
+use crate::error::Result;
+use crate::table::TableDetails;
+use crate::write::TransactionEnd;
+use crate::{Database, Product, Table, Write, WriteAction};
+
+/// The rows of one statement.
+pub(super) struct StatementRows<'a> {
+    pub table: Arc<Table>,
+    pub action: WriteAction,
+    /// The names of the columns, keys first.
+    pub columns: Vec<String>,
+    pub key_count: usize,
+    /// The field of each column that is filled from the records.
+    fields: Vec<&'a ColumnField>,
+    /// The records' values, in row-major order.
+    values: Vec<&'a Value>,
+    /// Values that take the place of those at these indexes.
+    converted: Vec<(usize, Value)>,
+    /// Whether an upsert is written as a delete and an insert.
+    replaces: bool,
+}
+
+impl<'a> StatementRows<'a> {
+    /// Converts the values of a target's rows, and leaves out omitted values and generated columns.
+    pub fn new(
+        product: Product,
+        action: WriteAction,
+        target: &'a SinkTarget,
+        resolved: ResolvedTarget,
+        values: &[&'a Value],
+    ) -> Result<Self> {
+        let ResolvedTarget { table, keys, non_keys } = resolved;
+        let change = &target.change;
+        let names: Vec<String> = keys.into_iter().chain(non_keys).collect();
+        let fields = &target.layout.fields;
+
+        let is_written = |index: &usize| {
+            let is_generated = || table.column(&names[*index]).is_some_and(|column| column.is_generated);
+            let is_omitted = action != WriteAction::Insert && target.omits(&fields[*index]);
+
+            fields[*index].is_key || !(is_omitted || change.is_captured && is_generated())
+        };
+        let written: Vec<usize> = (0..fields.len()).filter(is_written).collect();
+        let values = match written.len() == fields.len() {
+            true => values.to_vec(),
+            false => values.chunks(fields.len()).flat_map(|row| written.iter().map(|index| row[*index])).collect(),
+        };
+
+        let mut rows = StatementRows {
+            columns: written.iter().map(|index| names[*index].clone()).collect(),
+            key_count: if action == WriteAction::DeleteOne { written.len() } else { target.layout.key_count() },
+            fields: written.iter().map(|index| &fields[*index]).collect(),
+            table,
+            action,
+            values,
+            converted: vec![],
+            replaces: false,
+        };
+        rows.converted = rows.convert(product, change.origin.is_some())?;
+        Ok(rows)
+    }
+
+    fn convert(&self, product: Product, replicates: bool) -> Result<Vec<(usize, Value)>> {
+        let mut converted = vec![];
+
+        for (position, binding) in self.bindings(product).filter(|(_, binding)| binding.needs_conversion(replicates)) {
+            for index in (position..self.values.len()).step_by(self.columns.len()) {
+                converted.push((index, binding.convert(self.values[index])?));
+            }
+        }
+        Ok(converted)
+    }
+
+    /// Returns each field with its column, and their position in a row.
+    pub fn bindings(&self, product: Product) -> impl Iterator<Item = (usize, Binding<'_>)> {
+        let pairs = self.fields.iter().zip(&self.columns).enumerate();
+
+        pairs.filter_map(move |(position, (field, name))| {
+            Some((position, Binding::new(product, field, self.table.column(name)?)))
+        })
+    }
+
+    pub fn keys(&self) -> &[String] {
+        &self.columns[..self.key_count]
+    }
+
+    /// Returns the values to write, in row-major order.
+    pub fn values(&self) -> Cow<'_, [&Value]> {
+        let mut values = Cow::Borrowed(&self.values[..]);
+
+        for (index, value) in &self.converted {
+            values.to_mut()[*index] = value;
+        }
+        values
+    }
+
+    /// Adds a column to a statement that has one row.
+    pub fn push_column(&mut self, name: String, value: Value) {
+        self.columns.push(name);
+        self.converted.push((self.values.len(), value));
+        self.values.push(&Value::Null);
+    }
+
+    /// Replaces all but the first `count` values with null.
+    pub fn keep_values(&mut self, count: usize) {
+        self.converted.extend((count..self.values.len()).map(|index| (index, Value::Null)));
+    }
+
+    /// Chooses how to write upserts that the database's own statement would get wrong. `is_partial` says that the rows
+    /// lack omitted values.
+    pub fn choose_upsert(&mut self, product: Product, details: &TableDetails, replicates: bool, is_partial: bool) {
+        if self.action != WriteAction::Upsert {
+            return;
+        }
+
+        let non_keys = &self.columns[self.key_count..];
+        let columns = || self.table.columns.iter();
+        // MySQL updates the row that conflicts in any unique index, and PostgreSQL cannot update an identity.
+        let needs_replace = replicates
+            && (!details.has_unique_key(self.keys())
+                || product == Product::MySql && details.unique_keys.len() > 1
+                || columns().any(|column| column.is_always_identity && non_keys.contains(&column.name)));
+
+        // Constraints are checked for the row to insert, even if it becomes an update.
+        let lacks_required = || columns().any(|column| column.is_required() && !self.columns.contains(&column.name));
+        if is_partial && (replicates || lacks_required()) {
+            self.action = WriteAction::Update;
+        } else {
+            self.replaces = needs_replace;
+        }
+    }
+
+    pub fn as_write<'w>(&'w self, action: WriteAction, values: &'w [&'w Value]) -> Write<'w> {
+        let (keys, non_keys) = self.columns.split_at(self.key_count);
+        let non_keys = if action == WriteAction::Delete { &[] } else { non_keys };
+
+        Write { table: &self.table, action, keys, non_keys, values }
+    }
+}
+
+/// Runs statements in one transaction.
+pub(super) async fn run_all(database: &Database, statements: &[StatementRows<'_>], end: TransactionEnd) -> Result<()> {
+    let values: Vec<Cow<'_, [&Value]>> = statements.iter().map(StatementRows::values).collect();
+
+    let mut parts: Vec<(&StatementRows<'_>, WriteAction, Cow<'_, [&Value]>)> = vec![];
+    for (statement, values) in statements.iter().zip(&values) {
+        if statement.replaces {
+            let rows = statement.as_write(WriteAction::Upsert, values).last_row_per_key();
+            let keys = rows.iter().flat_map(|row| &row[..statement.key_count]).copied().collect();
+
+            parts.push((statement, WriteAction::Delete, Cow::Owned(keys)));
+            parts.push((statement, WriteAction::Insert, Cow::Owned(rows.concat())));
+        } else {
+            parts.push((statement, statement.action, Cow::Borrowed(&values[..])));
+        }
+    }
+
+    let writes: Vec<Write<'_>> = parts.iter().map(|(rows, action, values)| rows.as_write(*action, values)).collect();
+    database.write_transaction(&writes, end).await
+}

@@ -1,0 +1,343 @@
+//! Caches the definitions of destination tables, and applies `auto.create` and `auto.evolve`.
+
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
+
+use connect_api::Value;
+
+use super::evolution::Evolution;
+use super::reports::Reports;
+use super::settings::AUTO_EVOLVE;
+use super::statement::StatementRows;
+use super::tables::{DdlPolicy, PrepareStep, plan_step};
+use super::targets::SinkTarget;
+use crate::dialect::{Alteration, NewColumn};
+use crate::error::{ErrorReason, Result, SqlError};
+use crate::table::{Table, TableDetails, TableName};
+use crate::{Database, WriteAction, grants};
+
+/// The maximum number of attempts to prepare a table, besides those for its columns. Several may be needed, because
+/// another task can change the table after this task has read its definition.
+const MAX_PREPARE_ATTEMPTS: usize = 10;
+/// How long rows are written without an alteration that could not be made, before it is tried again.
+const REFUSAL_DURATION: Duration = Duration::from_secs(60);
+/// PostgreSQL's error for dropping a key to which a foreign key refers.
+const HAS_DEPENDENTS: &str = "2BP01";
+
+/// A cache of table definitions that applies `auto.create` and `auto.evolve`.
+pub(super) struct TableCache {
+    ddl_policy: DdlPolicy,
+    cached: HashMap<TableName, CachedTable>,
+    /// Whether the cache has already been refreshed during the current `put`.
+    is_refreshed: bool,
+    /// MySQL's collation for the keys of change events, once it is known.
+    key_collation: Option<String>,
+    refusals: Vec<Refusal>,
+}
+
+struct CachedTable {
+    table: Arc<Table>,
+    /// Only loaded for change events.
+    details: Option<TableDetails>,
+}
+
+/// An alteration that could not be made, and without which the rows are written.
+struct Refusal {
+    table: TableName,
+    alteration: Alteration,
+    error: SqlError,
+    time: Instant,
+}
+
+/// The rows of one target.
+#[derive(Clone, Copy)]
+pub(super) struct Run<'a, 'v> {
+    pub target: &'a SinkTarget,
+    pub action: WriteAction,
+    pub values: &'v [&'a Value],
+}
+
+/// Rows that can be written now.
+pub(super) struct ReadyRows<'a> {
+    pub rows: StatementRows<'a>,
+    /// The alterations that they need but did not get, each with the reason and its statement.
+    pub unmet: Vec<(Alteration, SqlError)>,
+}
+
+enum Plan<'a> {
+    Ready(Option<ReadyRows<'a>>),
+    CreateTable(Vec<NewColumn>),
+    AddColumns(Vec<NewColumn>),
+    Alter(Alteration),
+}
+
+impl TableCache {
+    pub fn new(ddl_policy: DdlPolicy) -> Self {
+        TableCache { ddl_policy, cached: HashMap::new(), is_refreshed: false, key_collation: None, refusals: vec![] }
+    }
+
+    /// Marks the start of a new `put`.
+    pub fn start_put(&mut self) {
+        self.is_refreshed = false;
+        self.refusals.retain(|refusal| refusal.time.elapsed() < REFUSAL_DURATION);
+    }
+
+    /// Forgets the tables of a `put`, at most once because it may have many bad rows. Returns false the second time.
+    pub fn refresh_once<'a>(&mut self, names: impl Iterator<Item = &'a TableName>) -> bool {
+        if std::mem::replace(&mut self.is_refreshed, true) {
+            return false;
+        }
+
+        for name in names {
+            self.cached.remove(name);
+        }
+        true
+    }
+
+    pub fn details(&self, name: &TableName) -> &TableDetails {
+        static UNKNOWN: LazyLock<TableDetails> = LazyLock::new(TableDetails::default);
+
+        self.cached.get(name).and_then(|cached| cached.details.as_ref()).unwrap_or(&UNKNOWN)
+    }
+
+    /// Returns the rows if the cached definition of their table accepts them.
+    pub fn ready<'a>(&self, database: &Database, run: Run<'a, '_>) -> Option<ReadyRows<'a>> {
+        let cached = self.cached.get(&run.target.table)?;
+        if run.target.change.is_captured && cached.details.is_none() {
+            return None;
+        }
+
+        if let Ok(Plan::Ready(rows)) = self.plan(database, run) { rows } else { None }
+    }
+
+    /// Creates or alters the table as the rows need. Returns `None` if they need not be written.
+    pub async fn prepare<'a>(
+        &mut self,
+        database: &Database,
+        run: Run<'a, '_>,
+        reports: &mut Reports,
+    ) -> Result<Option<ReadyRows<'a>>> {
+        let target = run.target;
+        let name = &target.table;
+
+        // An alteration that is based on an old definition could undo that of another task.
+        if target.change.is_captured {
+            self.cached.remove(name);
+        }
+
+        for _ in 0..MAX_PREPARE_ATTEMPTS + 2 * target.layout.fields.len() {
+            self.load(database, target).await?;
+
+            let plan = self.plan(database, run).map_err(|error| self.with_ddl(database, target, error));
+            let ddl_result = match plan.map_err(|error| error.in_table(name))? {
+                Plan::Ready(rows) => return Ok(rows),
+                Plan::CreateTable(columns) => self.create_table(database, target, &columns).await,
+                Plan::AddColumns(columns) => {
+                    reports.check_new_columns(target, &columns).await;
+                    self.add_columns(database, target, &columns).await
+                }
+                Plan::Alter(alteration) => self.alter(database, target, alteration).await,
+            };
+
+            self.cached.remove(name);
+            match ddl_result {
+                // Another task made the same change first.
+                Err(error) if error.reason() == ErrorReason::AlreadyExists => {}
+                result => result?,
+            }
+        }
+
+        Err(SqlError::new(
+            ErrorReason::Contention,
+            format!(
+                "table {name}: cannot be created or altered; it is being changed concurrently, or another object has \
+                 the same name"
+            ),
+        ))
+    }
+
+    /// Deletes all rows. `TRUNCATE` would need another privilege, wait for readers, and fail for a referenced table.
+    pub async fn truncate(&mut self, database: &Database, target: &SinkTarget) -> Result<()> {
+        self.load(database, target).await?;
+        if !self.cached.contains_key(&target.table) {
+            return Ok(());
+        }
+
+        let only = if self.details(&target.table).has_heirs { "ONLY " } else { "" };
+        database.execute(&[format!("DELETE FROM {only}{}", database.dialect().quote_table(&target.table))]).await
+    }
+
+    async fn load(&mut self, database: &Database, target: &SinkTarget) -> Result<()> {
+        let name = &target.table;
+        let is_captured = target.change.is_captured;
+
+        if is_captured && self.key_collation.is_none() {
+            self.key_collation = Some(database.unicode_key_collation(name).await?);
+        }
+        if self.cached.contains_key(name) {
+            return Ok(());
+        }
+
+        let Some(table) = database.table(name).await? else { return Ok(()) };
+        let details = if is_captured { Some(database.table_details(&table).await?) } else { None };
+
+        if target.change.origin.is_some() && details.as_ref().is_some_and(|details| details.fires_triggers) {
+            let grant = grants::replica_role(&database.settings().url);
+            return Err(SqlError::new(ErrorReason::Rejected, grant.problem).with_statement(grant.statement));
+        }
+
+        self.cached.insert(name.clone(), CachedTable { table: Arc::new(table), details });
+        Ok(())
+    }
+
+    fn evolution<'a>(&'a self, database: &Database, target: &'a SinkTarget) -> Evolution<'a> {
+        let key_collation = self.key_collation.as_deref().unwrap_or_default();
+
+        Evolution { dialect: database.dialect(), target, key_collation }
+    }
+
+    fn plan<'a>(&self, database: &Database, Run { target, action, values }: Run<'a, '_>) -> Result<Plan<'a>> {
+        let product = database.dialect().product;
+        let table = self.cached.get(&target.table).map(|cached| &cached.table);
+
+        let rows = match plan_step(product, table, target, self.ddl_policy)? {
+            PrepareStep::Write(resolved) => StatementRows::new(product, action, target, resolved, values)?,
+            PrepareStep::Skip => return Ok(Plan::Ready(None)),
+            PrepareStep::CreateTable(columns) => return Ok(Plan::CreateTable(columns)),
+            PrepareStep::AddColumns(columns) => return Ok(Plan::AddColumns(columns)),
+        };
+
+        let details = self.details(&target.table);
+        let mut unmet = vec![];
+        for alteration in self.evolution(database, target).alterations(&rows, details, self.is_refreshed) {
+            let is_same = |refusal: &&Refusal| refusal.table == target.table && refusal.alteration == alteration;
+            match self.refusals.iter().find(is_same) {
+                Some(refusal) => unmet.push((alteration, refusal.error.clone())),
+                None => return Ok(Plan::Alter(alteration)),
+            }
+        }
+        Ok(Plan::Ready(Some(ReadyRows { rows, unmet })))
+    }
+
+    /// Adds the statement that the sink would run for change events if the settings allowed it.
+    fn with_ddl(&self, database: &Database, target: &SinkTarget, error: SqlError) -> SqlError {
+        let table = self.cached.get(&target.table).map(|cached| &cached.table);
+        let evolution = self.evolution(database, target);
+        let ddl_policy = DdlPolicy { auto_create: true, auto_evolve: true };
+
+        match plan_step(database.dialect().product, table, target, ddl_policy) {
+            _ if !target.change.is_captured => error,
+            Ok(PrepareStep::CreateTable(columns)) => error.with_statement(evolution.create_table(&columns)),
+            Ok(PrepareStep::AddColumns(columns)) => {
+                let statements: Vec<String> = columns.iter().flat_map(|column| evolution.add_column(column)).collect();
+                error.with_statement(statements.join("; "))
+            }
+            _ => error,
+        }
+    }
+
+    async fn create_table(&self, database: &Database, target: &SinkTarget, columns: &[NewColumn]) -> Result<()> {
+        if target.change.origin.is_none() {
+            return database.create_table(&target.table, columns).await;
+        }
+
+        let statement = self.evolution(database, target).create_table(columns);
+        match (database.change_schema(&statement).await, &target.table.schema) {
+            (Err(error), Some(schema)) if error.reason() == ErrorReason::Missing => {
+                database.change_schema(&format!("CREATE SCHEMA {}", database.dialect().quote(schema))).await
+            }
+            (result, _) => result,
+        }
+    }
+
+    async fn add_columns(&self, database: &Database, target: &SinkTarget, columns: &[NewColumn]) -> Result<()> {
+        if target.change.origin.is_none() {
+            let result = database.add_columns(&target.table, columns).await;
+            return result.map_err(|error| self.with_ddl(database, target, error));
+        }
+
+        for column in columns {
+            database.change_schema(&self.evolution(database, target).add_column(column)?).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes an alteration, or notes that the rows have to be written without it.
+    async fn alter(&mut self, database: &Database, target: &SinkTarget, alteration: Alteration) -> Result<()> {
+        let Some(table) = self.cached.get(&target.table).map(|cached| cached.table.clone()) else { return Ok(()) };
+
+        let error = match self.try_alter(database, target, &table, &alteration).await {
+            Ok(()) => {
+                self.refusals.retain(|refusal| refusal.table != target.table);
+                return Ok(());
+            }
+            Err(error) if error.is_retriable() => return Err(error),
+            Err(error) if target.change.origin.is_none() => error,
+            // Events from before a change of the key are being delivered again, and later rows violate their key.
+            // Without any key, the table accepts both.
+            Err(error) if error.is_row_error() && matches!(alteration, Alteration::SetKey(_)) => {
+                if !table.primary_key.is_empty() {
+                    return self.try_alter(database, target, &table, &Alteration::SetKey(vec![])).await;
+                }
+                error
+            }
+            Err(error) => return Err(error.with_reason(ErrorReason::Rejected)),
+        };
+
+        self.refusals.push(Refusal { table: target.table.clone(), alteration, error, time: Instant::now() });
+        Ok(())
+    }
+
+    async fn try_alter(
+        &self,
+        database: &Database,
+        target: &SinkTarget,
+        table: &Table,
+        alteration: &Alteration,
+    ) -> Result<()> {
+        let dialect = database.dialect();
+        let details = self.details(&target.table);
+        let statement = dialect.alter(table, details, alteration);
+
+        let refusal = |reason: &str| SqlError::new(ErrorReason::Rejected, reason).with_statement(&*statement);
+        let result = if !self.evolution(database, target).is_automatic(table, alteration) {
+            Err(refusal("only insert.mode=replicate changes that"))
+        } else if !dialect.alters_safely(details, alteration) {
+            Err(refusal("the statement may lose constraints of the table, so add them to it"))
+        } else if !self.ddl_policy.auto_evolve {
+            Err(refusal("auto.evolve is false").with_setting(AUTO_EVOLVE))
+        } else {
+            database.change_schema(&statement).await
+        };
+
+        result.map_err(|error| {
+            match error.sqlstate() {
+                HAS_DEPENDENTS => error.with_statement(statement.replacen(", ADD PRIMARY", " CASCADE, ADD PRIMARY", 1)),
+                _ => error,
+            }
+            .with_context(alteration.reason())
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cache_is_refreshed_at_most_once_per_put() {
+        let name = TableName::new(None, "t");
+        let table = Arc::new(Table { name: name.clone(), columns: vec![], primary_key: vec![] });
+        let mut tables = TableCache::new(DdlPolicy { auto_create: true, auto_evolve: true });
+
+        for _ in 0..2 {
+            tables.start_put();
+            for is_first in [true, false] {
+                tables.cached.insert(name.clone(), CachedTable { table: table.clone(), details: None });
+                assert_eq!(tables.refresh_once([&name].into_iter()), is_first);
+                assert_eq!(tables.cached.is_empty(), is_first);
+            }
+        }
+    }
+}
