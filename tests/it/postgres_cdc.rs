@@ -2,6 +2,7 @@
 //! outages. This file holds the helpers that the submodules share.
 
 mod connection_test;
+mod copies;
 mod health;
 mod incremental;
 mod offsets;

@@ -15,6 +15,9 @@
 //! | `offset`, `dedup` | track the WAL position, and skip events of a resent transaction that are already in Kafka |
 //! | `replay` | verifies after a server restart that the WAL is still the one that the offset belongs to |
 //! | `watch` | detects changes to the publication, and publishes new tables |
+//! | `table_status`, `ledger` | list the tables, and mark those whose rows have changed without events |
+//! | `commit_wait`, `reselect` | wait until a streamed commit is visible, and read the values that an update omits |
+//! | `resources` | drops the slot and the publication of a deleted connector |
 //! | `liveness` | detects connections that are open but dead |
 //! | `flushed` | tracks the LSN up to which the server may recycle WAL |
 //! | `lag`, `progress`, `health` | report replication lag, the progress of snapshots, and outages |
@@ -32,6 +35,7 @@ mod altered;
 mod catalog;
 mod chunk;
 mod clock;
+mod commit_wait;
 mod connection_test;
 mod copy;
 mod dedup;
@@ -42,6 +46,7 @@ mod health;
 mod identity;
 mod incremental;
 mod lag;
+mod ledger;
 mod liveness;
 mod monitor;
 mod offset;
@@ -55,6 +60,8 @@ mod progress;
 mod publication;
 mod reader_mark;
 mod replay;
+mod reselect;
+mod resources;
 mod server;
 mod session;
 mod settings;
@@ -64,6 +71,7 @@ mod snapshot_tables;
 mod standby;
 mod startup;
 mod streaming;
+mod table_status;
 mod task;
 mod unsupported;
 mod uuid;
@@ -75,6 +83,8 @@ pub use monitor::SlotMonitor;
 #[doc(hidden)]
 pub use offset::decode_key;
 pub use plugin::PostgresConnector;
+#[doc(hidden)]
+pub use settings::NULL_REMEDY;
 pub use task::PostgresConnectorTask;
 
 /// The plugin, registered under Debezium's class names.

@@ -59,6 +59,7 @@ use messages::MessageSchemas;
 use source::{CONNECTOR, SourceBlockBuilder};
 
 pub use context::{RecordContext, TransactionPosition};
+pub(crate) use defaults::TYPES_WITH_DEFAULTS;
 pub use definition::config_keys;
 pub(crate) use definition::{choice, key};
 pub(crate) use parse::{decode_hex, encode_hex};
@@ -101,6 +102,15 @@ impl RecordFactory {
     /// Returns the positions of the record key columns. Empty if the table's records have no key.
     pub fn key_positions(&self, relation: &Relation) -> Vec<usize> {
         table::key_positions(&self.0.settings, &format!("{}.{}", relation.schema, relation.name), relation)
+    }
+
+    pub(crate) fn topic(&self, schema: &str, name: &str) -> String {
+        self.0.settings.topics.for_table(schema, name)
+    }
+
+    /// Returns whether the column filters keep a column of the table `SCHEMA.TABLE`.
+    pub(crate) fn includes_column(&self, table: &str, name: &str) -> bool {
+        self.0.settings.rules.includes(rules::ColumnName { table, name, type_name: "" })
     }
 
     /// Given the names of columns that the relation lacks, returns those that `message.key.columns` requires. Returns

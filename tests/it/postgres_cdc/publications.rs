@@ -56,7 +56,7 @@ async fn new_table_is_published_and_backfilled_across_a_restart() {
     let mut source = db.start_source(&settings, &offsets).await;
     assert_eq!(next_events(&mut source, 2).await, events("r", 1..=2));
     source.commit().await.unwrap();
-    assert_eq!(backfill_tables(), None);
+    assert_eq!(backfill_tables().unwrap(), r#"["public.keyless"]"#);
     db.run(&["INSERT INTO late VALUES (3, 'a')"]).await;
     assert_eq!(next_events(&mut source, 1).await, events("c", 3..=3));
     db.tear_down(source).await;

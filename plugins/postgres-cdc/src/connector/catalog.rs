@@ -28,9 +28,9 @@ const WAL_END: &str = "\
     SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn() \
     ELSE pg_catalog.pg_current_wal_lsn() END::text";
 
-/// Sums the planner's row estimates for the tables `$1`. Newer servers use -1 for a table that was never analyzed.
+/// Selects the planner's row estimates for the tables `$1`. A table that was never analyzed has none.
 const ESTIMATED_ROWS: &str =
-    "SELECT coalesce(sum(greatest(c.reltuples, 0)::int8), 0)::int8 FROM pg_catalog.pg_class c WHERE c.oid = ANY($1)";
+    "SELECT c.oid, c.reltuples::int8 FROM pg_catalog.pg_class c WHERE c.oid = ANY($1) AND c.reltuples > 0";
 
 const TYPES: &str = "\
     SELECT t.oid, t.typname::text, t.typtype::text, t.typbasetype, t.typtypmod, t.typelem, \
@@ -108,9 +108,9 @@ pub(super) async fn wal_end(session: &SqlSession) -> Result<Option<Lsn>> {
 }
 
 /// Returns the server's estimate of the number of rows in these tables.
-pub(super) async fn estimated_rows(session: &SqlSession, tables: &[u32]) -> Result<u64> {
+pub(super) async fn estimated_rows(session: &SqlSession, tables: &[u32]) -> Result<HashMap<u32, u64>> {
     let rows = session.query(ESTIMATED_ROWS, &[(&tables, Type::OID_ARRAY)]).await?;
-    rows.first().map_or(Ok(0), |row| get(row, 0).map(i64::unsigned_abs))
+    rows.iter().map(|row| Ok((get(row, 0)?, get::<i64>(row, 1)?.unsigned_abs()))).collect()
 }
 
 /// Returns the tables of a publication, under the names used in the change stream.
@@ -171,9 +171,11 @@ fn columns_query(version: u32) -> String {
     let is_generated = if version >= 12 { "a.attgenerated <> ''" } else { "false" };
     // Excludes `INCLUDE` columns, which follow the key columns of an index.
     let width = if version >= 11 { "i.indnkeyatts" } else { "i.indnatts" };
+    // `pg_get_expr` locks the table that it is given, which only a generated column needs.
     format!(
         "SELECT a.attname::text, a.atttypid, a.atttypmod, a.attnotnull OR t.typnotnull, \
-         pg_catalog.pg_get_expr(d.adbin, d.adrelid), {is_generated}, (k.place - 1)::int4 \
+         pg_catalog.pg_get_expr(d.adbin, CASE WHEN {is_generated} THEN d.adrelid ELSE 0 END), {is_generated}, \
+         (k.place - 1)::int4 \
          FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid \
          LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum \
          LEFT JOIN (SELECT u.attnum, u.place FROM \

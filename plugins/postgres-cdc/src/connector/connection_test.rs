@@ -5,6 +5,7 @@ mod publication;
 mod replication;
 mod server;
 mod tables;
+mod values;
 
 use connect_api::{ConnectError, ConnectionTest, Props, Result};
 use connect_jdbc::{Dialect, JdbcUrl, Product, administrator_remedy};
@@ -16,6 +17,7 @@ use super::plan::{ReplicationSlot, SnapshotMode};
 use super::server::LOGIN;
 use super::session::SqlSession;
 use super::settings::ConnectorSettings;
+use crate::records::RecordFactory;
 
 /// Parts of the errors of statements that only the test cannot run, because they write or control transactions, or
 /// because the user may not use PL/pgSQL.
@@ -31,8 +33,8 @@ struct Checks<'a> {
 }
 
 pub(super) async fn run(props: &Props, test: &ConnectionTest) {
-    let settings = match ConnectorSettings::parse(props) {
-        Ok((settings, _)) => settings,
+    let (settings, record_settings) = match ConnectorSettings::parse(props) {
+        Ok(parsed) => parsed,
         Err(error) => return test.skipped("login", error.message()),
     };
 
@@ -40,7 +42,8 @@ pub(super) async fn run(props: &Props, test: &ConnectionTest) {
     let Some(session) = LOGIN.test(test, &url, SqlSession::open_for_check(&settings.server)).await else { return };
 
     let include_list = props.get(TABLE_INCLUDE_LIST).map_or("", String::as_str);
-    if let Err(error) = check_all(test, &settings, &session, include_list).await {
+    let records = RecordFactory::new(record_settings, &settings.rules.database, "");
+    if let Err(error) = check_all(test, &settings, &session, &records, include_list).await {
         test.failed("catalog", DATABASE_HOSTNAME, error.message(), "Check the server, and test again.");
     }
     session.end_check().await;
@@ -50,6 +53,7 @@ async fn check_all(
     test: &ConnectionTest,
     settings: &ConnectorSettings,
     session: &SqlSession,
+    records: &RecordFactory,
     include_list: &str,
 ) -> Result<()> {
     check_initial_statements(test, settings, session).await?;
@@ -66,12 +70,16 @@ async fn check_all(
 
     test.begin("listing the tables", TABLE_INCLUDE_LIST);
     let tables = checks.check_table_filters(include_list).await?;
+    checks.report_captured_tables(&tables).await?;
 
     test.begin("checking the publication", PUBLICATION_NAME);
     let is_publication_final = streams && checks.check_publication(&tables).await?;
 
     test.begin("checking the privileges on the tables", TABLE_INCLUDE_LIST);
-    checks.check_snapshot_privileges(&tables, is_publication_final).await
+    checks.check_snapshot_privileges(&tables, is_publication_final).await?;
+
+    test.begin("checking the columns", TABLE_INCLUDE_LIST);
+    checks.check_values(&tables, records, streams).await
 }
 
 /// Runs the initial statements, because they may change the role whose privileges count.

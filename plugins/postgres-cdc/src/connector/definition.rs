@@ -1,9 +1,10 @@
 //! Defines the connector's own settings. Names, types and defaults match Debezium's, which has all of them except
-//! `slot.retention.warning.bytes` and `health.checks.enabled`.
+//! `slot.retention.warning.bytes`, `publication.skip.keyless.tables` and `health.checks.enabled`.
 
 use connect_api::{ConfigDef, ConfigKey, Importance, ParsedValue, Type, Validator};
 use connect_jdbc::health::HEALTH_CHECKS_ENABLED;
 
+use super::reselect::POST_PROCESSORS;
 use super::unsupported::{REMEDY, unsupported_keys};
 use crate::records::{choice, config_keys, key};
 
@@ -25,6 +26,7 @@ pub(super) const SLOT_RETENTION_WARNING_BYTES: &str = "slot.retention.warning.by
 pub(super) const OFFSET_MISMATCH_STRATEGY: &str = "offset.mismatch.strategy";
 pub(super) const PUBLICATION_NAME: &str = "publication.name";
 pub(super) const PUBLICATION_AUTOCREATE_MODE: &str = "publication.autocreate.mode";
+pub(super) const PUBLICATION_SKIP_KEYLESS_TABLES: &str = "publication.skip.keyless.tables";
 pub(super) const PUBLISH_VIA_PARTITION_ROOT: &str = "publish.via.partition.root";
 pub(super) const REPLICA_IDENTITY_AUTOSET_VALUES: &str = "replica.identity.autoset.values";
 pub(super) const STATUS_UPDATE_INTERVAL_MS: &str = "status.update.interval.ms";
@@ -208,6 +210,14 @@ fn slot() -> Vec<ConfigKey> {
             "Whether to create the publication if it does not exist, and which tables to include.",
         ),
         key(
+            PUBLICATION_SKIP_KEYLESS_TABLES,
+            Type::Boolean,
+            Medium,
+            "Whether a new filtered publication leaves out tables without a primary key or replica identity. The \
+             server rejects every UPDATE and DELETE on such a table once it is published.",
+        )
+        .default_value(false),
+        key(
             PUBLISH_VIA_PARTITION_ROOT,
             Type::Boolean,
             Medium,
@@ -342,6 +352,14 @@ fn tables() -> Vec<ConfigKey> {
         )
         .default_value("t")
         .validator(operations),
+        key(
+            POST_PROCESSORS,
+            Type::String,
+            Low,
+            "Comma-separated names of post processors, each with its class in post.processors.NAME.type. Only \
+             ReselectColumnsPostProcessor is supported, which reads the large values that an update omits.",
+        )
+        .optional(),
         key(
             PROVIDE_TRANSACTION_METADATA,
             Type::Boolean,

@@ -73,6 +73,10 @@ impl ReplicaIdentityRules {
         self.clause_for(schema, name).is_some_and(|clause| !matches!(clause, "DEFAULT" | "NOTHING"))
     }
 
+    pub fn sets_full_identity(&self, schema: &str, name: &str) -> bool {
+        self.clause_for(schema, name) == Some("FULL")
+    }
+
     /// Returns the clause of the first matching pattern.
     fn clause_for(&self, schema: &str, name: &str) -> Option<&str> {
         let table = format!("{schema}.{name}");

@@ -22,9 +22,9 @@ mod watermark;
 mod window;
 
 pub(super) use buffer::ChunkBuffer;
-pub(super) use query::{ChunkQuery, KeyColumn, qualified};
+pub(super) use query::{ChunkQuery, KeyColumn, literal, qualified};
 pub(super) use scheduler::{ChunkScheduler, SnapshotStep, StepOutcome};
 pub(super) use signal::{Signal, SignalSettings};
-pub(super) use visibility::MvccSnapshot;
+pub(super) use visibility::{MvccSnapshot, is_before};
 pub(super) use watermark::Watermark;
 pub(super) use window::{Chunk, ChunkWindow};

@@ -6,7 +6,7 @@ mod retention;
 
 use std::time::Duration;
 
-use connect_api::{Condition, HealthReporter, Monitor, Props, async_trait};
+use connect_api::{Condition, ConnectError, HealthReporter, Monitor, Props, async_trait};
 use connect_jdbc::health::HEALTH_CHECKS_ENABLED;
 use connect_jdbc::url::ServerConfig;
 use connect_jdbc::{ErrorReason, JdbcUrl, Result, SqlError};
@@ -15,7 +15,9 @@ use tokio_postgres::types::Type;
 
 use self::retention::{SlotLimits, SlotRetention};
 use super::catalog;
-use super::definition::{SLOT_NAME, SLOT_RETENTION_WARNING_BYTES, SNAPSHOT_MODE, monitor_definition};
+use super::definition::{
+    DATABASE_PASSWORD, SLOT_NAME, SLOT_RETENTION_WARNING_BYTES, SNAPSHOT_MODE, monitor_definition,
+};
 use super::plan::SnapshotMode;
 use super::server::server;
 use super::session::{SqlSession, get};
@@ -24,6 +26,9 @@ use super::session::{SqlSession, get};
 const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long to wait after a rejected login. Frequent attempts would fill the server's log, and might lock the account.
 const REJECTED_LOGIN_DELAY: Duration = Duration::from_secs(60);
+
+/// The SQLSTATE class of a rejected user or password.
+const LOGIN_REJECTED: &str = "28";
 
 /// The keys of the conditions.
 const HANG: &str = "no response";
@@ -112,7 +117,18 @@ impl Monitor for SlotMonitor {
             // The warnings stay, because nothing shows that their causes have ended.
             Err(error) => {
                 health.set_backlog(None);
-                health.set(SUMMARY, Condition::info(format!("its slot {} cannot be checked: {error}", settings.slot)));
+
+                // Debezium's own connector can log in by means that the check does not have.
+                let message = format!("its slot {} cannot be checked: {error}", settings.slot);
+                let condition = if error.sqlstate().starts_with(LOGIN_REJECTED) && (self.has_connected || !is_debezium)
+                {
+                    let message = format!("{message}. The task will fail when it next connects");
+                    Condition::warning(message)
+                        .with_setting(ConnectError::from(error).setting().unwrap_or(DATABASE_PASSWORD))
+                } else {
+                    Condition::info(message)
+                };
+                health.set(SUMMARY, condition);
             }
         }
     }

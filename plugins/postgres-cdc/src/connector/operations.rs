@@ -25,12 +25,20 @@ impl Operations {
 
     /// Removes the operations that this server version cannot publish. PostgreSQL 10 cannot publish truncations.
     pub fn supported_by(self, version: u32) -> Operations {
-        let lacks_truncate = version < 11;
-        self.without(Operations([false, false, false, lacks_truncate]))
+        if version < 11 { self.without_truncate() } else { self }
+    }
+
+    pub fn without_truncate(self) -> Operations {
+        self.without(Operations([false, false, false, true]))
     }
 
     pub fn is_empty(self) -> bool {
         !self.0.contains(&true)
+    }
+
+    pub fn has_truncate(self) -> bool {
+        let [.., truncate] = self.0;
+        truncate
     }
 
     pub fn has_all_row_changes(self) -> bool {

@@ -8,6 +8,7 @@ use connect_api::{
 use super::connection_test;
 use super::definition::definition;
 use super::monitor::SlotMonitor;
+use super::resources;
 use super::settings::{ConnectorSettings, validate};
 
 /// The PostgreSQL CDC connector. It has one task, because a single reader is needed to preserve commit order.
@@ -28,6 +29,14 @@ impl Connector for PostgresConnector {
 
     async fn test_connection(&mut self, props: &Props, test: &ConnectionTest) {
         connection_test::run(props, test).await;
+    }
+
+    fn external_resources(&self, props: &Props) -> Vec<String> {
+        resources::describe(props)
+    }
+
+    async fn drop_external_resources(&mut self, props: &Props) -> Result<()> {
+        resources::drop_all(props).await
     }
 
     fn monitor(&self) -> Option<Box<dyn Monitor>> {

@@ -10,6 +10,7 @@ use connect_api::{ByteString, Bytes, ConnectError, Record, Result, SourceOffset,
 use super::dedup::DeliveredPrefix;
 use super::filter::NameFilter;
 use super::incremental::{ChunkScheduler, SignalSettings};
+use super::ledger::TableLedger;
 use super::offset::{EventKind, Lineage, Offset, SnapshotState, TransactionCounts};
 use super::progress::IncrementalCount;
 use super::skipped::SkippedOperations;
@@ -43,7 +44,8 @@ pub(super) struct ChangeProcessor {
     events: EventSettings,
     partition: SourcePartition,
     /// Tables by OID. `None` marks a table that is not captured.
-    tables: HashMap<u32, Option<CapturedTable>>,
+    tables: HashMap<u32, Option<TableRecordBuilder>>,
+    ledger: Arc<TableLedger>,
     /// The offset after the last event, whether or not the event produced a record.
     offset: Offset,
     /// The offset of the last record.
@@ -67,12 +69,6 @@ pub(super) struct ChangeProcessor {
     incremental_count: IncrementalCount,
     /// The tables available to incremental snapshots, as of the last signal.
     readable_tables: Vec<String>,
-}
-
-struct CapturedTable {
-    /// The schema-qualified name.
-    name: String,
-    records: TableRecordBuilder,
 }
 
 impl ChangeProcessor {
@@ -105,6 +101,7 @@ impl ChangeProcessor {
             events,
             partition,
             tables: HashMap::new(),
+            ledger: Arc::default(),
             last_record_offset: Arc::new(offset.fields()),
             has_unreported_offset: offset.event.is_none(),
             offset,
@@ -118,6 +115,19 @@ impl ChangeProcessor {
             incremental_count: IncrementalCount::default(),
             readable_tables: vec![],
         }
+    }
+
+    pub fn with_ledger(self, ledger: Arc<TableLedger>) -> ChangeProcessor {
+        ChangeProcessor { ledger, ..self }
+    }
+
+    pub fn ledger(&self) -> &TableLedger {
+        &self.ledger
+    }
+
+    /// Returns the record builder of a captured table.
+    pub fn table(&self, oid: u32) -> Option<&TableRecordBuilder> {
+        self.tables.get(&oid)?.as_ref()
     }
 
     pub fn record_factory(&self) -> &RecordFactory {
@@ -157,15 +167,9 @@ impl ChangeProcessor {
     /// Registers the table definition that applies to subsequent changes.
     pub fn register_table(&mut self, relation: &Relation, types: &TypeCatalog) -> Result<()> {
         let records = self.records.table(relation, types)?;
-        let name = format!("{}.{}", relation.schema, relation.name);
-        warn_about_omitted_columns(&name, &records);
-        if !records.has_full_old_keys() && relation.columns.iter().any(|column| column.is_key) {
-            tracing::warn!(
-                table = name,
-                "delete events for this table do not contain the full key; set REPLICA IDENTITY FULL to include it"
-            );
-        }
-        self.tables.insert(relation.id, Some(CapturedTable { name, records }));
+        warn_about_omitted_columns(records.name(), &records);
+
+        self.tables.insert(relation.id, Some(records));
         Ok(())
     }
 
@@ -174,8 +178,7 @@ impl ChangeProcessor {
         let (stream::Event::Insert { relation, new } | stream::Event::Update { relation, new, .. }) = event else {
             return None;
         };
-        let table = self.tables.get(&relation.id)?.as_ref()?;
-        Some((relation, table.records.unknown_enum_label(new)?))
+        Some((relation, self.table(relation.id)?.unknown_enum_label(new)?))
     }
 
     /// Marks a table as not captured, so that its changes produce no records.
@@ -186,6 +189,8 @@ impl ChangeProcessor {
     /// Processes a message and appends any resulting records to `out`. `now` is in nanoseconds since the Unix epoch.
     pub fn process(&mut self, message: Message, now: i64, out: &mut Vec<SourceRecord>) -> Result<()> {
         let Message { lsn, event } = message;
+        self.ledger.observe(&event);
+
         match event {
             stream::Event::Begin { transaction, committed_at, .. } => self.begin(lsn, transaction, committed_at)?,
             stream::Event::Commit { end, .. } => self.commit(end, out)?,
@@ -264,6 +269,8 @@ impl ChangeProcessor {
             self.handle_signal_change(relation, change);
             if event != EventKind::Truncate || !self.events.skipped.has_truncate() {
                 self.build_records(lsn, relation, change, now)?;
+            } else if let Some(records) = self.table(relation.id) {
+                self.ledger.on_skipped_truncate(records.name());
             }
         }
         Ok(())
@@ -271,7 +278,8 @@ impl ChangeProcessor {
 
     fn build_records(&mut self, lsn: Lsn, relation: &Relation, change: RowChange<'_>, now: i64) -> Result<()> {
         let (name, records) = match self.tables.get(&relation.id) {
-            Some(Some(CapturedTable { name, records })) => (name, records),
+            Some(Some(records)) if self.ledger.is_covered_by_snapshot(records, change) => return Ok(()),
+            Some(Some(records)) => (records.name(), records),
             Some(None) => return Ok(()),
             None => {
                 let Relation { schema, name, .. } = relation;
@@ -288,6 +296,9 @@ impl ChangeProcessor {
         let context = RecordContext { position: &position, transaction: transaction_position.as_ref(), now };
         let events = records.append(&mut self.pending, change, &context)?;
         let emitted_events = events - self.events.skipped.remove_from(&mut self.pending);
+        if emitted_events > 0 && !self.is_signal_table(relation) {
+            self.ledger.on_change(records, change);
+        }
         if let Some(counts) = &mut self.offset.counts
             && emitted_events > 0
         {

@@ -40,18 +40,21 @@ impl SnapshotProgress {
 pub(super) struct IncrementalCount {
     tables_done: usize,
     rows_read: u64,
+    /// The rows of the current table.
+    pub table_rows: u64,
 }
 
 impl IncrementalCount {
     pub fn add_chunk(&mut self, rows: usize, is_last_of_table: bool) {
         self.rows_read += rows as u64;
+        self.table_rows += rows as u64;
         self.tables_done += usize::from(is_last_of_table);
     }
 
     /// Returns the condition for a snapshot in progress. `failure` is the reason why its chunks are being retried.
     pub fn condition(&self, progress: &IncrementalProgress, failure: Option<&str>) -> Option<Condition> {
         let (table, tables_left) = progress.remaining()?;
-        let IncrementalCount { tables_done, rows_read } = *self;
+        let IncrementalCount { tables_done, rows_read, .. } = *self;
         let table_count = tables_done + tables_left;
 
         let done = format!("{rows_read} rows and {tables_done} of {table_count} tables done");

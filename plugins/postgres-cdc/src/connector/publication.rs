@@ -12,6 +12,7 @@ use super::filter::TableFilter;
 use super::operations::Operations;
 use super::partitions::{PartitionHierarchy, TableSelection};
 use super::session::{SqlSession, get};
+use super::watch::{SelectedTable, list_tables};
 use crate::stream::identifier;
 
 /// Selects the options and the comment of publication `$1`. `pubtruncate` is read through JSON because version 10 lacks
@@ -24,6 +25,9 @@ const PUBLICATION: &str = "\
 /// The comment that marks a publication which a connector created with only some operations. The connector later adds
 /// operations only to publications with this comment.
 const LIMITED_COMMENT: &str = "publish is limited by skipped.operations of a Kafka Connect connector";
+
+/// The comment that marks a publication which a connector created for itself, and which may be dropped with its slot.
+const PRIVATE_COMMENT: &str = "created by a Kafka Connect connector for the replication slot of the same name";
 
 /// Sets the lock timeout for changing a publication. Such a change waits for maintenance on the tables, such as a
 /// vacuum, but does not block readers or writers. The timeout is long because autovacuum yields only to sessions that
@@ -43,17 +47,6 @@ const SCHEMAS: &str = "\
     WHERE p.pubname = $1";
 /// The first PostgreSQL version that can publish whole schemas.
 const SCHEMAS_MIN_VERSION: u32 = 15;
-
-/// The tables that can be added to a publication.
-const PUBLISHABLE_TABLES: &str = "\
-    SELECT n.nspname::text, c.relname::text FROM pg_catalog.pg_class c \
-    JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
-    WHERE c.relkind::text = ANY($1) AND c.relpersistence = 'p' ORDER BY 1, 2";
-
-/// All tables that a publication publishes, including those in its schemas.
-const PUBLISHED_TABLES: &str = "\
-    SELECT p.schemaname::text, p.tablename::text FROM pg_catalog.pg_publication_tables p \
-    WHERE p.pubname = $1 ORDER BY 1, 2";
 
 /// The published tables that have no usable replica identity. If `$2` is false, they are returned only if the
 /// publication publishes updates or deletes.
@@ -102,6 +95,9 @@ pub(super) struct Publication {
     pub via_partition_root: bool,
     /// The operations that the connector needs.
     pub operations: Operations,
+    /// Whether a new publication leaves out the tables without a replica identity.
+    pub skips_keyless_tables: bool,
+    pub is_named_after_slot: bool,
 }
 
 /// A publication that exists on the server.
@@ -111,6 +107,8 @@ pub(super) struct ExistingPublication {
     pub operations: Operations,
     /// Whether it has the comment [`LIMITED_COMMENT`].
     is_limited: bool,
+    /// Whether it has the comment [`PRIVATE_COMMENT`].
+    pub is_private: bool,
     /// Schemas whose tables are all published.
     schemas: Vec<String>,
     tables: BTreeSet<TableName>,
@@ -131,6 +129,7 @@ impl ExistingPublication {
             has_all_tables: false,
             operations,
             is_limited: false,
+            is_private: false,
             schemas: vec![],
             tables: BTreeSet::new(),
         }
@@ -157,6 +156,8 @@ impl Publication {
             autocreate_mode,
             via_partition_root: false,
             operations: Operations([true, true, true, false]),
+            skips_keyless_tables: false,
+            is_named_after_slot: false,
         }
     }
 
@@ -172,30 +173,52 @@ impl Publication {
             has_all_tables: get(row, 0)?,
             operations: Operations([get(row, 1)?, get(row, 2)?, get(row, 3)?, get(row, 4)?]),
             is_limited: get::<Option<&str>>(row, 5)? == Some(LIMITED_COMMENT),
+            is_private: get::<Option<&str>>(row, 5)? == Some(PRIVATE_COMMENT),
             schemas: schemas.iter().map(|row| get(row, 0)).collect::<connect_jdbc::Result<_>>()?,
             tables: table_names(&members)?.into_iter().collect(),
         }))
     }
 
-    /// Ensures that the publication exists and contains the required tables.
+    /// Returns whether a selected table is missed if it is not published. Otherwise the publication chooses the tables.
+    pub fn must_contain(&self, table: &TableName, filter: &TableFilter) -> bool {
+        self.autocreate_mode == AutocreateMode::Filtered || filter.selects_explicitly(&table.0, &table.1)
+    }
+
+    /// Ensures that the publication exists. Only the [watcher](super::watch) adds tables to an existing one.
     pub async fn prepare(&self, session: &SqlSession, filter: &TableFilter) -> Result<()> {
-        let existing = self.find(session).await?;
-        let desired_tables = if self.autocreate_mode == AutocreateMode::Filtered {
-            self.desired_tables(session, filter).await?
-        } else {
-            vec![]
-        };
-        let desired = if existing.is_none() { self.as_created(session, filter).await? } else { self.clone() };
-        let statement = desired.statement(existing.as_ref(), &desired_tables)?;
-        if let Some(existing) = &existing {
-            self.check_operations(session, existing).await?;
-            self.log_differences(existing, &desired_tables);
+        let is_filtered = self.autocreate_mode == AutocreateMode::Filtered;
+        let mut selected = if is_filtered { list_tables(session, &self.name).await? } else { vec![] };
+        selected.retain(|table| filter.includes(&table.name.0, &table.name.1));
+
+        match self.find(session).await? {
+            None => self.as_created(session, filter).await?.create(session, selected).await?,
+            Some(existing) => {
+                let names: Vec<TableName> = selected.into_iter().map(|table| table.name).collect();
+
+                // This rejects settings that do not fit the publication.
+                self.statement(Some(&existing), &names)?;
+                self.check_operations(session, &existing).await?;
+                self.log_unselected_tables(&existing, &names);
+            }
         }
-        if let Some(statement) = statement {
-            execute(session, &statement).await?;
+        warn_about_missing_signal_table(session, filter).await
+    }
+
+    async fn create(mut self, session: &SqlSession, mut tables: Vec<SelectedTable>) -> Result<()> {
+        if self.skips_keyless_tables && self.operations.needs_replica_identity() && !tables.is_empty() {
+            tables.retain(|table| table.has_identity);
+            if tables.is_empty() {
+                self.autocreate_mode = AutocreateMode::NoTables;
+            }
         }
-        self.warn_about_unpublished_tables(session, filter).await?;
-        self.check_partition_names(session, filter).await
+
+        let names: Vec<TableName> = tables.into_iter().map(|table| table.name).collect();
+        let Some(mut statement) = self.statement(None, &names)? else { return Ok(()) };
+
+        if self.is_named_after_slot && self.operations.has_all_row_changes() {
+            statement += &format!("; COMMENT ON PUBLICATION {} IS '{PRIVATE_COMMENT}'", identifier(&self.name));
+        }
+        execute(session, &statement).await
     }
 
     /// Returns the publication with the options that it would be created with on this server.
@@ -250,15 +273,9 @@ impl Publication {
         Ok(())
     }
 
-    fn log_differences(&self, existing: &ExistingPublication, desired_tables: &[TableName]) {
+    fn log_unselected_tables(&self, existing: &ExistingPublication, desired_tables: &[TableName]) {
         if self.autocreate_mode != AutocreateMode::Filtered {
             return;
-        }
-        let added_tables: Vec<TableName> =
-            desired_tables.iter().filter(|table| !existing.contains(table)).cloned().collect();
-        if !added_tables.is_empty() {
-            let tables = table_list(&added_tables);
-            tracing::warn!(tables, "adding tables to the publication; only a snapshot captures their existing rows");
         }
         let desired_tables: HashSet<&TableName> = desired_tables.iter().collect();
         let unselected_tables: Vec<TableName> =
@@ -273,14 +290,18 @@ impl Publication {
         }
     }
 
+    /// Returns the published tables on which the server rejects updates and deletes.
+    pub async fn tables_without_identity(&self, session: &SqlSession) -> connect_jdbc::Result<Vec<TableName>> {
+        let (name, for_any_operations) = (&self.name, false);
+
+        table_names(&session.query(WITHOUT_IDENTITY, &[(name, Type::TEXT), (&for_any_operations, Type::BOOL)]).await?)
+    }
+
     /// Warns about published tables without a replica identity. The server rejects updates and deletes on them, which
     /// breaks unrelated applications even after the connector is removed.
     pub async fn warn_about_missing_replica_identity(&self, session: &SqlSession) -> Result<()> {
         let name: &str = &self.name;
-        let for_any_operations = false;
-        let tables = table_names(
-            &session.query(WITHOUT_IDENTITY, &[(&name, Type::TEXT), (&for_any_operations, Type::BOOL)]).await?,
-        )?;
+        let tables = self.tables_without_identity(session).await?;
         if !tables.is_empty() {
             tracing::warn!(
                 tables = table_list(&tables),
@@ -288,27 +309,6 @@ impl Publication {
                 "the server rejects UPDATE and DELETE on published tables without a primary key. Add a primary key, \
                  set REPLICA IDENTITY FULL, or publish only the captured tables with \
                  {PUBLICATION_AUTOCREATE_MODE}=filtered"
-            );
-        }
-        Ok(())
-    }
-
-    /// Warns if the publication lacks tables that the settings list, which can happen if the connector did not create
-    /// it.
-    async fn warn_about_unpublished_tables(&self, session: &SqlSession, filter: &TableFilter) -> Result<()> {
-        if !filter.has_include_list() && filter.signal_table().is_none() {
-            return Ok(());
-        }
-        let name: &str = &self.name;
-        let tables = table_names(&session.query(NON_PARTITION_TABLES, &[]).await?)?;
-        if let Some((schema, name)) = filter.signal_table().filter(|signals| !tables.contains(signals)) {
-            tracing::warn!(schema, name, "the signal table does not exist; create it and restart the connector");
-        }
-        let published = table_names(&session.query(PUBLISHED_TABLES, &[(&name, Type::TEXT)]).await?)?;
-        if let Some(remedy) = self.remedy(&tables, &published, filter) {
-            tracing::warn!(
-                remedy,
-                "the publication is missing tables that the settings include; their changes are not captured"
             );
         }
         Ok(())
@@ -346,23 +346,6 @@ impl Publication {
             );
         }
         Ok(())
-    }
-
-    /// Returns a statement that adds the listed but unpublished tables, if there are any.
-    fn remedy(&self, tables: &[TableName], published: &[TableName], filter: &TableFilter) -> Option<String> {
-        let published: HashSet<&TableName> = published.iter().collect();
-        let is_missing =
-            |table: &&TableName| filter.selects_explicitly(&table.0, &table.1) && !published.contains(table);
-        let missing: Vec<TableName> = tables.iter().filter(is_missing).cloned().collect();
-        let name = identifier(&self.name);
-        (!missing.is_empty()).then(|| format!("ALTER PUBLICATION {name} ADD TABLE {}", table_list(&missing)))
-    }
-
-    async fn desired_tables(&self, session: &SqlSession, filter: &TableFilter) -> Result<Vec<TableName>> {
-        // Older servers can publish ordinary tables and partitions (`r`), but not partitioned tables (`p`).
-        let relkinds: &[&str] = if session.version() >= 13 { &["r", "p"] } else { &["r"] };
-        let rows = session.query(PUBLISHABLE_TABLES, &[(&relkinds, Type::TEXT_ARRAY)]).await?;
-        Ok(table_names(&rows)?.into_iter().filter(|(schema, name)| filter.includes(schema, name)).collect())
     }
 
     /// Returns the SQL that creates or extends the publication, if any is needed.
@@ -418,6 +401,15 @@ impl Publication {
     }
 }
 
+async fn warn_about_missing_signal_table(session: &SqlSession, filter: &TableFilter) -> Result<()> {
+    if let Some(table @ (schema, name)) = filter.signal_table()
+        && !table_names(&session.query(NON_PARTITION_TABLES, &[]).await?)?.contains(table)
+    {
+        tracing::warn!(schema, name, "the signal table does not exist; create it and restart the connector");
+    }
+    Ok(())
+}
+
 async fn execute(session: &SqlSession, statement: &str) -> Result<()> {
     tracing::info!(statement, "creating or altering the publication");
     session.execute(&format!("{SET_LOCK_TIMEOUT}; {statement}")).await.map_err(|error| {
@@ -457,7 +449,7 @@ fn with_excluded_partitions(partitions: &[(TableName, TableName)], filter: &Tabl
     tables.into_iter().cloned().collect()
 }
 
-fn table_names(rows: &[Row]) -> connect_jdbc::Result<Vec<TableName>> {
+pub(super) fn table_names(rows: &[Row]) -> connect_jdbc::Result<Vec<TableName>> {
     rows.iter().map(|row| Ok((get(row, 0)?, get(row, 1)?))).collect()
 }
 
@@ -495,18 +487,6 @@ mod tests {
         }
         assert!(statement(AutocreateMode::Disabled, None, &[]).unwrap_err().message().starts_with(PUBLICATION_NAME));
         assert!(statement(AutocreateMode::Filtered, None, &[]).unwrap_err().message().starts_with(TABLE_INCLUDE_LIST));
-    }
-
-    #[test]
-    fn remedy_adds_unpublished_tables() {
-        let publication = Publication::named("shop", AutocreateMode::AllTables);
-        let filter = TableFilter::from_include_list("public.*").unwrap();
-        let named = |name: &str| ("public".to_owned(), name.to_owned());
-        let tables = [named("items"), named("orders"), ("other".to_owned(), "users".to_owned())];
-        let remedy = |published: &[TableName]| publication.remedy(&tables, published, &filter);
-        let added = "ALTER PUBLICATION \"shop\" ADD TABLE \"public\".\"items\"";
-        assert_eq!(remedy(&[named("orders")]).as_deref(), Some(added));
-        assert_eq!(remedy(&tables), None);
     }
 
     /// Without this check, the changes to such tables would be dropped silently.

@@ -10,11 +10,11 @@ use super::definition::{
     DATABASE_DBNAME, DATABASE_INITIAL_STATEMENTS, FLUSH_LSN_SOURCE, HEARTBEAT_ACTION_QUERY, HEARTBEAT_INTERVAL_MS,
     INCREMENTAL_SNAPSHOT_CHUNK_SIZE, INCREMENTAL_SNAPSHOT_WATERMARKING_STRATEGY, LSN_FLUSH_MODE, MAX_BATCH_SIZE,
     MAX_QUEUE_SIZE, MAX_QUEUE_SIZE_IN_BYTES, OFFSET_MISMATCH_STRATEGY, PROVIDE_TRANSACTION_METADATA,
-    PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLISH_VIA_PARTITION_ROOT, SIGNAL_ENABLED_CHANNELS,
-    SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_NAME, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS,
-    SNAPSHOT_DELAY_MS, SNAPSHOT_INCLUDE_COLLECTION_LIST, SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE,
-    SNAPSHOT_MODE, SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS,
-    definition,
+    PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SKIP_KEYLESS_TABLES, PUBLISH_VIA_PARTITION_ROOT,
+    SIGNAL_ENABLED_CHANNELS, SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER, SLOT_NAME, SLOT_RETRY_DELAY_MS,
+    SLOT_STREAM_PARAMS, SNAPSHOT_DELAY_MS, SNAPSHOT_INCLUDE_COLLECTION_LIST, SNAPSHOT_LOCK_TIMEOUT_MS,
+    SNAPSHOT_LOCKING_MODE, SNAPSHOT_MODE, SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL,
+    STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS, definition,
 };
 use super::filter::{NameFilter, TableFilter, patterns};
 use super::identity::ReplicaIdentityRules;
@@ -23,11 +23,16 @@ use super::operations::Operations;
 use super::plan::{MismatchStrategy, SnapshotMode, StartupRules};
 use super::processor::EventSettings;
 use super::publication::{AutocreateMode, Publication};
+use super::reselect::Reselection;
 use super::server::server;
 use super::skipped::SkippedOperations;
 use super::unsupported::REMEDY;
 use crate::records::{NamePatterns, RecordSettings};
 use crate::stream::StreamOptions;
+
+/// The worker sets this if the value converter replaces null with a field's default. Its value lists the settings that
+/// prevent that.
+pub const NULL_REMEDY: &str = "internal.null.remedy";
 
 /// Hard limit on the memory used by buffered messages, regardless of the settings.
 const QUEUE_BYTES_MAX: usize = 1 << 30;
@@ -57,6 +62,9 @@ pub(super) struct ConnectorSettings {
     pub tables: TableFilter,
     pub snapshot: SnapshotSettings,
     pub events: EventSettings,
+    pub reselection: Reselection,
+    /// See [`NULL_REMEDY`].
+    pub null_remedy: Option<String>,
     /// Streaming options, except for the start LSN.
     pub stream_options: StreamOptions,
     /// Whether to confirm durable LSNs to the server.
@@ -143,6 +151,8 @@ impl ConnectorSettings {
                 autocreate_mode: mode_value(config, PUBLICATION_AUTOCREATE_MODE, AutocreateMode::from_setting)?,
                 via_partition_root: config.bool(PUBLISH_VIA_PARTITION_ROOT),
                 operations: needed_operations(&skipped, signals.as_ref()),
+                skips_keyless_tables: config.bool(PUBLICATION_SKIP_KEYLESS_TABLES),
+                is_named_after_slot: config.string(PUBLICATION_NAME) == config.string(SLOT_NAME),
             },
             identities: ReplicaIdentityRules::new(config)?,
             tables,
@@ -160,6 +170,8 @@ impl ConnectorSettings {
                 provides_transaction_metadata: config.bool(PROVIDE_TRANSACTION_METADATA),
                 signals,
             },
+            reselection: Reselection::new(config, props)?,
+            null_remedy: props.get(NULL_REMEDY).cloned(),
             stream_options: stream_options(config)?,
             flushes_lsn: flushes_lsn.unwrap_or_else(|| config.bool(FLUSH_LSN_SOURCE)),
             heartbeat: (!heartbeat_interval.is_zero())
@@ -354,6 +366,7 @@ mod tests {
         for (name, value) in [
             ("snapshot.mode", "configuration_based"),
             ("snapshot.locking.mode", "custom"),
+            ("post.processors", "custom"),
             ("database.connection.factory.class", "a.B"),
         ] {
             let error = ConnectorSettings::parse(&with(&[(name, value)])).err().unwrap();

@@ -1,10 +1,11 @@
 //! Takes the initial snapshot, which reads tables as of one position (LSN) in the write-ahead log. Streaming then
 //! continues from that position.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use connect_api::tables::{self, TableStatus};
 use connect_api::{Condition, ConnectError, Record, Result, SourceOffset, SourcePartition, SourceRecord};
 use connect_jdbc::{ErrorReason, SqlError};
 use tokio::time::{Instant, sleep};
@@ -13,6 +14,7 @@ use super::altered::{CurrentCatalog, RELEASE_LOCKS, TableState, check_table};
 use super::catalog::{CatalogColumn, CatalogTable, columns, describe};
 use super::clock::now_nanos;
 use super::copy;
+use super::ledger::TableLedger;
 use super::liveness::{self, RESPONSE_TIMEOUT, SILENCE_MAX};
 use super::offset::{Lineage, Offset, SnapshotState};
 use super::processor::warn_about_omitted_columns;
@@ -72,6 +74,11 @@ pub(super) struct SnapshotReader {
     /// Buffer for the current row's record.
     record_buffer: Vec<Record>,
     progress: SnapshotProgress,
+    ledger: Arc<TableLedger>,
+    /// The server's estimates, by table OID.
+    estimated_rows: HashMap<u32, u64>,
+    /// The tables that have been read, but whose last row may still be held back.
+    read_tables: Vec<CurrentTable>,
 }
 
 /// The table that is currently being read.
@@ -80,7 +87,16 @@ struct CurrentTable {
     rows: CopyStream,
     columns: usize,
     records: Arc<TableRecordBuilder>,
-    has_rows: bool,
+    row_count: u64,
+    estimated_rows: Option<u64>,
+}
+
+impl CurrentTable {
+    fn report(&self, ledger: &TableLedger, state: tables::TableState, total: Option<u64>) {
+        let status = TableStatus::new(state).with_topic(self.records.topic());
+
+        ledger.set_snapshot_status(&self.name, Some(status.with_progress(self.row_count, total)));
+    }
 }
 
 struct HeldRow {
@@ -125,13 +141,30 @@ impl SnapshotReader {
             liveness_error: None,
             point,
             record_buffer: vec![],
+            ledger: Arc::default(),
+            estimated_rows: HashMap::new(),
+            read_tables: vec![],
         }
     }
 
-    /// Sets the total that the progress is compared with.
-    pub fn with_estimated_rows(mut self, rows: u64) -> SnapshotReader {
-        self.progress.estimated_rows = rows;
-        self
+    /// Lists the tables in the ledger, and sets the totals that their progress is compared with.
+    pub fn reporting_to(mut self, ledger: Arc<TableLedger>, estimated_rows: HashMap<u32, u64>) -> SnapshotReader {
+        for (CatalogTable { oid, schema, name, .. }, _) in &self.pending {
+            let status = TableStatus::new(tables::TableState::Pending).with_topic(self.records.topic(schema, name));
+            let status = status.with_progress(0, estimated_rows.get(oid).copied());
+            ledger.set_snapshot_status(&format!("{schema}.{name}"), Some(status));
+        }
+
+        self.progress.estimated_rows = estimated_rows.values().sum();
+        SnapshotReader { ledger, estimated_rows, ..self }
+    }
+
+    /// Reports the tables whose rows have all been emitted.
+    fn complete_tables(&mut self) {
+        for table in self.read_tables.drain(..) {
+            self.ledger.end_copy(&table.name);
+            table.report(&self.ledger, tables::TableState::Streaming, Some(table.row_count));
+        }
     }
 
     /// Describes how far the snapshot has come.
@@ -176,12 +209,20 @@ impl SnapshotReader {
                         row.map_err(|reason| ConnectError::fatal(format!("table {}: {reason}", current_table.name)))?;
                     self.push_row(row, &mut out)?;
                 }
-                CopyPoll::End => (self.current_table, self.waiting_since, self.liveness_error) = (None, None, None),
+                CopyPoll::End => {
+                    self.read_tables.extend(self.current_table.take());
+                    (self.waiting_since, self.liveness_error) = (None, None);
+                }
                 CopyPoll::TimedOut => {
                     self.check_silence().await?;
                     break;
                 }
             }
+        }
+
+        if let Some(table) = &self.current_table {
+            let total = table.estimated_rows.map(|rows| rows.max(table.row_count));
+            table.report(&self.ledger, tables::TableState::Copying, total);
         }
         Ok(out)
     }
@@ -227,14 +268,16 @@ impl SnapshotReader {
         warn_about_omitted_columns(&name, &records);
         tracing::info!(table = name, left = self.pending.len(), "snapshotting table");
         let (columns, records) = (relation.columns.len(), Arc::new(records));
-        self.current_table = Some(CurrentTable { name, rows, columns, records, has_rows: false });
+        let estimated_rows = self.estimated_rows.get(&relation.id).copied();
+        self.current_table = Some(CurrentTable { name, rows, columns, records, row_count: 0, estimated_rows });
         Ok(true)
     }
 
     /// Holds back this row and emits the previous one.
     fn push_row(&mut self, row: Tuple, out: &mut Vec<SourceRecord>) -> Result<()> {
         let Some(current_table) = &mut self.current_table else { return Ok(()) };
-        let is_first_of_table = !std::mem::replace(&mut current_table.has_rows, true);
+        current_table.row_count += 1;
+        let is_first_of_table = current_table.row_count == 1;
         let next = HeldRow {
             row,
             records: current_table.records.clone(),
@@ -242,18 +285,22 @@ impl SnapshotReader {
             is_first_of_table,
         };
         let followed_by = if is_first_of_table { FollowedBy::Table } else { FollowedBy::Row };
-        match self.held_row.replace(next) {
-            Some(held_row) => self.emit(&held_row, followed_by, out),
-            None => Ok(()),
+        if let Some(held_row) = self.held_row.replace(next) {
+            self.emit(&held_row, followed_by, out)?;
         }
+
+        self.complete_tables();
+        Ok(())
     }
 
     fn finish(&mut self, out: &mut Vec<SourceRecord>) -> Result<()> {
         self.is_finished = true;
-        match self.held_row.take() {
-            Some(held_row) => self.emit(&held_row, FollowedBy::Nothing, out),
-            None => Ok(()),
+        if let Some(held_row) = self.held_row.take() {
+            self.emit(&held_row, FollowedBy::Nothing, out)?;
         }
+
+        self.complete_tables();
+        Ok(())
     }
 
     fn emit(&mut self, held_row: &HeldRow, followed_by: FollowedBy, out: &mut Vec<SourceRecord>) -> Result<()> {
@@ -266,6 +313,7 @@ impl SnapshotReader {
         };
         let context = RecordContext { position: &position, transaction: None, now: now_nanos() };
         held_row.records.append(&mut self.record_buffer, RowChange::Read(&held_row.row), &context)?;
+        self.ledger.on_change(&held_row.records, RowChange::Read(&held_row.row));
         let offset = match followed_by {
             FollowedBy::Nothing => self.offsets.last_row.clone(),
             FollowedBy::Row | FollowedBy::Table => self.offsets.in_progress.clone(),

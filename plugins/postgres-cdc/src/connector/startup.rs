@@ -10,14 +10,16 @@ use tokio::time::{Instant, sleep};
 use tokio_postgres::Row;
 
 use super::altered::{BEFORE_TABLE, CurrentCatalog};
-use super::catalog;
+use super::catalog::{self, CatalogTable};
 use super::chunk::{ChunkReader, ChunkSource};
 use super::clock::now_nanos;
+use super::commit_wait::current_snapshot;
 use super::definition::{SLOT_FAILOVER, SNAPSHOT_DELAY_MS};
 use super::health::TaskHealth;
 use super::incremental::SignalSettings;
+use super::ledger::{Shape, SnapshotStart, TableLedger, filled_parts, load_shapes};
 use super::liveness::with_response_timeout;
-use super::offset::{Lineage, Offset, ServerId};
+use super::offset::{Lineage, Offset, ServerId, SnapshotState};
 use super::plan::{ReplicationSlot, SnapshotBase, SnapshotMode, StartupPlan};
 use super::privileges;
 use super::processor::ChangeProcessor;
@@ -28,6 +30,7 @@ use super::settings::ConnectorSettings;
 use super::snapshot::{PendingTable, SnapshotOffsets, SnapshotPoint, SnapshotReader};
 use super::snapshot_tables::{self, Candidates};
 use super::streaming::StreamReader;
+use super::watch;
 use crate::records::RecordFactory;
 use crate::stream::{self, CreatedSlot, Lsn, StreamOptions, identifier};
 
@@ -56,6 +59,19 @@ pub(super) struct SourceOpener {
     /// The committed offsets.
     pub offsets: Arc<dyn OffsetStorageReader>,
     pub health: TaskHealth,
+    pub ledger: Arc<TableLedger>,
+}
+
+/// Why tables are read.
+#[derive(Clone, Copy)]
+enum SnapshotPurpose<'a> {
+    Initial {
+        lineage: Option<&'a Lineage>,
+        has_offset: bool,
+        /// The slot's position, if streaming may start where an interrupted attempt would have started it.
+        retained_from: Option<Lsn>,
+    },
+    Backfill(&'a Offset, &'a HashSet<String>),
 }
 
 /// The source of a task's records.
@@ -81,15 +97,24 @@ impl SourceOpener {
 
         if rules.mode == SnapshotMode::InitialOnly {
             return match rules.plan(offset.as_ref(), None)? {
-                StartupPlan::Snapshot(base) => self.snapshot(&session, base, None, waiting).await,
+                StartupPlan::Snapshot(base) => {
+                    let purpose =
+                        SnapshotPurpose::Initial { lineage: None, has_offset: offset.is_some(), retained_from: None };
+                    self.snapshot(&session, base, purpose, waiting).await
+                }
                 _ => Ok(ActiveSource::Finished),
             };
         }
         let mut slot = self.wait_for_free_slot(&session, offset.as_ref()).await?;
+        let is_resuming = offset.as_ref().is_some_and(|offset| offset.snapshot != SnapshotState::InProgress);
+        identities.apply(&session, tables).await?;
         if prepare_publication {
             publication.prepare(&session, tables).await?;
+
+            let wants_backfill = is_resuming && rules.mode != SnapshotMode::Never;
+            watch::publish_without_backfill(&session, publication, tables, wants_backfill).await?;
+            publication.check_partition_names(&session, tables).await?;
         }
-        identities.apply(&session, tables).await?;
         publication.warn_about_missing_replica_identity(&session).await?;
         let mut replication_session = self.replication_session().await?;
         let system = with_response_timeout(replication_session.identify()).await?;
@@ -109,6 +134,13 @@ impl SourceOpener {
         }
         let plan = rules.plan(offset.as_ref(), slot.as_ref())?;
         tracing::info!(slot = %rules.slot, ?plan, "starting the connector");
+        if let (StartupPlan::Stream(resumed), Some(offset)) = (&plan, &offset)
+            && offset.lineage.is_some()
+            && resumed != offset
+        {
+            self.ledger.on_gap(resumed.resume_lsn());
+        }
+
         match plan {
             StartupPlan::Idle => Ok(ActiveSource::Finished),
             StartupPlan::Stream(offset) => match self.backfill(&session, &offset).await? {
@@ -129,7 +161,17 @@ impl SourceOpener {
             }
             StartupPlan::Snapshot(base) => {
                 drop(replication_session);
-                self.snapshot(&session, base, Some(&current_lineage), waiting).await
+
+                let may_rewind = base == SnapshotBase::TemporarySlot
+                    && !is_resuming
+                    && rules.mode != SnapshotMode::Always
+                    && self.settings.flushes_lsn;
+                let purpose = SnapshotPurpose::Initial {
+                    lineage: Some(&current_lineage),
+                    has_offset: offset.is_some(),
+                    retained_from: slot.and_then(|slot| slot.confirmed).filter(|_| may_rewind),
+                };
+                self.snapshot(&session, base, purpose, waiting).await
             }
         }
     }
@@ -220,7 +262,8 @@ impl SourceOpener {
         let wal_sender = BackendProcess { pid: current_slot.active_pid.unwrap_or_default(), ..session.backend() };
         let (records, events) = (self.records.clone(), self.settings.events.clone().for_server(slot.is_on_standby));
         let chunk_reader = events.signals.clone().map(|signals| self.chunk_reader(signals));
-        let mut processor = ChangeProcessor::new(records, events, self.partition.clone(), offset, slot.wal_end);
+        let mut processor = ChangeProcessor::new(records, events, self.partition.clone(), offset, slot.wal_end)
+            .with_ledger(self.ledger.clone());
         if replay.is_none() {
             processor.adopt_lineage(current_lineage.clone());
         }
@@ -264,7 +307,7 @@ impl SourceOpener {
         }
         tracing::info!(?tables, "reading the existing rows of newly published tables");
         self.check_privileges(session, Some(&tables)).await?;
-        self.read_tables(None, Some(&tables), |_| SnapshotOffsets::backfill(offset.clone(), &tables)).await.map(Some)
+        Box::pin(self.read_tables(session, None, SnapshotPurpose::Backfill(offset, &tables))).await.map(Some)
     }
 
     /// Starts the initial snapshot. `waiting` ends before the steps that are slow even if the server responds.
@@ -272,7 +315,7 @@ impl SourceOpener {
         &self,
         session: &SqlSession,
         base: SnapshotBase,
-        current_lineage: Option<&Lineage>,
+        purpose: SnapshotPurpose<'_>,
         waiting: Waiting,
     ) -> Result<ActiveSource> {
         self.check_privileges(session, None).await?;
@@ -299,15 +342,15 @@ impl SourceOpener {
                 (Some(exported), Some(replication_session))
             }
         };
-        self.read_tables(exported, None, |point| SnapshotOffsets::initial(point, current_lineage)).await
+        Box::pin(self.read_tables(session, exported, purpose)).await
     }
 
-    /// Starts a snapshot of the selected tables, or of those among them that `only_tables` names.
+    /// Starts a snapshot in a session of its own.
     async fn read_tables(
         &self,
+        catalog_session: &SqlSession,
         exported: Option<CreatedSlot>,
-        only_tables: Option<&HashSet<String>>,
-        offsets: impl FnOnce(SnapshotPoint) -> SnapshotOffsets,
+        purpose: SnapshotPurpose<'_>,
     ) -> Result<ActiveSource> {
         let _waiting = self.health.waiting_for_response();
 
@@ -327,14 +370,61 @@ impl SourceOpener {
             )
         })?;
         let point = parse_snapshot_point(point, exported.map(|exported| exported.start))?;
+        let only_tables = match purpose {
+            SnapshotPurpose::Initial { .. } => None,
+            SnapshotPurpose::Backfill(_, tables) => Some(tables),
+        };
         let tables_to_read = self.tables_to_read(&session, only_tables).await?;
         let oids: Vec<u32> = tables_to_read.iter().map(|(table, _)| table.oid).collect();
         let estimated_rows = catalog::estimated_rows(&session, &oids).await?;
+        let offsets = self.register_snapshot(catalog_session, &session, &tables_to_read, point, purpose).await?;
         session.execute(BEFORE_TABLE).await?;
         let (records, partition) = (self.records.clone(), self.partition.clone());
         let snapshot =
-            SnapshotReader::new(session, current_catalog, records, partition, point, offsets(point), tables_to_read);
-        Ok(ActiveSource::Snapshot(Box::new(snapshot.with_estimated_rows(estimated_rows))))
+            SnapshotReader::new(session, current_catalog, records, partition, point, offsets, tables_to_read);
+        Ok(ActiveSource::Snapshot(Box::new(snapshot.reporting_to(self.ledger.clone(), estimated_rows))))
+    }
+
+    /// Enters a snapshot in the ledger, and returns its offsets. After an interruption, streaming starts at the position
+    /// of the first attempt if possible, so that the rows that were deleted since then get their events.
+    async fn register_snapshot(
+        &self,
+        catalog_session: &SqlSession,
+        session: &SqlSession,
+        tables: &[PendingTable],
+        point: SnapshotPoint,
+        purpose: SnapshotPurpose<'_>,
+    ) -> Result<SnapshotOffsets> {
+        let tables: Vec<&CatalogTable> = tables.iter().map(|(table, _)| table).collect();
+        let shapes = load_shapes(session, &tables, &self.settings.publication.name, &self.records).await?;
+        let partitioned: Vec<&Shape> = shapes.iter().filter(|shape| shape.is_partitioned()).collect();
+        let filled_parts = filled_parts(catalog_session, &partitioned).await;
+
+        let mut start = SnapshotStart {
+            shapes: &shapes,
+            filled_parts: &filled_parts,
+            queries: &self.settings.snapshot.queries,
+            lsn: point.lsn,
+            stream_from: None,
+            overlap: Some(current_snapshot(session).await?),
+            has_offset: false,
+        };
+
+        let offsets = match purpose {
+            SnapshotPurpose::Backfill(offset, tables) => SnapshotOffsets::backfill(offset.clone(), tables),
+            SnapshotPurpose::Initial { lineage, has_offset, retained_from } => {
+                let is_retained = |lsn: &Lsn| retained_from.is_some_and(|from| (from..=point.lsn).contains(lsn));
+                let earlier = self.ledger.earlier_snapshot(&shapes).filter(is_retained);
+                let lsn = earlier.unwrap_or(point.lsn);
+
+                (start.stream_from, start.has_offset) = (Some(lsn), has_offset);
+                start.overlap = earlier.and(start.overlap);
+                SnapshotOffsets::initial(SnapshotPoint { lsn, ..point }, lineage)
+            }
+        };
+
+        self.ledger.begin_snapshot(&start);
+        Ok(offsets)
     }
 
     /// Checks privileges before the slot is created, because an unused slot would retain WAL.

@@ -1,6 +1,8 @@
 //! Implements the streaming phase, which reads changes from the replication slot until the connection ends.
 
-use std::collections::HashSet;
+mod lookups;
+
+use std::collections::{HashSet, VecDeque};
 use std::future::pending;
 use std::time::Duration;
 
@@ -8,14 +10,15 @@ use connect_api::{ConnectError, Result, SourceOffset, SourcePartition, SourceRec
 use connect_jdbc::ErrorReason;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::catalog::{describe, wal_end};
+use super::catalog::wal_end;
 use super::chunk::ChunkReader;
 use super::clock::now_nanos;
-use super::filter::TableFilter;
+use super::commit_wait::CommitWait;
 use super::flushed::FlushedLsn;
 use super::health::TaskHealth;
 use super::incremental::StepOutcome;
 use super::lag::Lag;
+use super::ledger::Survey;
 use super::liveness::{self, RESPONSE_TIMEOUT, SILENCE_MAX, SILENCE_SUSPICIOUS};
 use super::offset::{Lineage, Offset};
 use super::processor::ChangeProcessor;
@@ -23,8 +26,7 @@ use super::reader_mark;
 use super::replay::{ReplayVerdict, ReplayVerifier};
 use super::session::{BackendProcess, SqlSession};
 use super::settings::{ConnectorSettings, Heartbeat};
-use crate::Relation;
-use crate::stream::{ChangeStream, Event, Message};
+use crate::stream::{ChangeStream, Event, Lsn, Message};
 
 /// How long each poll waits for a change.
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -40,8 +42,10 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const NANOS_PER_MICRO: i64 = 1000;
 /// Settings for the catalog session. The timeouts are short, because its queries are fast unless a table is locked. Its
 /// writes (from `heartbeat.action.query`) do not wait for synchronous standbys, because the server may count the
-/// connector itself as one.
-const SESSION_SETTINGS: &str = "SET statement_timeout = '20s'; SET lock_timeout = '1s'; SET synchronous_commit = local";
+/// connector itself as one. Compiling a catalog query takes longer than running it.
+const SESSION_SETTINGS: &str = "\
+    SET statement_timeout = '20s'; SET lock_timeout = '1s'; SET synchronous_commit = local; \
+    SELECT pg_catalog.set_config(name, 'off', false) FROM pg_catalog.pg_settings WHERE name = 'jit'";
 
 /// A replication stream together with a session for catalog queries.
 pub(super) struct StreamReader {
@@ -50,8 +54,18 @@ pub(super) struct StreamReader {
     processor: ChangeProcessor,
     /// `None` if incremental snapshots are disabled.
     chunk_reader: Option<ChunkReader>,
-    /// A message that is held back until the current chunk of an incremental snapshot has been read.
-    held_message: Option<Message>,
+    /// Messages that have been received but not processed. The first may be waiting for its commit to become visible, or
+    /// for the current chunk of an incremental snapshot.
+    lookahead: VecDeque<Message>,
+    commit_wait: CommitWait,
+    /// The tables that had to be looked up before the current transaction was visible.
+    uncommitted_tables: HashSet<u32>,
+    /// Such tables of earlier transactions, which are looked up again at their next change.
+    outdated_tables: HashSet<u32>,
+    /// How many rows to reselect at once, given the size of the last ones.
+    reselect_rows_max: usize,
+    /// A survey whose position the stream has yet to reach.
+    survey: Option<Survey>,
     /// (table OID, enum label) pairs that have already triggered a catalog lookup. A label in an old change may no
     /// longer exist, so each is looked up only once.
     checked_enum_labels: HashSet<(u32, String)>,
@@ -114,7 +128,12 @@ impl StreamReader {
             catalog_session: session,
             processor,
             chunk_reader,
-            held_message: None,
+            lookahead: VecDeque::new(),
+            commit_wait: CommitWait::default(),
+            uncommitted_tables: HashSet::new(),
+            outdated_tables: HashSet::new(),
+            reselect_rows_max: 1,
+            survey: None,
             checked_enum_labels: HashSet::new(),
             next_heartbeat_at: now,
             pending_error: None,
@@ -143,6 +162,22 @@ impl StreamReader {
 
     pub fn set_backfill(&mut self, tables: Vec<String>) {
         self.processor.set_backfill(tables);
+    }
+
+    pub fn has_survey(&self) -> bool {
+        self.survey.is_some()
+    }
+
+    pub fn set_survey(&mut self, survey: Survey) {
+        self.survey = Some(survey);
+    }
+
+    /// Applies the survey if all transactions before it have been read.
+    async fn apply_survey(&mut self, read_lsn: Lsn, settings: &ConnectorSettings) -> Result<()> {
+        if let Some(survey) = self.survey.take_if(|survey| survey.lsn <= read_lsn) {
+            Box::pin(survey.apply(&self.catalog_session, settings, self.processor.ledger())).await?;
+        }
+        Ok(())
     }
 
     /// Returns the offset after the last message read.
@@ -193,26 +228,40 @@ impl StreamReader {
     async fn read_messages(&mut self, settings: &ConnectorSettings, out: &mut Vec<SourceRecord>) -> Result<()> {
         let mut next = self.next_message().await?;
         let mut budget = PollBudget::new(settings.max_batch_size);
-        while let Some(message) = next.take() {
+        while let Some(mut message) = next.take() {
             if self.processor.must_wait_for_chunk(&message.event) {
-                self.held_message = Some(message);
+                self.lookahead.push_front(message);
                 break;
             }
+
+            let is_ready = self.look_up_tables(&message.event, settings).await?
+                && (self.replay.is_some() || self.look_up_values(&mut message.event, settings).await?);
+            if !is_ready {
+                self.lookahead.push_front(message);
+                sleep(self.commit_wait.delay()).await;
+                break;
+            }
+
+            if let Event::Begin { commit, .. } = message.event {
+                self.apply_survey(commit, settings).await?;
+            }
+
             budget.consume(&message.event);
-            self.process_message(message, &settings.tables, out).await?;
+            self.process_message(message, out).await?;
             if budget.has_capacity(out.len()) {
-                next = self.changes.try_recv();
+                next = self.lookahead.pop_front().or_else(|| self.changes.try_recv());
             }
         }
-        Ok(())
+
+        self.processor.ledger().report_changes();
+        self.apply_survey(self.offset().resume_lsn(), settings).await
     }
 
     /// Returns the next message, or `None` on timeout or when a snapshot step finishes.
     async fn next_message(&mut self) -> Result<Option<Message>> {
         self.start_snapshot_step();
-        if let Some(message) = self.held_message.take_if(|message| !self.processor.must_wait_for_chunk(&message.event))
-        {
-            return Ok(Some(message));
+        if self.lookahead.front().is_some_and(|message| !self.processor.must_wait_for_chunk(&message.event)) {
+            return Ok(self.lookahead.pop_front());
         }
         tokio::select! {
             biased;
@@ -220,7 +269,7 @@ impl StreamReader {
                 self.processor.complete_step(step_outcome?);
                 Ok(None)
             }
-            message = self.changes.next(), if self.held_message.is_none() => Ok(Some(message?)),
+            message = self.changes.next(), if self.lookahead.is_empty() => Ok(Some(message?)),
             () = sleep(POLL_TIMEOUT) => Ok(None),
         }
     }
@@ -234,26 +283,9 @@ impl StreamReader {
         }
     }
 
-    async fn process_message(
-        &mut self,
-        message: Message,
-        tables: &TableFilter,
-        out: &mut Vec<SourceRecord>,
-    ) -> Result<()> {
-        if let Event::Relation(relation) = &message.event {
-            if tables.includes(&relation.schema, &relation.name) {
-                self.load_table(relation).await?;
-            } else {
-                self.processor.skip_table(relation);
-            }
-        }
+    async fn process_message(&mut self, message: Message, out: &mut Vec<SourceRecord>) -> Result<()> {
         if self.is_replayed(&message)? {
             return Ok(());
-        }
-        if let Some((relation, label)) = self.processor.unknown_enum_label(&message.event)
-            && self.checked_enum_labels.insert((relation.id, label.to_owned()))
-        {
-            self.load_table(relation).await?;
         }
         if let Some(chunk_reader) = &self.chunk_reader
             && self.processor.is_snapshot_request(&message.event)
@@ -321,12 +353,6 @@ impl StreamReader {
         if has_proven_itself || caught_up_for.is_some() {
             health.end_outage();
         }
-    }
-
-    /// Looks up the column details that the replication stream omits.
-    async fn load_table(&mut self, relation: &Relation) -> Result<()> {
-        let (relation, types) = describe(&self.catalog_session, relation, self.processor.record_factory()).await?;
-        self.processor.register_table(&relation, &types)
     }
 
     /// Queries the end of the WAL. A failure only makes the lag metrics stale.

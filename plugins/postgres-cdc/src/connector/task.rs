@@ -8,20 +8,24 @@ use connect_api::{
     ConnectError, FieldMap, PluginMetrics, Props, Result, SourceOffset, SourcePartition, SourceRecord, SourceTask,
     SourceTaskContext, async_trait,
 };
+use connect_jdbc::ErrorReason;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::catalog::{self, CatalogTable};
 use super::definition::STREAMING_DELAY_MS;
 use super::health::TaskHealth;
 use super::lag::LagMetrics;
+use super::ledger::{Survey, TableLedger};
 use super::offset::Offset;
 use super::plan::SnapshotMode;
 use super::settings::ConnectorSettings;
 use super::snapshot::SnapshotReader;
 use super::startup::{ActiveSource, SourceOpener};
 use super::streaming::StreamReader;
+use super::table_status::statuses;
 use super::uuid::new_uuid;
-use super::watch::PublicationWatcher;
+use super::watch::{PublicationState, PublicationWatcher};
 use crate::records::RecordFactory;
 
 /// Initial delay before a retry. It doubles up to `slot.retry.delay.ms`.
@@ -98,7 +102,9 @@ impl SourceTask for PostgresConnectorTask {
         let records = Arc::new(RecordFactory::new(record_settings, &settings.rules.database, &new_uuid()));
         let metrics = Arc::new(LagMetrics::new(prefix, &settings.rules.slot));
         let health = TaskHealth::new(context.health().clone(), &settings.server);
-        let opener = Arc::new(SourceOpener { settings, records, partition, offsets, health });
+        let memos = context.health().tables().memos().await?;
+        let ledger = Arc::new(TableLedger::new(context.health().clone(), settings.null_remedy.clone(), &memos));
+        let opener = Arc::new(SourceOpener { settings, records, partition, offsets, health, ledger });
         // With `snapshot.mode=always`, every start ignores the offset.
         let offset = opener.stored_offset().await?.filter(|_| opener.settings.rules.mode != SnapshotMode::Always);
         let prepare_publication = true;
@@ -224,7 +230,7 @@ impl RunningTask {
                 // One wait covers both steps, so that a check that times out does not end the stall.
                 let _waiting = health.waiting_for_response();
 
-                if self.watch.is_due() && check_publication(&mut self.watch, &self.opener, streaming).await? {
+                if self.watch.is_due() && Box::pin(check_publication(&mut self.watch, &self.opener, streaming)).await? {
                     self.offset = Some(streaming.offset().clone());
                     self.metrics.set(None);
                     health.set_backlog(None);
@@ -300,11 +306,46 @@ async fn check_publication(
     let committed_backfill = stored_offset.map(|offset| offset.backfill).unwrap_or_default();
     let ConnectorSettings { publication, tables, .. } = &opener.settings;
     let Some(session) = streaming.catalog() else { return Ok(false) };
-    let Some(backfill) = watch.check(session, publication, tables, &committed_backfill).await? else {
+    let Some(state) = watch.check(session, publication, tables, &committed_backfill).await? else {
         return Ok(false);
     };
-    streaming.set_backfill(backfill.tables);
-    Ok(backfill.is_ready)
+    streaming.set_backfill(state.backfill.clone());
+    if state.is_backfill_ready {
+        return Ok(true);
+    }
+
+    let started_at = Instant::now();
+    match check_tables(opener, streaming, &state).await {
+        Err(error) if error.reason() == ErrorReason::Unreachable => return Err(error.into()),
+        Err(error) => tracing::warn!(%error, "cannot check the tables; will retry"),
+        Ok(()) => {}
+    }
+    watch.schedule_next_check(started_at);
+    Ok(false)
+}
+
+/// Reports the state of each table, and starts a survey unless the stream has yet to reach the last one.
+async fn check_tables(
+    opener: &SourceOpener,
+    streaming: &mut StreamReader,
+    publication: &PublicationState,
+) -> connect_jdbc::Result<()> {
+    let SourceOpener { settings, records, ledger, .. } = opener;
+    let Some(session) = streaming.catalog() else { return Ok(()) };
+
+    let published = catalog::tables(session, &settings.publication.name).await?;
+    let captured: Vec<&CatalogTable> =
+        published.iter().filter(|table| settings.tables.should_snapshot(&table.schema, &table.name)).collect();
+
+    let copied_table = streaming.offset().incremental.remaining().map(|(table, _)| table);
+    ledger.set_statuses(statuses(session, settings, records, &captured, publication).await?, copied_table);
+
+    if !streaming.has_survey() {
+        let publishes_truncate = publication.operations.has_truncate();
+        let survey = Survey::take(session, settings, records, &captured, publishes_truncate).await?;
+        streaming.set_survey(survey);
+    }
+    Ok(())
 }
 
 #[cfg(test)]

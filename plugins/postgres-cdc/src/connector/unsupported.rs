@@ -20,7 +20,6 @@ const UNSUPPORTED: &[UnsupportedSetting] = &[
         "Authentication through a Java class, such as for AWS IAM,",
     ),
     UnsupportedSetting("converters", &[""], "Custom column conversion"),
-    UnsupportedSetting("post.processors", &[""], "Post-processing"),
     UnsupportedSetting(
         "topic.naming.strategy",
         &["", "io.debezium.schema.SchemaTopicNamingStrategy"],

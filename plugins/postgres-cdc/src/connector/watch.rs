@@ -8,16 +8,18 @@
 //! recorded in the offset, and published only once that offset is committed. Otherwise, a crash could leave the table
 //! published with no record that its backfill is still due.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+use std::iter::successors;
 use std::time::Duration;
 
+use connect_api::tables::{TableState, TableStatus};
 use connect_api::{ConnectError, Result};
 use connect_jdbc::ErrorReason;
 use tokio::time::Instant;
-use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use super::filter::TableFilter;
+use super::incremental::qualified;
 use super::operations::Operations;
 use super::publication::{AutocreateMode, ExistingPublication, Publication, TableName, table_list};
 use super::session::{SqlSession, get};
@@ -29,35 +31,82 @@ const INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// With a huge catalog, the interval grows to this multiple of the time that a check takes.
 const INTERVAL_PER_CHECK_DURATION: u32 = 20;
 
-/// Lists each table with whether it is a partition, is published, has a replica identity, and is owned by the user.
+/// Lists each table with whether it is a partition, is published, has a replica identity, and is owned by the user, and
+/// with the table of which it is a partition.
 const TABLES: &str = "\
     SELECT c.oid, n.nspname::text, c.relname::text, c.relispartition, p.tablename IS NOT NULL, \
     c.relreplident = 'f' OR EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid \
     AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident)), \
-    pg_catalog.pg_has_role(c.relowner, 'USAGE') \
+    pg_catalog.pg_has_role(c.relowner, 'USAGE'), \
+    (SELECT i.inhparent FROM pg_catalog.pg_inherits i WHERE i.inhrelid = c.oid AND c.relispartition) \
     FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
     LEFT JOIN (SELECT schemaname, tablename FROM pg_catalog.pg_publication_tables WHERE pubname = $1 OFFSET 0) p \
     ON p.schemaname = n.nspname AND p.tablename = c.relname \
     WHERE (c.relkind = 'r' OR c.relkind = 'p' AND $2) AND c.relpersistence = 'p' ORDER BY 2, 3";
 
 /// A table that the configuration can select.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct SelectedTable {
     pub oid: u32,
     pub name: TableName,
     pub is_partition: bool,
     pub is_published: bool,
+    /// For a partitioned table, this also requires one on all of its partitions.
     pub has_identity: bool,
     pub is_owned: bool,
+    /// Whether this is a partition whose changes are published under the name of a table above it.
+    has_published_ancestor: bool,
+    has_published_partition: bool,
+    /// The table or partition that lacks a replica identity.
+    keyless_part: Option<TableName>,
 }
 
-/// The new tables whose existing rows are still to be read.
-#[derive(Default)]
-pub(super) struct Backfill {
-    /// The table names, as `schema.table`.
-    pub tables: Vec<String>,
+impl SelectedTable {
+    /// Returns the name as the filters see it.
+    pub fn qualified_name(&self) -> String {
+        format!("{}.{}", self.name.0, self.name.1)
+    }
+
+    fn is_missing_from(&self, publication: &ExistingPublication) -> bool {
+        !self.is_published && !self.has_published_ancestor && !publication.contains(&self.name)
+    }
+
+    /// Returns why the table must not be published: the server would then reject its updates and deletes.
+    fn identity_problem(&self, publication: &ExistingPublication) -> Option<TableStatus> {
+        let part = self.keyless_part.as_ref().filter(|_| publication.operations.needs_replica_identity())?;
+
+        let problem = "it is not captured, because it has no primary key or replica identity";
+        let statement = format!("ALTER TABLE {} REPLICA IDENTITY FULL", qualified(part));
+        Some(TableStatus::new(TableState::NotCaptured).with_problem(problem).with_statement(statement))
+    }
+
+    fn add_statement(&self, publication: &Publication) -> String {
+        format!("ALTER PUBLICATION {} ADD TABLE ONLY {}", identifier(&publication.name), qualified(&self.name))
+    }
+
+    fn not_captured(&self, publication: &Publication, reason: &str) -> TableStatus {
+        let status = TableStatus::new(TableState::NotCaptured).with_problem(format!("it is not captured: {reason}"));
+
+        status.with_statement(self.add_statement(publication))
+    }
+
+    /// Returns why the connector cannot publish the table.
+    fn obstacle(&self, publication: &Publication, existing: &ExistingPublication) -> Option<TableStatus> {
+        let foreign = || (!self.is_owned).then(|| self.not_captured(publication, "only its owner can publish it"));
+
+        self.identity_problem(existing).or_else(foreign)
+    }
+}
+
+/// The result of a check.
+pub(super) struct PublicationState {
+    pub operations: Operations,
+    /// The selected tables whose changes the server does not send.
+    pub unpublished: Vec<(TableName, TableStatus)>,
+    /// The new tables whose existing rows are still to be read, as `schema.table`.
+    pub backfill: Vec<String>,
     /// Whether at least one of them has just been published.
-    pub is_ready: bool,
+    pub is_backfill_ready: bool,
 }
 
 /// Detects changes to the publication. Keeps the result of the last check across reconnects.
@@ -70,12 +119,8 @@ pub(super) struct PublicationWatcher {
     /// The tables that were published at the last check. Partitions are not tracked, because they legitimately leave a
     /// publication when they are detached.
     published: HashSet<(u32, TableName)>,
-    /// The tables that still exist and were found published at any check.
-    ever_published: HashSet<u32>,
     /// Selected tables that were found unpublished, so their rows must be read once they are published.
     awaiting_backfill: HashSet<u32>,
-    /// Tables for which a failure to publish has been logged.
-    warned_tables: HashSet<u32>,
 }
 
 impl PublicationWatcher {
@@ -90,6 +135,11 @@ impl PublicationWatcher {
         self.next_check_at.is_none_or(|due| Instant::now() >= due)
     }
 
+    /// Schedules the check after the one that began at `start`.
+    pub fn schedule_next_check(&mut self, start: Instant) {
+        self.next_check_at = Some(Instant::now() + self.interval.max(start.elapsed() * INTERVAL_PER_CHECK_DURATION));
+    }
+
     /// Checks the publication. `committed_backfill` holds the backfill tables of the committed offset. Returns `None`
     /// if the check is postponed.
     pub async fn check(
@@ -98,10 +148,10 @@ impl PublicationWatcher {
         publication: &Publication,
         filter: &TableFilter,
         committed_backfill: &[String],
-    ) -> Result<Option<Backfill>> {
+    ) -> Result<Option<PublicationState>> {
         let start = Instant::now();
         let loaded = load(session, publication, filter).await;
-        self.next_check_at = Some(Instant::now() + self.interval.max(start.elapsed() * INTERVAL_PER_CHECK_DURATION));
+        self.schedule_next_check(start);
         let (existing, tables) = match loaded {
             Ok(Some(loaded)) => loaded,
             Ok(None) => return Err(publication_changed_error(publication, "it was dropped")),
@@ -115,10 +165,46 @@ impl PublicationWatcher {
             }
         };
         self.compare(publication, filter, &existing, &tables)?;
-        if publication.autocreate_mode != AutocreateMode::Filtered {
-            return Ok(Some(Backfill::default()));
+
+        let operations = existing.operations;
+        let mut state =
+            PublicationState { operations, unpublished: vec![], backfill: vec![], is_backfill_ready: false };
+        let committed_backfill: HashSet<&String> = committed_backfill.iter().collect();
+
+        for table in tables.iter().filter(|table| publication.must_contain(&table.name, filter)) {
+            let is_missing = table.is_missing_from(&existing);
+
+            if publication.autocreate_mode != AutocreateMode::Filtered {
+                if is_missing && !table.has_published_partition {
+                    let absent = || table.not_captured(publication, "the publication does not contain it");
+                    state
+                        .unpublished
+                        .push((table.name.clone(), table.identity_problem(&existing).unwrap_or_else(absent)));
+                }
+                continue;
+            }
+            if !is_missing && !self.awaiting_backfill.contains(&table.oid) {
+                continue;
+            }
+
+            let name = table.qualified_name();
+            let status = match table.obstacle(publication, &existing) {
+                _ if !is_missing => None,
+                None if committed_backfill.contains(&name) => publish(session, publication, table).await,
+                None => Some(TableStatus::new(TableState::Pending)),
+                obstacle => obstacle,
+            };
+
+            state.backfill.push(name);
+            if let Some(status) = status {
+                self.awaiting_backfill.insert(table.oid);
+                state.unpublished.push((table.name.clone(), status));
+            } else {
+                self.awaiting_backfill.remove(&table.oid);
+                state.is_backfill_ready = true;
+            }
         }
-        Ok(Some(self.publish_new(session, publication, &existing, &tables, committed_backfill).await))
+        Ok(Some(state))
     }
 
     /// Fails if a required operation or table has been removed from the publication.
@@ -144,9 +230,7 @@ impl PublicationWatcher {
         let was_published =
             |table: &SelectedTable| self.had_all_tables || self.published.contains(&(table.oid, table.name.clone()));
         let removed = tables.iter().filter(|table| !table.is_published && !table.is_partition && was_published(table));
-        let is_required = |name: &TableName| {
-            publication.autocreate_mode == AutocreateMode::Filtered || filter.selects_explicitly(&name.0, &name.1)
-        };
+        let is_required = |name: &TableName| publication.must_contain(name, filter);
         let (required, others): (Vec<TableName>, Vec<TableName>) =
             removed.map(|table| table.name.clone()).partition(is_required);
         if !required.is_empty() {
@@ -163,45 +247,32 @@ impl PublicationWatcher {
         }
         let published = tables.iter().filter(|table| table.is_published && !table.is_partition);
         self.published = published.map(|table| (table.oid, table.name.clone())).collect();
-        let ever_published =
-            tables.iter().filter(|table| table.is_published || self.ever_published.contains(&table.oid));
-        self.ever_published = ever_published.map(|table| table.oid).collect();
         self.had_all_tables = existing.has_all_tables;
         Ok(())
     }
+}
 
-    async fn publish_new(
-        &mut self,
-        session: &SqlSession,
-        publication: &Publication,
-        existing: &ExistingPublication,
-        tables: &[SelectedTable],
-        committed_backfill: &[String],
-    ) -> Backfill {
-        let (mut backfill, committed_backfill) =
-            (Backfill::default(), committed_backfill.iter().collect::<HashSet<_>>());
-        for table in tables {
-            let is_missing = !self.ever_published.contains(&table.oid) && !existing.contains(&table.name);
-            if !is_missing && !self.awaiting_backfill.contains(&table.oid) {
-                continue;
-            }
-            let name = format!("{}.{}", table.name.0, table.name.1);
-            self.awaiting_backfill.insert(table.oid);
-            backfill.tables.push(name.clone());
-            if is_missing && !committed_backfill.contains(&name) {
-                continue;
-            }
-            if is_missing && let Err(reason) = publish(session, publication, existing, table).await {
-                if self.warned_tables.insert(table.oid) {
-                    tracing::warn!(table = name, reason, "cannot publish a new table yet; will retry");
-                }
-                continue;
-            }
-            self.awaiting_backfill.remove(&table.oid);
-            backfill.is_ready = true;
-        }
-        backfill
+/// Publishes, when a task starts, the missing tables that need no backfill: the signal table, and all others unless
+/// `wants_backfill` is set. Any table that remains is left to the watcher.
+pub(super) async fn publish_without_backfill(
+    session: &SqlSession,
+    publication: &Publication,
+    filter: &TableFilter,
+    wants_backfill: bool,
+) -> Result<()> {
+    if publication.autocreate_mode != AutocreateMode::Filtered {
+        return Ok(());
     }
+    let Some((existing, tables)) = load(session, publication, filter).await? else { return Ok(()) };
+
+    for table in &tables {
+        let needs_backfill = wants_backfill && filter.should_snapshot(&table.name.0, &table.name.1);
+
+        if table.is_missing_from(&existing) && !needs_backfill && table.obstacle(publication, &existing).is_none() {
+            publish(session, publication, table).await;
+        }
+    }
+    Ok(())
 }
 
 /// Loads the publication and the selected tables. For a `FOR ALL TABLES` publication, the tables are not loaded.
@@ -221,38 +292,60 @@ async fn load(
 
 /// Lists all tables that can be published, including those of the system.
 pub(super) async fn list_tables(session: &SqlSession, publication: &str) -> connect_jdbc::Result<Vec<SelectedTable>> {
-    let table = |row: &Row| {
-        Ok(SelectedTable {
+    let include_partitioned = session.version() >= 13;
+    let rows = session.query(TABLES, &[(&publication, Type::TEXT), (&include_partitioned, Type::BOOL)]).await?;
+
+    let (mut tables, mut parents) = (Vec::with_capacity(rows.len()), HashMap::new());
+    for row in &rows {
+        let mut table = SelectedTable {
             oid: get(row, 0)?,
             name: (get(row, 1)?, get(row, 2)?),
             is_partition: get(row, 3)?,
             is_published: get(row, 4)?,
             has_identity: get(row, 5)?,
             is_owned: get(row, 6)?,
-        })
-    };
-    let include_partitioned = session.version() >= 13;
-    let rows = session.query(TABLES, &[(&publication, Type::TEXT), (&include_partitioned, Type::BOOL)]).await?;
-    rows.iter().map(table).collect()
+            ..SelectedTable::default()
+        };
+        table.keyless_part = (!table.has_identity).then(|| table.name.clone());
+
+        parents.extend(get::<Option<u32>>(row, 7)?.map(|parent| (table.oid, parent)));
+        tables.push(table);
+    }
+
+    link_partitions(&mut tables, &parents);
+    Ok(tables)
 }
 
-async fn publish(
-    session: &SqlSession,
-    publication: &Publication,
-    existing: &ExistingPublication,
-    table: &SelectedTable,
-) -> std::result::Result<(), String> {
-    if !table.has_identity && existing.operations.needs_replica_identity() {
-        return Err("it needs a primary key or REPLICA IDENTITY FULL, or the server would reject updates".to_owned());
+/// Sets the properties that depend on the partitions below a table, or on the tables above it.
+fn link_partitions(tables: &mut [SelectedTable], parents: &HashMap<u32, u32>) {
+    let indexes: HashMap<u32, usize> = tables.iter().enumerate().map(|(index, table)| (table.oid, index)).collect();
+
+    for index in 0..tables.len() {
+        let ancestors = successors(parents.get(&tables[index].oid), |oid| parents.get(*oid));
+
+        for &ancestor in ancestors.filter_map(|oid| indexes.get(oid)) {
+            tables[index].has_published_ancestor |= tables[ancestor].is_published;
+            tables[ancestor].has_published_partition |= tables[index].is_published;
+
+            if tables[ancestor].has_identity && !tables[index].has_identity {
+                tables[ancestor].has_identity = false;
+                tables[ancestor].keyless_part = tables[index].keyless_part.clone();
+            }
+        }
     }
-    if !table.is_owned {
-        return Err("only its owner can add it to the publication".to_owned());
-    }
+}
+
+/// Adds a table to the publication. Returns its status if that fails.
+async fn publish(session: &SqlSession, publication: &Publication, table: &SelectedTable) -> Option<TableStatus> {
+    let statement = table.add_statement(publication);
+    tracing::info!(statement, "publishing a new table");
+
     // Taking the lock waits for open transactions that have written to the table. Without that wait, their rows would
     // be neither in the stream nor in the snapshot that follows.
-    let (name, table) = (identifier(&publication.name), table_list(std::slice::from_ref(&table.name)));
-    let statements = format!("LOCK TABLE {table} IN SHARE MODE; ALTER PUBLICATION {name} ADD TABLE ONLY {table}");
-    session.execute(&statements).await.map_err(|error| error.to_string())
+    let lock = format!("LOCK TABLE {} IN SHARE MODE", qualified(&table.name));
+    let error = session.execute(&format!("{lock}; {statement}")).await.err()?;
+
+    Some(table.not_captured(publication, &error.to_string()))
 }
 
 fn publication_changed_error(publication: &Publication, change: &str) -> ConnectError {
@@ -273,7 +366,7 @@ mod tests {
 
     fn table(name: &str, is_published: bool) -> SelectedTable {
         let name = ("public".to_owned(), name.to_owned());
-        SelectedTable { oid: 1, name, is_partition: false, is_published, has_identity: true, is_owned: true }
+        SelectedTable { oid: 1, name, is_published, ..SelectedTable::default() }
     }
 
     /// Returns the error of a second check, after a first check that found `before` fully published.

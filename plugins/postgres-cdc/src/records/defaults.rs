@@ -9,7 +9,7 @@ use super::structured::TemporalKind;
 use crate::{ColumnDetails, TypeKind};
 
 /// The types whose column defaults appear in schemas. The defaults of enum columns appear too.
-const TYPES_WITH_DEFAULTS: &[&str] = &[
+pub(crate) const TYPES_WITH_DEFAULTS: &[&str] = &[
     "bit",
     "bool",
     "bpchar",

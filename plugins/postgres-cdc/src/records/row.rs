@@ -26,8 +26,8 @@ pub(super) struct RowReader {
 /// Converts the values of one column.
 pub(super) struct ColumnReader {
     /// The column's index in a row.
-    index: usize,
-    column: String,
+    pub index: usize,
+    pub column: String,
     type_name: String,
     field: String,
     schema: SchemaRef,
@@ -72,6 +72,10 @@ impl RowReader {
             let Some(Datum::Text(label)) = row.get(column.index) else { return None };
             std::str::from_utf8(label).ok().filter(|label| labels.iter().all(|known| known != label))
         })
+    }
+
+    pub fn columns(&self) -> &[ColumnReader] {
+        &self.columns
     }
 
     pub fn has_enum_arrays(&self) -> bool {
@@ -215,6 +219,25 @@ impl ColumnReader {
             failure_mode: if is_in_key { FailureMode::Fail } else { settings.failure_mode },
             has_warned: AtomicBool::new(false),
         }))
+    }
+
+    /// Returns whether the schema's default is this value, which is in PostgreSQL's text format.
+    pub fn has_default(&self, text: Option<&str>) -> bool {
+        match (self.schema.default_value(), text) {
+            (Some(default), Some(text)) => {
+                self.value_format.parse(&self.schema, &ByteString::from(text)).is_ok_and(|value| value == *default)
+            }
+            (default, text) => default.is_none() && text.is_none(),
+        }
+    }
+
+    /// Returns whether the row's value is a null that a converter may replace.
+    pub fn is_null_with_default(&self, row: &[Datum]) -> bool {
+        matches!(row.get(self.index), Some(Datum::Null)) && self.schema.is_optional() && !self.has_default(None)
+    }
+
+    pub fn has_placeholder(&self) -> bool {
+        !self.value_format.lacks_placeholder()
     }
 
     /// Returns the column's datum. An unchanged TOAST value is taken from the old row if that has it.

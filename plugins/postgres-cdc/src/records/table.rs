@@ -46,6 +46,10 @@ pub struct TableRecordBuilder {
     topic: ByteString,
     /// The table's schema and name.
     table: (ByteString, ByteString),
+    /// The name as `SCHEMA.TABLE`.
+    name: String,
+    relation: Arc<Relation>,
+    key_positions: Vec<usize>,
     key: Option<RowReader>,
     value: RowReader,
     envelope: SchemaRef,
@@ -109,7 +113,8 @@ impl TableRecordBuilder {
         let value = RowReader::new(&table, named_struct("Value").optional(), columns)?;
 
         let (mut key_columns, mut has_full_old_keys) = (vec![], true);
-        for position in key_positions(settings, &table, relation) {
+        let key_positions = key_positions(settings, &table, relation);
+        for &position in &key_positions {
             let column = &relation.columns[position];
             let is_in_key = true;
             key_columns.extend(ColumnReader::new(
@@ -129,6 +134,9 @@ impl TableRecordBuilder {
         Ok(TableRecordBuilder {
             topic: topic.into(),
             table: (relation.schema.as_str().into(), relation.name.as_str().into()),
+            name: table,
+            relation: Arc::new(relation.clone()),
+            key_positions,
             key,
             value,
             envelope,
@@ -150,6 +158,44 @@ impl TableRecordBuilder {
             RowChange::Truncate => [None, None],
         };
         rows.into_iter().flatten().any(|row| self.readers().any(|reader| reader.has_null_element(row)))
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(crate) fn topic(&self) -> &str {
+        &self.topic
+    }
+
+    pub(crate) fn relation(&self) -> &Arc<Relation> {
+        &self.relation
+    }
+
+    pub(crate) fn key_positions(&self) -> &[usize] {
+        &self.key_positions
+    }
+
+    /// Returns the columns that the records have.
+    pub(crate) fn column_names(&self) -> impl Iterator<Item = &str> {
+        self.value.columns().iter().map(|reader| reader.column.as_str())
+    }
+
+    /// Returns whether the default in a column's schema is this value, which is in PostgreSQL's text format.
+    pub(crate) fn has_default(&self, column: &str, text: Option<&str>) -> bool {
+        self.value.columns().iter().any(|reader| reader.column == column && reader.has_default(text))
+    }
+
+    /// Returns a column that is null in this row, and whose schema has a default.
+    pub(crate) fn null_with_default(&self, row: &[Datum]) -> Option<&str> {
+        self.value.columns().iter().find(|reader| reader.is_null_with_default(row)).map(|reader| reader.column.as_str())
+    }
+
+    /// Returns the column at this position of a row and whether its type has a placeholder, if the records have it.
+    pub(crate) fn placeholder_of(&self, position: usize) -> Option<(&str, bool)> {
+        let reader = self.value.columns().iter().find(|reader| reader.index == position)?;
+
+        Some((&reader.column, reader.has_placeholder()))
     }
 
     /// Returns the columns that are omitted because their types are unknown.

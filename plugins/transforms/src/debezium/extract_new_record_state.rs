@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytestring::ByteString;
+use connect_api::tables::{Difference, TableReporter};
 use connect_api::{
-    ConfigDef, ConfigKey, ConnectError, Field, Header, Importance, ParsedConfig, ParsedValue, Props, Record, Result,
-    Schema, SchemaAndValue, SchemaBuilder, SchemaRef, SchemaType, Struct, Transformation, Type, Validator, Value,
-    schema,
+    ConfigDef, ConfigKey, ConnectError, Field, Header, HealthReporter, Importance, ParsedConfig, ParsedValue, Props,
+    Record, Result, Schema, SchemaAndValue, SchemaBuilder, SchemaRef, SchemaType, Struct, Transformation, Type,
+    Validator, Value, schema,
 };
 
 use super::{change_event, choice_key, field, intern_schema, missing_field_error, parse_choice, typed_field};
@@ -220,6 +221,7 @@ pub struct ExtractNewRecordState {
     row_plans: SchemaCache<Arc<RowPlan>>,
     deleted_row_plans: SchemaCache<Arc<RowPlan>>,
     reduced_schemas: SchemaCache<SchemaRef>,
+    tables: TableReporter,
 }
 
 impl ExtractNewRecordState {
@@ -234,6 +236,26 @@ impl ExtractNewRecordState {
             value: SchemaAndValue::new(schema::STRING.clone(), "d"),
         }));
         Some(record)
+    }
+
+    /// Marks the table if the dropped event is a truncation, unless the settings drop deletes too.
+    fn report_dropped_event(&self, topic: &str, event: &Struct) {
+        if event.get(OPERATION).and_then(Value::as_str) != Some("t") || self.delete_handling == DeleteHandling::Drop {
+            return;
+        }
+
+        let origin = |name: &str| match event.get("source") {
+            Some(Value::Struct(source)) => source.get(name).and_then(Value::as_str),
+            _ => None,
+        };
+        let table = match (origin("schema").or_else(|| origin("db")), origin("table")) {
+            (Some(schema), Some(table)) => format!("{schema}.{table}"),
+            _ => topic.to_owned(),
+        };
+
+        let message = "it was truncated, but ExtractNewRecordState drops that event. Delete the earlier rows from the \
+                       copy, and dismiss this mark. The JDBC sink applies truncations with insert.mode=replicate";
+        self.tables.mark(&table, Difference::ExtraRows, message);
     }
 
     fn add_headers(&mut self, record: &mut Record, event: &Struct) -> Result<()> {
@@ -410,6 +432,10 @@ impl Transformation for ExtractNewRecordState {
         Ok(())
     }
 
+    fn set_health(&mut self, health: HealthReporter) {
+        self.tables = health.tables();
+    }
+
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
         if record.value.value.is_null() {
             return Ok(self.tombstone(record));
@@ -417,6 +443,7 @@ impl Transformation for ExtractNewRecordState {
         let Some(event) = change_event(&record.value)? else { return Ok(Some(record)) };
         self.add_headers(&mut record, &event)?;
         let Some(ExtractedRow { data, routing_row, protected_field_count }) = self.extract_row(&event)? else {
+            self.report_dropped_event(&record.topic, &event);
             return Ok(None);
         };
         self.route(&mut record, &routing_row)?;

@@ -59,6 +59,21 @@ fn settings_match_debezium() {
 }
 
 #[test]
+fn dropped_truncation_marks_its_table() {
+    let mut record = insert_event(&[("a", Some("1"))]);
+    let Value::Struct(insert) = &record.value.value else { panic!("{record:?}") };
+    let values = vec![Value::Null, Value::Null, insert.values()[2].clone(), "t".into(), Value::Null];
+    record.value.value = Struct::from_values(insert.schema().clone(), values).unwrap().into();
+
+    let health = connect_api::HealthReporter::default();
+    let mut transformation = configured("ExtractNewRecordState", &[]);
+    transformation.set_health(health.clone());
+
+    assert!(transformation.apply(record).unwrap().is_none());
+    assert_eq!(health.tables().marks()[0].0, "srv.t");
+}
+
+#[test]
 fn dropping_fields_preserves_nulls() {
     let mut record = insert_event(&[("a", Some("1")), ("b", Some("2")), ("c", None)]);
     let names = SchemaAndValue::new(None, vec![Value::text("b")]);

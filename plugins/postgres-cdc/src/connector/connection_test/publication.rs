@@ -5,7 +5,9 @@ use tokio_postgres::types::Type;
 
 use super::Checks;
 use super::tables::{Tables, names};
-use crate::connector::definition::{PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, REPLICA_IDENTITY_AUTOSET_VALUES};
+use crate::connector::definition::{
+    PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SKIP_KEYLESS_TABLES, REPLICA_IDENTITY_AUTOSET_VALUES,
+};
 use crate::connector::publication::{AutocreateMode, ExistingPublication, Publication, TableName, table_list};
 use crate::connector::watch::SelectedTable;
 use crate::stream::identifier;
@@ -149,10 +151,11 @@ impl Checks<'_> {
         Ok(())
     }
 
-    /// Checks the tables that `filtered` mode adds at startup. Returns whether there are none.
+    /// Checks the tables that `filtered` mode adds. Returns whether there are none.
     async fn check_additions(&self, existing: &ExistingPublication, tables: &Tables) -> Result<bool> {
         let (publication, name) = (&self.settings.publication, &self.settings.publication.name);
-        let intended: Vec<TableName> = tables.intended().map(|table| table.name.clone()).collect();
+        let is_safe = |table: &&SelectedTable| table.has_identity || !existing.operations.needs_replica_identity();
+        let intended: Vec<TableName> = tables.intended().filter(is_safe).map(|table| table.name.clone()).collect();
 
         let statement = match publication.statement(Some(existing), &intended) {
             Ok(Some(statement)) => statement,
@@ -168,7 +171,8 @@ impl Checks<'_> {
             }
         };
 
-        let added: Vec<&SelectedTable> = tables.intended().filter(|table| !existing.contains(&table.name)).collect();
+        let added: Vec<&SelectedTable> =
+            tables.intended().filter(is_safe).filter(|table| !existing.contains(&table.name)).collect();
         let is_alterable = !self.server.is_standby && self.owns_publication().await?;
         let obstacle = if is_alterable {
             foreign_tables(added.iter().copied())
@@ -240,14 +244,27 @@ impl Checks<'_> {
             !table.has_identity && !gets_identity && (table.is_published || publishes_all || is_added)
         };
 
-        let keyless: Vec<&SelectedTable> = tables.all.iter().filter(is_at_risk).collect();
+        let skips_keyless = publication.autocreate_mode == AutocreateMode::Filtered
+            && (existing.is_some() || publication.skips_keyless_tables);
+        let (skipped, keyless): (Vec<&SelectedTable>, Vec<&SelectedTable>) =
+            tables.all.iter().filter(is_at_risk).partition(|table| skips_keyless && !table.is_published);
+
+        if let Some(first) = skipped.first() {
+            let table = table_list(std::slice::from_ref(&first.name));
+            let remedy = format!("Give each of them one, as in: ALTER TABLE {table} REPLICA IDENTITY FULL;");
+            let message =
+                format!("tables without a primary key or replica identity are not captured: {}", names(skipped));
+            self.test.warning("replica identity", REPLICA_IDENTITY_AUTOSET_VALUES, message, remedy);
+        }
+
         let Some(first) = keyless.first() else { return };
 
         let statement = format!("ALTER TABLE {} REPLICA IDENTITY FULL", table_list(std::slice::from_ref(&first.name)));
         let database = &self.settings.rules.database;
         let remedy = format!(
             "In the database {database}, give each of them a primary key or a replica identity, as in: {statement}; \
-             To publish only the captured tables, set {PUBLICATION_AUTOCREATE_MODE}=filtered before the first start."
+             To publish only the captured tables, set {PUBLICATION_AUTOCREATE_MODE}=filtered before the first start, \
+             and {PUBLICATION_SKIP_KEYLESS_TABLES}=true to leave these out."
         );
         let message = format!(
             "the server rejects UPDATE and DELETE on published tables without a primary key: {}",

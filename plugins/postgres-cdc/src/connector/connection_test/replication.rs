@@ -39,6 +39,10 @@ impl Checks<'_> {
         if slots.is_exhausted() {
             let message = format!("the slot {name} cannot be created, because all {} slots exist", slots.max);
             self.test.failed(SLOT, SLOT_NAME, message, self.free_slot_remedy());
+        } else if self.test.has_offsets() == Some(true) && !self.starts_anew() {
+            self.report_missing_changes(format!(
+                "the slot {name} does not exist, so the changes after the stored offset are lost"
+            ));
         } else {
             self.test.passed(SLOT, format!("the slot {name} will be created"));
         }
@@ -118,6 +122,11 @@ impl Checks<'_> {
         if self.test.has_offsets() == Some(false) {
             self.warn_about_other_owner();
         }
+        self.report_missing_changes(message);
+    }
+
+    fn report_missing_changes(&self, message: String) {
+        let rules = &self.settings.rules;
 
         let takes_snapshot = self.starts_anew() && rules.mode != SnapshotMode::Never;
         if takes_snapshot || rules.mode == SnapshotMode::WhenNeeded {

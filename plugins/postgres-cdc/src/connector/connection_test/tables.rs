@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use connect_api::Result;
+use connect_api::{CapturedTables, Result};
+use connect_jdbc::{Product, fingerprint_query};
 
 use super::Checks;
 use crate::connector::definition::{DATABASE_USER, SCHEMA_INCLUDE_LIST, TABLE_INCLUDE_LIST};
@@ -60,6 +61,19 @@ impl Checks<'_> {
             self.report_no_match(setting, "the table filters match no table".to_owned(), &tables);
         }
         Ok(tables)
+    }
+
+    /// Reports the tables for the test of a copy's sink. A copy has partitions under the name of their root.
+    pub(super) async fn report_captured_tables(&self, tables: &Tables) -> Result<()> {
+        let rows = self.session.query(fingerprint_query(Product::Postgres), &[]).await?;
+        let fingerprint: Option<String> = rows.first().and_then(|row| row.try_get(0).ok());
+
+        let roots = tables.matching.iter().filter(|table| !table.is_partition);
+        let names = roots.map(|table| (Some(table.name.0.clone()), table.name.1.clone())).collect();
+
+        let database = &self.settings.rules.database;
+        self.test.set_captured_tables(CapturedTables::new("postgresql", database, fingerprint, names));
+        Ok(())
     }
 
     fn report_unmatched_entry(&self, entry: &str, pattern: &NamePatterns, tables: &mut Tables) {
@@ -136,7 +150,7 @@ fn unmatched_entries(list: &str, filter: &TableFilter, tables: &[SelectedTable])
         let pattern = NamePatterns::from_expressions(std::slice::from_ref(&entry)).ok()?;
         Some((entry, pattern))
     });
-    compiled.filter(|(_, pattern)| !tables.iter().any(|table| pattern.is_match(&qualified(table)))).collect()
+    compiled.filter(|(_, pattern)| !tables.iter().any(|table| pattern.is_match(&table.qualified_name()))).collect()
 }
 
 /// Returns each reason why a snapshot cannot read the tables, with the statement that removes it.
@@ -166,16 +180,15 @@ fn read_problems(unreadable: &[UnreadableTable], role: &str) -> Vec<(String, Str
     problems
 }
 
-fn qualified(table: &SelectedTable) -> String {
-    format!("{}.{}", table.name.0, table.name.1)
-}
-
 /// Lists the first of the tables, as the filters see their names.
 pub(super) fn names<'a>(tables: impl IntoIterator<Item = &'a SelectedTable>) -> String {
-    let mut tables = tables.into_iter();
-    let first: Vec<String> = tables.by_ref().take(NAMES_MAX).map(qualified).collect();
+    first_names(tables.into_iter().map(SelectedTable::qualified_name))
+}
 
-    match tables.count() {
+pub(super) fn first_names(mut names: impl Iterator<Item = String>) -> String {
+    let first: Vec<String> = names.by_ref().take(NAMES_MAX).collect();
+
+    match names.count() {
         0 => first.join(", "),
         omitted => format!("{} and {omitted} others", first.join(", ")),
     }

@@ -107,7 +107,7 @@ pub(in crate::connector) fn qualified((schema, name): &(String, String)) -> Stri
 }
 
 /// Quotes a string literal, independently of `standard_conforming_strings`.
-pub(super) fn literal(text: &str) -> String {
+pub(in crate::connector) fn literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 

@@ -210,6 +210,14 @@ impl ChunkScheduler {
         matches!(&self.state, ChunkState::Reading(Some(table)) if matches_relation(table, relation))
     }
 
+    /// Returns the window that is waiting for its closing watermark.
+    pub fn open_window(&mut self) -> Option<&mut ChunkWindow> {
+        match &mut self.state {
+            ChunkState::WindowOpen { window, .. } => Some(window),
+            _ => None,
+        }
+    }
+
     /// Handles a streamed change.
     pub fn on_change(&mut self, relation: &Relation, change: RowChange<'_>) {
         let entry = (self.transaction, relation.id);

@@ -25,6 +25,15 @@ impl MvccSnapshot {
         Some(MvccSnapshot { xmin, xmax, in_progress })
     }
 
+    /// Returns the SQL condition for a row that this snapshot can see, and that is older than the transaction `before`.
+    pub fn row_condition(&self, before: Option<u32>) -> String {
+        let limit = before.filter(|before| is_before(*before, self.xmax)).unwrap_or(self.xmax);
+        let in_progress: Vec<String> = self.in_progress.iter().map(u32::to_string).collect();
+
+        // The age of a frozen row can be negative.
+        format!("age(xmin) NOT BETWEEN 0 AND age('{limit}'::xid) AND NOT xmin = ANY('{{{}}}')", in_progress.join(","))
+    }
+
     /// Returns whether the changes of a committed transaction are visible.
     pub fn is_visible(&self, transaction: u32) -> bool {
         is_before(transaction, self.xmin)
@@ -33,7 +42,7 @@ impl MvccSnapshot {
 }
 
 /// Compares transaction IDs, allowing for wraparound.
-fn is_before(transaction: u32, other: u32) -> bool {
+pub(in crate::connector) fn is_before(transaction: u32, other: u32) -> bool {
     transaction.wrapping_sub(other) > u32::MAX / 2
 }
 

@@ -107,6 +107,31 @@ impl ChunkWindow {
                 return;
             }
         };
+        for values in self.identify(relation, old, new) {
+            self.remove_rows(&values);
+        }
+    }
+
+    /// Completes an update with the unchanged TOAST values of its row, which is about to be removed from the window. No
+    /// record would have those values otherwise.
+    pub fn fill_omitted_values(&mut self, relation: &Relation, old: Option<&[Datum]>, new: &mut [Datum]) {
+        if self.is_discarded || !matches_relation(&self.table, relation) {
+            return;
+        }
+
+        let identities = self.identify(relation, old, Some(new));
+        let position = identities.iter().find_map(|values| self.index.positions.get(values)?.first());
+        let Some((row, _)) = position.and_then(|position| self.rows[*position].as_ref()) else { return };
+
+        for (column, datum) in relation.columns.iter().zip(new).filter(|(_, datum)| **datum == Datum::Unchanged) {
+            if let Some(position) = self.columns.iter().position(|name| *name == column.name) {
+                datum.clone_from(&row[position]);
+            }
+        }
+    }
+
+    /// Returns the index entries of the old and the new row. Discards the window if the rows cannot be identified.
+    fn identify(&mut self, relation: &Relation, old: Option<&[Datum]>, new: Option<&[Datum]>) -> Vec<IdentityValues> {
         let columns: Vec<&str> = match relation.identity {
             ReplicaIdentity::Index => {
                 relation.columns.iter().filter(|column| column.is_key).map(|column| column.name.as_str()).collect()
@@ -116,24 +141,25 @@ impl ChunkWindow {
             }
         };
         if columns.is_empty() {
-            return;
+            return vec![];
         }
-        let changed_row_identities =
-            [(old, new), (new, old)].map(|(row, other)| row.map(|row| identity_values(relation, &columns, row, other)));
+
+        // This is `None` if the identifying columns have been renamed.
+        let mut identities: Option<Vec<IdentityValues>> = [(old, new), (new, old)]
+            .into_iter()
+            .filter_map(|(row, other)| row.map(|row| identity_values(relation, &columns, row, other)))
+            .collect();
+
         if self.index.columns != columns {
             let columns = columns.into_iter().map(str::to_owned).collect();
             match RowIndex::new(columns, &self.columns, &self.rows) {
                 Some(index) => self.index = index,
-                None => return self.discard(),
+                None => identities = None,
             }
         }
-        for values in changed_row_identities.into_iter().flatten() {
-            match values {
-                Some(values) => self.remove_rows(&values),
-                // The identifying columns have been renamed.
-                None => self.discard(),
-            }
-        }
+
+        self.is_discarded |= identities.is_none();
+        identities.unwrap_or_default()
     }
 
     fn remove_rows(&mut self, values: &[Option<Bytes>]) {

@@ -3,6 +3,7 @@
 //! A signal is a row that a user inserts into the signal table. An incremental snapshot reads a table in chunks, and
 //! brackets each chunk with two watermarks, which are rows that the connector writes to the signal table.
 
+use connect_api::tables::{TableState, TableStatus};
 use connect_api::{Condition, Result, SourceRecord};
 
 use super::super::incremental::{ChunkWindow, Signal, SnapshotStep, StepOutcome};
@@ -43,7 +44,15 @@ impl ChangeProcessor {
     /// before the next call.
     pub fn next_step(&mut self) -> Option<SnapshotStep> {
         // Without a signal table for the watermarks, a snapshot in progress stays paused.
-        self.events.signals.as_ref().and_then(|_| self.chunks.next_step(&mut self.offset.incremental))
+        let step = self.events.signals.as_ref().and_then(|_| self.chunks.next_step(&mut self.offset.incremental))?;
+
+        if let SnapshotStep::Read(request) = &step
+            && request.after.is_none()
+        {
+            self.incremental_count.table_rows = 0;
+            self.ledger.begin_copy(&request.requested.table, request.requested.condition.is_none());
+        }
+        Some(step)
     }
 
     /// Applies the outcome of a snapshot step.
@@ -81,7 +90,18 @@ impl ChangeProcessor {
         }
     }
 
-    fn is_signal_table(&self, relation: &Relation) -> bool {
+    /// Fills in the values that an update omits, if the current chunk has its row.
+    pub fn fill_from_chunk(&mut self, event: &mut Event) {
+        let (Some(window), Event::Update { relation, old, new }) = (self.chunks.open_window(), event) else { return };
+
+        // An update that has been delivered before produces no record that could carry the values.
+        if self.dedup.is_some() {
+            return window.discard();
+        }
+        window.fill_omitted_values(relation, old.as_ref().map(|old| &old.values()[..]), new);
+    }
+
+    pub(super) fn is_signal_table(&self, relation: &Relation) -> bool {
         let is_same = |(schema, name): &(String, String)| *schema == relation.schema && *name == relation.name;
         self.events.signals.as_ref().is_some_and(|signals| is_same(&signals.table))
     }
@@ -151,14 +171,23 @@ impl ChangeProcessor {
             row_count += 1;
             self.offset.incremental.set_last_key(&key);
             records.append(&mut self.pending, RowChange::Read(&row), &context)?;
+            self.ledger.on_change(&records, RowChange::Read(&row));
             self.emit_pending(out);
         }
         // Continue after the chunk's last key, even if a change has removed that row from the window.
         let last_key = remaining.last_key.filter(|_| !remaining.is_last);
         self.incremental_count.add_chunk(row_count, last_key.is_none());
+
+        let status = TableStatus::new(TableState::Copying).with_topic(records.topic());
+        let status = status.with_progress(self.incremental_count.table_rows, None);
+        self.ledger.set_snapshot_status(records.name(), last_key.is_some().then_some(status));
+
         match last_key {
             Some(last) => self.offset.incremental.set_last_key(&last),
-            None => self.offset.incremental.advance_to_next_table(),
+            None => {
+                self.ledger.end_copy(records.name());
+                self.offset.incremental.advance_to_next_table();
+            }
         }
         Ok(())
     }

@@ -187,6 +187,18 @@ fn no_chunks_are_read_from_standby() {
 }
 
 #[test]
+fn update_takes_its_omitted_values_from_the_window() {
+    for (old, id, value) in [(None, 1, text(10)), (Some(key_of(2)), 7, text(20)), (None, 7, Datum::Unchanged)] {
+        let update = |value| Event::Update { relation: items(), old: old.clone(), new: vec![text(id), value] };
+        let mut event = update(Datum::Unchanged);
+
+        with_two_rows().fill_from_chunk(&mut event);
+
+        assert_eq!(event, update(value));
+    }
+}
+
+#[test]
 fn truncate_clears_window() {
     let mut processor = with_two_rows();
     let truncate = Event::Truncate { relations: vec![items()], cascades: false, restarts_identities: false };

@@ -1,0 +1,332 @@
+//! Keeps track of what consumers have received of each table, and marks a table if a copy that applies all of its
+//! events would still differ from it.
+//!
+//! The server sends no events for schema changes, so the ledger combines two sources: the rows that the task sends, and
+//! periodic [surveys](survey) of the catalog. What it knows is stored in one [memo] per table, so it also notices changes
+//! that were made while the task was stopped. In doubt, it marks the table.
+
+mod compare;
+mod entry;
+mod memo;
+mod samples;
+mod shape;
+mod survey;
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::time::{Duration, UNIX_EPOCH};
+
+use connect_api::tables::Difference::{self, ExtraRows, MissingRows, WrongValues};
+use connect_api::tables::TableStatus;
+use connect_api::{Condition, HealthReporter};
+use parking_lot::Mutex;
+
+use self::entry::{RowFault, TableEntry};
+use self::memo::Memo;
+pub(super) use self::shape::{Shape, initial_values, load_shapes};
+pub(super) use self::survey::{Survey, filled_parts};
+use super::incremental::MvccSnapshot;
+use super::reselect::{self, POST_PROCESSORS};
+use crate::records::{RowChange, TableRecordBuilder};
+use crate::stream::{Event, Lsn};
+
+const DIFFERENCES: [Difference; 3] = [MissingRows, ExtraRows, WrongValues];
+
+/// The ledger of one task. Only that task uses it, so the lock is never contended.
+#[derive(Default)]
+pub(super) struct TableLedger {
+    health: HealthReporter,
+    /// The settings that would keep the converter from replacing NULL with a default, if it does that.
+    null_remedy: Option<String>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    tables: HashMap<String, TableEntry>,
+    /// Whether a table without a memo is known to be new.
+    has_history: bool,
+    /// The current transaction, with the position and the time of its commit.
+    transaction: u32,
+    position: Lsn,
+    committed_at: i64,
+    /// The table that the server has just described. If a change to another table follows, it is a partition of that.
+    described: Option<u32>,
+    /// The commit time of the last change to each table that has changed in this batch.
+    last_changes: HashMap<String, i64>,
+    has_reported_placeholder: bool,
+}
+
+/// A snapshot that is about to read its first row.
+pub(super) struct SnapshotStart<'a> {
+    pub shapes: &'a [Shape],
+    pub filled_parts: &'a HashSet<u32>,
+    /// The custom queries, by table.
+    pub queries: &'a HashMap<String, String>,
+    /// The position of the snapshot.
+    pub lsn: Lsn,
+    /// Where streaming starts afterwards. `None` for a backfill.
+    pub stream_from: Option<Lsn>,
+    /// Set if the stream continues from an earlier position, and so has the deletes since an earlier attempt.
+    pub overlap: Option<MvccSnapshot>,
+    /// Whether an offset shows that rows have been sent before.
+    pub has_offset: bool,
+}
+
+impl TableLedger {
+    pub fn new(health: HealthReporter, null_remedy: Option<String>, memos: &BTreeMap<String, String>) -> TableLedger {
+        let mut state = State::default();
+
+        for (name, json) in memos {
+            let lost = |_| Memo { is_lost: true, has_rows: true, ..Memo::default() };
+            let memo: Memo = serde_json::from_str(json).unwrap_or_else(lost);
+
+            state.has_history |= memo.shape.is_some();
+            state.tables.insert(name.clone(), TableEntry::new(name, health.tables(), memo));
+        }
+        TableLedger { health, null_remedy, state: Mutex::new(state) }
+    }
+
+    fn with_table<T>(&self, name: &str, action: impl FnOnce(&mut TableEntry) -> T) -> T {
+        let mut state = self.state.lock();
+        let position = state.position;
+
+        let table = match state.tables.get_mut(name) {
+            Some(table) => table,
+            None => {
+                let table = TableEntry::new(name, self.health.tables(), Memo::default());
+                state.tables.entry(name.to_owned()).or_insert(table)
+            }
+        };
+        table.position = position;
+        action(table)
+    }
+
+    /// Replaces the status of all tables, except for the one that an incremental snapshot is reading.
+    pub fn set_statuses(&self, mut statuses: HashMap<String, TableStatus>, copied_table: Option<&str>) {
+        for name in statuses.keys() {
+            self.with_table(name, |_| ());
+        }
+
+        for table in self.state.lock().tables.values_mut() {
+            table.snapshot_status.take_if(|_| copied_table != Some(table.name.as_str()));
+            table.status = statuses.remove(&table.name);
+            table.report_status();
+        }
+    }
+
+    /// Sets or ends the status that a snapshot gives a table.
+    pub fn set_snapshot_status(&self, name: &str, status: Option<TableStatus>) {
+        self.with_table(name, |table| {
+            table.snapshot_status = status;
+            table.report_status();
+        });
+    }
+
+    /// Returns the position of an earlier attempt at this snapshot. It returns `None` if a table has been altered
+    /// since, because the changes from before that would overwrite newer values.
+    pub fn earlier_snapshot(&self, shapes: &[Shape]) -> Option<Lsn> {
+        let state = self.state.lock();
+        let position = |shape: &Shape| {
+            let memo = &state.tables.get(&shape.table_name())?.memo;
+            memo.snapshot_lsn.filter(|_| memo.shape.as_ref() == Some(shape))
+        };
+
+        let first = position(shapes.first()?)?;
+        shapes.iter().all(|shape| position(shape) == Some(first)).then_some(Lsn(first))
+    }
+
+    pub fn begin_snapshot(&self, start: &SnapshotStart<'_>) {
+        let is_past_unknown = start.has_offset && !self.state.lock().has_history;
+        self.state.lock().has_history |= start.stream_from.is_some();
+
+        for shape in start.shapes {
+            let name = shape.table_name();
+
+            self.with_table(&name, |table| {
+                let gets_deletes = start.overlap.is_some() && table.memo.shape.as_ref() == Some(shape);
+                if (table.memo.has_rows || is_past_unknown) && !gets_deletes {
+                    table.mark(ExtraRows, "it was read again, and the rows deleted in the meantime got no events");
+                } else if table.memo.has_rows && shape.key.is_empty() {
+                    table.mark(ExtraRows, "it has no primary key, and a repeated snapshot has sent its rows again");
+                }
+
+                table.overlap = start.overlap.clone();
+                table.memo.snapshot_lsn = start.stream_from.map(|lsn| lsn.0);
+                table.memo.changed_at = start.lsn.0;
+
+                let is_complete = !start.queries.contains_key(&name);
+                let covered_from = start.stream_from.filter(|from| is_complete && *from < start.lsn);
+                table.memo.covered_commits = covered_from.map(|from| from.0..start.lsn.0);
+
+                table.begin_copy(is_complete);
+                table.adopt(shape, start.filled_parts);
+            });
+        }
+    }
+
+    /// Records that an incremental snapshot starts to read a table, or only some of its rows.
+    pub fn begin_copy(&self, name: &str, is_complete: bool) {
+        self.with_table(name, |table| {
+            table.begin_copy(is_complete);
+            table.save();
+        });
+    }
+
+    /// Removes the marks that a snapshot of the table has repaired.
+    pub fn end_copy(&self, name: &str) {
+        self.with_table(name, TableEntry::end_copy);
+    }
+
+    /// Marks all tables, because the stream does not continue where it ended.
+    pub fn on_gap(&self, resumed_at: Lsn) {
+        for table in self.state.lock().tables.values_mut().filter(|table| table.memo.shape.is_some()) {
+            let cause = "the stream could not continue at its offset, so inserts, updates and deletes may be missing";
+
+            table.mark(MissingRows, cause);
+            if table.memo.has_rows {
+                table.mark(ExtraRows, cause);
+            }
+            (table.memo.changed_at, table.memo.covered_commits) = (resumed_at.0, None);
+            table.save();
+        }
+    }
+
+    pub fn set_initial_values(&self, name: &str, values: HashMap<String, String>) {
+        self.with_table(name, |table| table.initial_values = values);
+    }
+
+    /// Follows the stream. Call this for every event, before [`TableLedger::on_change`].
+    pub fn observe(&self, event: &Event) {
+        let mut state = self.state.lock();
+        let described = state.described.take();
+
+        match event {
+            Event::Begin { transaction, commit, committed_at } => {
+                (state.transaction, state.position, state.committed_at) = (*transaction, *commit, *committed_at);
+            }
+            Event::Relation(relation) => state.described = Some(relation.id),
+            Event::Insert { relation, .. } | Event::Update { relation, .. } | Event::Delete { relation, .. } => {
+                if let Some(partition) = described.filter(|oid| *oid != relation.id)
+                    && let Some(table) = state.tables.get_mut(&format!("{}.{}", relation.schema, relation.name))
+                    && table.memo.filled_parts.insert(partition)
+                {
+                    table.save();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether a repeated snapshot has made a change redundant. That ends with the first change that may remove
+    /// a row, because later changes may bring the row back.
+    pub fn is_covered_by_snapshot(&self, records: &TableRecordBuilder, change: RowChange<'_>) -> bool {
+        self.with_table(records.name(), |table| {
+            let is_covered = table.memo.covered_commits.as_ref().is_some_and(|lsns| lsns.contains(&table.position.0))
+                && table.memo.shape.as_ref().is_some_and(|shape| shape.oid == records.relation().id);
+            if !is_covered {
+                return false;
+            }
+
+            let keeps_row = match change {
+                RowChange::Update { old: Some(old), new } => {
+                    records.key_positions().iter().all(|position| old.get(*position) == new.get(*position))
+                }
+                RowChange::Read(_) | RowChange::Insert(_) | RowChange::Update { .. } => true,
+                RowChange::Delete(_) | RowChange::Truncate => false,
+            };
+            if !keeps_row {
+                table.memo.covered_commits = None;
+                table.save();
+            }
+            keeps_row
+        })
+    }
+
+    /// Handles a change or a row of a snapshot that is sent to consumers.
+    pub fn on_change(&self, records: &TableRecordBuilder, change: RowChange<'_>) {
+        let is_streamed = !matches!(change, RowChange::Read(_));
+        let transaction = is_streamed.then(|| self.note_change(records.name()));
+
+        self.with_table(records.name(), |table| {
+            table.samples.apply(records, change, transaction.unwrap_or_default());
+
+            if records.key_positions().is_empty()
+                && table.overlap.as_ref().zip(transaction).is_some_and(|(snapshot, id)| snapshot.is_visible(id))
+            {
+                let cause = "it has no key, and a change was sent that its snapshot already contained";
+                table.mark_once(RowFault::Duplicate, ExtraRows, || cause.to_owned());
+            }
+
+            match change {
+                RowChange::Truncate => table.on_truncate(),
+                RowChange::Delete(_) if records.has_full_old_keys() => {}
+                RowChange::Delete(_) => table.mark_once(RowFault::PartialKey, ExtraRows, || {
+                    "a delete event lacked its key. Set REPLICA IDENTITY FULL on the table".to_owned()
+                }),
+                RowChange::Read(row) | RowChange::Insert(row) | RowChange::Update { new: row, .. } => {
+                    table.on_row(records, transaction);
+
+                    if let Some(remedy) = &self.null_remedy
+                        && let Some(column) = records.null_with_default(row)
+                    {
+                        table.mark_once(RowFault::ReplacedNull, WrongValues, || {
+                            format!("the converter replaced NULL in the column {column} with its default. Set {remedy}")
+                        });
+                    }
+                }
+            }
+        });
+    }
+
+    /// Remembers the time of a change, and returns its transaction.
+    fn note_change(&self, name: &str) -> u32 {
+        let state = &mut *self.state.lock();
+
+        match state.last_changes.get_mut(name) {
+            Some(time) => *time = state.committed_at,
+            None => _ = state.last_changes.insert(name.to_owned(), state.committed_at),
+        }
+        state.transaction
+    }
+
+    /// Reports the times of the changes since the last call.
+    pub fn report_changes(&self) {
+        for (name, micros) in self.state.lock().last_changes.drain() {
+            self.health.tables().record_change(&name, UNIX_EPOCH + Duration::from_micros(micros.unsigned_abs()));
+        }
+    }
+
+    pub fn on_skipped_truncate(&self, name: &str) {
+        self.with_table(name, |table| {
+            if table.memo.has_rows {
+                let cause = "it was truncated, but skipped.operations drops that event, so no rows were deleted. Set \
+                             skipped.operations=none";
+                table.mark(ExtraRows, cause);
+            }
+
+            (table.memo.was_truncated, table.samples) = (true, Default::default());
+            table.save();
+        });
+    }
+
+    /// Handles an update that omits large values. That is harmless if the sink keeps the values that it has, which it
+    /// cannot do for a new key, or without a placeholder.
+    pub fn on_omitted_values(&self, records: &TableRecordBuilder, positions: &[usize], has_new_key: bool) {
+        let name = records.name();
+
+        for (column, has_placeholder) in positions.iter().filter_map(|position| records.placeholder_of(*position)) {
+            if has_new_key || !has_placeholder {
+                let cause = || format!("an update lost the large value of the column {column}. {}", reselect::REMEDY);
+                self.with_table(name, |table| table.mark_once(RowFault::LostValue, WrongValues, cause));
+            } else if !std::mem::replace(&mut self.state.lock().has_reported_placeholder, true) {
+                let message = format!(
+                    "updates of {name} have a placeholder for unchanged large values of the column {column}, which \
+                     sinks other than the JDBC sink store. {}",
+                    reselect::REMEDY
+                );
+                tracing::warn!("{message}");
+                self.health.set("placeholder", Condition::info(message).with_setting(POST_PROCESSORS));
+            }
+        }
+    }
+}

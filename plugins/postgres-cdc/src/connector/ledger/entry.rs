@@ -1,0 +1,230 @@
+//! Tracks one table, and marks it when its events cannot keep a copy equal.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use connect_api::tables::Difference::{self, ExtraRows, MissingRows, WrongValues};
+use connect_api::tables::{MEMO_BYTES_MAX, TableReporter, TableState, TableStatus};
+
+use super::DIFFERENCES;
+use super::memo::{FirstRow, Memo};
+use super::samples::Samples;
+use super::shape::Shape;
+use crate::Relation;
+use crate::connector::incremental::{MvccSnapshot, is_before};
+use crate::records::TableRecordBuilder;
+use crate::stream::Lsn;
+
+pub(super) struct TableEntry {
+    pub name: String,
+    reporter: TableReporter,
+    pub memo: Memo,
+    pub samples: Samples,
+    /// The status that the last check of the publication found.
+    pub status: Option<TableStatus>,
+    /// The status during a snapshot, which takes precedence.
+    pub snapshot_status: Option<TableStatus>,
+    /// The position of the stream.
+    pub position: Lsn,
+    /// See [`initial_values`](super::initial_values).
+    pub initial_values: HashMap<String, String>,
+    /// The transactions whose changes the last snapshot contains, if the stream has some of them too.
+    pub overlap: Option<MvccSnapshot>,
+    /// The definition with which the last row was sent.
+    relation: Option<Arc<Relation>>,
+    /// The faults of single rows that have been reported since the task started or the table was repaired.
+    row_faults: HashSet<RowFault>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum RowFault {
+    ReplacedNull,
+    LostValue,
+    PartialKey,
+    Duplicate,
+}
+
+impl TableEntry {
+    pub fn new(name: &str, reporter: TableReporter, memo: Memo) -> TableEntry {
+        TableEntry {
+            name: name.to_owned(),
+            reporter,
+            memo,
+            samples: Samples::default(),
+            status: None,
+            snapshot_status: None,
+            position: Lsn::default(),
+            initial_values: HashMap::new(),
+            overlap: None,
+            relation: None,
+            row_faults: HashSet::new(),
+        }
+    }
+
+    pub fn save(&self) {
+        let is_needed = self.memo.shape.is_some() || self.memo.has_rows;
+        let json = serde_json::to_string(&self.memo).ok().filter(|json| json.len() <= MEMO_BYTES_MAX);
+        let json = json.unwrap_or_else(|| r#"{"is_lost":true,"has_rows":true}"#.to_owned());
+
+        self.reporter.set_memo(&self.name, is_needed.then_some(json));
+    }
+
+    pub fn report_status(&self) {
+        let Some(mut status) = self.snapshot_status.as_ref().or(self.status.as_ref()).cloned() else {
+            return self.reporter.remove(&self.name);
+        };
+
+        // The row count of a finished snapshot stays in the list.
+        let streamed = self.reporter.status(&self.name).filter(|former| former.state == TableState::Streaming);
+        if status.state == TableState::Streaming {
+            status.progress = status.progress.or(streamed.and_then(|former| former.progress));
+        }
+
+        if !self.memo.omitted_columns.is_empty() && status.state != TableState::NotCaptured {
+            let problem = format!(
+                "its events omit columns of unknown types: {}. Set include.unknown.datatypes=true, or add them to \
+                 column.exclude.list",
+                self.memo.omitted_columns.join(", ")
+            );
+            status = status.with_problem(problem).with_setting("include.unknown.datatypes");
+        }
+        self.reporter.set(&self.name, status);
+    }
+
+    /// Marks the table. The caller saves the memo.
+    pub fn mark(&mut self, difference: Difference, cause: &str) {
+        let remedy = match difference {
+            ExtraRows => "Empty the copy and take a snapshot of the table, and then dismiss this mark",
+            _ => "A snapshot of the table repairs the copy",
+        };
+        tracing::warn!(table = self.name, cause, "copies of the table may differ from it");
+        self.reporter.mark(&self.name, difference, format!("{cause}. {remedy}"));
+
+        self.memo.has_wrong_values |= difference == WrongValues;
+        self.memo.is_repairing &= difference == ExtraRows;
+        self.memo.changed_at = self.memo.changed_at.max(self.position.0 + 1);
+    }
+
+    pub fn mark_once(&mut self, fault: RowFault, difference: Difference, cause: impl FnOnce() -> String) {
+        if self.row_faults.insert(fault) {
+            self.mark(difference, &cause());
+            self.save();
+        }
+    }
+
+    /// Removes marks, which must include the one for wrong values.
+    pub fn unmark(&mut self, differences: &[Difference]) {
+        differences.iter().for_each(|difference| self.reporter.unmark(&self.name, *difference));
+
+        self.memo.has_wrong_values = false;
+        self.memo.awaited_columns.clear();
+        self.row_faults.clear();
+    }
+
+    pub fn report_awaited_columns(&self) {
+        match self.memo.awaited_columns.first() {
+            _ if self.memo.has_wrong_values => {}
+            None => self.reporter.unmark(&self.name, WrongValues),
+            Some(column) => {
+                let message = format!(
+                    "the new column {column} has a value in earlier rows, but no event has had that column yet. Update \
+                     a row, or take a snapshot of the table"
+                );
+                self.reporter.mark(&self.name, WrongValues, message);
+            }
+        }
+    }
+
+    /// Makes `shape` the one that later surveys are compared with.
+    pub fn adopt(&mut self, shape: &Shape, filled_parts: &HashSet<u32>) {
+        let memo = &mut self.memo;
+        (memo.is_lost, memo.first_row, memo.was_truncated) = (false, None, false);
+
+        memo.former_columns.extend(memo.sent_columns.iter().filter(|name| !shape.has_column(name)).cloned());
+        memo.sent_columns.extend(shape.columns.iter().map(|column| column.name.clone()));
+
+        let is_filled = |oid: &u32| shape.is_partitioned() && filled_parts.contains(oid);
+        memo.filled_parts = shape.parts.keys().copied().filter(is_filled).collect();
+        memo.shape = Some(shape.clone());
+        self.save();
+    }
+
+    /// Records that a snapshot starts to read the table. `is_complete` is false if it reads only some rows.
+    pub fn begin_copy(&mut self, is_complete: bool) {
+        self.memo.is_repairing = is_complete;
+        self.samples = Samples::default();
+        self.row_faults.clear();
+    }
+
+    pub fn end_copy(&mut self) {
+        if std::mem::take(&mut self.memo.is_repairing) {
+            self.unmark(&[MissingRows, WrongValues]);
+            self.save();
+        }
+    }
+
+    /// Handles a truncation that consumers receive, after which a copy is equal again.
+    pub fn on_truncate(&mut self) {
+        if self.position.0 < self.memo.changed_at {
+            return;
+        }
+        self.unmark(&DIFFERENCES);
+
+        (self.memo.has_rows, self.memo.first_row, self.memo.was_truncated) = (false, None, true);
+        self.memo.filled_parts.clear();
+        self.relation = None;
+        self.save();
+    }
+
+    /// Handles a new version of a row. `transaction` is `None` in a snapshot.
+    pub fn on_row(&mut self, records: &TableRecordBuilder, transaction: Option<u32>) {
+        if let (Some(first), Some(transaction)) = (&mut self.memo.first_row, transaction)
+            && is_before(transaction, first.transaction)
+        {
+            first.transaction = transaction;
+        }
+
+        let relation = records.relation();
+        if self.relation.as_ref().is_some_and(|last| Arc::ptr_eq(last, relation)) {
+            return;
+        }
+        self.relation = Some(relation.clone());
+
+        let before = self.memo.clone();
+        self.check_new_columns(records, transaction.is_none() && self.memo.is_repairing);
+
+        if !std::mem::replace(&mut self.memo.has_rows, true) {
+            self.memo.first_row = transaction.map(|transaction| FirstRow::new(relation, transaction));
+        }
+
+        if self.memo.awaited_columns != before.awaited_columns {
+            self.report_awaited_columns();
+        }
+        if self.memo != before {
+            self.save();
+        }
+    }
+
+    /// A sink fills a new column with the default in its schema, so that must be what the earlier rows have.
+    fn check_new_columns(&mut self, records: &TableRecordBuilder, sends_all_rows: bool) {
+        let omitted = std::mem::replace(&mut self.memo.omitted_columns, records.omitted_columns().to_vec());
+        let has_earlier_rows = self.memo.has_rows && !self.memo.is_lost && !sends_all_rows;
+
+        for name in records.column_names() {
+            let is_new = self.memo.sent_columns.insert(name.to_owned());
+            let was_omitted = omitted.iter().any(|column| column == name);
+            if !has_earlier_rows || !(is_new || was_omitted) {
+                continue;
+            }
+
+            let was_awaited = self.memo.awaited_columns.remove(name);
+            let value = self.initial_values.get(name).map(String::as_str);
+
+            if was_omitted || !records.has_default(name, value) || (was_awaited && value.is_none()) {
+                self.mark(WrongValues, &format!("earlier rows were sent without their values of the column {name}"));
+            } else if value.is_some() && !was_awaited {
+                self.memo.filled_columns.insert(name.to_owned());
+            }
+        }
+    }
+}

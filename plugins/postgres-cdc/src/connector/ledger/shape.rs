@@ -1,0 +1,167 @@
+//! Reads the parts of a table's definition that can alter its rows without a change event.
+
+use std::collections::{BTreeMap, HashMap};
+
+use connect_jdbc::{ErrorReason, Result, SqlError};
+use serde::{Deserialize, Serialize};
+use tokio_postgres::types::Type;
+
+use crate::connector::catalog::CatalogTable;
+use crate::connector::session::{SqlSession, get};
+use crate::records::RecordFactory;
+
+/// A table as the catalog describes it. This is stored, so fields may only be added.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::connector) struct Shape {
+    pub oid: u32,
+    pub schema: String,
+    pub name: String,
+    /// The OID of the table's entry in the publication, if it has one of its own.
+    pub membership: Option<u32>,
+    /// The captured columns.
+    pub columns: Vec<ColumnShape>,
+    /// The highest column number that was ever assigned.
+    pub last_column: i32,
+    pub dropped_columns: usize,
+    /// The numbers of the primary key's columns.
+    pub key: Vec<i32>,
+    /// The tables that store the rows, by OID: the partitions, or else the table itself.
+    pub parts: BTreeMap<u32, Part>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::connector) struct ColumnShape {
+    pub number: i32,
+    pub name: String,
+    pub type_oid: u32,
+    pub modifier: i32,
+    /// The transaction that last altered the column.
+    pub version: u32,
+    /// A hash of the properties that do not affect stored values, such as the default.
+    pub options: i32,
+    /// Whether the rows that are older than the column read as a value other than NULL.
+    pub has_initial_value: bool,
+    /// A hash of each enum label and its OID.
+    pub labels: Vec<i32>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::connector) struct Part {
+    /// The quoted, schema-qualified name.
+    pub name: String,
+    /// The file node, which a rewrite, a truncation and `VACUUM FULL` change.
+    pub file: u32,
+    /// The transaction and the command that attached the partition.
+    pub attached: Option<(u32, u32)>,
+}
+
+impl Part {
+    /// Returns only the transaction, because a detachment that is rolled back overwrites the command.
+    pub fn attached_by(&self) -> Option<u32> {
+        self.attached.map(|(transaction, _)| transaction)
+    }
+}
+
+impl Shape {
+    pub fn table_name(&self) -> String {
+        format!("{}.{}", self.schema, self.name)
+    }
+
+    pub fn is_partitioned(&self) -> bool {
+        !self.parts.contains_key(&self.oid)
+    }
+
+    pub fn column(&self, number: i32) -> Option<&ColumnShape> {
+        self.columns.iter().find(|column| column.number == number)
+    }
+
+    pub fn has_column(&self, name: &str) -> bool {
+        self.columns.iter().any(|column| column.name == name)
+    }
+}
+
+/// Builds the query for the shapes of the tables `$1` in the publication `$2`. It locks none of them.
+fn query(version: u32) -> String {
+    let has_initial_value = if version >= 11 { "m.atthasmissing" } else { "false" };
+    let key_width = if version >= 11 { "i.indnkeyatts" } else { "i.indnatts" };
+    let is_sent = if (12..18).contains(&version) { "a.attgenerated = ''" } else { "true" };
+
+    format!(
+        "WITH RECURSIVE tree(root, id, tx, command) AS (\
+         SELECT r, r, NULL::xid, NULL::cid FROM pg_catalog.unnest($1) r UNION ALL \
+         SELECT t.root, i.inhrelid, CASE WHEN age(t.tx) < age(i.xmin) THEN t.tx ELSE i.xmin END, \
+         CASE WHEN age(t.tx) < age(i.xmin) THEN t.command ELSE i.cmin END \
+         FROM tree t JOIN pg_catalog.pg_inherits i ON i.inhparent = t.id \
+         JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid AND c.relispartition), \
+         parts AS (SELECT t.root, array_agg(c.oid) AS ids, json_object_agg(c.oid, json_build_object(\
+         'name', format('%s.%I', c.relnamespace::regnamespace, c.relname), 'file', c.relfilenode::int8, 'attached', \
+         CASE WHEN t.id <> t.root THEN ARRAY[t.tx::text::int8, t.command::text::int8] END)) AS parts \
+         FROM tree t JOIN pg_catalog.pg_class c ON c.oid = t.id AND c.relkind = 'r' GROUP BY 1) \
+         SELECT json_strip_nulls(json_build_object('oid', c.oid::int8, 'last_column', c.relnatts, 'parts', p.parts, \
+         'membership', (SELECT r.oid::int8 FROM pg_catalog.pg_publication_rel r \
+         JOIN pg_catalog.pg_publication b ON b.oid = r.prpubid WHERE r.prrelid = c.oid AND b.pubname = $2), \
+         'key', (SELECT (i.indkey::int2[])[0:{key_width} - 1] FROM pg_catalog.pg_index i \
+         WHERE i.indrelid = c.oid AND i.indisprimary), \
+         'dropped_columns', (SELECT count(*) FROM pg_catalog.pg_attribute a \
+         WHERE a.attrelid = c.oid AND a.attisdropped), \
+         'columns', (SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, \
+         'type_oid', a.atttypid::int8, 'modifier', a.atttypmod, 'version', a.xmin::text::int8, \
+         'options', hashtext(concat(a.attnotnull, a.atthasdef, a.attstattarget, a.attacl, a.attidentity)), \
+         'has_initial_value', (SELECT bool_or({has_initial_value}) FROM pg_catalog.pg_attribute m \
+         WHERE m.attrelid = ANY(p.ids) AND m.attname = a.attname), \
+         'labels', (SELECT array_agg(hashtext(concat(e.oid, e.enumlabel)) ORDER BY e.oid) FROM pg_catalog.pg_type y \
+         JOIN pg_catalog.pg_enum e ON e.enumtypid IN (y.oid, y.typelem, y.typbasetype) \
+         WHERE y.oid = a.atttypid AND a.atttypid >= 16384)) ORDER BY a.attnum) FROM pg_catalog.pg_attribute a \
+         WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND {is_sent})))::text \
+         FROM pg_catalog.pg_class c LEFT JOIN parts p ON p.root = c.oid WHERE c.oid = ANY($1)"
+    )
+}
+
+/// Returns the shapes of those tables that still exist.
+pub(in crate::connector) async fn load_shapes(
+    session: &SqlSession,
+    tables: &[&CatalogTable],
+    publication: &str,
+    records: &RecordFactory,
+) -> Result<Vec<Shape>> {
+    let tables: HashMap<u32, &CatalogTable> = tables.iter().map(|table| (table.oid, *table)).collect();
+    let oids: Vec<u32> = tables.keys().copied().collect();
+    let rows =
+        session.query(&query(session.version()), &[(&oids, Type::OID_ARRAY), (&publication, Type::TEXT)]).await?;
+
+    let mut shapes = Vec::with_capacity(rows.len());
+    for row in &rows {
+        let mut shape: Shape = serde_json::from_str(get(row, 0)?).map_err(|error| {
+            SqlError::new(ErrorReason::Rejected, format!("cannot read the definition of a table: {error}"))
+        })?;
+        let Some(table) = tables.get(&shape.oid) else { continue };
+        (shape.schema, shape.name) = (table.schema.clone(), table.name.clone());
+
+        let name = shape.table_name();
+        let is_published = |column: &String| table.columns.as_ref().is_none_or(|names| names.contains(column));
+        shape.columns.retain(|column| is_published(&column.name) && records.includes_column(&name, &column.name));
+        shapes.push(shape);
+    }
+    Ok(shapes)
+}
+
+/// Returns, by column name, the value of the rows that are older than the column, unless that is NULL.
+pub(in crate::connector) async fn initial_values(session: &SqlSession, table: u32) -> Result<HashMap<String, String>> {
+    const QUERY: &str = "\
+        WITH RECURSIVE tree(id) AS (SELECT $1::oid \
+        UNION ALL SELECT i.inhrelid FROM pg_catalog.pg_inherits i JOIN tree t ON i.inhparent = t.id) \
+        SELECT DISTINCT a.attname::text, pg_catalog.array_to_string(a.attmissingval, '') \
+        FROM pg_catalog.pg_attribute a WHERE a.attrelid = ANY(ARRAY(SELECT id FROM tree)) AND a.atthasmissing \
+        AND NOT a.attisdropped";
+
+    // Older servers rewrite the table instead.
+    if session.version() < 11 {
+        return Ok(HashMap::new());
+    }
+
+    let rows = session.query(QUERY, &[(&table, Type::OID)]).await?;
+    rows.iter().map(|row| Ok((get(row, 0)?, get(row, 1)?))).collect()
+}

@@ -1,0 +1,182 @@
+//! Compares the catalog with the ledger while the task streams.
+//!
+//! A survey is applied only when the stream has reached the position at which it was taken. The ledger then knows
+//! exactly which rows were sent before a table was altered.
+
+use std::collections::{HashMap, HashSet};
+
+use connect_api::tables::Difference;
+use connect_jdbc::{ErrorReason, Result};
+use tokio_postgres::types::Type;
+
+use super::compare::{Finding, Scope, compare};
+use super::shape::{Shape, load_shapes};
+use super::{DIFFERENCES, TableLedger};
+use crate::connector::catalog::{self, CatalogTable};
+use crate::connector::commit_wait::current_snapshot;
+use crate::connector::incremental::MvccSnapshot;
+use crate::connector::plan::SnapshotMode;
+use crate::connector::session::{SqlSession, get};
+use crate::connector::settings::ConnectorSettings;
+use crate::records::RecordFactory;
+use crate::stream::Lsn;
+
+/// Keeps a look at the rows from delaying the stream, or a migration that waits for the table.
+const BEGIN_PROBE: &str = "\
+    BEGIN READ ONLY; SET LOCAL statement_timeout = '2s'; SET LOCAL lock_timeout = '100ms'; \
+    SET LOCAL row_security = off; SET LOCAL synchronize_seqscans = off";
+
+const EMPTY_TABLES: &str = "SELECT t FROM pg_catalog.unnest($1) t WHERE pg_catalog.pg_relation_size(t) = 0";
+
+/// The captured tables at one position of the WAL.
+pub(in crate::connector) struct Survey {
+    pub lsn: Lsn,
+    streamed: MvccSnapshot,
+    publishes_truncate: bool,
+    shapes: HashMap<String, Shape>,
+}
+
+impl Survey {
+    pub async fn take(
+        session: &SqlSession,
+        settings: &ConnectorSettings,
+        records: &RecordFactory,
+        tables: &[&CatalogTable],
+        publishes_truncate: bool,
+    ) -> Result<Survey> {
+        let streamed = current_snapshot(session).await?;
+        let shapes = load_shapes(session, tables, &settings.publication.name, records).await?;
+        let lsn = catalog::wal_end(session).await?.unwrap_or_default();
+
+        let shapes = shapes.into_iter().map(|shape| (shape.table_name(), shape)).collect();
+        Ok(Survey { lsn, streamed, publishes_truncate, shapes })
+    }
+
+    /// Marks the tables whose rows have changed without events.
+    pub async fn apply(&self, session: &SqlSession, settings: &ConnectorSettings, ledger: &TableLedger) -> Result<()> {
+        self.adopt_unknown_tables(session, ledger).await;
+        self.forget_absent_tables(settings, ledger);
+
+        for (name, shape) in &self.shapes {
+            let listed = &settings.snapshot.tables;
+            let scope = Scope {
+                publishes_truncate: self.publishes_truncate,
+                wants_old_rows: settings.rules.mode != SnapshotMode::Never
+                    && (listed.is_empty() || listed.is_match(name)),
+                streamed: &self.streamed,
+            };
+
+            let compared = ledger.with_table(name, |table| {
+                let memo = &table.memo;
+                let is_current = memo.shape.as_ref() == Some(shape)
+                    && memo.first_row.is_none()
+                    && memo.covered_commits.is_none()
+                    && memo.filled_parts.iter().all(|oid| shape.parts.contains_key(oid));
+
+                let mut memo = (!is_current).then(|| memo.clone())?;
+                let findings = compare(&mut memo, &table.samples, shape, &scope);
+                Some((memo, findings))
+            });
+            let Some((memo, findings)) = compared else { continue };
+            let Some(findings) = confirm(session, findings).await? else { continue };
+
+            ledger.with_table(name, |table| {
+                let awaited_before = std::mem::replace(&mut table.memo, memo).awaited_columns;
+                table.memo.changed_at = self.lsn.0;
+
+                if table.memo.awaited_columns != awaited_before {
+                    table.report_awaited_columns();
+                }
+                for finding in findings {
+                    table.mark(finding.difference, &finding.cause);
+                }
+                table.save();
+            });
+        }
+        Ok(())
+    }
+
+    /// Takes the tables as they are if nothing is known about their past, as after an upgrade.
+    async fn adopt_unknown_tables(&self, session: &SqlSession, ledger: &TableLedger) {
+        let has_history = std::mem::replace(&mut ledger.state.lock().has_history, true);
+        let is_unknown = |name: &str| {
+            ledger.with_table(name, |table| table.memo.is_lost || (!has_history && table.memo.shape.is_none()))
+        };
+        let unknown: Vec<&Shape> = self.shapes.iter().filter(|(name, _)| is_unknown(name)).map(|it| it.1).collect();
+
+        let filled = filled_parts(session, &unknown).await;
+        for shape in unknown {
+            ledger.with_table(&shape.table_name(), |table| {
+                table.memo.has_rows |= shape.parts.keys().any(|oid| filled.contains(oid));
+                table.adopt(shape, &filled);
+            });
+        }
+    }
+
+    fn forget_absent_tables(&self, settings: &ConnectorSettings, ledger: &TableLedger) {
+        let mut state = ledger.state.lock();
+
+        for table in state.tables.values_mut().filter(|table| !self.shapes.contains_key(&table.name)) {
+            let Some(shape) = table.memo.shape.take() else { continue };
+            (table.position, table.memo.first_row) = (self.lsn, None);
+
+            if !settings.tables.includes(&shape.schema, &shape.name) {
+                table.unmark(&DIFFERENCES);
+            } else if table.memo.has_rows {
+                let cause =
+                    "it was dropped, renamed or removed from the publication, and its rows got no delete events";
+                table.mark(Difference::ExtraRows, cause);
+            }
+            table.save();
+        }
+
+        state.tables.retain(|_, table| table.memo.shape.is_some() || table.memo.has_rows || table.status.is_some());
+    }
+}
+
+/// Returns the parts of these tables that may have rows.
+pub(in crate::connector) async fn filled_parts(session: &SqlSession, shapes: &[&Shape]) -> HashSet<u32> {
+    let parts: Vec<u32> = shapes.iter().flat_map(|shape| shape.parts.keys().copied()).collect();
+    if parts.is_empty() {
+        return HashSet::new();
+    }
+
+    // The query fails if one of the tables is locked. All of them then count as filled.
+    let rows = session.query(EMPTY_TABLES, &[(&parts, Type::OID_ARRAY)]).await.unwrap_or_default();
+    let empty: HashSet<u32> = rows.iter().filter_map(|row| get(row, 0).ok()).collect();
+
+    parts.into_iter().filter(|oid| !empty.contains(oid)).collect()
+}
+
+/// Keeps the findings that the rows do not refute. Returns `None` if the table is being altered again, so that the next
+/// survey has to decide.
+async fn confirm(session: &SqlSession, findings: Vec<Finding>) -> Result<Option<Vec<Finding>>> {
+    const LOCK_NOT_AVAILABLE: &str = "55P03";
+
+    let mut confirmed = vec![];
+    for finding in findings {
+        let Some(condition) = &finding.condition else {
+            confirmed.push(finding);
+            continue;
+        };
+
+        session.execute(BEGIN_PROBE).await?;
+        let rows = session.query(&format!("SELECT WHERE {condition}"), &[]).await;
+        session.execute("ROLLBACK").await?;
+
+        match rows {
+            Ok(rows) if rows.is_empty() => {}
+            Ok(_) => confirmed.push(finding),
+            Err(error) if error.sqlstate() == LOCK_NOT_AVAILABLE => return Ok(None),
+            Err(error) => {
+                // The server's message could quote a value.
+                let reason =
+                    if error.reason() == ErrorReason::Missing { "was altered again" } else { "was unreadable" };
+                let cause =
+                    format!("{} (unconfirmed: the table {reason}, SQLSTATE {})", finding.cause, error.sqlstate());
+                confirmed.push(Finding { cause, ..finding });
+            }
+        }
+    }
+    Ok(Some(confirmed))
+}

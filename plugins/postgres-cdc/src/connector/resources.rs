@@ -1,0 +1,79 @@
+//! Lists and drops what a connector leaves on the server when it is deleted.
+
+use std::time::Duration;
+
+use connect_api::{ConnectError, Props, Result};
+use tokio::time::{Instant, sleep};
+use tokio_postgres::types::Type;
+
+use super::catalog;
+use super::definition::{PUBLICATION_NAME, SLOT_NAME, SNAPSHOT_MODE};
+use super::plan::SnapshotMode;
+use super::session::SqlSession;
+use super::settings::ConnectorSettings;
+use super::streaming::StreamReader;
+use crate::stream::identifier;
+
+/// How long the server may take to release the slot of a task that has stopped.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Returns a row for each other logical slot of the database that may be read with the publication `$1`. The server
+/// does not record that, so only a slot with a publication of its own name is assumed not to be.
+const OTHER_READERS: &str = "\
+    SELECT FROM pg_catalog.pg_replication_slots s WHERE s.database = current_database() AND s.plugin = 'pgoutput' \
+    AND s.slot_name <> $1 AND NOT EXISTS (SELECT FROM pg_catalog.pg_publication p WHERE p.pubname = s.slot_name)";
+
+/// Reads single settings, because the others may be unresolved references.
+pub(super) fn describe(props: &Props) -> Vec<String> {
+    let setting = |name: &str| props.get(name).map(|value| value.trim());
+    if setting(SNAPSHOT_MODE).and_then(SnapshotMode::from_setting) == Some(SnapshotMode::InitialOnly) {
+        return vec![];
+    }
+
+    let slot = setting(SLOT_NAME).unwrap_or("debezium");
+    let mut resources = vec![format!("the replication slot \"{slot}\"")];
+    if setting(PUBLICATION_NAME) == Some(slot) {
+        resources.push(format!("the publication \"{slot}\" (if it is the connector's own)"));
+    }
+    resources
+}
+
+pub(super) async fn drop_all(props: &Props) -> Result<()> {
+    let (settings, _) = ConnectorSettings::parse(props)?;
+    if settings.rules.mode == SnapshotMode::InitialOnly {
+        return Ok(());
+    }
+
+    let session = StreamReader::open_catalog_session(&settings).await?;
+    drop_slot(&session, &settings).await?;
+
+    let publication = &settings.publication;
+    let is_own = publication.is_named_after_slot && publication.find(&session).await?.is_some_and(|it| it.is_private);
+    if is_own && session.query(OTHER_READERS, &[(&publication.name, Type::TEXT)]).await?.is_empty() {
+        session.execute(&format!("DROP PUBLICATION {}", identifier(&publication.name))).await?;
+    }
+    Ok(())
+}
+
+async fn drop_slot(session: &SqlSession, settings: &ConnectorSettings) -> Result<()> {
+    let (name, deadline) = (&settings.rules.slot, Instant::now() + RELEASE_TIMEOUT);
+
+    while let Some(slot) = catalog::slot(session, name).await? {
+        settings.rules.check_slot_compatible(&slot)?;
+
+        let Some(pid) = slot.active_pid else {
+            session.query("SELECT FROM pg_catalog.pg_drop_replication_slot($1::name)", &[(name, Type::TEXT)]).await?;
+            break;
+        };
+
+        if Instant::now() >= deadline {
+            return Err(ConnectError::fatal(format!(
+                "the slot {name} is in use by server process {pid}. Once no client needs it, run: \
+                 SELECT pg_drop_replication_slot('{name}')"
+            )));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,170 @@
+//! Completes a message with what only a query can provide: the details of its table, and omitted values.
+
+use std::sync::Arc;
+
+use connect_api::{ConnectError, Result};
+use connect_jdbc::ErrorReason;
+
+use super::{BATCH_BYTES_MAX, StreamReader};
+use crate::Relation;
+use crate::connector::catalog::describe;
+use crate::connector::commit_wait::CommitWait;
+use crate::connector::ledger::initial_values;
+use crate::connector::reselect::{self, BATCH_ROWS_MAX, POST_PROCESSORS, changes_key, omitted_positions};
+use crate::connector::settings::ConnectorSettings;
+use crate::stream::Event;
+
+/// The maximum number of messages that are read ahead to find more updates for one query.
+const LOOKAHEAD_MAX: usize = 256;
+
+impl StreamReader {
+    /// Keeps the table definitions current. Returns `false` if the event has to wait for its commit.
+    pub(super) async fn look_up_tables(&mut self, event: &Event, settings: &ConnectorSettings) -> Result<bool> {
+        match event {
+            Event::Begin { transaction, .. } => {
+                self.commit_wait = CommitWait::new(*transaction);
+                self.outdated_tables.extend(self.uncommitted_tables.drain());
+            }
+            Event::Relation(relation) if settings.tables.includes(&relation.schema, &relation.name) => {
+                let is_visible = self.commit_wait.is_definition_visible(&self.catalog_session, relation.id).await?;
+                return self.load_table(relation, is_visible).await;
+            }
+            Event::Relation(relation) => {
+                self.outdated_tables.remove(&relation.id);
+                self.processor.skip_table(relation);
+            }
+            Event::Insert { relation, .. } | Event::Update { relation, .. } | Event::Delete { relation, .. }
+                if self.outdated_tables.contains(&relation.id) =>
+            {
+                let is_visible = true;
+                return self.load_table(relation, is_visible).await;
+            }
+            _ => {}
+        }
+
+        // A label must be committed before another transaction can use it.
+        if let Some((relation, label)) = self.processor.unknown_enum_label(event)
+            && self.checked_enum_labels.insert((relation.id, label.to_owned()))
+        {
+            let is_visible = true;
+            return self.load_table(relation, is_visible).await;
+        }
+        Ok(true)
+    }
+
+    /// Looks up the column details that the replication stream omits. Returns `false` if that has to wait.
+    async fn load_table(&mut self, relation: &Relation, is_visible: bool) -> Result<bool> {
+        if !is_visible {
+            if self.can_wait().await? {
+                return Ok(false);
+            }
+            self.uncommitted_tables.insert(relation.id);
+        }
+        self.outdated_tables.remove(&relation.id);
+
+        let values = initial_values(&self.catalog_session, relation.id).await?;
+        self.processor.ledger().set_initial_values(&format!("{}.{}", relation.schema, relation.name), values);
+
+        let (relation, types) = describe(&self.catalog_session, relation, self.processor.record_factory()).await?;
+        self.processor.register_table(&relation, &types)?;
+        Ok(true)
+    }
+
+    async fn can_wait(&mut self) -> Result<bool> {
+        Ok(self.commit_wait.can_wait(&self.catalog_session, self.wal_sender.pid).await?)
+    }
+
+    /// Fills in the values that an update omits, or reports them. Returns `false` if the event has to wait.
+    pub(super) async fn look_up_values(&mut self, event: &mut Event, settings: &ConnectorSettings) -> Result<bool> {
+        if omitted_positions(event).is_empty() {
+            return Ok(true);
+        }
+        self.processor.fill_from_chunk(event);
+
+        let Event::Update { relation, .. } = &*event else { return Ok(true) };
+        let relation = relation.clone();
+        let Some(records) = self.processor.table(relation.id) else { return Ok(true) };
+
+        let is_wanted = |position: &usize| {
+            let column = records.placeholder_of(*position);
+            column.is_some_and(|(column, _)| settings.reselection.includes(records.name(), column))
+        };
+        let (wanted, mut lost): (Vec<usize>, Vec<usize>) = omitted_positions(event).into_iter().partition(is_wanted);
+
+        if !wanted.is_empty() {
+            let failure = match self.reselect(event, &relation, &wanted).await {
+                Ok(true) => None,
+                Ok(false) if self.can_wait().await? => return Ok(false),
+                Ok(false) => Some("the transaction waits for the connector as a synchronous standby".to_owned()),
+                Err(error) if error.is_retriable() => return Err(error.into()),
+                Err(error) => Some(format!("the query failed with SQLSTATE {}", error.sqlstate())),
+            };
+
+            if settings.reselection.is_strict && omitted_positions(event).len() > lost.len() {
+                let reason = failure.as_deref().unwrap_or("the row no longer exists");
+                return Err(ConnectError::fatal(format!(
+                    "cannot read the omitted values of a row of {}.{}: {reason}. Set reselect.error.handling.mode=warn \
+                     to send the placeholder instead",
+                    relation.schema, relation.name
+                ))
+                .with_setting(POST_PROCESSORS));
+            }
+
+            // If the row is merely gone, a later event removes it from copies too.
+            if let Some(reason) = failure {
+                tracing::debug!(table = relation.name, reason, "cannot read the omitted values of a row");
+                lost.extend(wanted);
+            }
+        }
+
+        if let Some(records) = self.processor.table(relation.id) {
+            self.processor.ledger().on_omitted_values(records, &lost, changes_key(event, records.key_positions()));
+        }
+        Ok(true)
+    }
+
+    /// Reads omitted values for this update and for the next ones of its table. Returns `false` if its transaction is
+    /// not visible yet, or the table is locked.
+    async fn reselect(
+        &mut self,
+        event: &mut Event,
+        relation: &Arc<Relation>,
+        positions: &[usize],
+    ) -> connect_jdbc::Result<bool> {
+        let mut bytes: usize = self.lookahead.iter().map(|message| message.event.text_bytes()).sum();
+        while self.lookahead.len() < LOOKAHEAD_MAX
+            && bytes < BATCH_BYTES_MAX
+            && let Some(message) = self.changes.try_recv()
+        {
+            bytes += message.event.text_bytes();
+            self.lookahead.push_back(message);
+        }
+
+        if !self.commit_wait.is_visible(&self.catalog_session).await? {
+            return Ok(false);
+        }
+
+        let mut updates = vec![event];
+        for message in &mut self.lookahead {
+            match &message.event {
+                _ if updates.len() >= self.reselect_rows_max => break,
+                Event::Begin { transaction, .. } if !self.commit_wait.has_seen(*transaction) => break,
+                Event::Update { relation: other, .. }
+                    if Arc::ptr_eq(other, relation) && omitted_positions(&message.event).contains(&positions[0]) =>
+                {
+                    updates.push(&mut message.event);
+                }
+                _ => {}
+            }
+        }
+
+        match reselect::fill(&self.catalog_session, relation, positions, &mut updates).await {
+            Err(error) if error.reason() == ErrorReason::Contention => return Ok(false),
+            filled => filled?,
+        }
+
+        let largest_row = updates.iter().map(|update| update.text_bytes()).max().unwrap_or_default();
+        self.reselect_rows_max = (BATCH_BYTES_MAX / largest_row.max(1)).min(BATCH_ROWS_MAX);
+        Ok(true)
+    }
+}
