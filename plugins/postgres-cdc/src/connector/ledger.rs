@@ -2,8 +2,8 @@
 //! events would still differ from it.
 //!
 //! The server sends no events for schema changes, so the ledger combines two sources: the rows that the task sends, and
-//! periodic [surveys](survey) of the catalog. What it knows is stored in one [memo] per table, so it also notices changes
-//! that were made while the task was stopped. In doubt, it marks the table.
+//! periodic [surveys](survey) of the catalog. What it knows is stored in one [memo] per table, so it also notices
+//! changes that were made while the task was stopped. In doubt, it marks the table.
 
 mod compare;
 mod entry;

@@ -385,8 +385,8 @@ impl SourceOpener {
         Ok(ActiveSource::Snapshot(Box::new(snapshot.reporting_to(self.ledger.clone(), estimated_rows))))
     }
 
-    /// Enters a snapshot in the ledger, and returns its offsets. After an interruption, streaming starts at the position
-    /// of the first attempt if possible, so that the rows that were deleted since then get their events.
+    /// Enters a snapshot in the ledger, and returns its offsets. After an interruption, streaming starts at the
+    /// position of the first attempt if possible, so that the rows deleted since then get their events.
     async fn register_snapshot(
         &self,
         catalog_session: &SqlSession,

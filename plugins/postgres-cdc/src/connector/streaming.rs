@@ -54,8 +54,8 @@ pub(super) struct StreamReader {
     processor: ChangeProcessor,
     /// `None` if incremental snapshots are disabled.
     chunk_reader: Option<ChunkReader>,
-    /// Messages that have been received but not processed. The first may be waiting for its commit to become visible, or
-    /// for the current chunk of an incremental snapshot.
+    /// Messages that have been received but not processed. The first may be waiting for its commit to become visible,
+    /// or for the current chunk of an incremental snapshot.
     lookahead: VecDeque<Message>,
     commit_wait: CommitWait,
     /// The tables that had to be looked up before the current transaction was visible.

@@ -1,0 +1,58 @@
+//! Tells the PostgreSQL CDC source whether its value converter replaces null with a field's default. The source knows
+//! which columns that damages, but cannot see the worker's converter settings.
+
+use connect_api::Props;
+use connect_config::WorkerConfig;
+use connect_postgres_cdc::connector::NULL_REMEDY;
+
+use super::task_runner::converter_settings;
+use crate::plugins::InstalledPlugin;
+
+const SOURCE_CLASS: &str = "io.debezium.connector.postgresql.PostgresConnector";
+const CONVERTER: &str = "value.converter";
+
+/// Returns the setting to add to those of the plugin, if there is one.
+pub fn hint(worker: &WorkerConfig, plugin: &InstalledPlugin, connector: &Props) -> Option<(String, String)> {
+    if plugin.java.is_some() || *plugin.class != *SOURCE_CLASS {
+        return None;
+    }
+
+    let (class, settings) = converter_settings(&worker.value_converter, connector, CONVERTER);
+    let setting = missing_setting(&class, &settings)?;
+
+    // A connector's converter settings count only if it also names the class.
+    let remedy = match connector.contains_key(CONVERTER) {
+        true => format!("{CONVERTER}.{setting}"),
+        false => format!("{CONVERTER}={class} and {CONVERTER}.{setting}"),
+    };
+    Some((NULL_REMEDY.to_owned(), remedy))
+}
+
+/// Returns the setting that a known converter lacks to keep null.
+fn missing_setting(class: &str, settings: &Props) -> Option<String> {
+    let (name, wanted) = match class.trim().rsplit('.').next()?.trim_end_matches("Converter") {
+        "Json" => ("replace.null.with.default", "false"),
+        "Avro" | "JsonSchema" | "Protobuf" => ("ignore.default.for.nullables", "true"),
+        _ => return None,
+    };
+
+    let is_set = settings.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(wanted));
+    (!is_set).then(|| format!("{name}={wanted}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use connect_api::testing::props;
+
+    use super::*;
+
+    #[test]
+    fn each_converter_needs_its_own_setting() {
+        let settings = props([("replace.null.with.default", "False")]);
+
+        assert_eq!(missing_setting("org.apache.kafka.connect.json.JsonConverter", &settings), None);
+        assert_eq!(missing_setting("Json", &Props::new()).unwrap(), "replace.null.with.default=false");
+        assert_eq!(missing_setting("AvroConverter", &settings).unwrap(), "ignore.default.for.nullables=true");
+        assert_eq!(missing_setting("StringConverter", &Props::new()), None);
+    }
+}
