@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::connector::Props;
-use crate::errors::Result;
+use crate::errors::{ConnectError, Result};
 use crate::health::HealthReporter;
 use crate::metrics::PluginMetrics;
 use crate::offsets::{OffsetStorageReader, SourceOffset, SourcePartition};
@@ -154,6 +154,15 @@ pub trait SourceTask: Send {
     /// It may wait for data, but should return within about a second, because upstream commits and graceful shutdown
     /// happen between calls. After a retriable error, the error is logged and `poll` is called again.
     async fn poll(&mut self) -> Result<Vec<SourceRecord>>;
+
+    /// Returns the bad records of the batch that [`SourceTask::poll`] or [`SourceTask::drain`] has just returned, each
+    /// as its index and the reason. The default is none.
+    ///
+    /// The runtime does not send such a record. Depending on the connector's `errors.*` settings, it fails the task
+    /// after sending the earlier records, or skips the record as if a transformation had failed. It never retries one.
+    fn take_bad_records(&mut self) -> Vec<(usize, ConnectError)> {
+        Vec::new()
+    }
 
     /// Returns how long the runtime waits after an empty batch before it polls again. A task that waits for data inside
     /// `poll` should return zero.

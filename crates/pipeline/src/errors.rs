@@ -13,6 +13,7 @@ mod failed_step;
 mod fault;
 mod isolation;
 mod oversized;
+mod polled;
 mod queue;
 mod skipped;
 mod source_queue;
@@ -286,7 +287,11 @@ impl ErrorHandling {
 
     /// Logs a source record that failed.
     pub(super) fn report_source_record(&self, record_error: &RecordError, record: &SourceRecord) {
-        self.log(&self.failed_step(record_error), || match self.settings.log_records {
+        self.log_source_record(&self.failed_step(record_error), record);
+    }
+
+    fn log_source_record(&self, failed: &FailedStep<'_>, record: &SourceRecord) {
+        self.log(failed, || match self.settings.log_records {
             true => format!("{record:?}"),
             false => format!("a record for topic {}", record.record.topic),
         });

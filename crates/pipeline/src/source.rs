@@ -17,6 +17,7 @@
 //! This file has the main loop, which polls and waits. `startup` runs before it and `shutdown` after it. A batch passes
 //! through `sending`, which calls `conversion`, and `commits` writes its offsets.
 
+mod bad_records;
 mod commits;
 mod conversion;
 mod idle;
@@ -272,11 +273,13 @@ impl SourceTaskRunner {
         await_while_delivering(control, delivery, polling).await
     }
 
-    /// Combines the polled records with the transaction boundaries that the task requested.
-    fn with_boundaries(&self, polled: connect_api::Result<Vec<SourceRecord>>) -> Result<PolledBatch, Failure> {
+    /// Combines the polled records with the transaction boundaries that the task requested, and with their errors.
+    fn with_boundaries(&mut self, polled: connect_api::Result<Vec<SourceRecord>>) -> Result<PolledBatch, Failure> {
         let batch = polled.and_then(|records| {
             let ends = self.context.transaction_context().map(|context| context.take_ends(records.len()));
-            Ok(PolledBatch::new(records, ends.transpose()?.unwrap_or_default()))
+            let bad = self.task.take_bad_records().into_iter().filter(|(index, _)| *index < records.len()).collect();
+
+            Ok(PolledBatch::new(records, ends.transpose()?.unwrap_or_default(), bad))
         });
         batch.map_err(|error| Failure::new(Phase::Poll, &error))
     }

@@ -52,7 +52,7 @@ impl SourceDeadLetterQueue {
         topic::creation_failure(&self.settings, error)
     }
 
-    fn dead_letter_for(&mut self, failed: &FailedStep<'_>, polled: &SourceRecord) -> OutgoingRecord {
+    pub(super) fn dead_letter_for(&mut self, failed: &FailedStep<'_>, polled: &SourceRecord) -> OutgoingRecord {
         let SourceRecord { source_partition, source_offset, record } = polled;
         let headers =
             record.headers.iter().map(|Header { key, value }| (key.clone(), self.encode_json(value))).collect();

@@ -4,20 +4,24 @@ use std::collections::BTreeMap;
 
 use connect_api::{SourceRecord, TransactionEnd};
 
+use super::bad_records::BadRecords;
+
 /// The unsent part of a batch returned by `poll`.
 #[derive(Debug, Default)]
 pub struct PolledBatch {
     records: Vec<SourceRecord>,
     /// Transaction boundaries. The key is the number of records that precede the boundary in the original batch.
     ends: BTreeMap<usize, TransactionEnd>,
+    /// By index in `records`.
+    bad: BadRecords,
     /// The number of records already removed from the original batch.
     taken: usize,
 }
 
 impl PolledBatch {
     /// Creates a batch. No key in `ends` may exceed the number of records.
-    pub fn new(records: Vec<SourceRecord>, ends: BTreeMap<usize, TransactionEnd>) -> Self {
-        PolledBatch { records, ends, taken: 0 }
+    pub fn new(records: Vec<SourceRecord>, ends: BTreeMap<usize, TransactionEnd>, bad: BadRecords) -> Self {
+        PolledBatch { records, ends, bad, taken: 0 }
     }
 
     /// Returns whether no records and no transaction boundaries remain.
@@ -33,12 +37,18 @@ impl PolledBatch {
         self.records.len()
     }
 
-    /// Removes and returns the records up to the next boundary, together with that boundary.
-    pub fn next_part(&mut self) -> (Vec<SourceRecord>, Option<TransactionEnd>) {
-        let Some((boundary, end)) = self.ends.pop_first() else { return (std::mem::take(&mut self.records), None) };
-        let rest = self.records.split_off(boundary - self.taken);
+    /// Removes and returns the records up to the next boundary, together with their errors and that boundary.
+    pub fn next_part(&mut self) -> (Vec<SourceRecord>, BadRecords, Option<TransactionEnd>) {
+        let mut records = std::mem::take(&mut self.records);
+        let mut bad = std::mem::take(&mut self.bad);
+        let Some((boundary, end)) = self.ends.pop_first() else { return (records, bad, None) };
+
+        let count = boundary - self.taken;
         self.taken = boundary;
-        (std::mem::replace(&mut self.records, rest), Some(end))
+        self.records = records.split_off(count);
+        self.bad = bad.split_off(&count).into_iter().map(|(index, error)| (index - count, error)).collect();
+
+        (records, bad, Some(end))
     }
 }
 
@@ -46,7 +56,7 @@ impl PolledBatch {
 mod tests {
     use std::sync::Arc;
 
-    use connect_api::{Record, SchemaAndValue};
+    use connect_api::{ConnectError, Record, SchemaAndValue};
 
     use super::*;
 
@@ -56,7 +66,19 @@ mod tests {
             source_offset: Arc::default(),
             record: Record { timestamp: Some(number), ..Record::new("t", SchemaAndValue::NULL) },
         };
-        PolledBatch::new((0..records).map(numbered).collect(), ends.into_iter().collect())
+        PolledBatch::new((0..records).map(numbered).collect(), ends.into_iter().collect(), BadRecords::new())
+    }
+
+    #[test]
+    fn errors_stay_with_their_records() {
+        let mut polled = polled(5, [(2, TransactionEnd::Commit), (3, TransactionEnd::Commit)]);
+        polled.bad = [1, 2, 4].map(|index| (index, ConnectError::data("bad"))).into();
+
+        for expected in [1, 2, 4] {
+            let (records, bad, _) = polled.next_part();
+
+            assert_eq!(Vec::from_iter(bad.keys().map(|index| records[*index].timestamp)), [Some(expected)]);
+        }
     }
 
     #[test]
@@ -65,7 +87,7 @@ mod tests {
         let mut parts = Vec::new();
         for mut polled in [polled(4, [(0, Abort), (1, Commit), (3, Abort)]), polled(2, []), polled(0, [(0, Commit)])] {
             while !polled.is_empty() {
-                let (records, end) = polled.next_part();
+                let (records, _, end) = polled.next_part();
                 parts.push((records.iter().filter_map(|record| record.timestamp).collect::<Vec<_>>(), end));
             }
         }

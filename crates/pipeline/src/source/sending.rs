@@ -5,6 +5,7 @@ use std::pin::pin;
 use connect_api::SourceRecord;
 use tokio::time::sleep;
 
+use super::bad_records::BadRecords;
 use super::polled::PolledBatch;
 use super::{SEND_RETRY_DELAY, SourceTaskRunner, await_while_delivering};
 use crate::control::Directive;
@@ -42,8 +43,14 @@ impl SourceTaskRunner {
 
     /// Sends the records up to the next transaction boundary. The rest follow once that transaction has ended.
     pub(super) async fn send_until_boundary(&mut self, polled: &mut PolledBatch) -> Result<(), Failure> {
-        let (records, end) = polled.next_part();
-        self.send(records).await?;
+        let (mut records, mut bad, end) = polled.next_part();
+        let failure = self.cut_at_fatal_record(&mut records, &mut bad);
+        self.send(records, bad).await?;
+
+        if let Some(failure) = failure {
+            self.delivery.mark_unsent_records();
+            return Err(*failure);
+        }
 
         if polled.has_records() {
             self.delivery.mark_unsent_records();
@@ -54,14 +61,18 @@ impl SourceTaskRunner {
         Ok(())
     }
 
-    pub(super) async fn send(&mut self, records: Vec<SourceRecord>) -> Result<(), Failure> {
+    pub(super) async fn send(&mut self, records: Vec<SourceRecord>, bad: BadRecords) -> Result<(), Failure> {
         if records.is_empty() {
             return Ok(());
         }
 
         self.metrics.count_read(records.len() as u64, 0);
         let retained = self.task.wants_commit_record().then(|| records.clone());
-        let Some(batch) = self.convert(records).await? else {
+        let converted = match bad.is_empty() {
+            true => self.convert(records).await?,
+            false => Box::pin(self.convert_skipping(records, bad)).await?,
+        };
+        let Some(batch) = converted else {
             // The task's next run reads these records again, provided that no later offset is committed.
             self.delivery.mark_batch_discarded();
             return Ok(());

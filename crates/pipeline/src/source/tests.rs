@@ -59,6 +59,8 @@ impl SendPermit for LeasePermit {
 struct TaskScript {
     batches: Mutex<VecDeque<Vec<SourceRecord>>>,
     batch_added: Notify,
+    /// The bad records of the next batch.
+    bad_records: Mutex<Vec<(usize, connect_api::ConnectError)>>,
     /// The number of `commit_record` calls.
     committed_records: AtomicUsize,
     /// The numbers of the records that were acknowledged to the task.
@@ -122,6 +124,9 @@ impl SourceTask for ScriptedTask {
             std::future::pending::<()>().await;
         }
         self.0.batch_added.notified().await;
+    }
+    fn take_bad_records(&mut self) -> Vec<(usize, connect_api::ConnectError)> {
+        std::mem::take(&mut self.0.bad_records.lock().unwrap())
     }
     fn reached(&mut self) -> Option<(SourcePartition, SourceOffset)> {
         Some((source_partition(), self.0.reached.lock().unwrap().take()?))

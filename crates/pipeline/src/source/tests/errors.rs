@@ -328,3 +328,35 @@ async fn tolerant_source_waits_out_an_outage_and_skips_nothing() {
     );
     fixture.wait_until("all records are stored", async || fixture.stored_count().await == 3).await;
 }
+
+/// Returns a source whose task marks the second of its three records as bad.
+fn source_with_marked_record(tolerates: bool, error: ConnectError) -> SourceFixture {
+    let errors = (settings(tolerates, Some(Duration::ZERO)), Some("letters"));
+    let fixture = source_with_queue(errors, 0, PERMANENT, |_| ());
+
+    fixture.script.bad_records.lock().unwrap().push((1, error));
+    fixture
+}
+
+#[tokio::test(start_paused = true)]
+async fn marked_record_becomes_a_dead_letter_in_its_place() {
+    let fixture = source_with_marked_record(TOLERANT, ConnectError::data("no good"));
+
+    fixture.wait_until("the others are acknowledged", async || fixture.script.acked.lock().unwrap().len() == 2).await;
+
+    assert_eq!(*fixture.script.acked.lock().unwrap(), [0, 2]);
+    assert_eq!((fixture.stored_count().await, fixture.stored_count_in("letters").await), (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_from_a_marked_record_onwards_is_sent_or_released_unless_it_is_tolerated() {
+    for (tolerates, error) in [(STRICT, ConnectError::data("no good")), (TOLERANT, ConnectError::retriable("no good"))]
+    {
+        let fixture = source_with_marked_record(tolerates, error);
+        let script = fixture.script.clone();
+
+        assert_eq!(fixture.join().await.unwrap_err().message, "no good");
+        assert_eq!(*script.acked.lock().unwrap(), [0]);
+        assert_eq!(script.commits.load(Ordering::SeqCst), 0);
+    }
+}

@@ -340,7 +340,7 @@ async fn interval_transaction_ends_early_at_deferred_ack_limit() {
     let (mut runner, _directive) = cluster.runner(TransactionBoundary::Interval(TIMEOUT));
     assert!(runner.prepare_offsets().await.unwrap());
     runner.delivery.set_ack_listener(Arc::<TaskScript>::default());
-    runner.send((0..30_000).map(numbered).collect()).await.unwrap();
+    runner.send((0..30_000).map(numbered).collect(), Default::default()).await.unwrap();
     while !runner.delivery.is_idle() {
         advance(SECOND / 100).await;
         runner.delivery.process_acks_and_send().unwrap();
@@ -482,7 +482,7 @@ async fn record_pending_at_stop_is_not_aborted_with_previous_transaction() {
     let (mut runner, directive) = cluster.runner(TransactionBoundary::Task);
     assert!(runner.prepare_offsets().await.unwrap());
     let records = [0, 1, 2].map(numbered).into();
-    let mut polled = PolledBatch::new(records, [(2, TransactionEnd::Abort)].into());
+    let mut polled = PolledBatch::new(records, [(2, TransactionEnd::Abort)].into(), Default::default());
     runner.send_until_boundary(&mut polled).await.unwrap();
     directive.send_replace(Directive::Stop { deadline: Instant::now() + 2 * SECOND, commit: true });
     assert!(runner.send_remaining(polled).await.unwrap());

@@ -170,13 +170,13 @@ async fn records_awaiting_their_callbacks_limit_a_transaction() {
     runner.delivery.set_ack_listener(Arc::<TaskScript>::default());
 
     // The first transaction shows that the brokers are fast.
-    runner.send((0..100).map(numbered).collect()).await.unwrap();
+    runner.send((0..100).map(numbered).collect(), Default::default()).await.unwrap();
     flush_offsets(&runner.delivery, &cluster.offsets, TIMEOUT).await.unwrap();
 
-    runner.send(vec![numbered(100)]).await.unwrap();
+    runner.send(vec![numbered(100)], Default::default()).await.unwrap();
     assert_ne!(runner.delivery.order_next_poll(), PollOrder::AfterCommit);
 
-    runner.send((101..30_000).map(numbered).collect()).await.unwrap();
+    runner.send((101..30_000).map(numbered).collect(), Default::default()).await.unwrap();
     assert!(runner.delivery.wait_for_acks(Instant::now() + TIMEOUT).await.unwrap());
     assert_eq!(runner.delivery.order_next_poll(), PollOrder::AfterCommit);
 }
@@ -206,7 +206,7 @@ impl ManualRun {
     /// Sends each number as a batch. The brokers append one batch after the other.
     async fn send(&mut self, numbers: impl IntoIterator<Item = i64>) {
         for number in numbers {
-            self.runner.send(vec![numbered(number)]).await.unwrap();
+            self.runner.send(vec![numbered(number)], Default::default()).await.unwrap();
         }
     }
 
