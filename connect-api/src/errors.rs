@@ -49,6 +49,8 @@ pub enum Remedy {
     SkipRecord,
     /// The message is from a library or another system. The worker guesses the remedy from its kind and its words.
     Guess,
+    /// No remedy is known, and the worker must not guess one from the message. It goes by the error's kind.
+    Unknown,
 }
 
 impl Remedy {
@@ -60,12 +62,14 @@ impl Remedy {
             Remedy::EditCredentials => "edit_credentials",
             Remedy::SkipRecord => "skip_record",
             Remedy::Guess => "guess",
+            Remedy::Unknown => "unknown",
         }
     }
 
     /// Returns the remedy with this [name](Remedy::name).
     pub fn from_name(name: &str) -> Option<Remedy> {
-        let all = [Remedy::Wait, Remedy::EditConfig, Remedy::EditCredentials, Remedy::SkipRecord, Remedy::Guess];
+        use Remedy::{EditConfig, EditCredentials, Guess, SkipRecord, Unknown, Wait};
+        let all = [Wait, EditConfig, EditCredentials, SkipRecord, Guess, Unknown];
 
         all.into_iter().find(|remedy| remedy.name() == name)
     }

@@ -213,6 +213,14 @@ mod tests {
     }
 
     #[test]
+    fn words_do_not_count_if_the_remedy_is_unknown() {
+        let mut failure = legacy::failure("failed in poll: connection refused");
+        failure.view.error.remedy = Some(connect_api::Remedy::Unknown.name().to_owned());
+
+        assert_eq!(find_fix(&Symptoms::of_failure(&failure), &Settings::default()), Fix::Unknown);
+    }
+
+    #[test]
     fn setting_names_are_collected_from_all_causes() {
         let trace = "failed in start: set auto.create=true.\n\tat a.B.c(B.java:1)\n\
                      Caused by: Invalid value x for configuration mode: see 1.5";
