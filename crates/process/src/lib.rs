@@ -2,15 +2,18 @@
 //!
 //! * `process` manages one process from its spawn to its exit.
 //! * `kill_handle` holds the processes of a connector or task, so that the worker can kill them before it releases it.
+//! * `lifeline` ends the subprocesses of a process when the worker is killed.
 //! * `output` reads what a process prints, and keeps the last lines to explain its exit.
 
 mod kill_handle;
+mod lifeline;
 mod output;
 mod process;
 
 use std::path::Path;
 
 pub use kill_handle::KillHandle;
+pub use lifeline::Lifeline;
 pub use output::{LastLines, read_lines};
 pub use process::{Exit, Observer, Process, kill_with_worker};
 

@@ -292,6 +292,18 @@ mod tests {
         assert_eq!((exit.as_str(), output.as_deref()), ("was killed by the worker: put did not return", Some("")));
     }
 
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn closed_lifeline_kills_the_group() {
+        let process = start("exec sleep 1000");
+        let lifeline = crate::Lifeline::attach(&process).unwrap();
+        assert!(!process.has_exited());
+
+        drop(lifeline);
+
+        assert!(process.wait_for_exit().await.0.starts_with("was killed by signal 9"));
+    }
+
     #[tokio::test]
     async fn process_outlives_the_thread_that_started_it() {
         let process = thread::spawn(|| start("sleep 0.1")).join().unwrap();

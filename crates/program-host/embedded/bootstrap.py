@@ -1,4 +1,4 @@
-"""Starts a Python plugin. The worker first sends the sources of its SDK, for a plugin that has no copy of its own."""
+"""Starts a Python plugin. The worker first sends the sources of its SDK, which take precedence over any copy."""
 
 import json
 import os
@@ -36,6 +36,6 @@ class WorkerSdk:
 if sys.version_info < (3, 9):  # noqa: UP036
     sys.exit("the plugin needs Python 3.9 or later, but this is " + sys.version.split()[0])
 
-sys.meta_path.append(WorkerSdk(json.loads(receive(int.from_bytes(receive(4), "little")))))
+sys.meta_path.insert(0, WorkerSdk(json.loads(receive(int.from_bytes(receive(4), "little")))))
 sys.path.insert(0, os.getcwd())
 import_module("connect_node.__main__").main(sys.argv[1])

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use connect_api::{ConnectError, Result};
+use connect_process::Lifeline;
 use connect_program::protocol::{
     Decoder, FrameLengths, FromProgram, MAGIC, ToProgram, VERSION, encode_frame, external_cause, malformed, to_millis,
 };
@@ -68,6 +69,7 @@ impl Sender {
 /// A running program, which is killed when this is dropped.
 pub(crate) struct Connection {
     process: Arc<Process>,
+    _lifeline: Option<Lifeline>,
     pub sender: Sender,
     pub decoder: Decoder,
     responses: mpsc::Receiver<Response>,
@@ -89,6 +91,13 @@ impl Connection {
         let (socket, process) = start_process(program).map_err(|error| start_error(program, &error))?;
         let (input, socket) = socket.into_split();
 
+        let lifeline = Lifeline::attach(&process);
+        if let Err(error) = &lifeline
+            && !process.has_exited()
+        {
+            tracing::warn!(%error, "the subprocesses of a plugin program will not end if the worker is killed");
+        }
+
         let sdk = program.is_python.then(|| Bytes::from_static(PYTHON_SDK.as_slice()));
         let sender = Sender(Arc::new(Mutex::new(Outgoing { socket, queue: sdk.into_iter().collect() })));
 
@@ -97,7 +106,16 @@ impl Connection {
         let reader = tokio::spawn(Box::pin(reader.run(responses_tx).in_current_span()));
 
         let decoder = Decoder::default();
-        Ok(Connection { process, sender, decoder, responses, reader, has_request: false, log_level: Level::INFO })
+        Ok(Connection {
+            process,
+            _lifeline: lifeline.ok(),
+            sender,
+            decoder,
+            responses,
+            reader,
+            has_request: false,
+            log_level: Level::INFO,
+        })
     }
 
     async fn greet(&mut self) -> Result<()> {

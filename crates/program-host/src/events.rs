@@ -143,7 +143,13 @@ async fn send_offsets(id: u64, body: &Bytes, reader: &dyn OffsetStorageReader, s
             let offsets: Vec<Value> = offsets.iter().map(Option::as_ref).map(fields_to_value).collect();
             sender.notify(&ToProgram::StoredOffsets { id, error: None }, &encode_value(&offsets.into())?).await
         }
-        Err(error) => sender.notify(&ToProgram::StoredOffsets { id, error: Some((&error).into()) }, &[]).await,
+        Err(error) => {
+            // The error usually comes back as the program's own.
+            let remedy = error.remedy().unwrap_or(Remedy::Unknown);
+            let error = error.with_remedy(remedy);
+
+            sender.notify(&ToProgram::StoredOffsets { id, error: Some((&error).into()) }, &[]).await
+        }
     }
 }
 

@@ -1,6 +1,8 @@
 //! Reads the manifest of a program. It alone determines the command, the arguments and the environment.
 
 use std::collections::BTreeMap;
+use std::env;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -18,6 +20,9 @@ const ALLOCATOR_DEFAULTS: [(&str, &str); 2] =
 
 /// The virtual environment of a Python plugin, if it has one.
 pub(crate) const VIRTUAL_ENVIRONMENT: &str = ".venv";
+
+/// Where commands are found if `PATH` is not set.
+const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
 const NOTHING_TO_RUN: &str =
     r#"set either "python" to the plugin's file, or "command" to a list of the executable and its arguments"#;
@@ -43,6 +48,7 @@ pub(crate) struct Program {
     pub version: Option<String>,
     pub executable: PathBuf,
     pub is_python: bool,
+    has_environment: bool,
     arguments: Vec<String>,
     environment: BTreeMap<String, String>,
 }
@@ -78,15 +84,39 @@ impl Program {
         let executable = if executable.contains('/') { directory.join(executable) } else { executable.into() };
         let is_python = python.is_some();
 
-        Ok(Program { directory: directory.to_owned(), version, executable, is_python, arguments, environment })
+        Ok(Program {
+            directory: directory.to_owned(),
+            version,
+            executable,
+            is_python,
+            has_environment,
+            arguments,
+            environment,
+        })
     }
 
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.executable);
-        command.envs(ALLOCATOR_DEFAULTS.into_iter().filter(|(name, _)| std::env::var_os(name).is_none()));
+        command.envs(ALLOCATOR_DEFAULTS.into_iter().filter(|(name, _)| env::var_os(name).is_none()));
 
         command.args(&self.arguments).envs(&self.environment).current_dir(&self.directory);
+        command.envs(self.search_path().map(|path| ("PATH", path)));
         command
+    }
+
+    /// Returns `PATH` with the commands of the virtual environment. They come first only if the program runs in it,
+    /// so that they do not replace the executable that the manifest names.
+    fn search_path(&self) -> Option<OsString> {
+        let commands = self.has_environment.then(|| self.directory.join(VIRTUAL_ENVIRONMENT).join("bin"))?;
+
+        let inherited = self.environment.get("PATH").map(OsString::from).or_else(|| env::var_os("PATH"));
+        let mut directories: Vec<PathBuf> =
+            env::split_paths(&inherited.unwrap_or_else(|| DEFAULT_PATH.into())).collect();
+
+        let position = if self.executable.starts_with(&commands) { 0 } else { directories.len() };
+        directories.insert(position, commands);
+
+        env::join_paths(directories).ok()
     }
 }
 
@@ -111,6 +141,19 @@ mod tests {
 
             assert_eq!(program.executable, Path::new(executable));
             assert_eq!(program.arguments.last().unwrap(), argument);
+        }
+    }
+
+    #[test]
+    fn commands_of_the_virtual_environment_are_found() {
+        for (run, has_environment, expected) in [
+            (r#""python": "a.py""#, true, Some("/plugins/orders/.venv/bin:/bin")),
+            (r#""command": ["python3"]"#, true, Some("/bin:/plugins/orders/.venv/bin")),
+            (r#""python": "a.py""#, false, None),
+        ] {
+            let program = parse(&format!(r#"{{{run}, "environment": {{"PATH": "/bin"}}}}"#), has_environment).unwrap();
+
+            assert_eq!(program.search_path(), expected.map(OsString::from));
         }
     }
 

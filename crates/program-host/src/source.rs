@@ -1,5 +1,6 @@
 //! Implements a source task for a program.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,9 @@ use connect_api::{
     Acknowledgements, ConnectError, Props, RecordMetadata, Result, SourceOffset, SourcePartition, SourceRecord,
     SourceTask, SourceTaskContext, async_trait,
 };
-use connect_program::protocol::{FromProgram, Polled, ToProgram, conform_record, encode_source_records};
+use connect_program::protocol::{
+    Decoder, ErrorReport, FromProgram, Polled, ToProgram, conform_record, encode_source_records, malformed,
+};
 use tokio::runtime::Handle;
 
 use crate::ProgramPlugin;
@@ -32,8 +35,8 @@ pub struct ProgramSourceTask {
     unclaimed: Option<(Polled, Bytes)>,
     /// Whether a poll has failed, possibly after the program had read its records.
     has_failed: bool,
-    /// The error of a record that does not match its schema. The next poll returns it.
-    deferred_error: Option<ConnectError>,
+    /// The records of the last batch that the program has marked as failed, or that do not match their schemas.
+    bad_records: BTreeMap<usize, ConnectError>,
     next_poll: Duration,
     missing_input: Option<String>,
     /// The calls of `commit_record` that have yet to be forwarded.
@@ -53,7 +56,7 @@ impl ProgramSourceTask {
             is_polling: false,
             unclaimed: None,
             has_failed: false,
-            deferred_error: None,
+            bad_records: BTreeMap::new(),
             next_poll: Duration::ZERO,
             missing_input: None,
             committed: Vec::new(),
@@ -94,14 +97,11 @@ impl ProgramSourceTask {
         self.settle().await?;
         if self.has_failed {
             // Later records would move the offsets past those that were lost.
-            return Err(self
-                .deferred_error
-                .take()
-                .unwrap_or_else(|| ConnectError::fatal("an earlier poll has failed")));
+            return Err(ConnectError::fatal("an earlier poll has failed"));
         }
         let connection = started(&mut self.connection)?;
 
-        let (polled, body) = match self.unclaimed.take() {
+        let (mut polled, body) = match self.unclaimed.take() {
             Some(unclaimed) => unclaimed,
             None => {
                 self.is_polling = true;
@@ -111,29 +111,18 @@ impl ProgramSourceTask {
 
         let mut records = Vec::new();
         if !body.is_empty() {
-            records = connection.decoder.source_records(body).map_err(|error| broken_protocol(&error))?;
+            let batch = decode_batch(&mut connection.decoder, body, std::mem::take(&mut polled.failed));
+            (records, self.bad_records) = batch.map_err(|error| broken_protocol(&error))?;
+
             // A position that the runtime has not taken is now outdated.
             *self.signals.reached.lock() = None;
-        }
-
-        let first_mismatch = records.iter_mut().enumerate().find_map(|(index, record)| {
-            let error = conform_record(record).err()?;
-            Some((index, mismatch(record, &error)))
-        });
-        if let Some((index, error)) = first_mismatch {
-            if index == 0 || !polled.commits.is_empty() || !polled.aborts.is_empty() {
-                return Err(error);
-            }
-            records.truncate(index);
-            self.has_failed = true;
-            self.deferred_error = Some(error);
         }
 
         self.apply(polled);
         Ok(records)
     }
 
-    fn apply(&mut self, Polled { next_poll_ms, missing_input, commits, aborts }: Polled) {
+    fn apply(&mut self, Polled { next_poll_ms, missing_input, commits, aborts, .. }: Polled) {
         self.next_poll = to_wait(next_poll_ms);
         self.missing_input = missing_input;
 
@@ -151,6 +140,36 @@ fn to_polled((response, body): (FromProgram, Bytes)) -> Result<(Polled, Bytes)> 
 
 fn has_content((polled, body): &(Polled, Bytes)) -> bool {
     !body.is_empty() || !polled.commits.is_empty() || !polled.aborts.is_empty()
+}
+
+/// Returns all records of a batch, and the errors of the bad ones by index.
+fn decode_batch(
+    decoder: &mut Decoder,
+    body: Bytes,
+    failed: Vec<(usize, ErrorReport)>,
+) -> Result<(Vec<SourceRecord>, BTreeMap<usize, ConnectError>)> {
+    let mut records = decoder.source_records(body.clone())?;
+    if failed.iter().any(|(index, _)| *index >= records.len()) {
+        return Err(malformed("a failed record is not in the batch"));
+    }
+
+    let mut errors = BTreeMap::new();
+    for (index, record) in records.iter_mut().enumerate() {
+        if let Err(error) = conform_record(record) {
+            errors.insert(index, mismatch(record, &error));
+        }
+    }
+
+    // Conforming has consumed their values, which the dead letter queue needs.
+    if !errors.is_empty() {
+        let originals = decoder.source_records(body)?;
+        for index in errors.keys() {
+            records[*index] = originals[*index].clone();
+        }
+    }
+
+    errors.extend(failed.into_iter().map(|(index, error)| (index, ConnectError::from(error))));
+    Ok((records, errors))
 }
 
 fn mismatch(record: &SourceRecord, error: &ConnectError) -> ConnectError {
@@ -185,7 +204,8 @@ impl SourceTask for ProgramSourceTask {
         let connection = started(&mut self.connection)?;
         let defines_transactions = self.context.as_ref().is_some_and(|it| it.transaction_context().is_some());
 
-        let request = ToProgram::StartSource { plugin: self.plugin.instance(props), defines_transactions };
+        let request =
+            ToProgram::StartSource { plugin: self.plugin.instance(props), defines_transactions, accepts_failed: true };
         let (response, _) = connection.call(&request, &[]).await?;
         let FromProgram::SourceStarted { wants_commit_records, wants_acknowledgements, allows_poll_ahead } = response
         else {
@@ -203,6 +223,10 @@ impl SourceTask for ProgramSourceTask {
 
     async fn poll(&mut self) -> Result<Vec<SourceRecord>> {
         self.fetch(ToProgram::Poll).await
+    }
+
+    fn take_bad_records(&mut self) -> Vec<(usize, ConnectError)> {
+        std::mem::take(&mut self.bad_records).into_iter().collect()
     }
 
     fn poll_interval(&self) -> Duration {
@@ -301,47 +325,18 @@ mod tests {
         encode_source_records(&values.iter().map(record).collect::<Vec<_>>()).unwrap().into()
     }
 
-    #[tokio::test]
-    async fn nothing_from_a_mismatch_onwards_is_returned_or_released() {
-        let (_directory, plugin) = fixture("Queue");
+    #[test]
+    fn bad_records_keep_their_places_and_values() {
+        let failed = |index| vec![(index, ErrorReport::from(&ConnectError::data("no good")))];
+        let decode = |failed| decode_batch(&mut Decoder::default(), body(&[1, TOO_LARGE, 2, 3]), failed);
 
-        for (values, commits, expected_count) in [
-            (&[1, 2][..], vec![], 2),
-            (&[1, TOO_LARGE, 2], vec![], 1),
-            (&[TOO_LARGE, 1], vec![], 0),
-            // A part of the batch would not match its transaction boundaries.
-            (&[1, TOO_LARGE], vec![2], 0),
-        ] {
-            let offsets = MemoryOffsets::default();
-            let context = SourceTaskContext::new(Arc::new(offsets.clone()));
-            let mut task = ProgramSourceTask::new(plugin.clone());
-            task.initialize(context.clone()).await.unwrap();
-            task.start(counter("none")).await.unwrap();
-            while task.poll().await.unwrap().is_empty() {}
+        let (records, errors) = decode(failed(2)).unwrap();
 
-            task.unclaimed = Some((Polled { commits, ..Polled::default() }, body(values)));
-            let polled = task.poll().await;
-            assert_eq!(polled.as_ref().map_or(0, Vec::len), expected_count, "{values:?}");
-
-            let is_valid = !values.contains(&TOO_LARGE);
-            if !is_valid {
-                let error = match polled {
-                    Ok(_) => task.poll().await.unwrap_err(),
-                    Err(error) => error,
-                };
-                assert!(error.message().contains("does not match its schema"), "{values:?}: {error}");
-                assert_eq!(task.drain().await.unwrap_err().message(), "an earlier poll has failed");
-            }
-
-            *task.signals.reached.lock() = Some((Arc::default(), cursor(3)));
-            assert_eq!(task.reached().is_some(), is_valid, "{values:?}");
-
-            offsets.set(Arc::default(), cursor(1));
-            task.commit().await.unwrap();
-            let conditions = context.health().report().conditions;
-            let was_released = conditions.iter().any(|(condition, _)| condition.message == "released up to 1");
-            assert_eq!(was_released, is_valid, "{values:?}");
-        }
+        let values: Vec<_> = records.iter().filter_map(|record| record.value.value.as_i64()).collect();
+        assert_eq!(values, [1, TOO_LARGE, 2, 3]);
+        assert_eq!(Vec::from_iter(errors.keys().copied()), [1, 2]);
+        assert!(errors[&1].message().contains("does not match its schema"));
+        assert!(decode(failed(4)).is_err());
     }
 
     #[tokio::test]
@@ -354,6 +349,9 @@ mod tests {
         while task.poll().await.is_ok() {}
 
         assert_eq!(task.poll().await.unwrap_err().message(), "an earlier poll has failed");
+
+        *task.signals.reached.lock() = Some((Arc::default(), cursor(3)));
+        assert!(task.reached().is_none());
     }
 
     #[tokio::test]

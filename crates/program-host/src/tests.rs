@@ -172,8 +172,12 @@ async fn every_kind_of_record_survives_python() {
     let mut transformation = ProgramTransformation::new(plugin);
     let records: Vec<Record> = samples::source_records().into_iter().map(|it| it.record).collect();
 
-    for batch in [records.clone(), vec![records[0].clone(); 2], vec![records[2].clone(); 2], Vec::new()] {
+    for mut batch in [records.clone(), vec![records[0].clone(); 2], vec![records[2].clone(); 2], Vec::new()] {
         let results = transformation.apply_batch(batch.clone()).await.unwrap();
+
+        for tombstone in batch.iter_mut().filter(|record| record.value.value.is_null()) {
+            tombstone.value.schema = None;
+        }
         assert_eq!(results.into_iter().map(|result| result.unwrap().unwrap()).collect::<Vec<_>>(), batch);
     }
 }
@@ -245,6 +249,8 @@ fn new_python_project_passes_its_tests_and_is_found() {
     let tests = Command::new("python3").args(["-m", "unittest"]).current_dir(&project).output().unwrap();
     let output = String::from_utf8_lossy(&tests.stderr);
     assert!(tests.status.success() && output.contains("Ran 3 tests"), "{output}");
+
+    fs::write(project.join("connect_node/__init__.py"), "raise ImportError('the worker runs its own SDK')").unwrap();
 
     assert_eq!(find_directories(&[parent.path().to_owned(), project.clone()]), [&*project]);
     assert_eq!(discover(&project).unwrap()[0].class, "my_orders_plugin.MyOrdersSource");

@@ -9,8 +9,8 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use connect_api::{
-    Acknowledgements, ConnectError, OffsetStorageReader, RecordMetadata, Result, SourceOffset, SourcePartition, Value,
-    async_trait,
+    Acknowledgements, ConnectError, OffsetStorageReader, RecordMetadata, Remedy, Result, SourceOffset, SourcePartition,
+    Value, async_trait,
 };
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -101,7 +101,7 @@ impl Link {
 }
 
 fn worker_is_gone() -> ConnectError {
-    ConnectError::fatal("the worker has closed the connection")
+    ConnectError::fatal("the worker has closed the connection").with_remedy(Remedy::Wait)
 }
 
 /// Returns `None` if the connection has been closed.

@@ -15,7 +15,7 @@ mod settings;
 mod tests;
 mod value;
 
-use connect_api::ConnectError;
+use connect_api::{ConnectError, Remedy};
 
 pub use batch::{Decoder, encode_records, encode_sink_records, encode_source_records, encode_value};
 pub use batch::{fields_to_value, value_to_fields};
@@ -32,5 +32,5 @@ const DEPTH_MAX: usize = 200;
 
 /// Returns the error for input that breaks the protocol.
 pub fn malformed(reason: impl std::fmt::Display) -> ConnectError {
-    ConnectError::fatal(format!("invalid message: {reason}"))
+    ConnectError::fatal(format!("invalid message: {reason}")).with_remedy(Remedy::Unknown)
 }

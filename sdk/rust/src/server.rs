@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use connect_api::{ConnectError, Plugin, PluginKind, Result, Transformation};
+use connect_api::{ConnectError, Plugin, PluginKind, Remedy, Result, Transformation};
 
 use crate::connector::{self, RunningConnector};
 use crate::link::{Link, Requests, Response};
@@ -82,9 +82,9 @@ impl Server<'_> {
 
     fn find(&self, plugin: &Instance) -> Result<PluginKind> {
         let found = self.plugins.iter().find(|known| known.class == plugin.class);
-        found
-            .map(|found| found.kind)
-            .ok_or_else(|| ConnectError::config(format!("the program has no {}", plugin.class)))
+        let missing = || ConnectError::config(format!("the program has no {}", plugin.class));
+
+        found.map(|found| found.kind).ok_or_else(|| missing().with_remedy(Remedy::EditConfig))
     }
 
     async fn handle(&mut self, request: ToProgram, body: Bytes) -> Result<Response> {
@@ -134,9 +134,9 @@ impl Server<'_> {
                 let started = connector.start(plugin.settings, self.link.clone(), context.health().clone()).await;
                 (Running::Connector(connector), started)
             }
-            ToProgram::StartSource { plugin, defines_transactions } => {
+            ToProgram::StartSource { plugin, defines_transactions, accepts_failed } => {
                 let PluginKind::Source(_, make) = self.find(&plugin)? else { return Err(unexpected_request()) };
-                let mut source = RunningSource::new(make(), self.link.clone(), defines_transactions);
+                let mut source = RunningSource::new(make(), self.link.clone(), defines_transactions, accepts_failed);
                 let started = source.start(plugin.settings, context.health().clone()).await;
                 (Running::Source(source), started)
             }

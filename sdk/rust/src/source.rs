@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use connect_api::{
-    HealthReporter, Props, RecordMetadata, Result, SourceRecord, SourceTask, SourceTaskContext, TransactionContext,
-    TransactionEnd,
+    ConnectError, HealthReporter, Props, RecordMetadata, Remedy, Result, SourceRecord, SourceTask, SourceTaskContext,
+    TransactionContext, TransactionEnd,
 };
 
 use crate::link::{Link, Requests, Response};
@@ -19,14 +19,15 @@ pub(crate) struct RunningSource {
     task: Box<dyn SourceTask>,
     link: Arc<Link>,
     transactions: Option<TransactionContext>,
+    accepts_failed: bool,
     /// Whether the worker is waiting for the poll interval.
     is_idle: bool,
 }
 
 impl RunningSource {
-    pub fn new(task: Box<dyn SourceTask>, link: Arc<Link>, defines_transactions: bool) -> Self {
+    pub fn new(task: Box<dyn SourceTask>, link: Arc<Link>, defines_transactions: bool, accepts_failed: bool) -> Self {
         let transactions = defines_transactions.then(TransactionContext::default);
-        RunningSource { task, link, transactions, is_idle: false }
+        RunningSource { task, link, transactions, accepts_failed, is_idle: false }
     }
 
     pub async fn start(&mut self, props: Props, health: HealthReporter) -> Result<Response> {
@@ -107,12 +108,23 @@ impl RunningSource {
         self.to_response(&records)
     }
 
-    fn to_response(&self, records: &[SourceRecord]) -> Result<Response> {
-        let ends = self.transactions.as_ref().map(|it| it.take_ends(records.len())).transpose()?.unwrap_or_default();
+    fn to_response(&mut self, records: &[SourceRecord]) -> Result<Response> {
+        let mut failed = Vec::new();
+        for (index, error) in self.task.take_bad_records() {
+            if !self.accepts_failed {
+                // A retriable error would make the worker poll again, and lose the batch.
+                let fatal = ConnectError::data("the source has a bad record").with_remedy(Remedy::Unknown);
+                return Err(fatal.caused_by(error));
+            }
+            failed.push((index, (&error).into()));
+        }
+
+        let ends = self.transactions.as_ref().map(|it| it.take_ends(records.len())).transpose();
+        let ends = ends.map_err(|error| error.with_remedy(Remedy::Unknown))?.unwrap_or_default();
         let (commits, aborts) = ends.keys().partition(|before| ends[*before] == TransactionEnd::Commit);
 
         let next_poll_ms = to_millis(self.task.poll_interval());
-        let polled = Polled { next_poll_ms, missing_input: self.task.missing_input(), commits, aborts };
+        let polled = Polled { next_poll_ms, missing_input: self.task.missing_input(), commits, aborts, failed };
 
         let body = if records.is_empty() { Vec::new() } else { encode_source_records(records)? };
         Ok((FromProgram::Records(polled), body))

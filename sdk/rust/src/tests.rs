@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use connect_api::{
-    Acknowledgements, Condition, HealthReporter, Plugin, Props, Record, RecordMetadata, Result, SchemaAndValue,
-    SourceRecord, SourceTask, SourceTaskContext, async_trait,
+    Acknowledgements, Condition, ConnectError, HealthReporter, Plugin, Props, Record, RecordMetadata, Remedy, Result,
+    SchemaAndValue, SourceRecord, SourceTask, SourceTaskContext, async_trait,
 };
 
 use crate::link::read_frame;
@@ -58,6 +58,10 @@ impl SourceTask for OneRecord {
         Ok(vec![SourceRecord { source_partition: Arc::default(), source_offset: Arc::default(), record }])
     }
 
+    fn take_bad_records(&mut self) -> Vec<(usize, ConnectError)> {
+        vec![(0, ConnectError::data("a library's words"))]
+    }
+
     async fn commit_record(&mut self, record: &SourceRecord, metadata: Option<RecordMetadata>) -> Result<()> {
         let message = format!("committed {} at {}", record.value.value, metadata.unwrap().offset);
         self.context.as_ref().unwrap().health().set("committed", Condition::info(message));
@@ -101,7 +105,8 @@ async fn source_gets_notifications_and_its_poll_can_be_cancelled() {
     let worker = std::thread::spawn(|| {
         let mut worker = Worker { socket, conditions: Vec::new() };
         let plugin = Instance { class: "One".to_owned(), settings: Props::new() };
-        let (started, _) = worker.call(ToProgram::StartSource { plugin, defines_transactions: true }, &[]);
+        let (started, _) =
+            worker.call(ToProgram::StartSource { plugin, defines_transactions: true, accepts_failed: true }, &[]);
         assert!(matches!(
             started,
             FromProgram::SourceStarted { wants_acknowledgements: true, allows_poll_ahead: Some(true), .. }
@@ -109,6 +114,12 @@ async fn source_gets_notifications_and_its_poll_can_be_cancelled() {
 
         let (FromProgram::Records(polled), batch) = worker.call(ToProgram::Poll, &[]) else { panic!("no records") };
         assert_eq!((polled.commits, polled.aborts), (vec![], vec![1]));
+
+        // The worker may guess from the plugin's words, but not from the SDK's.
+        let (_, of_plugin) = polled.failed.into_iter().next().unwrap();
+        let (FromProgram::Error(of_sdk), _) = worker.call(ToProgram::Put, &[]) else { panic!("no error") };
+        assert_eq!(ConnectError::from(of_plugin).remedy(), Some(Remedy::Guess));
+        assert_eq!(ConnectError::from(of_sdk).remedy(), Some(Remedy::Unknown));
 
         worker.send(ToProgram::Poll, &[]);
         worker.send(ToProgram::Acknowledged { stored: vec![(0, 0, 7)], left_out: Vec::new() }, &[]);

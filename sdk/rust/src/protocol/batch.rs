@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use connect_api::{
-    ConnectError, FieldMap, FieldMapTemplate, Header, Record, Result, SchemaAndValue, SchemaRef, SinkRecord,
+    ConnectError, FieldMap, FieldMapTemplate, Header, Record, Remedy, Result, SchemaAndValue, SchemaRef, SinkRecord,
     SourceRecord, TimestampType, TopicPartition, Value,
 };
 
@@ -70,7 +70,7 @@ impl Writer {
     fn records<'a>(&mut self, rows: impl ExactSizeIterator<Item = &'a Record> + Clone) -> Result<()> {
         if rows.len() > RECORDS_MAX {
             let message = format!("a batch has {} records, but a program is limited to {RECORDS_MAX}", rows.len());
-            return Err(ConnectError::config(message));
+            return Err(ConnectError::config(message).with_remedy(Remedy::EditConfig));
         }
         self.length(rows.len());
 

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use connect_api::schema::logical::scale_of;
 use connect_api::{
-    ConnectError, Decimal, Logical, Record, Result, SchemaAndValue, SchemaRef, SchemaType, Struct, Value,
+    ConnectError, Decimal, Logical, Record, Remedy, Result, SchemaAndValue, SchemaRef, SchemaType, Struct, Value,
 };
 
 /// The maximum number of digits by which the scale of a decimal is changed.
 const RESCALE_DIGITS_MAX: u32 = 1000;
 
 /// Conforms the key, the value and the headers. The error is a `Data` error that does not quote the record.
+/// The record is then incomplete.
 pub fn conform_record(record: &mut Record) -> Result<()> {
     conform_part(&mut record.key).map_err(|error| within("the key", &error))?;
     conform_part(&mut record.value).map_err(|error| within("the value", &error))?;
@@ -23,14 +24,17 @@ pub fn conform_record(record: &mut Record) -> Result<()> {
 
 #[inline]
 fn conform_part(SchemaAndValue { schema, value }: &mut SchemaAndValue) -> Result<()> {
-    if let Some(schema) = schema {
+    if value.is_null() {
+        // A tombstone. Converters would reject it for its schema.
+        schema.take_if(|schema| !schema.is_optional() && schema.default_value().is_none());
+    } else if let Some(schema) = schema {
         *value = conform(schema, std::mem::take(value))?;
     }
     Ok(())
 }
 
 fn within(location: &str, error: &ConnectError) -> ConnectError {
-    ConnectError::data(format!("{location}: {error}"))
+    ConnectError::data(format!("{location}: {error}")).with_remedy(Remedy::Unknown)
 }
 
 /// A null is accepted for any schema, as in a tombstone. The enclosing struct or the converter checks it.

@@ -1,7 +1,7 @@
 //! Encodes and decodes frames: the magic bytes, the lengths of the head and the body, the head, and the body.
 
 use bytes::Bytes;
-use connect_api::{ConnectError, Result};
+use connect_api::{ConnectError, Remedy, Result};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -24,7 +24,8 @@ pub fn encode_frame(message: &impl Serialize, body: &[u8]) -> Result<Vec<u8>> {
         return Err(ConnectError::config(format!(
             "a message of {bytes} bytes is too large for a plugin program; use smaller batches, for example with \
              consumer.override.max.poll.records"
-        )));
+        ))
+        .with_remedy(Remedy::EditConfig));
     }
 
     Ok([&MAGIC[..], &(head.len() as u32).to_le_bytes(), &(body.len() as u32).to_le_bytes(), &head, body].concat())

@@ -41,6 +41,9 @@ pub enum ToProgram {
     StartSource {
         plugin: Instance,
         defines_transactions: bool,
+        /// Whether the worker reads [`Polled::failed`].
+        #[serde(default)]
+        accepts_failed: bool,
     },
     Poll,
     Drain,
@@ -250,6 +253,8 @@ pub struct Polled {
     /// The number of records before each commit and each abort of a transaction.
     pub commits: Vec<usize>,
     pub aborts: Vec<usize>,
+    /// The records of the batch that must not be sent, by index.
+    pub failed: Vec<(usize, ErrorReport)>,
 }
 
 /// Everything that a plugin reports about its health, except that it has caught up.

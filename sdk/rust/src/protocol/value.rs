@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use connect_api::{ByteString, ConnectError, Decimal, Result, SchemaRef, Value};
+use connect_api::{ByteString, ConnectError, Decimal, Remedy, Result, SchemaRef, Value};
 
 use super::conform::conform_fields;
 use super::schema_table::SchemaTable;
@@ -34,9 +34,16 @@ const RESERVED_ELEMENTS_MAX: usize = 64;
 /// Returns the depth of a container's elements.
 pub(super) fn deeper(depth: usize) -> Result<usize> {
     if depth >= DEPTH_MAX {
-        return Err(ConnectError::data(format!("a value or schema is nested more than {DEPTH_MAX} levels deep")));
+        return Err(too_deep());
     }
     Ok(depth + 1)
+}
+
+#[cold]
+fn too_deep() -> ConnectError {
+    let message = format!("a value or schema is nested more than {DEPTH_MAX} levels deep");
+
+    ConnectError::data(message).with_remedy(Remedy::Unknown)
 }
 
 #[derive(Default)]
