@@ -8,46 +8,85 @@ from __future__ import annotations
 import math
 import struct
 from collections.abc import Iterable, Iterator, Sequence
-from datetime import datetime
+from datetime import date, datetime, time
+from decimal import Decimal
 from itertools import accumulate, chain, repeat
 from operator import is_
 from typing import Any
 
 from ._record import Header, Offset, Record, to_headers
-from ._values import NULL, PLAIN, U32, Reader, Writer, snapshot, to_millis
-from .schema import Schema
+from ._snapshot import PLAIN, TYPED, snapshot
+from ._values import NULL, U32, Reader, Writer, to_millis
+from .schema import DATE, TIME, TIMESTAMP, Schema
 
 CONSTANT, VALUES, INTEGERS, STRINGS, BYTE_ARRAYS, MAPS = range(6)
 
 _RECORD_COLUMNS = 9
 _OFFSET_TYPES = (str, int, float, bool, type(None))
+_TIME_SCHEMAS = {date: DATE, time: TIME, datetime: TIMESTAMP}
 
 # A record's properties in the order of the columns. A source adds the index of its partition, and its offset.
 Row = tuple[Any, ...]
 
 
-def to_row(record: Record, topic: str | None, kafka_offset: int | None, partition: int = 0, offset: Any = None) -> Row:
-    """Copies a record, so that the plugin may change it afterwards."""
+def to_row(
+    record: Record,
+    topic: str | None,
+    kafka_offset: int | None,
+    partition: int = 0,
+    offset: Any = None,
+    untyped: Schema | None = None,
+) -> Row:
+    """Copies a record, so that the plugin may change it afterwards. `untyped` replaces a missing schema in that copy."""
     key = record.key
+    key_schema = record.key_schema
     value = record.value
+    kafka_partition = record.partition
     timestamp = record.timestamp
     headers = record.headers
-    if timestamp is not None or record.partition is not None or type(topic) is not str:
-        _check_metadata(topic, record.partition, timestamp)
+
+    if timestamp is not None or kafka_partition is not None or type(topic) is not str:
+        kafka_partition = snapshot(kafka_partition)
+        timestamp = snapshot(timestamp, TIMESTAMP)
+        _check_metadata(topic, kafka_partition, timestamp)
+
+    if type(key) not in PLAIN:
+        if key_schema or untyped:
+            key = snapshot(key, key_schema or untyped)
+        else:
+            key, key_schema = _schemaless_key(key)
 
     return (
         topic,
-        record.partition,
+        kafka_partition,
         kafka_offset,
         to_millis(timestamp) if isinstance(timestamp, datetime) else timestamp,
-        record.key_schema,
-        key if type(key) in PLAIN else snapshot(key),
+        key_schema,
+        key,
         record.value_schema,
-        value if type(value) in PLAIN else snapshot(value),
-        [(name, schema, snapshot(item)) for name, item, schema in to_headers(headers)] if headers else None,
+        value if type(value) in PLAIN else snapshot(value, record.value_schema or untyped),
+        _copy_headers(headers) if headers else None,
         partition,
         offset,
     )
+
+
+def _schemaless_key(key: Any) -> tuple[Any, Schema | None]:
+    """A decimal or time must keep its text in `StringConverter`, because that decides the Kafka partition."""
+    if isinstance(key, (date, time)):
+        typed = snapshot(key)
+        return typed, _TIME_SCHEMAS.get(type(typed))
+
+    copy = snapshot(key, None)
+    return str(key) if isinstance(key, Decimal) and key.as_tuple().exponent else copy, None
+
+
+def _copy_headers(headers: Any) -> list[tuple[str, Schema | None, Any]]:
+    copy = [(name, schema, snapshot(item, schema or TYPED, 1)) for name, item, schema in to_headers(headers)]
+
+    if not all(isinstance(name, str) for name, _, _ in copy):
+        raise TypeError("the name of a header must be a str")
+    return copy
 
 
 def _check_metadata(topic: object, partition: object, timestamp: object) -> None:
@@ -64,7 +103,6 @@ def find_bad_rows(rows: Sequence[Row]) -> Iterator[tuple[int, Exception]]:
     for index, row in enumerate(rows):
         try:
             encode_records([row])
-            check_offsets([row[-1] or {}])
         except Exception as error:  # noqa: BLE001
             yield index, error
 
@@ -96,6 +134,10 @@ def check_offsets(offsets: Iterable[Offset]) -> None:
     values = list(chain.from_iterable(map(dict.values, offsets)))
     kinds = set(map(type, values))
 
+    if any(kind.__module__ == "numpy" for kind in kinds):
+        values = [value.item() if _is_numpy_number(value) else value for value in values]
+        kinds = set(map(type, values))
+
     for kind in kinds:
         if not issubclass(kind, _OFFSET_TYPES):
             raise TypeError(f"an offset or partition holds only strings, numbers and booleans, not a {kind.__name__}")
@@ -105,6 +147,10 @@ def check_offsets(offsets: Iterable[Offset]) -> None:
         raise TypeError("a number in an offset or partition must be finite; use a string")
     if numbers and not -(1 << 63) <= min(numbers) <= max(numbers) < 1 << 63:
         raise TypeError("a number in an offset or partition must fit into 64 bits with a sign; use a string")
+
+
+def _is_numpy_number(value: Any) -> bool:
+    return type(value).__module__ == "numpy" and not value.ndim and value.dtype.kind in "biuf"
 
 
 def _write_records(writer: Writer, columns: Sequence[Sequence[Any]]) -> None:

@@ -5,14 +5,17 @@ from __future__ import annotations
 import json
 import threading
 import time
+from contextlib import closing
 from typing import Any
 
 from ._batches import check_offsets
+from ._caller import Caller
 from ._errors import ConfigError, RetriableError, retry_delay, summary
 from ._health import Health
 from ._link import OK, Link, Message, Response
 from ._plugins import Connector, Source, create, overrides
 from ._record import Offset
+from ._snapshot import snapshot
 from ._source_task import PARTITIONS
 
 
@@ -31,6 +34,7 @@ class SourceConnector(SinkConnector):
     def __init__(self, kind: type[Source], settings: Any, config: dict[str, str], link: Link) -> None:
         super().__init__(config)
         self._link = link
+        self._caller = Caller()
         self._source = create(kind, settings, Health(link.send))
         self._partitions = self._wait_for_partitions()
 
@@ -53,13 +57,14 @@ class SourceConnector(SinkConnector):
 
     def _find_partitions(self) -> list[Offset]:
         """Sorts the fields and the partitions, because another order would mean other offsets or a task restart."""
-        found = list(self._source.partitions())
+        found = self._caller.collect(self._source.partitions)
         if not all(isinstance(partition, dict) for partition in found):
             raise TypeError('partitions must return dicts, such as [{"table": "orders"}]')
         check_offsets(found)
 
         self._link.send({"type": "missing_input", "description": None if found else "the source has no partitions"})
-        return [json.loads(text) for text in sorted({json.dumps(partition, sort_keys=True) for partition in found})]
+        texts = {json.dumps(partition, sort_keys=True, default=snapshot) for partition in found}
+        return [json.loads(text) for text in sorted(texts)]
 
     def _watch_partitions(self) -> None:
         health = self._source.health
@@ -91,7 +96,8 @@ def test_connection(kind: type[Connector], settings: Any) -> list[Message]:
         return []
 
     try:
-        create(kind, settings, Health()).test_connection()
+        with closing(Caller()) as caller:
+            caller.call(create(kind, settings, Health()).test_connection)
     except Exception as error:  # noqa: BLE001
         setting = error.setting if isinstance(error, ConfigError) else None
         remedy = "Check the connector's settings and the external system"

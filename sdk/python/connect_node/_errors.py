@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import traceback
-from typing import Any, Literal, get_args
+from typing import Any, Literal, TypeVar, get_args
+
+from ._outages import is_outage
 
 _MESSAGE_LENGTH_MAX = 2_000
 _TRACE_LENGTH_MAX = 20_000
+_AUTHOR = "_connect_node_author"
 
+AnyError = TypeVar("AnyError", bound=BaseException)
 Remedy = Literal["wait", "edit_config", "edit_credentials", "skip_record"]
 
 
@@ -75,7 +79,6 @@ def to_report(error: BaseException) -> dict[str, Any]:
     has_trace = frames or error.__cause__ or isinstance(error, (SyntaxError, HangError))
 
     kind = "retriable" if isinstance(error, RetriableError) else "config" if isinstance(error, ConfigError) else "fatal"
-    is_external = any(isinstance(cause, (OSError, MemoryError)) for cause in (error, error.__cause__))
 
     return {
         "kind": kind,
@@ -83,9 +86,31 @@ def to_report(error: BaseException) -> dict[str, Any]:
         "trace": None
         if kind == "retriable"
         else f"{cause}\n{trace[-_TRACE_LENGTH_MAX:] if has_trace else ''}".rstrip(),
-        "external": is_external and kind != "retriable",
+        "external": kind != "retriable" and is_outage(error),
+        **_wording(error),
         **_diagnosis(error),
     }
+
+
+def _is_raised_by_sdk(error: BaseException) -> bool:
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return bool(frames) and frames[-1].f_globals.get("__package__") == __package__
+
+
+def worded_by(error: AnyError, author: Literal["sdk", "plugin"]) -> AnyError:
+    """Marks an error whose traceback does not show whose words it has."""
+    vars(error)[_AUTHOR] = author
+    return error
+
+
+def _wording(error: BaseException) -> dict[str, Any]:
+    """Keeps the worker from guessing a remedy from the SDK's own words."""
+    author = vars(error).get(_AUTHOR)
+    is_ours = author == "sdk" if author else _is_raised_by_sdk(error)
+
+    if not is_ours:
+        return {}
+    return {"remedy": "edit_config" if isinstance(error, ConfigError) else "unknown"}
 
 
 def _diagnosis(error: BaseException) -> dict[str, Any]:

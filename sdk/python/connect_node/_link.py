@@ -12,6 +12,7 @@ import threading
 from collections.abc import Sequence
 from typing import Any
 
+from ._errors import PluginError
 from ._record import Offset
 from ._values import Decoder, encode_value
 
@@ -82,5 +83,5 @@ class Link:
 
         message, body = self.receive()
         if message.get("error"):
-            raise OSError(f"cannot read the committed offsets: {message['error']['message']}")
+            raise PluginError(f"cannot read the committed offsets: {message['error']['message']}", remedy="wait")
         return [offset or {} for offset in self.decoder.open(body).value()]

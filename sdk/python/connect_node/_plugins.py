@@ -4,30 +4,39 @@ from __future__ import annotations
 
 import inspect
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
+from contextlib import AbstractContextManager
 from types import ModuleType, SimpleNamespace
-from typing import Any, TypeVar, get_type_hints
+from typing import Any, TypeVar, Union, get_type_hints
 
+from ._errors import worded_by
 from ._health import Health
 from ._record import Checkpoint, Offset, Record
 from ._settings import Settings
 
+Item = TypeVar("Item")
+# What a plain or async method returns or yields.
+Items = Union[Iterable[Item], AsyncIterable[Item], Awaitable[Iterable[Item]]]
+
 
 class Plugin:
-    """What all plugins have. To declare settings, annotate `settings` with a dataclass."""
+    """What all plugins have. To declare settings, annotate `settings` with a dataclass.
+
+    Any method may be `async def`. Each instance has one event loop, which keeps running between calls.
+    """
 
     settings: Any
     health: Health
 
-    def open(self) -> None:
+    def open(self) -> Any:
         """Called before the first record, on the thread that reads, writes or transforms."""
 
-    def close(self) -> None:
+    def close(self) -> Any:
         """Called when the task stops, unless its process is killed."""
 
 
 class Connector(Plugin):
-    def test_connection(self) -> None:
+    def test_connection(self) -> Any:
         """Checks that the external system can be used, and raises an exception if not. `open` has not been called."""
 
 
@@ -46,32 +55,47 @@ class Source(Connector):
     # The partition that this instance reads.
     partition: Offset
 
-    _sleep: Callable[[float], None]
+    _sleep: Callable[[float], Any]
+    _connect_node_listen: Callable[[Callable[[], object] | None], AbstractContextManager[None]]
 
-    def read(self, offset: Offset) -> Iterable[Record | Checkpoint | None]:
+    def read(self, offset: Offset) -> Items[Record | Checkpoint | None]:
         """Yields the records after `offset`, which is empty at first, and returns when there are no more for now.
 
         An endless generator is fine too, but it must yield or call `wait` within `task.callback.timeout.ms`. To show
-        that it is alive without a record, it can yield None.
+        that it is alive without a record, it can yield None. A subscriber blocks inside `listening`.
         """
         raise NotImplementedError
 
-    def partitions(self) -> Sequence[Offset]:
+    def partitions(self) -> Items[Offset]:
         """Returns a dict for each part of the input that has its own offset, such as `{"table": "orders"}`.
 
         The partitions are divided among the tasks. `open` has not been called.
         """
         return [{}]
 
-    def committed(self, offset: Offset) -> None:
-        """Called on another thread when `offset` is durable, so that its data can be released. It may be repeated."""
+    def committed(self, offset: Offset) -> Any:
+        """Called when `offset` is durable, so that its data can be released. It may be repeated.
 
-    def check_offset(self, offset: Offset) -> None:
+        It runs while `read` does: on the same event loop if that is async, and otherwise on another thread.
+        """
+
+    def check_offset(self, offset: Offset) -> Any:
         """Raises an exception to reject an offset that a user wants to set. `open` has not been called."""
 
-    def wait(self, seconds: float) -> None:
-        """Sleeps in `read` or `open`. Unlike with `time.sleep`, the task does not look hung and can stop at once."""
-        self._sleep(seconds)
+    def wait(self, seconds: float) -> Any:
+        """Sleeps in `read` or `open`. Unlike with `time.sleep`, the task does not look hung and can stop at once.
+
+        An async method must await the result.
+        """
+        return self._sleep(seconds)
+
+    def listening(self, cancel: Callable[[], object] | None = None) -> AbstractContextManager[None]:
+        """Lets `read` block for any time inside a `with` block, without being shown as stalled or failing as hung.
+
+        When the task stops, an async `read` is cancelled. For a plain one, another thread calls `cancel`, which should
+        make the blocking call return or raise.
+        """
+        return self._connect_node_listen(cancel)
 
 
 class Sink(Connector):
@@ -79,11 +103,14 @@ class Sink(Connector):
 
     _reject: Callable[[Record, BaseException], None]
 
-    def write(self, records: list[Record]) -> None:
-        """Writes or buffers records. After a `RetriableError`, it is called with the same records again."""
+    def write(self, records: list[Record]) -> Any:
+        """Writes or buffers records. After a `RetriableError`, the same records come again.
+
+        If the sink has a `flush`, any exception ends the instance, and a new one gets the uncommitted records.
+        """
         raise NotImplementedError
 
-    def flush(self) -> None:
+    def flush(self) -> Any:
         """Makes everything that `write` has accepted durable. The worker then commits the offsets."""
 
     def reject(self, record: Record, error: BaseException | str) -> None:
@@ -91,13 +118,13 @@ class Sink(Connector):
 
         Raises the error unless the connector both tolerates errors and reports them to that queue or to the log.
         """
-        self._reject(record, ValueError(error) if isinstance(error, str) else error)
+        self._reject(record, worded_by(ValueError(error) if isinstance(error, str) else error, "plugin"))
 
 
 class Transformation(Plugin):
     """Changes or drops records. Each task has an instance of its own, whose process is killed when the task stops."""
 
-    def apply(self, record: Record) -> Record | None:
+    def apply(self, record: Record) -> Record | Awaitable[Record | None] | None:
         """Returns the record, which it may have changed, or another one, or None to drop it."""
         raise NotImplementedError
 
@@ -178,11 +205,10 @@ def check_methods(kind: type[Plugin]) -> None:
         if method is None:
             continue
 
-        # Either a decorator or the function that it wraps may be the async one.
+        # Either a decorator or the function that it wraps may be the generator.
         functions = (method, inspect.unwrap(method))
-        if any(map(inspect.iscoroutinefunction, functions)) or any(map(inspect.isasyncgenfunction, functions)):
-            raise TypeError(f"{kind.__name__}.{name} must not be async; call asyncio.run in it")
-        if any(map(inspect.isgeneratorfunction, functions)) and name not in ("read", "partitions"):
+        yields = any(inspect.isgeneratorfunction(it) or inspect.isasyncgenfunction(it) for it in functions)
+        if yields and name not in ("read", "partitions"):
             raise TypeError(f"{kind.__name__}.{name} must not yield")
 
 

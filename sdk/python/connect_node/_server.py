@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import importlib
 import math
+from contextlib import closing
 from typing import Any
 
+from ._caller import Caller
 from ._connectors import SinkConnector, SourceConnector, test_connection
 from ._errors import ConfigError, to_report
 from ._health import Health
@@ -96,7 +98,8 @@ class Server:
 
         for partition, offset in zip(changes[::2], changes[1::2]):
             if offset is not None and overrides(kind, Source, "check_offset"):
-                create(kind, settings, Health(), partition=partition).check_offset(offset)
+                with closing(Caller()) as caller:
+                    caller.call(create(kind, settings, Health(), partition=partition).check_offset, offset)
 
         # A source that releases data has state in its external system too.
         return {"type": "altered", "handled": not overrides(kind, Source, "committed")}, b""

@@ -11,8 +11,9 @@ import traceback
 from contextlib import ExitStack
 from typing import Any
 
+from ._bad_rows import BadRow, describe, replace_row
 from ._batches import Row, check_offsets, encode_source_records, find_bad_rows
-from ._errors import ConfigError, HangError, RetriableError, summary
+from ._errors import ConfigError, HangError, RetriableError, summary, worded_by
 from ._health import Health
 from ._link import OK, Link, Message, Response
 from ._partition_reader import Buffer, PartitionReader, Stopped
@@ -35,6 +36,8 @@ _BATCH_BYTES_MAX = 64 << 20
 _IDLE_POLL_MS = 1000
 _STOP_SECONDS = 1.0
 
+_NO_RECORDS: Response = ({"type": "records"}, b"")
+
 
 class _Watch:
     """Notices that a reader's generator neither yields nor waits."""
@@ -55,14 +58,24 @@ class _Watch:
             if self._report:
                 self._report.close()
                 self._report = None
+        elif self.reader.listeners:
+            # A subscription that lasts shows that the source has recovered, even if no record comes.
+            if now - self._seen_at > _IDLE_POLL_MS / 2000:
+                self.reader.end_retries(health)
         elif now - self._seen_at > timeout:
-            frame = sys._current_frames().get(self.thread.ident or 0)
-            stack = "".join(traceback.format_stack(frame)) if frame else ""
             hang = f"read has not yielded, returned or called wait() within {timeout * 1000:.0f} ms"
-            raise HangError(f"{hang} (task.callback.timeout.ms)", stack)
+            raise HangError(f"{hang} (task.callback.timeout.ms); a subscriber needs listening()", self._stack())
         elif not self._report and now - self._seen_at > _IDLE_POLL_MS / 2000:
             self._report = ExitStack()
             self._report.enter_context(health.waiting_for(f"{self.thread.name} to yield, return or call wait()"))
+
+    def _stack(self) -> str:
+        threads = [self.thread, self.reader.caller.loop_thread]
+        frames = [sys._current_frames().get(thread.ident or 0) for thread in threads if thread]
+        # A suspended generator is on no thread's stack.
+        frames.append(getattr(self.reader.items, "ag_frame", None))
+
+        return "".join(line for frame in frames if frame for line in traceback.format_stack(frame))
 
 
 class SourceTask:
@@ -79,6 +92,8 @@ class SourceTask:
         self._error: BaseException | None = None
         # Once rows have been dropped, no later offset may reach the worker.
         self._has_lost_rows = False
+        self._marks_bad_rows = bool(request.get("accepts_failed"))
+        self._is_interrupted = False
 
         self._partitions = json.loads(config[PARTITIONS])
         offsets = link.read_offsets(self._partitions)
@@ -91,12 +106,15 @@ class SourceTask:
 
         topic = config.get("topic", "").strip() or getattr(settings, "topic", None)
         for index, (partition, offset) in enumerate(zip(self._partitions, offsets)):
-            self._start(PartitionReader(self._buffer, index, partition, offset, topic), settings)
+            reader = PartitionReader(
+                kind, self._buffer, index, partition, offset, topic, marks_bad_rows=self._marks_bad_rows
+            )
+            self._start(reader, settings)
 
     def _start(self, reader: PartitionReader, settings: Any) -> None:
         def run() -> None:
             try:
-                reader.run(reader.create_source(self._kind, settings, self._health))
+                reader.run(reader.create_source(settings, self._health))
             except Stopped:
                 pass
             except BaseException as error:  # noqa: BLE001
@@ -134,13 +152,13 @@ class SourceTask:
 
         if buffered and not self._has_lost_rows:
             buffer.is_worker_idle = False
-            batch, count = self._take_batch()
+            response, count = self._take_batch()
             if count >= buffered:
                 self._due = unsent
-            return {"type": "records"}, batch
+            return response
         if error:
             # The worker would retry the poll for a retriable error of `__init__`, although its reader has ended.
-            raise RuntimeError(str(error)) if isinstance(error, RetriableError) else error
+            raise worded_by(RuntimeError(str(error)), "plugin") if isinstance(error, RetriableError) else error
 
         return {"type": "records", "next_poll_ms": _IDLE_POLL_MS}, b""
 
@@ -150,29 +168,36 @@ class SourceTask:
             check_offsets([checkpoint])
             self._sent_checkpoints[reader] = checkpoint
             self._link.send({"type": "reached"}, encode_value([reader.partition, checkpoint]))
-        return {"type": "records"}, b""
+        return _NO_RECORDS
 
-    def _cut_at_bad_row(self, rows: list[Row], error: Exception) -> list[Row]:
-        """Returns the rows before the first that cannot be encoded. The next poll reports that one."""
-        index, error = next(find_bad_rows(rows), (0, error))
-        topic, *_, offset = rows[index]
+    def _repair(self, rows: list[Row]) -> list[Row]:
+        """Replaces the rows that cannot be encoded. One that has no valid offset fails the task at the next poll."""
+        if self._marks_bad_rows:
+            for index, problem in find_bad_rows(rows):
+                rows[index] = replace_row(rows[index], problem)
 
-        self._has_lost_rows = True
-        self._error = ValueError(f"cannot send the record for {topic} at the offset {offset!a}: {summary(error)}")
-        self._buffer.stop()
-        return rows[:index]
+        for index, row in enumerate(rows):
+            try:
+                encode_source_records([row], self._partitions)
+            except Exception as error:  # noqa: BLE001
+                self._has_lost_rows = True
+                self._error = ValueError(describe(row, summary(error)))
+                self._buffer.stop()
+                return rows[:index]
 
-    def _take_batch(self) -> tuple[bytes, int]:
-        """Returns a batch and the number of its records."""
+        return rows
+
+    def _take_batch(self) -> tuple[Response, int]:
+        """Returns the response with a batch, and the number of its records."""
         buffer = self._buffer
         rows = [buffer.rows.popleft() for _ in range(min(len(buffer.rows), _BATCH_RECORDS))]
 
         try:
             batch = encode_source_records(rows, self._partitions)
-        except Exception as error:  # noqa: BLE001
-            rows = self._cut_at_bad_row(rows, error)
+        except Exception:  # noqa: BLE001
+            rows = self._repair(rows)
             if not rows:
-                return b"", 0
+                return _NO_RECORDS, 0
             batch = encode_source_records(rows, self._partitions)
 
         while len(batch) > _BATCH_BYTES_MAX and len(rows) > 1:
@@ -182,11 +207,21 @@ class SourceTask:
             batch = encode_source_records(rows, self._partitions)
 
         buffer.resize(max(min(2 * buffer.limit, _BATCH_RECORDS, len(rows) * _BATCH_BYTES // len(batch)), 1))
-        return batch, len(rows)
+
+        failed = [(index, row.report()) for index, row in enumerate(rows) if type(row) is BadRow]
+        return ({"type": "records", "failed": failed}, batch), len(rows)
+
+    def _stop_readers(self) -> None:
+        self._buffer.stop()
+
+        if not self._is_interrupted:
+            self._is_interrupted = True
+            for watch in self._watches:
+                watch.reader.interrupt()
 
     def on_drain(self, request: Message, body: bytes) -> Response:
-        self._buffer.stop()
-        return {"type": "records"}, self._take_batch()[0] if self._buffer.rows and not self._has_lost_rows else b""
+        self._stop_readers()
+        return self._take_batch()[0] if self._buffer.rows and not self._has_lost_rows else _NO_RECORDS
 
     def on_commit(self, request: Message, body: bytes) -> Response:
         if not overrides(self._kind, Source, "committed"):
@@ -204,13 +239,11 @@ class SourceTask:
 
     def _report_committed(self) -> None:
         for index, offset in enumerate(self._link.read_offsets(self._partitions)):
-            source = self._watches[index].reader.source
-            if source is not None and offset != self._committed[index]:
-                source.committed(dict(offset))
+            if offset != self._committed[index] and self._watches[index].reader.report_committed(offset):
                 self._committed[index] = offset
 
     def on_stop(self, request: Message, body: bytes) -> Response:
-        self._buffer.stop()
+        self._stop_readers()
 
         deadline = time.monotonic() + _STOP_SECONDS
         for watch in self._watches:
@@ -221,5 +254,5 @@ class SourceTask:
                 watch.thread.join()
 
         if any(watch.thread.is_alive() for watch in self._watches):
-            _log.info("read is still running and ends with the process, without close; sleep with self.wait() instead")
+            _log.info("read is still running and ends with the process, without close; use wait() or listening(cancel)")
         return OK

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
-from enum import Enum
 from struct import Struct
 from typing import Any
 
+from ._snapshot import hashable, snapshot
+from .schema import TIMESTAMP as TIMESTAMP_SCHEMA
 from .schema import Schema
 
 NULL, FALSE, TRUE, INT8, INT16, INT32, INT64, FLOAT32, FLOAT64 = range(9)
@@ -35,41 +35,9 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _MILLISECOND = timedelta(milliseconds=1)
 _MS_PER_DAY = 86_400_000
 
-# The types that need no copy and no check.
-PLAIN = frozenset({str, bytes, int, float, bool, type(None), Decimal, date})
-
-
-def snapshot(value: Any) -> Any:
-    """Returns a copy that consists of the types that the protocol has, and that later changes do not affect."""
-    if type(value) is dict or isinstance(value, Mapping):
-        return {key: item if type(item) in PLAIN else snapshot(item) for key, item in value.items()}
-    if isinstance(value, (list, tuple)):
-        return [item if type(item) in PLAIN else snapshot(item) for item in value]
-    if type(value) in PLAIN:
-        return value
-    if isinstance(value, datetime):
-        if value.utcoffset() is None:
-            raise TypeError("a datetime needs a time zone, for example .replace(tzinfo=datetime.timezone.utc)")
-        return datetime.combine(value.date(), value.timetz())
-    if isinstance(value, time):
-        if value.tzinfo is not None:
-            raise TypeError("a time of day cannot have a time zone")
-        return time(value.hour, value.minute, value.second, value.microsecond)
-    if isinstance(value, Enum):
-        return snapshot(value.value)
-    if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {field.name: snapshot(getattr(value, field.name)) for field in dataclasses.fields(value)}
-    if isinstance(value, (bytes, bytearray, memoryview)):
-        return bytes(value)
-
-    for base in (str, int, float, Decimal):
-        if isinstance(value, base):
-            return base(value)
-    raise TypeError(f"a record cannot contain a {type(value).__name__}; convert it to a str, number, list or dict")
-
 
 def to_millis(moment: datetime) -> int:
-    checked: datetime = snapshot(moment)
+    checked: datetime = snapshot(moment, TIMESTAMP_SCHEMA)
     return (checked - _EPOCH) // _MILLISECOND
 
 
@@ -131,12 +99,10 @@ class Writer:
     def _decimal(self, value: Decimal) -> None:
         # Arithmetic would round to the precision of the context.
         sign, digits, exponent = value.as_tuple()
-        if not isinstance(exponent, int):
-            raise TypeError("a record cannot contain a Decimal that is not finite")
         unscaled = int(Decimal((sign, digits, 0)))
 
         encoded = unscaled.to_bytes(unscaled.bit_length() // 8 + 1, "big", signed=True)
-        self.out += _tag_and_i32(DECIMAL, -exponent) + U32.pack(len(encoded)) + encoded
+        self.out += _tag_and_i32(DECIMAL, -int(exponent)) + U32.pack(len(encoded)) + encoded
 
     def schema_index(self, schema: Schema | None) -> int | None:
         """Returns the index of a schema, and adds it to the table if it is new."""
@@ -163,19 +129,6 @@ class Writer:
         return {name: value for name, value in description.items() if value is not None}
 
 
-class _MapKey(dict[Any, Any]):
-    """A map or struct that is the key of another map."""
-
-    def __hash__(self) -> int:  # type: ignore[override]
-        return hash(frozenset(self))
-
-
-def _hashable(key: Any) -> Any:
-    if type(key) is list:
-        return tuple(map(_hashable, key))
-    return _MapKey(key) if type(key) is dict else key
-
-
 class Reader:
     """Reads values from a position."""
 
@@ -183,6 +136,7 @@ class Reader:
         self.data = data
         self.position = position
         self.schemas = schemas
+        self.has_read_logical_type = False
 
     def take(self, size: int) -> bytes:
         start = self.position
@@ -211,7 +165,7 @@ class Reader:
         if tag == STRUCT:
             return {name: self.value() for name in self.schemas[self.length()].fields}
         if tag == MAP:
-            return {_hashable(self.value()): self.value() for _ in range(self.length())}
+            return {hashable(self.value()): self.value() for _ in range(self.length())}
         if tag == ARRAY:
             return [self.value() for _ in range(self.length())]
         if tag == BYTES:
@@ -219,6 +173,7 @@ class Reader:
         return self._logical(tag)
 
     def _logical(self, tag: int) -> Any:
+        self.has_read_logical_type = True
         number = int.from_bytes(self.take(8 if tag == TIMESTAMP else 4), "little", signed=True)
 
         if tag == DECIMAL:

@@ -1,22 +1,26 @@
 """Runs plugins without a worker.
 
-Records are encoded and decoded as on their way to or from a worker, but no converter or schema check is applied.
+Records are encoded, decoded and checked against their schemas as by a worker, but no converter is applied.
 `settings` is a connector's configuration, whose values need not be strings, or an instance of the plugin's dataclass.
 """
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import closing, suppress
+import warnings
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 from ._batches import Row, check_offsets, decode_records, encode_records, to_row
+from ._caller import Caller
+from ._conform import check_record
 from ._health import Health
-from ._partition_reader import Buffer, PartitionReader, Stopped
+from ._partition_reader import UNSAVED_OFFSET, Buffer, PartitionReader, Stopped
 from ._plugins import Plugin, Sink, Source, create, plugin_class, settings_of
 from ._record import Offset, Record
 from ._settings import to_text
+from ._snapshot import TYPED, snapshot
 from ._tasks import transform as transform_one
 from ._values import Decoder
 
@@ -53,30 +57,32 @@ def read(
     """
     parsed = _parse(source, settings)
     if partition is None:
-        partition = next(iter(create(source, parsed, Health()).partitions()))
+        with closing(Caller()) as caller:
+            partition = caller.collect(create(source, parsed, Health()).partitions)[0]
     topic = settings.get("topic") if isinstance(settings, Mapping) else None
 
     buffer = _SingleBatch(limit, lambda: None)
-    reader = PartitionReader(buffer, 0, partition, offset or {}, topic or getattr(parsed, "topic", TOPIC))
-    instance = reader.create_source(source, parsed, Health())
+    reader = PartitionReader(source, buffer, 0, partition, offset or {}, topic or getattr(parsed, "topic", TOPIC))
+    instance = reader.create_source(parsed, Health())
 
-    instance.open()
-    with closing(instance), suppress(Stopped):
+    with _opened(instance, reader.caller), suppress(Stopped):
         reader.read(instance)
+    if reader.has_unsaved_offset:
+        warnings.warn(UNSAVED_OFFSET, stacklevel=2)
 
     offsets = [row[-1] for row in buffer.rows]
     check_offsets([*offsets, reader.offset])
 
-    records = Records(_round_trip(list(buffer.rows)))
-    records.offset = reader.offset
+    records = Records(_to_worker(list(buffer.rows)))
+    records.offset = snapshot(reader.offset)
     for record, its_offset in zip(records, offsets):
-        record.offset = its_offset
+        record.offset = snapshot(its_offset)
     return records
 
 
 def write(sink: type[Sink], settings: Any, records: Iterable[Record]) -> list[tuple[Record, BaseException]]:
     """Calls `open`, `write`, `flush` and `close`. Returns the records that the sink has rejected, with their errors."""
-    batch = _round_trip([to_row(record, record.topic or TOPIC, record.offset) for record in records])
+    batch = _from_worker(records)
     for index, record in enumerate(batch):
         record.partition = record.partition or 0
         record.offset = index if record.offset is None else record.offset
@@ -85,10 +91,9 @@ def write(sink: type[Sink], settings: Any, records: Iterable[Record]) -> list[tu
     rejected: list[tuple[Record, BaseException]] = []
     instance = create(sink, _parse(sink, settings), Health(), _reject=lambda *rejection: rejected.append(rejection))
 
-    instance.open()
-    with closing(instance):
-        instance.write(batch)
-        instance.flush()
+    with _opened(instance, Caller(sink.write)) as caller:
+        caller.call(instance.write, batch)
+        caller.call(instance.flush)
     return rejected
 
 
@@ -96,17 +101,39 @@ def transform(transformation: Any, settings: Any, records: Iterable[Record]) -> 
     """Applies a transformation, which is a class or a decorated function. Returns the records that it has kept."""
     kind = plugin_class(transformation)
     instance = create(kind, _parse(kind, settings), Health())
-    instance.open()
 
-    batch = _round_trip([to_row(record, record.topic or TOPIC, record.offset) for record in records])
-    results = (transform_one(instance, record) for record in batch)
-    return _round_trip([row for row in results if row is not None])
+    with closing(Caller(kind.apply)) as caller:
+        caller.call(instance.open)
+        results = [transform_one(caller, instance, record) for record in _from_worker(records)]
+
+    return _to_worker([row for row in results if row is not None])
+
+
+@contextmanager
+def _opened(instance: Plugin, caller: Caller) -> Iterator[Caller]:
+    with closing(caller):
+        caller.call(instance.open)
+        try:
+            yield caller
+        finally:
+            caller.call(instance.close)
 
 
 def _parse(kind: type[Plugin], settings: Any) -> Any:
     if settings is None or isinstance(settings, Mapping):
         return settings_of(kind).parse({name: to_text(value) for name, value in (settings or {}).items()})
     return settings
+
+
+def _from_worker(records: Iterable[Record]) -> list[Record]:
+    return _round_trip([to_row(record, record.topic or TOPIC, record.offset, untyped=TYPED) for record in records])
+
+
+def _to_worker(rows: Sequence[Row]) -> list[Record]:
+    records = _round_trip(rows)
+    for record in records:
+        check_record(record)
+    return records
 
 
 def _round_trip(rows: Sequence[Row]) -> list[Record]:

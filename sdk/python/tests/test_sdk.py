@@ -22,7 +22,7 @@ def identity(record):
 
 
 def round_trip(*values):
-    return [record.value for record in testing.transform(identity, None, map(Record, values))]
+    return [record.value for record in testing.transform(identity, None, [Record(it, offset=0) for it in values])]
 
 
 def source_of(function, **members):
@@ -54,11 +54,6 @@ class ValuesTest(unittest.TestCase):
             round_trip(Point((1,)), color.RED, bytearray(b"a"), 2**64, local),
             [{"x": [1]}, "red", b"a", Decimal(2**64), local],
         )
-
-    def test_ambiguous_values_are_rejected(self):
-        for value in [{1}, datetime.fromisoformat("2024-01-01"), Decimal("NaN"), time(tzinfo=timezone.utc)]:
-            with self.subTest(value), self.assertRaises(TypeError):
-                round_trip(value)
 
     def test_schemas_and_headers_survive(self):
         order = schema.struct({"tags": schema.mapping(schema.STRING, schema.array(schema.decimal(2)))}, "Order")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import json
 import os
@@ -16,6 +17,7 @@ from decimal import Decimal
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import patch
+from urllib.error import HTTPError
 
 import connect_node
 from connect_node import Checkpoint, Record, RetriableError, Sink, Source, Transformation, testing, transformation
@@ -38,11 +40,16 @@ class FakeLink:
         self.decoder = Decoder()
         self.stored = stored or {}
         self.reached = []
+        self.requests = []
+        self.waits = []
         self.conditions = []
 
     def send(self, message, body=b""):
         if message["type"] == "health":
             self.conditions = [(it["severity"], it["message"]) for it in message["conditions"].values()]
+            self.waits += message["waiting_for"] or []
+        elif message["type"] == "sink_requests":
+            self.requests.append(message)
         elif message["type"] == "reached":
             self.reached.append(Decoder().open(body).value())
 
@@ -56,6 +63,11 @@ def plugin(base, **members):
 
 def values(body):
     return [record.value for record in decode_records(Decoder().open(body))] if body else []
+
+
+def put(task, *texts):
+    with patch("connect_node._tasks.decode_records", return_value=list(map(Record, texts))):
+        task.on_put({}, encode_records([]))
 
 
 def wait_until(condition):
@@ -82,39 +94,61 @@ def plain(self, argument=None):
 
 
 class MethodsTest(unittest.TestCase):
-    def test_async_methods_are_rejected(self):
-        sink_methods = ["open", "write", "flush", "close", "test_connection"]
-        source_methods = ["open", "read", "partitions", "committed", "check_offset"]
+    def test_async_sink_has_one_loop_that_runs_between_calls(self):
+        loops = []
+        has_ticked = threading.Event()
 
-        for function in [coroutine, async_generator]:
-            for name in sink_methods:
-                with self.subTest(name), self.assertRaisesRegex(TypeError, f"Test.{name} must not be async"):
-                    testing.write(plugin(Sink, **{"write": plain, name: function}), None, [Record("a")])
+        def open_plainly(sink):
+            loops.append(asyncio.get_running_loop())
+            loops[0].call_later(0.01, has_ticked.set)
 
-            for name in source_methods:
-                with self.subTest(name), self.assertRaisesRegex(TypeError, f"Test.{name} must not be async"):
-                    testing.read(plugin(Source, **{"read": generator, name: function}))
+        async def note(sink, records=None):
+            loops.append(asyncio.get_running_loop())
 
-    def test_async_transformation_function_is_rejected(self):
-        @transformation
+        task = SinkTask(plugin(Sink, open=open_plainly, write=note, flush=note, close=note), None, {}, FakeLink())
+        self.assertTrue(has_ticked.wait(TIMEOUT))
+        put(task, "a")
+        task.on_pre_commit({"offsets": []}, b"")
+        task.on_stop({}, b"")
+
+        self.assertEqual(loops, [loops[0]] * 4)
+        wait_until(loops[0].is_closed)
+
+    def test_async_source_is_read_up_to_its_wait(self):
+        class Tables(Source):
+            async def partitions(self):
+                yield {"table": "a"}
+
+            async def read(self, offset):
+                yield Record(self.partition["table"])
+                yield Record("b")
+                await self.wait(TIMEOUT)
+                yield Record("c")
+
+        self.assertEqual([record.value for record in testing.read(Tables)], ["a", "b"])
+        self.assertEqual(len(testing.read(Tables, limit=1)), 1)
+
+    def test_async_function_is_awaited_behind_a_decorator(self):
         async def enrich(record):
-            return record
+            return Record("b")
 
-        with self.assertRaisesRegex(TypeError, "enrich.apply must not be async"):
-            testing.transform(enrich, None, [Record("a")])
+        @transformation
+        @functools.wraps(enrich)
+        def wrapper(record):
+            return enrich(record)
 
-    def test_decorator_does_not_hide_an_async_method(self):
-        @functools.wraps(plain)
-        async def async_wrapper(self, records):
-            plain(self, records)
+        self.assertEqual(testing.transform(wrapper, None, [Record("a")])[0].value, "b")
 
-        @functools.wraps(coroutine)
-        def plain_wrapper(self, records):
-            return coroutine(self, records)
+    def test_plain_methods_can_run_their_own_loops(self):
+        async def wait(source):
+            source.wait(TIMEOUT)
 
-        for write in [async_wrapper, plain_wrapper]:
-            with self.assertRaisesRegex(TypeError, "must not be async"):
-                testing.write(plugin(Sink, write=write), None, [Record("a")])
+        def read(source, offset):
+            yield Record(asyncio.run(asyncio.sleep(0, "a")))
+            asyncio.run(wait(source))
+            yield Record("b")
+
+        self.assertEqual([it.value for it in testing.read(plugin(Source, read=read, open=coroutine))], ["a"])
 
     def test_only_read_and_partitions_may_yield(self):
         for name in ["write", "flush"]:
@@ -130,12 +164,12 @@ class MethodsTest(unittest.TestCase):
 
         self.assertEqual([record.value for record in testing.read(Tables)], ["a"])
 
-    def test_async_method_is_found_when_the_program_is_loaded(self):
+    def test_yielding_method_is_found_when_the_program_is_loaded(self):
         server = Server("shop", FakeLink())
-        with patch.dict(sys.modules, shop=SimpleNamespace(__name__="shop", Orders=plugin(Sink, write=coroutine))):
+        with patch.dict(sys.modules, shop=SimpleNamespace(__name__="shop", Orders=plugin(Sink, write=async_generator))):
             server.on_hello({}, b"")
 
-        with self.assertRaisesRegex(TypeError, "must not be async"):
+        with self.assertRaisesRegex(TypeError, "must not yield"):
             server.on_describe({}, b"")
 
 
@@ -164,14 +198,60 @@ class ReportTest(unittest.TestCase):
         with self.assertRaisesRegex(ValueError, "must be one of wait"):
             PluginError("no", remedy="skip")
 
+    def test_outages_are_told_from_bad_records(self):
+        def error(name, *bases, **attributes):
+            made = type(name, bases or (Exception,), {})()
+            for attribute, value in attributes.items():
+                setattr(made, attribute, value)
+            return made
+
+        cycle = error("Cycle")
+        cycle.__cause__ = cycle
+        outages = [
+            error("Outer", __cause__=error("Inner", __context__=ConnectionRefusedError())),
+            error("StatusError", response=SimpleNamespace(status_code=503)),
+            error("BaseExceptionGroup", exceptions=[KeyError(), TimeoutError()]),
+            error("OperationalError"),
+            error("AdminShutdown", sqlstate="57P01"),
+            HTTPError("/", 429, "", {}, None),
+            FileNotFoundError(),
+        ]
+        bad_records = [
+            error("Outer", __cause__=HTTPError("/", 404, "", {}, None)),
+            error("HTTPError", OSError, response=SimpleNamespace(status_code=404), __context__=TimeoutError()),
+            error("JSONDecodeError", OSError, ValueError),
+            error("OperationalError", sqlstate="54000"),
+            error("AfterCacheMiss", __context__=FileNotFoundError()),
+            cycle,
+        ]
+
+        self.assertEqual([it for it in outages + bad_records if to_report(it)["external"]], outages)
+
+    def test_worker_guesses_only_from_the_words_of_others(self):
+        def fails(source, offset):
+            raise TypeError("connection refused")
+
+        async def fails_async(source, offset):
+            yield fails(source, offset)
+
+        def yields_text(source, offset):
+            yield "a"
+
+        for read, remedy in [(fails, None), (fails_async, None), (yields_text, "unknown"), (plain, "unknown")]:
+            try:
+                testing.read(plugin(Source, read=read))
+                self.fail(read)
+            except TypeError as error:
+                self.assertEqual(to_report(error).get("remedy"), remedy)
+
     def test_retriable_error_has_no_trace(self):
         self.assertIsNone(to_report(RetriableError("down"))["trace"])
 
 
 class SourceTaskTest(unittest.TestCase):
-    def start(self, read, partitions=({},), stored=None, **members):
+    def start(self, read, partitions=({},), stored=None, accepts_failed=False, **members):
         settings = {"topic": "t", "task.partitions": json.dumps(partitions)}
-        request = {"defines_transactions": False, "plugin": {"settings": settings}}
+        request = {"defines_transactions": False, "accepts_failed": accepts_failed, "plugin": {"settings": settings}}
 
         self.link = FakeLink(stored)
         self.task = SourceTask(plugin(Source, read=read, **members), None, request, self.link, TIMEOUT)
@@ -198,13 +278,68 @@ class SourceTaskTest(unittest.TestCase):
         wait_until(poll)
 
     def test_bad_record_fails_the_task_after_the_records_before_it(self):
-        for value, offset in [(BAD_TEXT, 2), (Decimal("NaN"), 2), ("b", 2**63), ("b", float("inf"))]:
+        for value, offset in [(BAD_TEXT, 2), ("b", 2**63), ("b", float("inf"))]:
             records = [Record("a", offset={"n": 1}), Record(value, offset={"n": offset}), Record("c", offset={"n": 3})]
             self.start_idle([*records, Checkpoint({"n": 4})])
 
             with self.assertRaisesRegex(ValueError, f"the record for t at the offset {{'n': {offset}}}"):
                 self.poll_until(lambda: False)
             self.assertEqual((self.polled, self.link.reached), (["a"], []))
+
+    def test_bad_records_are_marked_for_a_worker_that_accepts_them(self):
+        self.start_idle(map(Record, ["a", BAD_TEXT, Decimal("NaN"), "d"]), accepts_failed=True)
+
+        response, body = self.task.on_poll({}, b"")
+
+        self.assertEqual(values(body), ["a", ascii(BAD_TEXT), "Decimal('NaN')", "d"])
+        self.assertEqual([index for index, _ in response["failed"]], [1, 2])
+        self.assertRegex(response["failed"][1][1]["message"], "not finite .*test_tasks.py, line")
+
+    def test_offset_that_is_changed_but_not_yielded_is_a_warning(self):
+        def read(source, offset):
+            offset["next"] = 1
+            yield Record("a")
+
+        self.start(read)
+        wait_until(lambda: self.link.conditions)
+
+        self.assertRegex(repr(self.link.conditions), "'warning'.*yielded no offset")
+        with self.assertWarnsRegex(UserWarning, "yielded no offset"):
+            testing.read(plugin(Source, read=read))
+
+    def test_quiet_subscriber_is_not_hung_and_is_closed(self):
+        def read(source, offset):
+            cancelled = threading.Event()
+            with source.listening(cancelled.set):
+                yield Record("a")
+                cancelled.wait()
+                yield Record("half a message")
+
+        async def read_async(source, offset):
+            with source.listening():
+                yield Record("a")
+                await asyncio.Event().wait()
+
+        for function in [read, read_async]:
+            calls = []
+
+            def note(source, offset="closed", calls=calls):
+                calls.append(offset)
+
+            self.start(function, stored={"n": 1}, committed=note, close=note)
+            self.poll_until(lambda: self.polled)
+            self.link.waits.clear()
+
+            for hours in range(3):
+                with patch("connect_node._source_task.time") as clock:
+                    clock.monotonic.return_value = time.monotonic() + 3600 * hours
+                    self.task.on_poll({}, b"")
+            self.task.on_commit({}, b"")
+            with patch("connect_node._source_task._STOP_SECONDS", TIMEOUT):
+                self.task.on_stop({}, b"")
+
+            self.assertEqual((calls, self.link.waits), ([{"n": 1}, "closed"], []))
+            self.assertEqual(values(self.task.on_poll({}, b"")[1]), [])
 
     def test_drain_returns_nothing_after_a_bad_record(self):
         # Each batch has two records, so that the last one stays in the buffer.
@@ -343,6 +478,8 @@ class SinkTaskTest(unittest.TestCase):
                 self.buffer = []
 
             def write(self, records):
+                if "write" in failures:
+                    raise failures.pop("write")
                 self.buffer += [record.value for record in records]
 
             def flush(self):
@@ -351,11 +488,12 @@ class SinkTaskTest(unittest.TestCase):
                 flushed.extend(self.buffer)
                 self.buffer = []
 
-        self.task = SinkTask(Buffering, None, {}, FakeLink())
+        self.failures = failures
+        self.link = FakeLink()
+        self.task = SinkTask(Buffering, None, {}, self.link)
 
-    def put(self, value):
-        with patch("connect_node._tasks.decode_records", return_value=[Record(value)]):
-            self.task.on_put({}, encode_records([]))
+    def put(self, *texts):
+        put(self.task, *texts)
 
     def flush(self):
         self.task.on_pre_commit({"offsets": []}, b"")
@@ -367,6 +505,47 @@ class SinkTaskTest(unittest.TestCase):
             self.flush()
 
         self.put("a")
+        self.flush()
+
+        self.assertEqual(self.flushed, ["a"])
+
+    def fail_after(self, texts, error):
+        self.start({})
+        self.put(*texts)
+
+        self.failures["write"] = error
+        self.assertRaises(type(error), self.put, "next")
+
+    def test_failed_write_makes_the_worker_deliver_earlier_records_again(self):
+        self.fail_after(["a"], RetriableError("down", delay=0))
+        self.assertTrue(self.link.requests[-1]["commit"])
+
+        self.assertRaises(RetriableError, self.put, "next")
+        self.assertRaises(RetriableError, self.flush)
+        self.put("a", "next")
+        self.flush()
+
+        self.assertEqual(self.flushed, ["a", "next"])
+        self.assertEqual(self.link.requests[-1], {"type": "sink_requests", "commit": True})
+
+    def test_delay_outlasts_the_rewind(self):
+        self.fail_after(["a"], RetriableError("down", delay=1000))
+        self.assertRaises(RetriableError, self.flush)
+
+        self.assertRaises(RetriableError, self.put, "a")
+        self.assertGreater(self.link.requests[-1]["timeout_ms"], 900_000)
+
+    def test_nothing_is_confirmed_after_a_bad_record(self):
+        self.fail_after(["a", "b"], ValueError("bad"))
+        self.task.on_publish_buffered({}, b"")
+
+        self.assertRaises(ValueError, self.flush)
+
+    def test_records_before_an_isolated_one_are_restored(self):
+        self.fail_after(["a"], ValueError("bad"))
+
+        with patch("connect_node._tasks.decode_records", return_value=[Record("a")]):
+            self.task.on_publish_buffered({}, b"")
         self.flush()
 
         self.assertEqual(self.flushed, ["a"])
