@@ -1,5 +1,7 @@
 //! `connect-node plugins`: lists plugins, or runs one of its subcommands.
 
+use std::path::Path;
+
 use anyhow::Result;
 
 use crate::cli::{plugin_project, plugin_table};
@@ -29,7 +31,12 @@ enum Command {
 pub fn run(registry: &Registry, arguments: &Arguments) -> Result<()> {
     match &arguments.command {
         None => plugin_table::run(registry, &arguments.list),
-        Some(Command::Install(arguments)) => connect_install::run(arguments, &connect_java_host::find_kafka_libs),
+        Some(Command::Install(arguments)) => {
+            let load_error =
+                |directory: &Path| connect_program_host::discover(directory).err().map(|it| it.to_string());
+
+            connect_install::run(arguments, &connect_java_host::find_kafka_libs, &load_error)
+        }
         Some(Command::New(arguments)) => plugin_project::create(arguments),
         Some(Command::Sdk(arguments)) => plugin_project::write_sdk(arguments),
     }

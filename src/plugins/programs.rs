@@ -15,7 +15,7 @@ use connect_program_host::{
     discover, find_directories, fingerprint,
 };
 
-use super::{InstalledPlugin, Registry};
+use super::{InstalledPlugin, LookupError, Registry};
 
 /// The number of programs that are loaded at the same time.
 const PARALLEL_LOADS: usize = 8;
@@ -23,6 +23,9 @@ const PARALLEL_LOADS: usize = 8;
 /// The delays before a broken program that has not changed is tried again. They double from the first to the last.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(60);
 const LAST_RETRY_DELAY: Duration = Duration::from_secs(3600);
+
+/// The length to which the reason of a broken program is cut in other errors.
+const REASON_CHARS_MAX: usize = 500;
 
 /// The programs in `plugin.path`, by directory.
 #[derive(Clone, Default)]
@@ -174,9 +177,56 @@ impl Registry {
     /// Replaces the plugins that come from programs.
     #[must_use]
     pub(crate) fn with_programs(mut self, programs: &Programs) -> Self {
-        let broken = programs.iter().filter(|(_, plugins)| plugins.is_err());
-        self.broken_programs = broken.map(|(directory, _)| directory.display().to_string()).collect();
+        let broken = programs.iter().filter_map(|(directory, plugins)| Some((directory, plugins.as_ref().err()?)));
+        self.broken_programs =
+            broken.map(|(directory, reason)| (directory.display().to_string(), to_one_line(reason))).collect();
 
         self.with_program_plugins(programs.iter().flat_map(|(_, plugins)| plugins).flatten().cloned().collect())
+    }
+
+    /// Adds the broken programs to the error for an unknown name, because one of them may have that plugin.
+    pub(super) fn explain_unknown(&self, mut error: LookupError) -> LookupError {
+        if let LookupError::Unknown { installed, .. } = &mut error {
+            installed.push_str(&self.broken_programs_hint());
+        }
+        error
+    }
+
+    pub(super) fn broken_programs_hint(&self) -> String {
+        let hint = |(directory, reason)| format!("; the program in {directory} cannot run: {reason}");
+
+        self.broken_programs.iter().map(hint).collect()
+    }
+}
+
+/// Omits the causes, because a traceback quotes the program's source code.
+fn to_one_line(trace: &str) -> String {
+    let message = trace.lines().take_while(|line| !line.starts_with("Caused by: "));
+    let words: Vec<&str> = message.flat_map(str::split_whitespace).collect();
+
+    words.join(" ").chars().take(REASON_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plugins::PluginCategory;
+
+    #[test]
+    fn unknown_name_is_explained_by_the_broken_programs() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join(PROGRAM_MANIFEST), r#"{"python": "shop.py"}"#).unwrap();
+        std::fs::write(directory.path().join("shop.py"), "import missing_library").unwrap();
+        let registry = Registry::new(Vec::new()).with_programs(&Programs::load(&[directory.path().to_owned()]));
+
+        for found in [
+            registry.find_installed(PluginCategory::Connector, "Orders"),
+            registry.find_installed(PluginCategory::Transformation, "enrich"),
+            registry.find_task("shop.Orders$Task", None),
+        ] {
+            let error = found.err().unwrap().to_string();
+
+            assert!(error.ends_with("cannot run: ModuleNotFoundError: No module named 'missing_library'"), "{error}");
+        }
     }
 }

@@ -73,8 +73,8 @@ pub struct Registry {
     installed: Vec<InstalledPlugin>,
     /// The plugins of the programs in `plugin.path`, newest first. They are used only if no plugin above has the name.
     in_programs: Vec<InstalledPlugin>,
-    /// The directories of the programs that cannot run.
-    pub(crate) broken_programs: Vec<String>,
+    /// The directories of the programs that cannot run, each with its reason in one line.
+    pub(crate) broken_programs: BTreeMap<String, String>,
     /// The Java plugin locations whose scan has failed or timed out.
     pub(crate) unscanned_paths: Vec<String>,
     /// The Java plugin locations that have a truncated JAR.
@@ -122,7 +122,7 @@ impl Registry {
             compiled: plugins,
             installed: with_derived_header_converters(installed),
             in_programs: Vec::new(),
-            broken_programs: Vec::new(),
+            broken_programs: BTreeMap::new(),
             unscanned_paths: Vec::new(),
             truncated_paths: Vec::new(),
             reload_error: None,
@@ -302,7 +302,12 @@ impl Registry {
         let found = search(category, name, native.clone().filter(is_primary));
         let found = or_else_search(found, category, name, native);
         let found = or_else_search(found, category, name, plugins);
-        or_else_search(found, category, name, all)
+        let found = or_else_search(found, category, name, all);
+
+        match category {
+            PluginCategory::Connector | PluginCategory::Transformation => found.map_err(|it| self.explain_unknown(it)),
+            _ => found,
+        }
     }
 
     /// Returns whether a worker without a JAR for this connector runs a built-in one instead.
@@ -335,7 +340,7 @@ impl Registry {
             || named_connector.into_iter().flat_map(move |named_connector| self.all_versions_of(named_connector));
         let exact_match = connector_versions().find(|plugin| plugin.task_class.as_deref() == Some(class));
         let all = self.installed().filter_map(|plugin| Some((plugin.task_class.as_deref()?, plugin)));
-        let found = exact_match.map_or_else(|| search_task(class, all), Ok);
+        let found = exact_match.map_or_else(|| search_task(class, all).map_err(|it| self.explain_unknown(it)), Ok);
         found.or_else(|unknown| connector_versions().find(|plugin| plugin.java.is_some()).ok_or(unknown))
     }
 
@@ -365,7 +370,7 @@ impl Registry {
         let pins_equivalent_version = || equivalent_versions(plugin).iter().any(|version| range.contains(version));
         newest.or_else(|| pins_equivalent_version().then_some(plugin)).ok_or_else(|| VersionError::Missing {
             class: plugin.class.to_string(),
-            installed: self.versions(plugin).join(", "),
+            installed: self.versions(plugin).join(", ") + &self.broken_programs_hint(),
             wanted: wanted.to_owned(),
         })
     }

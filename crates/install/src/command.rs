@@ -45,7 +45,12 @@ pub struct Arguments {
 }
 
 /// Runs the command. `find_kafka_libs` returns the directory in which a worker with these settings finds Kafka's JARs.
-pub fn run(arguments: &Arguments, find_kafka_libs: &dyn Fn(&JavaConfig) -> Option<PathBuf>) -> Result<()> {
+/// `load_error` runs the program in a directory, and returns why a worker could not load it.
+pub fn run(
+    arguments: &Arguments,
+    find_kafka_libs: &dyn Fn(&JavaConfig) -> Option<PathBuf>,
+    load_error: &dyn Fn(&Path) -> Option<String>,
+) -> Result<()> {
     // A closed pipe must not abort the installation.
     let progress = |line: &str| drop(writeln!(io::stderr(), "{line}"));
     let requests = parse_requests(arguments)?;
@@ -72,7 +77,7 @@ pub fn run(arguments: &Arguments, find_kafka_libs: &dyn Fn(&JavaConfig) -> Optio
         (None, Some(configured)) => KafkaLibs::Misconfigured(configured),
         (None, None) => KafkaLibs::Missing,
     };
-    let installer = Installer { dir, kafka_libs, maven: maven(arguments)?, progress: &progress };
+    let installer = Installer { dir, kafka_libs, maven: maven(arguments)?, progress: &progress, load_error };
 
     let report = match &arguments.locked {
         Some(lock_file) => installer.install_locked(lock_file)?,

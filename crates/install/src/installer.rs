@@ -1,5 +1,6 @@
 //! Decides what to install, and installs either all of it or nothing.
 
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -12,6 +13,9 @@ use crate::maven::Maven;
 use crate::plugin_dir::PluginDir;
 use crate::request::{KAFKA_VERSION, Request, Source};
 use crate::stage::{Staged, stage};
+use crate::tree::Tree;
+use crate::unpack::unpack;
+use crate::venv;
 
 /// Where the worker finds Kafka's JARs before the installation.
 pub(crate) enum KafkaLibs {
@@ -28,6 +32,8 @@ pub(crate) struct Installer<'a> {
     pub maven: Maven,
     /// Shows progress and warnings.
     pub progress: &'a dyn Fn(&str),
+    /// Runs the program in a directory, and returns why a worker could not load it.
+    pub load_error: &'a dyn Fn(&Path) -> Option<String>,
 }
 
 /// The changes that one command makes.
@@ -110,6 +116,11 @@ impl Installer<'_> {
 
         let pinned = locked.map(|plugin| &plugin.resolved[..]).unwrap_or_default();
         let mut staged = stage(request, pinned, &self.maven, &plan.dir.create_staging_dir()?, self.progress)?;
+        let recorded = locked.or_else(|| plan.new_lock.find(&staged.plugin.id));
+        if self.relocate_scripts(&mut staged, recorded)? {
+            plan.new_lock.require_relocation();
+        }
+
         if let Some(locked) = locked {
             if let Some(differences) = differences(&locked.files, &staged.plugin.files) {
                 bail!(
@@ -125,9 +136,55 @@ impl Installer<'_> {
         } else if let Some(earlier) = plan.new_lock.find(&plugin.id) {
             ensure!(earlier.files == plugin.files, "another of the plugins has the same name and version");
         } else {
+            self.check_imports(&plan.dir, &staged);
             plan.staged.push(staged);
         }
         Ok(plugin)
+    }
+
+    /// Makes the scripts of a virtual environment use the copy of it, unless a lock file has them as they are.
+    /// Returns whether any has changed.
+    fn relocate_scripts(&self, staged: &mut Staged, recorded: Option<&LockedPlugin>) -> Result<bool> {
+        let scripts = venv::relocated_scripts(&staged.dir, &staged.plugin.files)?;
+        if scripts.is_empty() {
+            return Ok(false);
+        }
+
+        if recorded.is_some_and(|recorded| recorded.files == staged.plugin.files) {
+            (self.progress)(&format!(
+                "warning: as the lock file requires, the scripts in {}/.venv/bin still name the interpreter of the \
+                 original directory; install the plugin with a new version to correct them",
+                staged.plugin.id.directory()
+            ));
+            return Ok(false);
+        }
+
+        for (path, text) in scripts {
+            fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
+        }
+        staged.plugin.files = checksums::compute(&staged.dir)?;
+        Ok(true)
+    }
+
+    /// Warns if a Python plugin cannot be loaded. It is no error, because the worker may have another environment.
+    fn check_imports(&self, dir: &PluginDir, Staged { plugin, dir: original }: &Staged) {
+        if !plugin.is_program() || !plugin.files.keys().any(|name| name.ends_with(".py")) {
+            return;
+        }
+
+        // The plugin may write to its directory, which must match the lock file.
+        let copy =
+            dir.create_staging_dir().and_then(|work| unpack(original, &work.join("copy"))).and_then(Tree::finish);
+        let name = plugin.id.directory();
+
+        match copy.map(|copy| (self.load_error)(&copy)) {
+            Ok(None) => {}
+            Ok(Some(reason)) => (self.progress)(&format!(
+                "warning: {name} cannot run here: {reason}. A worker with the same problem ignores this version, and \
+                 keeps using any earlier one"
+            )),
+            Err(error) => (self.progress)(&format!("warning: cannot check whether {name} runs: {error:#}")),
+        }
     }
 
     fn check_local_source(&self, path: &Path) -> Result<()> {

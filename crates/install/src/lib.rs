@@ -8,6 +8,7 @@
 //! * `installer` decides what to do for each request.
 //! * `stage` assembles a plugin from what `maven` downloads and `unpack` extracts. It writes through a `tree`, which
 //!   rejects unsafe entries, and omits the libraries in `provided`.
+//! * `venv` makes the scripts of a Python virtual environment work in their new place.
 //! * `plugin_dir` excludes other installers and moves plugins into place.
 //! * `lock_file` records the installed plugins with their `checksums`.
 
@@ -28,5 +29,6 @@ mod stage;
 mod tests;
 mod tree;
 mod unpack;
+mod venv;
 
 pub use command::{Arguments, run};

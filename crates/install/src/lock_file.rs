@@ -16,6 +16,9 @@ pub(crate) const LOCK_FILE: &str = "plugins.lock";
 
 const FORMAT_VERSION: u32 = 1;
 
+/// The version of a file that lists a plugin with relocated scripts, which older releases cannot assemble.
+const RELOCATING_VERSION: u32 = 2;
+
 /// Enough for a million files.
 const LOCK_FILE_BYTES_MAX: u64 = 256 << 20;
 
@@ -58,7 +61,10 @@ impl LockFile {
 
         let text = text::decode(bytes)?;
         let Header { version } = serde_json::from_str(&text).context(INVALID)?;
-        ensure!(version == FORMAT_VERSION, "it has format version {version}, which needs a newer connect-node");
+        ensure!(
+            matches!(version, FORMAT_VERSION | RELOCATING_VERSION),
+            "it has format version {version}, which needs a newer connect-node"
+        );
 
         let lock: LockFile = serde_json::from_str(&text).context(INVALID)?;
         for plugin in &lock.plugins {
@@ -75,6 +81,10 @@ impl LockFile {
     /// Returns the plugin that occupies the same directory as `id`.
     pub fn find(&self, id: &PluginId) -> Option<&LockedPlugin> {
         self.plugins.iter().find(|plugin| plugin.id.directory() == id.directory())
+    }
+
+    pub fn require_relocation(&mut self) {
+        self.version = RELOCATING_VERSION;
     }
 
     pub fn insert(&mut self, plugin: LockedPlugin) {
@@ -114,7 +124,7 @@ mod tests {
     #[test]
     fn rejects_newer_and_unsafe_files() {
         for (text, reason) in [
-            (r#"{"version": 2, "plugins": 7}"#.to_owned(), "format version 2"),
+            (r#"{"version": 3, "plugins": 7}"#.to_owned(), "format version 3"),
             (VERSION_1.replace(r#""a""#, r#""../a""#), "not a valid directory name"),
             (VERSION_1.replace("g:a:1.0", "g:a:${x}"), "must start with a letter"),
             ("<<<<<<< HEAD".to_owned(), "damaged"),

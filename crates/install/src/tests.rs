@@ -1,6 +1,7 @@
 //! Tests whole installations, with a stand-in for Maven.
 
 mod archives;
+mod python;
 
 use std::fs;
 use std::io::{Cursor, Write};
@@ -61,7 +62,13 @@ impl Machine {
     fn installer(&self) -> Installer<'static> {
         let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/tests/mvn");
         let maven = Maven { program, settings: Some(self.path("settings")), timeout: Duration::from_secs(60) };
-        Installer { dir: self.path("plugins"), kafka_libs: KafkaLibs::Missing, maven, progress: &|_| {} }
+        Installer {
+            dir: self.path("plugins"),
+            kafka_libs: KafkaLibs::Missing,
+            maven,
+            progress: &|_| {},
+            load_error: &|_| None,
+        }
     }
 
     fn install(&self, plugins: &[&str]) -> Result<String, String> {

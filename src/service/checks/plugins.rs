@@ -42,7 +42,7 @@ pub fn java_problems(registry: &Registry) -> Vec<Check> {
 pub fn broken_programs(registry: &Registry) -> Option<Check> {
     let message = format!(
         "the plugin programs in these directories cannot run: {}",
-        list(&Vec::from_iter(&registry.broken_programs))
+        list(&Vec::from_iter(registry.broken_programs.keys()))
     );
     let remedy = "Run `connect-node plugins` with the worker's properties to see why";
     (!registry.broken_programs.is_empty()).then(|| Check::warning(PLUGINS, message, remedy))
