@@ -34,6 +34,32 @@ pub struct TestFinding {
     pub remedy: String,
 }
 
+/// The tables that a change data capture source would read.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CapturedTables {
+    /// The value of `source.connector` in the change events, such as `postgresql`.
+    pub connector: String,
+    /// The name of the database.
+    pub database: String,
+    /// Identifies the database under all of its addresses.
+    pub fingerprint: Option<String>,
+    /// The schema, if the database has schemas, and the name of each table.
+    pub tables: Vec<(Option<String>, String)>,
+}
+
+impl CapturedTables {
+    /// Creates the list from the values of its fields.
+    pub fn new(
+        connector: &str,
+        database: &str,
+        fingerprint: Option<String>,
+        tables: Vec<(Option<String>, String)>,
+    ) -> Self {
+        CapturedTables { connector: connector.to_owned(), database: database.to_owned(), fingerprint, tables }
+    }
+}
+
 /// Gives a plugin the input of a connection test, and collects its findings. Clones share the findings, so those that
 /// were reported before a timeout are kept. See [`Connector::test_connection`](crate::Connector::test_connection).
 #[derive(Clone, Default)]
@@ -49,6 +75,7 @@ pub struct ConnectionTest {
 struct State {
     findings: Vec<TestFinding>,
     current_step: Option<(String, String)>,
+    captured_tables: Option<CapturedTables>,
 }
 
 impl ConnectionTest {
@@ -89,6 +116,16 @@ impl ConnectionTest {
     /// for a source, and if the topics are empty or the caller may not read them.
     pub fn samples(&self) -> &[SinkRecord] {
         &self.samples
+    }
+
+    /// Reports the tables that a source would read.
+    pub fn set_captured_tables(&self, tables: CapturedTables) {
+        self.lock().captured_tables = Some(tables);
+    }
+
+    /// Returns the tables that a source has reported. A sink gets them if it is tested together with its source.
+    pub fn captured_tables(&self) -> Option<CapturedTables> {
+        self.lock().captured_tables.clone()
     }
 
     /// Says what the plugin does next, such as "connecting to db:5432", and which setting that depends on. If the test

@@ -63,7 +63,7 @@ pub struct Arguments {
     #[arg(long, alias = "bootstrap-servers", value_name = "HOST:PORT")]
     bootstrap_server: Option<String>,
     /// Directory for the sample files. It also holds the topics unless --bootstrap-server is given. A later run resumes
-    /// from it, even after a crash.
+    /// from it, even after a crash. Plugins are loaded from its subdirectory `plugins`, if that exists.
     #[arg(long, visible_alias = "dir", value_name = "DIR", default_value = DEFAULT_DIRECTORY)]
     directory: PathBuf,
     /// Port of the REST API on the loopback interface.
@@ -95,7 +95,7 @@ pub fn run(arguments: Arguments, program: &str, registry: Registry) -> Result<()
     let existing = files::existing_files(&directory)?;
     let embedded = format!("embedded:{}", data.display());
     let servers = arguments.bootstrap_server.as_deref().unwrap_or(&embedded);
-    let node = Node::start(worker_config(servers, arguments.port)?, registry)?;
+    let node = Node::start(worker_config(servers, arguments.port, &directory)?, registry)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let outcome = runtime.block_on(async {
         let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
@@ -151,10 +151,11 @@ pub(super) fn existing_data() -> Option<PathBuf> {
 
 /// Returns the worker configuration for the quickstart data in the current directory, or `None` if there is none.
 pub fn existing_worker_config() -> Result<Option<WorkerConfig>> {
-    existing_data().map(|data| worker_config(&format!("embedded:{}", data.display()), 0)).transpose()
+    let directory = Path::new(DEFAULT_DIRECTORY);
+    existing_data().map(|data| worker_config(&format!("embedded:{}", data.display()), 0, directory)).transpose()
 }
 
-fn worker_config(servers: &str, port: u16) -> Result<WorkerConfig> {
+fn worker_config(servers: &str, port: u16, directory: &Path) -> Result<WorkerConfig> {
     let listener = format!("http://127.0.0.1:{port}");
     let mut props = BTreeMap::new();
     for (name, value) in [
@@ -176,6 +177,11 @@ fn worker_config(servers: &str, port: u16) -> Result<WorkerConfig> {
         ("offset.flush.interval.ms", "1000"),
     ] {
         props.insert(name.to_owned(), value.to_owned());
+    }
+
+    let plugins = directory.join("plugins");
+    if plugins.is_dir() {
+        props.insert("plugin.path".to_owned(), plugins.display().to_string());
     }
     Ok(WorkerConfig::from_props(props)?)
 }

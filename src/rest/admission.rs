@@ -52,7 +52,7 @@ impl Demand {
 
         match route.rsplit('/').next() {
             Some("trial") => Demand::Trial,
-            Some("tap" | "connection-test") => Demand::Wait,
+            Some("tap" | "connection-test" | "replications") => Demand::Wait,
             _ if query.all("wait").any(|milliseconds| !matches!(milliseconds, "" | "0")) => Demand::Wait,
             _ => Demand::Ordinary,
         }

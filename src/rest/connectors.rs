@@ -14,7 +14,7 @@ use super::target;
 use crate::service::{ConnectorChange, DryRun, HerderResult, Precondition, RestartRequest, TrialConfig};
 use connect_access::Role;
 use connect_config::warnings;
-use connect_rest_model::{ActiveTopics, ConnectorInfo, DryRunResponse};
+use connect_rest_model::{ActiveTopics, ConnectorInfo, DryRunResponse, ExternalResources};
 use connect_storage::config_records::TargetState;
 
 /// The setting that repeats the connector's name.
@@ -180,8 +180,16 @@ pub(super) async fn patch_config(call: ApiCall) -> ApiResult {
 
 pub(super) async fn delete(call: ApiCall) -> ApiResult {
     let precondition = conditions::for_patch_or_delete(&call.headers)?;
-    call.service().delete_connector(call.name().into(), precondition).await?;
+
+    match call.query.parsed("dropResources", "true or false", |text| text.parse::<bool>().ok())? {
+        Some(true) => call.service().delete_with_resources(call.name().into(), precondition).await?,
+        _ => call.service().delete_connector(call.name().into(), precondition).await?,
+    }
     Ok(empty(StatusCode::NO_CONTENT))
+}
+
+pub(super) async fn external_resources(call: ApiCall) -> ApiResult {
+    ok(&ExternalResources { resources: call.service().external_resources(call.name().into()).await? })
 }
 
 /// Handles a dry run of `create`.

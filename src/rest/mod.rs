@@ -39,6 +39,7 @@ mod openapi;
 mod origin;
 mod placement;
 mod plugins;
+mod replication;
 mod responses;
 mod root;
 mod routes;

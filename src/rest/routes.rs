@@ -22,6 +22,7 @@ use super::error::{ApiError, ApiResult};
 use super::health;
 use super::migration;
 use super::placement;
+use super::replication;
 use super::slots::Slot;
 use super::state::RestState;
 use super::target::{self, Query};
@@ -115,6 +116,7 @@ routes! {
                                                           [dry_run connectors::test_connection],
                                                       PATCH(Edit) connectors::test_connection_of_patch
                                                           [dry_run connectors::test_connection_of_patch];
+    "/connectors/{connector}/external-resources"   => GET(View) connectors::external_resources;
     "/connectors/{connector}/history"              => GET(View) history::of_connector;
     "/connectors/{connector}/rollback"             => POST(Edit) history::rollback [dry_run history::dry_run_rollback];
     "/connectors/{connector}/offsets"              => GET(View) offsets::list,
@@ -143,6 +145,8 @@ routes! {
     "/connectors/{connector}/topics/reset"         => PUT(Edit) connectors::reset_topics [no_dry_run];
     "/connectors/{connector}/status"               => GET(View) connectors::status;
     "/connectors/{connector}/health"               => GET(View) health::connector;
+    "/connectors/{connector}/tables"               => GET(View) health::tables;
+    "/connectors/{connector}/tables/dismiss"       => POST(Edit) health::dismiss_marks [no_dry_run];
     "/connectors/{connector}/series"               => GET(View) health::series;
     "/connectors/{connector}/logs"                 => GET(View) health::logs;
     "/connectors/{connector}/pause"                => PUT(Operate) connectors::pause [no_dry_run];
@@ -155,6 +159,8 @@ routes! {
     "/connectors/{connector}/tasks"                => GET(View) tasks::list;
     "/connectors/{connector}/tasks/{task}/status"  => GET(View) tasks::status;
     "/connectors/{connector}/tasks/{task}/restart" => POST(Operate) tasks::restart [no_dry_run];
+    "/replications"                                => POST(Edit) replication::create
+                                                          [dry_run replication::dry_run_create];
     "/activity"                                    => GET(View) history::activity;
     "/connector-plugins"                           => GET(View) plugins::list;
     "/connector-plugins/{plugin}/config"           => GET(View) plugins::config;

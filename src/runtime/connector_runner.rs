@@ -17,7 +17,7 @@ use futures_util::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use crate::plugins::{InstalledPlugin, PluginFactory, Registry};
+use crate::plugins::{InstalledPlugin, PluginCategory, PluginFactory, Registry};
 use crate::runtime::connector_plugin;
 use crate::runtime::executor::RunnerResult;
 use crate::runtime::mirror;
@@ -94,6 +94,15 @@ pub fn make(plugin: &InstalledPlugin, kill_handle: &KillHandle) -> Result<Box<dy
     created
         .map_err(|panic| panic.into_failure(Phase::Configure))?
         .map_err(|error| Failure::new(Phase::Configure, &error))
+}
+
+/// Creates the built-in connector with this class name. It also looks after the external system of a connector that
+/// runs from a JAR of the same class, such as Debezium's for PostgreSQL.
+pub fn make_built_in(registry: &Registry, class: &str) -> Option<Box<dyn Connector>> {
+    let class = &registry.find_installed(PluginCategory::Connector, class).ok()?.class;
+    let built_in = registry.installed().find(|it| it.class == *class && it.java.is_none() && it.can_run())?;
+
+    make(built_in, &KillHandle::default()).ok()
 }
 
 /// Builds the runner, up to but not including the first callback.

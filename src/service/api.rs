@@ -21,7 +21,8 @@ use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffsets, ConnectorStatus, DryRunAction, EvictedWorker, ExpandedConnector,
     LoggerInfo, OffsetChange, OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
 };
-use connect_rest_model::{ConnectionTestResponse, MoveOffsetsResponse};
+use connect_rest_model::{ConnectionTestResponse, MoveOffsetsResponse, ReplicationPlan, ReplicationRequest};
+use connect_rest_model::{DismissMarksRequest, DismissMarksResponse, TableList};
 use connect_rest_model::{DrainResponse, PinsResponse, PlacementView, TaskMove};
 use connect_storage::config_records::TargetState;
 use connect_storage::records::RawConfig;
@@ -65,6 +66,12 @@ pub trait ManagementApi: Send + Sync {
 
     /// Returns the health of a connector, with its tasks, pipeline and errors.
     fn connector_health(&self, caller: Arc<Caller>, name: String) -> Pending<'_, ConnectorHealth>;
+
+    /// Lists the tables that a connector reads or writes.
+    fn tables(&self, name: String) -> Pending<'_, TableList>;
+
+    /// Removes the marks of tables.
+    fn dismiss_marks(&self, name: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse>;
 
     /// Returns the recent rates and lag of a connector.
     fn connector_series(&self, name: String) -> Pending<'_, ConnectorSeries>;
@@ -138,6 +145,15 @@ pub trait ManagementApi: Send + Sync {
     fn patch_config(&self, name: String, changes: RawConfig, precondition: Precondition) -> Pending<'_, ConnectorInfo>;
 
     fn delete_connector(&self, name: String, precondition: Precondition) -> Pending<'_, ()>;
+
+    /// Describes what a connector keeps in its external system, such as a replication slot.
+    fn external_resources(&self, name: String) -> Pending<'_, Vec<String>>;
+
+    /// Deletes a connector after dropping its external resources.
+    fn delete_with_resources(&self, name: String, precondition: Precondition) -> Pending<'_, ()>;
+
+    /// Plans and tests the two connectors that copy a database, and creates them unless this is a dry run.
+    fn replicate(&self, request: ReplicationRequest, is_dry_run: bool) -> Pending<'_, ReplicationPlan>;
 
     /// Checks a connector change without applying it.
     fn dry_run(&self, name: String, change: ConnectorChange) -> Pending<'_, DryRun>;

@@ -8,7 +8,7 @@ mod calls;
 mod known_jars;
 mod records;
 mod report;
-mod routing;
+pub(super) mod routing;
 mod sink_input;
 #[cfg(test)]
 mod tests;
@@ -85,11 +85,13 @@ impl ValidConfig {
 }
 
 impl RequestContext {
-    /// Tests a configuration once one of the `slots` is free.
+    /// Tests a configuration once one of the `slots` is free. `findings` also takes the captured tables to the plugin
+    /// and back.
     pub(super) async fn test_connection(
         &self,
         name: &str,
         config: TrialConfig,
+        findings: ConnectionTest,
         slots: &Semaphore,
     ) -> HerderResult<ConnectionTestResponse> {
         let config = config.into_raw(&self.state, name)?;
@@ -100,16 +102,17 @@ impl RequestContext {
             return Err(HerderError::Unavailable(message));
         };
 
-        self.test_until(name, config, Instant::now() + TEST_TIMEOUT).await
+        self.test_until(name, config, findings, Instant::now() + TEST_TIMEOUT).await
     }
 
     async fn test_until(
         &self,
         name: &str,
         config: RawConfig,
+        findings: ConnectionTest,
         deadline: Instant,
     ) -> HerderResult<ConnectionTestResponse> {
-        let run = TestRun { context: self, name, deadline, findings: ConnectionTest::default() };
+        let run = TestRun { context: self, name, deadline, findings };
 
         let (values, is_resolved) = run.resolve(&config).await?;
         let values = Arc::new(values);
@@ -193,12 +196,24 @@ impl TestRun<'_> {
     }
 
     async fn test_plugin(&self, config: &ValidConfig) -> HerderResult<Vec<TestFinding>> {
-        const ACTIVITY: &str = "testing the connection";
-
         let test = match config.is_sink() {
             true => self.sink_input(config).await?,
             false => config.new_test(Vec::new(), Vec::new()),
         };
+        if let Some(tables) = self.findings.captured_tables() {
+            test.set_captured_tables(tables);
+        }
+
+        let findings = self.call_plugin_test(config, test.clone()).await?;
+
+        if let Some(tables) = test.captured_tables() {
+            self.findings.set_captured_tables(tables);
+        }
+        Ok(findings)
+    }
+
+    async fn call_plugin_test(&self, config: &ValidConfig, test: ConnectionTest) -> HerderResult<Vec<TestFinding>> {
+        const ACTIVITY: &str = "testing the connection";
 
         let class = &config.plugin.class;
         if config.plugin.java.is_some() {
@@ -309,6 +324,8 @@ fn validate_blocking(
 
     let name = settings.get("name").cloned().unwrap_or_default();
     limits::pass_allowed_paths(&deps.config, &name, selected.plugin, &mut settings);
+    #[cfg(feature = "changes")]
+    settings.extend(crate::runtime::null_defaults::hint(&deps.config, selected.plugin, &settings));
 
     let (plugin, has_java_chain) = (selected.plugin.clone(), selected.java_chain.is_some());
     Ok(Ok(ValidConfig { settings, plugin, has_java_chain, has_offsets: None }))

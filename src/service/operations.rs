@@ -27,7 +27,8 @@ use connect_rest_model::{
     ClusterView, ConnectorInfo, ConnectorOffsets, ConnectorStatus, EvictedWorker, ExpandedConnector, LoggerInfo,
     OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
 };
-use connect_rest_model::{ConnectionTestResponse, MoveOffsetsResponse};
+use connect_rest_model::{ConnectionTestResponse, MoveOffsetsResponse, ReplicationPlan, ReplicationRequest};
+use connect_rest_model::{DismissMarksRequest, DismissMarksResponse, TableList};
 use connect_rest_model::{DrainResponse, PinsResponse, PlacementView, TaskMove};
 use connect_storage::config_records::TargetState;
 use connect_storage::records::RawConfig;
@@ -83,6 +84,14 @@ impl ManagementApi for ConnectService {
 
     fn connector_health(&self, caller: Arc<Caller>, name: String) -> Pending<'_, ConnectorHealth> {
         self.run(Needs::LATEST_STATE, move |context| async move { context.connector_health(&caller, &name).await })
+    }
+
+    fn tables(&self, name: String) -> Pending<'_, TableList> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.tables(&name).await })
+    }
+
+    fn dismiss_marks(&self, name: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse> {
+        self.run(Needs::KAFKA, move |context| async move { context.dismiss_marks(&name, request).await })
     }
 
     fn connector_series(&self, name: String) -> Pending<'_, ConnectorSeries> {
@@ -189,6 +198,23 @@ impl ManagementApi for ConnectService {
 
     fn delete_connector(&self, name: String, precondition: Precondition) -> Pending<'_, ()> {
         self.run(Needs::KAFKA, move |context| async move { context.delete(name, precondition).await })
+    }
+
+    fn external_resources(&self, name: String) -> Pending<'_, Vec<String>> {
+        self.run(Needs::LATEST_CONFIG, move |context| async move { context.external_resources(&name) })
+    }
+
+    fn delete_with_resources(&self, name: String, precondition: Precondition) -> Pending<'_, ()> {
+        self.run(Needs::KAFKA_AND_LATEST_STATE, move |context| async move {
+            context.delete_with_resources(name, precondition).await
+        })
+    }
+
+    fn replicate(&self, request: ReplicationRequest, is_dry_run: bool) -> Pending<'_, ReplicationPlan> {
+        let slots = self.connection_tests.clone();
+        self.run(Needs::KAFKA_AND_LATEST_STATE, move |context| async move {
+            context.replicate(&request, is_dry_run, &slots).await
+        })
     }
 
     fn dry_run(&self, name: String, change: ConnectorChange) -> Pending<'_, DryRun> {
@@ -305,7 +331,7 @@ impl ManagementApi for ConnectService {
     fn test_connection(&self, connector: String, config: super::TrialConfig) -> Pending<'_, ConnectionTestResponse> {
         let slots = self.connection_tests.clone();
         self.run(Needs::LATEST_CONFIG, move |context| async move {
-            context.test_connection(&connector, config, &slots).await
+            context.test_connection(&connector, config, Default::default(), &slots).await
         })
     }
 

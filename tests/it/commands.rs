@@ -3,6 +3,7 @@
 #[cfg(feature = "slow-tests")]
 mod java_worker;
 mod placement;
+mod replicate;
 mod terminal;
 mod tour;
 

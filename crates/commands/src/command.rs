@@ -6,7 +6,7 @@ use crate::Console;
 use crate::lifecycle::{self, Action};
 use crate::placement::{drain, rebalance, workers};
 use crate::{apply, completions, describe, export, history, list, logs, offsets, rollback, status, tap, token, top};
-use crate::{connection, connection_test, contexts, edit, log_level, set};
+use crate::{connection, connection_test, contexts, edit, log_level, replicate, set, tables};
 
 /// The commands of this crate. The program adds them to its own.
 #[derive(clap::Subcommand)]
@@ -25,6 +25,8 @@ pub enum Command {
     Workers(workers::Arguments),
     /// Show a connector's health, pipeline, tasks, errors and settings, with secrets hidden.
     Describe(describe::Arguments),
+    /// List a connector's tables with their state, progress and problems, or dismiss their marks.
+    Tables(tables::Arguments),
     /// Print a connector's log lines from all workers.
     Logs(logs::Arguments),
     /// Watch samples of a connector's records before and after each step.
@@ -42,11 +44,13 @@ pub enum Command {
     /// Restart connectors and their tasks.
     Restart(lifecycle::RestartArguments),
     /// Delete connectors. Their offsets are kept.
-    Delete(lifecycle::Selection),
+    Delete(lifecycle::DeleteArguments),
     /// Show how connector files differ from the cluster, and validate and test them. Exits with 3 if they differ.
     Diff(apply::DiffArguments),
     /// Create and change connectors to match files. Writes nothing unless all changes are valid.
     Apply(apply::Arguments),
+    /// Copy a database and keep the copy up to date. Exits with 3 if a check fails or a table is not copied.
+    Replicate(replicate::Arguments),
     /// Change or remove single settings of a connector.
     Set(set::Arguments),
     /// Change a connector's configuration in the editor that VISUAL or EDITOR names.
@@ -91,6 +95,7 @@ impl Command {
             Command::Top(arguments) => top::run(&arguments, console),
             Command::Workers(arguments) => workers::run(&arguments, console),
             Command::Describe(arguments) => describe::run(&arguments, console),
+            Command::Tables(arguments) => tables::run(&arguments, console),
             Command::Logs(arguments) => logs::run(&arguments, console),
             Command::Tap(arguments) => tap::run(&arguments, console),
             Command::History(arguments) => history::run(&arguments, console),
@@ -99,9 +104,10 @@ impl Command {
             Command::Resume(arguments) => lifecycle::run(Action::Resume, &arguments, console),
             Command::Stop(arguments) => lifecycle::run(Action::Stop, &arguments, console),
             Command::Restart(arguments) => lifecycle::run_restart(&arguments, console),
-            Command::Delete(selection) => lifecycle::run_delete(&selection, console),
+            Command::Delete(arguments) => lifecycle::run_delete(&arguments, console),
             Command::Diff(arguments) => apply::run_diff(&arguments, console),
             Command::Apply(arguments) => apply::run(&arguments, console),
+            Command::Replicate(arguments) => replicate::run(&arguments, console),
             Command::Set(arguments) => set::run(&arguments, console),
             Command::Edit(arguments) => edit::run(&arguments, console),
             Command::Test(arguments) => connection_test::command::run(&arguments, console),

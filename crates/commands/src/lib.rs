@@ -30,6 +30,7 @@ mod output;
 mod parallel;
 mod placement;
 mod private_file;
+mod replicate;
 mod rollback;
 #[cfg(test)]
 mod samples;
@@ -37,6 +38,7 @@ mod secret_input;
 mod set;
 mod status;
 mod suggestions;
+mod tables;
 mod tap;
 #[cfg(test)]
 mod tests;

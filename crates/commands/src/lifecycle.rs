@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use connect_client::{Client, Error, Request};
-use connect_rest_model::{ConnectorStatus, NOTE_HEADER};
+use connect_rest_model::{ConnectorStatus, ExternalResources, NOTE_HEADER};
 use serde::Serialize;
 
 use crate::format::{parse_duration, plural};
@@ -62,13 +62,23 @@ pub struct RestartArguments {
     common: Arguments,
 }
 
+/// Options of `connect-node delete`.
+#[derive(clap::Args)]
+pub struct DeleteArguments {
+    /// Also drop what the connectors keep in their databases, such as a replication slot. Its unread changes are lost.
+    #[arg(long)]
+    drop_resources: bool,
+    #[command(flatten)]
+    selection: Selection,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     Pause,
     Resume,
     Stop,
     Restart { only_failed: bool, task: Option<u32> },
-    Delete,
+    Delete { drop_resources: bool },
 }
 
 impl Action {
@@ -79,7 +89,7 @@ impl Action {
             Action::Resume => ("resume", "Resumed"),
             Action::Stop => ("stop", "Stopped"),
             Action::Restart { .. } => ("restart", "Restarted"),
-            Action::Delete => ("delete", "Deleted"),
+            Action::Delete { .. } => ("delete", "Deleted"),
         }
     }
 
@@ -92,7 +102,7 @@ impl Action {
             Action::Restart { only_failed, .. } => Request::post(&["connectors", name, "restart"])
                 .query("includeTasks", true)
                 .query("onlyFailed", only_failed),
-            Action::Delete => Request::delete(&["connectors", name]),
+            Action::Delete { .. } => Request::delete(&["connectors", name]),
         }
     }
 
@@ -102,7 +112,7 @@ impl Action {
             Action::Resume => Some(Goal::Running),
             Action::Stop => Some(Goal::Stopped),
             Action::Restart { .. } => Some(Goal::Started),
-            Action::Delete => None,
+            Action::Delete { .. } => None,
         }
     }
 
@@ -132,6 +142,11 @@ struct Outcome {
     tasks: Vec<u32>,
     /// The status after the wait.
     status: Option<ConnectorStatus>,
+    /// What the connector keeps in its external system, if that matters to the action.
+    #[serde(skip)]
+    resources: Option<String>,
+    #[serde(skip)]
+    drops_resources: bool,
 }
 
 pub(crate) fn run(action: Action, arguments: &Arguments, console: &Console) -> Result<()> {
@@ -142,21 +157,31 @@ pub(crate) fn run_restart(arguments: &RestartArguments, console: &Console) -> Re
     run(Action::Restart { only_failed: arguments.failed, task: arguments.task }, &arguments.common, console)
 }
 
-pub(crate) fn run_delete(selection: &Selection, console: &Console) -> Result<()> {
-    execute(Action::Delete, selection, Duration::ZERO, console)
+pub(crate) fn run_delete(arguments: &DeleteArguments, console: &Console) -> Result<()> {
+    execute(Action::Delete { drop_resources: arguments.drop_resources }, &arguments.selection, Duration::ZERO, console)
 }
 
 fn execute(action: Action, selection: &Selection, timeout: Duration, console: &Console) -> Result<()> {
     let client = selection.connection.client()?;
     let mut outcomes = plan(&client, console, action, &selection.connectors)?;
     let verb = action.words().0;
+    if let Action::Delete { drop_resources } = action {
+        find_resources(&client, console, drop_resources, &mut outcomes)?;
+    }
     if selection.dry_run {
+        note_resources(console, &outcomes, true);
         let lines: Vec<Line> = outcomes.iter().map(|it| format!("Would {verb} {}", it.name).into()).collect();
         return Ok(if selection.json { console.json(&outcomes) } else { console.lines(&lines) }?);
     }
-    if action == Action::Delete {
+    if matches!(action, Action::Delete { .. }) {
         outcomes.iter().filter(|_| !selection.yes && outcomes.len() > 1).for_each(|it| console.note(&it.name));
         console.confirm(&format!("Delete {}?", subject(&outcomes.iter().collect::<Vec<_>>())), selection.yes)?;
+
+        for outcome in outcomes.iter_mut().filter(|it| !selection.yes && !it.drops_resources) {
+            let Some(resources) = &outcome.resources else { continue };
+            let question = format!("Also drop {resources}? Then {} cannot resume later.", outcome.name);
+            outcome.drops_resources = console.ask(&question)?;
+        }
     }
     send_all(&client, console, action, selection.note.as_deref(), &mut outcomes);
 
@@ -173,6 +198,7 @@ fn execute(action: Action, selection: &Selection, timeout: Duration, console: &C
         console.lines(summary(action, &outcomes).map(Line::from).as_slice())?;
         console.lines(&settled.as_ref().map(trouble).unwrap_or_default())?;
     }
+    note_resources(console, &outcomes, false);
     report_errors(console, verb, &outcomes)?;
     let settled = settled.context("the requests were accepted, but their effect could not be checked")?;
     // A task that had failed stays so when its connector is paused, which is no fault of the pause.
@@ -190,12 +216,50 @@ fn plan(client: &Client, console: &Console, action: Action, patterns: &[String])
     Ok(names.into_iter().filter_map(outcome).collect())
 }
 
+fn find_resources(client: &Client, console: &Console, drop_resources: bool, outcomes: &mut [Outcome]) -> Result<()> {
+    let _progress = console.progress("Looking for replication slots");
+
+    for outcome in outcomes {
+        let request = Request::get(&["connectors", &outcome.name, "external-resources"]);
+        let found: ExternalResources = match client.fetch(&request) {
+            Ok(found) => found,
+            Err(error) if drop_resources => {
+                return Err(cluster::explain_missing_extension(client, "delete --drop-resources", error));
+            }
+            // Java workers and earlier releases can still delete.
+            Err(_) => break,
+        };
+
+        outcome.resources = (!found.resources.is_empty()).then(|| found.resources.join(" and "));
+        outcome.drops_resources = drop_resources;
+    }
+    Ok(())
+}
+
+fn note_resources(console: &Console, outcomes: &[Outcome], is_dry_run: bool) {
+    for outcome in outcomes.iter().filter(|it| it.done || is_dry_run) {
+        let Some(resources) = &outcome.resources else { continue };
+
+        match (outcome.drops_resources, is_dry_run) {
+            (true, true) => console.note(format!("Would drop {resources}.")),
+            (true, false) => console.note(format!("Dropped {resources}.")),
+            (false, true) => console.note(format!("Would keep {resources}, unless you pass --drop-resources.")),
+            (false, false) => console.warn(format!(
+                "{} has left {resources}. Nothing monitors that now, and it can fill the database's disk. Drop it \
+                 there unless a connector will resume from it; next time, --drop-resources does that.",
+                outcome.name
+            )),
+        }
+    }
+}
+
 /// Sends one request per connector. After an error that would affect all of them, the others are not attempted.
 fn send_all(client: &Client, console: &Console, action: Action, note: Option<&str>, outcomes: &mut [Outcome]) {
     let (progress, total) = (console.progress("Sending the requests"), outcomes.len());
     for (index, outcome) in outcomes.iter_mut().enumerate() {
         progress.set(format!("Asking to {} {} ({} of {total})", action.words().0, outcome.name, index + 1));
         let request = note.iter().fold(action.request(&outcome.name), |it, note| it.text_header(NOTE_HEADER, note));
+        let request = request.optional_query("dropResources", outcome.drops_resources.then_some(true));
         match send_between_rebalances(client, &request) {
             Ok(()) => outcome.done = true,
             Err(error) => {

@@ -22,6 +22,7 @@ mod placement;
 mod plugin;
 mod rebalance;
 mod record;
+mod replication;
 mod status;
 pub mod tables;
 mod tap;
@@ -66,6 +67,7 @@ pub use placement::{
 pub use plugin::{ConfigKeyInfo, ConfigValueInfo, PluginInfo, ValidatedSetting, ValidationResponse, ValidationWarning};
 pub use rebalance::{PlannedMove, PlannedWorker, RebalancePlan};
 pub use record::{HeaderView, RecordData, RecordView};
+pub use replication::{ExternalResources, PlannedConnector, ReplicationDatabase, ReplicationPlan, ReplicationRequest};
 pub use status::{ConnectorStatus, RestartView, SkippedView, StallView, TaskStatus, UnitStatus};
 pub use tables::{DismissMarksRequest, DismissMarksResponse, TableList, TableMark, TableView};
 pub use tap::{

@@ -20,14 +20,15 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Inspect",
         &[
-            "status", "ls", "top", "workers", "describe", "logs", "tap", "history", "diff", "test", "export", "doctor",
-            "plugins",
+            "status", "ls", "top", "workers", "describe", "tables", "logs", "tap", "history", "diff", "test", "export",
+            "doctor", "plugins",
         ],
     ),
     (
         "Change",
         &[
             "apply",
+            "replicate",
             "set",
             "edit",
             "rollback",

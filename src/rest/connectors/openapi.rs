@@ -42,11 +42,15 @@ pub fn configuration() -> Vec<Operation> {
             .needs_connector(),
         Operation::new("DELETE /connectors/{connector}", "destroyConnector", "Delete a connector")
             .details("Its offsets, savepoints and history remain.")
+            .query("dropResources", flag(false), "First stop the connector and drop its external resources.")
             .shared(&["secrets", "If-Match", "Change-Note"])
             .empty(204, "The connector was deleted.")
             .dry_run(typed::<DryRunResponse>(), change)
             .needs_connector()
             .fails(412, PRECONDITION_FAILED),
+        Operation::new("GET /connectors/{connector}/external-resources", "getResources", "List external resources")
+            .returns(200, typed::<ExternalResources>(), "What a deletion leaves behind, such as a replication slot.")
+            .needs_connector(),
         Operation::new("GET /connectors/{connector}/config", "getConnectorConfig", "Get a configuration")
             .shared(&["secrets"])
             .returns(200, typed::<BTreeMap<String, String>>(), "The settings.")

@@ -2,7 +2,7 @@
 
 use super::operation::Operation;
 use crate::rest::{cluster, connectors, dead_letters, health, history, loggers, metrics, migration};
-use crate::rest::{offsets, placement, plugins, root, tap, tasks, topics, whoami};
+use crate::rest::{offsets, placement, plugins, replication, root, tap, tasks, topics, whoami};
 
 /// A group of operations on one kind of resource.
 pub struct Tag {
@@ -26,7 +26,7 @@ pub const TAGS: &[Tag] = &[
     Tag {
         name: "Connectors",
         description: "Create, read, change and delete connectors.",
-        sources: &[connectors::openapi::configuration],
+        sources: &[connectors::openapi::configuration, replication::openapi::replication],
     },
     Tag {
         name: "Lifecycle",

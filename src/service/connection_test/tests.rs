@@ -317,7 +317,7 @@ fn plugin_that_hangs_or_panics_keeps_its_earlier_findings() {
         let panicked = run(&fixture.service, sink(&[("mode", "panic")])).await;
 
         let (context, deadline) = (fixture.service.context().unwrap(), Instant::now() + Duration::from_millis(1500));
-        let hung = context.test_until("s", sink(&[("mode", "hang")]), deadline).await.unwrap();
+        let hung = context.test_until("s", sink(&[("mode", "hang")]), Default::default(), deadline).await.unwrap();
 
         for (response, message) in [(panicked, "on purpose"), (hung, "timed out while connecting to db")] {
             assert_eq!(check(&response, "input").outcome, CheckOutcome::Ok);

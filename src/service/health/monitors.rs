@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::Instrument;
 
 use super::facts::setting;
-use crate::plugins::{PluginCategory, Registry};
+use crate::plugins::Registry;
 use crate::runtime::deps::Deps;
 use crate::runtime::panics::{self, Caught};
 use crate::runtime::plugin_runtime::{default_converters, select};
@@ -49,7 +49,7 @@ impl Drop for RunningMonitor {
 }
 
 impl ConnectService {
-    /// Starts and stops monitors until the worker stops.
+    /// Starts and stops monitors until the worker stops. Each scan also announces the expected topics.
     pub async fn run_monitors(self) {
         let mut running: HashMap<String, RunningMonitor> = HashMap::new();
         let mut has_monitor_by_class: HashMap<String, bool> = HashMap::new();
@@ -77,6 +77,10 @@ impl ConnectService {
                     let monitor = monitor.filter(|_| context.may_run_here(name));
                     running.extend(monitor.map(|monitor| (name.to_owned(), self.start_monitor(name, entry, monitor))));
                 }
+            }
+
+            if let Err(error) = context.announce_expected_topics().await {
+                tracing::debug!(%error, "failed to store the topics of empty tables; retrying");
             }
         }
     }
@@ -141,12 +145,8 @@ impl RequestContext {
     }
 }
 
-/// Returns the monitor of the built-in plugin with this class name. It also serves a connector that runs from a JAR of
-/// the same class, such as Debezium's for PostgreSQL.
 fn create_monitor(registry: &Registry, class: &str) -> Option<Box<dyn Monitor>> {
-    let class = &registry.find_installed(PluginCategory::Connector, class).ok()?.class;
-    let built_in = registry.installed().find(|it| it.class == *class && it.java.is_none() && it.can_run())?;
-    let connector = connector_runner::make(built_in, &Default::default()).ok()?;
+    let connector = connector_runner::make_built_in(registry, class)?;
 
     panics::catch(|| connector.monitor()).ok()?
 }

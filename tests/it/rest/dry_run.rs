@@ -24,8 +24,10 @@ fn valid_body(path: &str) -> &'static str {
         Some("replay" | "topic" | "trial" | "cutover") => "{}",
         Some("comparison") => r#"{"id": 1, "topic": "t", "partition": 0}"#,
         Some("records") => r#"{"records": []}"#,
+        Some("dismiss") => r#"{"all": true}"#,
         Some("move") => r#"{"reset": true}"#,
         Some("moves") => r#"{"moves": [{"connector": "c", "task": 0, "to": "a"}]}"#,
+        Some("replications") => r#"{"source": {"url": ""}, "target": {"url": ""}}"#,
         Some("rollback") => r#"{"version": 1}"#,
         _ => r#"{"level": "INFO"}"#,
     }

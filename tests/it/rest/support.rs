@@ -30,6 +30,7 @@ use connect_rest_model::{
     WorkerView, ZombieView,
 };
 use connect_rest_model::{ConnectionTestResponse, MoveOffsetsResponse};
+use connect_rest_model::{DismissMarksRequest, DismissMarksResponse, TableList};
 use connect_rest_model::{DrainResponse, PinsResponse, PlacementView, TaskMove};
 use connect_storage::config_records::TargetState;
 use connect_storage::records::RawConfig;
@@ -281,6 +282,17 @@ impl ManagementApi for FakeService {
         Box::pin(async move { Err(HerderError::NotFound("no such connector".into())) })
     }
 
+    fn tables(&self, _: String) -> Pending<'_, TableList> {
+        Box::pin(async move { Ok(TableList::default()) })
+    }
+
+    fn dismiss_marks(&self, _: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse> {
+        Box::pin(async move {
+            self.record_call(format!("dismiss {request:?}"));
+            Ok(DismissMarksResponse { dismissed: request.tables })
+        })
+    }
+
     fn connector_series(&self, _: String) -> Pending<'_, ConnectorSeries> {
         Box::pin(async move { Ok(ConnectorSeries::default()) })
     }
@@ -409,6 +421,25 @@ impl ManagementApi for FakeService {
         Box::pin(async move {
             self.record_call(format!("delete {name:?}{}", format_precondition(&precondition)));
             result_for(&name, ())
+        })
+    }
+
+    fn external_resources(&self, name: String) -> Pending<'_, Vec<String>> {
+        Box::pin(async move { result_for(&name, Vec::new()) })
+    }
+
+    fn delete_with_resources(&self, name: String, precondition: Precondition) -> Pending<'_, ()> {
+        self.delete_connector(name, precondition)
+    }
+
+    fn replicate(
+        &self,
+        _: connect_rest_model::ReplicationRequest,
+        is_dry_run: bool,
+    ) -> Pending<'_, connect_rest_model::ReplicationPlan> {
+        Box::pin(async move {
+            self.record_call(format!("{}replicate", if is_dry_run { "dry run " } else { "" }));
+            Ok(Default::default())
         })
     }
 

@@ -160,13 +160,19 @@ impl Console {
         if !self.can_ask() {
             bail!(UsageError(format!("{question} There is no terminal to ask on, so pass --yes to confirm")));
         }
-        write!(io::stderr(), "{} [y/N] ", escape(&question))?;
-        let mut answer = String::new();
-        io::stdin().lock().take(MAX_ANSWER_BYTES).read_line(&mut answer)?;
-        if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+        if !self.ask(&question)? {
             bail!("cancelled; nothing was changed");
         }
         Ok(())
+    }
+
+    /// Asks a question whose default answer is no. Check [`Console::can_ask`] first.
+    pub(crate) fn ask(&self, question: &str) -> io::Result<bool> {
+        write!(io::stderr(), "{} [y/N] ", escape(question))?;
+
+        let mut answer = String::new();
+        io::stdin().lock().take(MAX_ANSWER_BYTES).read_line(&mut answer)?;
+        Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
     }
 }
 

@@ -1,0 +1,19 @@
+//! Handles `POST /replications`.
+
+use super::body::parse_object;
+use super::call::ApiCall;
+use super::error::ApiResult;
+use super::responses::ok;
+
+const SHAPE: &str = r#"{"source": {"url": ...}, "target": {"url": ...}}"#;
+
+pub(super) async fn create(call: ApiCall) -> ApiResult {
+    ok(&call.service().replicate(parse_object(&call.body, SHAPE)?, false).await?)
+}
+
+pub(super) async fn dry_run_create(call: ApiCall) -> ApiResult {
+    ok(&call.service().replicate(parse_object(&call.body, SHAPE)?, true).await?)
+}
+
+#[cfg(test)]
+pub(super) mod openapi;

@@ -1,0 +1,21 @@
+//! Describes the endpoint that sets up a copy of a database.
+
+use connect_rest_model::{ReplicationPlan, ReplicationRequest};
+use serde_json::json;
+
+use crate::rest::openapi::operation::{Operation, typed};
+
+pub fn replication() -> Vec<Operation> {
+    let example =
+        json!({"source": {"url": "postgres://app@localhost/shop"}, "target": {"url": "sqlite:/data/shop.db"}});
+
+    vec![
+        Operation::new("POST /replications", "replicate", "Create the connectors that copy a database")
+            .details("Tests both databases first. Existing connectors are kept. The role must cover both names.")
+            .shared(&["Change-Note"])
+            .body(typed::<ReplicationRequest>(), example)
+            .returns(200, typed::<ReplicationPlan>(), "The plan. If a check has failed, nothing was created.")
+            .accepts_dry_run()
+            .fails(409, "The name is taken, or the copy exists with other settings."),
+    ]
+}

@@ -1,0 +1,199 @@
+//! Sets up a copy of a database: plans a source and a sink, tests both, and creates them. They are ordinary connectors,
+//! and nothing else is stored.
+
+mod plan;
+mod table_list;
+#[cfg(test)]
+mod tests;
+mod url;
+
+use connect_access::Role;
+use connect_api::{ConnectionTest, Props};
+use connect_rest_model::{CheckOutcome, PlannedConnector, ReplicationPlan, ReplicationRequest};
+use connect_storage::records::{RawConfig, non_null_settings};
+use futures_util::FutureExt;
+use tokio::sync::Semaphore;
+
+use super::errors::offset_read_error;
+use super::{HerderError, HerderResult, RequestContext, TrialConfig};
+use crate::runtime::connector_plugin;
+use plan::{Planner, TABLE_LIST, check, is_same_connector};
+
+impl RequestContext {
+    /// Creates the connectors that are missing, unless this is a dry run or a check fails.
+    pub(super) async fn replicate(
+        &self,
+        request: &ReplicationRequest,
+        is_dry_run: bool,
+        test_slots: &Semaphore,
+    ) -> HerderResult<ReplicationPlan> {
+        let planner = Planner::new(request, &self.deps.config).map_err(HerderError::BadRequest)?;
+
+        let mut plan = self.choose_plan(&planner).await?;
+        self.adopt_stored(&mut plan.source, &request.source.settings)?;
+        self.adopt_stored(&mut plan.sink, &request.target.settings)?;
+
+        self.test_plan(&planner, &mut plan, test_slots).await?;
+        let may_create = !is_dry_run && !plan.has_failure();
+
+        // The sink comes first, so that an interruption leaves nothing in the source database.
+        for connector in [&mut plan.sink, &mut plan.source] {
+            if may_create && !connector.exists {
+                self.create(connector.name.clone(), to_raw(&connector.config), None).boxed().await?;
+                connector.exists = true;
+            }
+
+            connector.config = self.deps.registry().secret_rules(&connector.config).mask_config(&connector.config);
+        }
+        Ok(plan)
+    }
+
+    /// Returns the plan whose connectors exist already, or else the first whose name has never been used. The offsets
+    /// and topics of an earlier copy would make a new one skip or mix up rows.
+    async fn choose_plan(&self, planner: &Planner<'_>) -> HerderResult<ReplicationPlan> {
+        let caller = &self.author.caller;
+        let names = planner.names();
+        let plans = || names.iter().map(|name| planner.plan(name));
+
+        let is_same = |planned: &PlannedConnector| {
+            let stored = self.stored_settings(&planned.name)?;
+            Some(caller.can(Role::Edit, &planned.name) && is_same_connector(&planned.config, &stored))
+        };
+        if let Some(plan) = plans().find(|it| is_same(&it.source) == Some(true) && is_same(&it.sink) == Some(true)) {
+            return Ok(plan);
+        }
+
+        let listing = async { self.deps.backend.admin().list_topics().await };
+        let topics = self.read_topic("the list of topics", listing.boxed()).await?;
+
+        for name in &names {
+            let plan = planner.plan(name);
+            caller.require(Role::Edit, &plan.source.name)?;
+            caller.require(Role::Edit, &plan.sink.name)?;
+
+            let prefix = format!("{name}.");
+            let has_topics = topics.keys().any(|topic| topic.starts_with(&prefix));
+            if has_topics || is_same(&plan.source).is_some() || is_same(&plan.sink) == Some(false) {
+                continue;
+            }
+
+            if self.stores.offsets.all(&plan.source.name).await.map_err(|error| offset_read_error(&error))?.is_empty() {
+                return Ok(plan);
+            }
+        }
+
+        let name = names.first().map_or("", String::as_str);
+        Err(HerderError::Conflict(format!(
+            "the name {name} is taken by other connectors, or by the topics or offsets of an earlier copy; choose \
+             another name"
+        )))
+    }
+
+    pub(super) fn stored_settings(&self, connector: &str) -> Option<Props> {
+        self.state.connector(connector).map(|entry| non_null_settings(&entry.config))
+    }
+
+    /// Keeps the configuration of a connector that exists. Fails if that would ignore a part of the request.
+    fn adopt_stored(&self, connector: &mut PlannedConnector, requested: &Props) -> HerderResult<()> {
+        let Some(stored) = self.stored_settings(&connector.name) else { return Ok(()) };
+
+        // Secrets are not compared, because the response would confirm a guess.
+        let rules = self.deps.registry().secret_rules(&stored);
+        let [planned, present] = [&connector.config, &stored].map(|config| rules.mask_config(config));
+
+        let mut settings = requested.keys().map(String::as_str).chain([TABLE_LIST]);
+        if let Some(setting) = settings.find(|setting| planned.get(*setting) != present.get(*setting)) {
+            let name = &connector.name;
+            return Err(HerderError::Conflict(format!(
+                "this copy exists already, but {name} has another {setting}; change that setting in the connector"
+            )));
+        }
+
+        connector.config = stored;
+        connector.exists = true;
+        connector.creates.clear();
+        connector.checks.clear();
+        Ok(())
+    }
+
+    async fn test_plan(
+        &self,
+        planner: &Planner<'_>,
+        plan: &mut ReplicationPlan,
+        slots: &Semaphore,
+    ) -> HerderResult<()> {
+        let source_test = ConnectionTest::default();
+        self.test_planned(&mut plan.source, "database.password", &source_test, slots).await?;
+
+        let sink_test = ConnectionTest::default();
+        if let Some(tables) = source_test.captured_tables().filter(|_| !plan.source.exists) {
+            sink_test.set_captured_tables(tables);
+        }
+        self.test_planned(&mut plan.sink, "connection.password", &sink_test, slots).await?;
+
+        // The sink's topics and records do not exist yet.
+        plan.sink.checks.retain(|it| it.outcome != CheckOutcome::Skipped);
+        plan.sink.checks.retain(|it| it.outcome == CheckOutcome::Failure || it.name != "topics");
+
+        // A mistyped name would silently leave its table out of a new copy.
+        for check in &mut plan.source.checks {
+            if !plan.source.exists && check.name == "tables" && check.setting.as_deref() == Some(TABLE_LIST) {
+                check.outcome = CheckOutcome::Failure;
+            }
+        }
+
+        self.check_workers(planner, plan);
+        Ok(())
+    }
+
+    async fn test_planned(
+        &self,
+        connector: &mut PlannedConnector,
+        password_setting: &str,
+        test: &ConnectionTest,
+        slots: &Semaphore,
+    ) -> HerderResult<()> {
+        let config = TrialConfig::Supplied(to_raw(&connector.config));
+        let response = self.test_connection(&connector.name, config, test.clone(), slots).boxed().await?;
+
+        // Debezium's validation reports every failed login under the host name.
+        let is_login_rejected = response.checks.iter().any(|check| match check.setting.as_deref() {
+            Some("database.hostname") => check.message.contains("Access denied"),
+            setting => setting == Some(password_setting),
+        });
+
+        connector.needs_password =
+            is_login_rejected && !connector.exists && !connector.config.contains_key(password_setting);
+        connector.checks.extend(response.checks);
+        Ok(())
+    }
+
+    /// Checks that the source's plugin is installed, and that a file cannot end up on several workers.
+    fn check_workers(&self, planner: &Planner<'_>, plan: &mut ReplicationPlan) {
+        let is_missing = connector_plugin::find(&self.deps.registry(), &plan.source.config).is_err();
+
+        if let Some(plugin) = planner.source_plugin().filter(|_| is_missing) {
+            let command = format!("connect-node plugins install {plugin}");
+            let remedy = match self.deps.config.java.plugin_path.is_empty() {
+                false => format!("Run `{command} --worker-config FILE` on each worker."),
+                true => format!(
+                    "Run `{command} --plugin-dir DIR`, and restart the worker with plugin.path=DIR. The quickstart \
+                     needs only the restart if DIR is connect-node-quickstart/plugins."
+                ),
+            };
+
+            let message = "Debezium's connector for this database is not installed";
+            plan.source.checks = vec![check(CheckOutcome::Failure, "plugin", message, &remedy)];
+        }
+
+        if planner.has_file_target() && self.placement(&self.author.caller).workers.len() > 1 {
+            let message = "the cluster has several workers, and each would write to its own file";
+            let remedy = "Keep the sink on one machine with a worker label.";
+            plan.sink.checks.push(check(CheckOutcome::Warning, "file", message, remedy));
+        }
+    }
+}
+
+fn to_raw(config: &Props) -> RawConfig {
+    config.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect()
+}

@@ -1,0 +1,106 @@
+use connect_api::testing::props;
+use connect_config::WorkerConfig;
+use connect_rest_model::{ReplicationPlan, ReplicationRequest};
+
+use super::plan::{Planner, is_same_connector};
+use super::table_list::include_list;
+
+const SHOP: &str = "postgres://app@db/shop";
+const FILE: &str = "sqlite:/copy.db";
+
+fn plan(source: &str, target: &str, worker_settings: &[(&str, &str)]) -> Result<ReplicationPlan, String> {
+    let mut settings = props([
+        ("bootstrap.servers", "kafka:9092"),
+        ("group.id", "connect"),
+        ("config.storage.topic", "configs"),
+        ("offset.storage.topic", "offsets"),
+        ("status.storage.topic", "status"),
+        ("key.converter", "StringConverter"),
+        ("value.converter", "StringConverter"),
+    ]);
+    settings.extend(worker_settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+    let worker = WorkerConfig::from_props(settings).unwrap();
+
+    let mut request = ReplicationRequest::default();
+    request.source.url = source.to_owned();
+    request.target.url = target.to_owned();
+
+    let planner = Planner::new(&request, &worker)?;
+    Ok(planner.plan(&planner.names()[0]))
+}
+
+#[test]
+fn passwords_move_from_the_url_to_their_setting() {
+    for (url, password) in [
+        ("postgres://app:p%40ss@[::1]/copy?ssl=true", "p@ss"),
+        ("postgres://app:a/b?c@d@[::1]:5432/copy?ssl=true", "a/b?c@d"),
+        ("postgres://app:${file:/run/db:password}@[::1]/copy?ssl=true", "${file:/run/db:password}"),
+        ("jdbc:postgresql://[::1]/copy?user=app&password=pass&ssl=true", "pass"),
+    ] {
+        let config = plan(SHOP, url, &[]).unwrap().sink.config;
+
+        assert_eq!(config["connection.url"], "jdbc:postgresql://[::1]:5432/copy?ssl=true");
+        assert_eq!(config["connection.user"], "app");
+        assert_eq!(config["connection.password"], password);
+    }
+}
+
+#[test]
+fn invalid_urls_are_rejected_without_being_quoted() {
+    for (source, target, expected) in [
+        ("oracle://app:hunter2@db/shop", FILE, "not supported"),
+        ("postgres://app:hunter2/shop", FILE, "invalid port"),
+        ("postgres://app:hunter2@db", FILE, "no database"),
+        ("postgres://db/shop?password=hunter2", FILE, "no user"),
+        (SHOP, "postgresql://other:hunter2@DB:5432/shop", "source database itself"),
+        (SHOP, "sqlite:copy.db", "absolute path"),
+        (FILE, SHOP, "no log of changes"),
+    ] {
+        let error = plan(source, target, &[]).unwrap_err();
+
+        assert!(error.contains(expected) && !error.contains("hunter2"), "{error}");
+    }
+}
+
+#[test]
+fn table_names_stay_names() {
+    let list = include_list(r#"orders, sales.log_*,"a.b"."c, ""d*",größe"#, "public").unwrap();
+    assert_eq!(list, r#"a\.b\.c\x2C\x20"d\*,public\.größe,public\.orders,sales\.log_.*"#);
+
+    for invalid in ["", "a,,b", "a.b.c", "\"a", "a."] {
+        assert!(include_list(invalid, "public").is_err(), "{invalid}");
+    }
+}
+
+#[test]
+fn each_target_has_its_own_slot() {
+    let [first, tuned, other] =
+        [FILE, "sqlite:///copy.db?synchronous=off", "sqlite:/other.db"].map(|url| plan(SHOP, url, &[]).unwrap());
+
+    assert_eq!(first.source.config, tuned.source.config);
+    assert!(is_same_connector(&first.sink.config, &tuned.sink.config));
+
+    assert_ne!(first.source.config["slot.name"], other.source.config["slot.name"]);
+    assert!(!is_same_connector(&first.sink.config, &other.sink.config));
+}
+
+#[test]
+fn schema_history_is_stored_with_the_topics() {
+    let mysql = |setting: &str, value: &str| plan("mysql://app@db/shop", FILE, &[(setting, value)]).unwrap();
+
+    let embedded = mysql("bootstrap.servers", "embedded:/data").source.config;
+    assert_eq!(embedded["schema.history.internal.file.filename"], "/data/shop.schema-history");
+
+    let kafka = mysql("bootstrap.servers", "kafka:9092").source.config;
+    assert_eq!(kafka["schema.history.internal.kafka.bootstrap.servers"], "kafka:9092");
+
+    assert!(mysql("security.protocol", "SSL").has_failure());
+}
+
+#[test]
+fn forbidden_client_overrides_become_warnings() {
+    let plan = plan(SHOP, FILE, &[("connector.client.config.override.policy", "None")]).unwrap();
+
+    assert!(!plan.source.config.keys().any(|setting| setting.contains(".override.")));
+    assert!(!plan.source.checks.is_empty() && !plan.has_failure());
+}

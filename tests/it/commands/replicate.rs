@@ -1,0 +1,48 @@
+//! Tests `replicate`, and the removal of its slot.
+
+use super::run;
+use crate::support::node::Setup;
+use crate::support::postgres::postgres;
+use crate::support::unique;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn postgres_is_copied_to_sqlite_and_the_slot_is_dropped() {
+    let server = tokio::task::spawn_blocking(postgres).await.unwrap();
+    let name = unique("shop").replace('-', "_");
+    server.run(&format!("CREATE DATABASE {name}"));
+    server.run_in(
+        &name,
+        "CREATE TABLE orders (id int PRIMARY KEY, note text, paid boolean DEFAULT true); \
+         INSERT INTO orders VALUES (1, repeat('x', 1100000), NULL)",
+    );
+
+    let node = Setup::memory().start().await;
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("copy.db");
+    let source = format!("postgres://postgres:hunter2@127.0.0.1:{}/{name}", server.port);
+    let target = format!("sqlite:{}", file.display());
+
+    let replicate = async |target: &str, option: &str| {
+        let finished = run(&node.url, &["replicate", &source, target, "--name=shop", option]).await;
+        assert!(!format!("{finished:?}").contains("hunter2"), "{finished:#?}");
+        finished
+    };
+
+    replicate(&source.replace("127.0.0.1", "localhost"), "--yes").await.expect(3, &["the source database itself"]);
+    replicate(&target, "--tables=orders,typo").await.expect(3, &["typo"]);
+    replicate(&target, "--yes").await.expect(0, &["Will create the replication slot", "has caught up"]);
+
+    let copy = rusqlite::Connection::open(&file).unwrap();
+    let length = copy.query_row("SELECT length(note) FROM orders WHERE paid IS NULL", [], |row| row.get::<_, i64>(0));
+    assert_eq!(length.unwrap(), 1_100_000);
+
+    replicate(&target, "--print").await.expect(0, &["shop-source exists already", "[hidden]"]);
+    run(&node.url, &["replicate", &source, &target, "--print"]).await.expect(0, &["already have rows"]);
+
+    run(&node.url, &["delete", "shop-*", "--yes", "--drop-resources"])
+        .await
+        .expect(0, &["Dropped the replication slot"]);
+    assert_eq!(server.run(&format!("SELECT count(*) FROM pg_replication_slots WHERE database = '{name}'")).trim(), "0");
+
+    replicate(&target, "--yes").await.expect(1, &["the name shop is taken"]);
+}
