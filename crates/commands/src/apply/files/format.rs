@@ -25,6 +25,9 @@ pub fn is_yaml(text: &str, file_name: &str) -> Result<bool, String> {
     if lines.first().is_some_and(|first| starts_json(first.text)) {
         return Ok(has_yaml_ending(file_name));
     }
+    if let Some(comment) = comment_before_json(&text, &lines) {
+        return Err(format!("line {}: JSON has no comments; remove this one", comment.number));
+    }
     // Such a file is skipped or rejected in any case.
     if is_named_properties && !text.contains("connector.class") {
         return Ok(false);
@@ -117,6 +120,18 @@ fn starts_json(line: &str) -> bool {
     is_array || (line.starts_with('{') && !line.starts_with("{{"))
 }
 
+/// Returns the first line if it starts a `//` or `/*` comment, and JSON follows the comments.
+fn comment_before_json<'a>(text: &str, lines: &'a [Line<'a>]) -> Option<&'a Line<'a>> {
+    let mut rest = text.trim_start();
+
+    while let Some((_, end)) = [("//", "\n"), ("#", "\n"), ("/*", "*/")].iter().find(|it| rest.starts_with(it.0)) {
+        rest = rest.split_once(*end)?.1.trim_start();
+    }
+
+    let is_json = starts_json(rest.lines().next()?.trim_end());
+    lines.first().filter(|_| is_json)
+}
+
 /// Returns whether there is a document marker, a list, or something nested below a `name:` line.
 fn has_structure(lines: &[Line]) -> bool {
     let is_nested = |pair: &[Line]| {
@@ -165,6 +180,19 @@ mod tests {
         ] {
             assert_eq!(["stdin", "a.properties"].map(|name| is_yaml(text, name)), [Ok(false), Ok(false)], "{text}");
         }
+    }
+
+    #[test]
+    fn comment_before_json_is_named() {
+        for comment in ["// orders\n", "/* a\n b: c */ ", "// a\r\n\r\n/* b */\n"] {
+            let text = format!("\n{comment}{{\n  \"connector.class\": \"X\"\n}}");
+
+            for name in ["a.json", "stdin"] {
+                assert!(is_yaml(&text, name).unwrap_err().starts_with("line 2: JSON has no comments"), "{text}");
+            }
+        }
+
+        assert_eq!(is_yaml("// orders\nconnector.class=X", "a.properties"), Ok(false));
     }
 
     #[test]
