@@ -31,7 +31,7 @@ function Flow({ row }: { row: ConnectorSummary }) {
       <span class="clip" title={visible(row.topics.join(', '))}>
         {visible(topic)}
       </span>
-      {others.length > 0 && <span class="muted">{others.length < 9 ? `+${others.length}` : '+9 or more'}</span>}
+      {others.length > 0 && <span class="muted">{others.length < 9 ? `+${others.length}` : '+9…'}</span>}
     </>
   );
   return (
@@ -91,7 +91,7 @@ function Cells({ row, trend }: { row: ConnectorSummary; trend: Samples | undefin
       </td>
       <td class={`from-medium num ${dead_letters ? 'warn' : 'muted'}`}>{formatCount(dead_letters)}</td>
       <td
-        class="from-large num muted"
+        class="from-widest num muted"
         title={changed && `Version ${changed.version}, ${formatDateTime(changed.time_ms)}${author}`}
       >
         {changed ? formatAge(changed.time_ms, serverNow()) + author : UNKNOWN}
@@ -122,7 +122,7 @@ function Header({ selection, count }: { selection: Selection; count: number }) {
         <th class="from-medium column-cpu num">CPU</th>
         <th class="from-medium column-lag num">Lag</th>
         <th class="from-medium column-letters num">Dead letters</th>
-        <th class="from-large column-change num">Last change</th>
+        <th class="from-widest column-change num">Last change</th>
       </tr>
     </thead>
   );
