@@ -296,6 +296,7 @@ impl UnitActor {
                 let replay = self.deps.replay.clone();
                 let inputs = TaskInputs { id, props, connector_props, task_count, topics, sharing, task_set, replay };
                 let (offsets, lease) = (ConnectorOffsets::new(store, &*inputs.id.connector), resources.lease.clone());
+                let offsets = offsets.with_notes_in(resources.offsets.clone());
                 let offsets = Arc::new(offsets.with_lease(move || lease.remaining()));
                 replay::prepare_task(inputs, &self.deps, (&resources.offsets, offsets), &resources.lease, control)?
             }

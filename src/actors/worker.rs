@@ -64,6 +64,8 @@ struct SupervisedUnit {
     stopping: bool,
     /// The last reported stall reason.
     stalled: Option<StallCause>,
+    /// The detail of that stall if it names missing topics, some of which may appear while it lasts.
+    missing_topics: Option<String>,
     /// The unit needs no check before this time.
     idle_until: Instant,
     /// How many skipped records were last reported, and when.
@@ -208,8 +210,14 @@ impl Worker {
             }
             let stall = unit.stall(now, thresholds);
             let cause = stall.as_ref().map(|stall| stall.cause);
+            let missing_topics = stall
+                .as_ref()
+                .filter(|it| it.cause == StallCause::MissingInput && it.diagnosis.setting.as_deref() == Some("topics"))
+                .and_then(|stall| stall.detail.clone());
+
             // Each report is written to the status topic, so only report changes.
-            if cause != unit.stalled {
+            if cause != unit.stalled || missing_topics != unit.missing_topics {
+                unit.missing_topics = missing_topics;
                 let before = std::mem::replace(&mut unit.stalled, cause);
                 unit.actor.do_send(StallChanged { before, stall });
             }
@@ -321,6 +329,7 @@ impl Handler<StartUnit> for Worker {
                 committer: None,
                 stopping: false,
                 stalled: None,
+                missing_topics: None,
                 idle_until: Instant::now(),
                 skipped: None,
                 dropped: DroppedRecords::default(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use connect_health::logs::{LEVELS, LINES_MAX, LogQuery};
 
+use super::body;
 use super::call::ApiCall;
 use super::error::{ApiError, ApiResult};
 use super::responses::ok;
@@ -33,6 +34,15 @@ pub(super) async fn cluster_series(call: ApiCall) -> ApiResult {
 
 pub(super) async fn connector(call: ApiCall) -> ApiResult {
     ok(&call.service().connector_health(call.caller.clone(), call.name().into()).await?)
+}
+
+pub(super) async fn tables(call: ApiCall) -> ApiResult {
+    ok(&call.service().tables(call.name().into()).await?)
+}
+
+pub(super) async fn dismiss_marks(call: ApiCall) -> ApiResult {
+    let request = body::parse_object(&call.body, r#"{"tables": [".."]}"#)?;
+    ok(&call.service().dismiss_marks(call.name().into(), request).await?)
 }
 
 pub(super) async fn series(call: ApiCall) -> ApiResult {

@@ -82,7 +82,8 @@ pub fn prepare_task(
 ) -> Result<PreparedRunner, Failure> {
     let host = ReplayHost::for_task(&inputs, deps, store, lease);
     let directives = control.directives();
-    let prepared = task_runner::prepare(inputs, deps, offsets, lease, control)?;
+    let prepared = task_runner::prepare(inputs, deps, offsets.clone(), lease, control)?;
+    crate::runtime::table_store::attach(&prepared, offsets, &deps.executor);
     let Some(host) = host.filter(|_| matches!(prepared.channels, UnitChannels::Sink(Some(_)))) else {
         return Ok(prepared);
     };

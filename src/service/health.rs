@@ -3,12 +3,14 @@
 
 mod advice;
 mod cpu;
+mod expected_topics;
 mod facts;
 mod failures;
 mod logs;
 mod monitors;
 mod reports;
 mod series;
+mod tables;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +28,7 @@ pub(super) use self::cpu::{CpuReport, ReadCpu};
 use self::facts::NamedConnector;
 pub(super) use self::facts::names_with_queue;
 pub(super) use self::series::{ReadClusterSeries, ReadConnectorSeries};
+pub(super) use self::tables::ReadTables;
 use self::usage::WorkerUsage;
 pub(super) use self::usage::{ReadConnectorReports, ReadTaskDetails, ReadUsage};
 use super::errors::connector_not_found;

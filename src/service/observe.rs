@@ -31,6 +31,7 @@ const QUERIES: &[(&str, AnswerFn)] = &[
     query::<health::ReadCpu>(),
     query::<health::ReadTaskDetails>(),
     query::<health::ReadConnectorReports>(),
+    query::<health::ReadTables>(),
     query::<health::ReadConnectorSeries>(),
     query::<health::ReadClusterSeries>(),
     query::<connect_health::logs::LogQuery>(),

@@ -1,7 +1,7 @@
 //! Reads a few records from a sink's topics with the sink's own client settings, for the tap and for dry runs. No offset
 //! is committed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -31,6 +31,12 @@ const NEWEST_TIMEOUT: Duration = Duration::from_secs(8);
 /// The number of topics whose ACLs are checked if there are no records.
 const RIGHTS_CHECKS_MAX: usize = 20;
 
+/// How far from its end a topic is searched for a sample. Its last offsets may be tombstones and transaction markers.
+const SAMPLE_OFFSETS: i64 = 8;
+
+/// The number of samples of each topic. The newest one may be a delete event, which shows no columns.
+const SAMPLES_PER_TOPIC: usize = 2;
+
 /// The offsets to read from each partition.
 pub(super) type OffsetRanges = BTreeMap<TopicPartition, Range<i64>>;
 
@@ -51,6 +57,17 @@ impl RequestContext {
         connector: &Props,
         limit: usize,
     ) -> HerderResult<Vec<Record>> {
+        self.sample_records(name, connector, limit, 0).await
+    }
+
+    /// Like [`Self::newest_records`], but adds samples of each of the first `topics_max` topics that have records.
+    pub(super) async fn sample_records(
+        &self,
+        name: &str,
+        connector: &Props,
+        limit: usize,
+        topics_max: usize,
+    ) -> HerderResult<Vec<Record>> {
         let topics = TopicSubscription::from_props(connector);
         let topics = topics.map_err(|error| redact_secrets(HerderError::BadRequest(error.to_string())))?;
         let listed = if let TopicSubscription::Listed(names) = &topics { names.as_slice() } else { &[] };
@@ -63,14 +80,18 @@ impl RequestContext {
             let topics = self.subscribed_topics(name, &*backend, &topics).await?;
             let partitions =
                 topics.iter().flat_map(|(topic, count)| (0..*count).map(|at| TopicPartition::new(&**topic, at)));
-            let partitions: Vec<_> = partitions.take(PARTITIONS_MAX).collect();
+            let mut partitions: Vec<_> = partitions.collect();
+            // A topic with many partitions must not crowd out the others.
+            partitions.sort_by_key(|partition| partition.partition);
+            partitions.truncate(PARTITIONS_MAX);
             if partitions.is_empty() {
                 return Ok(());
             }
             let beginnings = reader.beginning_offsets(&partitions, BROKER_TIMEOUT).await?;
             let ends = reader.end_offsets(&partitions, BROKER_TIMEOUT).await?;
             let logs = partitions.into_iter().zip(beginnings.into_iter().zip(ends).map(|(first, end)| first..end));
-            read_ranges(&mut *reader, newest_ranges(logs.collect(), limit), BROKER_TIMEOUT, &mut records).await?;
+            let ranges = sample_ranges(logs.collect(), limit, topics_max);
+            read_ranges(&mut *reader, ranges, BROKER_TIMEOUT, &mut records).await?;
             if records.is_empty() { check_read_rights(&*backend, listed).await } else { Ok(()) }
         };
         match timeout(NEWEST_TIMEOUT, read).await {
@@ -84,8 +105,8 @@ impl RequestContext {
             }
             Err(_) => return Err(HerderError::Unavailable("timed out reading the connector's topics".to_owned())),
         }
-        records.sort_by_key(|record| record.timestamp);
-        Ok(records.split_off(records.len().saturating_sub(limit)))
+
+        Ok(keep_newest(records, limit, if topics_max > 0 { SAMPLES_PER_TOPIC } else { 0 }))
     }
 }
 
@@ -106,6 +127,43 @@ fn newest_ranges(mut logs: OffsetRanges, limit: usize) -> OffsetRanges {
     // Read twice as many offsets, because every other one may be a transaction marker.
     let share = 2 * limit.div_ceil(logs.len().max(1)) as i64;
     logs.into_iter().take(limit).map(|(partition, log)| (partition, log.start.max(log.end - share)..log.end)).collect()
+}
+
+/// Extends [`newest_ranges`] by the end of one partition of each of the first `topics_max` topics that have records.
+fn sample_ranges(logs: OffsetRanges, limit: usize, topics_max: usize) -> OffsetRanges {
+    let mut ranges = newest_ranges(logs.clone(), limit);
+
+    let mut topics = BTreeSet::new();
+    let sampled = logs.into_iter().filter(|(partition, log)| !log.is_empty() && topics.insert(partition.topic.clone()));
+
+    for (partition, log) in sampled.take(topics_max) {
+        let start = log.start.max(log.end - SAMPLE_OFFSETS);
+        let range = ranges.entry(partition).or_insert(start..log.end);
+        range.start = range.start.min(start);
+    }
+
+    ranges
+}
+
+/// Returns the newest `limit` records, and each topic's newest `per_topic` records that have a value, oldest first.
+fn keep_newest(mut records: Vec<Record>, limit: usize, per_topic: usize) -> Vec<Record> {
+    records.sort_by_key(|record| record.timestamp);
+
+    let mut values_by_topic = BTreeMap::new();
+    let mut kept = Vec::new();
+
+    for record in records.into_iter().rev() {
+        let has_value = !matches!(record.value.value, Value::Null);
+        let values = values_by_topic.entry(record.topic.clone()).or_insert(0_usize);
+        *values += usize::from(has_value);
+
+        if kept.len() < limit || (has_value && *values <= per_topic) {
+            kept.push(record);
+        }
+    }
+
+    kept.reverse();
+    kept
 }
 
 /// Appends the raw records in these ranges to `records`, as far as they arrive within `wait`. If they are too large,
@@ -162,6 +220,19 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+
+    #[test]
+    fn every_topic_is_sampled() {
+        let logs = [("a", 0, 0), ("b", 0, 30), ("b", 1, 30), ("c", 0, 0), ("c", 1, 3), ("d", 0, 30)];
+        let logs = logs.map(|(topic, partition, end)| (TopicPartition::new(topic, partition), 0..end));
+        let expected = [(TopicPartition::new("b", 0), 22..30), (TopicPartition::new("c", 1), 0..3)];
+        assert_eq!(sample_ranges(logs.into(), 1, 2), OffsetRanges::from(expected));
+
+        let record = |topic: &str| Record::new(topic, SchemaAndValue::new(None, Bytes::from_static(b"1")));
+        let mut records = Vec::from(["a", "a", "b", "b", "b"].map(record));
+        records.insert(2, Record::new("a", SchemaAndValue::NULL));
+        assert_eq!(keep_newest(records, 2, 1), ["a", "b", "b"].map(record));
+    }
 
     #[test]
     fn newest_records_that_fit_are_kept() {

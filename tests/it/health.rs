@@ -3,6 +3,7 @@
 #[cfg(feature = "slow-tests")]
 mod dependencies;
 mod modes;
+mod tables;
 mod verdicts;
 
 use std::collections::BTreeSet;

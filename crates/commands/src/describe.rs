@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use connect_rest_model::{
-    ConditionSeverity, ConnectorHealth, ConnectorSummary, ConnectorType, PipelineStep, UnitHealth,
+    ConditionSeverity, ConnectorHealth, ConnectorSummary, ConnectorType, PipelineStep, TableView, UnitHealth,
 };
 use serde::Serialize;
 
 use crate::format::{age, count, plural, rate};
-use crate::{Connection, Console, Line, Style, Table, advice, cluster, list, view};
+use crate::{Connection, Console, Line, Style, Table, advice, cluster, list, tables, view};
+
+/// The number of tables that are shown without `--json`.
+const TABLES_MAX: usize = 20;
 
 /// Options of `connect-node describe`.
 #[derive(clap::Args)]
@@ -32,6 +35,8 @@ struct Description {
     #[serde(flatten)]
     health: ConnectorHealth,
     config: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tables: Vec<TableView>,
 }
 
 pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
@@ -41,7 +46,7 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
         progress.set(format!("Reading {name}"));
         let (health, config) = cluster::connector(&client, name)?;
         missing.report(console, "rates or lag", &health.missing);
-        let description = Description { health, config };
+        let description = Description { health, config, tables: tables::fetch_if_supported(&client, name)? };
         if arguments.json {
             console.json(&description)?;
         } else {
@@ -55,14 +60,16 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
 }
 
 /// Returns the sections, each of which starts with an empty line.
-fn lines(Description { health, config }: &Description, with_traces: bool) -> Vec<Line> {
+fn lines(Description { health, config, tables }: &Description, with_traces: bool) -> Vec<Line> {
     let mut head = vec![title(health), facts(&health.summary).into()];
     head.extend((!health.pipeline.is_empty()).then(|| pipeline(&health.pipeline)));
     head.extend(health.problem.as_ref().and_then(advice::next_step).map(|step| format!("Next: {step}").into()));
     let mut settings = Table::new(&["SETTING", "VALUE"]);
     config.iter().filter(|(name, _)| *name != "name").for_each(|(name, value)| settings.row([name, value]));
     let traces = if with_traces { traces(health) } else { Vec::new() };
-    let sections = [head, conditions(health), unit_table(health).lines(), rejections(health), traces, settings.lines()];
+    let tables = tables::lines(&health.summary.name, tables, health.time_ms, TABLES_MAX);
+    let sections =
+        [head, conditions(health), unit_table(health).lines(), tables, rejections(health), traces, settings.lines()];
     let sections = sections.into_iter().filter(|section| !section.is_empty());
     sections.flat_map(|section| std::iter::once(Line::new()).chain(section)).collect()
 }
@@ -205,7 +212,11 @@ mod tests {
             "connector": {"state": "PAUSED", "health": "paused"},
             "errors": [{"step": "connector", "cause": "too long", "records": 1, "first_ms": 0, "last_ms": 0}],
         });
-        let mut description = Description { health: serde_json::from_value(health).unwrap(), config: BTreeMap::new() };
+        let mut description = Description {
+            health: serde_json::from_value(health).unwrap(),
+            config: BTreeMap::new(),
+            tables: Vec::new(),
+        };
         let shown = text(&lines(&description, false));
         assert!(shown.contains("running, 12 MiB behind, 1.5 GiB of log retained\n"), "{shown}");
         assert!(shown.contains("info       task 0  3m   copying tables (2 of 5, 40%)\n"), "{shown}");
@@ -227,7 +238,7 @@ mod tests {
             "errors": [{"step": "cast", "cause": "not a number", "records": 1200, "first_ms": -9000, "last_ms": -2000}],
         });
         let config = BTreeMap::from([("topics".to_owned(), "orders".to_owned())]);
-        let description = Description { health: serde_json::from_value(health).unwrap(), config };
+        let description = Description { health: serde_json::from_value(health).unwrap(), config, tables: Vec::new() };
         let expected = "
 shop-orders-sink: dead letters: cast rejects 2% of the records, since version 14 by ci
 Jdbc sink, version 14, 3 of 3 tasks running, 1,215 records/s, lag 0.4s (482 records), 27,304 dead letters

@@ -184,8 +184,14 @@ fn fix(unit: &UnitFacts, finding: &Finding, facts: &ConnectorFacts) -> Fix {
         (Health::Stalled, ..) if facts.has_abandoned_move => Fix::Resume,
         (Health::Stalled, Some(error), _) => {
             let cause = finding.reason.as_deref().unwrap_or_default();
-            find_stall_fix(error, finding.is_from_connector, cause, &facts.settings)
+            let has_waiting_table = unit.usage.as_ref().is_some_and(|usage| usage.has_waiting_table);
+
+            match find_stall_fix(error, finding.is_from_connector, cause, &facts.settings) {
+                Fix::Wait if has_waiting_table => Fix::RepairTable,
+                fix => fix,
+            }
         }
+        (Health::AtRisk, ..) if !facts.marks.is_empty() => Fix::RepairTable,
         (Health::Failed, _, Some(failure)) => find_fix(&Symptoms::of_failure(failure), &facts.settings),
         _ => Fix::Unknown,
     }
@@ -295,7 +301,8 @@ fn assess_progress(
         return Finding::problem(rejecting(queue.is_some()), &describe_skipped(queue), None);
     }
 
-    if let Some(warning) = first_condition(unit, facts, ConditionSeverity::Warning) {
+    let mark = facts.marks.first().filter(|_| unit.task.is_none());
+    if let Some(warning) = first_condition(unit, facts, ConditionSeverity::Warning).or(mark) {
         return Finding::of_condition(Health::AtRisk, warning);
     }
 

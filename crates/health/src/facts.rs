@@ -31,6 +31,8 @@ pub struct ConnectorFacts {
     pub has_abandoned_move: bool,
     /// Why no worker may run it, or a warning that its labels are ignored.
     pub placement: Option<ConditionView>,
+    /// The warnings about its marked tables.
+    pub marks: Vec<ConditionView>,
     /// What its instance and its monitor report.
     pub reports: Vec<PluginReport>,
     /// Needed only if [`ConnectorFacts::has_failure_or_stall`].
@@ -137,6 +139,9 @@ pub struct TaskUsage {
     pub quiet_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<Box<PluginReport>>,
+    /// Whether a table cannot be written.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_waiting_table: bool,
 }
 
 /// The latest cause for which a task has rejected records.

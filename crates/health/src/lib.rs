@@ -21,6 +21,7 @@ mod remedy;
 mod reports;
 mod site;
 mod statuses;
+pub mod tables;
 #[cfg(test)]
 mod tests;
 

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use connect_api::Remedy;
 use connect_rest_model::{ConditionSeverity, ConnectorSummary, Health, PrecedingChange, Problem, SuggestedAction};
 
 use crate::assess::{Assessment, describe_duration};
@@ -38,6 +39,8 @@ fn describe(mut group: Vec<&Assessment>) -> Option<Problem> {
     };
     let change = summaries().filter_map(preceding_change).min_by_key(|preceding| preceding.change.time_ms);
     let fix = &group.first()?.fix;
+    // A rollback does not repair a table.
+    let change = change.filter(|_| *fix != Fix::RepairTable);
     Some(Problem {
         health: first.health,
         cause,
@@ -47,6 +50,7 @@ fn describe(mut group: Vec<&Assessment>) -> Option<Problem> {
         next_restart_ms: group.iter().filter_map(|assessment| assessment.next_restart_ms).min(),
         action: match (first.health, fix) {
             (_, Fix::Edit(_)) => SuggestedAction::EditConfig,
+            (_, Fix::RepairTable) => SuggestedAction::ShowConnectors,
             (_, Fix::Resume) => SuggestedAction::Resume,
             (Health::Failed, Fix::SkipRecord) => SuggestedAction::SkipRecord,
             // A configuration that has never worked will not work after a restart either.
@@ -73,6 +77,7 @@ fn hidden_warning(summary: &ConnectorSummary) -> Option<Problem> {
     let warning = summary.conditions.iter().find(|condition| condition.severity == ConditionSeverity::Warning);
     let warning = warning.filter(|_| summary.health != Health::AtRisk)?;
     let is_idle = matches!(summary.health, Health::Paused | Health::Stopped);
+    let needs_repair = warning.remedy.as_deref() == Some(Remedy::Wait.name());
 
     Some(Problem {
         health: Health::AtRisk,
@@ -82,7 +87,7 @@ fn hidden_warning(summary: &ConnectorSummary) -> Option<Problem> {
         since_ms: Some(warning.since_ms),
         next_restart_ms: None,
         change: None,
-        action: if is_idle { SuggestedAction::Resume } else { SuggestedAction::ShowConnectors },
+        action: if is_idle && !needs_repair { SuggestedAction::Resume } else { SuggestedAction::ShowConnectors },
         setting: warning.setting.clone(),
         rollback_version: None,
         record: None,

@@ -30,6 +30,8 @@ pub(crate) enum Fix {
     Edit(Option<String>),
     SkipRecord,
     Resume,
+    /// The list of tables says what to do in a database.
+    RepairTable,
     /// Another system has to recover.
     Wait,
     Unknown,

@@ -35,7 +35,8 @@ impl PluginReport {
 /// Returns the conditions of a whole connector, the most severe first.
 pub(crate) fn conditions(facts: &ConnectorFacts) -> Vec<ConditionView> {
     let of_tasks = facts.tasks.iter().filter_map(|task| task.report());
-    let reported = facts.reports.iter().chain(of_tasks).flat_map(|report| &report.conditions);
+    let of_connector = facts.reports.iter().flat_map(|report| &report.conditions).chain(&facts.marks);
+    let reported = of_connector.chain(of_tasks.flat_map(|report| &report.conditions));
     let mut conditions: Vec<&ConditionView> = facts.placement.iter().chain(reported).collect();
 
     conditions.sort_by_key(|condition| condition.severity);

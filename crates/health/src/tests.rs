@@ -116,6 +116,24 @@ fn blocked_task_is_stalled_although_its_status_is_running() {
     }
 }
 
+#[test]
+fn marked_and_waiting_tables_lead_to_the_list_of_tables() {
+    let mark = connect_rest_model::TableMark { message: "truncated".into(), ..Default::default() };
+    let mut facts = connector("c", &[json!({})]);
+    facts.marks = tables::conditions(&[("t".to_owned(), vec![mark])].into());
+    assert_eq!(verdict(&facts), (Health::AtRisk, "table t: truncated".to_owned()));
+
+    let at_risk = (Health::AtRisk, SuggestedAction::ShowConnectors, None);
+    let stopped = ConnectorFacts { requested: Some(Health::Stopped), ..facts.clone() };
+    assert_eq!(problems(&stopped)[0], at_risk);
+
+    let mut waiting = report(ConditionSeverity::Blocked, "table u: the row violates a constraint", None);
+    waiting.conditions[0].remedy = Some("wait".into());
+    usage(&mut facts, 0).report = Some(Box::new(waiting));
+    usage(&mut facts, 0).has_waiting_table = true;
+    assert_eq!(problems(&facts), [(Health::Stalled, SuggestedAction::ShowConnectors, None), at_risk]);
+}
+
 /// Messages that would each lead to another action if they were parsed.
 const WORDINGS: [&str; 8] = [
     "",

@@ -34,6 +34,8 @@ pub enum Action {
     Replayed,
     /// A user viewed the content of records.
     RecordsViewed,
+    /// A user dismissed the marks of tables.
+    MarksDismissed,
     Failed,
     Recovered,
     /// A task skipped bad records and had no dead letter queue.
@@ -55,6 +57,7 @@ impl Action {
             Action::OffsetsChanged => "offsets_changed",
             Action::Replayed => "replayed",
             Action::RecordsViewed => "records_viewed",
+            Action::MarksDismissed => "marks_dismissed",
             Action::Failed => "failed",
             Action::Recovered => "recovered",
             Action::DroppedRecords => "dropped_records",

@@ -130,15 +130,26 @@ impl PartitionSelector {
     }
 
     /// Describes the missing topics. Each missing topic is reported by only one task, the one that would read its
-    /// partition 0.
-    pub(super) fn missing(&self, found: &BTreeMap<String, FoundTopic>) -> Option<String> {
+    /// partition 0. `expected` returns the topics of empty tables, which are not missed.
+    pub(super) fn missing(
+        &self,
+        found: &BTreeMap<String, FoundTopic>,
+        expected: impl FnOnce() -> BTreeSet<String>,
+    ) -> Option<String> {
+        if self.is_complete(found) {
+            return None;
+        }
+
+        let expected = expected();
         let TopicSubscription::Listed(names) = &self.topics else {
-            let should_report = found.is_empty() && self.task == 0;
+            let should_report = self.task == 0 && !expected.iter().any(|topic| self.selects(topic));
             let scope = if self.readable.allows_all() { "" } else { " among those that the connector may read" };
             return should_report
                 .then(|| format!("no topic matches topics.regex{scope}; it must match the whole name"));
         };
-        let should_report = |name: &&str| !found.contains_key(*name) && task_of(name, 0, self.task_count) == self.task;
+        let should_report = |name: &&str| {
+            !found.contains_key(*name) && !expected.contains(*name) && task_of(name, 0, self.task_count) == self.task
+        };
         let missing: Vec<&str> = names.iter().map(String::as_str).filter(should_report).collect();
         (!missing.is_empty()).then(|| {
             format!("no topic is named {}, or the worker lacks permission to describe it", missing.join(" or "))
@@ -244,10 +255,14 @@ mod tests {
         assert!(!selection(("topics.regex", ".*")).is_complete(&found(&[])));
         let missing = |setting: (&str, &str), found: &BTreeMap<String, FoundTopic>| {
             let topics = topics(&[setting]).unwrap();
-            let messages = (0..3).filter_map(|task| PartitionSelector::new(topics.clone(), task, 3).missing(found));
+            let expected = || BTreeSet::from(["empty".to_owned()]);
+            let messages =
+                (0..3).filter_map(|task| PartitionSelector::new(topics.clone(), task, 3).missing(found, expected));
             messages.collect::<Vec<_>>().join("\n")
         };
         assert_eq!(missing(("topics", "a"), &found(&[("a", 1)])), "");
+        assert_eq!(missing(("topics", "a,empty"), &found(&[("a", 1)])), "");
+        assert_eq!(missing(("topics.regex", "e.*"), &found(&[])), "");
         let report = missing(("topics", "a,b,c,d"), &found(&[("a", 1)]));
         assert!(
             report.contains("named c,") && report.contains("named b or d,"),

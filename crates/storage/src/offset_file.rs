@@ -168,6 +168,10 @@ impl OffsetStore for FileOffsetStore {
         self.wait_for_earlier_requests().await?;
         Ok(self.state.lock().all(connector))
     }
+
+    fn cached(&self, connector: &str) -> Vec<(SourcePartition, SourceOffset)> {
+        self.state.lock().all(connector)
+    }
 }
 
 /// Encodes these entries as the contents of an offset file.

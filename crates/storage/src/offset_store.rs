@@ -20,6 +20,7 @@ use super::offset_fences::{ChangeScope, Epoch, Fence, connector_of, epoch_in, wi
 use super::offset_file::OffsetFileError;
 use super::offset_records::{OffsetKey, canonical_bytes, decode_offset, encode_offset, record_error};
 use super::records::{NO_RECORD_OFFSET, RecordError};
+use super::table_notes::NoteWriter;
 use super::topic_log::{Fold, LogError, LogSettings, TopicLog, home_partition};
 use super::topics::TopicError;
 use connect_backend::{Backend, ClientSettings, Isolation, ProducerRecord, ReadBatch};
@@ -129,6 +130,11 @@ pub trait OffsetStore: Send + Sync {
     /// under several keys is returned once.
     async fn all(&self, connector: &str) -> Result<Vec<(SourcePartition, SourceOffset)>, OffsetError>;
 
+    /// Like [`OffsetStore::all`], but returns at once what has been read so far. Only a worker's own store supports it.
+    fn cached(&self, _connector: &str) -> Vec<(SourcePartition, SourceOffset)> {
+        Vec::new()
+    }
+
     /// Opens the underlying storage if it is not open yet. Without this call, the storage is opened on first use.
     async fn prepare(&self) -> Result<(), OffsetError> {
         Ok(())
@@ -163,11 +169,41 @@ pub struct ConnectorOffsets {
     connector: String,
     /// Returns the remaining time of the task's lease. `None` if writes need no lease.
     lease_left: Option<Box<dyn Fn() -> Duration + Send + Sync>>,
+    notes: NoteWriter,
 }
 
 impl ConnectorOffsets {
     pub fn new(store: Arc<dyn OffsetStore>, connector: impl Into<String>) -> ConnectorOffsets {
-        ConnectorOffsets { store, connector: connector.into(), lease_left: None }
+        let connector: String = connector.into();
+        let notes = NoteWriter::new(store.clone(), connector.clone());
+
+        ConnectorOffsets { store, connector, lease_left: None, notes }
+    }
+
+    /// Keeps the notes on tables in the worker's store, where every worker sees them, even if the offsets are in a
+    /// topic of their own.
+    pub fn with_notes_in(self, worker_store: Arc<dyn OffsetStore>) -> ConnectorOffsets {
+        ConnectorOffsets { notes: NoteWriter::new(worker_store, self.connector.clone()), ..self }
+    }
+
+    pub fn notes(&self) -> &NoteWriter {
+        &self.notes
+    }
+
+    /// Stores the queued notes on tables. That must precede every offset commit, after which the task would not see the
+    /// cause of a mark again.
+    pub async fn flush_notes(&self) -> Result<(), OffsetError> {
+        if self.notes.is_flushed() {
+            return Ok(());
+        }
+
+        let flush: BoxFuture<'_, _> = Box::pin(self.notes.flush(self));
+        flush.await
+    }
+
+    /// For a sink, returns the [expected topics](super::expected_topics) of all sources.
+    pub fn expected_topics(&self) -> BTreeSet<String> {
+        super::expected_topics::all(&*self.store)
     }
 
     /// Makes writes end with the task's lease. `lease_left` returns its remaining time.
@@ -209,6 +245,8 @@ impl ConnectorOffsets {
     }
 
     async fn commit(&self, entries: &[OffsetEntry], timeout: Duration) -> Result<(), OffsetError> {
+        self.flush_notes().await?;
+
         // Read the epoch before the lease is checked. Offsets are changed only after the lease has ended, so this
         // cannot be the epoch of a later change.
         let epoch = self.store.epoch(&self.connector).await?;
@@ -219,6 +257,8 @@ impl ConnectorOffsets {
 
     /// Returns the records that store these offsets, for the caller to write in the same transaction as the data.
     pub async fn records(&self, entries: &[OffsetEntry]) -> Result<Vec<ProducerRecord>, OffsetError> {
+        self.flush_notes().await?;
+
         self.store.records_for_transaction(&self.connector, entries).await?.ok_or_else(|| {
             OffsetError::Transaction(format!("the offsets of connector {} are not stored in a topic", self.connector))
         })
@@ -724,6 +764,10 @@ impl OffsetStore for TopicOffsetStore {
     async fn all(&self, connector: &str) -> Result<Vec<(SourcePartition, SourceOffset)>, OffsetError> {
         self.log.read_to_end(OFFSET_READ_TIMEOUT).await?;
         Ok(self.state.lock().all(connector))
+    }
+
+    fn cached(&self, connector: &str) -> Vec<(SourcePartition, SourceOffset)> {
+        self.state.lock().all(connector)
     }
 
     async fn records_for_transaction(

@@ -20,6 +20,14 @@ pub fn health() -> Vec<Operation> {
         Operation::new("GET /connectors/{connector}/health", "getConnectorHealth", "Get the health of a connector")
             .returns(200, typed::<ConnectorHealth>(), "The health, tasks, pipeline and errors.")
             .needs_connector(),
+        Operation::new("GET /connectors/{connector}/tables", "listTables", "List a connector's tables")
+            .returns(200, typed::<TableList>(), "The state, progress, problem and marks of each table.")
+            .needs_connector(),
+        Operation::new("POST /connectors/{connector}/tables/dismiss", "dismissMarks", "Dismiss the marks of tables")
+            .details("It does not repair the copy. Tables without a mark are ignored.")
+            .body(typed::<DismissMarksRequest>(), json!({"tables": ["public.orders"]}))
+            .returns(200, typed::<DismissMarksResponse>(), "The marks were removed.")
+            .needs_connector(),
         Operation::new("GET /connectors/{connector}/series", "getConnectorSeries", "Get a connector's rates and lag")
             .returns(200, typed::<ConnectorSeries>(), "The last 30 minutes.")
             .needs_connector(),

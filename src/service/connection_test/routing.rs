@@ -17,7 +17,11 @@ enum Routing {
 }
 
 /// Returns the names after the transformations, or `None` if they depend on the records. Runs plugin code.
-pub(super) fn routed_names(registry: &Registry, connector: &Props, topics: &[String]) -> Result<Option<Vec<String>>> {
+pub(in crate::service) fn routed_names(
+    registry: &Registry,
+    connector: &Props,
+    topics: &[String],
+) -> Result<Option<Vec<String>>> {
     let mut routers = Vec::new();
     for step in StepSettings::parse_all(connector)? {
         match routing_of(&step) {

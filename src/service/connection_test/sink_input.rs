@@ -6,6 +6,7 @@ use std::time::Duration;
 use connect_api::sink::Offsets;
 use connect_api::{ConnectionTest, HealthReporter, Props};
 use connect_pipeline::{Failure, Phase, TopicSubscription};
+use connect_storage::expected_topics;
 use connect_tap::Trace;
 use tokio::time::{Instant, timeout_at};
 
@@ -22,7 +23,7 @@ use crate::service::{HerderError, HerderResult};
 /// The time limit for the topics and records. It leaves the plugin enough time if Kafka or a schema registry hangs.
 const INPUT_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// The number of recent records that are tried.
+/// The number of recent records that are tried, in addition to the samples of each topic.
 const RECORDS_MAX: usize = 20;
 
 /// The maximum number of topic names that a plugin is asked to check.
@@ -73,7 +74,11 @@ impl TestRun<'_> {
         let cause = match timeout_at(deadline, list).await {
             Ok(Ok(mut existing)) => {
                 existing.retain(|topic, _| is_listed(topic) || limits.allows(topic, TopicUse::Read));
-                return check_topics(subscription, settings, &existing, &self.findings);
+
+                let mut expected = expected_topics::all(&*self.context.stores.offsets);
+                expected.retain(|topic| limits.allows(topic, TopicUse::Read));
+
+                return check_topics(subscription, settings, &existing, &expected, &self.findings);
             }
             Ok(Err(error)) => error,
             Err(_) => "Kafka did not respond in time".to_owned(),
@@ -97,7 +102,8 @@ impl TestRun<'_> {
             return not_checked("that needs the grant records");
         }
 
-        let records = match timeout_at(deadline, self.context.newest_records(self.name, settings, RECORDS_MAX)).await {
+        let sampling = self.context.sample_records(self.name, settings, RECORDS_MAX, TOPIC_NAMES_MAX);
+        let records = match timeout_at(deadline, sampling).await {
             Ok(Ok(records)) if records.is_empty() => return not_checked("the topics have none"),
             Ok(Ok(records)) => records,
             Ok(Err(HerderError::BadRequest(message))) => {

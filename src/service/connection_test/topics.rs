@@ -1,6 +1,6 @@
 //! Checks that a sink's topics exist. A missing topic is only a warning, because a sink waits for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use connect_api::{ConnectionTest, Props};
 use connect_pipeline::TopicSubscription;
@@ -20,20 +20,31 @@ pub(super) fn setting_of(subscription: &TopicSubscription) -> &'static str {
 }
 
 /// Reports whether the topics exist. Returns those that the sink would read, including listed ones that are missing.
+/// `expected` are the topics of empty tables.
 pub(super) fn check_topics(
     subscription: &TopicSubscription,
     config: &Props,
     existing: &BTreeMap<String, i32>,
+    expected: &BTreeSet<String>,
     findings: &ConnectionTest,
 ) -> Vec<String> {
+    let is_awaited = |topic: &&String| subscription.includes(topic) && !existing.contains_key(*topic);
+    let awaited: Vec<String> = expected.iter().filter(is_awaited).cloned().collect();
+    if !awaited.is_empty() {
+        findings.passed(TOPICS, format!("the first row of an empty table will create {}", list(&awaited)));
+    }
+
     let TopicSubscription::Listed(listed) = subscription else {
         let matching: Vec<String> = existing.keys().filter(|topic| subscription.includes(topic)).cloned().collect();
-        report_pattern(config.get(TOPICS_REGEX).map_or("", String::as_str), &matching, existing, findings);
+        if awaited.is_empty() || !matching.is_empty() {
+            report_pattern(config.get(TOPICS_REGEX).map_or("", String::as_str), &matching, existing, findings);
+        }
         return matching;
     };
 
-    let missing: Vec<&String> = listed.iter().filter(|topic| !existing.contains_key(*topic)).collect();
-    if missing.is_empty() {
+    let missing: Vec<&String> =
+        listed.iter().filter(|it| !existing.contains_key(*it) && !expected.contains(*it)).collect();
+    if missing.is_empty() && awaited.is_empty() {
         findings.passed(TOPICS, format!("found {}", list(listed)));
     }
 
@@ -107,12 +118,15 @@ mod tests {
     #[test]
     fn missing_topics_are_reported_with_near_names() {
         let existing = ["orders", "shop.public.staff", "ab"].map(|topic| (topic.to_owned(), 1)).into();
+        let expected = BTreeSet::from(["empty".to_owned()]);
 
         for (setting, value, outcome, remedy, topics) in [
             (TOPICS, "orders, ab", Passed, "", &["orders", "ab"][..]),
             (TOPICS, "ordres", Warning, "Did you mean orders?", &["ordres"]),
             (TOPICS, "staff", Warning, "Did you mean shop.public.staff?", &["staff"]),
             (TOPICS, "Shop_Public_Staff", Warning, "Did you mean shop.public.staff?", &["Shop_Public_Staff"]),
+            (TOPICS, "orders, empty", Passed, "", &["orders", "empty"]),
+            (TOPICS_REGEX, "e.*", Passed, "", &[]),
             (TOPICS, "cd", Warning, "create the topic.", &["cd"]),
             (TOPICS_REGEX, r"shop\..*", Passed, "", &["shop.public.staff"]),
             (TOPICS_REGEX, r"public\..*", Warning, "Did you mean shop.public.staff?", &[]),
@@ -120,7 +134,7 @@ mod tests {
             let (config, findings) = (props([(setting, value)]), ConnectionTest::default());
             let subscription = TopicSubscription::from_props(&config).unwrap();
 
-            assert_eq!(check_topics(&subscription, &config, &existing, &findings), topics);
+            assert_eq!(check_topics(&subscription, &config, &existing, &expected, &findings), topics);
 
             let [finding] = &findings.findings()[..] else { panic!("{value}: expected one finding") };
             assert!(finding.outcome == outcome && finding.remedy.ends_with(remedy), "{value}: {finding:?}");

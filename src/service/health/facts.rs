@@ -233,6 +233,7 @@ impl RequestContext {
             tasks: tasks.into_iter().map(|(task, status)| units.read(connector, Some(task), status)).collect(),
             change: Some(latest_change(&entry.change)),
             expects_reports: true,
+            marks: connect_health::tables::conditions(&self.marks_of(name)),
             has_abandoned_move: self.state.has_abandoned_move(name, wall_clock_ms()),
             has_queue: setting(entry, DLQ_TOPIC_SETTING).is_some_and(|topic| !topic.trim().is_empty()),
             ..ConnectorFacts::default()

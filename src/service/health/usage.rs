@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cpu::CpuReport;
 use super::millis;
+use super::tables::has_waiting_table;
 use crate::service::observe::Observation;
 use crate::service::{HerderResult, RequestContext};
 
@@ -139,6 +140,7 @@ impl RequestContext {
             }),
             quiet_ms: quiet_time.map(millis),
             report: (!masked_report.is_empty()).then(|| Box::new(masked_report)),
+            has_waiting_table: has_waiting_table(metrics, &report),
         };
         (usage, rates)
     }

@@ -30,7 +30,7 @@ const KINDS = [
   {
     value: 'operations',
     label: 'Operations',
-    actions: ['paused', 'resumed', 'stopped', 'restarted', 'offsets_changed', 'replayed'],
+    actions: ['paused', 'resumed', 'stopped', 'restarted', 'offsets_changed', 'replayed', 'marks_dismissed'],
   },
   { value: 'failures', label: 'Failures', actions: ['failed', 'recovered', 'dropped_records'] },
   { value: 'records', label: 'Record access', actions: ['records_viewed'] },

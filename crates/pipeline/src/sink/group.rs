@@ -49,6 +49,8 @@ pub(super) struct ConsumerGroup {
     sharing: GroupSharing,
     /// The store for backup copies of the offsets. `None` if offsets never expire and cannot be changed externally.
     backups: Option<Arc<ConnectorOffsets>>,
+    /// Holds the notes on tables that must be stored before a commit.
+    notes: Arc<ConnectorOffsets>,
     /// Used to detect recreated topics.
     admin: Arc<dyn TopicAdmin>,
 }
@@ -61,8 +63,9 @@ impl ConsumerGroup {
         backups: Arc<ConnectorOffsets>,
         admin: Arc<dyn TopicAdmin>,
     ) -> Self {
+        let notes = backups.clone();
         let backups = store.can_change_externally().then_some(backups);
-        ConsumerGroup { store, name, sharing, backups, admin }
+        ConsumerGroup { store, name, sharing, backups, notes, admin }
     }
 
     /// Returns whether the offsets can expire or be changed externally.
@@ -175,6 +178,8 @@ impl ConsumerGroup {
 
     /// Commits the offsets, and gives up if the task's lease ends first.
     pub(super) async fn commit(&self, offsets: &[(TopicPartition, i64)]) -> Result<(), BackendError> {
+        self.notes.flush_notes().await.map_err(|error| BackendError::Retriable(error.to_string()))?;
+
         let marked = |(partition, offset): &(TopicPartition, i64)| {
             (partition.clone(), OffsetAndMetadata::new(*offset, commit_marker(&self.name, *offset)))
         };

@@ -29,6 +29,7 @@ const ICONS: Record<string, [IconName, Tone?]> = {
   restarted: ['restart', 'muted'],
   offsets_changed: ['flag', 'muted'],
   replayed: ['restart', 'muted'],
+  marks_dismissed: ['check', 'muted'],
   records_viewed: ['search', 'muted'],
   failed: ['cross', 'bad'],
   dropped_records: ['trash', 'warn'],

@@ -11,6 +11,7 @@ import { ErrorsCard } from './ErrorsCard';
 import { Pipeline } from './Pipeline';
 import { ProblemBanner } from './ProblemBanner';
 import { ProgressCard } from './ProgressCard';
+import { TablesCard } from './TablesCard';
 import { TasksCard } from './TasksCard';
 import './overview.css';
 
@@ -31,6 +32,7 @@ export function OverviewTab({ connector }: ConnectorProps) {
     <>
       <ProblemBanner connector={connector} entries={entries} />
       <ProgressCard connector={connector} />
+      <TablesCard connector={connector} />
       <Charts connector={connector} marks={chartMarks(entries)} />
       <Pipeline connector={connector} />
       <div class="two">

@@ -1,0 +1,172 @@
+//! `connect-node tables`: the tables that a connector reads or writes.
+
+use anyhow::{Result, bail};
+use connect_client::{Client, Request};
+use connect_rest_model::{DismissMarksRequest, DismissMarksResponse, TableList, TableView};
+
+use crate::format::{age, count, plural, shell_word};
+use crate::{Connection, Console, Line, Style, Table, cluster, view};
+
+/// Options of `connect-node tables`.
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The connector.
+    connector: String,
+    /// Remove the marks of this table, once its copy is repaired or may stay different. Can be repeated.
+    #[arg(long, value_name = "TABLE")]
+    dismiss: Vec<String>,
+    /// Remove the marks of all tables.
+    #[arg(long, conflicts_with = "dismiss")]
+    dismiss_all: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
+    let client = arguments.connection.client()?;
+    let name = cluster::select_existing(&client, &arguments.connector)?;
+
+    if arguments.dismiss_all || !arguments.dismiss.is_empty() {
+        return dismiss(&client, &name, arguments, console);
+    }
+
+    let list: TableList = cluster::fetch_extension(&client, "tables", &Request::get(&["connectors", &name, "tables"]))?;
+    view::MissingWorkers::default().report(console, "tables", &list.missing);
+
+    if arguments.json {
+        console.json(&list)?;
+    } else if list.tables.is_empty() {
+        console.note(format!("{name} reports no tables."));
+    } else {
+        console.lines(&lines(&name, &list.tables, list.time_ms, usize::MAX))?;
+    }
+
+    Ok(())
+}
+
+fn dismiss(client: &Client, name: &str, arguments: &Arguments, console: &Console) -> Result<()> {
+    let body = DismissMarksRequest { tables: arguments.dismiss.clone(), all: arguments.dismiss_all };
+    let request = Request::post(&["connectors", name, "tables", "dismiss"]).json(&body);
+    let response: DismissMarksResponse = cluster::fetch_extension(client, "tables", &request)?;
+
+    if arguments.json {
+        console.json(&response)?;
+    } else {
+        console.line(format!("Dismissed the marks of {}.", plural(response.dismissed.len(), "table")))?;
+    }
+
+    if let Some(table) = body.tables.iter().find(|table| !response.dismissed.contains(table)) {
+        bail!("no marked table is named {table}; `connect-node tables {}` lists the names", shell_word(name));
+    }
+
+    Ok(())
+}
+
+/// Returns the tables of a connector, or none if the worker does not have that endpoint.
+pub(crate) fn fetch_if_supported(client: &Client, name: &str) -> Result<Vec<TableView>> {
+    match client.get::<TableList>(&["connectors", name, "tables"]) {
+        Err(error) if error.status() == Some(404) => Ok(Vec::new()),
+        list => Ok(list?.tables),
+    }
+}
+
+/// Lists up to `limit` tables, starting with those that need attention, and then says what is wrong with them.
+pub(crate) fn lines(connector: &str, tables: &[TableView], now_ms: i64, limit: usize) -> Vec<Line> {
+    if tables.is_empty() {
+        return Vec::new();
+    }
+
+    let mut shown: Vec<&TableView> = tables.iter().collect();
+    shown.sort_by_key(|table| (!table.needs_attention(), table.state != "copying"));
+    shown.truncate(limit);
+
+    let mut grid = Table::new(&["TABLE", "STATE", "ROWS COPIED", "LAST CHANGE"]).align_right(&[2, 3]);
+    for table in &shown {
+        let last_change = table.last_change_ms.map(|time| format!("{} ago", age(now_ms.saturating_sub(time))));
+
+        grid.row([
+            Line::new().plain(&table.name),
+            state(table),
+            view::or_absent(progress(table)).into(),
+            view::or_absent(last_change).into(),
+        ]);
+    }
+
+    let command = format!("connect-node tables {}", shell_word(connector));
+    let mut lines = grid.lines();
+    if shown.len() < tables.len() {
+        lines.push(format!("and {}: {command}", plural(tables.len() - shown.len(), "more table")).into());
+    }
+
+    for table in shown.into_iter().filter(|table| table.needs_attention()) {
+        lines.extend([Line::new(), Line::new().styled(Style::Bold, format!("{}:", table.name))]);
+        lines.extend(view::indented(findings(table, &command).join("\n").lines()));
+    }
+
+    lines
+}
+
+fn state(table: &TableView) -> Line {
+    let style = if table.needs_attention() { Style::Yellow } else { Style::Plain };
+    let suffix = if table.marks.is_empty() { "" } else { ", differs" };
+
+    Line::new().styled(style, table.state.replace('_', " ") + suffix)
+}
+
+fn progress(table: &TableView) -> Option<String> {
+    let done = table.rows_done?;
+
+    Some(match table.rows_total.filter(|total| *total > done && table.state != "streaming") {
+        Some(total) => format!("{} of about {}", count(done), count(total)),
+        None => count(done),
+    })
+}
+
+fn findings(table: &TableView, command: &str) -> Vec<String> {
+    let mut findings = Vec::from_iter(table.problem.clone());
+    findings.extend(table.statement.iter().map(|statement| format!("To fix it, run: {statement}")));
+    findings.extend(table.setting.iter().map(|setting| format!("See the setting {setting}.")));
+    findings.extend(table.marks.iter().map(|mark| format!("{}: {}", mark.difference.replace('_', " "), mark.message)));
+
+    if !table.marks.is_empty() {
+        findings.push(format!("Once the copy is repaired: {command} --dismiss={}", shell_word(&table.name)));
+    }
+
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::samples::text;
+
+    #[test]
+    fn tables_that_need_attention_come_first_with_their_fixes() {
+        let tables = json!([
+            {"name": "a", "state": "streaming", "marks": []},
+            {"name": "b", "state": "copying", "rows_done": 5, "rows_total": 2000, "marks": []},
+            {"name": "c d", "state": "waiting", "last_change_ms": -2000, "problem": "no column", "statement": "ALTER",
+             "marks": [{"difference": "extra_rows", "message": "truncated", "since_ms": 0}]},
+        ]);
+        let tables: Vec<TableView> = serde_json::from_value(tables).unwrap();
+
+        let expected = "\
+TABLE  STATE                  ROWS COPIED  LAST CHANGE
+c d    waiting, differs                 -       2s ago
+b      copying           5 of about 2,000            -
+and 1 more table: connect-node tables shop
+
+c d:
+    no column
+    To fix it, run: ALTER
+    extra rows: truncated
+    Once the copy is repaired: connect-node tables shop --dismiss='c d'
+";
+        assert_eq!(text(&lines("shop", &tables, 0, 2)), expected);
+    }
+}

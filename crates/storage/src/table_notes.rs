@@ -1,0 +1,255 @@
+//! Stores the marks and memos of tables (see [`connect_api::tables`]), which are together called *notes*.
+//!
+//! Like savepoints, they are the offsets of pseudo-connectors in the worker's offset store. They outlive a reset of the
+//! offsets and the deletion of the connector, because neither makes a copy equal.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use connect_api::{FieldMap, SourceOffset, SourcePartition};
+use parking_lot::Mutex;
+
+use super::offset_store::{ConnectorOffsets, OffsetEntry, OffsetError, OffsetStore};
+use super::records::FORMAT_VERSION;
+
+const TABLE: &str = "table";
+const DIFFERENCE: &str = "difference";
+const TEXT: &str = "text";
+const TIME_MS: &str = "time_ms";
+
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Keeps a write of the largest memos within the producer's buffer.
+const ENTRIES_PER_WRITE: usize = 50;
+
+/// Identifies a note of a connector.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NoteKey {
+    pub table: String,
+    /// The name of a mark's difference, or `None` for the memo.
+    pub difference: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Note {
+    pub text: String,
+    /// When the note was first made, in milliseconds since the Unix epoch.
+    pub time_ms: i64,
+}
+
+pub type Notes = BTreeMap<NoteKey, Note>;
+
+/// Returns a connector's marks as far as this worker has read them.
+pub fn cached_marks(store: &dyn OffsetStore, connector: &str) -> Notes {
+    decode_all(&store.cached(&marks_name(connector)))
+}
+
+/// Returns a connector's marks, reflecting all earlier writes.
+pub async fn marks(store: &dyn OffsetStore, connector: &str) -> Result<Notes, OffsetError> {
+    Ok(decode_all(&store.all(&marks_name(connector)).await?))
+}
+
+pub async fn remove_marks(store: &dyn OffsetStore, connector: &str, marks: &Notes) -> Result<(), OffsetError> {
+    let entries: Vec<_> = marks.keys().map(|key| encode(key, None)).collect();
+
+    write(store, &marks_name(connector), &entries).await
+}
+
+/// Queues and writes the notes of one task.
+pub struct NoteWriter {
+    store: Arc<dyn OffsetStore>,
+    connector: String,
+    /// A change stays here until it is stored, so that a flush can be cancelled.
+    queued: Mutex<BTreeMap<NoteKey, Option<Note>>>,
+    /// The keys that the task has written. An open transaction may hide their latest values from reads. The lock also
+    /// keeps flushes in order.
+    written: tokio::sync::Mutex<BTreeSet<NoteKey>>,
+}
+
+impl NoteWriter {
+    pub(super) fn new(store: Arc<dyn OffsetStore>, connector: String) -> Self {
+        NoteWriter { store, connector, queued: Mutex::default(), written: tokio::sync::Mutex::default() }
+    }
+
+    /// Queues a note, or its removal, for [`ConnectorOffsets::flush_notes`].
+    pub fn queue(&self, key: NoteKey, note: Option<Note>) {
+        self.queued.lock().insert(key, note);
+    }
+
+    pub(super) fn is_flushed(&self) -> bool {
+        self.queued.lock().is_empty()
+    }
+
+    /// Returns the stored memos of the connector.
+    pub async fn memos(&self) -> Result<Notes, OffsetError> {
+        Ok(decode_all(&self.store.all(&memos_name(&self.connector)).await?))
+    }
+
+    pub(super) async fn flush(&self, offsets: &ConnectorOffsets) -> Result<(), OffsetError> {
+        let mut written = self.written.lock().await;
+        let changes = self.queued.lock().clone();
+        if changes.is_empty() {
+            return Ok(());
+        }
+
+        let mut stored = self.memos().await?;
+        stored.extend(cached_marks(&*self.store, &self.connector));
+        let plan = WritePlan::new(&changes, &stored, &mut written);
+
+        // A new mark needs no lease: it stays true if it arrives late, and a task may fail right after setting it.
+        let marks_name = marks_name(&self.connector);
+        write(&*self.store, &marks_name, &plan.new_marks).await?;
+
+        if !plan.removed_marks.is_empty() || !plan.memos.is_empty() {
+            let write_rest = async {
+                write(&*self.store, &marks_name, &plan.removed_marks).await?;
+                write(&*self.store, &memos_name(&self.connector), &plan.memos).await
+            };
+            offsets.while_leased(write_rest).await.unwrap_or(Err(OffsetError::LeaseEnded))?;
+        }
+
+        self.queued.lock().retain(|key, note| changes.get(key) != Some(&*note));
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+struct WritePlan {
+    new_marks: Vec<OffsetEntry>,
+    removed_marks: Vec<OffsetEntry>,
+    memos: Vec<OffsetEntry>,
+}
+
+impl WritePlan {
+    /// Omits the changes that have no effect, of which a task may make several for each table at every start. Adds the
+    /// keys of the others to `written`.
+    fn new(changes: &BTreeMap<NoteKey, Option<Note>>, stored: &Notes, written: &mut BTreeSet<NoteKey>) -> Self {
+        let mut plan = WritePlan::default();
+
+        for (key, note) in changes {
+            let old = stored.get(key);
+            let is_stored = !written.contains(key) && old.map(|old| &old.text) == note.as_ref().map(|new| &new.text);
+
+            let entries = match (&key.difference, note) {
+                // A user may be dismissing the stored mark.
+                (Some(_), Some(_)) => &mut plan.new_marks,
+                _ if is_stored => continue,
+                (Some(_), None) => &mut plan.removed_marks,
+                (None, _) => &mut plan.memos,
+            };
+
+            let note = note.as_ref().map(|new| Note { text: new.text.clone(), time_ms: old.unwrap_or(new).time_ms });
+            entries.push(encode(key, note));
+            written.insert(key.clone());
+        }
+
+        plan
+    }
+}
+
+async fn write(store: &dyn OffsetStore, name: &str, entries: &[OffsetEntry]) -> Result<(), OffsetError> {
+    for chunk in entries.chunks(ENTRIES_PER_WRITE) {
+        store.write(name, chunk, WRITE_TIMEOUT).await?;
+    }
+
+    Ok(())
+}
+
+fn marks_name(connector: &str) -> String {
+    format!("{connector}\ntable-marks")
+}
+
+fn memos_name(connector: &str) -> String {
+    format!("{connector}\ntable-memos")
+}
+
+fn encode(key: &NoteKey, note: Option<Note>) -> OffsetEntry {
+    let mut partition = FieldMap::new().with(TABLE, key.table.as_str());
+    if let Some(difference) = &key.difference {
+        partition = partition.with(DIFFERENCE, difference.as_str());
+    }
+
+    let offset = note.map(|it| FieldMap::new().with("v", FORMAT_VERSION).with(TEXT, it.text).with(TIME_MS, it.time_ms));
+
+    (Arc::new(partition), offset.map(Arc::new))
+}
+
+fn decode_all(stored: &[(SourcePartition, SourceOffset)]) -> Notes {
+    stored.iter().filter_map(|(partition, offset)| decode(partition, offset)).collect()
+}
+
+fn decode(partition: &FieldMap, offset: &FieldMap) -> Option<(NoteKey, Note)> {
+    let text = |fields: &FieldMap, name: &str| Some(fields.get(name)?.as_str()?.to_owned());
+
+    let key = NoteKey { table: text(partition, TABLE)?, difference: text(partition, DIFFERENCE) };
+    let note = Note { text: text(offset, TEXT)?, time_ms: offset.get(TIME_MS)?.as_i64()? };
+
+    Some((key, note))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::offset_file::FileOffsetStore;
+
+    fn key(difference: Option<&str>) -> NoteKey {
+        NoteKey { table: "public.\"größe.1\"".into(), difference: difference.map(str::to_owned) }
+    }
+
+    fn note(text: &str, time_ms: i64) -> Note {
+        Note { text: text.into(), time_ms }
+    }
+
+    fn open(directory: &tempfile::TempDir) -> (Arc<dyn OffsetStore>, ConnectorOffsets) {
+        let store: Arc<dyn OffsetStore> = Arc::new(FileOffsetStore::open(&directory.path().join("offsets")).unwrap());
+
+        (store.clone(), ConnectorOffsets::new(store, "c"))
+    }
+
+    #[tokio::test]
+    async fn offset_commit_stores_the_notes_first_and_a_mark_keeps_its_time() {
+        let directory = tempfile::tempdir().unwrap();
+        let (store, offsets) = open(&directory);
+
+        for (text, time_ms) in [("first", 1), ("second", 2)] {
+            offsets.notes().queue(key(Some("extra_rows")), Some(note(text, time_ms)));
+            offsets.write(&[], WRITE_TIMEOUT).await.unwrap();
+
+            assert_eq!(cached_marks(&*store, "c"), Notes::from([(key(Some("extra_rows")), note(text, 1))]));
+        }
+        assert!(store.all("c").await.unwrap().is_empty());
+
+        offsets.notes().queue(key(Some("extra_rows")), None);
+        offsets.flush_notes().await.unwrap();
+        assert!(cached_marks(&*store, "c").is_empty());
+    }
+
+    #[tokio::test]
+    async fn task_without_a_lease_can_only_add_marks() {
+        let directory = tempfile::tempdir().unwrap();
+        let (store, offsets) = open(&directory);
+        let offsets = offsets.with_lease(|| Duration::ZERO);
+
+        offsets.notes().queue(key(Some("extra_rows")), Some(note("truncated", 1)));
+        offsets.notes().queue(key(None), Some(note("columns", 1)));
+        assert!(matches!(offsets.flush_notes().await, Err(OffsetError::LeaseEnded)));
+        assert!(offsets.notes().memos().await.unwrap().is_empty());
+
+        offsets.notes().queue(key(Some("extra_rows")), None);
+        assert!(offsets.flush_notes().await.is_err());
+        assert_eq!(cached_marks(&*store, "c").len(), 1);
+    }
+
+    #[test]
+    fn changes_without_an_effect_are_omitted_unless_the_task_wrote_the_key() {
+        let stored = Notes::from([(key(None), note("columns", 1))]);
+        let changes = BTreeMap::from([(key(None), Some(note("columns", 2))), (key(Some("extra_rows")), None)]);
+
+        for (mut written, count) in [(BTreeSet::new(), 0), (changes.keys().cloned().collect(), 1)] {
+            let plan = WritePlan::new(&changes, &stored, &mut written);
+
+            assert_eq!([plan.memos.len(), plan.removed_marks.len()], [count; 2]);
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Passes a task's marks and memos to the offset store, and writes them without waiting for an offset commit.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use connect_api::tables::{Difference, TableStore};
+use connect_api::{ConnectError, Result, async_trait};
+use connect_config::providers::hide_for;
+use connect_storage::offset_store::{ConnectorOffsets, OffsetError};
+use connect_storage::table_notes::{Note, NoteKey};
+use futures_util::FutureExt;
+use tokio::sync::mpsc;
+
+use crate::runtime::executor::PluginExecutor;
+use crate::runtime::prepared::PreparedRunner;
+use crate::runtime::wall_clock::wall_clock_ms;
+
+/// The length to which the message of a mark is cut.
+const MESSAGE_BYTES_MAX: usize = 2000;
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+struct TaskTableStore {
+    offsets: Arc<ConnectorOffsets>,
+    executor: PluginExecutor,
+    /// Wakes the writer. That is started on demand, because most tasks have no tables.
+    changed: OnceLock<mpsc::Sender<()>>,
+}
+
+/// Makes the marks and memos of a task durable. The task must not have started yet.
+pub fn attach(task: &PreparedRunner, offsets: Arc<ConnectorOffsets>, executor: &PluginExecutor) {
+    let Some(registration) = &task.registration else { return };
+    let store = TaskTableStore { offsets, executor: executor.clone(), changed: OnceLock::new() };
+
+    registration.metrics().health().tables().set_store(Arc::new(store));
+}
+
+impl TaskTableStore {
+    fn queue(&self, table: &str, difference: Option<Difference>, text: Option<String>) {
+        let key = NoteKey { table: table.to_owned(), difference: difference.map(|it| it.name().to_owned()) };
+        self.offsets.notes().queue(key, text.map(|text| Note { text, time_ms: wall_clock_ms() }));
+
+        let changed = self.changed.get_or_init(|| {
+            let (sender, receiver) = mpsc::channel(1);
+            self.executor.spawn(keep_writing(self.offsets.clone(), receiver).boxed());
+            sender
+        });
+
+        // If the channel is full, a write is already due.
+        _ = changed.try_send(());
+    }
+}
+
+async fn keep_writing(offsets: Arc<ConnectorOffsets>, mut changed: mpsc::Receiver<()>) {
+    while changed.recv().await.is_some() {
+        while let Err(error) = offsets.flush_notes().await {
+            // If the lease returns, the next offset commit writes the rest.
+            if matches!(error, OffsetError::LeaseEnded) {
+                break;
+            }
+
+            tracing::warn!(connector = offsets.connector(), %error, "failed to store the marks and memos of tables");
+            if changed.is_closed() || !error.is_retriable() {
+                break;
+            }
+
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    }
+}
+
+#[async_trait]
+impl TableStore for TaskTableStore {
+    fn set_mark(&self, table: &str, difference: Difference, message: Option<String>) {
+        let message = message.map(|message| {
+            // Only this worker knows the secrets that config providers have resolved for the task.
+            let masked = hide_for(self.offsets.connector(), &message);
+            masked[..masked.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned()
+        });
+
+        self.queue(table, Some(difference), message);
+    }
+
+    fn set_memo(&self, table: &str, memo: Option<String>) {
+        self.queue(table, None, memo);
+    }
+
+    async fn memos(&self) -> Result<BTreeMap<String, String>> {
+        self.flush().await?;
+        let memos = self.offsets.notes().memos().await.map_err(plugin_error)?;
+
+        Ok(memos.into_iter().map(|(key, memo)| (key.table, memo.text)).collect())
+    }
+
+    async fn flush(&self) -> Result<()> {
+        self.offsets.flush_notes().await.map_err(plugin_error)
+    }
+}
+
+fn plugin_error(error: OffsetError) -> ConnectError {
+    let message = "cannot access the marks and memos of tables in the worker's offset store";
+    let wrapped = if error.is_retriable() { ConnectError::retriable(message) } else { ConnectError::fatal(message) };
+
+    wrapped.caused_by(error)
+}

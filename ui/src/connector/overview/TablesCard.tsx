@@ -1,0 +1,142 @@
+import { useState } from 'preact/hooks';
+import { api, path } from '../../api/client';
+import { usePoll } from '../../api/hooks';
+import type { DismissMarksRequest, TableList, TableView } from '../../api/types';
+import { Ago, Button, Card, type Column, ConfirmDialog, CopyButton, SearchInput, Table, Tag } from '../../components';
+import { formatCount, plural, sentence, UNKNOWN } from '../../format';
+import { href } from '../../router';
+import { visible } from '../../visible';
+import type { ConnectorProps, DialogProps } from '../connector';
+import { label, needsAttention, progressText, selectTables, toneOf } from './tables';
+
+const POLL_MS = 3000;
+const FIRST_ROWS = 10;
+const MORE_ROWS = 100;
+
+const COLUMNS: Column<TableView>[] = [
+  { header: 'Table', width: 240, wrap: true, cell: (table) => visible(table.name) },
+  { header: 'State', width: 124, cell: (table) => <Tag tone={toneOf(table)}>{label(table.state)}</Tag> },
+  { header: 'Rows copied', width: 150, numeric: true, cell: progressText },
+  {
+    header: 'Last change',
+    width: 110,
+    numeric: true,
+    cell: ({ last_change_ms: time }) => <span class="muted">{time === null ? UNKNOWN : <Ago time={time} />}</span>,
+  },
+];
+
+/** The tables that the connector reads or writes, if its plugin reports any. */
+export function TablesCard({ connector }: ConnectorProps) {
+  const { name, canEdit } = connector;
+  const list = usePoll((signal) => api.get<TableList>(path`connectors/${name}/tables`, { signal }), POLL_MS, [name]);
+  const [search, setSearch] = useState('');
+  const [limit, setLimit] = useState(FIRST_ROWS);
+  const [dismissing, setDismissing] = useState<string[]>();
+  if (!list.data?.tables.length) return null;
+
+  const { tables, missing } = list.data;
+  const selected = selectTables(tables, search);
+  const marked = selected.filter((table) => table.marks.length > 0).map((table) => table.name);
+  const troubled = tables.filter(needsAttention).length;
+  const facts = [
+    plural(tables.length, 'table'),
+    troubled > 0 && `${formatCount(troubled)} with a problem`,
+    missing.length > 0 && `${plural(missing.length, 'worker')} did not respond`,
+    list.error && 'out of date',
+  ];
+
+  const findings: Column<TableView> = {
+    header: 'What is wrong',
+    wrap: true,
+    cell: (table) => <Findings connector={connector} table={table} onDismiss={() => setDismissing([table.name])} />,
+  };
+  const actions = (
+    <>
+      {canEdit && marked.length > 1 && (
+        <Button small write onClick={() => setDismissing(marked)}>
+          Dismiss {formatCount(marked.length)}…
+        </Button>
+      )}
+      {(tables.length > FIRST_ROWS || search) && (
+        <SearchInput label="Find a table" value={search} onInput={setSearch} />
+      )}
+    </>
+  );
+  const footer = selected.length > limit && (
+    <Button small onClick={() => setLimit(limit + MORE_ROWS)}>
+      Show {Math.min(MORE_ROWS, selected.length - limit)} more
+    </Button>
+  );
+  const closeDialog = () => {
+    setDismissing(undefined);
+    list.reload();
+  };
+
+  return (
+    <Card title="Tables" subtitle={facts.filter(Boolean).join(' · ')} actions={actions} footer={footer}>
+      <Table
+        label="Tables"
+        stacks
+        minWidth={900}
+        columns={[...COLUMNS, findings]}
+        rows={selected.slice(0, limit)}
+        rowKey={(table) => table.name}
+        empty="No table matches."
+      />
+      {dismissing && <DismissDialog connector={connector} tables={dismissing} onClose={closeDialog} />}
+    </Card>
+  );
+}
+
+function Findings({ connector, table, onDismiss }: ConnectorProps & { table: TableView; onDismiss(): void }) {
+  const { problem, statement, setting, marks } = table;
+
+  return (
+    <div class="table-findings">
+      {problem && <p>{visible(sentence(problem))}</p>}
+      {statement && (
+        <p class="row">
+          <code>{visible(statement)}</code>
+          <CopyButton text={statement} label={`Copy the statement for ${visible(table.name)}`} />
+        </p>
+      )}
+      {setting && connector.canEdit && (
+        <a class="link" href={href.edit(connector.name, { setting })}>
+          Edit {visible(setting)}
+        </a>
+      )}
+      {marks.map((mark) => (
+        <p key={mark.difference}>
+          <b class="warn">{label(mark.difference)}:</b> {visible(mark.message)}{' '}
+          <span class="muted">
+            · <Ago time={mark.since_ms} />
+          </span>
+        </p>
+      ))}
+      {marks.length > 0 && connector.canEdit && (
+        <Button small write onClick={onDismiss}>
+          Dismiss…
+        </Button>
+      )}
+    </div>
+  );
+}
+
+function DismissDialog({ connector, tables, onClose }: DialogProps & { tables: string[] }) {
+  async function dismiss(note: string) {
+    const body: DismissMarksRequest = { tables };
+    await api.post(path`connectors/${connector.name}/tables/dismiss`, { body, note });
+    connector.reload();
+  }
+
+  return (
+    <ConfirmDialog
+      title={`Dismiss the marks of ${tables.length > 1 ? plural(tables.length, 'table') : visible(tables[0] ?? '')}?`}
+      confirmLabel="Dismiss"
+      effects={[{ kind: 'warn', text: 'This does not repair the copy. The health stops reporting the difference.' }]}
+      withNote
+      onConfirm={dismiss}
+      onClose={onClose}
+    />
+  );
+}

@@ -1,0 +1,37 @@
+// Orders and describes the tables of a connector.
+
+import type { TableView } from '../../api/types';
+import type { Tone } from '../../components';
+import { formatCount, UNKNOWN } from '../../format';
+
+export function needsAttention({ state, problem, marks }: TableView): boolean {
+  return problem !== null || marks.length > 0 || state === 'waiting' || state === 'not_captured';
+}
+
+/** Returns the matching tables: first those that need attention, and then those that are being copied. */
+export function selectTables(tables: readonly TableView[], search: string): TableView[] {
+  const text = search.trim().toLowerCase();
+  const rank = (table: TableView) => (needsAttention(table) ? 0 : table.state === 'copying' ? 1 : 2);
+
+  return tables.filter((table) => table.name.toLowerCase().includes(text)).sort((a, b) => rank(a) - rank(b));
+}
+
+export function toneOf(table: TableView): Tone {
+  if (table.state === 'waiting') return 'bad';
+  if (needsAttention(table)) return 'warn';
+  if (table.state === 'copying') return 'accent';
+  return table.state === 'streaming' ? 'ok' : 'muted';
+}
+
+/** Turns `not_captured` into `Not captured`. */
+export function label(name: string): string {
+  return name.charAt(0).toUpperCase() + name.slice(1).replaceAll('_', ' ');
+}
+
+export function progressText({ state, rows_done: done, rows_total: total }: TableView): string {
+  if (done === null) return UNKNOWN;
+
+  // The total is an estimate, so a finished copy may stay below it.
+  const isUnfinished = total !== null && total > done && state !== 'streaming';
+  return isUnfinished ? `${formatCount(done)} (${Math.floor((100 * done) / total)}%)` : formatCount(done);
+}
