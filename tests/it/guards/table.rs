@@ -174,8 +174,8 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "credentials are not sent to brokers of another cluster",
         file: "crates/backend/src/kafka/client_config.rs",
-        guard: "if settings.contains_key(\"bootstrap.servers\") {",
-        removed: "if false {",
+        guard: "let has_own_brokers = settings.contains_key(\"bootstrap.servers\");",
+        removed: "let has_own_brokers = false;",
         test: "backend::kafka::client_config::tests::credentials_are_not_sent_to_other_clusters",
     },
     Guard {

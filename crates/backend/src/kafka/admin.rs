@@ -118,6 +118,25 @@ impl KafkaAdmin {
         }
     }
 
+    /// Changes a group's offsets. Repeats that on a new client if the coordinator seems to have left the cluster.
+    async fn write_offsets<F>(&self, group: &str, send: impl Fn(Client, Duration) -> F) -> Result<()>
+    where
+        F: Future<Output = Result<()>>,
+    {
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+
+        loop {
+            let write = GroupWrite::new(self.group_admin(group))?;
+            let client = write.client();
+            let result = send(client.clone(), deadline.saturating_duration_since(Instant::now())).await;
+
+            let may_retry = result.as_ref().is_err_and(BackendError::is_retriable) && Instant::now() < deadline;
+            if !(may_retry && client.is_stuck() && client.may_have_lost_coordinator()) {
+                return result;
+            }
+        }
+    }
+
     /// Fetches a group's offsets. With `must_be_stable`, waits until no open transaction can change them.
     /// If `partitions` is `None`, fetches all offsets of the group.
     async fn group_offsets(
@@ -173,8 +192,8 @@ impl GroupWrite<'_> {
 impl Drop for GroupWrite<'_> {
     fn drop(&mut self) {
         if let Some(stuck) = self.client.take().filter(Client::is_stuck) {
-            let current = self.admin.client.lock().take_if(|client| client.is_stuck());
-            drop(BackgroundDrop::new((stuck, current)));
+            self.admin.close_if_stuck(&mut self.admin.client.lock());
+            drop(BackgroundDrop::new(stuck));
         }
     }
 }
@@ -225,16 +244,19 @@ impl CommittedOffsets for KafkaAdmin {
         if offsets.is_empty() {
             return Ok(());
         }
-        let write = GroupWrite::new(self.group_admin(group))?;
-        write.client().alter_group_offsets(group, offsets, REQUEST_TIMEOUT).await
+
+        let send = |client: Client, timeout| async move { client.alter_group_offsets(group, offsets, timeout).await };
+        self.write_offsets(group, send).await
     }
 
     async fn delete(&self, group: &str, partitions: &[TopicPartition]) -> Result<()> {
         if partitions.is_empty() {
             return Ok(());
         }
-        let write = GroupWrite::new(self.group_admin(group))?;
-        write.client().delete_group_offsets(group, partitions, REQUEST_TIMEOUT).await
+
+        let send =
+            |client: Client, timeout| async move { client.delete_group_offsets(group, partitions, timeout).await };
+        self.write_offsets(group, send).await
     }
 }
 
@@ -315,7 +337,9 @@ impl TopicAdmin for KafkaAdmin {
 
     async fn describe_group(&self, group: &str) -> Result<Option<GroupDescription>> {
         let group = group.to_owned();
-        self.client.blocking(move |client| client.describe_group_blocking(&group, REQUEST_TIMEOUT)).await
+        let timeout = self.client.get()?.await_all_brokers(REQUEST_TIMEOUT).await;
+
+        self.client.blocking(move |client| client.describe_group_blocking(&group, timeout)).await
     }
 
     async fn describe_brokers(&self) -> Result<Option<BrokersDescription>> {
@@ -361,7 +385,8 @@ impl TopicAdmin for KafkaAdmin {
         let client = self.client.get()?;
         let explain = |error| self.explain(&client, error);
 
-        let described = self.client.blocking(|client| client.describe_all_groups_blocking(REQUEST_TIMEOUT)).await;
+        let timeout = client.await_all_brokers(REQUEST_TIMEOUT).await;
+        let described = self.client.blocking(move |client| client.describe_all_groups_blocking(timeout)).await;
         let described = described.map_err(explain)?;
         let consumer_groups = client.list_consumer_groups(REQUEST_TIMEOUT).await.map_err(explain)?;
 

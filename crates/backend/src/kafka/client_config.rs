@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use super::cluster_pin::PINNED_SETTING;
 use crate::{ClientSettings, Isolation};
 
 /// A consumer's prefetch limit across all partitions, in KiB. At twice this size, records leave the CPU caches before
@@ -155,7 +156,7 @@ fn layer_settings(
 
 /// Normalizes broker addresses into the comma-separated list that librdkafka expects. Java ignores a protocol prefix
 /// such as `PLAINTEXT://`, whereas librdkafka would skip a broker whose prefix differs from `security.protocol`.
-fn normalize_addresses(servers: &str) -> String {
+pub(super) fn normalize_addresses(servers: &str) -> String {
     let words = servers.split([',', ';']).flat_map(str::split_whitespace);
     let address = |word: &str| {
         let address = word.split_once("://").map_or(word, |(_, address)| address);
@@ -165,12 +166,21 @@ fn normalize_addresses(servers: &str) -> String {
 }
 
 /// Applies `settings` on top of the common connection settings. If `settings` contain `bootstrap.servers`, `common` is
-/// ignored, so that its credentials are never sent to another cluster.
+/// ignored, so that its credentials are never sent to another cluster. The clients of a pinned backend are all pinned.
 pub(super) fn with_overrides(common: &ClientSettings, settings: &ClientSettings) -> ClientSettings {
-    if settings.contains_key("bootstrap.servers") {
-        return settings.clone();
-    }
-    common.iter().chain(settings).map(|(name, value)| (name.clone(), value.clone())).collect()
+    let has_own_brokers = settings.contains_key("bootstrap.servers");
+    let inherited = common.iter().filter(|(name, _)| !has_own_brokers || *name == PINNED_SETTING);
+
+    inherited.chain(settings).map(|(name, value)| (name.clone(), value.clone())).collect()
+}
+
+/// Returns the settings for a client that only connects and logs in like the one with `settings`.
+pub(super) fn probe(settings: &ClientSettings) -> ClientSettings {
+    let prefixes = ["client.id", "security.", "ssl.", "sasl.", "enable.ssl.", "enable.sasl."];
+    let mut connection = settings.clone();
+    connection.retain(|name, _| prefixes.iter().any(|prefix| name.starts_with(prefix)));
+
+    layer_settings(&connection, &[&ADMIN_DEFAULTS], &[])
 }
 
 /// Returns the settings for a shared producer.

@@ -10,6 +10,7 @@
 //! * `offset_fetcher`: fetches start and end offsets from partition leaders.
 //! * `login`: OAUTHBEARER tokens and Kerberos tickets, shared by the clients of a login.
 //! * `admin`: topics, groups and committed offsets.
+//! * `cluster_pin`: keeps clients from following an address to another cluster.
 //! * `blocking`: threads for blocking client calls. `background_drop`: closes clients on a separate thread.
 //! * `native`: wrappers around the C library, including all `unsafe` code.
 //!
@@ -38,6 +39,7 @@ mod broker_error_tests;
 mod budget;
 mod catch_up;
 mod client_config;
+mod cluster_pin;
 mod copy;
 mod epoch;
 mod fetch_buffer;
@@ -70,6 +72,7 @@ use tokio::sync::Semaphore;
 
 use self::admin::KafkaAdmin;
 use self::background_drop::BackgroundDrop;
+pub use self::cluster_pin::ClusterPin;
 pub use self::native::expiry::EXPIRING_CONNECTIONS_SETTING;
 pub use self::native::traffic::{ClientTraffic, CountedSocket, Traffic, traffic};
 use self::native::{Client, ClientKind};
@@ -114,6 +117,10 @@ pub fn open(bootstrap_servers: &str, settings: &ClientSettings) -> Result<Arc<dy
 struct AdminClient {
     settings: ClientSettings,
     client: Mutex<Option<Client>>,
+    /// The brokers that the previous client was connected to. The configured ones may be those that have stopped.
+    last_brokers: Mutex<Vec<String>>,
+    /// Keeps the pin alive while there is no client.
+    _pin: Option<Arc<ClusterPin>>,
     /// Whether the client is closed when its last handle is dropped rather than at process exit. It is then closed in
     /// the background, so that the caller is not blocked.
     is_temporary: bool,
@@ -148,8 +155,10 @@ impl AdminClient {
         let settings = client_config::admin(settings, isolation);
         let (described_topics, listed_topics) = (TopicLookups::new(), TopicLookups::new());
         Arc::new(AdminClient {
+            _pin: ClusterPin::for_client(&settings),
             settings,
             client: Mutex::default(),
+            last_brokers: Mutex::default(),
             is_temporary,
             is_login_unproven: AtomicBool::new(false),
             described_topics,
@@ -183,19 +192,39 @@ impl AdminClient {
     /// Returns the client, creating a new one if there is none or the current one is stuck.
     fn get(&self) -> Result<Client> {
         let mut current = self.client.lock();
-        if let Some(client) = current.as_ref().filter(|client| !client.is_stuck()) {
+        self.close_if_stuck(&mut current);
+        if let Some(client) = &*current {
             return Ok(client.clone());
         }
+
         let client = Client::new(ClientKind::Admin, &self.settings)?;
-        drop(current.replace(client.clone()).map(BackgroundDrop::new));
-        Ok(client)
+        for address in &*self.last_brokers.lock() {
+            client.add_bootstrap_server(address)?;
+        }
+
+        Ok(current.insert(client).clone())
+    }
+
+    fn close_if_stuck(&self, current: &mut Option<Client>) {
+        if let Some(stuck) = current.take_if(|client| client.is_stuck()) {
+            *self.last_brokers.lock() = stuck.connected_brokers();
+            drop(BackgroundDrop::new(stuck));
+        }
     }
 
     /// Runs a blocking client call on a separate thread.
     async fn blocking<T: Send + 'static>(&self, call: impl FnOnce(&Client) -> Result<T> + Send + 'static) -> Result<T> {
         let client = self.get()?;
-        let handle = blocking::spawn(move || call(&client))?;
-        handle.await.map_err(|_| BackendError::Retriable("a Kafka client call was interrupted".into()))?
+        let caller = client.clone();
+        let handle = blocking::spawn(move || call(&caller))?;
+
+        let joined = client.while_refreshing(handle).await;
+        if client.is_stuck() {
+            // It may have been replaced, which makes this its last handle.
+            drop(BackgroundDrop::new(client));
+        }
+
+        joined.map_err(|_| BackendError::Retriable("a Kafka client call was interrupted".into()))?
     }
 }
 

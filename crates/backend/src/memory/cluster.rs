@@ -2,7 +2,7 @@
 //! share this state.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -94,7 +94,6 @@ pub(super) struct State {
     pending_acks: VecDeque<PendingAck>,
     /// Readers to wake, by topic and partition. The topic need not exist.
     watchers: HashMap<Arc<str>, HashMap<i32, Vec<Weak<Notify>>>>,
-    last_id: u64,
     round_robin: u64,
     no_auto_create: bool,
 }
@@ -112,9 +111,11 @@ fn wake_and_prune(watchers: &mut Vec<Weak<Notify>>) {
 }
 
 impl State {
-    pub(super) fn next_id(&mut self) -> u64 {
-        self.last_id += 1;
-        self.last_id
+    /// Like Kafka's topic IDs, the result is unique across clusters.
+    pub(super) fn next_id(&self) -> u64 {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(1);
+
+        NEXT_ID.fetch_add(1, Ordering::Relaxed)
     }
 
     pub(super) fn set_auto_create(&mut self, on: bool) {

@@ -14,6 +14,8 @@ use rdkafka::bindings as rd;
 use rdkafka::bindings::rd_kafka_resp_err_t as Code;
 use tokio::sync::Notify;
 
+use super::brokers::Brokers;
+use super::cluster_guard::ClusterGuard;
 use super::codes::Operation;
 use super::connections::Connections;
 use super::coordinator_refusals::{self, CoordinatorRefusals};
@@ -22,6 +24,7 @@ use super::expiry::{ConnectionExpiry, EXPIRING_CONNECTIONS_SETTING};
 use super::failures::{ClientFailures, is_auth_failure};
 use super::ffi::{self, AnyCode};
 use super::text::{ERROR_TEXT_BYTES, buffer_to_string, c_string, copy_c_string};
+use crate::kafka::cluster_pin::PINNED_SETTING;
 use crate::kafka::login::{Credentials, LOGIN_SETTING, Login};
 use crate::reports_auth_failure;
 use crate::{BackendError, ClientSettings, Result};
@@ -91,7 +94,7 @@ pub(in crate::kafka) enum ClientKind {
 
 /// Errors and sockets that librdkafka reports through callbacks on its own threads.
 #[derive(Default)]
-struct Diagnostics {
+pub(super) struct Diagnostics {
     /// The last connection error in the client's log. Request timeouts do not include this cause.
     connection_error: Mutex<Option<String>>,
     failures: ClientFailures,
@@ -107,6 +110,19 @@ struct Diagnostics {
     connections: Arc<Connections>,
     expiry: ConnectionExpiry,
     coordinator_refusals: Mutex<CoordinatorRefusals>,
+    pub(super) brokers: Brokers,
+    pub(super) guard: Option<ClusterGuard>,
+    /// The `sockaddr` to which the guard's probe connects, whatever the broker's name resolves to.
+    pub(super) fixed_address: Option<Vec<u8>>,
+}
+
+/// Returns the diagnostics of the client that a callback belongs to.
+///
+/// # Safety
+/// `opaque` must be null or the opaque pointer of a [`Client`] that outlives the result.
+pub(super) unsafe fn diagnostics_of<'a>(opaque: *mut c_void) -> Option<&'a Diagnostics> {
+    // SAFETY: guaranteed by the caller.
+    unsafe { opaque.cast::<Diagnostics>().as_ref() }
 }
 
 /// Returns the connections of the client that a callback belongs to.
@@ -153,6 +169,9 @@ unsafe impl Sync for OwnedClient {}
 
 impl Drop for OwnedClient {
     fn drop(&mut self) {
+        if let Some(guard) = &self.diagnostics.guard {
+            guard.close();
+        }
         if let Some(credentials) = self.diagnostics.credentials() {
             credentials.receivers().remove(self.client);
         }
@@ -286,7 +305,7 @@ impl Config {
     fn new(kind: ClientKind, settings: &ClientSettings) -> Result<Config> {
         // SAFETY: the call only allocates.
         let config = Config(NonNull::new(unsafe { rd::rd_kafka_conf_new() }).ok_or_else(out_of_memory)?);
-        let own_settings = [LOGIN_SETTING, EXPIRING_CONNECTIONS_SETTING];
+        let own_settings = [LOGIN_SETTING, EXPIRING_CONNECTIONS_SETTING, PINNED_SETTING];
         for (name, value) in settings.iter().filter(|(name, _)| !own_settings.contains(&name.as_str())) {
             config.set(name, value)?;
         }
@@ -295,6 +314,7 @@ impl Config {
         unsafe {
             rd::rd_kafka_conf_set_log_cb(config.0.as_ptr(), Some(log));
             super::traffic::track(config.0.as_ptr(), kind);
+            super::interceptors::install(config.0.as_ptr());
             match kind {
                 ClientKind::Producer => {
                     let events = rd::RD_KAFKA_EVENT_DR | rd::RD_KAFKA_EVENT_ERROR;
@@ -340,12 +360,26 @@ fn out_of_memory() -> BackendError {
 impl Client {
     /// Creates a client, which connects in the background.
     pub(in crate::kafka) fn new(kind: ClientKind, settings: &ClientSettings) -> Result<Client> {
+        let login = Login::for_client(settings)?;
+        let guard = ClusterGuard::new(settings, login.clone());
+        let expiry = ConnectionExpiry::new(kind, settings);
+
+        Client::create(kind, settings, Diagnostics { login, guard, expiry, ..Diagnostics::default() })
+    }
+
+    /// Creates a client that connects only to one `sockaddr`, with the login of another client.
+    pub(super) fn probe(settings: &ClientSettings, login: Option<Arc<Login>>, address: Vec<u8>) -> Result<Client> {
+        let diagnostics = Diagnostics { login, fixed_address: Some(address), ..Diagnostics::default() };
+
+        Client::create(ClientKind::Admin, settings, diagnostics)
+    }
+
+    fn create(kind: ClientKind, settings: &ClientSettings, diagnostics: Diagnostics) -> Result<Client> {
         // Initialize OpenSSL first. Otherwise librdkafka would let it clean up at process exit while threads are still
         // using it for TLS or random numbers.
         openssl::init();
         let config = Config::new(kind, settings)?;
-        let (login, expiry) = (Login::for_client(settings)?, ConnectionExpiry::new(kind, settings));
-        let diagnostics = Box::new(Diagnostics { login, expiry, ..Diagnostics::default() });
+        let diagnostics = Box::new(diagnostics);
         let uses_tickets = diagnostics.login.as_ref().is_some_and(|login| login.renewal.ticket_cache.is_some());
         #[cfg(feature = "kerberos")]
         if uses_tickets {
@@ -398,6 +432,10 @@ impl Client {
         &self.0.diagnostics.connections
     }
 
+    pub(super) fn brokers(&self) -> &Brokers {
+        &self.0.diagnostics.brokers
+    }
+
     /// Returns whether the client must be replaced. There are three causes:
     ///
     /// * A coordinator request was abandoned but is still queued. Sending it late is pointless, and the client must be
@@ -446,7 +484,10 @@ impl Client {
 
     /// Returns the login error, or else the last connection error since [`Client::clear_connection_error`] was called.
     pub(in crate::kafka) fn connection_error(&self) -> Option<String> {
-        self.login_error().or_else(|| self.0.diagnostics.connection_error.lock().clone())
+        let diagnostics = &self.0.diagnostics;
+        let refusal = || diagnostics.guard.as_ref()?.refusal();
+
+        self.login_error().or_else(refusal).or_else(|| diagnostics.connection_error.lock().clone())
     }
 
     /// Returns the error if the brokers have rejected the credentials of a client whose events are not polled.

@@ -1,9 +1,10 @@
 //! Provides safe wrappers for the librdkafka functions that the `rdkafka` crate either lacks or exposes only with a
-//! per-record allocation. Except for `spin` and `connections`, the wrappers only translate calls, and the modules above
-//! them decide what to do.
+//! per-record allocation. Except for workarounds, the wrappers only translate calls, and the modules above them
+//! decide what to do.
 //!
 //! * `client`: a client and its queues.
 //! * `connections`: cutting a producer's connections, so that its records do not arrive late.
+//! * `interceptors`: following connections, to track the connected `brokers` and to apply the `cluster_guard`.
 //! * `expiry`: keeping a client's abandoned requests from being delivered late.
 //! * `coordinator_refusals`: recognizing brokers that have no transaction coordinator.
 //! * `codes`, `errors`: the classification of error codes and their conversion to backend errors.
@@ -20,7 +21,9 @@
 //! * `traffic`: the number of connections, and the bytes that they carry.
 //! * `truncation`: recognition of errors that report a truncated log.
 
+mod brokers;
 mod client;
+mod cluster_guard;
 mod codes;
 mod connections;
 mod consume;
@@ -30,6 +33,7 @@ pub(super) mod expiry;
 mod failures;
 mod ffi;
 mod idempotence;
+mod interceptors;
 #[cfg(feature = "kerberos")]
 pub(super) mod kerberos;
 mod offsets;

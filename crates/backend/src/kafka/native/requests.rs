@@ -4,6 +4,7 @@
 mod acls;
 mod catalog;
 mod describe_topic;
+mod failover;
 mod inspect;
 mod leaders;
 
@@ -55,6 +56,15 @@ impl Options {
         };
         check(code, Operation::Request, "setting the request timeout")?;
         Ok(options)
+    }
+
+    /// Sends the request to this broker instead of the controller.
+    fn set_broker(&self, id: i32) -> Result<()> {
+        let mut text: [c_char; ERROR_TEXT_BYTES] = [0; ERROR_TEXT_BYTES];
+
+        // SAFETY: the options are valid, and the buffer has the given length.
+        let code = unsafe { rd::rd_kafka_AdminOptions_set_broker(self.ptr(), id, text.as_mut_ptr(), ERROR_TEXT_BYTES) };
+        check(code, Operation::Request, "choosing the broker for a request")
     }
 
     fn ptr(&self) -> *mut rd::rd_kafka_AdminOptions_t {
@@ -174,9 +184,16 @@ impl PendingRequest {
                 notify.notified().await;
             }
         };
-        let response = tokio::time::timeout(self.timeout, wait).await;
-        let response = response
-            .map_err(|_| BackendError::Retriable(format!("{}: timed out waiting for a response", self.what)))?;
+
+        let client = self.queue.client();
+        let response = tokio::select! {
+            biased;
+            response = client.while_refreshing(wait) => Ok(response),
+            () = tokio::time::sleep(self.timeout) => Err("timed out waiting for a response"),
+            () = client.coordinator_lost(), if self.awaiting_client.is_some() => Err("a broker has left the cluster"),
+        };
+        let response = response.map_err(|cause| BackendError::Retriable(format!("{}: {cause}", self.what)))?;
+
         if let Some(client) = self.awaiting_client.take() {
             // SAFETY: the event is valid.
             client.mark_stuck_if_coordinator_moved(unsafe { ffi::rd_kafka_event_error(response.ptr()) });

@@ -11,7 +11,9 @@ use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use parking_lot::Mutex;
 use rdkafka::bindings as rd;
 
-use super::client::{ClientKind, connections_of, prepare_socket};
+use super::client::{ClientKind, connections_of, diagnostics_of, prepare_socket};
+use super::interceptors::{self, Endpoint};
+use super::text::copy_c_string;
 
 /// The value of `tcpi_state` for a connection that is open.
 const TCP_ESTABLISHED: u8 = 1;
@@ -133,7 +135,7 @@ unsafe extern "C" fn connect<const KIND: usize>(
     socket: c_int,
     address: *const libc::sockaddr,
     length: c_int,
-    _broker: *const c_char,
+    broker: *const c_char,
     opaque: *mut c_void,
 ) -> c_int {
     // SAFETY: librdkafka passes the client's opaque pointer.
@@ -147,9 +149,18 @@ unsafe extern "C" fn connect<const KIND: usize>(
         return libc::ECANCELED;
     }
 
-    SOCKETS.lock().open.insert(socket, KIND);
+    // SAFETY: as above.
+    let fixed_address = unsafe { diagnostics_of(opaque) }.and_then(|diagnostics| diagnostics.fixed_address.as_deref());
     // SAFETY: librdkafka passes an address of the given length.
-    if unsafe { libc::connect(socket, address, length as libc::socklen_t) } == 0 {
+    let address = fixed_address.unwrap_or(unsafe { std::slice::from_raw_parts(address.cast(), length as usize) });
+
+    // SAFETY: the string is valid during the call.
+    let name = unsafe { copy_c_string(broker) };
+    interceptors::on_connect(socket, Endpoint { name, socket_address: address.to_vec() });
+
+    SOCKETS.lock().open.insert(socket, KIND);
+    // SAFETY: the address has the given length.
+    if unsafe { libc::connect(socket, address.as_ptr().cast(), address.len() as libc::socklen_t) } == 0 {
         return 0;
     }
     io::Error::last_os_error().raw_os_error().filter(|error| *error != libc::EINPROGRESS).unwrap_or(0)

@@ -83,6 +83,8 @@ impl Client {
         &self,
         timeout: Duration,
     ) -> Result<BTreeMap<String, Option<bool>>> {
+        let timeout = self.await_all_brokers(timeout).await;
+
         let (op, what) = (Op::RD_KAFKA_ADMIN_OP_LISTCONSUMERGROUPS, "listing consumer groups");
         let pending = PendingRequest::start(self, op, what.into(), timeout, |options, queue| {
             // SAFETY: the client, options and queue are valid during the call.

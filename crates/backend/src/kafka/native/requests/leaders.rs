@@ -1,11 +1,10 @@
 //! Asks a chosen broker for the leaders of a topic's partitions.
 
-use std::ffi::c_char;
 use std::time::Duration;
 
 use rdkafka::bindings as rd;
 
-use super::{Client, ERROR_TEXT_BYTES, Operation, check, copy_c_string, error_from_code, ffi, pointer_slice};
+use super::{Client, Operation, copy_c_string, error_from_code, ffi, pointer_slice};
 use crate::{PartitionLeader, Result};
 
 impl Client {
@@ -23,13 +22,7 @@ impl Client {
         let what = format!("looking up the leaders of topic {name}");
         let names = [name];
         let described = self.request_topic_descriptions(&names, &what, timeout, |options| {
-            let Some(id) = broker else { return Ok(()) };
-            let mut text: [c_char; ERROR_TEXT_BYTES] = [0; ERROR_TEXT_BYTES];
-
-            // SAFETY: the options are valid during the call, and the buffer has the given length.
-            let code =
-                unsafe { rd::rd_kafka_AdminOptions_set_broker(options.ptr(), id, text.as_mut_ptr(), ERROR_TEXT_BYTES) };
-            check(code, Operation::Request, &what)
+            broker.map_or(Ok(()), |id| options.set_broker(id))
         });
         let described = described.await?;
         let Some(&topic) = described.descriptions().first() else { return Ok(Vec::new()) };

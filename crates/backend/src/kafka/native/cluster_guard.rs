@@ -1,0 +1,143 @@
+//! Checks each connection of a pinned client against its [`ClusterPin`].
+//!
+//! librdkafka sends its queued requests as soon as a connection is up. It may not ask that broker for metadata at all,
+//! and only logs a changed cluster ID. It cannot be made to send a request first, so a temporary client, the *probe*,
+//! asks the same IP address while the connection waits.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use rdkafka::bindings as rd;
+
+use super::client::Client;
+use super::interceptors::Endpoint;
+use super::text::{copy_c_string, milliseconds};
+use crate::kafka::background_drop::BackgroundDrop;
+use crate::kafka::login::Login;
+use crate::kafka::{ClusterPin, client_config};
+use crate::{ClientSettings, reports_auth_failure};
+
+/// The same as librdkafka's default for setting up a connection.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often a probe is checked for failure. A response ends the wait at once.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) struct ClusterGuard {
+    pin: Arc<ClusterPin>,
+    probe_settings: ClientSettings,
+    login: Option<Arc<Login>>,
+    /// Why the last connection was refused. librdkafka only sees that it was closed.
+    refusal: Mutex<Option<String>>,
+    is_closing: AtomicBool,
+}
+
+impl ClusterGuard {
+    /// Returns `None` unless the client is pinned.
+    pub(super) fn new(settings: &ClientSettings, login: Option<Arc<Login>>) -> Option<ClusterGuard> {
+        Some(ClusterGuard {
+            pin: ClusterPin::for_client(settings)?,
+            probe_settings: client_config::probe(settings),
+            login,
+            refusal: Mutex::default(),
+            is_closing: AtomicBool::new(false),
+        })
+    }
+
+    /// Returns whether a connection is known to lead to the pinned cluster. Blocks.
+    pub(super) fn allows(&self, endpoint: &Endpoint) -> bool {
+        let checked = self.pin.check_connection(&endpoint.name, &endpoint.socket_address, || self.probe(endpoint));
+        let is_allowed = checked.is_ok();
+
+        // The connection reports a rejected login itself.
+        *self.refusal.lock() = checked.err().filter(|reason| !reports_auth_failure(reason));
+
+        is_allowed
+    }
+
+    pub(super) fn refusal(&self) -> Option<String> {
+        self.refusal.lock().clone()
+    }
+
+    /// Ends the probes, because destroying the client waits for the threads that run them.
+    pub(super) fn close(&self) {
+        self.is_closing.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the cluster ID of a broker, if it has one.
+    fn probe(&self, endpoint: &Endpoint) -> Result<Option<String>, String> {
+        let mut settings = self.probe_settings.clone();
+        settings.insert("bootstrap.servers".into(), endpoint.name.clone());
+        settings.insert("broker.address.family".into(), if endpoint.is_ipv4() { "v4" } else { "v6" }.into());
+
+        let probe = Client::probe(&settings, self.login.clone(), endpoint.socket_address.clone());
+        let probe = BackgroundDrop::new(probe.map_err(|error| error.to_string())?);
+
+        // This only makes the client connect, after which it asks for the brokers by itself.
+        _ = probe.await_brokers_blocking(Duration::ZERO);
+
+        let deadline = Instant::now() + PROBE_TIMEOUT;
+        while Instant::now() < deadline && !self.is_closing.load(Ordering::Relaxed) {
+            let started_at = Instant::now();
+            let id = cluster_id_blocking(&probe, POLL_INTERVAL);
+
+            // The call returns early without an ID only if the metadata has none.
+            if id.is_some() || started_at.elapsed() < POLL_INTERVAL / 2 {
+                return Ok(id);
+            }
+
+            if let Some(error) = probe.connection_error() {
+                return Err(error);
+            }
+        }
+
+        Err("the broker does not respond".into())
+    }
+}
+
+fn cluster_id_blocking(client: &Client, timeout: Duration) -> Option<String> {
+    // SAFETY: the client is valid. We own the result, and free it after copying it.
+    unsafe {
+        let text = rd::rd_kafka_clusterid(client.ptr(), milliseconds(timeout));
+        if text.is_null() {
+            return None;
+        }
+
+        let id = copy_c_string(text);
+        rd::rd_kafka_mem_free(client.ptr(), text.cast());
+        Some(id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use connect_api::TopicPartition;
+
+    use super::*;
+    use crate::kafka::mock::mock_cluster;
+    use crate::{Isolation, ProducerRecord, kafka};
+
+    const TIMEOUT: Duration = Duration::from_secs(30);
+
+    #[tokio::test]
+    async fn pinned_producer_writes_only_to_the_pinned_cluster() {
+        for (pinned_id, expected_end) in [(None, 1), (Some("other"), 0)] {
+            let cluster = mock_cluster(1);
+            cluster.create_topic("t", 1, 1).unwrap();
+            let pin = ClusterPin::of(&cluster.bootstrap_servers());
+            pin.check("b:1", pinned_id).unwrap();
+
+            let mut settings = ClientSettings::new();
+            let backend = kafka::open(&cluster.bootstrap_servers(), &settings).unwrap();
+            let reader = backend.reader(&settings, Isolation::ReadUncommitted).unwrap();
+            ClusterPin::enable(&mut settings);
+
+            let writer = backend.writer(&settings, 1 << 20).unwrap();
+            writer.send(&[ProducerRecord::keyed("t", "key", None)]).unwrap();
+            while writer.flush(Duration::from_secs(1)).await.is_err() && pin.refusal().is_none() {}
+
+            assert_eq!(reader.end_offsets(&[TopicPartition::new("t", 0)], TIMEOUT).await.unwrap(), [expected_end]);
+        }
+    }
+}
