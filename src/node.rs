@@ -42,6 +42,7 @@ use crate::runtime::panics;
 use crate::service::ConnectService;
 use crate::service::loggers::sync_jvm_log_levels;
 use connect_backend::Backend;
+use connect_backend::kafka::ClusterPin;
 use connect_config::worker::Scheme;
 use connect_config::{StandaloneConfig, WorkerConfig};
 use connect_metrics::Metrics;
@@ -184,7 +185,7 @@ impl Node {
         let has_peers = is_distributed && !connect_backend::is_single_process(&config.bootstrap_servers);
         let identity = listeners::advertised_identity(&config, &listeners, has_peers)?;
         let metrics = Metrics::new();
-        let [backend, internal_backend] = open_backends(&config, opened_backend, is_distributed)?;
+        let [backend, internal_backend] = open_backends(&config, opened_backend, &mode, is_distributed)?;
         let (offset_file, replay) = mode.into_parts();
         let plugin_runtime = executor::plugin_tokio_runtime()?;
         let rest = rest_runtime()?;
@@ -356,10 +357,16 @@ fn open_listeners(config: &mut WorkerConfig, mode: &StorageMode, access: &Access
 fn open_backends(
     config: &WorkerConfig,
     cluster: Option<Arc<dyn Backend>>,
+    mode: &StorageMode,
     is_distributed: bool,
 ) -> Result<[Arc<dyn Backend>; 2]> {
     crate::logins::enable_for_worker(config)?;
-    let settings = clients::connection_settings(config)?;
+
+    let mut settings = clients::connection_settings(config)?;
+    if matches!(mode, StorageMode::MirrorFlow) {
+        ClusterPin::enable(&mut settings);
+    }
+
     let open = || connect_backend::open(&config.bootstrap_servers, &settings);
     let backend = cluster
         .map_or_else(open, Ok)

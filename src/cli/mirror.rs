@@ -5,10 +5,12 @@
 mod migration;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use connect_api::{ConnectError, Props};
+use connect_backend::kafka::ClusterPin;
 use connect_config::providers::Providers;
 use connect_config::runtime::{PLUGIN_RUNTIME, PluginRuntime};
 use connect_config::worker::brokers;
@@ -63,6 +65,7 @@ pub fn run(arguments: &Arguments, registry: &Registry) -> Result<()> {
         let started = flows.iter().try_for_each(|flow| start(flow, registry).map(|node| nodes.push(node)));
         Ok((flows, nodes, started))
     })?;
+    let _pins = cluster_pins(&flows);
     let (shutdown, mut outcome) = (Shutdown::default(), started);
     let graceful_timeout = flows.iter().map(|flow| flow.config.task_shutdown_graceful_timeout).max();
     let supervise = async {
@@ -87,6 +90,20 @@ pub fn run(arguments: &Arguments, registry: &Registry) -> Result<()> {
         }
     }
     outcome
+}
+
+/// Returns the pins of the flows' clusters. Holding them keeps a restarted connector in the same clusters.
+fn cluster_pins(flows: &[CheckedFlow]) -> Vec<Arc<ClusterPin>> {
+    let mut pins = Vec::new();
+
+    for CheckedFlow { flow, config } in flows {
+        // `check` has already reported references that cannot be resolved.
+        for resolved in flow.connectors.iter().flat_map(|it| config.providers.resolve_at_startup(&it.settings.props)) {
+            pins.extend(ClientProps::all(resolved.settings()).map(|client| client.pin()));
+        }
+    }
+
+    pins
 }
 
 /// Configures the connectors, and returns when a shutdown is requested, a worker stops, or a connector is rejected.

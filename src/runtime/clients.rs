@@ -8,6 +8,7 @@ use connect_api::{ConnectError, Props, Result};
 
 use crate::logins::WorkerLogins;
 use crate::runtime::deps::Deps;
+use crate::runtime::mirror::pin_cluster;
 use crate::runtime::sink_groups::consumer_group;
 use connect_backend::kafka::EXPIRING_CONNECTIONS_SETTING;
 use connect_backend::{Backend, ClientSettings, Isolation, TopicAdmin};
@@ -174,6 +175,7 @@ pub fn connection_settings(config: &WorkerConfig) -> Result<ClientSettings> {
 pub fn source_producer(config: &WorkerConfig, connector: &Props) -> Result<SourceProducer> {
     let mut resolved = connector_client_settings(config, ClientKind::Producer, connector)?;
     resolved.settings.entry("client.id".into()).or_insert_with(|| format!("{}-sources", client_id_base(config)));
+    pin_cluster(connector, &mut resolved.settings);
     let max_bytes =
         resolved.buffer_memory_bytes.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(BUFFER_MEMORY_BYTES);
     Ok(SourceProducer { settings: resolved.settings, max_bytes })
@@ -195,6 +197,7 @@ pub fn target_cluster(deps: &Deps, connector: &Props) -> Result<TargetCluster> {
     let mut settings = client_settings::client_settings(ClientKind::Admin, &client)?.settings;
     // Remove the inherited client id, for the same reason as in `connection_settings`.
     settings.remove("client.id");
+    pin_cluster(connector, &mut settings);
     let backend = deps.backend.other_cluster(&settings).unwrap_or_else(|| deps.backend.clone());
     Ok(TargetCluster { backend, client })
 }
@@ -231,6 +234,7 @@ fn topic_admin_settings(config: &WorkerConfig, connector: &Props) -> Result<Opti
         return Ok(None);
     }
     resolved.settings.entry("client.id".into()).or_insert_with(|| format!("{}-topics", client_id_base(config)));
+    pin_cluster(connector, &mut resolved.settings);
     Ok(Some(resolved.settings))
 }
 

@@ -13,6 +13,7 @@ mod stub;
 use std::sync::Arc;
 
 use connect_api::{ConnectError, Props, SourceTask};
+use connect_backend::kafka::ClusterPin;
 use connect_backend::{ClientSettings, SendPermit};
 use connect_config::connector::{CONNECTOR_VERSION, ConfigInfos};
 use connect_config::{ClientKind, WorkerConfig};
@@ -94,6 +95,16 @@ pub fn buffer_bytes(worker: &WorkerConfig, plugin: &InstalledPlugin, connector: 
         PRODUCER_TUNING.iter().any(|setting| producer.contains_key(*setting))
     };
     (is_built_in(plugin) && !is_tuned()).then_some(UNTUNED_BUFFER_BYTES)
+}
+
+/// Keeps a client that the worker opens for a MirrorMaker connector from following an address to another cluster.
+pub fn pin_cluster(connector: &Props, client: &mut ClientSettings) {
+    let class = connector.get("connector.class").map_or("", |class| class.trim());
+    let alias = class.trim_start_matches(PACKAGE).trim_end_matches("Connector");
+
+    if ["MirrorSource", "MirrorCheckpoint", "MirrorHeartbeat"].contains(&alias) {
+        ClusterPin::enable(client);
+    }
 }
 
 /// Lifts the producer's limit on the size of a record, unless the user has set one.

@@ -13,7 +13,11 @@ mod java;
 #[cfg(feature = "slow-tests")]
 mod migration;
 #[cfg(feature = "slow-tests")]
+mod moved_address;
+#[cfg(feature = "slow-tests")]
 mod obstacles;
+#[cfg(feature = "slow-tests")]
+mod stopped_broker;
 
 use std::ops::Range;
 

@@ -35,13 +35,15 @@ pub struct Controls {
 /// The handle of a running client. A partition is named by its index in the list that the client was created with.
 #[derive(Clone)]
 pub struct Client {
-    /// The caller sends at most two commands for each [`Event::Ended`], which bounds the queue.
+    /// The caller sends only a few commands for each event, which bounds the queue.
     commands: UnboundedSender<Command>,
 }
 
 enum Command {
     Add(Vec<(usize, Start, Option<usize>)>),
     Remove(usize),
+    Abandon(usize),
+    Resume,
     Finish(oneshot::Sender<()>),
 }
 
@@ -75,6 +77,16 @@ impl Client {
     /// Stops reading a partition. It ends when the batches that were read are stored.
     pub fn remove(&self, partition: usize) {
         _ = self.commands.send(Command::Remove(partition));
+    }
+
+    /// Like [`Client::remove`], but drops the batches that have not been sent.
+    pub fn abandon(&self, partition: usize) {
+        _ = self.commands.send(Command::Abandon(partition));
+    }
+
+    /// Responds to [`Event::Interrupted`], after the partitions of recreated topics have been removed.
+    pub fn resume(&self) {
+        _ = self.commands.send(Command::Resume);
     }
 
     /// Stops sending new batches for good, and waits until those that were sent are stored or rejected.
@@ -151,6 +163,8 @@ async fn drive(
                     }
                 }
                 Some(Command::Remove(index)) => engine.remove(index),
+                Some(Command::Abandon(index)) => engine.abandon(index),
+                Some(Command::Resume) => engine.resume(),
                 Some(Command::Finish(waiter)) => {
                     limit = Permission::Finish;
                     waiters.push(waiter);

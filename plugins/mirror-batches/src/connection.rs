@@ -1,4 +1,5 @@
-//! Runs one connection to a broker: connects, checks the versions, logs in, and then pipelines requests.
+//! Runs one connection to a broker: connects, checks the versions, logs in, checks the cluster ID, and then pipelines
+//! requests.
 
 mod frames;
 
@@ -12,7 +13,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use connect_tls::Stream;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{ApiVersionsRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -130,7 +131,20 @@ impl<'a> Connection<'a> {
 
         connection.log_in().await?;
         connection.frames.bytes_max = RESPONSE_BYTES_MAX;
+
+        connection.check_cluster(address).await?;
         Ok(connection)
+    }
+
+    /// Any address may lead to another cluster by now, whose broker would accept requests for topics of the same name.
+    async fn check_cluster(&mut self, address: &Address) -> Result<(), Ending> {
+        let Some(check) = &self.settings.cluster_check else { return Ok(()) };
+
+        let without_topics = MetadataRequest::default().with_topics(Some(Vec::new()));
+        let response = self.call(Request::Metadata(without_topics)).await?;
+        let Response::Metadata(metadata) = response else { unreachable!("a response has the kind of its request") };
+
+        check(&address.to_string(), metadata.cluster_id.as_deref()).map_err(Ending::Closed)
     }
 
     async fn check_versions(&mut self, apis: &[Api]) -> Result<(), Ending> {

@@ -6,6 +6,7 @@
 mod clock;
 mod cluster;
 mod errors;
+mod interruption;
 mod outbox;
 mod reader;
 mod requests;
@@ -17,6 +18,7 @@ mod writer;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use self::interruption::Interruption;
 use self::reader::{Read, Reader};
 use self::writer::Writer;
 use crate::memory::Memory;
@@ -107,6 +109,7 @@ pub struct Engine {
     memory: Memory,
     buffer_bytes: Option<usize>,
     events: Vec<Event>,
+    interruption: Interruption,
     had_obstacle: bool,
     obstacles_due_at: Instant,
     /// Why the client must end, and since when.
@@ -129,6 +132,7 @@ impl Engine {
             writer: Writer::new(target, copies, memory.clone(), now),
             memory,
             events: Vec::new(),
+            interruption: Interruption::default(),
             had_obstacle: false,
             obstacles_due_at: now,
             unsupported: None,
@@ -149,6 +153,15 @@ impl Engine {
     pub fn remove(&mut self, index: usize) {
         self.reader.remove(index);
         self.writer.close(index, None);
+    }
+
+    pub fn abandon(&mut self, index: usize) {
+        self.remove(index);
+        self.writer.discard_unsent(index);
+    }
+
+    pub fn resume(&mut self) {
+        self.interruption.end_check();
     }
 
     pub fn take_events(&mut self) -> impl Iterator<Item = Event> {
@@ -183,6 +196,7 @@ impl Engine {
             permission = permission.max(if is_over { Permission::Hold } else { Permission::Finish });
         }
 
+        let permission = self.interruption.limit(permission, &mut self.events);
         let window_bytes = self.window_bytes();
         match permission {
             Permission::Copy | Permission::Finish => {
@@ -230,6 +244,7 @@ impl Engine {
             match read {
                 Read::Batches(batches) => self.events.extend(self.writer.push(index, batches, now)),
                 Read::End(position) => self.writer.note_end(index, position),
+                Read::Interrupted => self.interruption.begin(),
                 Read::Failed(failure) => self.writer.close(index, Some(failure)),
             }
         }

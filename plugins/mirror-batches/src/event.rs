@@ -41,6 +41,9 @@ pub enum Event {
     Ended { partition: usize, failure: Option<Failure> },
     /// What has held up reading and writing the longest. Sent each second, until both are `None`.
     Obstacles { reading: Option<Obstacle>, writing: Option<Obstacle> },
+    /// The client was paused or cut off from a partition. Its requests identify topics by name, so it cannot tell
+    /// whether one was recreated meanwhile, and waits for [`Client::resume`](crate::Client::resume).
+    Interrupted,
     /// A cluster lacks something that this client needs. All partitions have ended, and this is the last event.
     Unsupported(String),
 }

@@ -27,4 +27,4 @@ pub use client::{Client, Controls};
 pub use engine::{CopiedPartition, Permission, Start};
 pub use event::{Event, Failure, Obstacle, Position};
 pub use sasl::{Token, TokenSource};
-pub use settings::{Properties, SocketObserver, SourceSettings, TargetSettings};
+pub use settings::{ClusterCheck, Properties, SocketObserver, SourceSettings, TargetSettings};

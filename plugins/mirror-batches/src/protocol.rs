@@ -1,6 +1,6 @@
 //! Encodes requests and decodes responses.
 //!
-//! Each request has one version, which all brokers from Kafka 2.4 to 4.x accept. These versions have no
+//! Each request has one version, which Redpanda and Kafka 2.3 to 4.x accept. These versions have no
 //! tagged fields, so that a response's `layout` can be checked exactly before it is decoded.
 
 mod layout;
@@ -87,14 +87,13 @@ apis! {
         Fixed(4),
         Array(&[Fixed(2), Text, Fixed(1), Array(&[Fixed(14), BROKER_IDS, BROKER_IDS, BROKER_IDS])]),
     ];
-    ListOffsets 5: ListOffsetsRequest => ListOffsetsResponse, &[Fixed(4), Array(&[Text, Array(&[Fixed(26)])])];
+    ListOffsets 4: ListOffsetsRequest => ListOffsetsResponse, &[Fixed(4), Array(&[Text, Array(&[Fixed(26)])])];
     OffsetForLeaderEpoch 3: OffsetForLeaderEpochRequest => OffsetForLeaderEpochResponse,
         &[Fixed(4), Array(&[Text, Array(&[Fixed(18)])])];
     Fetch 11: FetchRequest => FetchResponse,
         &[Fixed(10), Array(&[Text, Array(&[Fixed(30), Array(&[Fixed(16)]), Fixed(4), Data])])];
     InitProducerId 1: InitProducerIdRequest => InitProducerIdResponse, &[Fixed(16)];
-    Produce 8: ProduceRequest => ProduceResponse,
-        &[Array(&[Text, Array(&[Fixed(30), Array(&[Fixed(4), Text]), Text])]), Fixed(4)];
+    Produce 7: ProduceRequest => ProduceResponse, &[Array(&[Text, Array(&[Fixed(30)])]), Fixed(4)];
 }
 
 const BROKER_IDS: Field = Array(&[Fixed(4)]);
@@ -159,6 +158,18 @@ impl Response {
             Response::InitProducerId(response) => response.throttle_time_ms,
             Response::Produce(response) => response.throttle_time_ms,
             Response::ApiVersions(_) | Response::SaslHandshake(_) | Response::SaslAuthenticate(_) => 0,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_not_newer_than_those_of_redpanda() {
+        for (api, newest) in [(Api::Produce, 7), (Api::ListOffsets, 4), (Api::Fetch, 11), (Api::Metadata, 8)] {
+            assert!(api.key_and_version().1 <= newest, "{api:?}");
         }
     }
 }

@@ -19,10 +19,14 @@ pub type Properties = BTreeMap<String, String>;
 /// Is called with each new socket. What it returns is dropped together with the connection.
 pub type SocketObserver = fn(BorrowedFd<'_>) -> io::Result<Box<dyn Send + Sync>>;
 
+/// Is called with the address and the cluster ID of each new connection's broker. An error refuses the connection.
+pub type ClusterCheck = Box<dyn Fn(&str, Option<&str>) -> Result<(), String> + Send + Sync>;
+
 const DEFAULT_PORT: u16 = 9092;
 
 /// Settings that do not concern this client, or that its caller applies.
-const IRRELEVANT: [&str; 9] = [
+const IRRELEVANT: [&str; 10] = [
+    "connect.node.pinned.cluster",
     "enable.metrics.push",
     "metadata.recovery.rebootstrap.trigger.ms",
     "receive.message.max.bytes",
@@ -126,6 +130,7 @@ pub(crate) struct ClusterSettings {
     pub reconnect: Backoff,
     pub retry: Backoff,
     pub observer: Option<SocketObserver>,
+    pub cluster_check: Option<ClusterCheck>,
 }
 
 impl ClusterSettings {
@@ -149,6 +154,7 @@ impl ClusterSettings {
             reconnect: Backoff::read(unread, "reconnect", 50)?,
             retry: Backoff::read(unread, "retry", 100)?,
             observer: None,
+            cluster_check: None,
         })
     }
 }
@@ -169,6 +175,10 @@ pub struct SourceSettings {
 impl SourceSettings {
     pub fn observe_sockets(&mut self, observer: SocketObserver) {
         self.cluster.observer = Some(observer);
+    }
+
+    pub fn check_cluster(&mut self, check: ClusterCheck) {
+        self.cluster.cluster_check = Some(check);
     }
 
     /// Reads a consumer's settings. An error completes "the consumer ...", and says why this client cannot replace it.
@@ -209,6 +219,10 @@ pub struct TargetSettings {
 impl TargetSettings {
     pub fn observe_sockets(&mut self, observer: SocketObserver) {
         self.cluster.observer = Some(observer);
+    }
+
+    pub fn check_cluster(&mut self, check: ClusterCheck) {
+        self.cluster.cluster_check = Some(check);
     }
 
     /// Like [`SourceSettings::new`], for a producer.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use connect_api::{ConnectError, Props, Result};
+use connect_backend::kafka::ClusterPin;
 use connect_backend::{Backend, BackendError, ClientSettings, Isolation, RecordReader, RecordWriter, kafka};
 use connect_config::client_settings::{self, ClientKind, is_security};
 
@@ -80,6 +81,11 @@ impl ClientProps {
         self.origins.get(name).cloned().unwrap_or_else(|| format!("{}cluster.{name}", self.cluster.prefix()))
     }
 
+    /// Returns the pin that keeps the client in the cluster that its bootstrap servers first led to.
+    pub fn pin(&self) -> Arc<ClusterPin> {
+        ClusterPin::of(self.props.get(BOOTSTRAP_SERVERS).map_or("", String::as_str))
+    }
+
     pub(crate) fn isolation(&self) -> Isolation {
         match self.props.get("isolation.level") {
             Some(level) if level.trim().eq_ignore_ascii_case("read_committed") => Isolation::ReadCommitted,
@@ -147,6 +153,7 @@ impl<'a> Clients<'a> {
         let mut connection = client_settings::translate(ClientKind::Admin, &client.props).0.settings;
         for settings in [&mut translated.settings, &mut connection] {
             settings.entry("client.id".into()).or_insert_with(|| self.client_id.clone());
+            ClusterPin::enable(settings);
         }
         Ok(Client {
             backend: open_backend(&connection).map_err(connect_error)?,

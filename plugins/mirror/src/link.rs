@@ -143,7 +143,11 @@ impl WatchedLink {
     fn record(&mut self, started_at: Instant, error: Option<&BackendError>) {
         let Some(error) = error else {
             self.report_from = None;
-            return self.health.clear(&self.link.name);
+
+            return match self.moved_address(Condition::warning) {
+                Some(warning) => self.health.set(&self.link.name, warning),
+                None => self.health.clear(&self.link.name),
+            };
         };
 
         if Instant::now() >= *self.report_from.get_or_insert(started_at + GRACE_PERIOD) {
@@ -151,7 +155,20 @@ impl WatchedLink {
         }
     }
 
+    /// Describes an address that one of the cluster's clients has refused, because it leads to another cluster.
+    fn moved_address(&self, severity: fn(String) -> Condition) -> Option<Condition> {
+        let refusal = self.link.client.pin().refusal()?;
+        let message = format!("{refusal}, so it is not used; point it back at {}", self.link.name);
+        let setting = self.link.client.full_name(BOOTSTRAP_SERVERS);
+
+        Some(severity(message).with_setting(setting).with_remedy(connect_api::Remedy::EditConfig))
+    }
+
     fn report(&self, error: &BackendError) {
+        if let Some(condition) = self.moved_address(Condition::blocked) {
+            return self.health.set(&self.link.name, condition);
+        }
+
         let (message, setting) = self.link.diagnose(error);
 
         // A cluster that is down is rarely a matter of configuration, but a rejected login is.

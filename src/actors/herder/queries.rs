@@ -14,6 +14,7 @@ use crate::runtime::lease;
 use crate::runtime::status_views::{restart_view, stall_view, zombie_view};
 use crate::runtime::zombies::ZOMBIES_SHOWN_MAX;
 use connect_backend::BackendError;
+use connect_backend::kafka::ClusterPin;
 use connect_cluster::{Event, Incarnation, UnitPage, UnitReport, WaitReason, WorkerId};
 use connect_rest_model::{ClusterView, HolderView, MemberView, UnitView, WorkerView};
 use connect_storage::cluster_state::MemberEntry;
@@ -199,7 +200,7 @@ impl Herder {
             None => self.unreadable_topic_error(),
         };
         let servers = &self.deps.config.bootstrap_servers;
-        let cause = self.missing_topic_error().or(rejection);
+        let cause = ClusterPin::of(servers).refusal().or_else(|| self.missing_topic_error()).or(rejection);
         let limit_ms = self.deps.config.worker_fence_timeout.as_millis();
         cause.unwrap_or_else(|| {
             format!("Kafka at {servers} is not responding in time (worker.fence.timeout.ms is {limit_ms})")

@@ -10,7 +10,7 @@ use connect_mirror::{Gate, MirrorSourceTask, SOURCE_CONNECTOR, WORKER_TOPICS, Wo
 use connect_pipeline::PartitionGate;
 use futures_util::future::BoxFuture;
 
-use super::{TaskParts, UnattachedTask, allow_large_records, batches, is_built_in};
+use super::{TaskParts, UnattachedTask, allow_large_records, batches, is_built_in, pin_cluster};
 use crate::plugins::InstalledPlugin;
 use crate::runtime::clients;
 use crate::runtime::deps::Deps;
@@ -59,7 +59,8 @@ pub fn source_task(
 
     let mut login = deps.config.client_props_of(ClientKind::Producer, connector);
     login.remove("client.id");
-    let admin_settings = client_settings(ClientKind::Admin, &login)?.settings;
+    let mut admin_settings = client_settings(ClientKind::Admin, &login)?.settings;
+    pin_cluster(connector, &mut admin_settings);
 
     let (mut task, gate) = MirrorSourceTask::on_worker(Worker {
         connector: format!("{} {} {name}", deps.config.bootstrap_servers, deps.config.group_id),

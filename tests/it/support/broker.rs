@@ -90,6 +90,8 @@ pub struct BrokerOptions {
     pub scram: Vec<String>,
     /// Extra options for the JVM, which override the defaults.
     pub jvm_options: Vec<String>,
+    /// Replaces the cluster ID that all other test brokers share.
+    pub cluster_id: Option<&'static str>,
 }
 
 /// A node's identity and roles in its cluster.
@@ -325,10 +327,11 @@ impl KafkaNode {
         let heap = if spec.replicas > 1 { CLUSTER_NODE_HEAP } else { SINGLE_NODE_HEAP };
         let jvm_options = options.jvm_options.clone();
         let node = KafkaNode { lib, heap, jvm_options, directory, port, watchdog: Mutex::new(None) };
+        let cluster_id = options.cluster_id.unwrap_or(CLUSTER_ID);
         let cached_checkpoint = run::directory().join(BOOTSTRAP_CHECKPOINT_FILE);
         let (data, has_users) = (node.directory.join("data"), !options.scram.is_empty());
         if let Some(checkpoint) = fs::read(&cached_checkpoint).ok().filter(|_| !has_users) {
-            let properties = format!("version=1\ncluster.id={CLUSTER_ID}\nnode.id={}\n", spec.id);
+            let properties = format!("version=1\ncluster.id={cluster_id}\nnode.id={}\n", spec.id);
             let written = fs::create_dir(&data)
                 .and_then(|()| fs::write(data.join("meta.properties"), properties))
                 .and_then(|()| fs::write(data.join(BOOTSTRAP_CHECKPOINT_FILE), checkpoint));
@@ -336,7 +339,7 @@ impl KafkaNode {
         }
         let output = Command::new("java")
             .args(node.java_arguments("kafka.tools.StorageTool"))
-            .args(["format", "-t", CLUSTER_ID, "-c"])
+            .args(["format", "-t", cluster_id, "-c"])
             .arg(node.directory.join("server.properties"))
             .args(options.scram.iter().flat_map(|user| ["--add-scram", user]))
             .output()

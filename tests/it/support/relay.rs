@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::process::{WAIT_TIMEOUT, holds_within, sleep_for};
 
@@ -36,6 +36,7 @@ enum Blocked {
 #[derive(Default)]
 struct RelayState {
     target_port: AtomicU16,
+    redirected: Notify,
     delay_ms: AtomicU64,
     /// Idle timeout in milliseconds, or 0 to keep idle connections.
     idle_timeout_ms: AtomicU64,
@@ -82,6 +83,12 @@ impl Relay {
     /// Sets the port to forward to.
     pub fn set_target(&self, port: u16) {
         self.shared.target_port.store(port, Ordering::Relaxed);
+    }
+
+    /// Closes all connections, and forwards new ones to this port.
+    pub fn redirect(&self, port: u16) {
+        self.set_target(port);
+        self.shared.redirected.notify_waiters();
     }
 
     /// Blocks all traffic to simulate a network partition.
@@ -176,10 +183,13 @@ async fn forward_connection(sender: TcpStream, target: u16, mut connection: Conn
     connection.wait_until_unblocked().await;
     let Ok(receiver) = TcpStream::connect(("127.0.0.1", target)).await else { return };
     let ((sender_read, sender_write), (receiver_read, receiver_write)) = (sender.into_split(), receiver.into_split());
-    tokio::join!(
-        copy_one_way(sender_read, receiver_write, connection.clone()),
-        copy_one_way(receiver_read, sender_write, connection)
-    );
+    let requests = copy_one_way(sender_read, receiver_write, connection.clone());
+    let responses = copy_one_way(receiver_read, sender_write, connection.clone());
+
+    tokio::select! {
+        _ = async { tokio::join!(requests, responses) } => {}
+        () = connection.shared.redirected.notified() => {}
+    }
 }
 
 /// Copies data in one direction until EOF or an error on either side.

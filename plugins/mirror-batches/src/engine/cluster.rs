@@ -184,6 +184,18 @@ impl Cluster {
         self.links[CONTROL_LINK].address = candidates[self.control_moves % candidates.len()].clone();
     }
 
+    /// Points the control link at a working leader. A bootstrap name is more likely to be moved to another cluster.
+    fn leave_bootstrap_server(&mut self) {
+        let leader = self.routes.iter().find_map(|route| match route {
+            Route::Leader { link, .. } if self.links[*link].failures == 0 => Some(*link),
+            _ => None,
+        });
+
+        if let Some(leader) = leader {
+            self.links[CONTROL_LINK].address = self.address(leader).clone();
+        }
+    }
+
     /// Handles the part of a reply that concerns the cluster, and returns the rest.
     pub fn on_reply(&mut self, link: usize, reply: Reply, now: Instant) -> Option<Outcome> {
         match reply {
@@ -222,6 +234,9 @@ impl Cluster {
     fn on_closed(&mut self, link: usize, cause: Arc<str>, now: Instant) -> Option<Outcome> {
         let state = &mut self.links[link];
         if std::mem::take(&mut state.open_requests) == 0 {
+            if link == CONTROL_LINK {
+                self.leave_bootstrap_server();
+            }
             return None;
         }
 

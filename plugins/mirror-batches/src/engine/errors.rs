@@ -58,8 +58,7 @@ pub struct WriteError {
 }
 
 impl WriteError {
-    /// `detail` is the broker's message, if it has sent one.
-    pub fn new(error: ResponseError, detail: Option<&str>) -> WriteError {
+    pub fn new(error: ResponseError) -> WriteError {
         let (remedy, advice) = match error {
             // A new topic takes a moment to reach all brokers.
             UnknownTopicOrPartition => (Remedy::RetryBriefly, "; the topic or the partition does not exist"),
@@ -88,7 +87,6 @@ impl WriteError {
             _ => (Remedy::RetryBriefly, ""),
         };
 
-        let detail = detail.map(|detail| format!(" ({detail:.300})")).unwrap_or_default();
-        WriteError { remedy, cause: format!("the broker responds with {error}{detail}{advice}").into() }
+        WriteError { remedy, cause: format!("the broker responds with {error}{advice}").into() }
     }
 }

@@ -113,6 +113,12 @@ impl Outbox {
         }
     }
 
+    /// The outbox must not be open, because further batches would leave a gap.
+    pub fn discard_unsent(&mut self) {
+        self.queue.clear();
+        self.end = None;
+    }
+
     pub fn push(&mut self, batches: Vec<Batch>, now: Instant) {
         if self.queue.is_empty() {
             self.queued_at = Some(now);

@@ -28,11 +28,15 @@ const PARTITION_BATCHES_MIN: usize = 4;
 const FETCH_BYTES_MIN: usize = 1 << 20;
 /// If the leader's epoch is older than the position's, assume stale metadata for this long, and then a new log.
 const OLD_EPOCH_TIMEOUT: Duration = Duration::from_secs(30);
+/// A partition whose requests have failed for this long may belong to a new topic when they succeed again.
+const INTERRUPTION_MIN: Duration = Duration::from_secs(2);
 
 /// What the reader has found in a partition.
 pub enum Read {
     Batches(Vec<Batch>),
     End(Position),
+    /// It is readable again after an outage. The response was discarded.
+    Interrupted,
     /// The partition has been removed from the reader.
     Failed(Failure),
 }
@@ -402,6 +406,11 @@ impl Reader {
         }
         let Some(cursor) = self.check(index, ask, result.error_code, now) else { return };
         cursor.follower = follower.map(|link| (link, follower_until)).or(cursor.follower);
+
+        let has_bytes = result.records.as_ref().is_some_and(|records| !records.is_empty());
+        if has_bytes && cursor.error.take().is_some_and(|(since, _)| now >= since + INTERRUPTION_MIN) {
+            return self.reads.push((index, Read::Interrupted));
+        }
 
         let aborted = result.aborted_transactions.iter().flatten().filter(|_| reads_committed);
         let aborted = aborted.map(|transaction| (transaction.first_offset, transaction.producer_id.0)).collect();

@@ -22,6 +22,8 @@ struct World {
     now: Instant,
     engine: Engine,
     permission: Permission,
+    /// Whether the topics are checked as soon as the engine asks for that.
+    resumes: bool,
     source: Cluster,
     target: Cluster,
     /// The broker and the unanswered requests of each connection.
@@ -60,6 +62,7 @@ impl World {
             now,
             engine,
             permission: Permission::Copy,
+            resumes: true,
             source: cluster(),
             target: cluster(),
             connections: BTreeMap::new(),
@@ -136,7 +139,8 @@ impl World {
             Event::Obstacles { writing, .. } => return self.write_obstacle = writing,
             Event::Unsupported(reason) => return self.unsupported = Some(reason),
             Event::CopiesLost { partition, offset } => return self.losses.push((partition, offset)),
-            Event::Fetched { .. } => return,
+            Event::Interrupted if self.resumes => return self.engine.resume(),
+            Event::Interrupted | Event::Fetched { .. } => return,
         };
 
         let mut covered = self.written[partition].iter().filter(|offset| **offset < position.next);
@@ -403,6 +407,42 @@ fn pause_finishes_what_was_sent_and_sends_nothing_new() {
 
     assert_eq!(world.target.logs[0].values, copied);
     assert_eq!(copied.last(), Some(&(world.committed[0] - 1)));
+}
+
+#[test]
+fn nothing_is_copied_after_a_pause_or_an_outage_until_the_topics_are_checked() {
+    for (permission, fault_percent) in [(Permission::Finish, 0), (Permission::Hold, 0), (Permission::Copy, 100)] {
+        let mut world = World::new(0, 1, &[], &[]);
+        world.write(0, 1);
+        world.assert_copies_all();
+        let copied = world.target.logs[0].values.clone();
+
+        world.resumes = false;
+        world.permission = permission;
+        world.source.fault_percent = fault_percent;
+        (0..200).for_each(|_| world.step());
+
+        world.write(0, 5);
+        world.permission = Permission::Copy;
+        world.source.fault_percent = 0;
+        (0..200).for_each(|_| world.step());
+        assert_eq!(world.target.logs[0].values, copied, "{permission:?}");
+
+        world.engine.resume();
+        world.assert_copies_all();
+    }
+}
+
+#[test]
+fn abandoned_partition_ends_before_its_unsent_batches() {
+    let mut world = World::new(0, 1, &[], &[("linger.ms", "10000")]);
+    world.write(0, 5);
+    (0..100).for_each(|_| world.step());
+
+    world.engine.abandon(0);
+
+    assert_eq!(world.wait_for_ending(0), None);
+    assert!(world.target.produced.is_empty() && world.committed == [0]);
 }
 
 #[test]

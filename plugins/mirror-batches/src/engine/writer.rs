@@ -99,6 +99,10 @@ impl Writer {
         self.activate(index).close(failure);
     }
 
+    pub fn discard_unsent(&mut self, index: usize) {
+        self.activate(index).discard_unsent();
+    }
+
     pub fn push(&mut self, index: usize, batches: Vec<Batch>, now: Instant) -> Option<Event> {
         let outbox = Some(self.activate(index)).filter(|outbox| outbox.is_open())?;
         let records = batches.iter().map(|batch| u64::from(batch.count())).sum();
@@ -266,7 +270,7 @@ impl Writer {
             }
             // The metadata may be old, so even a denial is not final at once.
             Route::Error(error) if !outbox.is_in_flight() => {
-                let error = WriteError { remedy: Remedy::RetryBriefly, ..WriteError::new(error, None) };
+                let error = WriteError { remedy: Remedy::RetryBriefly, ..WriteError::new(error) };
                 outbox.recover(error, self.cluster.retry, clock.now);
                 self.cluster.clear_route_error(index);
             }
@@ -423,9 +427,6 @@ fn interpret(result: Option<&PartitionProduceResponse>) -> Result<Option<i64>, W
         None => Ok(Some(result.base_offset).filter(|offset| *offset >= 0)),
         // The batch is already stored, but the broker no longer has its offset.
         Some(ResponseError::DuplicateSequenceNumber) => Ok(None),
-        Some(error) => {
-            let of_record = result.record_errors.first().and_then(|it| it.batch_index_error_message.as_ref());
-            Err(WriteError::new(error, of_record.or(result.error_message.as_ref()).map(|text| text.as_str())))
-        }
+        Some(error) => Err(WriteError::new(error)),
     }
 }

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connect_api::{Condition, HealthReporter, Props, Record, SourceOffset, SourcePartition};
-use connect_backend::kafka::CountedSocket;
 use connect_backend::kafka::login::TokenLogin;
+use connect_backend::kafka::{ClusterPin, CountedSocket};
 use connect_backend::{ClientSettings, StartOffset};
 use connect_config::ClientKind;
 use connect_mirror_batches::{
-    Client, Controls, CopiedPartition, Position, SourceSettings, Start, TargetSettings, Token, TokenSource,
+    Client, ClusterCheck, Controls, CopiedPartition, Position, SourceSettings, Start, TargetSettings, Token,
+    TokenSource,
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -25,7 +26,7 @@ use self::thread::ClientThread;
 use super::gate::Gate;
 use super::partition::Partition;
 use super::progress::SharedProgress;
-use crate::clients::Cluster;
+use crate::clients::{BOOTSTRAP_SERVERS, Cluster};
 use crate::settings::{Settings, has_transformations, passes_bytes_through, tolerates_errors};
 pub(super) use ledger::Note;
 
@@ -79,6 +80,8 @@ pub(super) struct Batches {
     host: Arc<dyn BatchHost>,
     /// Whether the client has each partition. It keeps one that was removed until its batches are stored.
     is_busy: Vec<bool>,
+    /// Whether the client waits for a repair.
+    is_interrupted: bool,
     _thread: ClientThread,
 }
 
@@ -105,10 +108,12 @@ impl Batches {
         let source = SourceSettings::new(&consumer.settings, tokens(&consumer.settings)?);
         let mut source = source.map_err(|reason| format!("its consumer {reason}"))?;
         source.observe_sockets(|socket| Ok(Box::new(CountedSocket::of_consumer(socket)?)));
+        source.check_cluster(cluster_check(&consumer.settings));
 
         let target = TargetSettings::new(&producer, tokens(&producer)?);
         let mut target = target.map_err(|reason| format!("the worker's producer {reason}"))?;
         target.observe_sockets(|socket| Ok(Box::new(CountedSocket::of_producer(socket)?)));
+        target.check_cluster(cluster_check(&producer));
 
         let changed = Arc::new(Notify::new());
         let ledger = Ledger::new(partitions.to_vec(), progress.clone(), host.clone(), health.clone());
@@ -128,7 +133,8 @@ impl Batches {
         let thread = ClientThread::spawn(work).map_err(|error| format!("a thread cannot be started: {error}"))?;
         gate.set_batch_client(client.clone());
 
-        Ok(Batches { client, ledger, changed, host, is_busy: vec![false; copies.len()], _thread: thread })
+        let is_busy = vec![false; copies.len()];
+        Ok(Batches { client, ledger, changed, host, is_busy, is_interrupted: false, _thread: thread })
     }
 
     pub fn is_busy(&self, index: usize) -> bool {
@@ -155,6 +161,17 @@ impl Batches {
         self.client.remove(index);
     }
 
+    pub fn abandon(&self, index: usize) {
+        self.client.abandon(index);
+    }
+
+    /// Lets an interrupted client continue. A repair must have followed the last [`Note::Interrupted`].
+    pub fn resume(&mut self) {
+        if std::mem::take(&mut self.is_interrupted) {
+            self.client.resume();
+        }
+    }
+
     /// Passes on the topic IDs that a repair has found for the busy partitions.
     pub fn update_topic_ids(&self, partitions: &[Partition]) {
         let mut ledger = self.ledger.lock();
@@ -172,12 +189,13 @@ impl Batches {
     }
 
     /// Waits until the task has something to do. Returns `None` if the client has stopped without saying why.
-    pub async fn wait(&self, timeout: Duration) -> Option<Vec<Note>> {
+    pub async fn wait(&mut self, timeout: Duration) -> Option<Vec<Note>> {
         let started_at = Instant::now();
         _ = tokio::time::timeout(timeout, self.changed.notified()).await;
 
         let has_stopped = self.client.has_stopped();
         let (notes, has_read) = self.ledger.lock().take_notes();
+        self.is_interrupted |= notes.contains(&Note::Interrupted);
         if has_read {
             self.host.count_poll(started_at.elapsed());
         }
@@ -216,6 +234,13 @@ fn tokens(settings: &ClientSettings) -> Result<Option<TokenSource>, String> {
     Ok(login.map(|login| -> TokenSource {
         Box::new(move || login.token().map(|token| Token { value: token.value, extensions: token.extensions }))
     }))
+}
+
+/// Keeps the batch client in the same cluster as the other clients with these bootstrap servers.
+fn cluster_check(settings: &ClientSettings) -> ClusterCheck {
+    let pin = ClusterPin::of(settings.get(BOOTSTRAP_SERVERS).map_or("", String::as_str));
+
+    Box::new(move |address, id| pin.check(address, id))
 }
 
 fn copied_partition(partition: &Partition) -> CopiedPartition {

@@ -25,6 +25,7 @@ pub enum Note {
     /// It was at its end before that.
     Idle(usize),
     Ended(usize, Option<Failure>),
+    Interrupted,
     Unsupported(String),
 }
 
@@ -105,6 +106,7 @@ impl Ledger {
                 self.set_active_records(partition, 0);
                 self.notes.push(Note::Ended(partition, failure));
             }
+            Event::Interrupted => self.notes.push(Note::Interrupted),
             Event::Obstacles { reading, writing } => self.report(reading, writing),
             Event::Unsupported(reason) => {
                 (0..self.entries.len()).for_each(|index| self.set_active_records(index, 0));

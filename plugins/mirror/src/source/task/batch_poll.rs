@@ -9,7 +9,11 @@ use crate::source::batches::{Note, report_path};
 
 impl Copier {
     pub(super) async fn poll_batches(&mut self) -> Result<()> {
-        let Some(batches) = &self.batches else { return Ok(()) };
+        let Some(batches) = &mut self.batches else { return Ok(()) };
+        if !self.needs_repair {
+            batches.resume();
+        }
+
         let notes = batches.wait(self.poll_timeout).await;
 
         for note in notes.ok_or_else(|| ConnectError::fatal("the client that copies batches has stopped"))? {
@@ -17,6 +21,7 @@ impl Copier {
                 Note::Read(index) => self.suspensions.note_records(index),
                 Note::Idle(index) => self.suspensions.note_end(index),
                 Note::Ended(index, failure) => self.on_ended(index, failure)?,
+                Note::Interrupted => self.needs_repair = true,
                 Note::Unsupported(reason) => {
                     (0..self.partitions.len()).for_each(|index| self.release(index));
                     self.batches = None;

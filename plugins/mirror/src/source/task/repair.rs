@@ -148,6 +148,8 @@ impl Copier {
     fn repair_partition(&mut self, index: usize, bounds: &Bounds) -> Result<bool> {
         let id = self.partitions[index].id.clone();
 
+        self.abandon_if_remote_is_gone(index);
+
         let finding = self.examine(index, bounds);
         if self.is_busy(index) && self.needs_position(index, &finding) {
             // Another repair follows when the partition's last batches are stored.
@@ -181,6 +183,18 @@ impl Copier {
         Ok(!self.partitions[index].is_assigned)
     }
 
+    /// Keeps the batches that were read for one remote topic from becoming the first ones of its successor.
+    fn abandon_if_remote_is_gone(&self, index: usize) {
+        let partition = &self.partitions[index];
+        let Some(batches) = self.batches.as_ref().filter(|_| partition.is_assigned) else { return };
+
+        match remote_presence(self.remote_topics.as_ref(), partition) {
+            Presence::Found(id) if partition.is_remote_recreated(id) => batches.abandon(index),
+            Presence::Missing if partition.knows_remote_topic() => batches.abandon(index),
+            _ => {}
+        }
+    }
+
     /// Returns whether a repair would use or change the position of a partition.
     fn needs_position(&self, index: usize, finding: &Finding) -> bool {
         let partition = &self.partitions[index];
@@ -210,6 +224,12 @@ impl Copier {
                 "topic {remote} was deleted in cluster {target}; the connector creates it again at its next topic \
                  refresh or restart"
             )),
+            Presence::Found(remote_id) if remote_id == topic_id && topic_id != 0 && **remote == *partition.id.topic => {
+                Finding::Blocked(format!(
+                    "it would be copied into itself, because {source} and {target} are the same cluster; check where \
+                     their bootstrap.servers lead"
+                ))
+            }
             // The old position no longer matters, because the copy starts over.
             Presence::Found(remote_id) if partition.is_remote_recreated(remote_id) => {
                 match offset_of(&bounds.remote_ends, index) {

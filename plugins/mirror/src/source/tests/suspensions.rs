@@ -247,3 +247,17 @@ async fn failing_leader_is_named_and_does_not_hide_the_lag_of_other_partitions()
     let expected = format!("t-0 (and 1 more) at memory:{} does not respond", fixture.source.name);
     assert!(conditions(runner.context().health())[0].contains(&expected));
 }
+
+#[tokio::test(start_paused = true)]
+async fn topic_is_not_copied_into_itself() {
+    let (fixture, _) = Fixture::copied().await;
+    fixture.source.create("u", 1).await;
+    fixture.source.write(&in_topic("u", 0..3)).await;
+
+    let settings = [(ASSIGNED_PARTITIONS, "u-0"), ("replication.policy.class", crate::definition::IDENTITY_POLICY)];
+    let config = config(&fixture.source, &fixture.source, settings);
+    let mut runner = SourceRunner::start(MirrorSourceTask::default(), config, &fixture.offsets).await.unwrap();
+
+    assert!(values(&mut runner).await.unwrap().is_empty());
+    assert!(format!("{:?}", runner.context().health().report()).contains("copied into itself"));
+}
