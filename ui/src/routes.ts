@@ -14,7 +14,7 @@ export const CONNECTOR_TABS = [
 export type ConnectorTab = (typeof CONNECTOR_TABS)[number];
 
 export type Route =
-  | { view: 'overview' | 'create' | 'workers' | 'activity' | 'not-found' }
+  | { view: 'overview' | 'create' | 'replicate' | 'workers' | 'activity' | 'not-found' }
   | { view: 'connector'; name: string; tab: ConnectorTab }
   | { view: 'edit'; name: string }
   | { view: 'plugins'; plugin: string | null };
@@ -29,6 +29,7 @@ export const href = {
     link(tab === 'overview' ? ['connectors', name] : ['connectors', name, tab], query),
   edit: (name: string, query?: Query) => link(['connectors', name, 'edit'], query),
   create: (query?: Query) => link(['new'], query),
+  replicate: () => link(['replicate']),
   workers: () => link(['workers']),
   activity: (query?: Query) => link(['activity'], query),
   plugins: (plugin?: string) => link(plugin ? ['plugins', plugin] : ['plugins']),
@@ -61,6 +62,6 @@ export function parseRoute(fragment: string): Route {
   if (section === 'plugins' && part === undefined) return { view: 'plugins', plugin: name ?? null };
   if (name !== undefined) return { view: 'not-found' };
   if (section === undefined || section === 'connectors') return { view: 'overview' };
-  if (section === 'workers' || section === 'activity') return { view: section };
+  if (section === 'workers' || section === 'activity' || section === 'replicate') return { view: section };
   return { view: section === 'new' ? 'create' : 'not-found' };
 }

@@ -7,6 +7,7 @@ import { Button, ConfirmDialog, type Effect, Menu, type MenuItem, Segmented, toa
 import { plural } from '../format';
 import { href } from '../router';
 import type { ConnectorProps, DialogProps } from './connector';
+import { useDropResources } from './DropResources';
 
 export function Actions({ connector }: ConnectorProps) {
   const { name, health, canEdit } = connector;
@@ -133,7 +134,9 @@ function StopDialog({ connector, onClose }: DialogProps) {
 
 function DeleteDialog({ connector, onClose }: DialogProps) {
   const { name, health } = connector;
+  const drop = useDropResources();
   async function preview(signal: AbortSignal): Promise<Effect[]> {
+    await drop.find(name, signal);
     await api.delete(path`connectors/${name}`, { dryRun: true, query: { secrets: 'hidden' }, signal });
     return [
       { kind: 'warn', text: `Stops ${plural(health.tasks.length, 'task')} and removes the configuration.` },
@@ -142,7 +145,7 @@ function DeleteDialog({ connector, onClose }: DialogProps) {
     ];
   }
   async function remove(note: string) {
-    await api.delete(path`connectors/${name}`, { note });
+    await api.delete(path`connectors/${name}`, { note, query: drop.query });
     toast(`Deleted ${name}.`);
     connector.reload();
   }
@@ -155,6 +158,8 @@ function DeleteDialog({ connector, onClose }: DialogProps) {
       withNote
       onConfirm={remove}
       onClose={onClose}
-    />
+    >
+      {drop.control}
+    </ConfirmDialog>
   );
 }

@@ -1,7 +1,7 @@
 import { useState } from 'preact/hooks';
 import { useLoad } from '../api/hooks';
 import type { PluginInfo } from '../api/types';
-import { Card, Empty, Loaded, PageHeader, SearchInput } from '../components';
+import { Button, Card, Empty, Loaded, PageHeader, SearchInput } from '../components';
 import { plural } from '../format';
 import { type Direction, findJobs, type Job, jobsOf } from '../plugins/jobs';
 import { href } from '../router';
@@ -22,7 +22,14 @@ export function PluginPicker() {
       <PageHeader
         title="New connector"
         crumbs={[{ label: 'Connectors', href: href.overview() }]}
-        actions={<SearchInput label="Find a plugin" value={query} onInput={setQuery} shortcut />}
+        actions={
+          <>
+            <Button icon="copy" href={href.replicate()}>
+              Copy a database
+            </Button>
+            <SearchInput label="Find a plugin" value={query} onInput={setQuery} shortcut />
+          </>
+        }
       >
         <span class="muted">Choose a plugin</span>
       </PageHeader>

@@ -18,11 +18,12 @@ export function SuggestionCard({ editor }: { editor: Editor }) {
   const { connector, draft, settings } = editor;
   const { connectors = [] } = useCluster();
   const topics = splitList(useDebounced(draft.get('topics'), DELAY_MS));
+  const subscription = { topics, pattern: useDebounced(draft.get('topics.regex'), DELAY_MS) };
   const isWanted = editor.type === 'sink' && (!connector || connector.summary?.health === 'failed');
-  const candidates = isWanted ? possibleWriters(connectors, topics) : [];
+  const candidates = isWanted ? possibleWriters(connectors, subscription) : [];
   const { data: writer } = useLoad(
-    (signal) => loadWriter(candidates, topics, signal),
-    [JSON.stringify([candidates.map(({ name }) => name), topics])],
+    (signal) => loadWriter(candidates, subscription, signal),
+    [JSON.stringify([candidates.map(({ name }) => name), subscription])],
   );
 
   const defaultOf = (name: string) =>

@@ -38,7 +38,8 @@ function noticesOf({ response, failure }: TestRun, isStale: boolean): Effect[] {
   return response ? [] : [{ kind: 'info', text: 'This worker cannot test connections.' }];
 }
 
-function Checks({ checks, editor }: { checks: ConnectionCheck[]; editor: Editor }) {
+/** Lists checks. With an editor, they link to their settings. */
+export function Checks({ checks, editor }: { checks: ConnectionCheck[]; editor?: Editor }) {
   return (
     <ul class="effects">
       {checks.map((check, index) => (
@@ -48,12 +49,12 @@ function Checks({ checks, editor }: { checks: ConnectionCheck[]; editor: Editor 
   );
 }
 
-function Check({ check, editor }: { check: ConnectionCheck; editor: Editor }) {
+function Check({ check, editor }: { check: ConnectionCheck; editor?: Editor }) {
   const { name, outcome, message, setting, remedy } = check;
   const { label, tone, icon } = OUTCOMES[outcome];
   const addUnwrap = () => {
-    editor.replace(withUnwrap(editor.draft));
-    editor.reveal('transforms');
+    editor?.replace(withUnwrap(editor.draft));
+    editor?.reveal('transforms');
   };
   return (
     <li>
@@ -64,12 +65,12 @@ function Check({ check, editor }: { check: ConnectionCheck; editor: Editor }) {
           <b>{visible(sentence(name))}:</b> {visibleLines(message)}
         </p>
         {remedy && <p class="remedy">{visibleLines(sentence(remedy))}</p>}
-        {asksForUnwrap(check) && !hasUnwrap(editor.draft) && (
+        {editor && asksForUnwrap(check) && !hasUnwrap(editor.draft) && (
           <Button small icon="plus" onClick={addUnwrap}>
             Add ExtractNewRecordState
           </Button>
         )}
-        {setting && outcome !== 'ok' && (
+        {editor && setting && outcome !== 'ok' && (
           <button type="button" class="link" onClick={() => editor.reveal(setting)}>
             Go to <code>{visible(setting)}</code>
           </button>

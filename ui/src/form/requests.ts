@@ -19,7 +19,8 @@ import type {
   ValidationResponse,
 } from '../api/types';
 import { type Draft, toDraft, toPatch } from './draft';
-import { convertersWithSchemas, initialSettings, isTopicOf, type Writer } from './suggestions';
+import { convertersWithSchemas, initialSettings, type Writer } from './suggestions';
+import { isSubscribed, readsTablesOf, type Subscription } from './topics';
 
 const HIDE_SECRETS = { secrets: 'hidden' };
 
@@ -152,14 +153,19 @@ export async function loadTopicsOf(names: string[], signal: AbortSignal): Promis
 /** Returns the first of the sources that writes to one of the topics. */
 export async function loadWriter(
   sources: ConnectorSummary[],
-  topics: string[],
+  subscription: Subscription,
   signal: AbortSignal,
 ): Promise<Writer | undefined> {
-  for (const { name, topics: written } of sources) {
-    const config = toDraft(await api.get(path`connectors/${name}/config`, { query: HIDE_SECRETS, signal }));
-    if (topics.some((topic) => written.includes(topic) || isTopicOf(config, topic))) return { name, config };
+  for (const { name, topics } of sources) {
+    const config = await loadSettings(name, signal);
+    const hasWritten = topics.some((topic) => isSubscribed(subscription, topic));
+    if (hasWritten || readsTablesOf(config, subscription)) return { name, config };
   }
   return undefined;
+}
+
+export async function loadSettings(name: string, signal?: AbortSignal): Promise<Draft> {
+  return toDraft(await api.get(path`connectors/${name}/config`, { query: HIDE_SECRETS, signal }));
 }
 
 export function runTrial(

@@ -3,8 +3,8 @@ import { test } from 'node:test';
 import type { Config, ConnectorSummary } from '../api/types';
 import { UNWRAP } from '../plugins/step-descriptions';
 import { toDraft, toPatch } from './draft';
-import { initialSettings, isTopicOf, suggestFor, withUnwrap } from './suggestions';
-import { possibleWriters, topicChoices } from './topics';
+import { initialSettings, suggestFor, withUnwrap } from './suggestions';
+import { allTablesPattern, isSubscribed, possibleWriters, readsTablesOf, topicChoices } from './topics';
 
 const JSON_CONVERTER = 'org.apache.kafka.connect.json.JsonConverter';
 const POSTGRES = 'io.debezium.connector.postgresql.PostgresConnector';
@@ -13,30 +13,35 @@ const strings = () => 'org.apache.kafka.connect.storage.StringConverter';
 const CDC = { 'connector.class': POSTGRES, 'key.converter': JSON_CONVERTER, 'value.converter': JSON_CONVERTER };
 const SINK = { 'connector.class': 'JdbcSink', topics: 'shop.public.staff', 'value.converter': JSON_CONVERTER };
 
+const KEEP_NULL = { 'value.converter.replace.null.with.default': 'false' };
+
 function suggested(sink: Config, source: Config, isNew = true) {
   const suggestion = suggestFor(toDraft(sink), { name: 'shop', config: toDraft(source) }, strings, { isNew });
   return suggestion && toPatch(toDraft(sink), suggestion.draft);
 }
 
 test('a database connector starts with converters that keep schemas, unless the worker has a registry', () => {
-  assert.deepEqual(Object.fromEntries(initialSettings(POSTGRES, strings)), CDC);
-  assert.equal(initialSettings(POSTGRES, () => 'io.confluent.connect.avro.AvroConverter').size, 1);
+  const settings = Object.fromEntries(initialSettings(POSTGRES, strings));
+  assert.deepEqual(settings, { ...settings, ...CDC, ...KEEP_NULL, 'post.processors': 'reselect' });
+  assert.ok(!initialSettings(POSTGRES, () => 'io.confluent.connect.avro.AvroConverter').has('value.converter'));
   assert.equal(initialSettings('FileStreamSink', strings).size, 1);
 });
 
 test('a JDBC sink of change events is offered all that it needs to copy the table, and only once', () => {
   const changes = {
     'key.converter': JSON_CONVERTER,
-    transforms: 'unwrap',
-    'transforms.unwrap.type': UNWRAP,
-    'insert.mode': 'upsert',
-    'pk.mode': 'record_key',
-    'delete.enabled': 'true',
-    'auto.create': 'true',
-    'table.name.normalize': 'true',
+    ...KEEP_NULL,
+    'insert.mode': 'replicate',
+    'table.name.format': `copy_\${source.schema}_\${source.table}`,
   };
   assert.deepEqual(suggested(SINK, CDC), changes);
   assert.equal(suggested({ ...SINK, ...changes }, CDC), undefined);
+});
+
+test('other sinks keep NULL too, and tables for unwrapped rows evolve', () => {
+  const files = { 'connector.class': 'ObjectStoreSink' };
+  assert.equal(suggested(files, CDC)?.['value.converter.replace.null.with.default'], 'false');
+  assert.equal(suggested(SINK, { ...CDC, transforms: 'u', 'transforms.u.type': UNWRAP })?.['auto.evolve'], 'true');
 });
 
 test('an existing sink is offered nothing that changes what it writes', () => {
@@ -45,7 +50,8 @@ test('an existing sink is offered nothing that changes what it writes', () => {
 
 test('the choices of the user and the transformations of the source are respected', () => {
   const sink = { ...SINK, 'key.converter': 'JsonConverter', 'pk.mode': 'kafka', 'table.name.format': 'audit.staff' };
-  assert.equal(suggested(sink, { ...CDC, transforms: 'u', 'transforms.u.type': UNWRAP }), undefined);
+  const source = { ...CDC, transforms: 'u', 'transforms.u.type': UNWRAP };
+  assert.deepEqual(suggested(sink, source), { ...KEEP_NULL, 'replace.null.with.default': 'false' });
 });
 
 test('a sink is offered the converters of any source', () => {
@@ -72,9 +78,14 @@ test('the source of a topic without records is looked for among the CDC sources'
     { name: 'file', type: 'source', class: 'F', topics: ['lines'] },
     { name: 'cdc', type: 'source', class: POSTGRES, topics: [] },
   ] as ConnectorSummary[];
-  const writers = (topic: string) => possibleWriters(rows, [topic]).map(({ name }) => name);
+  const writers = (topic: string) => possibleWriters(rows, { topics: [topic] }).map(({ name }) => name);
   assert.deepEqual([writers('lines'), writers('shop.public.empty')], [['file'], ['cdc']]);
 
   const source = toDraft({ 'topic.prefix': 'shop' });
-  assert.deepEqual([isTopicOf(source, 'shop.public.empty'), isTopicOf(source, 'shopping.a.b')], [true, false]);
+  assert.ok(readsTablesOf(source, { topics: ['shop.public.empty'] }));
+  assert.ok(!readsTablesOf(source, { topics: ['shopping.a.b'] }));
+
+  const all = { topics: [], pattern: allTablesPattern(source) };
+  assert.ok(readsTablesOf(source, all) && isSubscribed(all, 'shop.public.a'));
+  assert.ok(!isSubscribed(all, 'shop.transaction') && !isSubscribed({ topics: [], pattern: '(' }, 'a'));
 });

@@ -1,10 +1,12 @@
 // Proposes the settings that make a connector fit the other end of its pipeline.
 
+import type { Config } from '../api/types';
 import { simpleClassName } from '../format';
 import { isCdcSource, isOneOf, JDBC_SINKS, JDBC_SOURCES } from '../plugins/jobs';
 import { UNWRAP } from '../plugins/step-descriptions';
+import { captureSettings, keepNullSettings, POSTGRES_SOURCE } from './cdc-settings';
 import { addStep, aliasesOf, suggestAlias } from './chain';
-import { type Draft, splitList, withSetting, withSettingsFrom } from './draft';
+import { type Draft, withSetting, withSettingsFrom } from './draft';
 
 const JSON_CONVERTER = 'org.apache.kafka.connect.json.JsonConverter';
 const CONVERTERS = ['key.converter', 'value.converter'];
@@ -41,7 +43,20 @@ export function initialSettings(className: string, defaultConverter: DefaultConv
   const unfit = convertersWithSchemas(className).filter(
     (name) => !REGISTRY_CONVERTER.test(defaultConverter(name) ?? ''),
   );
-  return new Map([['connector.class', className], ...unfit.map((name) => [name, JSON_CONVERTER] as const)]);
+  const draft = new Map([['connector.class', className], ...unfit.map((name) => [name, JSON_CONVERTER] as const)]);
+
+  return isCdcSource(className) ? withDefaults(withNullKept(draft), captureSettings(className)) : draft;
+}
+
+/** Adds the settings that the user has not chosen. */
+function withDefaults(draft: Draft, settings: Config): Draft {
+  const missing = Object.entries(settings).filter(([name]) => !draft.has(name));
+  return missing.reduce((result, [name, value]) => withSetting(result, name, value), draft);
+}
+
+/** A connector that uses the worker's converter cannot change its settings. The connection test warns about that. */
+function withNullKept(draft: Draft): Draft {
+  return withDefaults(draft, keepNullSettings(draft.get('value.converter') ?? ''));
 }
 
 export function hasUnwrap(config: Draft): boolean {
@@ -53,13 +68,9 @@ export function hasUnwrap(config: Draft): boolean {
 export function withUnwrap(draft: Draft): Draft {
   const others = aliasesOf(draft, 'transforms');
   const alias = suggestAlias('unwrap', others);
-  return withSetting(addStep(draft, 'transforms', alias, UNWRAP), 'transforms', [alias, ...others].join(','));
-}
+  const added = withSetting(addStep(draft, 'transforms', alias, UNWRAP), 'transforms', [alias, ...others].join(','));
 
-/** Returns whether a topic has the name of a table of this CDC source. It need not exist yet. */
-export function isTopicOf(source: Draft, topic: string): boolean {
-  const prefix = source.get('topic.prefix');
-  return prefix !== undefined && topic.startsWith(prefix + (source.get('topic.delimiter') ?? '.'));
+  return withSetting(added, `transforms.${alias}.replace.null.with.default`, 'false');
 }
 
 function withConvertersOf(writer: Draft, draft: Draft, defaultConverter: DefaultConverter): Draft {
@@ -68,7 +79,13 @@ function withConvertersOf(writer: Draft, draft: Draft, defaultConverter: Default
     const hasSchemas = config.get(`${converter}.schemas.enable`)?.toLowerCase() !== 'false';
     return `${simpleClassName(className).replace(/Converter$/, '')} ${hasSchemas}`;
   };
-  const different = CONVERTERS.filter((converter) => formatOf(writer, converter) !== formatOf(draft, converter));
+  // The worker's converter would turn a NULL that the source has kept into the column's default.
+  const losesNull = (converter: string) =>
+    !draft.has(converter) &&
+    Object.keys(keepNullSettings(writer.get(converter) ?? '')).some((name) => writer.has(name));
+  const different = CONVERTERS.filter(
+    (converter) => formatOf(writer, converter) !== formatOf(draft, converter) || losesNull(converter),
+  );
   const names = [...writer.keys(), ...draft.keys()].filter((name) =>
     different.some((converter) => name === converter || name.startsWith(`${converter}.`)),
   );
@@ -79,19 +96,32 @@ function withConvertersOf(writer: Draft, draft: Draft, defaultConverter: Default
 function withTableCopy(writer: Draft, draft: Draft): Draft {
   const isKeyed = (draft.get('pk.mode') ?? 'record_key') === 'record_key';
   const isNamed = draft.has('table.name.format') || draft.has('topics.to.tables.mapping');
-  const isAppending = (draft.get('insert.mode') ?? 'upsert') !== 'upsert';
-  const settings: [string, string, boolean][] = [
-    ['insert.mode', 'upsert', isKeyed],
-    ['pk.mode', 'record_key', !isAppending],
-    ['delete.enabled', 'true', isKeyed && !isAppending],
-    ['auto.create', 'true', !isNamed],
-    // A dot in the topic would separate a schema from the table. This name also cannot be that of the captured table.
-    ['table.name.normalize', 'true', !isNamed && splitList(draft.get('topics')).some((topic) => topic.includes('.'))],
-  ];
-  const unwrapped = hasUnwrap(writer) || hasUnwrap(draft) ? draft : withUnwrap(draft);
-  return settings
-    .filter(([name, , applies]) => applies && !draft.has(name))
-    .reduce((result, [name, value]) => withSetting(result, name, value), unwrapped);
+  const mode = draft.get('insert.mode');
+  const hasRows = hasUnwrap(writer) || hasUnwrap(draft);
+
+  if (mode === 'replicate' || (mode === undefined && isKeyed && !hasRows)) {
+    const replicating = withDefaults(draft, { 'insert.mode': 'replicate' });
+    const isChosen = isNamed || mode !== undefined;
+    return isChosen ? replicating : withSetting(replicating, 'table.name.format', copyNameFormat(writer));
+  }
+
+  const isAppending = (mode ?? 'upsert') !== 'upsert';
+  return withDefaults(hasRows ? draft : withUnwrap(draft), {
+    'replace.null.with.default': 'false',
+    ...(isKeyed && { 'insert.mode': 'upsert' }),
+    ...(!isAppending && { 'pk.mode': 'record_key' }),
+    ...(isKeyed && !isAppending && { 'delete.enabled': 'true' }),
+    // A dot in the topic would separate a schema from the table.
+    ...(!isNamed && { 'auto.create': 'true', 'auto.evolve': 'true', 'table.name.normalize': 'true' }),
+  });
+}
+
+/** Returns a name that cannot be that of the captured table, in case the sink writes to the same database. */
+function copyNameFormat(writer: Draft): string {
+  const prefix = (writer.get('topic.prefix') ?? 'copy').replace(/\W/g, '_');
+  const namespace = isOneOf(writer.get('connector.class') ?? '', [POSTGRES_SOURCE]) ? 'schema' : 'db';
+
+  return `${prefix}_\${source.${namespace}}_\${source.table}`;
 }
 
 /**
@@ -105,13 +135,15 @@ export function suggestFor(
   { isNew }: { isNew: boolean },
 ): Suggestion | undefined {
   const converted = withConvertersOf(writer.config, draft, defaultConverter);
-  const copiesTables =
-    isCdcSource(writer.config.get('connector.class') ?? '') && isOneOf(draft.get('connector.class') ?? '', JDBC_SINKS);
-  const complete = isNew && copiesTables ? withTableCopy(writer.config, converted) : converted;
+  const readsChanges = isNew && isCdcSource(writer.config.get('connector.class') ?? '');
+  const exact = readsChanges ? withNullKept(converted) : converted;
+  const copiesTables = readsChanges && isOneOf(draft.get('connector.class') ?? '', JDBC_SINKS);
+  const complete = copiesTables ? withTableCopy(writer.config, exact) : exact;
 
   const reasons = [
     converted !== draft && `Read the records with the converters that ${writer.name} writes them with.`,
-    complete !== converted && `Keep a copy of each table that ${writer.name} captures, with its updates and deletes.`,
+    exact !== converted && 'Keep NULL in columns that have a default.',
+    complete !== exact && `Keep a copy of each table that ${writer.name} captures, with its updates and deletes.`,
   ].filter((reason) => reason !== false);
   return reasons.length > 0 ? { reasons, draft: complete } : undefined;
 }

@@ -3,7 +3,7 @@
 import type { ConnectorSummary } from '../api/types';
 import { isCdcSource } from '../plugins/jobs';
 import { matcher } from '../search';
-import { splitList } from './draft';
+import { type Draft, splitList } from './draft';
 
 /** The number of topics that a row of the overview has at most. */
 const ROW_TOPICS_MAX = 10;
@@ -23,13 +23,50 @@ export function sourcesWithMoreTopics(rows: readonly ConnectorSummary[]): string
   return full.slice(0, SOURCES_MAX).map((row) => row.name);
 }
 
-/** Returns a source that has written to the topics, or else the CDC sources, whose tables may still be empty. */
-export function possibleWriters(rows: readonly ConnectorSummary[], topics: string[]): ConnectorSummary[] {
-  if (topics.length === 0) return [];
-
-  const known = sourcesOf(rows).find((row) => row.topics.some((topic) => topics.includes(topic)));
+export function cdcSources(rows: readonly ConnectorSummary[]): ConnectorSummary[] {
   const capturing = sourcesOf(rows).filter((row) => isCdcSource(row.class));
-  return known ? [known] : capturing.slice(0, SOURCES_MAX);
+  return capturing.slice(0, SOURCES_MAX);
+}
+
+/** A sink's `topics` and `topics.regex`. */
+export interface Subscription {
+  topics: string[];
+  pattern?: string;
+}
+
+export function isSubscribed({ topics, pattern }: Subscription, topic: string): boolean {
+  try {
+    return pattern ? new RegExp(`^(?:${pattern})$`).test(topic) : topics.includes(topic);
+  } catch {
+    // The pattern is incomplete, or uses syntax that only Java has.
+    return false;
+  }
+}
+
+function topicPrefix(source: Draft): string | undefined {
+  return source.get('topic.prefix')?.concat(source.get('topic.delimiter') ?? '.');
+}
+
+/** Returns the `topics.regex` for the present and future tables of a CDC source. */
+export function allTablesPattern(source: Draft): string | undefined {
+  // A table's topic has two more parts, unlike the topic for transactions.
+  const pattern = topicPrefix(source)?.concat('*', source.get('topic.delimiter') ?? '.', '*');
+  return pattern?.replaceAll('.', '\\.').replaceAll('*', '.+');
+}
+
+/** Returns whether a sink names tables of this CDC source. Their topics need not exist yet. */
+export function readsTablesOf(source: Draft, { topics, pattern = '' }: Subscription): boolean {
+  const prefix = topicPrefix(source);
+  const names = [...topics, pattern.replace(/[\\^[\]]/g, '')];
+  return prefix !== undefined && names.some((name) => name.startsWith(prefix));
+}
+
+/** Returns a source that has written to the topics, or else the CDC sources, whose tables may still be empty. */
+export function possibleWriters(rows: readonly ConnectorSummary[], subscription: Subscription): ConnectorSummary[] {
+  if (subscription.topics.length === 0 && !subscription.pattern) return [];
+
+  const known = sourcesOf(rows).find((row) => row.topics.some((topic) => isSubscribed(subscription, topic)));
+  return known ? [known] : cdcSources(rows);
 }
 
 export interface TopicChoice {

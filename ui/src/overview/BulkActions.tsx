@@ -3,6 +3,7 @@ import { useAction } from '../api/hooks';
 import type { ConnectorSummary, Role } from '../api/types';
 import { useCluster } from '../cluster/cluster';
 import { Button, ConfirmDialog, type Effect, type IconName, Menu, toast } from '../components';
+import { useDropResources } from '../connector/DropResources';
 import { formatCount, listNames, plural } from '../format';
 import { useSession } from '../session/session';
 import { visible } from '../visible';
@@ -94,17 +95,19 @@ function BulkDialog({ plan, onDone, onClose }: { plan: Plan; onDone(): void; onC
   // After a failure, another attempt covers only the connectors that are left.
   const left = useMemo(() => new Set(plan.targets.map((row) => row.name)), []);
   const [finished, setFinished] = useState(0);
+  const drop = useDropResources();
   const closed = useMemo(() => new AbortController(), []);
   useEffect(() => () => closed.abort(), []);
 
   async function preview(signal: AbortSignal): Promise<Effect[]> {
     await forEachConnector([...left], (name) => request(name, { dryRun: true, signal }), signal);
+    await forEachConnector([...left], (name) => drop.find(name, signal), signal);
     return [{ kind: 'ok', text: 'The dry run succeeded.' }];
   }
 
   async function confirm(note: string) {
     const apply = async (name: string) => {
-      await request(name, { note });
+      await request(name, { note, query: drop.query });
       left.delete(name);
       setFinished(total - left.size);
     };
@@ -130,6 +133,7 @@ function BulkDialog({ plan, onDone, onClose }: { plan: Plan; onDone(): void; onC
       onConfirm={confirm}
       onClose={onClose}
     >
+      {drop.control}
       {finished > 0 && <p class="muted">{`${done} ${formatCount(finished)} of ${formatCount(total)}.`}</p>}
     </ConfirmDialog>
   );

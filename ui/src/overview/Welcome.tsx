@@ -19,9 +19,14 @@ function Starts() {
           <Icon name="plug" class="accent" /> Connect a system
         </h3>
         <p class="muted">Choose a source or a sink, and fill in its form. Each setting is checked as you type.</p>
-        <Button write href={href.create()}>
-          Choose a plugin
-        </Button>
+        <div class="row wrap">
+          <Button write href={href.create()}>
+            Choose a plugin
+          </Button>
+          <Button write href={href.replicate()}>
+            Copy a database
+          </Button>
+        </div>
       </section>
       {generator && (
         <section>

@@ -17,7 +17,7 @@ export const REQUESTS = {
   restartFailed: restart(true),
   // The response to a dry run contains the configuration.
   delete: (name: string, options: RequestOptions) =>
-    api.delete(path`connectors/${name}`, { ...options, query: { secrets: 'hidden' } }),
+    api.delete(path`connectors/${name}`, { ...options, query: { ...options.query, secrets: 'hidden' } }),
 };
 
 /**

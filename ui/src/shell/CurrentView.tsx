@@ -5,6 +5,7 @@ import { ConnectorForm } from '../form/ConnectorForm';
 import { OverviewView } from '../overview/OverviewView';
 import { PluginsView } from '../plugins/PluginsView';
 import { PluginView } from '../plugins/PluginView';
+import { ReplicateView } from '../replicate/ReplicateView';
 import { href, type Route, useTitle } from '../router';
 import { WorkersView } from '../workers/WorkersView';
 
@@ -36,6 +37,8 @@ export function CurrentView({ route }: { route: Route }) {
       return route.plugin === null ? <PluginsView /> : <PluginView className={route.plugin} />;
     case 'create':
       return <ConnectorForm />;
+    case 'replicate':
+      return <ReplicateView />;
     case 'edit':
       return <ConnectorForm name={route.name} />;
     case 'connector':

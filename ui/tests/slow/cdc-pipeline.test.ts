@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import type { Page } from 'playwright-core';
 import type { HistoryPage } from '../../src/api/types';
 import { button, region, shows, showsHealth } from '../support/connector-view';
-import { control, field, fill, saveButton, testResults, waitForConnectorView, waitForFocus } from '../support/form';
+import { field, fill, saveButton, testResults, waitForConnectorView, waitForFocus } from '../support/form';
 import { type Postgres, startPostgres } from '../support/postgres';
 import { LOOPBACK } from '../support/process';
 import { browserTest } from '../support/test';
@@ -41,10 +41,7 @@ async function createSource(page: Page, postgres: Postgres): Promise<void> {
   await saveButton(page).click();
   await shows(testResults(page), /REPLICATION/);
   await goTo(page, 'table.include.list').waitFor();
-  await goTo(page, 'publication.autocreate.mode').click();
-  await waitForFocus(page, 'publication.autocreate.mode');
 
-  await control(page, 'publication.autocreate.mode').selectOption('filtered');
   await fill(page, { 'table.include.list': 'public.staff' });
   await postgres.sql('hr', 'ALTER ROLE ann REPLICATION');
   await saveButton(page).click();
@@ -54,15 +51,13 @@ async function createSource(page: Page, postgres: Postgres): Promise<void> {
 
 async function createSink(page: Page, postgres: Postgres): Promise<void> {
   await openForm(page, 'postgres', 'JDBC sink');
-  await button(field(page, 'topics'), 'hr.public.staff').click();
+  await button(field(page, 'topics'), 'All tables of staff-source').click();
   await fill(page, {
     name: 'staff-sink',
     'connection.url': `jdbc:postgresql://${LOOPBACK}:${postgres.port}/reports`,
     'connection.user': 'ann',
     'connection.password': 'secret',
   });
-  await saveButton(page).click();
-  await button(testResults(page), 'Add ExtractNewRecordState').first().click();
   await button(region(page, 'Suggested settings'), 'Use these settings').click();
 
   await saveButton(page).click();
@@ -111,3 +106,39 @@ browserTest(
     }
   },
 );
+
+browserTest('one form copies a database, and a deletion drops its slot', { cluster: {} }, async ({ tab, page }) => {
+  const postgres = await startPostgres();
+  try {
+    await postgres.sql(
+      'postgres',
+      "CREATE ROLE ann LOGIN SUPERUSER PASSWORD 'secret'",
+      'CREATE DATABASE hr',
+      'CREATE DATABASE reports',
+    );
+    await postgres.sql('hr', 'CREATE TABLE staff (id int PRIMARY KEY)', 'INSERT INTO staff VALUES (7)');
+
+    await tab.open('#/replicate');
+    for (const [end, database] of Object.entries({ Source: 'hr', Target: 'reports' })) {
+      await page.getByLabel(`${end} URL`).fill(`postgres://ann@${LOOPBACK}:${postgres.port}/${database}`);
+      await page.getByLabel(`${end} password`).fill('secret');
+    }
+    await button(page, 'Test both databases').click();
+    await shows(region(page, 'Source'), /Will create the replication slot/);
+    await button(page, 'Start the copy').click();
+
+    const copy = () => postgres.sql('reports', 'SELECT id FROM staff').catch(String);
+    await waitFor('the row to be copied', async () => (await copy()) === '7');
+
+    tab.allowStatus(404);
+    await button(page, 'More actions').click();
+    await page.getByRole('menuitem', { name: 'Delete…' }).click();
+    await page.getByLabel('Also drop').check();
+    await button(page.getByRole('dialog'), 'Delete').click();
+
+    const slots = () => postgres.sql('hr', 'SELECT count(*) FROM pg_replication_slots');
+    await waitFor('the slot to be dropped', async () => (await slots()) === '0');
+  } finally {
+    await postgres.stop();
+  }
+});
