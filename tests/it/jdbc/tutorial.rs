@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 /// A shell script that waits for the worker to start before the tutorial's remaining commands run.
 const AFTER_WORKER_START: &str = r#"
 WORKER=$!
-until curl -sf "$REST/connectors" > /dev/null; do kill -0 "$WORKER"; sleep 0.2; done
+until curl -sf "$CONNECT_NODE_URL/connectors" > /dev/null; do kill -0 "$WORKER"; sleep 0.2; done
 "#;
 
 /// Returns the rows that a block should print, taken from the comment after its last command.
@@ -48,13 +48,11 @@ async fn tutorial_works_as_written() {
         start_worker.trim_end(),
         log.display()
     );
-    for block in rest {
-        script.push_str(&block.replace("localhost:8083", &format!("localhost:{port}")));
-    }
+    script.push_str(&rest.concat());
     let path = path_with_wrappers(&directory.path().join("bin"), &[("connect-node", binary())]);
     let mut command = Command::new("bash");
     command.args(["-c", &script]).current_dir(&directory).env("TMPDIR", directory.path()).env("PATH", path);
-    command.env("REST", format!("http://localhost:{port}")).env("PGPORT", postgres.port.to_string());
+    command.env("CONNECT_NODE_URL", format!("http://localhost:{port}")).env("PGPORT", postgres.port.to_string());
     command.envs([("PGHOST", "localhost"), ("PGUSER", "postgres"), ("PGPASSWORD", "any")]);
     command.stdin(Stdio::null()).process_group(0).kill_on_drop(true);
     let output =
