@@ -99,8 +99,8 @@ impl SourceTaskRunner {
     /// Runs the task until it is stopped or fails. The caller must call [`SourceTaskRunner::finish`] afterwards, even
     /// after a panic.
     ///
-    /// Each of thousands of idle tasks holds one of these futures. To keep it small, rarely used futures are boxed
-    /// where they are awaited. Futures on the per-batch path are not.
+    /// Each of thousands of idle tasks holds one of these futures. To keep it small, the futures that an idle task
+    /// does not need are boxed where they are awaited.
     pub async fn run(&mut self) -> Result<(), Failure> {
         // A task that is created in the paused state starts only when it is resumed.
         if !self.wait_until_running().await?
@@ -173,7 +173,7 @@ impl SourceTaskRunner {
                     self.wait_for_next_poll().await;
                 }
             } else {
-                self.send_until_boundary(&mut polled).await?;
+                Box::pin(self.send_until_boundary(&mut polled)).await?;
                 consume_batch_budget().await;
             }
         }
