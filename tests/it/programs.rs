@@ -5,6 +5,8 @@ mod failures;
 mod features;
 #[cfg(feature = "slow-tests")]
 mod kills;
+#[cfg(feature = "slow-tests")]
+mod libraries;
 mod poll_ahead;
 #[cfg(feature = "slow-tests")]
 mod projects;
