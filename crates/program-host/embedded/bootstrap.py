@@ -29,7 +29,8 @@ class WorkerSdk:
         return None
 
     def exec_module(self, module: ModuleType) -> None:
-        code = compile(self.sources[module.__name__], f"<{module.__name__}>", "exec")
+        module.__file__ = f"<{module.__name__}>"
+        code = compile(self.sources[module.__name__], module.__file__, "exec")
         exec(code, module.__dict__)  # noqa: S102
 
 

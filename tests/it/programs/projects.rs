@@ -116,7 +116,7 @@ async fn wheel_works_in_the_virtual_environment_of_a_new_project() {
 
         // The worker can load the plugin only with the environment's interpreter and package.
         let check = "\nimport connect_node, importlib.resources\n\
-                     assert '.venv' in connect_node.__file__\n\
+                     assert '.venv' in sys.prefix\n\
                      assert (importlib.resources.files(connect_node) / 'py.typed').is_file()\n";
         let module = project.join("orders_plugin.py");
         fs::write(&module, fs::read_to_string(&module).unwrap() + check).unwrap();
