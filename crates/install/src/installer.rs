@@ -11,6 +11,7 @@ use crate::checksums::{self, differences};
 use crate::lock_file::{LOCK_FILE, LockFile, LockedPlugin};
 use crate::maven::Maven;
 use crate::plugin_dir::PluginDir;
+use crate::provided::uses_jackson_of_worker;
 use crate::request::{KAFKA_VERSION, Request, Source};
 use crate::stage::{Staged, stage};
 use crate::tree::Tree;
@@ -115,7 +116,9 @@ impl Installer<'_> {
         }
 
         let pinned = locked.map(|plugin| &plugin.resolved[..]).unwrap_or_default();
-        let mut staged = stage(request, pinned, &self.maven, &plan.dir.create_staging_dir()?, self.progress)?;
+        let omits_jackson = uses_jackson_of_worker(request, locked.or_else(|| plan.new_lock.find(&request.id)));
+        let mut staged =
+            stage(request, pinned, omits_jackson, &self.maven, &plan.dir.create_staging_dir()?, self.progress)?;
         let recorded = locked.or_else(|| plan.new_lock.find(&staged.plugin.id));
         if self.relocate_scripts(&mut staged, recorded)? {
             plan.new_lock.require_relocation();

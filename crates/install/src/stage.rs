@@ -14,7 +14,7 @@ use crate::lock_file::LockedPlugin;
 use crate::manifest::Manifest;
 use crate::maven::{Download, Maven, Pom};
 use crate::plugin_id::PluginId;
-use crate::provided::is_provided_jar;
+use crate::provided::{is_jackson, is_provided_jar};
 use crate::request::{Request, Source};
 use crate::tree::Tree;
 use crate::unpack::{PLUGIN_BYTES_MAX, open_jar, unpack};
@@ -29,6 +29,7 @@ pub(crate) struct Staged {
 pub(crate) fn stage(
     request: &Request,
     pinned: &[Artifact],
+    omits_jackson: bool,
     maven: &Maven,
     work: &Path,
     progress: &dyn Fn(&str),
@@ -39,6 +40,10 @@ pub(crate) fn stage(
         progress(&format!("Downloading {first} with Maven"));
         let pom = Pom { artifacts, pinned, excludes_provided: !request.id.is_kafka_libs() };
         downloads = maven.download(&pom, &work.join("maven"), progress)?;
+    }
+
+    if omits_jackson {
+        downloads.retain(|download| !is_jackson(&download.artifact));
     }
 
     let root = work.join("plugin");

@@ -141,6 +141,32 @@ fn installs_plugin_with_kafka_libs_and_then_does_nothing() {
 }
 
 #[test]
+fn debezium_uses_the_jackson_of_the_worker_unless_a_lock_file_lists_its_own() {
+    let machine = Machine::new();
+    machine.publish("cdc-1", "io/debezium/cdc/1/cdc-1.jar", "cdc");
+    machine.publish("cdc-1", "com/fasterxml/jackson/core/jackson-core/2/jackson-core-2.jar", "core");
+    machine.publish("cdc-1", "com/fasterxml/jackson/datatype/jsr310/2/jsr310-2.jar", "module");
+    let take_files = || {
+        let files = machine.list("plugins/cdc-1");
+        fs::remove_dir_all(machine.path("plugins")).unwrap();
+        files
+    };
+
+    // Any other plugin keeps its copy. Under Debezium's name, its lock file is what version 0.3.0 wrote.
+    for (plugin, expected) in [
+        ("io.debezium:cdc:1", &["cdc-1.jar", "jsr310-2.jar"][..]),
+        ("other:cdc:1", &["cdc-1.jar", "jackson-core-2.jar", "jsr310-2.jar"]),
+    ] {
+        machine.install(&[plugin]).unwrap();
+        let lock = machine.read("plugins/plugins.lock").replace("other:", "io.debezium:");
+        assert_eq!(take_files(), expected);
+
+        machine.install_locked(&machine.write("saved.lock", lock.as_bytes())).unwrap();
+        assert_eq!(take_files(), expected);
+    }
+}
+
+#[test]
 fn existing_kafka_libs_are_used_and_a_wrong_setting_is_an_error() {
     let machine = Machine::new();
     let with_libs = |kafka_libs| install(&Installer { kafka_libs, ..machine.installer() }, &["g:sink:1"]);

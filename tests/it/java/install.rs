@@ -115,3 +115,22 @@ async fn short_names_install_from_a_lock_file_and_load() {
         assert!(listed["plugins"].as_array().unwrap().iter().any(can_run), "{class} cannot run: {listed:#}");
     }
 }
+
+#[tokio::test]
+#[ignore = "slow: runs in .ci/full"]
+async fn cloud_events_converter_loads_although_debezium_depends_on_jackson() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = home.path();
+    fs::write(dir.join("worker.properties"), "plugin.path=plugins\njava.cache.dir=cache\n").unwrap();
+
+    let mut install = vec!["plugins", "install", "--plugin-dir", "plugins", "kafka-libs"];
+    install.extend(["debezium-postgres:3.3.1.Final", "debezium-postgres:3.6.1.Final"]);
+    run(dir, &install).await.unwrap();
+
+    let listed = run(dir, &["plugins", "worker.properties", "--json"]).await.unwrap();
+    let listed: Value = serde_json::from_str(&listed).unwrap();
+
+    let can_run =
+        |row: &&Value| row["class"] == "io.debezium.converters.CloudEventsConverter" && row["error"].is_null();
+    assert_eq!(listed["plugins"].as_array().unwrap().iter().filter(can_run).count(), 2, "{listed:#}");
+}
