@@ -49,6 +49,7 @@ const POSTGRES_SOURCE: &[(&str, &str)] = &[
     ("connector.class", "io.debezium.connector.postgresql.PostgresConnector"),
     ("plugin.name", "pgoutput"),
     ("publication.autocreate.mode", "filtered"),
+    ("provide.table.definitions", "true"),
     ("publication.skip.keyless.tables", "true"),
     ("publish.via.partition.root", "true"),
     ("include.unknown.datatypes", "true"),

@@ -193,6 +193,19 @@ async fn replaced_null_is_reported_until_a_snapshot_repairs_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn empty_and_altered_tables_get_definition_events() {
+    let db = CdcDatabase::new(&[ORDERS, TWO_ROWS, &EMPTY.replace('@', "empty")]).await;
+    let mut source = db.start_source(&[("provide.table.definitions", "true")], &MemoryOffsets::default()).await;
+    assert_eq!(next_events(&mut source, 3).await, ["s ", "r Struct{id=1,note=a}", "r Struct{id=2,note=a}"]);
+
+    db.run(&["ALTER TABLE orders ADD n int DEFAULT 7"]).await;
+
+    assert_eq!(next_events(&mut source, 1).await, ["s "]);
+    assert_eq!(tables(&source).marks(), []);
+    db.tear_down(source).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn omitted_values_are_reselected() {
     let rows = "INSERT INTO orders SELECT n, repeat(n::text, 5000) FROM generate_series(1, 4) n";
     let db = CdcDatabase::new(&[ORDERS, "ALTER TABLE orders ALTER note SET STORAGE EXTERNAL", rows]).await;

@@ -1,5 +1,6 @@
 //! Defines the connector's own settings. Names, types and defaults match Debezium's, which has all of them except
-//! `slot.retention.warning.bytes`, `publication.skip.keyless.tables` and `health.checks.enabled`.
+//! `slot.retention.warning.bytes`, `publication.skip.keyless.tables`, `provide.table.definitions` and
+//! `health.checks.enabled`.
 
 use connect_api::{ConfigDef, ConfigKey, Importance, ParsedValue, Type, Validator};
 use connect_jdbc::health::HEALTH_CHECKS_ENABLED;
@@ -50,6 +51,7 @@ pub(super) const SCHEMA_EXCLUDE_LIST: &str = "schema.exclude.list";
 pub(super) const MESSAGE_PREFIX_INCLUDE_LIST: &str = "message.prefix.include.list";
 pub(super) const MESSAGE_PREFIX_EXCLUDE_LIST: &str = "message.prefix.exclude.list";
 pub(super) const SKIPPED_OPERATIONS: &str = "skipped.operations";
+pub(super) const PROVIDE_TABLE_DEFINITIONS: &str = "provide.table.definitions";
 pub(super) const PROVIDE_TRANSACTION_METADATA: &str = "provide.transaction.metadata";
 
 pub(super) const SIGNAL_DATA_COLLECTION: &str = "signal.data.collection";
@@ -352,6 +354,13 @@ fn tables() -> Vec<ConfigKey> {
         )
         .default_value("t")
         .validator(operations),
+        key(
+            PROVIDE_TABLE_DEFINITIONS,
+            Type::Boolean,
+            Low,
+            "Whether to send an event without a row for a table that is empty or whose columns have changed.",
+        )
+        .default_value(false),
         key(
             POST_PROCESSORS,
             Type::String,

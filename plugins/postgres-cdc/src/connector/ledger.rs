@@ -159,6 +159,7 @@ impl TableLedger {
                 table.memo.covered_commits = covered_from.map(|from| from.0..start.lsn.0);
 
                 table.begin_copy(is_complete);
+                table.is_defined = true;
                 table.adopt(shape, start.filled_parts);
             });
         }
@@ -294,6 +295,10 @@ impl TableLedger {
         for (name, micros) in self.state.lock().last_changes.drain() {
             self.health.tables().record_change(&name, UNIX_EPOCH + Duration::from_micros(micros.unsigned_abs()));
         }
+    }
+
+    pub fn on_definition(&self, records: &TableRecordBuilder) {
+        self.with_table(records.name(), |table| table.on_definition(records));
     }
 
     pub fn on_skipped_truncate(&self, name: &str) {

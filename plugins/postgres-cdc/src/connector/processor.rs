@@ -386,6 +386,21 @@ impl ChangeProcessor {
         (self.last_record_offset, self.has_unreported_offset) = (offset, false);
     }
 
+    /// Emits a table's definition event with the offset after the last event.
+    pub fn emit_definition(
+        &mut self,
+        records: &TableRecordBuilder,
+        now: i64,
+        out: &mut Vec<SourceRecord>,
+    ) -> Result<()> {
+        let position = SourcePosition { time: now / NANOS_PER_MICRO, ..self.position(self.offset.lsn) };
+        records.append_definition(&mut self.pending, &RecordContext { position: &position, transaction: None, now })?;
+
+        self.ledger.on_definition(records);
+        self.emit_pending(out);
+        Ok(())
+    }
+
     /// Emits a heartbeat record with the offset after the last event.
     pub fn heartbeat(&mut self, now: i64, out: &mut Vec<SourceRecord>) -> Result<()> {
         self.pending.push(self.records.heartbeat(now / NANOS_PER_MILLI)?);

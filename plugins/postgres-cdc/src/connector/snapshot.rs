@@ -75,6 +75,8 @@ pub(super) struct SnapshotReader {
     record_buffer: Vec<Record>,
     progress: SnapshotProgress,
     ledger: Arc<TableLedger>,
+    /// Whether an empty table gets a definition event.
+    provides_definitions: bool,
     /// The server's estimates, by table OID.
     estimated_rows: HashMap<u32, u64>,
     /// The tables that have been read, but whose last row may still be held back.
@@ -142,6 +144,7 @@ impl SnapshotReader {
             point,
             record_buffer: vec![],
             ledger: Arc::default(),
+            provides_definitions: false,
             estimated_rows: HashMap::new(),
             read_tables: vec![],
         }
@@ -157,6 +160,35 @@ impl SnapshotReader {
 
         self.progress.estimated_rows = estimated_rows.values().sum();
         SnapshotReader { ledger, estimated_rows, ..self }
+    }
+
+    pub fn with_definitions(self, provides_definitions: bool) -> SnapshotReader {
+        SnapshotReader { provides_definitions, ..self }
+    }
+
+    fn close_table(&mut self, out: &mut Vec<SourceRecord>) -> Result<()> {
+        let Some(table) = self.current_table.take() else { return Ok(()) };
+
+        if self.provides_definitions && table.row_count == 0 {
+            let position = self.position(SnapshotMarker::Middle);
+            let context = RecordContext { position: &position, transaction: None, now: now_nanos() };
+
+            table.records.append_definition(&mut self.record_buffer, &context)?;
+            self.hand_over(self.offsets.in_progress.clone(), out);
+        }
+
+        self.read_tables.push(table);
+        Ok(())
+    }
+
+    fn position(&self, snapshot: SnapshotMarker) -> SourcePosition {
+        SourcePosition {
+            snapshot,
+            time: self.point.time,
+            transaction: Some(self.point.transaction),
+            lsn: Some(self.point.lsn.0),
+            ..SourcePosition::default()
+        }
     }
 
     /// Reports the tables whose rows have all been emitted.
@@ -210,7 +242,7 @@ impl SnapshotReader {
                     self.push_row(row, &mut out)?;
                 }
                 CopyPoll::End => {
-                    self.read_tables.extend(self.current_table.take());
+                    self.close_table(&mut out)?;
                     (self.waiting_since, self.liveness_error) = (None, None);
                 }
                 CopyPoll::TimedOut => {
@@ -304,13 +336,7 @@ impl SnapshotReader {
     }
 
     fn emit(&mut self, held_row: &HeldRow, followed_by: FollowedBy, out: &mut Vec<SourceRecord>) -> Result<()> {
-        let position = SourcePosition {
-            snapshot: held_row.snapshot_marker(followed_by),
-            time: self.point.time,
-            transaction: Some(self.point.transaction),
-            lsn: Some(self.point.lsn.0),
-            ..SourcePosition::default()
-        };
+        let position = self.position(held_row.snapshot_marker(followed_by));
         let context = RecordContext { position: &position, transaction: None, now: now_nanos() };
         held_row.records.append(&mut self.record_buffer, RowChange::Read(&held_row.row), &context)?;
         self.ledger.on_change(&held_row.records, RowChange::Read(&held_row.row));
@@ -318,12 +344,16 @@ impl SnapshotReader {
             FollowedBy::Nothing => self.offsets.last_row.clone(),
             FollowedBy::Row | FollowedBy::Table => self.offsets.in_progress.clone(),
         };
+        self.hand_over(offset, out);
+        Ok(())
+    }
+
+    fn hand_over(&mut self, offset: SourceOffset, out: &mut Vec<SourceRecord>) {
         out.extend(self.record_buffer.drain(..).map(|record| SourceRecord {
             source_partition: self.partition.clone(),
             source_offset: offset.clone(),
             record,
         }));
-        Ok(())
     }
 }
 

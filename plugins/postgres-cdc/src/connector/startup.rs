@@ -381,7 +381,8 @@ impl SourceOpener {
         session.execute(BEFORE_TABLE).await?;
         let (records, partition) = (self.records.clone(), self.partition.clone());
         let snapshot =
-            SnapshotReader::new(session, current_catalog, records, partition, point, offsets, tables_to_read);
+            SnapshotReader::new(session, current_catalog, records, partition, point, offsets, tables_to_read)
+                .with_definitions(self.settings.provides_definitions);
         Ok(ActiveSource::Snapshot(Box::new(snapshot.reporting_to(self.ledger.clone(), estimated_rows))))
     }
 

@@ -173,9 +173,18 @@ impl StreamReader {
     }
 
     /// Applies the survey if all transactions before it have been read.
-    async fn apply_survey(&mut self, read_lsn: Lsn, settings: &ConnectorSettings) -> Result<()> {
+    async fn apply_survey(
+        &mut self,
+        read_lsn: Lsn,
+        settings: &ConnectorSettings,
+        out: &mut Vec<SourceRecord>,
+    ) -> Result<()> {
         if let Some(survey) = self.survey.take_if(|survey| survey.lsn <= read_lsn) {
             Box::pin(survey.apply(&self.catalog_session, settings, self.processor.ledger())).await?;
+
+            if settings.provides_definitions {
+                Box::pin(self.emit_definitions(&survey, out)).await?;
+            }
         }
         Ok(())
     }
@@ -243,7 +252,7 @@ impl StreamReader {
             }
 
             if let Event::Begin { commit, .. } = message.event {
-                self.apply_survey(commit, settings).await?;
+                self.apply_survey(commit, settings, out).await?;
             }
 
             budget.consume(&message.event);
@@ -254,7 +263,7 @@ impl StreamReader {
         }
 
         self.processor.ledger().report_changes();
-        self.apply_survey(self.offset().resume_lsn(), settings).await
+        self.apply_survey(self.offset().resume_lsn(), settings, out).await
     }
 
     /// Returns the next message, or `None` on timeout or when a snapshot step finishes.

@@ -102,6 +102,9 @@ impl SourceTask for PostgresConnectorTask {
         let records = Arc::new(RecordFactory::new(record_settings, &settings.rules.database, &new_uuid()));
         let metrics = Arc::new(LagMetrics::new(prefix, &settings.rules.slot));
         let health = TaskHealth::new(context.health().clone(), &settings.server);
+
+        // Unlike the memos, the offset reader waits out an outage of Kafka.
+        offsets.offset(&partition).await?;
         let memos = context.health().tables().memos().await?;
         let ledger = Arc::new(TableLedger::new(context.health().clone(), settings.null_remedy.clone(), &memos));
         let opener = Arc::new(SourceOpener { settings, records, partition, offsets, health, ledger });

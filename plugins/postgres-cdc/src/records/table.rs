@@ -39,6 +39,7 @@ const CREATE: &str = "c";
 const UPDATE: &str = "u";
 const DELETE: &str = "d";
 const TRUNCATE: &str = "t";
+const DEFINITION: &str = "s";
 
 /// Builds the records for one version of a table. The records share their schemas.
 pub struct TableRecordBuilder {
@@ -247,6 +248,22 @@ impl TableRecordBuilder {
             count += 1;
         }
         Ok(count)
+    }
+
+    /// Appends an event that has no row, and only tells consumers the table's schema and key.
+    pub(crate) fn append_definition(
+        &self,
+        out: &mut Vec<Record>,
+        context: &RecordContext<'_>,
+    ) -> connect_api::Result<()> {
+        let fields: Vec<&str> =
+            self.key.iter().flat_map(|key| key.schema().fields()).map(|field| &*field.name).collect();
+        let fields = serde_json::Value::from(fields).to_string();
+        let value = SchemaAndValue::new(schema::STRING.clone(), fields.as_str());
+
+        let mut event = ChangeEvent::new(DEFINITION, SchemaAndValue::NULL, Value::Null, Value::Null);
+        event.headers.push(Header { key: ByteString::from_static("__key_columns"), value });
+        self.push(out, event, context, 0)
     }
 
     /// Builds an event without a `before` row.

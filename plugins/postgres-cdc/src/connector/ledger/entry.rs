@@ -30,6 +30,9 @@ pub(super) struct TableEntry {
     pub initial_values: HashMap<String, String>,
     /// The transactions whose changes the last snapshot contains, if the stream has some of them too.
     pub overlap: Option<MvccSnapshot>,
+    /// Whether this run of the task has sent the columns of the memo's shape. It is not stored, because the memo could
+    /// become durable before the event.
+    pub is_defined: bool,
     /// The definition with which the last row was sent.
     relation: Option<Arc<Relation>>,
     /// The faults of single rows that have been reported since the task started or the table was repaired.
@@ -56,6 +59,7 @@ impl TableEntry {
             position: Lsn::default(),
             initial_values: HashMap::new(),
             overlap: None,
+            is_defined: false,
             relation: None,
             row_faults: HashSet::new(),
         }
@@ -196,11 +200,22 @@ impl TableEntry {
         if !std::mem::replace(&mut self.memo.has_rows, true) {
             self.memo.first_row = transaction.map(|transaction| FirstRow::new(relation, transaction));
         }
+        self.save_changes(&before);
+    }
 
+    pub fn on_definition(&mut self, records: &TableRecordBuilder) {
+        let (before, sends_all_rows) = (self.memo.clone(), false);
+
+        self.is_defined = true;
+        self.check_new_columns(records, sends_all_rows);
+        self.save_changes(&before);
+    }
+
+    fn save_changes(&self, before: &Memo) {
         if self.memo.awaited_columns != before.awaited_columns {
             self.report_awaited_columns();
         }
-        if self.memo != before {
+        if self.memo != *before {
             self.save();
         }
     }

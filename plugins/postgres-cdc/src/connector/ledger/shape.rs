@@ -9,6 +9,7 @@ use tokio_postgres::types::Type;
 use crate::connector::catalog::CatalogTable;
 use crate::connector::session::{SqlSession, get};
 use crate::records::RecordFactory;
+use crate::{Column, Relation, ReplicaIdentity};
 
 /// A table as the catalog describes it. This is stored, so fields may only be added.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +69,25 @@ impl Part {
 impl Shape {
     pub fn table_name(&self) -> String {
         format!("{}.{}", self.schema, self.name)
+    }
+
+    pub fn to_relation(&self) -> Relation {
+        let column = |column: &ColumnShape| Column {
+            name: column.name.clone(),
+            type_oid: column.type_oid,
+            modifier: column.modifier,
+            is_key: self.key.contains(&column.number),
+            details: None,
+        };
+
+        let (schema, name) = (self.schema.clone(), self.name.clone());
+        let columns = self.columns.iter().map(column).collect();
+        Relation { id: self.oid, schema, name, identity: ReplicaIdentity::Default, columns }
+    }
+
+    /// Returns whether the column filters keep all columns of the primary key.
+    pub fn has_whole_key(&self) -> bool {
+        self.key.iter().all(|number| self.column(*number).is_some())
     }
 
     pub fn is_partitioned(&self) -> bool {

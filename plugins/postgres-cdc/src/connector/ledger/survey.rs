@@ -81,6 +81,8 @@ impl Survey {
             let Some(findings) = confirm(session, findings).await? else { continue };
 
             ledger.with_table(name, |table| {
+                table.is_defined &= table.memo.shape.as_ref().is_some_and(|old| old.columns == shape.columns);
+
                 let awaited_before = std::mem::replace(&mut table.memo, memo).awaited_columns;
                 table.memo.changed_at = self.lsn.0;
 
@@ -94,6 +96,19 @@ impl Survey {
             });
         }
         Ok(())
+    }
+
+    /// Returns the tables that are due for a definition event, with the most recently changed first.
+    pub fn undefined_tables(&self, ledger: &TableLedger) -> Vec<&Shape> {
+        let mut shapes = vec![];
+
+        for table in ledger.state.lock().tables.values().filter(|table| !table.is_defined) {
+            let shape = self.shapes.get(&table.name).filter(|shape| table.memo.shape.as_ref() == Some(*shape));
+            shapes.extend(shape.map(|shape| (table.memo.changed_at, shape)));
+        }
+
+        shapes.sort_by_key(|(changed_at, _)| *changed_at);
+        shapes.into_iter().rev().map(|(_, shape)| shape).collect()
     }
 
     /// Takes the tables as they are if nothing is known about their past, as after an upgrade.

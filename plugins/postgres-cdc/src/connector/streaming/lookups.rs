@@ -1,21 +1,27 @@
 //! Completes a message with what only a query can provide: the details of its table, and omitted values.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use connect_api::{ConnectError, Result};
+use connect_api::{ConnectError, Result, SourceRecord};
 use connect_jdbc::ErrorReason;
 
 use super::{BATCH_BYTES_MAX, StreamReader};
 use crate::Relation;
 use crate::connector::catalog::describe;
+use crate::connector::clock::now_nanos;
 use crate::connector::commit_wait::CommitWait;
-use crate::connector::ledger::initial_values;
+use crate::connector::ledger::{Survey, initial_values};
 use crate::connector::reselect::{self, BATCH_ROWS_MAX, POST_PROCESSORS, changes_key, omitted_positions};
 use crate::connector::settings::ConnectorSettings;
+use crate::records::TypeCatalog;
 use crate::stream::Event;
 
 /// The maximum number of messages that are read ahead to find more updates for one query.
 const LOOKAHEAD_MAX: usize = 256;
+
+/// How long definition events may delay the stream. The remaining ones follow the next survey.
+const DEFINITIONS_TIME_MAX: Duration = Duration::from_secs(2);
 
 impl StreamReader {
     /// Keeps the table definitions current. Returns `false` if the event has to wait for its commit.
@@ -62,12 +68,31 @@ impl StreamReader {
         }
         self.outdated_tables.remove(&relation.id);
 
+        let (relation, types) = self.describe_table(relation).await?;
+        self.processor.register_table(&relation, &types)?;
+        Ok(true)
+    }
+
+    async fn describe_table(&mut self, relation: &Relation) -> Result<(Relation, TypeCatalog)> {
         let values = initial_values(&self.catalog_session, relation.id).await?;
         self.processor.ledger().set_initial_values(&format!("{}.{}", relation.schema, relation.name), values);
 
-        let (relation, types) = describe(&self.catalog_session, relation, self.processor.record_factory()).await?;
-        self.processor.register_table(&relation, &types)?;
-        Ok(true)
+        Ok(describe(&self.catalog_session, relation, self.processor.record_factory()).await?)
+    }
+
+    /// Emits the definition events that are due after a survey has been applied.
+    pub(super) async fn emit_definitions(&mut self, survey: &Survey, out: &mut Vec<SourceRecord>) -> Result<()> {
+        let start = Instant::now();
+
+        for shape in survey.undefined_tables(self.processor.ledger()) {
+            if shape.has_whole_key() && start.elapsed() < DEFINITIONS_TIME_MAX {
+                let (relation, types) = self.describe_table(&shape.to_relation()).await?;
+                let records = self.processor.record_factory().table(&relation, &types)?;
+
+                self.processor.emit_definition(&records, now_nanos(), out)?;
+            }
+        }
+        Ok(())
     }
 
     async fn can_wait(&mut self) -> Result<bool> {
