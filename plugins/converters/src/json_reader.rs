@@ -19,14 +19,25 @@ const MISSING_FIELDS_MAX: usize = 5_000_000;
 /// Converts a JSON value according to `schema`. Unless `options.strict` is set, values of the wrong JSON type become 0,
 /// false or null wherever Java allows it.
 pub(super) fn read_value(schema: &SchemaRef, json: Json, options: Options) -> Result<Value> {
-    read(schema, json, &ReadContext { options, missing_fields_left: Cell::new(MISSING_FIELDS_MAX) })
+    let kind = schema.name().and_then(|name| name.rsplit_once('.'));
+    let is_change_event = matches!(kind, Some((_, "Envelope" | "Key" | "Value")));
+
+    read(schema, json, &ReadContext { options, is_change_event, missing_fields_left: Cell::new(MISSING_FIELDS_MAX) })
 }
 
 /// State shared by all nested values of one record.
 struct ReadContext {
     options: Options,
+    is_change_event: bool,
     /// How many more fields the record may omit.
     missing_fields_left: Cell<usize>,
+}
+
+/// Java writes NaN and the infinities as strings, but reads those as zero, which would damage the copy of a database.
+fn not_finite(json: &Json, context: &ReadContext) -> Option<f32> {
+    let Json::String(text) = json else { return None };
+
+    text.parse::<f32>().ok().filter(|number| context.is_change_event && !number.is_finite())
 }
 
 fn read(schema: &SchemaRef, json: Json, context: &ReadContext) -> Result<Value> {
@@ -49,8 +60,8 @@ fn read(schema: &SchemaRef, json: Json, context: &ReadContext) -> Result<Value> 
         SchemaType::Int16 => Value::Int16(json.to_i64_wrapping() as i16),
         SchemaType::Int32 => Value::Int32(json.to_i64_wrapping() as i32),
         SchemaType::Int64 => Value::Int64(json.to_i64_wrapping()),
-        SchemaType::Float32 => Value::Float32(json.to_f32()),
-        SchemaType::Float64 => Value::Float64(json.to_f64()),
+        SchemaType::Float32 => Value::Float32(not_finite(&json, context).unwrap_or_else(|| json.to_f32())),
+        SchemaType::Float64 => Value::Float64(not_finite(&json, context).map_or_else(|| json.to_f64(), f64::from)),
         SchemaType::String => match json {
             Json::String(text) => Value::String(text),
             _ => Value::Null,
@@ -276,8 +287,24 @@ mod tests {
         let schema = SchemaBuilder::array(item.build()).build();
         let json = Json::read(&Bytes::from_static(br#"[{},{"a":1},{"a":1,"b":2}]"#)).unwrap().unwrap();
         let options = Options::default();
-        let read = |limit| read(&schema, json.clone(), &ReadContext { options, missing_fields_left: Cell::new(limit) });
+        let read = |limit| {
+            read(
+                &schema,
+                json.clone(),
+                &ReadContext { options, is_change_event: false, missing_fields_left: Cell::new(limit) },
+            )
+        };
         assert!(read(3).is_ok());
         assert!(read(2).unwrap_err().message().contains("omit more than"));
+    }
+
+    #[test]
+    fn change_events_keep_infinite_floats() {
+        for (name, expected) in [("shop.t.Value", f64::NEG_INFINITY), ("other", 0.0)] {
+            let schema = SchemaBuilder::new(SchemaType::Float64).name(name).build();
+            let value = read_value(&schema, Json::String("-Infinity".into()), Options::default());
+
+            assert_eq!(value.unwrap(), Value::Float64(expected));
+        }
     }
 }
