@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use connect_api::{ConnectError, Record, Result, Struct, Value};
+use connect_api::{ConnectError, Record, Result, SchemaRef, Struct, Value};
 
 /// How the schema names of heartbeats, schema changes, transaction markers and logical messages start.
 const METADATA_PREFIX: &str = "io.debezium.";
@@ -16,6 +16,8 @@ pub enum Operation {
     Update,
     Delete,
     Truncate,
+    /// The event only describes the table. See `provide.table.definitions` of the PostgreSQL source.
+    Define,
 }
 
 /// The table in which a change happened.
@@ -41,15 +43,16 @@ impl fmt::Display for SourceTable<'_> {
     }
 }
 
-/// A change of one row, or a truncation.
+/// A change of one row, a truncation, or the definition of a table.
 #[derive(Debug, Clone, Copy)]
 pub struct ChangeEvent<'a> {
     pub operation: Operation,
     pub table: SourceTable<'a>,
     /// The old row. If the table has a key, the other fields may be made up.
     pub before: Option<&'a Struct>,
-    /// The new row, which only deletes and truncations lack.
+    /// The row that was read, created or updated.
     pub after: Option<&'a Struct>,
+    envelope: &'a Struct,
     source: &'a Struct,
 }
 
@@ -81,6 +84,7 @@ impl<'a> ChangeEvent<'a> {
             ("u", Some(_)) => Operation::Update,
             ("d", None) => Operation::Delete,
             ("t", None) => Operation::Truncate,
+            ("s", None) => Operation::Define,
             _ => return None,
         };
 
@@ -92,7 +96,12 @@ impl<'a> ChangeEvent<'a> {
             name: text(source, "table")?,
         };
 
-        Some(ChangeEvent { operation, table, before: nested(envelope, "before"), after, source })
+        Some(ChangeEvent { operation, table, before: nested(envelope, "before"), after, envelope, source })
+    }
+
+    /// Returns the schema of the table's rows, even if the event has no row.
+    pub fn row_schema(&self) -> Option<&'a SchemaRef> {
+        self.envelope.schema().field("after").map(|(_, field)| &field.schema)
     }
 
     /// Returns whether more rows of the table's snapshot are known to follow.

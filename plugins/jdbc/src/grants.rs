@@ -110,7 +110,7 @@ pub(crate) fn connect_remedy(url: &JdbcUrl, error: &SqlError) -> Option<String> 
     error.to_string().contains("permission denied for database").then(|| administrator_remedy(None, &statement))
 }
 
-/// Returns the grant that lets a PostgreSQL user skip triggers and foreign keys. Before version 15, only superusers can.
+/// Returns the grant that lets a PostgreSQL user skip triggers and foreign keys. It needs version 15.
 pub(crate) fn replica_role(url: &JdbcUrl) -> Grant {
     let user = postgres_login(url).and_then(|(_, user)| user).unwrap_or_default();
     let user = Dialect::new(Product::Postgres).quote(user);

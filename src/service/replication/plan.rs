@@ -242,7 +242,7 @@ impl<'a> Planner<'a> {
             set_login(&mut sink, "connection", &self.target, self.request.target.password.as_deref());
         }
 
-        sink.creates.push("each missing table and its primary key, when its first row arrives".to_owned());
+        sink.creates.push("each missing table and its primary key".to_owned());
         sink
     }
 

@@ -205,6 +205,26 @@ async fn replay_gets_past_a_unique_index(product: Product) {
     assert_eq!(replica.committable().await, 6);
 }
 
+async fn rows_can_swap_unique_values(product: Product) {
+    let mut replica = Replica::new(product).await;
+    replica.run("CREATE TABLE t (id int PRIMARY KEY, seat int UNIQUE)").await;
+
+    for seats in [[(1, 10), (2, 20)], [(1, 20), (2, 10)]] {
+        replica.put(&seats.map(|(id, seat)| event("u", id, &[int("seat", seat)]))).await;
+    }
+
+    replica.assert_rows("id, seat", &["1|20", "2|10"]).await;
+}
+
+async fn added_column_fills_older_rows_with_its_default(product: Product) {
+    let mut replica = Replica::new(product).await;
+    let folder = SchemaBuilder::new(SchemaType::String).optional().default_value(r"a\b'é").build();
+
+    replica.put(&[event("c", 1, &[]), event("c", 2, &[("folder", folder, Value::Null)])]).await;
+
+    replica.assert_rows("id, folder", &[r"1|a\b'é", "2"]).await;
+}
+
 async fn table_waits_until_its_statement_is_run(product: Product) {
     let mut replica = Replica::with(product, [("insert.mode", "replicate"), ("auto.evolve", "false")]).await;
     let wide = event("c", 2, &[price(i64::MAX)]);
@@ -240,6 +260,8 @@ async fn check_replicate_mode(product: Product) {
     omitted_values_survive_updates_and_a_changed_key(product).await;
     migrations_can_be_replayed(product).await;
     replay_gets_past_a_unique_index(product).await;
+    rows_can_swap_unique_values(product).await;
+    added_column_fills_older_rows_with_its_default(product).await;
     table_waits_until_its_statement_is_run(product).await;
     table_without_a_key_is_followed_and_marked(product).await;
 }
@@ -250,6 +272,7 @@ async fn replicates_to_sqlite() {
 }
 
 #[tokio::test]
+#[ignore = "slow: runs in .ci/full"]
 async fn replicates_to_postgres() {
     check_replicate_mode(Product::Postgres).await;
 }
@@ -269,6 +292,27 @@ async fn truncation_among_several_partitions_is_marked() {
 
     replica.assert_rows("id", &["1"]).await;
     assert_eq!(replica.tables().marks()[0].1, Difference::ExtraRows);
+}
+
+#[tokio::test]
+async fn definition_creates_and_extends_a_table_without_writing_a_row() {
+    let mut replica = Replica::new(Product::Sqlite).await;
+    let definition = |columns: &[Cell]| {
+        let after = ("after", SchemaBuilder::like(&structure("t.Value", columns).1).optional().build(), Value::Null);
+        let source = structure("source", &[text("schema", "public"), text("table", "t")]);
+
+        let mut definition = record("t", &[], structure("t.Envelope", &[after, source, text("op", "s")]).2);
+        let value = SchemaAndValue::new(schema::STRING.clone(), r#"["id"]"#);
+        definition.headers.push(Header { key: "__key_columns".into(), value });
+        definition
+    };
+
+    replica.put(&[definition(&[int("id", 0)])]).await;
+    replica.run("INSERT INTO t VALUES (1) ON CONFLICT (id) DO NOTHING").await;
+
+    let seven = SchemaBuilder::new(SchemaType::Int32).optional().default_value(7).build();
+    replica.put(&[definition(&[int("id", 0), ("n", seven, Value::Null)])]).await;
+    replica.assert_rows("id, n", &["1|7"]).await;
 }
 
 #[tokio::test]

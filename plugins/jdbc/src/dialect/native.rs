@@ -7,8 +7,8 @@ use super::Product;
 
 /// Built-in types of PostgreSQL that a field's schema alone does not tell from others.
 const POSTGRES_TYPES: &str = "box cidr circle datemultirange daterange inet int4multirange int4range int8multirange \
-    int8range interval json jsonb jsonpath line lseg macaddr macaddr8 money nummultirange numrange oid path pg_lsn point \
-    polygon timetz tsmultirange tsquery tsrange tstzmultirange tstzrange tsvector varbit xml";
+    int8range interval json jsonb jsonpath line lseg macaddr macaddr8 money nummultirange numrange oid path pg_lsn \
+    point polygon timetz tsmultirange tsquery tsrange tstzmultirange tstzrange tsvector varbit xml";
 const POSTGRES_SHAPES: [&str; 7] = ["BOX", "CIRCLE", "LINE", "LSEG", "PATH", "POINT", "POLYGON"];
 
 /// The characters that the strings of a MySQL key share. It holds 3,072 bytes, and a character takes up to four.

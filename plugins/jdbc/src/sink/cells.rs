@@ -43,8 +43,11 @@ impl<'a> Binding<'a> {
             capacity => capacity.is_temporal(),
         };
         let is_single_bit = self.field.field_type == FieldType::Boolean && self.capacity == Capacity::Bits;
+        let is_unknown_type = self.product == Product::Postgres
+            && matches!(self.field.field_type.element(), FieldType::Bytes | FieldType::Opaque)
+            && (self.capacity == Capacity::Other || self.capacity.is_number());
 
-        is_single_bit || FieldType::is_debezium_type(schema) && (is_struct || is_native)
+        is_single_bit || is_unknown_type || FieldType::is_debezium_type(schema) && (is_struct || is_native)
     }
 
     /// Returns whether, outside replicate mode, the column gets a date or time as a number or as text.

@@ -62,11 +62,16 @@ impl Evolution<'_> {
 
         let base_type = type_name.to_ascii_lowercase();
         let planned = Column { name: column.name.clone(), type_name, base_type, ..Column::default() };
-        let literal = self.dialect.literal(&Binding::new(product, field, &planned).convert(default)?, &Zone::UTC)?;
+        let default = Binding::new(product, field, &planned).convert(default)?;
+        let literal = self.dialect.literal(&default, &Zone::UTC)?;
 
         Ok(match (product, planned.type_word()) {
-            // For these types, MySQL accepts only an expression.
-            (Product::MySql, "longtext" | "longblob" | "json") => format!("{statement} DEFAULT ({literal})"),
+            // For these types, MySQL accepts only an expression. MariaDB loses the escapes of a string in it.
+            (Product::MySql, "longtext" | "json") => {
+                let digits: String = default.to_string().bytes().map(|byte| format!("{byte:02x}")).collect();
+                format!("{statement} DEFAULT (CONVERT(UNHEX('{digits}') USING utf8mb4))")
+            }
+            (Product::MySql, "longblob") => format!("{statement} DEFAULT ({literal})"),
             (Product::Sqlite, "text") if !literal.ends_with('\'') => format!("{statement} DEFAULT '{literal}'"),
             _ => format!("{statement} DEFAULT {literal}"),
         })
@@ -75,7 +80,7 @@ impl Evolution<'_> {
     /// Returns the alterations that the rows need. Constraints are only relaxed if a write `has_failed`, because a
     /// trigger may satisfy them.
     pub fn alterations(&self, rows: &StatementRows<'_>, details: &TableDetails, has_failed: bool) -> Vec<Alteration> {
-        if !self.target.change.is_captured || self.target.is_delete {
+        if !self.target.change.is_captured || self.target.is_delete || self.target.change.is_definition {
             return vec![];
         }
 
@@ -151,7 +156,9 @@ impl Evolution<'_> {
                 column.type_name.contains(&format!("'{}'", label.replace('\'', "''")))
             }
             Value::String(_) => matches!(capacity, Capacity::Other | Capacity::Uuid) || !is_free_text(binding),
-            _ => true,
+            Value::Null | Value::Array(_) => true,
+            // MySQL would read a number as the digits of a date.
+            _ => !capacity.is_temporal() && capacity != Capacity::Uuid,
         }
     }
 

@@ -17,8 +17,8 @@ use super::targets::SinkTarget;
 use crate::dialect::{Alteration, NewColumn, Origin};
 use crate::{Product, SqlError, TableName, WriteAction};
 
-pub(super) const NULL_REMEDY: &str = "Set replace.null.with.default=false on the sink, and \
-    value.converter.replace.null.with.default=false on both the source and the sink.";
+pub(super) const NULL_REMEDY: &str = "Set replace.null.with.default=false on the sink. On both connectors, set \
+    value.converter, and value.converter.replace.null.with.default=false.";
 
 const NO_KEY: &str = "the source table has no key, so changes that are delivered again after a restart leave duplicate \
     rows. Add a primary key to it, or set message.key.columns on the source";
@@ -68,7 +68,7 @@ impl Reports {
     /// Reports that a table has been written, up to this record.
     pub fn written(&self, target: &SinkTarget, record: &SinkRecord) {
         let event = target.change.origin.and_then(|_| ChangeEvent::read(record).ok().flatten());
-        let is_copying = event.is_some_and(|event| event.is_within_snapshot());
+        let is_copying = !target.change.is_definition && event.is_some_and(|event| event.is_within_snapshot());
         let state = if is_copying { TableState::Copying } else { TableState::Streaming };
 
         let name = target.table.to_string();
@@ -125,7 +125,11 @@ impl Reports {
         let table = &target.table;
 
         if let Some((setting, risk)) = self.null_replacing_setting.zip(null_risk(target)) {
-            self.health.set("defaults", Condition::info(format!("table {table}: {risk}")).with_setting(setting));
+            // The sink cannot see what its converter has replaced. Only replicate mode promises an equal copy.
+            let message = format!("table {table}: {risk}");
+            let note =
+                if target.change.origin.is_some() { Condition::warning(message) } else { Condition::info(message) };
+            self.health.set("defaults", note.with_setting(setting));
         }
         if statement.action == WriteAction::Insert {
             self.lost_values(target, "that an update did not change");

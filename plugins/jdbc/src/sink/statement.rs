@@ -141,6 +141,11 @@ impl<'a> StatementRows<'a> {
         }
     }
 
+    /// Writes an upsert of several rows as a delete and an insert, so that they can exchange unique values.
+    pub fn allow_swaps(&mut self) {
+        self.replaces |= self.action == WriteAction::Upsert && self.values.len() > self.columns.len();
+    }
+
     pub fn as_write<'w>(&'w self, action: WriteAction, values: &'w [&'w Value]) -> Write<'w> {
         let (keys, non_keys) = self.columns.split_at(self.key_count);
         let non_keys = if action == WriteAction::Delete { &[] } else { non_keys };

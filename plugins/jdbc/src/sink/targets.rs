@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use connect_api::{ByteString, SchemaRef, SinkRecord, Struct, Value};
+use connect_api::{ByteString, SchemaBuilder, SchemaRef, SinkRecord, Struct, Value};
 use connect_change_events::{ChangeEvent, KeyChange, Operation, Placeholder, SourceTable, is_change_record};
 
 use super::layout::{ColumnField, RecordMapping, RecordSchemas, RowLayout};
@@ -38,6 +38,8 @@ pub(super) struct Change {
     pub omitted: Vec<usize>,
     /// Whether each record is one half of a change of a key.
     pub moves_row: bool,
+    /// Whether the records only describe the table, and have no rows.
+    pub is_definition: bool,
 }
 
 impl SinkTarget {
@@ -127,6 +129,7 @@ impl TargetCache {
             origin: None,
             omitted: if let Value::Struct(row) = &record.value.value { self.omitted(row) } else { vec![] },
             moves_row: KeyChange::of(record).is_some(),
+            is_definition: false,
         };
 
         self.find(record, Lookup { schemas, source: None, is_delete: schemas.value.is_none(), change })
@@ -138,8 +141,12 @@ impl TargetCache {
         record: &SinkRecord,
         event: &ChangeEvent<'_>,
     ) -> Result<[Option<Arc<SinkTarget>>; 2]> {
+        let is_definition = event.operation == Operation::Define;
+        let row_schema = if is_definition { event.row_schema() } else { event.after.map(Struct::schema) };
+        let defined_key = row_schema.filter(|_| is_definition).and_then(|row| defined_key(record, row));
+
         let key = match &record.key.value {
-            Value::Null => None,
+            Value::Null => defined_key.as_ref(),
             Value::Struct(key) => Some(key.schema()),
             _ => {
                 let message = "the record key is not a struct; use a key converter that provides schemas";
@@ -156,7 +163,7 @@ impl TargetCache {
             (Operation::Delete, None) => old_row,
             _ => None,
         };
-        let written = event.after.map(|row| RecordSchemas { key, value: Some(row.schema()) });
+        let written = row_schema.map(|row| RecordSchemas { key, value: Some(row) });
 
         let moves_row = KeyChange::of(record).is_some();
         let may_omit = moves_row || event.operation == Operation::Update;
@@ -167,7 +174,7 @@ impl TargetCache {
         for (index, (schemas, omitted)) in [(deleted, vec![]), (written, omitted)].into_iter().enumerate() {
             let Some(schemas) = schemas else { continue };
 
-            let change = Change { is_captured: true, origin, omitted, moves_row };
+            let change = Change { is_captured: true, origin, omitted, moves_row, is_definition };
             let lookup = Lookup { schemas, source: Some(event.table), is_delete: index == 0, change };
             targets[index] = Some(self.find(record, lookup)?.clone());
         }
@@ -227,6 +234,23 @@ impl TargetCache {
             target: Arc::new(SinkTarget { table, layout, is_delete, change }),
         })
     }
+}
+
+/// Returns the schema of the key that a table's definition names. If there is none, the first row brings the key.
+fn defined_key(record: &SinkRecord, row: &SchemaRef) -> Option<SchemaRef> {
+    let header = record.headers.iter().find(|header| &*header.key == "__key_columns")?;
+    let names: Vec<String> = match &header.value.value {
+        // The default header converter parses the JSON.
+        Value::Array(names) => names.iter().map(Value::to_string).collect(),
+        json => serde_json::from_str(json.as_str()?).ok()?,
+    };
+
+    let mut key = SchemaBuilder::new_struct();
+    for name in &names {
+        let (_, field) = row.field(name)?;
+        key = key.field(field.name.clone(), field.schema.clone());
+    }
+    key.try_build().ok()
 }
 
 fn name_parts(source: SourceTable<'_>) -> [&str; 3] {

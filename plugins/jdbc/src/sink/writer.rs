@@ -88,8 +88,8 @@ impl BatchWriter {
         self.action != WriteAction::Insert
     }
 
-    /// Writes these rows atomically, except that change events are committed in parts around a truncation, a changed key
-    /// or a change of their table.
+    /// Writes these rows atomically, except that change events are committed in parts around a truncation, a changed
+    /// key or a change of their table.
     pub async fn write(&mut self, batch: Batch<'_>, rows: Range<usize>) -> Result<()> {
         // In replicate mode, other tables are written before the next attempt.
         let mut retries_left = if self.database.settings().is_replica { 0 } else { IMMEDIATE_RETRIES };
@@ -117,9 +117,13 @@ impl BatchWriter {
     }
 
     async fn try_write(&mut self, batch: Batch<'_>, rows: Range<usize>) -> Result<()> {
-        let transaction = self.prepare(batch, rows.clone(), TransactionEnd::Commit).await?;
+        let mut transaction = self.prepare(batch, rows.clone(), TransactionEnd::Commit).await?;
 
-        let result = run_all(&self.database, &transaction.statements, TransactionEnd::Commit).await;
+        let mut result = run_all(&self.database, &transaction.statements, TransactionEnd::Commit).await;
+        if self.database.settings().is_replica && rows.len() > 1 && result.as_ref().is_err_and(SqlError::is_duplicate) {
+            transaction.statements.iter_mut().for_each(StatementRows::allow_swaps);
+            result = run_all(&self.database, &transaction.statements, TransactionEnd::Commit).await;
+        }
         result.map_err(|error| self.explain(error, &transaction, batch.target(rows.start)))?;
 
         let mut reported = HashSet::new();
@@ -172,7 +176,7 @@ impl BatchWriter {
             Some(ready) => Some(ready),
             None => Box::pin(self.prepare_table(unprepared, transaction)).await?,
         };
-        let Some(ReadyRows { mut rows, unmet }) = ready else { return Ok(()) };
+        let Some(ReadyRows { mut rows, unmet }) = ready.filter(|_| !target.change.is_definition) else { return Ok(()) };
 
         if transaction.may_split && needs_old_row(batch, run.start) {
             self.commit_earlier_rows(target, transaction).await?;
