@@ -19,6 +19,8 @@ pub(crate) mod java_task;
 pub(crate) mod lease;
 pub(crate) mod limits;
 pub(crate) mod mirror;
+#[cfg(feature = "changes")]
+pub(crate) mod null_defaults;
 pub mod panics;
 pub mod plugin_runtime;
 pub(crate) mod prepared;
@@ -28,6 +30,7 @@ pub(crate) mod required_plugins;
 pub(crate) mod shared_settings;
 pub mod sink_groups;
 pub(crate) mod status_views;
+pub(crate) mod table_store;
 pub(crate) mod task_limit;
 pub(crate) mod task_runner;
 pub mod transform_preview;
