@@ -114,10 +114,13 @@ async fn wheel_works_in_the_virtual_environment_of_a_new_project() {
         run(project, &["rm", "-r", "connect_node", "../sdk"]).await;
         assert!(run(project, &[".venv/bin/python", "-m", "unittest"]).await.contains("Ran 3 tests"));
 
-        // The worker can load the plugin only with the environment's interpreter and package.
-        let check = "\nimport connect_node, importlib.resources\n\
+        let is_typed = "from importlib.resources import files; assert (files('connect_node') / 'py.typed').is_file()";
+        run(project, &[".venv/bin/python", "-c", is_typed]).await;
+
+        // The worker must use the environment's interpreter, but its own package.
+        let check = "\nimport connect_node, sys\n\
                      assert '.venv' in sys.prefix\n\
-                     assert (importlib.resources.files(connect_node) / 'py.typed').is_file()\n";
+                     assert '.venv' not in connect_node.__file__\n";
         let module = project.join("orders_plugin.py");
         fs::write(&module, fs::read_to_string(&module).unwrap() + check).unwrap();
     };
