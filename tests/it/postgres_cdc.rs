@@ -9,6 +9,7 @@ mod offsets;
 #[cfg(feature = "slow-tests")]
 mod outages;
 mod publications;
+mod random_changes;
 mod recorded;
 mod rows;
 mod slots;
