@@ -46,7 +46,7 @@ def to_row(
     headers = record.headers
 
     if timestamp is not None or kafka_partition is not None or type(topic) is not str:
-        kafka_partition = snapshot(kafka_partition)
+        kafka_partition = snapshot(kafka_partition, None)
         timestamp = snapshot(timestamp, TIMESTAMP)
         _check_metadata(topic, kafka_partition, timestamp)
 
@@ -56,6 +56,10 @@ def to_row(
         else:
             key, key_schema = _schemaless_key(key)
 
+    if type(value) not in PLAIN:
+        # A NaN must not become a tombstone, which would delete its key.
+        value = snapshot(value, record.value_schema or (TYPED if isinstance(value, float) else untyped))
+
     return (
         topic,
         kafka_partition,
@@ -64,7 +68,7 @@ def to_row(
         key_schema,
         key,
         record.value_schema,
-        value if type(value) in PLAIN else snapshot(value, record.value_schema or untyped),
+        value,
         _copy_headers(headers) if headers else None,
         partition,
         offset,

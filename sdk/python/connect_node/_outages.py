@@ -11,7 +11,7 @@ _CHAIN_LENGTH_MAX = 100
 _OUTAGE_STATUSES = frozenset({401, 402, 403, 407, 408, 425, 429, *range(500, 600)})
 
 # The starts of SQLSTATEs: connection, transaction state, login, rollback, privileges, resources, locks, shutdown, I/O.
-_OUTAGE_SQLSTATES = ("08", "25006", "28", "40", "42501", "53", "55", "57", "58")
+_OUTAGE_SQLSTATES = ("08", "25006", "25P03", "25P04", "28", "40", "42501", "53", "55", "57", "58")
 
 # Libraries raise these without an `OSError` behind them, for example when a server closes the connection.
 _OUTAGE_CLASSES = frozenset(
@@ -89,7 +89,13 @@ def _http_status(error: BaseException) -> int | None:
             status = _attribute(owner, name)
             if isinstance(status, int) and 400 <= status < 600:
                 return status
-    return None
+
+    # The response of botocore is a dict.
+    response = _attribute(error, "response")
+    metadata = response.get("ResponseMetadata") if isinstance(response, dict) else None
+    status = metadata.get("HTTPStatusCode") if isinstance(metadata, dict) else None
+
+    return status if isinstance(status, int) and 400 <= status < 600 else None
 
 
 def _attribute(owner: object, name: str) -> object:

@@ -80,7 +80,7 @@ def _copy_dict(value: dict[Any, Any], schema: Schema | None, depth: int) -> dict
 def _copy_float(value: float, schema: Schema | None) -> float | None:
     """pandas marks a missing value of any type as NaN, and turns the other integers of that column into floats."""
     if math.isnan(value):
-        return value if schema and schema.type.startswith("FLOAT") else None
+        return value if schema and (schema is TYPED or schema.type.startswith("FLOAT")) else None
 
     if schema and schema.type.startswith("INT") and not schema.name and value.is_integer() and abs(value) < 1 << 53:
         return int(value)

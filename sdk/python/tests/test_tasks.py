@@ -213,6 +213,8 @@ class ReportTest(unittest.TestCase):
             error("BaseExceptionGroup", exceptions=[KeyError(), TimeoutError()]),
             error("OperationalError"),
             error("AdminShutdown", sqlstate="57P01"),
+            error("IdleInTransactionSessionTimeout", sqlstate="25P03"),
+            error("ClientError", response={"ResponseMetadata": {"HTTPStatusCode": 503}}),
             HTTPError("/", 429, "", {}, None),
             FileNotFoundError(),
         ]

@@ -33,7 +33,6 @@ class ValuesTest(unittest.TestCase):
             (Decimal(7), 7),
             (Decimal("0.12345678901234567890"), "0.12345678901234567890"),
             (2**64, str(2**64)),
-            (math.nan, None),
             (LOCAL, "2024-03-01T12:00:00.000007"),
             (LOCAL.replace(tzinfo=timezone.utc), "2024-03-01T12:00:00.000007Z"),
             ({date(2024, 3, 1): time(1, 2)}, {"2024-03-01": "01:02:00"}),
@@ -45,6 +44,16 @@ class ValuesTest(unittest.TestCase):
         ]:
             self.assertEqual(repr(send(value).value), repr(expected))
             self.assertEqual(repr(send({"a": value}).value), repr({"a": expected}))
+
+    def test_nan_is_a_missing_field_but_no_tombstone(self):
+        self.assertEqual(send({"a": math.nan}).value, {"a": None})
+        self.assertTrue(math.isnan(send(math.nan).value))
+
+    def test_transformation_in_a_sink_keeps_nan(self):
+        unchanged = transformation(lambda record: record)
+        [record] = testing.transform(unchanged, None, [Record({"a": math.nan}, offset=0)])
+
+        self.assertTrue(math.isnan(record.value["a"]))
 
     def test_schema_decides_the_type(self):
         for value, field, expected in [
