@@ -23,6 +23,8 @@ use crate::{ClientSettings, reports_auth_failure};
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a probe is checked for failure. A response ends the wait at once.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a refused connection is held. librdkafka hardly backs off after a connection that was up.
+const REFUSAL_DELAY: Duration = Duration::from_millis(500);
 
 pub(super) struct ClusterGuard {
     pin: Arc<ClusterPin>,
@@ -52,6 +54,10 @@ impl ClusterGuard {
 
         // The connection reports a rejected login itself.
         *self.refusal.lock() = checked.err().filter(|reason| !reports_auth_failure(reason));
+
+        if self.refusal().is_some() && !self.is_closing.load(Ordering::Relaxed) {
+            std::thread::sleep(REFUSAL_DELAY);
+        }
 
         is_allowed
     }
