@@ -24,6 +24,7 @@ pub(crate) mod null_defaults;
 pub mod panics;
 pub mod plugin_runtime;
 pub(crate) mod prepared;
+mod python_types;
 pub mod references;
 pub(crate) mod replay;
 pub(crate) mod required_plugins;

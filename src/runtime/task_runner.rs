@@ -122,6 +122,7 @@ pub fn prepare(
     mirror::check_stored_logins(&deps.config, plugin, &inputs.props)?;
     mirror::apply_default_converters(plugin, &mut inputs.connector_props);
     limits::pass_allowed_paths(&deps.config, &inputs.id.connector, plugin, &mut inputs.props);
+    super::python_types::pass_hint(&deps.config, &inputs.connector_props, &mut inputs.props);
     #[cfg(feature = "changes")]
     inputs.props.extend(super::null_defaults::hint(&deps.config, plugin, &inputs.connector_props));
     let plugin_status = selected.log_and_describe(&registry, &inputs.connector_props);

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
+from typing import Any
 
 _CHAIN_LENGTH_MAX = 100
 
@@ -12,6 +13,20 @@ _OUTAGE_STATUSES = frozenset({401, 402, 403, 407, 408, 425, 429, *range(500, 600
 
 # The starts of SQLSTATEs: connection, transaction state, login, rollback, privileges, resources, locks, shutdown, I/O.
 _OUTAGE_SQLSTATES = ("08", "25006", "25P03", "25P04", "28", "40", "42501", "53", "55", "57", "58")
+
+# The starts of gRPC's status names, and of the codes that AWS sends with the status 400.
+_OUTAGE_CODES = (
+    "UNAVAILABLE",
+    "DEADLINE_EXCEEDED",
+    "UNAUTHENTICATED",
+    "PERMISSION_DENIED",
+    "Throttl",
+    "ProvisionedThroughputExceeded",
+    "RequestLimitExceeded",
+    "RequestTimeout",
+    "ExpiredToken",
+    "AccessDenied",
+)
 
 # Libraries raise these without an `OSError` behind them, for example when a server closes the connection.
 _OUTAGE_CLASSES = frozenset(
@@ -68,6 +83,9 @@ def _origins(error: BaseException) -> Iterator[BaseException]:
 
 def _judge(error: BaseException) -> bool | None:
     """Returns None if the error itself does not tell."""
+    if _service_code(error).startswith(_OUTAGE_CODES):
+        return True
+
     if status := _http_status(error):
         return status in _OUTAGE_STATUSES
 
@@ -81,6 +99,13 @@ def _judge(error: BaseException) -> bool | None:
     if (isinstance(error, OSError) or names & _DATABASE_CLASSES) and not names & _CONTENT_CLASSES:
         return True
     return None
+
+
+def _service_code(error: Any) -> str:
+    """Returns the code of an error from gRPC or botocore, and an empty string for any other."""
+    with suppress(Exception):
+        return str(error.code().name if "RpcError" in _class_names(error) else error.response["Error"]["Code"])
+    return ""
 
 
 def _http_status(error: BaseException) -> int | None:

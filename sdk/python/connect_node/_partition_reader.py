@@ -19,6 +19,7 @@ from ._errors import RetriableError, retry_delay, summary, worded_by
 from ._health import Health
 from ._plugins import Source, create
 from ._record import Checkpoint, Offset, Record
+from ._snapshot import TYPED
 
 _log = logging.getLogger("connect_node")
 
@@ -87,8 +88,10 @@ class PartitionReader:
         topic: str | None,
         *,
         marks_bad_rows: bool = False,
+        keeps_types: bool = False,
     ) -> None:
         self._kind = kind
+        self._untyped = TYPED if keeps_types else None
         self._marks_bad_rows = marks_bad_rows
         self._buffer = buffer
         self._index = index
@@ -269,7 +272,7 @@ class PartitionReader:
                 raise TypeError("the record has no topic; set `topic` in it, or in the connector's configuration")
 
             try:
-                row = to_row(item, topic, None, self._index, offset)
+                row = to_row(item, topic, None, self._index, offset, self._untyped)
             except Exception as error:
                 if not self._marks_bad_rows:
                     raise

@@ -26,6 +26,9 @@ _log = logging.getLogger("connect_node")
 # The task setting with the task's partitions, as JSON.
 PARTITIONS = "task.partitions"
 
+# The worker adds this task setting if a converter or transformation accepts decimals and times without a schema.
+KEEPS_TYPES = "task.keeps.types"
+
 # Batches start small, and grow up to these limits.
 _FIRST_BATCH_RECORDS = 16
 _BATCH_RECORDS = 4096
@@ -107,7 +110,14 @@ class SourceTask:
         topic = config.get("topic", "").strip() or getattr(settings, "topic", None)
         for index, (partition, offset) in enumerate(zip(self._partitions, offsets)):
             reader = PartitionReader(
-                kind, self._buffer, index, partition, offset, topic, marks_bad_rows=self._marks_bad_rows
+                kind,
+                self._buffer,
+                index,
+                partition,
+                offset,
+                topic,
+                marks_bad_rows=self._marks_bad_rows,
+                keeps_types=KEEPS_TYPES in config,
             )
             self._start(reader, settings)
 

@@ -215,6 +215,8 @@ class ReportTest(unittest.TestCase):
             error("AdminShutdown", sqlstate="57P01"),
             error("IdleInTransactionSessionTimeout", sqlstate="25P03"),
             error("ClientError", response={"ResponseMetadata": {"HTTPStatusCode": 503}}),
+            error("ClientError", status=400, response={"Error": {"Code": "ThrottlingException"}}),
+            error("RpcError", code=lambda *_: SimpleNamespace(name="UNAVAILABLE")),
             HTTPError("/", 429, "", {}, None),
             FileNotFoundError(),
         ]
