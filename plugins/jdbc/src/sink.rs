@@ -33,6 +33,7 @@ mod claims;
 mod conflicts;
 mod connection_test;
 mod evolution;
+mod generated;
 mod layout;
 mod moved_rows;
 mod names;
@@ -169,7 +170,7 @@ impl SinkTask for JdbcSinkTask {
     }
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        if let Some(replication) = &self.replication {
+        if let Some(replication) = &mut self.replication {
             replication.open(partitions);
         }
         Ok(())

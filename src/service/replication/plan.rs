@@ -75,7 +75,7 @@ const BINLOG_SOURCE: &[(&str, &str)] = &[
 const SINK: &[(&str, &str)] = &[
     ("connector.class", "io.confluent.connect.jdbc.JdbcSinkConnector"),
     ("insert.mode", "replicate"),
-    // Each table's topic appears with its first row.
+    // Each table's topic appears with its first event.
     ("consumer.override.metadata.max.age.ms", "2000"),
 ];
 
@@ -242,7 +242,8 @@ impl<'a> Planner<'a> {
             set_login(&mut sink, "connection", &self.target, self.request.target.password.as_deref());
         }
 
-        sink.creates.push("each missing table and its primary key".to_owned());
+        let when = if self.source.product == Product::Postgres { "" } else { ", when its first row arrives" };
+        sink.creates.push(format!("each missing table and its primary key{when}"));
         sink
     }
 

@@ -46,3 +46,27 @@ async fn postgres_is_copied_to_sqlite_and_the_slot_is_dropped() {
 
     replicate(&target, "--yes").await.expect(1, &["the name shop is taken"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn missing_generated_column_is_named_unless_it_is_excluded() {
+    let server = tokio::task::spawn_blocking(postgres).await.unwrap();
+    let name = unique("sums").replace('-', "_");
+    server.run(&format!("CREATE DATABASE {name}"));
+    server.run_in(
+        &name,
+        "CREATE TABLE t (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED, \
+         unwanted int GENERATED ALWAYS AS (id * 3) STORED); INSERT INTO t VALUES (1), (2)",
+    );
+
+    let node = Setup::memory().start().await;
+    let directory = tempfile::tempdir().unwrap();
+    let source = format!("postgres://postgres:hunter2@127.0.0.1:{}/{name}", server.port);
+    let target = format!("sqlite:{}", directory.path().join("copy.db").display());
+    let exclusion = "--source-setting=column.exclude.list=public.t.unwanted";
+
+    let finished = run(&node.url, &["replicate", &source, &target, "--name=sums", "--yes", exclusion]).await;
+    finished.expect(3, &["does not publish: twice. Add"]);
+
+    run(&node.url, &["delete", "sums-*", "--yes", "--drop-resources"]).await.expect(0, &["Dropped"]);
+}

@@ -313,6 +313,19 @@ async fn definition_creates_and_extends_a_table_without_writing_a_row() {
     let seven = SchemaBuilder::new(SchemaType::Int32).optional().default_value(7).build();
     replica.put(&[definition(&[int("id", 0), ("n", seven, Value::Null)])]).await;
     replica.assert_rows("id, n", &["1|7"]).await;
+
+    let mut generated = [definition(&[int("id", 0)])];
+    let value = SchemaAndValue::new(schema::STRING.clone(), r#"["twice"]"#);
+    generated[0].headers.push(Header { key: "__generated_columns".into(), value });
+
+    replica.put(&generated).await;
+    replica.put(&[event("t", 0, &[]), event("c", 2, &[])]).await;
+    assert!(replica.tables().status("t").unwrap().problem.unwrap().contains("twice"));
+    assert_eq!(replica.tables().memos().await.unwrap()["__generated_columns:t"], "twice");
+
+    replica.run("ALTER TABLE t ADD twice int AS (id * 2)").await;
+    replica.put(&generated).await;
+    replica.assert_rows("id, twice", &["2|4"]).await;
 }
 
 #[tokio::test]

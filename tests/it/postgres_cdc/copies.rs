@@ -19,6 +19,11 @@ const TWO_ROWS: &str = "INSERT INTO orders VALUES (1, 'a'), (2, 'a')";
 const EMPTY: &str = "CREATE TABLE @ (id int PRIMARY KEY, item varchar(9), price int)";
 const PLAIN: &str = "\
     CREATE TABLE @ (id int PRIMARY KEY, item varchar(9), price int); INSERT INTO @ VALUES (1, 'pen', 1), (2, 'cup', 4)";
+const LONG: &str =
+    "CREATE TABLE @ (id int PRIMARY KEY, n int); INSERT INTO @ SELECT n, n FROM generate_series(1, 20) n";
+const WIDE: &str = "\
+    DO $$ BEGIN EXECUTE (SELECT 'CREATE TABLE @ (id int PRIMARY KEY' || string_agg(', c' || n || ' int', '') || ')' \
+    FROM generate_series(1, 600) n); END $$; INSERT INTO @ VALUES (1, 1)";
 const WITH_ENUM: &str =
     "CREATE TYPE @_e AS ENUM ('a'); CREATE TABLE @ (id int PRIMARY KEY, e @_e); INSERT INTO @ VALUES (1, 'a')";
 const PARTITIONED: &str = "\
@@ -33,6 +38,8 @@ const HARMFUL: &[Change] = &[
     ("replaced_column", PLAIN, "ALTER TABLE @ DROP item; ALTER TABLE @ ADD item text"),
     ("rewritten", PLAIN, "ALTER TABLE @ ALTER price TYPE int USING price * 100"),
     ("widened_using", PLAIN, "ALTER TABLE @ ALTER price TYPE bigint USING price * 100"),
+    ("unsampled_using", LONG, "ALTER TABLE @ ALTER n TYPE bigint USING least(n, 19)"),
+    ("wide_renamed", WIDE, "ALTER TABLE @ RENAME c1 TO other"),
     ("volatile_default", PLAIN, "ALTER TABLE @ ADD r float8 DEFAULT random()"),
     ("stable_default", PLAIN, "ALTER TABLE @ ADD t timestamptz DEFAULT now(); INSERT INTO @ VALUES (3)"),
     ("unsent_default", PLAIN, "ALTER TABLE @ ADD n int DEFAULT 7"),
@@ -62,6 +69,7 @@ const HARMLESS: &[Change] = &[
     ("altered_first", EMPTY, "TRUNCATE @; ALTER TABLE @ RENAME item TO product; INSERT INTO @ VALUES (1, 'a')"),
     ("key_first", EMPTY, "ALTER TABLE @ DROP id, ADD PRIMARY KEY (item); INSERT INTO @ VALUES ('a')"),
     ("added_label", WITH_ENUM, "ALTER TYPE @_e ADD VALUE 'b'"),
+    ("wide", WIDE, "UPDATE @ SET c1 = 2"),
     ("created", "SELECT", PLAIN),
     ("empty_part", PARTITIONED, "DROP TABLE parts.@_2; VACUUM FULL @"),
     ("new_part", PARTITIONED, "CREATE TABLE parts.@_3 PARTITION OF @ FOR VALUES IN (3); INSERT INTO @ VALUES (3)"),
@@ -196,7 +204,7 @@ async fn replaced_null_is_reported_until_a_snapshot_repairs_it() {
 async fn empty_and_altered_tables_get_definition_events() {
     let db = CdcDatabase::new(&[ORDERS, TWO_ROWS, &EMPTY.replace('@', "empty")]).await;
     let mut source = db.start_source(&[("provide.table.definitions", "true")], &MemoryOffsets::default()).await;
-    assert_eq!(next_events(&mut source, 3).await, ["s ", "r Struct{id=1,note=a}", "r Struct{id=2,note=a}"]);
+    assert_eq!(next_events(&mut source, 4).await, ["s ", "r Struct{id=1,note=a}", "s ", "r Struct{id=2,note=a}"]);
 
     db.run(&["ALTER TABLE orders ADD n int DEFAULT 7"]).await;
 

@@ -21,8 +21,8 @@ pub(super) struct Observation {
     pub is_running: bool,
     /// Whether the source lists a table whose existing rows it has yet to read.
     pub is_copying: bool,
-    /// The number of rows in the snapshot, if the source has counted those of every table.
-    pub snapshot_rows: Option<u64>,
+    /// The number of records that the snapshot has for each topic, if the source has counted the rows of every table.
+    pub snapshot_records: Option<BTreeMap<String, u64>>,
     /// Whether the source has committed an offset after its snapshot. That can take a minute.
     pub is_snapshot_committed: bool,
     /// The time up to which the source has read the changes, if known.
@@ -33,6 +33,18 @@ pub(super) struct Observation {
     pub sink_offsets: Positions,
     /// Whether the sink has found all topics and has no lag. This shows long before it commits.
     pub is_sink_idle: bool,
+}
+
+impl Observation {
+    /// Compares each topic on its own, so that later events of one table cannot stand in for the rows of another.
+    fn has_whole_snapshot(&self) -> bool {
+        let Some(expected) = &self.snapshot_records else { return false };
+
+        expected.iter().all(|(topic, records)| {
+            let ends = self.topic_ends.range((topic.clone(), 0_i64)..=(topic.clone(), i64::MAX));
+            ends.map(|(_, end)| *end).sum::<u64>() >= *records
+        })
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -80,8 +92,7 @@ impl CatchUp {
     fn next_stage(&self, seen: &Observation, is_idle: bool) -> Option<Stage> {
         match &self.stage {
             Stage::Snapshot => {
-                let records: u64 = seen.topic_ends.values().sum();
-                let has_all_rows = is_idle && seen.snapshot_rows.is_some_and(|rows| records >= rows);
+                let has_all_rows = is_idle && seen.has_whole_snapshot();
 
                 (seen.is_snapshot_committed || has_all_rows).then_some(Stage::Reading { until_ms: seen.time_ms })
             }
@@ -121,7 +132,7 @@ mod tests {
                 time_ms: second * 1000,
                 is_running: true,
                 reports_lag: true,
-                snapshot_rows: Some(10),
+                snapshot_records: Some(BTreeMap::from([("shop.public.orders".to_owned(), 10)])),
                 read_until_ms: Some(second * 1000),
                 topic_ends: positions(10),
                 is_sink_idle: true,
@@ -139,7 +150,8 @@ mod tests {
 
         assert!(!catches_up(|seen| seen.is_running = false));
         assert!(!catches_up(|seen| seen.is_copying = true));
-        assert!(!catches_up(|seen| seen.snapshot_rows = None));
+        assert!(!catches_up(|seen| seen.snapshot_records = None));
+        assert!(!catches_up(|seen| seen.topic_ends = Positions::from([(("shop.public.other".to_owned(), 0), 99)])));
         assert!(!catches_up(|seen| seen.topic_ends = positions(9)));
         assert!(!catches_up(|seen| seen.read_until_ms = Some(0)));
         assert!(!catches_up(|seen| seen.is_sink_idle = false));

@@ -101,7 +101,7 @@ pub(super) fn until_caught_up(
         let read_topics = active_topics(client, &plan.sink.name);
         let sink = Report::read(client, console, &plan.sink.name)?;
 
-        let stage = catch_up.advance(&observe(&source, &sink, topic_ends, &read_topics));
+        let stage = catch_up.advance(&observe(plan, &source, &sink, topic_ends, &read_topics));
         progress.set(progress_text(stage, &source, &sink));
 
         let is_done = *stage == Stage::Done;
@@ -140,7 +140,25 @@ fn positions(response: &Value) -> Positions {
     response["offsets"].as_array().into_iter().flatten().filter_map(position).collect()
 }
 
-fn observe(source: &Report, sink: &Report, topic_ends: Positions, read_topics: &BTreeSet<String>) -> Observation {
+/// Counts the snapshot's rows and definition events by topic.
+fn snapshot_records(plan: &ReplicationPlan, source: &Report) -> Option<BTreeMap<String, u64>> {
+    let setting = plan.source.config.get("provide.table.definitions");
+    let definitions = u64::from(setting.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")));
+
+    let mut records: BTreeMap<String, u64> = BTreeMap::new();
+    for table in source.tables.iter().filter(|table| table.state == "streaming") {
+        *records.entry(table.topic.clone()?).or_default() += table.rows_done? + definitions;
+    }
+    Some(records)
+}
+
+fn observe(
+    plan: &ReplicationPlan,
+    source: &Report,
+    sink: &Report,
+    topic_ends: Positions,
+    read_topics: &BTreeSet<String>,
+) -> Observation {
     // These fields are part of Debezium's offset format.
     let offset = &source.offsets["offsets"][0]["offset"];
     let is_in_snapshot = !offset["snapshot"].is_null() && offset["snapshot_completed"] != true;
@@ -152,14 +170,13 @@ fn observe(source: &Report, sink: &Report, topic_ends: Positions, read_topics: &
     };
 
     let lists_tables = source.count_tables(&["streaming", "not_captured"]) > 0;
-    let streaming = source.tables.iter().filter(|table| table.state == "streaming");
 
     let has_found_topics = topic_ends.iter().all(|((topic, _), end)| *end == 0 || read_topics.contains(topic));
     Observation {
         time_ms: source.time_ms,
         is_running: source.is_running && sink.is_running && source.summary.health != Health::Stalled,
         is_copying: source.count_tables(&["pending", "copying"]) > 0,
-        snapshot_rows: streaming.map(|table| table.rows_done).sum::<Option<u64>>().filter(|_| lists_tables),
+        snapshot_records: snapshot_records(plan, source).filter(|_| lists_tables),
         is_snapshot_committed: offset.is_object() && !is_in_snapshot,
         read_until_ms,
         reports_lag: lists_tables,

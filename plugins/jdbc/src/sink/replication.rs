@@ -36,7 +36,7 @@ pub(super) struct Replication {
     targets: TargetCache,
     writer: BatchWriter,
     claims: Claims,
-    /// When to compare the claims with those of the other tasks.
+    /// When to read the claims and the other memos of the other tasks.
     claim_check: Option<Instant>,
     backoff: Duration,
     waits: BTreeMap<TopicPartition, Wait>,
@@ -66,10 +66,11 @@ impl Replication {
     pub async fn start(
         context: SinkTaskContext,
         settings: SinkSettings,
-        writer: BatchWriter,
+        mut writer: BatchWriter,
     ) -> connect_api::Result<Self> {
         let mut claims = Claims::new(context.clone(), settings.database.dialect().product);
         claims.load().await?;
+        writer.reports.generated.load().await?;
 
         Ok(Replication {
             context,
@@ -83,13 +84,15 @@ impl Replication {
     }
 
     /// Lists the tables that earlier runs have written from these partitions.
-    pub fn open(&self, partitions: &[TopicPartition]) {
+    pub fn open(&mut self, partitions: &[TopicPartition]) {
+        self.claim_check.get_or_insert_with(Instant::now);
+
         let tables = self.context.health().tables();
         let topics: BTreeSet<&str> = partitions.iter().map(|partition| &*partition.topic).collect();
 
         for (table, topic) in self.claims.topics() {
             if topics.contains(topic) && tables.status(table).is_none() {
-                tables.set(table, TableStatus::new(TableState::Streaming).with_topic(topic));
+                tables.set(table, self.writer.reports.generated.status(table, TableState::Streaming, topic));
             }
         }
     }
@@ -110,7 +113,10 @@ impl Replication {
     }
 
     pub async fn put(&mut self, records: &[SinkRecord]) -> connect_api::Result<()> {
-        if self.claim_check.is_some_and(|time| time <= Instant::now()) && self.claims.load().await.is_ok() {
+        if self.claim_check.is_some_and(|time| time <= Instant::now())
+            && self.claims.load().await.is_ok()
+            && self.writer.reports.generated.load().await.is_ok()
+        {
             self.claim_check = None;
         }
 
@@ -352,7 +358,7 @@ impl Replication {
 
         if self.waits.values().all(|other| other.table != table) {
             tracing::info!(table, "the table no longer waits");
-            tables.set(&table, TableStatus::new(TableState::Streaming).with_topic(&*partition.topic));
+            tables.set(&table, self.writer.reports.generated.status(&table, TableState::Streaming, &partition.topic));
         }
     }
 

@@ -5,11 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use connect_api::tables::{Difference, TableReporter, TableState, TableStatus};
+use connect_api::tables::{Difference, TableReporter, TableState};
 use connect_api::{Condition, HealthReporter, SchemaType, SinkRecord};
 use connect_change_events::{ChangeEvent, FieldType, SourceColumn, TimeUnit};
 
 use super::batch::Batch;
+use super::generated::GeneratedColumns;
 use super::layout::ColumnField;
 use super::settings::{INSERT_MODE, SinkSettings};
 use super::statement::StatementRows;
@@ -27,6 +28,7 @@ const NO_KEY: &str = "the source table has no key, so changes that are delivered
 pub(super) struct Reports {
     health: HealthReporter,
     tables: TableReporter,
+    pub generated: GeneratedColumns,
     /// See [`SinkSettings::null_replacing_setting`].
     null_replacing_setting: Option<&'static str>,
     /// The marks of this run. They are not repeated, so that a user can dismiss them.
@@ -42,6 +44,7 @@ impl Reports {
         Reports {
             tables: health.tables(),
             health,
+            generated: GeneratedColumns::new(settings),
             null_replacing_setting: settings.null_replacing_setting,
             marked: HashSet::new(),
             last_targets: HashMap::new(),
@@ -76,7 +79,7 @@ impl Reports {
 
         // Only the partition that waits can tell when the wait is over.
         if self.tables.status(&name).is_none_or(|status| status.state != TableState::Waiting) {
-            self.tables.set(&name, TableStatus::new(state).with_topic(&*record.original.topic));
+            self.tables.set(&name, self.generated.status(&name, state, &record.original.topic));
         }
     }
 

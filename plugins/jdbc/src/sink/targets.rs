@@ -236,14 +236,20 @@ impl TargetCache {
     }
 }
 
+/// Returns the names in a header of a table's definition.
+pub(super) fn listed_columns(record: &SinkRecord, key: &str) -> Option<Vec<String>> {
+    let header = record.headers.iter().find(|header| &*header.key == key)?;
+
+    match &header.value.value {
+        // The default header converter parses the JSON.
+        Value::Array(names) => Some(names.iter().map(Value::to_string).collect()),
+        json => serde_json::from_str(json.as_str()?).ok(),
+    }
+}
+
 /// Returns the schema of the key that a table's definition names. If there is none, the first row brings the key.
 fn defined_key(record: &SinkRecord, row: &SchemaRef) -> Option<SchemaRef> {
-    let header = record.headers.iter().find(|header| &*header.key == "__key_columns")?;
-    let names: Vec<String> = match &header.value.value {
-        // The default header converter parses the JSON.
-        Value::Array(names) => names.iter().map(Value::to_string).collect(),
-        json => serde_json::from_str(json.as_str()?).ok()?,
-    };
+    let names = listed_columns(record, "__key_columns")?;
 
     let mut key = SchemaBuilder::new_struct();
     for name in &names {

@@ -44,7 +44,7 @@ pub(super) struct BatchWriter {
     database: Database,
     tables: TableCache,
     moved_rows: MovedRows,
-    reports: Reports,
+    pub reports: Reports,
     action: WriteAction,
     batch_rows: usize,
 }
@@ -172,11 +172,20 @@ impl BatchWriter {
         let values = batch.values(run.clone());
         let unprepared = Run { target, action: target.action(self.action), values: &values };
 
-        let ready = match self.tables.ready(&self.database, unprepared) {
+        let generated = target.change.is_definition.then(|| self.reports.generated.expected(batch.record(run.end - 1)));
+
+        // A user may have added a generated column since the table was cached.
+        let can_use_cache = generated.as_ref().is_none_or(Vec::is_empty);
+        let ready = match self.tables.ready(&self.database, unprepared).filter(|_| can_use_cache) {
             Some(ready) => Some(ready),
             None => Box::pin(self.prepare_table(unprepared, transaction)).await?,
         };
-        let Some(ReadyRows { mut rows, unmet }) = ready.filter(|_| !target.change.is_definition) else { return Ok(()) };
+        let Some(ReadyRows { mut rows, unmet }) = ready else { return Ok(()) };
+
+        if let Some(columns) = generated {
+            self.reports.generated.check(&target.table, &rows.table, columns);
+            return Ok(());
+        }
 
         if transaction.may_split && needs_old_row(batch, run.start) {
             self.commit_earlier_rows(target, transaction).await?;

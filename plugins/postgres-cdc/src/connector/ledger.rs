@@ -297,6 +297,13 @@ impl TableLedger {
         }
     }
 
+    /// See [`Shape::generated_columns`].
+    pub fn generated_columns(&self, name: &str) -> Vec<String> {
+        self.with_table(name, |table| {
+            table.memo.shape.as_ref().map(|shape| shape.generated_columns.clone()).unwrap_or_default()
+        })
+    }
+
     pub fn on_definition(&self, records: &TableRecordBuilder) {
         self.with_table(records.name(), |table| table.on_definition(records));
     }

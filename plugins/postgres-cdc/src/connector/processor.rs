@@ -394,7 +394,8 @@ impl ChangeProcessor {
         out: &mut Vec<SourceRecord>,
     ) -> Result<()> {
         let position = SourcePosition { time: now / NANOS_PER_MICRO, ..self.position(self.offset.lsn) };
-        records.append_definition(&mut self.pending, &RecordContext { position: &position, transaction: None, now })?;
+        let context = RecordContext { position: &position, transaction: None, now };
+        records.append_definition(&mut self.pending, self.ledger.generated_columns(records.name()), &context)?;
 
         self.ledger.on_definition(records);
         self.emit_pending(out);

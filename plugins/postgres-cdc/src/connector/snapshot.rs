@@ -75,7 +75,7 @@ pub(super) struct SnapshotReader {
     record_buffer: Vec<Record>,
     progress: SnapshotProgress,
     ledger: Arc<TableLedger>,
-    /// Whether an empty table gets a definition event.
+    /// Whether each table gets a definition event. `replicate` counts on exactly one.
     provides_definitions: bool,
     /// The server's estimates, by table OID.
     estimated_rows: HashMap<u32, u64>,
@@ -169,11 +169,12 @@ impl SnapshotReader {
     fn close_table(&mut self, out: &mut Vec<SourceRecord>) -> Result<()> {
         let Some(table) = self.current_table.take() else { return Ok(()) };
 
-        if self.provides_definitions && table.row_count == 0 {
+        if self.provides_definitions {
             let position = self.position(SnapshotMarker::Middle);
             let context = RecordContext { position: &position, transaction: None, now: now_nanos() };
 
-            table.records.append_definition(&mut self.record_buffer, &context)?;
+            let generated_columns = self.ledger.generated_columns(&table.name);
+            table.records.append_definition(&mut self.record_buffer, generated_columns, &context)?;
             self.hand_over(self.offsets.in_progress.clone(), out);
         }
 

@@ -250,19 +250,25 @@ impl TableRecordBuilder {
         Ok(count)
     }
 
-    /// Appends an event that has no row, and only tells consumers the table's schema and key.
+    /// Appends an event that has no row, and only tells consumers the table's schema, key and unsent columns.
     pub(crate) fn append_definition(
         &self,
         out: &mut Vec<Record>,
+        generated_columns: Vec<String>,
         context: &RecordContext<'_>,
     ) -> connect_api::Result<()> {
         let fields: Vec<&str> =
             self.key.iter().flat_map(|key| key.schema().fields()).map(|field| &*field.name).collect();
-        let fields = serde_json::Value::from(fields).to_string();
-        let value = SchemaAndValue::new(schema::STRING.clone(), fields.as_str());
+        let header = |key: &'static str, names: serde_json::Value| {
+            let value = SchemaAndValue::new(schema::STRING.clone(), names.to_string().as_str());
+            Header { key: ByteString::from_static(key), value }
+        };
 
         let mut event = ChangeEvent::new(DEFINITION, SchemaAndValue::NULL, Value::Null, Value::Null);
-        event.headers.push(Header { key: ByteString::from_static("__key_columns"), value });
+        event.headers.push(header("__key_columns", fields.into()));
+        if !generated_columns.is_empty() {
+            event.headers.push(header("__generated_columns", generated_columns.into()));
+        }
         self.push(out, event, context, 0)
     }
 

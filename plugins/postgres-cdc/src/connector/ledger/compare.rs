@@ -251,11 +251,15 @@ impl Comparison<'_> {
         if self.new.key.contains(&column.number) {
             self.add(ExtraRows, cause.clone(), Some(has_changed.clone()));
         }
-        self.add(
-            WrongValues,
-            cause,
-            Some(format!("{has_changed} AND EXISTS (SELECT FROM {source} WHERE {is_untouched})")),
-        );
+
+        let untouched_rows = format!("SELECT FROM {source} WHERE {is_untouched}");
+        let mut condition = format!("{has_changed} AND EXISTS ({untouched_rows})");
+
+        // The samples cannot rule out a `USING` clause that changes only other rows.
+        if (before.type_oid, before.modifier) != (column.type_oid, column.modifier) {
+            condition = format!("{condition} OR EXISTS ({untouched_rows} OFFSET {})", self.samples.row_count());
+        }
+        self.add(WrongValues, cause, Some(condition));
     }
 }
 

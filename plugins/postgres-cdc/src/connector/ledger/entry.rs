@@ -68,7 +68,10 @@ impl TableEntry {
     pub fn save(&self) {
         let is_needed = self.memo.shape.is_some() || self.memo.has_rows;
         let json = serde_json::to_string(&self.memo).ok().filter(|json| json.len() <= MEMO_BYTES_MAX);
-        let json = json.unwrap_or_else(|| r#"{"is_lost":true,"has_rows":true}"#.to_owned());
+        let json = json.unwrap_or_else(|| {
+            let lost_shape = self.memo.shape.as_ref().map(Shape::fingerprint);
+            serde_json::json!({"is_lost": true, "has_rows": true, "lost_shape": lost_shape}).to_string()
+        });
 
         self.reporter.set_memo(&self.name, is_needed.then_some(json));
     }
@@ -142,7 +145,7 @@ impl TableEntry {
     /// Makes `shape` the one that later surveys are compared with.
     pub fn adopt(&mut self, shape: &Shape, filled_parts: &HashSet<u32>) {
         let memo = &mut self.memo;
-        (memo.is_lost, memo.first_row, memo.was_truncated) = (false, None, false);
+        (memo.is_lost, memo.lost_shape, memo.first_row, memo.was_truncated) = (false, None, None, false);
 
         memo.former_columns.extend(memo.sent_columns.iter().filter(|name| !shape.has_column(name)).cloned());
         memo.sent_columns.extend(shape.columns.iter().map(|column| column.name.clone()));

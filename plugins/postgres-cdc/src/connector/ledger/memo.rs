@@ -17,6 +17,8 @@ pub(super) struct Memo {
     pub shape: Option<Shape>,
     /// Whether the real memo was too large or is unreadable, so that the table has to be taken as it is.
     pub is_lost: bool,
+    /// The fingerprint of a shape that was too large to store.
+    pub lost_shape: Option<u64>,
     /// Whether a copy may have rows.
     pub has_rows: bool,
     /// Set if all of those rows were streamed after the last survey.

@@ -56,6 +56,10 @@ impl Samples {
         }
     }
 
+    pub fn row_count(&self) -> usize {
+        self.0.len()
+    }
+
     /// For each row that was sent before the column was altered, returns SQL conditions for its key and for its value.
     pub fn conditions(&self, column: &ColumnShape) -> Vec<(String, String)> {
         let conditions = |sample: &Sample| {

@@ -22,6 +22,8 @@ pub(in crate::connector) struct Shape {
     pub membership: Option<u32>,
     /// The captured columns.
     pub columns: Vec<ColumnShape>,
+    /// The generated columns that the column filters keep, but that the server does not publish.
+    pub generated_columns: Vec<String>,
     /// The highest column number that was ever assigned.
     pub last_column: i32,
     pub dropped_columns: usize,
@@ -90,6 +92,14 @@ impl Shape {
         self.key.iter().all(|number| self.column(*number).is_some())
     }
 
+    /// Returns the FNV-1a hash of the stored form.
+    pub fn fingerprint(&self) -> u64 {
+        let json = serde_json::to_vec(self).unwrap_or_default();
+
+        json.iter()
+            .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
+    }
+
     pub fn is_partitioned(&self) -> bool {
         !self.parts.contains_key(&self.oid)
     }
@@ -107,6 +117,7 @@ impl Shape {
 fn query(version: u32) -> String {
     let has_initial_value = if version >= 11 { "m.atthasmissing" } else { "false" };
     let key_width = if version >= 11 { "i.indnkeyatts" } else { "i.indnatts" };
+    let is_generated = if version >= 12 { "a.attgenerated <> ''" } else { "false" };
     let is_sent = if (12..18).contains(&version) { "a.attgenerated = ''" } else { "true" };
 
     format!(
@@ -127,6 +138,8 @@ fn query(version: u32) -> String {
          WHERE i.indrelid = c.oid AND i.indisprimary), \
          'dropped_columns', (SELECT count(*) FROM pg_catalog.pg_attribute a \
          WHERE a.attrelid = c.oid AND a.attisdropped), \
+         'generated_columns', (SELECT json_agg(a.attname ORDER BY a.attnum) FROM pg_catalog.pg_attribute a \
+         WHERE a.attrelid = c.oid AND NOT a.attisdropped AND {is_generated}), \
          'columns', (SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, \
          'type_oid', a.atttypid::int8, 'modifier', a.atttypmod, 'version', a.xmin::text::int8, \
          'options', hashtext(concat(a.attnotnull, a.atthasdef, a.attstattarget, a.attacl, a.attidentity)), \
@@ -163,6 +176,9 @@ pub(in crate::connector) async fn load_shapes(
         let name = shape.table_name();
         let is_published = |column: &String| table.columns.as_ref().is_none_or(|names| names.contains(column));
         shape.columns.retain(|column| is_published(&column.name) && records.includes_column(&name, &column.name));
+
+        let is_sent = |column: &String| table.columns.as_ref().is_some_and(|names| names.contains(column));
+        shape.generated_columns.retain(|column| !is_sent(column) && records.includes_column(&name, column));
         shapes.push(shape);
     }
     Ok(shapes)

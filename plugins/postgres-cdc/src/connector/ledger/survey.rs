@@ -81,7 +81,9 @@ impl Survey {
             let Some(findings) = confirm(session, findings).await? else { continue };
 
             ledger.with_table(name, |table| {
-                table.is_defined &= table.memo.shape.as_ref().is_some_and(|old| old.columns == shape.columns);
+                let is_same =
+                    |old: &Shape| old.columns == shape.columns && old.generated_columns == shape.generated_columns;
+                table.is_defined &= table.memo.shape.as_ref().is_some_and(is_same);
 
                 let awaited_before = std::mem::replace(&mut table.memo, memo).awaited_columns;
                 table.memo.changed_at = self.lsn.0;
@@ -122,6 +124,11 @@ impl Survey {
         let filled = filled_parts(session, &unknown).await;
         for shape in unknown {
             ledger.with_table(&shape.table_name(), |table| {
+                if table.memo.lost_shape.is_some_and(|fingerprint| fingerprint != shape.fingerprint()) {
+                    let cause = "it was altered around a restart, and has too many columns or partitions to tell how";
+                    table.mark(Difference::WrongValues, cause);
+                }
+
                 table.memo.has_rows |= shape.parts.keys().any(|oid| filled.contains(oid));
                 table.adopt(shape, &filled);
             });

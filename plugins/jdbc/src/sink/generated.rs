@@ -1,0 +1,85 @@
+//! Names the tables that do not compute a generated column whose values the source cannot send.
+//!
+//! This is a problem in the table's status, which a memo makes durable. A mark would end with a truncation, and
+//! removing it could hide another cause of wrong values.
+
+use std::collections::HashMap;
+
+use connect_api::SinkRecord;
+use connect_api::tables::{TableReporter, TableState, TableStatus};
+
+use super::layout::RecordMapping;
+use super::settings::SinkSettings;
+use super::targets::listed_columns;
+use crate::{Table, TableName};
+
+/// Precedes the table's name in the key of the memo, because the name alone is the key of its claim.
+pub(super) const MEMO_PREFIX: &str = "__generated_columns:";
+
+pub(super) struct GeneratedColumns {
+    tables: TableReporter,
+    mapping: RecordMapping,
+    /// The columns that each table does not compute, separated by commas.
+    missing: HashMap<String, String>,
+}
+
+impl GeneratedColumns {
+    pub fn new(settings: &SinkSettings) -> Self {
+        let tables = settings.database.health.tables();
+
+        GeneratedColumns { tables, mapping: settings.mapping.clone(), missing: HashMap::new() }
+    }
+
+    /// Reads what earlier runs and other tasks have found.
+    pub async fn load(&mut self) -> connect_api::Result<()> {
+        let memos = self.tables.memos().await?;
+        self.missing.clear();
+
+        for (key, columns) in memos {
+            let Some(name) = key.strip_prefix(MEMO_PREFIX) else { continue };
+            self.missing.insert(name.to_owned(), columns);
+
+            if let Some(status) = self.tables.status(name).filter(|status| status.problem.is_none()) {
+                self.tables.set(name, self.with_problem(name, status));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the columns that a definition event leaves to the target.
+    pub fn expected(&self, definition: &SinkRecord) -> Vec<String> {
+        let mut columns = listed_columns(definition, "__generated_columns").unwrap_or_default();
+
+        columns.retain(|column| self.mapping.includes(column));
+        columns
+    }
+
+    /// Remembers which of the expected columns the table does not compute.
+    pub fn check(&mut self, name: &TableName, table: &Table, mut columns: Vec<String>) {
+        columns.retain(|expected| {
+            !table.columns.iter().any(|column| column.is_generated && column.name.eq_ignore_ascii_case(expected))
+        });
+
+        let name = name.to_string();
+        let memo = (!columns.is_empty()).then(|| columns.join(", "));
+
+        if self.missing.remove(&name) != memo {
+            self.tables.set_memo(&format!("{MEMO_PREFIX}{name}"), memo.clone());
+        }
+        self.missing.extend(memo.map(|columns| (name, columns)));
+    }
+
+    /// Returns the status of a table that can be written.
+    pub fn status(&self, name: &str, state: TableState, topic: &str) -> TableStatus {
+        self.with_problem(name, TableStatus::new(state).with_topic(topic))
+    }
+
+    fn with_problem(&self, name: &str, status: TableStatus) -> TableStatus {
+        let Some(columns) = self.missing.get(name) else { return status };
+
+        status.with_problem(format!(
+            "it lacks generated columns, which PostgreSQL does not publish: {columns}. Add them to it as generated \
+             columns and restart the source's task, or add them to the source's column.exclude.list"
+        ))
+    }
+}
