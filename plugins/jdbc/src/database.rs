@@ -15,6 +15,9 @@ use crate::table::{Table, TableDetails, TableFilter, TableName};
 use crate::url::JdbcUrl;
 use crate::write::{TransactionEnd, Write, WriteAction};
 
+/// Users set the level of this logger to see what the sink changes in their schemas.
+const DDL_LOGGER: &str = "connect_jdbc::sink::tables";
+
 /// How long a connection test waits for a table lock.
 const TEST_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -195,7 +198,7 @@ impl Database {
         let statement = self.dialect().create_table(table, columns, &self.settings.zone, collation.as_deref());
         self.execute(&[statement.map_err(add_context)?]).await.map_err(ddl_error).map_err(add_context)?;
 
-        tracing::info!(%table, "created the table");
+        tracing::info!(target: DDL_LOGGER, %table, "created the table");
         Ok(())
     }
 
@@ -206,7 +209,7 @@ impl Database {
         let add_context = |error: SqlError| error.with_context(format_args!("table {table}"));
         self.execute(&statements.map_err(add_context)?).await.map_err(ddl_error).map_err(add_context)?;
 
-        tracing::info!(%table, "added columns to the table");
+        tracing::info!(target: DDL_LOGGER, %table, "added columns to the table");
         Ok(())
     }
 
@@ -224,7 +227,7 @@ impl Database {
         }
 
         result.map_err(|error| error.with_statement(statement))?;
-        tracing::info!(statement, "changed the schema");
+        tracing::info!(target: DDL_LOGGER, statement, "changed the schema");
         Ok(())
     }
 
