@@ -194,7 +194,13 @@ async fn tokens_and_roles_change_without_a_restart() {
         "user": "robot", "method": "token", "groups": [], "has_roles": true, "sign_in_methods": ["token"],
         "grants": [{"role": "operate", "pattern": "a-*", "records": true}],
     });
-    fixture.worker.eventually("the token has its role", async || *whoami().await.body.json() == expected).await;
+
+    // Polling with the token would count as failed sign-ins, which are throttled.
+    let is_reloaded =
+        async || ["reloaded the access file", "reloaded the users file"].iter().all(|line| fixture.is_audited(&[line]));
+    fixture.worker.eventually("both files are reloaded", is_reloaded).await;
+
+    assert_eq!(*whoami().await.body.json(), expected);
     assert_eq!(fixture.get("ops", "/connectors").await.status, 401);
 
     fs::write(fixture.path("access"), "robot=admin\nci=edt").unwrap();
