@@ -53,6 +53,8 @@ const POSTGRES_SOURCE: &[(&str, &str)] = &[
     ("publication.skip.keyless.tables", "true"),
     ("publish.via.partition.root", "true"),
     ("include.unknown.datatypes", "true"),
+    // An unconvertible value marks its table. By default, it would stop all tables.
+    ("event.converting.failure.handling.mode", "warn"),
     // The default converts months to an average number of days.
     ("interval.handling.mode", "string"),
     ("status.update.interval.ms", "2000"),

@@ -48,6 +48,18 @@ const HARMFUL: &[Change] = &[
     ("new_key", PLAIN, "ALTER TABLE @ DROP CONSTRAINT @_pkey, ADD PRIMARY KEY (price)"),
     ("moved", PLAIN, "ALTER TABLE @ SET SCHEMA parts"),
     ("recreated", PLAIN, "DROP TABLE @; CREATE TABLE @ (id int PRIMARY KEY)"),
+    ("not_a_number", "CREATE TABLE @ (id int PRIMARY KEY, n numeric)", "INSERT INTO @ VALUES (1, 'NaN')"),
+    ("array_bounds", "CREATE TABLE @ (id int PRIMARY KEY, a int[])", "INSERT INTO @ VALUES (1, '[0:0]={1}')"),
+    (
+        "deferred_key",
+        "CREATE TABLE @ (id int PRIMARY KEY DEFERRABLE); ALTER TABLE @ REPLICA IDENTITY FULL",
+        "INSERT INTO @ VALUES (1), (2); UPDATE @ SET id = id + 1",
+    ),
+    (
+        "other_identity",
+        "CREATE TABLE @ (id int PRIMARY KEY, n int NOT NULL UNIQUE); INSERT INTO @ VALUES (1, 1)",
+        "ALTER TABLE @ REPLICA IDENTITY USING INDEX @_n_key; UPDATE @ SET id = 2",
+    ),
     ("truncated", PLAIN, "TRUNCATE @"),
     ("filled_first", EMPTY, "INSERT INTO @ VALUES (1, 'a'); ALTER TABLE @ RENAME item TO product"),
     ("renamed_label", WITH_ENUM, "ALTER TYPE @_e RENAME VALUE 'a' TO 'b'"),
@@ -103,7 +115,11 @@ async fn check_marks(harmful: &[Change], harmless: &[Change], restarts: bool) {
         db.run(&[&definition.replace('@', table)]).await;
     }
 
-    let settings = [("schema.include.list", "public"), ("publish.via.partition.root", "true")];
+    let settings = [
+        ("schema.include.list", "public"),
+        ("publish.via.partition.root", "true"),
+        ("event.converting.failure.handling.mode", "warn"),
+    ];
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
     poll_until(&mut source, is_streaming).await;
 
@@ -150,7 +166,7 @@ async fn restart_backfills_new_tables_and_leaves_keyless_ones_unpublished() {
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
     poll_until(&mut source, is_streaming).await;
 
-    db.run(&["CREATE TABLE counters (n int)", &PLAIN.replace('@', "late")]).await;
+    db.run(&["CREATE TABLE counters (n int PRIMARY KEY DEFERRABLE)", &PLAIN.replace('@', "late")]).await;
     let mut source = source.restart(PostgresConnectorTask::default()).await.unwrap();
     poll_until(&mut source, is_streaming).await;
 

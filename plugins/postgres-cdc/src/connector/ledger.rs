@@ -255,22 +255,35 @@ impl TableLedger {
                 && table.overlap.as_ref().zip(transaction).is_some_and(|(snapshot, id)| snapshot.is_visible(id))
             {
                 let cause = "it has no key, and a change was sent that its snapshot already contained";
-                table.mark_once(RowFault::Duplicate, ExtraRows, || cause.to_owned());
+                table.mark_fault(RowFault::Duplicate, ExtraRows, || cause.to_owned());
             }
 
             match change {
                 RowChange::Truncate => table.on_truncate(),
                 RowChange::Delete(_) if records.has_full_old_keys() => {}
-                RowChange::Delete(_) => table.mark_once(RowFault::PartialKey, ExtraRows, || {
+                RowChange::Delete(_) => table.mark_fault(RowFault::PartialKey, ExtraRows, || {
                     "a delete event lacked its key. Set REPLICA IDENTITY FULL on the table".to_owned()
                 }),
                 RowChange::Read(row) | RowChange::Insert(row) | RowChange::Update { new: row, .. } => {
                     table.on_row(records, transaction);
 
+                    if let RowChange::Update { old, new } = change {
+                        table.check_key_change(records, old, new);
+                    }
+
+                    if let Some(column) = records.lossy_column(row) {
+                        table.mark_fault(RowFault::LostValue, WrongValues, || {
+                            format!(
+                                "the column {column} has a value that events cannot hold, such as a numeric NaN or an \
+                                 array with several dimensions or explicit bounds. Change that value"
+                            )
+                        });
+                    }
+
                     if let Some(remedy) = &self.null_remedy
                         && let Some(column) = records.null_with_default(row)
                     {
-                        table.mark_once(RowFault::ReplacedNull, WrongValues, || {
+                        table.mark_fault(RowFault::ReplacedNull, WrongValues, || {
                             format!("the converter replaced NULL in the column {column} with its default. Set {remedy}")
                         });
                     }
@@ -329,7 +342,7 @@ impl TableLedger {
         for (column, has_placeholder) in positions.iter().filter_map(|position| records.placeholder_of(*position)) {
             if has_new_key || !has_placeholder {
                 let cause = || format!("an update lost the large value of the column {column}. {}", reselect::REMEDY);
-                self.with_table(name, |table| table.mark_once(RowFault::LostValue, WrongValues, cause));
+                self.with_table(name, |table| table.mark_fault(RowFault::LostValue, WrongValues, cause));
             } else if !std::mem::replace(&mut self.state.lock().has_reported_placeholder, true) {
                 let message = format!(
                     "updates of {name} have a placeholder for unchanged large values of the column {column}, which \

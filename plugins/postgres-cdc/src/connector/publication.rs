@@ -51,12 +51,18 @@ const SCHEMAS_MIN_VERSION: u32 = 15;
 /// The published tables that have no usable replica identity. If `$2` is false, they are returned only if the
 /// publication publishes updates or deletes.
 const WITHOUT_IDENTITY: &str = "\
-    SELECT t.schemaname::text, t.tablename::text FROM pg_catalog.pg_publication_tables t \
+    WITH RECURSIVE tree(id) AS (SELECT c.oid FROM pg_catalog.pg_publication_tables t \
     JOIN pg_catalog.pg_publication p ON p.pubname = t.pubname \
     JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname \
     JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename \
-    WHERE t.pubname = $1 AND ($2 OR p.pubupdate OR p.pubdelete) AND c.relkind = 'r' \
+    WHERE t.pubname = $1 AND ($2 OR p.pubupdate OR p.pubdelete) \
+    UNION SELECT c.oid FROM tree t JOIN pg_catalog.pg_inherits h ON h.inhparent = t.id \
+    JOIN pg_catalog.pg_class c ON c.oid = h.inhrelid AND c.relispartition) \
+    SELECT n.nspname::text, c.relname::text FROM pg_catalog.pg_class c \
+    JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
+    WHERE c.oid = ANY(ARRAY(SELECT id FROM tree)) AND c.relkind = 'r' AND c.relpersistence = 'p' \
     AND c.relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid \
+    AND i.indimmediate \
     AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident)) ORDER BY 1, 2";
 
 /// The ordinary tables. Partitions are omitted, because a publication may publish them under the name of their root.

@@ -36,6 +36,7 @@ const INTERVAL_PER_CHECK_DURATION: u32 = 20;
 const TABLES: &str = "\
     SELECT c.oid, n.nspname::text, c.relname::text, c.relispartition, p.tablename IS NOT NULL, \
     c.relreplident = 'f' OR EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid \
+    AND i.indimmediate \
     AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident)), \
     pg_catalog.pg_has_role(c.relowner, 'USAGE'), \
     (SELECT i.inhparent FROM pg_catalog.pg_inherits i WHERE i.inhrelid = c.oid AND c.relispartition) \

@@ -236,6 +236,14 @@ impl ColumnReader {
         matches!(row.get(self.index), Some(Datum::Null)) && self.schema.is_optional() && !self.has_default(None)
     }
 
+    /// Returns whether a row that has been converted lost this value, or the bounds of its array.
+    pub fn has_lost_value(&self, row: &[Datum]) -> bool {
+        let Some(Datum::Text(text)) = row.get(self.index) else { return false };
+        let has_bounds = matches!(self.value_format, ValueFormat::Array(_)) && text.starts_with(b"[");
+
+        has_bounds || (self.has_warned.load(Ordering::Relaxed) && self.read(row, None).is_err())
+    }
+
     pub fn has_placeholder(&self) -> bool {
         !self.value_format.lacks_placeholder()
     }

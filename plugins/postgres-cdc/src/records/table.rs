@@ -192,6 +192,14 @@ impl TableRecordBuilder {
         self.value.columns().iter().find(|reader| reader.is_null_with_default(row)).map(|reader| reader.column.as_str())
     }
 
+    /// Returns a column whose value is not intact in the record that was appended for this row.
+    pub(crate) fn lossy_column(&self, row: &[Datum]) -> Option<&str> {
+        match self.value.columns().iter().find(|reader| reader.has_lost_value(row)) {
+            Some(reader) => Some(reader.column.as_str()),
+            None => self.with_null_elements.as_ref()?.lossy_column(row),
+        }
+    }
+
     /// Returns the column at this position of a row and whether its type has a placeholder, if the records have it.
     pub(crate) fn placeholder_of(&self, position: usize) -> Option<(&str, bool)> {
         let reader = self.value.columns().iter().find(|reader| reader.index == position)?;

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use connect_api::tables::Difference::{self, ExtraRows, MissingRows, WrongValues};
 use connect_api::tables::{MEMO_BYTES_MAX, TableReporter, TableState, TableStatus};
@@ -10,10 +11,13 @@ use super::DIFFERENCES;
 use super::memo::{FirstRow, Memo};
 use super::samples::Samples;
 use super::shape::Shape;
-use crate::Relation;
 use crate::connector::incremental::{MvccSnapshot, is_before};
 use crate::records::TableRecordBuilder;
 use crate::stream::Lsn;
+use crate::{Datum, Relation, ReplicaIdentity};
+
+/// How often a recurring fault renews its mark, which a user may have dismissed.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct TableEntry {
     pub name: String,
@@ -35,8 +39,8 @@ pub(super) struct TableEntry {
     pub is_defined: bool,
     /// The definition with which the last row was sent.
     relation: Option<Arc<Relation>>,
-    /// The faults of single rows that have been reported since the task started or the table was repaired.
-    row_faults: HashSet<RowFault>,
+    /// When each fault of single rows was last reported, since the task started or the table was repaired.
+    row_faults: HashMap<RowFault, Instant>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -44,6 +48,7 @@ pub(super) enum RowFault {
     ReplacedNull,
     LostValue,
     PartialKey,
+    DeferredKey,
     Duplicate,
 }
 
@@ -61,7 +66,7 @@ impl TableEntry {
             overlap: None,
             is_defined: false,
             relation: None,
-            row_faults: HashSet::new(),
+            row_faults: HashMap::new(),
         }
     }
 
@@ -100,11 +105,15 @@ impl TableEntry {
 
     /// Marks the table. The caller saves the memo.
     pub fn mark(&mut self, difference: Difference, cause: &str) {
+        tracing::warn!(table = self.name, cause, "copies of the table may differ from it");
+        self.set_mark(difference, cause);
+    }
+
+    fn set_mark(&mut self, difference: Difference, cause: &str) {
         let remedy = match difference {
             ExtraRows => "Empty the copy and take a snapshot of the table, and then dismiss this mark",
             _ => "A snapshot of the table repairs the copy",
         };
-        tracing::warn!(table = self.name, cause, "copies of the table may differ from it");
         self.reporter.mark(&self.name, difference, format!("{cause}. {remedy}"));
 
         self.memo.has_wrong_values |= difference == WrongValues;
@@ -112,11 +121,15 @@ impl TableEntry {
         self.memo.changed_at = self.memo.changed_at.max(self.position.0 + 1);
     }
 
-    pub fn mark_once(&mut self, fault: RowFault, difference: Difference, cause: impl FnOnce() -> String) {
-        if self.row_faults.insert(fault) {
-            self.mark(difference, &cause());
-            self.save();
+    pub fn mark_fault(&mut self, fault: RowFault, difference: Difference, cause: impl FnOnce() -> String) {
+        match self.row_faults.get(&fault).map(Instant::elapsed) {
+            None => self.mark(difference, &cause()),
+            Some(age) if age >= RENEWAL_INTERVAL => self.set_mark(difference, &cause()),
+            Some(_) => return,
         }
+
+        self.row_faults.insert(fault, Instant::now());
+        self.save();
     }
 
     /// Removes marks, which must include the one for wrong values.
@@ -204,6 +217,22 @@ impl TableEntry {
             self.memo.first_row = transaction.map(|transaction| FirstRow::new(relation, transaction));
         }
         self.save_changes(&before);
+    }
+
+    /// Marks the table if an update may have changed the key in a way that a copy cannot follow.
+    pub fn check_key_change(&mut self, records: &TableRecordBuilder, old: Option<&[Datum]>, new: &[Datum]) {
+        if !records.has_full_old_keys() && records.relation().identity == ReplicaIdentity::Index {
+            let cause = "an update lacked its old key, which may differ. Set REPLICA IDENTITY FULL on the table";
+            self.mark_fault(RowFault::PartialKey, ExtraRows, || cause.to_owned());
+        }
+
+        if self.memo.shape.as_ref().is_some_and(|shape| shape.is_key_deferrable)
+            && let Some(old) = old
+            && records.key_positions().iter().any(|position| old.get(*position) != new.get(*position))
+        {
+            let cause = "an update changed its deferrable primary key, so two rows may have shared a key for a while";
+            self.mark_fault(RowFault::DeferredKey, MissingRows, || cause.to_owned());
+        }
     }
 
     pub fn on_definition(&mut self, records: &TableRecordBuilder) {

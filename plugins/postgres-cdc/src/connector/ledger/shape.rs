@@ -29,6 +29,7 @@ pub(in crate::connector) struct Shape {
     pub dropped_columns: usize,
     /// The numbers of the primary key's columns.
     pub key: Vec<i32>,
+    pub is_key_deferrable: bool,
     /// The tables that store the rows, by OID: the partitions, or else the table itself.
     pub parts: BTreeMap<u32, Part>,
 }
@@ -135,6 +136,8 @@ fn query(version: u32) -> String {
          'membership', (SELECT r.oid::int8 FROM pg_catalog.pg_publication_rel r \
          JOIN pg_catalog.pg_publication b ON b.oid = r.prpubid WHERE r.prrelid = c.oid AND b.pubname = $2), \
          'key', (SELECT (i.indkey::int2[])[0:{key_width} - 1] FROM pg_catalog.pg_index i \
+         WHERE i.indrelid = c.oid AND i.indisprimary), \
+         'is_key_deferrable', (SELECT NOT i.indimmediate FROM pg_catalog.pg_index i \
          WHERE i.indrelid = c.oid AND i.indisprimary), \
          'dropped_columns', (SELECT count(*) FROM pg_catalog.pg_attribute a \
          WHERE a.attrelid = c.oid AND a.attisdropped), \
