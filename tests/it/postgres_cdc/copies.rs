@@ -175,6 +175,20 @@ async fn restart_backfills_new_tables_and_leaves_keyless_ones_unpublished() {
     assert_eq!(tables(&source).status("public.counters").unwrap().state, TableState::NotCaptured);
     assert_eq!(tables(&source).status("public.orders").unwrap().topic.unwrap(), "shop.public.orders");
 
+    db.run(&["ALTER TABLE late DROP CONSTRAINT late_pkey"]).await;
+    let is_uncaptured =
+        |it: &Runner| tables(it).status("public.late").is_some_and(|it| it.state == TableState::NotCaptured);
+    poll_until(&mut source, is_uncaptured).await;
+
+    db.run(&["DELETE FROM late WHERE id = 1", "ALTER TABLE late ADD PRIMARY KEY (id)"]).await;
+    assert!(next_events(&mut source, 1).await[0].starts_with("r Struct{id=2"));
+    let may_have_extra_rows = |it: &Runner| {
+        tables(it).marks().iter().any(|(table, difference, ..)| {
+            table == "public.late" && *difference == connect_api::tables::Difference::ExtraRows
+        })
+    };
+    poll_until(&mut source, may_have_extra_rows).await;
+
     source.stop().await.unwrap();
     PostgresConnector::default().drop_external_resources(&db.props(&settings)).await.unwrap();
     assert_eq!(db.query_string("SELECT count(*) FROM pg_publication").await, "0");

@@ -167,6 +167,11 @@ impl PublicationWatcher {
         };
         self.compare(publication, filter, &existing, &tables)?;
 
+        if self.unpublish_keyless_tables(session, publication, &existing, &tables).await {
+            self.next_check_at = None;
+            return Ok(None);
+        }
+
         let operations = existing.operations;
         let mut state =
             PublicationState { operations, unpublished: vec![], backfill: vec![], is_backfill_ready: false };
@@ -206,6 +211,41 @@ impl PublicationWatcher {
             }
         }
         Ok(Some(state))
+    }
+
+    /// Removes the tables that have lost their replica identity from the connector's own publication, because the server
+    /// rejects the application's updates and deletes on them. Returns whether any was removed.
+    async fn unpublish_keyless_tables(
+        &mut self,
+        session: &SqlSession,
+        publication: &Publication,
+        existing: &ExistingPublication,
+        tables: &[SelectedTable],
+    ) -> bool {
+        if !(publication.skips_keyless_tables && publication.is_named_after_slot && existing.is_private) {
+            return false;
+        }
+
+        let mut has_removed = false;
+
+        for table in tables.iter().filter(|table| !table.has_identity && existing.contains(&table.name)) {
+            let statement = format!(
+                "ALTER PUBLICATION {} DROP TABLE ONLY {}",
+                identifier(&publication.name),
+                qualified(&table.name)
+            );
+
+            if let Err(error) = session.execute(&statement).await {
+                tracing::debug!(%error, statement, "cannot unpublish a table without a replica identity; will retry");
+                continue;
+            }
+
+            tracing::warn!(statement, "unpublished a table that has lost its replica identity");
+            self.published.remove(&(table.oid, table.name.clone()));
+            has_removed = true;
+        }
+
+        has_removed
     }
 
     /// Fails if a required operation or table has been removed from the publication.
