@@ -72,7 +72,7 @@ impl RunningSource {
             ToProgram::Poll => self.poll(requests).await,
             ToProgram::Drain => {
                 let records = self.task.drain().await?;
-                self.to_response(&records)
+                self.build_response(&records)
             }
             ToProgram::CommitRecords { positions } => {
                 for (record, position) in decoder.source_records(body)?.iter().zip(positions) {
@@ -105,10 +105,10 @@ impl RunningSource {
             self.link.send(&FromProgram::Reached, &encode_value(&reached.into())?)?;
         }
 
-        self.to_response(&records)
+        self.build_response(&records)
     }
 
-    fn to_response(&mut self, records: &[SourceRecord]) -> Result<Response> {
+    fn build_response(&mut self, records: &[SourceRecord]) -> Result<Response> {
         let mut failed = Vec::new();
         for (index, error) in self.task.take_bad_records() {
             if !self.accepts_failed {
