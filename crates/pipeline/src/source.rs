@@ -130,7 +130,7 @@ impl SourceTaskRunner {
         if let Some(oversized_handler) = self.errors.oversized_record_handler(self.queue.as_deref()) {
             self.delivery.skip_oversized(oversized_handler);
         }
-        let mut polled = PolledBatch::default();
+        let mut polled = Box::<PolledBatch>::default();
         let mut poll_ahead = Box::<PollAhead>::default();
         while self.wait_until_running().await? {
             self.control.report(Report::Running);
@@ -150,7 +150,7 @@ impl SourceTaskRunner {
 
             if polled.is_empty() {
                 let started_at = Instant::now();
-                polled = self.poll(order).await?;
+                *polled = self.poll(order).await?;
 
                 let duration = started_at.elapsed();
                 poll_ahead.add_poll(polled.record_count(), is_ahead, started_at, duration);
@@ -178,7 +178,7 @@ impl SourceTaskRunner {
             }
         }
         // A batch held back by a pause or stop has its last chance to be sent here.
-        Box::pin(self.send_remaining(polled)).await?;
+        Box::pin(self.send_remaining(*polled)).await?;
         Ok(())
     }
 
