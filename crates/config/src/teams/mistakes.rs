@@ -43,7 +43,8 @@ fn has_foreign_syntax(pattern: &str) -> bool {
 
 /// Reads a pattern in lower case, as a list with spaces, and with the wildcards of regular expressions and SQL.
 fn possible_meanings(pattern: &str) -> impl Iterator<Item = String> {
-    let words = pattern.split_whitespace().filter(|word| *word != "*");
+    // A word of only wildcards would cover every editor.
+    let words = pattern.split_whitespace().filter(|word| word.contains(char::is_alphanumeric));
 
     words.map(|word| {
         let word = word.to_lowercase().replace(".*", "*").replace('%', "*");
