@@ -9,11 +9,12 @@ const PROGRAM: &str = "connect_node";
 
 /// The components that are separate crates. Each logs under the target `connect_<name>`, for which
 /// `connect_node::<name>` is an alias.
-const CRATES: [&str; 44] = [
+const CRATES: [&str; 45] = [
     "access",
     "backend",
     "backoff",
     "basic",
+    "change_events",
     "client",
     "cluster",
     "commands",
