@@ -213,7 +213,7 @@ async fn validation_has_what_a_form_needs() {
     let warning = &response["warnings"][0];
     assert_eq!((&warning["setting"], &warning["suggestion"]), (&json!("pkMode"), &json!("pk.mode")));
     let mode = setting(&response, "insert.mode");
-    assert_eq!(mode["value"]["recommended_values"], json!(["insert", "multi", "upsert", "update"]));
+    assert_eq!(mode["value"]["recommended_values"], json!(["insert", "multi", "upsert", "update", "replicate"]));
     assert_eq!(mode["definition"]["display_name"], "Insert mode");
     for (query, expected) in [("", json!([])), ("?choices=true", json!(["none", "all"]))] {
         let response = validate("JdbcSinkConnector", query, sink.clone()).await;

@@ -405,7 +405,8 @@ fn frames() -> Vec<Vec<u8>> {
     let record = [text("orders"), none.clone(), long(-1), none.clone(), text("value"), header].concat();
     let topic_partition = [text("orders"), int(3)].concat();
     let batch = [&one, &partition, &offset, &one, &long(0), &int(0), &none, &record].map(|part| &part[..]).concat();
-    let failure = [vec![2], text("a.Oops"), text("it is bad"), text("a.Oops: it is bad")].concat();
+    let failure =
+        [vec![2], text("a.Oops"), text("it is bad"), text("a.Oops: it is bad"), text("guess"), text("")].concat();
     let rewinds = [one.clone(), topic_partition.clone(), long(9)].concat();
     let requests = [vec![1], long(100), rewinds.clone(), one.clone(), topic_partition, int(0)].concat();
     let done = [vec![1], text("later"), requests.clone()].concat();

@@ -99,7 +99,7 @@ async fn connector_events_and_exit_reach_context() {
     let (mut connection, mut host) =
         connection(EventHandlers { context: Some(requests.context()), ..EventHandlers::default() });
     let mut raised = host_frame(FromHost::ErrorRaised);
-    raised.u8(FATAL).text("a.Gone").text("no table").bytes(None);
+    raised.u8(FATAL).text("a.Gone").text("no table").bytes(None).text("guess").text("");
     host.send(host_frame(FromHost::Reconfigure)).await;
     host.send(raised).await;
     host.send(host_frame(FromHost::Configs)).await;

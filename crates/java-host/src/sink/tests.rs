@@ -94,7 +94,7 @@ async fn prepared_records_are_not_resent() {
         assert_eq!((frame.u8(), frame.u8()), (Ok(1), Ok(0)), "expected a new batch");
         let mut rejected = host_frame(FromHost::Prepared);
         // One record passes, then transformation 0 rejects the next with a data error.
-        rejected.u8(1).u8(2).i32(0).u8(2).text("a.Bad").text("no number").bytes(None).u8(0);
+        rejected.u8(1).u8(2).i32(0).u8(2).text("a.Bad").text("no number").bytes(None).text("guess").text("").u8(0);
         host.send(rejected).await;
         let (dropped, passed) = (0, 1);
         for tags in [&[dropped][..], &[passed]] {

@@ -50,7 +50,7 @@ async fn host_polls_only_on_request() {
     let (polled, ()) = join(poll_response(&mut polls, &mut connection), async {
         host.expect_frame(ToHost::Poll).await;
         let mut retried = host_frame(FromHost::RetriableError);
-        retried.u8(3).text("a.Busy").text("later").bytes(None);
+        retried.u8(3).text("a.Busy").text("later").bytes(None).text("guess").text("");
         host.send(retried).await;
     })
     .await;
@@ -98,7 +98,7 @@ async fn records_are_converted_on_request() {
             response.u8(1).text("orders").i32(-1).i64(-1).bytes(None).bytes(Some(b"value")).i32(0);
             if first == 0 {
                 // Reject the second record's value with a retriable error, and include the record.
-                response.u8(2).i32(-3).u8(3).text("a.Busy").text("later").bytes(None).u8(1);
+                response.u8(2).i32(-3).u8(3).text("a.Busy").text("later").bytes(None).text("guess").text("").u8(1);
                 response.text("orders").i32(-1).i64(-1).i32(-1).u8(0).i32(-1).u8(8).text("content").i32(0);
             }
             host.send(response).await;
