@@ -1,11 +1,11 @@
 //! Tests for the JDBC connectors in running workers, against SQLite files and real PostgreSQL and MariaDB servers.
 
+mod change_events;
 mod connection_test;
 #[cfg(feature = "slow-tests")]
 mod dead_connections;
 mod health;
 mod mariadb;
-mod change_events;
 pub(crate) mod reports;
 mod sink;
 mod source;
