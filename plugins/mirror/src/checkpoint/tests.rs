@@ -215,7 +215,7 @@ async fn copies_in_another_topic_are_reported() {
 #[tokio::test(start_paused = true)]
 async fn copies_in_another_topic_are_reported_even_if_the_offset_has_a_translation() {
     // A transformation hides the ID of the topic that gets the copies, and another replication policy does not.
-    for (remote_id, earlier_copies, offset) in [(0, 0, 0), (7, 50, 20)] {
+    for (remote_id, earlier_copies, offset) in [(0, 0, 0), (1 << 60, 50, 20)] {
         let clusters = Clusters::new().await;
         clusters.source.write(&records("t", 0..50)).await;
         clusters.target.write(&records("a.t", 0..earlier_copies)).await;
