@@ -109,8 +109,10 @@ pub(super) fn until_caught_up(
             last_unblocked = Instant::now();
         }
 
-        // A sink's health can still show that it had to wait for its first topic.
-        let is_settled = is_done && !matches!(sink.summary.health, Health::Stalled | Health::Behind);
+        // A sink's health can still show that it had to wait for its first topic. Right after its snapshot, a MySQL source
+        // briefly reports the age of the binary log's first event as its lag.
+        let is_delayed = |report: &Report| matches!(report.summary.health, Health::Stalled | Health::Behind);
+        let is_settled = is_done && !is_delayed(&source) && !is_delayed(&sink);
         let is_stuck = source.has_halted() || sink.has_halted() || last_unblocked.elapsed() >= PROBLEM_GRACE;
         if is_settled || is_stuck || timeout.is_some_and(|timeout| started.elapsed() >= timeout) {
             drop(progress);
