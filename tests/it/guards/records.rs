@@ -50,7 +50,7 @@ pub(super) const GUARDS: &[Guard] = &[
     Guard {
         name: "records returned by poll are sent on stop",
         file: "crates/pipeline/src/source.rs",
-        guard: "Box::pin(self.send_remaining(polled)).await?;",
+        guard: "Box::pin(self.send_remaining(*polled)).await?;",
         removed: "drop(polled);",
         test: "pipeline::source::tests::batch_polled_during_stop_is_sent_and_committed",
     },
