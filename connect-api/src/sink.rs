@@ -202,7 +202,7 @@ impl SinkTaskContext {
         self.lock().topic_ids.get(topic).copied().filter(|id| *id != 0)
     }
 
-    /// Returns the number of partitions of one of the connector's topics, including those of other tasks. Returns
+    /// Returns the number of partitions of one of the connector's topics, including other tasks' partitions. Returns
     /// `None` for other topics, and in a plugin program. Java has no equivalent.
     pub fn partition_count(&self, topic: &str) -> Option<usize> {
         self.lock().partition_counts.get(topic).copied()

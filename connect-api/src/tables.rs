@@ -92,7 +92,7 @@ pub struct TableStatus {
     pub problem: Option<String>,
     /// The SQL statement that fixes the problem.
     pub statement: Option<String>,
-    /// The setting that an operator should look at.
+    /// The setting that an operator should check.
     pub setting: Option<String>,
 }
 
@@ -114,7 +114,7 @@ impl TableStatus {
         TableStatus { progress: Some((done, total)), ..self }
     }
 
-    /// Sets [`TableStatus::problem`]. The health puts the table's name in front of it.
+    /// Sets [`TableStatus::problem`]. The health prefixes it with the table's name.
     #[must_use]
     pub fn with_problem(self, message: impl Into<String>) -> Self {
         TableStatus { problem: Some(message.into()), ..self }
@@ -283,7 +283,7 @@ impl TableReporter {
         memos.extend(memo.map(|memo| (name.to_owned(), memo)));
     }
 
-    /// Returns the connector's memos by table, including those of earlier runs. They outlive a reset of the offsets.
+    /// Returns the connector's memos by table, including memos from earlier runs. They outlive a reset of the offsets.
     pub async fn memos(&self) -> Result<BTreeMap<String, String>> {
         match self.store() {
             Some(store) => store.memos().await,

@@ -11,7 +11,7 @@ use crate::plugins::InstalledPlugin;
 const SOURCE_CLASS: &str = "io.debezium.connector.postgresql.PostgresConnector";
 const CONVERTER: &str = "value.converter";
 
-/// Returns the setting to add to those of the plugin, if there is one.
+/// Returns the setting to add to the plugin's settings, if there is one.
 pub fn hint(worker: &WorkerConfig, plugin: &InstalledPlugin, connector: &Props) -> Option<(String, String)> {
     if plugin.java.is_some() || *plugin.class != *SOURCE_CLASS {
         return None;

@@ -74,7 +74,7 @@ impl FieldType {
         FieldType::with_source_type(schema, SourceColumn::of(schema).type_name)
     }
 
-    /// Returns whether a schema, or that of its elements, is one of Debezium's own types.
+    /// Returns whether a schema, or its element schema, is one of Debezium's own types.
     pub fn is_debezium_type(schema: &Schema) -> bool {
         match schema.schema_type() {
             SchemaType::Array(Some(elements)) if schema.name().is_none() => FieldType::is_debezium_type(elements),

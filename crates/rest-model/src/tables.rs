@@ -36,14 +36,14 @@ pub struct TableView {
     pub problem: Option<String>,
     /// The SQL statement that fixes the problem.
     pub statement: Option<String>,
-    /// The setting to look at.
+    /// The setting to check.
     pub setting: Option<String>,
     /// How the copy is known to differ.
     pub marks: Vec<TableMark>,
 }
 
 impl TableView {
-    /// Returns whether an operator should look at the table.
+    /// Returns whether an operator should check the table.
     pub fn needs_attention(&self) -> bool {
         self.problem.is_some() || !self.marks.is_empty() || matches!(self.state.as_str(), "waiting" | "not_captured")
     }

@@ -1,4 +1,4 @@
-//! Stores the *expected topics*: those of captured tables that have had no row yet. Such a topic does not exist, and a
+//! Stores the *expected topics*: the topics of captured tables without rows so far. Such a topic does not exist, and a
 //! sink on any worker must be able to tell it from a mistyped one, even while the source is stopped.
 //!
 //! They are the offsets of one pseudo-connector in the worker's offset store, with one entry for each source task.

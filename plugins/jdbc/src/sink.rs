@@ -9,7 +9,7 @@
 //! * `table_cache` creates and alters tables. `tables` finds missing columns, and `evolution` and `capacity` find those
 //!   that are too narrow or too strict for change events.
 //! * `statement` and `cells` convert values for their columns, and `moved_rows` follows a changed key.
-//! * `replication`, with `claims` and `conflicts`, lets one table wait while the others go on.
+//! * `replication`, with `claims` and `conflicts`, lets one table wait while the others continue.
 //! * `reports` tells the worker about each table.
 //! * `writer` writes rows, with one statement for consecutive rows that have the same table and columns.
 //!   `search` chooses the rows to try next after the database rejects a batch.

@@ -115,7 +115,7 @@ pub(crate) struct TableDetails {
     pub unique_keys: Vec<Vec<String>>,
     /// Whether the table has foreign keys that this session checks.
     pub checks_foreign_keys: bool,
-    /// On PostgreSQL, whether this session fires triggers of the table, including those of foreign keys.
+    /// On PostgreSQL, whether this session fires triggers of the table, including foreign key triggers.
     pub fires_triggers: bool,
     /// On PostgreSQL, whether tables other than partitions inherit from it.
     pub has_heirs: bool,

@@ -19,7 +19,7 @@ pub type Properties = BTreeMap<String, String>;
 /// Is called with each new socket. What it returns is dropped together with the connection.
 pub type SocketObserver = fn(BorrowedFd<'_>) -> io::Result<Box<dyn Send + Sync>>;
 
-/// Is called with the address and the cluster ID of each new connection's broker. An error refuses the connection.
+/// Is called with the address and the cluster ID of each new connection's broker. An error rejects the connection.
 pub type ClusterCheck = Box<dyn Fn(&str, Option<&str>) -> Result<(), String> + Send + Sync>;
 
 const DEFAULT_PORT: u16 = 9092;

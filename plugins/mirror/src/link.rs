@@ -155,10 +155,10 @@ impl WatchedLink {
         }
     }
 
-    /// Describes an address that one of the cluster's clients has refused, because it leads to another cluster.
+    /// Describes an address that one of the cluster's clients has rejected, because it leads to another cluster.
     fn moved_address(&self, severity: fn(String) -> Condition) -> Option<Condition> {
-        let refusal = self.link.client.pin().refusal()?;
-        let message = format!("{refusal}, so it is not used; point it back at {}", self.link.name);
+        let rejection = self.link.client.pin().rejection()?;
+        let message = format!("{rejection}, so it is not used; point it back at {}", self.link.name);
         let setting = self.link.client.full_name(BOOTSTRAP_SERVERS);
 
         Some(severity(message).with_setting(setting).with_remedy(connect_api::Remedy::EditConfig))

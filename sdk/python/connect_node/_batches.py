@@ -37,7 +37,7 @@ def to_row(
     offset: Any = None,
     untyped: Schema | None = None,
 ) -> Row:
-    """Copies a record, so that the plugin may change it afterwards. `untyped` stands in for a missing schema."""
+    """Copies a record, so that the plugin may change it afterwards. `untyped` replaces a missing schema."""
     key = record.key
     key_schema = record.key_schema
     value = record.value

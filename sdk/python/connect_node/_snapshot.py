@@ -13,7 +13,7 @@ from typing import Any
 
 from .schema import TIME, TIMESTAMP, Schema
 
-# Stands in for the schema of data that has none, but keeps its decimals and times.
+# The placeholder schema for data that has none, but keeps its decimals and times.
 TYPED = Schema("ANY")
 
 # The types that need no copy and no check.
@@ -25,7 +25,7 @@ INT64_MAX = (1 << 63) - 1
 # The protocol's limit.
 _DEPTH_MAX = 200
 
-# The packages whose objects are stored as their text. Those of pydantic are its URLs.
+# The packages whose objects are stored as their text. For pydantic, these are URLs.
 _TEXT_PACKAGES = frozenset({"uuid", "ipaddress", "pathlib", "pydantic", "pydantic_core"})
 
 

@@ -1,4 +1,4 @@
-"""Tests what becomes of a source's values. The slow integration tests add those of other libraries."""
+"""Tests what becomes of a source's values. The slow integration tests add values from other libraries."""
 
 import math
 import sqlite3

@@ -340,7 +340,7 @@ impl Herder {
         let (units, mut unit_context) = self.split();
         units.suspend(unit, claim, suspend, &mut unit_context);
 
-        // A sealed unit has no states to hold back. It is never resumed, so a hold would block those of its next run.
+        // A sealed unit has no states to hold back. It is never resumed, so a hold would block its next run.
         if !self.writes.is_sealed(unit, claim) {
             self.writes.hold_states(unit, suspend);
         }

@@ -200,7 +200,7 @@ impl Herder {
             None => self.unreadable_topic_error(),
         };
         let servers = &self.deps.config.bootstrap_servers;
-        let cause = ClusterPin::of(servers).refusal().or_else(|| self.missing_topic_error()).or(rejection);
+        let cause = ClusterPin::of(servers).rejection().or_else(|| self.missing_topic_error()).or(rejection);
         let limit_ms = self.deps.config.worker_fence_timeout.as_millis();
         cause.unwrap_or_else(|| {
             format!("Kafka at {servers} is not responding in time (worker.fence.timeout.ms is {limit_ms})")

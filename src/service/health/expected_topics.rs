@@ -12,7 +12,7 @@ use crate::service::RequestContext;
 use crate::service::connection_test::routing::routed_names;
 
 impl RequestContext {
-    /// Stores the announcements that have changed, and removes those of deleted and reconfigured connectors.
+    /// Stores the announcements that have changed, and removes them for deleted and reconfigured connectors.
     pub(super) async fn announce_expected_topics(&self) -> Result<(), OffsetError> {
         let store = &*self.stores.offsets;
         let mut stored = expected_topics::announcements(store);

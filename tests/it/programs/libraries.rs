@@ -146,7 +146,7 @@ async fn copy_through_faults(style: &'static str) {
     let _api = shop.start_api();
     shop.wait_for_insert(60).await;
 
-    // The database ends all sessions, and refuses new ones for a while.
+    // The database ends all sessions, and rejects new ones for a while.
     shop.postgres.run("ALTER DATABASE shop ALLOW_CONNECTIONS false");
     shop.postgres.run("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'shop'");
     let record = json!({"records": [{"value": r#"{"id": 61, "name": "good", "status": 200}"#}]});

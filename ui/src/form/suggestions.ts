@@ -116,7 +116,7 @@ function withTableCopy(writer: Draft, draft: Draft): Draft {
   });
 }
 
-/** Returns a name that cannot be that of the captured table, in case the sink writes to the same database. */
+/** Returns a name that differs from the captured table's name, in case the sink writes to the same database. */
 function copyNameFormat(writer: Draft): string {
   const prefix = (writer.get('topic.prefix') ?? 'copy').replace(/\W/g, '_');
   const namespace = isOneOf(writer.get('connector.class') ?? '', [POSTGRES_SOURCE]) ? 'schema' : 'db';

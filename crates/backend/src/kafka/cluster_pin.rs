@@ -1,4 +1,4 @@
-//! Remembers which cluster a list of bootstrap servers first led to, so that clients can refuse any other.
+//! Remembers which cluster a list of bootstrap servers first led to, so that clients can reject any other.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -13,8 +13,8 @@ use crate::ClientSettings;
 /// A client setting that is not passed to librdkafka. If it is present, the client obeys a [`ClusterPin`].
 pub(super) const PINNED_SETTING: &str = "connect.node.pinned.cluster";
 
-/// How long a refusal is reported if no client tries its address again.
-const REFUSAL_LIFETIME: Duration = Duration::from_secs(600);
+/// How long a rejection is reported if no client tries its address again.
+const REJECTION_LIFETIME: Duration = Duration::from_secs(600);
 /// How long an address that leads to another cluster is not asked again.
 const RECHECK_DELAY: Duration = Duration::from_secs(2);
 /// The number of brokers that are asked at once. Each lookup takes a client, which has a thread for every broker.
@@ -27,8 +27,8 @@ static PINS: Mutex<BTreeMap<String, Weak<ClusterPin>>> = Mutex::new(BTreeMap::ne
 #[derive(Default)]
 pub struct ClusterPin {
     id: OnceLock<String>,
-    /// When and why each address was last refused.
-    refusals: Mutex<BTreeMap<String, (Instant, String)>>,
+    /// When and why each address was last rejected.
+    rejections: Mutex<BTreeMap<String, (Instant, String)>>,
     /// The last successful lookup of each address. A lookup holds the lock while it runs.
     lookups: [Mutex<HashMap<String, Lookup>>; CONCURRENT_LOOKUPS],
 }
@@ -69,26 +69,26 @@ impl ClusterPin {
         let pinned = id.map(|id| self.id.get_or_init(|| id.to_owned())).or(self.id.get());
 
         let Some(pinned) = pinned.filter(|pinned| Some(pinned.as_str()) != id) else {
-            self.refusals.lock().remove(address);
+            self.rejections.lock().remove(address);
             return Ok(());
         };
 
         let id = id.unwrap_or("none");
         let reason = format!("{address} now leads to another cluster (ID {id:.64} instead of {pinned:.64})");
-        let earlier = self.refusals.lock().insert(address.to_owned(), (Instant::now(), reason.clone()));
+        let earlier = self.rejections.lock().insert(address.to_owned(), (Instant::now(), reason.clone()));
         if earlier.is_none() {
-            tracing::error!("{reason}; refusing to use it");
+            tracing::error!("{reason}; rejecting it");
         }
 
         Err(reason)
     }
 
     /// Describes an address that was recently found to lead to another cluster.
-    pub fn refusal(&self) -> Option<String> {
-        let mut refusals = self.refusals.lock();
-        refusals.retain(|_, (refused_at, _)| refused_at.elapsed() < REFUSAL_LIFETIME);
+    pub fn rejection(&self) -> Option<String> {
+        let mut rejections = self.rejections.lock();
+        rejections.retain(|_, (rejected_at, _)| rejected_at.elapsed() < REJECTION_LIFETIME);
 
-        refusals.values().next().map(|(_, reason)| reason.clone())
+        rejections.values().next().map(|(_, reason)| reason.clone())
     }
 
     /// Checks a connection that is already established, with a blocking lookup of its broker's cluster ID. Connections
@@ -103,8 +103,8 @@ impl ClusterPin {
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(address);
         let mut lookups = self.lookups[hash as usize % CONCURRENT_LOOKUPS].lock();
 
-        if let Some((refused_at, reason)) = self.refusals.lock().get(address)
-            && refused_at.elapsed() < RECHECK_DELAY
+        if let Some((rejected_at, reason)) = self.rejections.lock().get(address)
+            && rejected_at.elapsed() < RECHECK_DELAY
         {
             return Err(reason.clone());
         }
@@ -135,10 +135,10 @@ mod tests {
 
         assert!(pin.check("b:1", None).is_err());
         assert!(ClusterPin::of("SSL://pinned:1").check("b:1", Some("new")).is_err());
-        assert_eq!(pin.refusal().unwrap(), "b:1 now leads to another cluster (ID new instead of old)");
+        assert_eq!(pin.rejection().unwrap(), "b:1 now leads to another cluster (ID new instead of old)");
 
         assert_eq!(pin.check("b:1", Some("old")), Ok(()));
-        assert_eq!(pin.refusal(), None);
+        assert_eq!(pin.rejection(), None);
 
         drop(pin);
         assert_eq!(ClusterPin::of("pinned:1").check("b:1", Some("new")), Ok(()));

@@ -166,13 +166,13 @@ impl Console {
         Ok(())
     }
 
-    /// Asks a question whose default answer is no. Check [`Console::can_ask`] first.
+    /// Asks a question that defaults to no. Check [`Console::can_ask`] first.
     pub(crate) fn ask(&self, question: &str) -> io::Result<bool> {
         write!(io::stderr(), "{} [y/N] ", escape(question))?;
 
-        let mut answer = String::new();
-        io::stdin().lock().take(MAX_ANSWER_BYTES).read_line(&mut answer)?;
-        Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+        let mut reply = String::new();
+        io::stdin().lock().take(MAX_ANSWER_BYTES).read_line(&mut reply)?;
+        Ok(matches!(reply.trim().to_lowercase().as_str(), "y" | "yes"))
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) struct Observation {
 }
 
 impl Observation {
-    /// Compares each topic on its own, so that later events of one table cannot stand in for the rows of another.
+    /// Compares each topic on its own, so that later events of one table are not counted as the rows of another.
     fn has_whole_snapshot(&self) -> bool {
         let Some(expected) = &self.snapshot_records else { return false };
 

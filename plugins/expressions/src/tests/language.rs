@@ -246,7 +246,7 @@ fn times_are_parsed_and_formatted_in_zones() {
     assert_invalid("set", "timestamp = value.parseTime('%F %Z')", "%Z is ambiguous");
 }
 
-/// The digests are those of test case 2 in RFC 4231.
+/// The digests come from test case 2 in RFC 4231.
 #[test]
 fn hmac_takes_its_key_from_a_setting() {
     let filter =

@@ -233,7 +233,7 @@ impl RowLayout {
         })
     }
 
-    /// Builds the layout for the row that change events delete or write. That of a truncation has no fields.
+    /// Builds the layout for the row that change events delete or write. A truncation's layout has no fields.
     pub fn for_event(mapping: &RecordMapping, schemas: RecordSchemas<'_>, is_delete: bool) -> Result<RowLayout> {
         if schemas.key.is_none() && schemas.value.is_none() {
             return Ok(RowLayout::default());

@@ -55,7 +55,7 @@ enum WaitState {
     Paused,
     /// The records are being read again.
     Resumed,
-    /// The partition goes on without these records. See [`conflicts`](super::conflicts).
+    /// The partition continues without these records. See [`conflicts`](super::conflicts).
     Conflicts(Vec<SinkRecord>),
 }
 
@@ -362,7 +362,7 @@ impl Replication {
         }
     }
 
-    /// Returns the name of a record's table, or else that of its topic.
+    /// Returns the name of a record's table, or else its topic.
     fn table_name(&self, record: &SinkRecord) -> String {
         self.targets.table_of_event(record).map_or_else(|| record.topic.to_string(), |table| table.to_string())
     }

@@ -154,7 +154,7 @@ impl Reports {
         }
     }
 
-    /// Marks a table if the target has omitted values, for which no stored row can stand in.
+    /// Marks a table if the target has omitted values, which no stored row can supply.
     pub fn lost_values(&mut self, target: &SinkTarget, which: &str) {
         if let Some(ColumnField { name, .. }) = target.omitted_fields().next() {
             let message = format!("column {name} lacks a large value {which}. Set REPLICA IDENTITY FULL in the source");

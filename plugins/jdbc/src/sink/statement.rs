@@ -32,7 +32,7 @@ pub(super) struct StatementRows<'a> {
 }
 
 impl<'a> StatementRows<'a> {
-    /// Converts the values of a target's rows, and leaves out omitted values and generated columns.
+    /// Converts the values of a target's rows, and skips omitted values and generated columns.
     pub fn new(
         product: Product,
         action: WriteAction,

@@ -21,7 +21,7 @@ use crate::{Database, WriteAction, grants};
 /// another task can change the table after this task has read its definition.
 const MAX_PREPARE_ATTEMPTS: usize = 10;
 /// How long rows are written without an alteration that could not be made, before it is tried again.
-const REFUSAL_DURATION: Duration = Duration::from_secs(60);
+const REJECTION_DURATION: Duration = Duration::from_secs(60);
 /// PostgreSQL's error for dropping a key to which a foreign key refers.
 const HAS_DEPENDENTS: &str = "2BP01";
 
@@ -33,7 +33,7 @@ pub(super) struct TableCache {
     is_refreshed: bool,
     /// MySQL's collation for the keys of change events, once it is known.
     key_collation: Option<String>,
-    refusals: Vec<Refusal>,
+    rejections: Vec<Rejection>,
 }
 
 struct CachedTable {
@@ -43,7 +43,7 @@ struct CachedTable {
 }
 
 /// An alteration that could not be made, and without which the rows are written.
-struct Refusal {
+struct Rejection {
     table: TableName,
     alteration: Alteration,
     error: SqlError,
@@ -74,13 +74,13 @@ enum Plan<'a> {
 
 impl TableCache {
     pub fn new(ddl_policy: DdlPolicy) -> Self {
-        TableCache { ddl_policy, cached: HashMap::new(), is_refreshed: false, key_collation: None, refusals: vec![] }
+        TableCache { ddl_policy, cached: HashMap::new(), is_refreshed: false, key_collation: None, rejections: vec![] }
     }
 
     /// Marks the start of a new `put`.
     pub fn start_put(&mut self) {
         self.is_refreshed = false;
-        self.refusals.retain(|refusal| refusal.time.elapsed() < REFUSAL_DURATION);
+        self.rejections.retain(|rejection| rejection.time.elapsed() < REJECTION_DURATION);
     }
 
     /// Forgets the tables of a `put`, at most once because it may have many bad rows. Returns false the second time.
@@ -121,7 +121,7 @@ impl TableCache {
         let target = run.target;
         let name = &target.table;
 
-        // An alteration that is based on an old definition could undo that of another task.
+        // An alteration that is based on an old definition could undo another task's change.
         if target.change.is_captured {
             self.cached.remove(name);
         }
@@ -211,9 +211,10 @@ impl TableCache {
         let details = self.details(&target.table);
         let mut unmet = vec![];
         for alteration in self.evolution(database, target).alterations(&rows, details, self.is_refreshed) {
-            let is_same = |refusal: &&Refusal| refusal.table == target.table && refusal.alteration == alteration;
-            match self.refusals.iter().find(is_same) {
-                Some(refusal) => unmet.push((alteration, refusal.error.clone())),
+            let is_same =
+                |rejection: &&Rejection| rejection.table == target.table && rejection.alteration == alteration;
+            match self.rejections.iter().find(is_same) {
+                Some(rejection) => unmet.push((alteration, rejection.error.clone())),
                 None => return Ok(Plan::Alter(alteration)),
             }
         }
@@ -269,7 +270,7 @@ impl TableCache {
 
         let error = match self.try_alter(database, target, &table, &alteration).await {
             Ok(()) => {
-                self.refusals.retain(|refusal| refusal.table != target.table);
+                self.rejections.retain(|rejection| rejection.table != target.table);
                 return Ok(());
             }
             Err(error) if error.is_retriable() => return Err(error),
@@ -285,7 +286,7 @@ impl TableCache {
             Err(error) => return Err(error.with_reason(ErrorReason::Rejected)),
         };
 
-        self.refusals.push(Refusal { table: target.table.clone(), alteration, error, time: Instant::now() });
+        self.rejections.push(Rejection { table: target.table.clone(), alteration, error, time: Instant::now() });
         Ok(())
     }
 
@@ -300,13 +301,13 @@ impl TableCache {
         let details = self.details(&target.table);
         let statement = dialect.alter(table, details, alteration);
 
-        let refusal = |reason: &str| SqlError::new(ErrorReason::Rejected, reason).with_statement(&*statement);
+        let rejection = |reason: &str| SqlError::new(ErrorReason::Rejected, reason).with_statement(&*statement);
         let result = if !self.evolution(database, target).is_automatic(table, alteration) {
-            Err(refusal("only insert.mode=replicate changes that"))
+            Err(rejection("only insert.mode=replicate changes that"))
         } else if !dialect.alters_safely(details, alteration) {
-            Err(refusal("the statement may lose constraints of the table, so add them to it"))
+            Err(rejection("the statement may lose constraints of the table, so add them to it"))
         } else if !self.ddl_policy.auto_evolve {
-            Err(refusal("auto.evolve is false").with_setting(AUTO_EVOLVE))
+            Err(rejection("auto.evolve is false").with_setting(AUTO_EVOLVE))
         } else {
             database.change_schema(&statement).await
         };

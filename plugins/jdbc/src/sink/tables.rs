@@ -110,7 +110,7 @@ fn next_step(table: Option<&Arc<Table>>, target: &SinkTarget, ddl_policy: DdlPol
     }
 }
 
-/// Returns whether deletes can go on after these columns have been added. Without a default, they would match no row,
+/// Returns whether deletes can continue after these columns are added. Without a default, they would match no row,
 /// which replicate mode reports.
 fn keeps_identity(target: &SinkTarget, missing: &[&ColumnField]) -> bool {
     target.change.origin.is_some() || missing.iter().all(|field| field.can_be_added())

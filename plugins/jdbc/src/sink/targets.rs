@@ -43,7 +43,7 @@ pub(super) struct Change {
 }
 
 impl SinkTarget {
-    /// Returns the action for the rows, given that of `insert.mode`.
+    /// Returns the action for the rows, given the action for `insert.mode`.
     pub fn action(&self, configured: WriteAction) -> WriteAction {
         let is_keyless = self.change.origin.is_some() && self.layout.key_count() == 0;
 

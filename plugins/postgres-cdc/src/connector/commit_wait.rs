@@ -58,7 +58,7 @@ impl CommitWait {
         Ok(self.is_visible(session).await? || session.query(DEFINITION_LOCKS, &[(&table, Type::OID)]).await?.is_empty())
     }
 
-    /// Returns whether the connector can go on waiting for other sessions, without those waiting for the connector.
+    /// Returns whether the connector can continue waiting for other sessions, without those waiting for the connector.
     pub async fn can_wait(&mut self, session: &SqlSession, wal_sender: i32) -> Result<bool> {
         let waited = self.waiting_since.get_or_insert_with(Instant::now).elapsed();
         if !may_be_standby(session).await? {

@@ -215,7 +215,7 @@ fn slot() -> Vec<ConfigKey> {
             PUBLICATION_SKIP_KEYLESS_TABLES,
             Type::Boolean,
             Medium,
-            "Whether a new filtered publication leaves out tables without a primary key or replica identity. The \
+            "Whether a new filtered publication omits tables without a primary key or replica identity. The \
              server rejects every UPDATE and DELETE on such a table once it is published.",
         )
         .default_value(false),

@@ -101,7 +101,7 @@ pub(super) struct Publication {
     pub via_partition_root: bool,
     /// The operations that the connector needs.
     pub operations: Operations,
-    /// Whether a new publication leaves out the tables without a replica identity.
+    /// Whether a new publication omits the tables without a replica identity.
     pub skips_keyless_tables: bool,
     pub is_named_after_slot: bool,
 }

@@ -485,9 +485,9 @@ impl Client {
     /// Returns the login error, or else the last connection error since [`Client::clear_connection_error`] was called.
     pub(in crate::kafka) fn connection_error(&self) -> Option<String> {
         let diagnostics = &self.0.diagnostics;
-        let refusal = || diagnostics.guard.as_ref()?.refusal();
+        let rejection = || diagnostics.guard.as_ref()?.rejection();
 
-        self.login_error().or_else(refusal).or_else(|| diagnostics.connection_error.lock().clone())
+        self.login_error().or_else(rejection).or_else(|| diagnostics.connection_error.lock().clone())
     }
 
     /// Returns the error if the brokers have rejected the credentials of a client whose events are not polled.

@@ -23,15 +23,15 @@ use crate::{ClientSettings, reports_auth_failure};
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a probe is checked for failure. A response ends the wait at once.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a refused connection is held. librdkafka hardly backs off after a connection that was up.
-const REFUSAL_DELAY: Duration = Duration::from_millis(500);
+/// How long a rejected connection is held. librdkafka hardly backs off after a connection that was up.
+const REJECTION_DELAY: Duration = Duration::from_millis(500);
 
 pub(super) struct ClusterGuard {
     pin: Arc<ClusterPin>,
     probe_settings: ClientSettings,
     login: Option<Arc<Login>>,
-    /// Why the last connection was refused. librdkafka only sees that it was closed.
-    refusal: Mutex<Option<String>>,
+    /// Why the last connection was rejected. librdkafka only sees that it was closed.
+    rejection: Mutex<Option<String>>,
     is_closing: AtomicBool,
 }
 
@@ -42,7 +42,7 @@ impl ClusterGuard {
             pin: ClusterPin::for_client(settings)?,
             probe_settings: client_config::probe(settings),
             login,
-            refusal: Mutex::default(),
+            rejection: Mutex::default(),
             is_closing: AtomicBool::new(false),
         })
     }
@@ -53,17 +53,17 @@ impl ClusterGuard {
         let is_allowed = checked.is_ok();
 
         // The connection reports a rejected login itself.
-        *self.refusal.lock() = checked.err().filter(|reason| !reports_auth_failure(reason));
+        *self.rejection.lock() = checked.err().filter(|reason| !reports_auth_failure(reason));
 
-        if self.refusal().is_some() && !self.is_closing.load(Ordering::Relaxed) {
-            std::thread::sleep(REFUSAL_DELAY);
+        if self.rejection().is_some() && !self.is_closing.load(Ordering::Relaxed) {
+            std::thread::sleep(REJECTION_DELAY);
         }
 
         is_allowed
     }
 
-    pub(super) fn refusal(&self) -> Option<String> {
-        self.refusal.lock().clone()
+    pub(super) fn rejection(&self) -> Option<String> {
+        self.rejection.lock().clone()
     }
 
     /// Ends the probes, because destroying the client waits for the threads that run them.
@@ -141,7 +141,7 @@ mod tests {
 
             let writer = backend.writer(&settings, 1 << 20).unwrap();
             writer.send(&[ProducerRecord::keyed("t", "key", None)]).unwrap();
-            while writer.flush(Duration::from_secs(1)).await.is_err() && pin.refusal().is_none() {}
+            while writer.flush(Duration::from_secs(1)).await.is_err() && pin.rejection().is_none() {}
 
             assert_eq!(reader.end_offsets(&[TopicPartition::new("t", 0)], TIMEOUT).await.unwrap(), [expected_end]);
         }

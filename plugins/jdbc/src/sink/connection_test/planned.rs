@@ -15,7 +15,7 @@ use crate::{Database, Result, Select, TableName, fingerprint_query};
 
 const SUBJECT: &str = "tables";
 
-/// How long to look at tables, so that a large database does not make the test time out.
+/// How long to inspect tables, so that a large database does not make the test time out.
 const TIME_MAX: Duration = Duration::from_secs(8);
 
 /// The number of tables that a finding names.

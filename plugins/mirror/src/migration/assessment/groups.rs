@@ -122,7 +122,7 @@ impl<'a> Assessor<'a> {
         }
     }
 
-    /// Refuses a Kafka Streams application that would not find its state. It looks for the changelogs by name.
+    /// Rejects a Kafka Streams application that would not find its state. It looks for the changelogs by name.
     fn check_changelogs(&mut self, name: &'a str, group: &GroupFacts, has_moved: bool) {
         let arrives = |topic: &str| self.survey.topics.contains_key(topic) && self.policy.remote_topic(topic) == topic;
         let missing: Vec<&String> = group.source.changelogs.iter().filter(|topic| !arrives(topic)).collect();

@@ -43,7 +43,7 @@ impl Fixture {
         response
     }
 
-    pub(super) async fn assert_refused(&self, request: &CutOverRequest, kind: &str, reason: &str) {
+    pub(super) async fn assert_rejected(&self, request: &CutOverRequest, kind: &str, reason: &str) {
         assert_refusal(&self.migration().cut_over(request, false).await, kind, reason);
     }
 
@@ -60,7 +60,7 @@ impl Fixture {
 }
 
 #[track_caller]
-pub(super) fn assert_refusal(response: &CutOverResponse, kind: &str, reason: &str) {
+pub(super) fn assert_rejection(response: &CutOverResponse, kind: &str, reason: &str) {
     let has_reason = response.status.problems.iter().any(|it| it.kind == kind && it.message.contains(reason));
 
     assert!(!response.safe && response.changed_groups.is_empty() && has_reason, "{kind}: {response:#?}");
@@ -242,7 +242,7 @@ async fn retention_explains_missing_copies_and_must_not_be_shorter() {
     let fixture = Fixture::with_group().await;
     fixture.set("retention.bytes", "1000").await;
     fixture.target.hooks().truncate_before("a.t", 0, 20);
-    fixture.assert_refused(&all(), "lost", "t-0 from offset 10; raise retention.bytes").await;
+    fixture.assert_rejected(&all(), "lost", "t-0 from offset 10; raise retention.bytes").await;
 }
 
 #[tokio::test(start_paused = true)]

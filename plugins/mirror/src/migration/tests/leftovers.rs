@@ -1,4 +1,4 @@
-use super::cut_over::{all, assert_refusal};
+use super::cut_over::{all, assert_rejection};
 use super::*;
 use crate::definition::IDENTITY_POLICY;
 
@@ -35,7 +35,7 @@ async fn topics_and_groups_that_stay_are_named() {
     }
 
     commit(&fixture.source, "g", "device.heartbeats", 0).await;
-    assert_refusal(&migration.cut_over(&all(), true).await, "selection", "does not copy: device.heartbeats");
+    assert_rejection(&migration.cut_over(&all(), true).await, "selection", "does not copy: device.heartbeats");
 }
 
 #[tokio::test(start_paused = true)]
@@ -53,12 +53,12 @@ async fn changelog_must_be_copied_under_its_own_name() {
         Migration::new(&config(&fixture.source, &fixture.target, settings), None).unwrap().cut_over(request, true).await
     };
 
-    fixture.assert_refused(&only("g"), "lost", "g-counts-changelog; copy them with the Identity").await;
-    assert_refusal(&cut_over("t", &allowing).await, "lost", ": g-counts-changelog; add them");
+    fixture.assert_rejected(&only("g"), "lost", "g-counts-changelog; copy them with the Identity").await;
+    assert_rejection(&cut_over("t", &allowing).await, "lost", ": g-counts-changelog; add them");
 
     fixture.target.create("g-counts-changelog", 1).await;
-    assert_refusal(&cut_over("t", &only("g")).await, "lost", ": g-counts-changelog; add them");
-    assert_refusal(&cut_over(".*", &only("g")).await, "undiscovered", "g-counts-changelog-0 are not copied");
+    assert_rejection(&cut_over("t", &only("g")).await, "lost", ": g-counts-changelog; add them");
+    assert_rejection(&cut_over(".*", &only("g")).await, "undiscovered", "g-counts-changelog-0 are not copied");
 
     fixture.target.write(&[fixture.record("g-counts-changelog", 0)]).await;
     assert!(cut_over(".*", &only("g")).await.safe);

@@ -72,7 +72,7 @@ async fn lost_copies_are_reported_through_restarts_and_compaction() {
         fixture.copy_with_syncs(&mut task, 70..100, 50).await;
 
         for _ in 0..2 {
-            fixture.assert_refused(&all(), "lost", LOSS).await;
+            fixture.assert_rejected(&all(), "lost", LOSS).await;
 
             let found = fixture.watch_and_compact().await;
             assert!(matches!(&found[..], [only] if only.starts_with(LOSS)), "{found:?}");
@@ -86,7 +86,7 @@ async fn lost_copies_can_be_accepted_only_if_no_group_needs_them() {
     fixture.copy_with_syncs(&mut task, 70..100, 50).await;
 
     let accepting = CutOverRequest { accept_less_history: true, ..all() };
-    fixture.assert_refused(&accepting, "lost", "group g would skip records of t-0").await;
+    fixture.assert_rejected(&accepting, "lost", "group g would skip records of t-0").await;
 
     commit(&fixture.source, "g", "t", 70).await;
     assert_eq!(fixture.assert_safe(&accepting).await.status.topics[0].state, "incomplete");
@@ -107,7 +107,7 @@ async fn loss_ends_when_the_records_are_copied_again_or_expire() {
             }
             "rewind" => {
                 fixture.copy_with_syncs(&mut task, 0..80, 80).await;
-                fixture.assert_refused(&all(), "lost", LOSS).await;
+                fixture.assert_rejected(&all(), "lost", LOSS).await;
                 fixture.copy_with_syncs(&mut task, 80..100, 160).await;
             }
             _ => {
@@ -138,7 +138,7 @@ async fn loss_is_found_if_a_crashed_task_has_filled_its_place() {
     fixture.copy(70..95).await;
     fixture.copy_with_syncs(&mut Sampler::default(), 70..100, 75).await;
 
-    fixture.assert_refused(&all(), "lost", LOSS).await;
+    fixture.assert_rejected(&all(), "lost", LOSS).await;
 }
 
 #[tokio::test(start_paused = true)]

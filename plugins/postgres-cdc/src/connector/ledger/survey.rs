@@ -21,7 +21,7 @@ use crate::connector::settings::ConnectorSettings;
 use crate::records::RecordFactory;
 use crate::stream::Lsn;
 
-/// Keeps a look at the rows from delaying the stream, or a migration that waits for the table.
+/// Keeps the sampling of rows from delaying the stream, or a migration that waits for the table.
 const BEGIN_PROBE: &str = "\
     BEGIN READ ONLY; SET LOCAL statement_timeout = '2s'; SET LOCAL lock_timeout = '100ms'; \
     SET LOCAL row_security = off; SET LOCAL synchronize_seqscans = off";
