@@ -44,7 +44,7 @@ impl Fixture {
     }
 
     pub(super) async fn assert_rejected(&self, request: &CutOverRequest, kind: &str, reason: &str) {
-        assert_refusal(&self.migration().cut_over(request, false).await, kind, reason);
+        assert_rejection(&self.migration().cut_over(request, false).await, kind, reason);
     }
 
     /// Makes a change while a cut-over watches the source.
@@ -128,12 +128,12 @@ async fn one_active_group_holds_back_the_whole_selection() {
     commit(&fixture.source, "live", "t", 100).await;
     join(&fixture.source, "live");
 
-    fixture.assert_refused(&all(), "active", "group live is still active in cluster a").await;
+    fixture.assert_rejected(&all(), "active", "group live is still active in cluster a").await;
     assert_eq!(fixture.target_offsets("g").await, [0_i64; 0]);
 
     let warnings = fixture.assert_safe(&only("g")).await.status.warnings;
     assert!(warnings.iter().any(|warning| warning.ends_with("not selected: live")), "{warnings:?}");
-    fixture.assert_refused(&only("typo"), "selection", "group typo has no offsets").await;
+    fixture.assert_rejected(&only("typo"), "selection", "group typo has no offsets").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -142,7 +142,7 @@ async fn group_without_members_is_active_if_it_commits() {
 
     for (group, reason) in [("g", "have just changed"), ("new", "has just appeared")] {
         let response = fixture.cut_over_during(&all(), commit(&fixture.source, group, "t", 61)).await;
-        assert_refusal(&response, "active", reason);
+        assert_rejection(&response, "active", reason);
     }
 }
 
@@ -155,8 +155,8 @@ async fn open_transactions_are_waited_for() {
     writer.begin().unwrap();
     writer.send(&[fixture.record("t", 100)]).await.unwrap();
     writer.send_offsets("g", &[(TopicPartition::new("t", 0), 70)]).await.unwrap();
-    fixture.assert_refused(&all(), "active", "an open transaction may change its offsets").await;
-    fixture.assert_refused(&all(), "writing", "t-0 has an open transaction").await;
+    fixture.assert_rejected(&all(), "active", "an open transaction may change its offsets").await;
+    fixture.assert_rejected(&all(), "writing", "t-0 has an open transaction").await;
 
     writer.abort(Duration::from_secs(1)).await.unwrap();
     fixture.assert_safe(&all()).await;
@@ -168,8 +168,8 @@ async fn producers_may_write_only_if_that_is_allowed_and_the_copy_follows() {
     let allowing = CutOverRequest { allow_writes: true, ..all() };
 
     let response = fixture.cut_over_during(&all(), fixture.write(100..101)).await;
-    assert_refusal(&response, "writing", "producers still write to t-0");
-    fixture.assert_refused(&allowing, "copying", "the last 1 offsets of t-0").await;
+    assert_rejection(&response, "writing", "producers still write to t-0");
+    fixture.assert_rejected(&allowing, "copying", "the last 1 offsets of t-0").await;
 
     fixture.copy(100..101).await;
     let response = fixture.cut_over_during(&allowing, fixture.write(101..102)).await;
@@ -182,9 +182,9 @@ async fn new_topics_and_partitions_must_be_copied_and_empty_ones_get_offsets() {
     fixture.source.create("new", 1).await;
     fixture.source.hooks().add_partitions_up_to("t", 2);
 
-    fixture.assert_refused(&only("g"), "undiscovered", "t-1 has no remote partition").await;
+    fixture.assert_rejected(&only("g"), "undiscovered", "t-1 has no remote partition").await;
     fixture.target.hooks().add_partitions_up_to("a.t", 2);
-    fixture.assert_refused(&all(), "undiscovered", "new-0 has no remote partition").await;
+    fixture.assert_rejected(&all(), "undiscovered", "new-0 has no remote partition").await;
 
     fixture.assert_safe(&only("g")).await;
     assert_eq!(fixture.target_offsets("g").await, [50, 0]);
@@ -196,7 +196,7 @@ async fn unreachable_cluster_is_named() {
 
     for cluster in [&fixture.source, &fixture.target] {
         memory::faults(&cluster.name).set_down(true);
-        fixture.assert_refused(&all(), "unavailable", &format!("at memory:{}", cluster.name)).await;
+        fixture.assert_rejected(&all(), "unavailable", &format!("at memory:{}", cluster.name)).await;
         memory::faults(&cluster.name).set_down(false);
     }
 }
@@ -207,14 +207,14 @@ async fn deleted_copies_can_be_accepted_only_if_no_group_needs_them() {
     let accepting = CutOverRequest { accept_less_history: true, ..all() };
 
     fixture.target.hooks().truncate_before("a.t", 0, 1);
-    fixture.assert_refused(&all(), "lost", "t-0 from offset 10").await;
+    fixture.assert_rejected(&all(), "lost", "t-0 from offset 10").await;
 
     fixture.target.hooks().truncate_before("a.t", 0, 50);
     assert!(fixture.migration().cut_over(&accepting, true).await.safe);
 
     for start in [51, 90] {
         fixture.target.hooks().truncate_before("a.t", 0, start);
-        fixture.assert_refused(&accepting, "lost", "group g would skip records of t-0").await;
+        fixture.assert_rejected(&accepting, "lost", "group g would skip records of t-0").await;
     }
 }
 
@@ -224,7 +224,7 @@ async fn copy_that_started_late_is_incomplete() {
     fixture.write(0..20).await;
     fixture.copy(5..20).await;
 
-    fixture.assert_refused(&all(), "lost", "t-0 from offset 0").await;
+    fixture.assert_rejected(&all(), "lost", "t-0 from offset 0").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -236,7 +236,7 @@ async fn retention_explains_missing_copies_and_must_not_be_shorter() {
         fixture.assert_safe(&CutOverRequest { accept_less_history: setting == "retention.bytes", ..all() }).await;
 
         fixture.target.backend.admin().set_topic_setting("a.t", setting, "999").await.unwrap();
-        fixture.assert_refused(&all(), "retention", &format!("{setting} is 999 instead of 1000")).await;
+        fixture.assert_rejected(&all(), "retention", &format!("{setting} is 999 instead of 1000")).await;
     }
 
     let fixture = Fixture::with_group().await;
@@ -250,7 +250,7 @@ async fn copies_in_another_topic_are_not_found() {
     let fixture = Fixture::with_group().await;
     fixture.target.hooks().truncate_from("a.t", 0, 0);
 
-    fixture.assert_refused(&all(), "untranslatable", "rename topics").await;
+    fixture.assert_rejected(&all(), "untranslatable", "rename topics").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -258,13 +258,13 @@ async fn state_in_the_target_that_would_skip_records_is_refused() {
     let fixture = Fixture::with_group().await;
 
     commit(&fixture.target, "g", "a.t", 500).await;
-    fixture.assert_refused(&all(), "target", "beyond the end").await;
+    fixture.assert_rejected(&all(), "target", "beyond the end").await;
 
     // A consumer that was started too early has reset its offset to the end, or the group has rewound in the source.
     fixture.write_checkpoint(80, 70).await;
     for offset in [90, 70, 51] {
         commit(&fixture.target, "g", "a.t", offset).await;
-        fixture.assert_refused(&all(), "target", &format!("is {} beyond its translation", offset - 50)).await;
+        fixture.assert_rejected(&all(), "target", &format!("is {} beyond its translation", offset - 50)).await;
     }
 
     let status = fixture.migration().status(&[]).await;
@@ -272,7 +272,7 @@ async fn state_in_the_target_that_would_skip_records_is_refused() {
 
     commit(&fixture.target, "g", "a.t", 3).await;
     join(&fixture.target, "g");
-    fixture.assert_refused(&all(), "target", "already has members in cluster b").await;
+    fixture.assert_rejected(&all(), "target", "already has members in cluster b").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -300,7 +300,7 @@ async fn offset_after_an_aborted_transaction_skips_nothing() {
     writer.begin().unwrap();
     writer.send(&[fixture.record("a.t", 100)]).await.unwrap();
     commit(&fixture.target, "g", "a.t", 91).await;
-    fixture.assert_refused(&all(), "target", "is 1 beyond its translation").await;
+    fixture.assert_rejected(&all(), "target", "is 1 beyond its translation").await;
 
     writer.abort(Duration::from_secs(1)).await.unwrap();
     assert_eq!(fixture.assert_safe(&all()).await.status.groups[0].state, "committed");
@@ -312,7 +312,7 @@ async fn group_that_reads_topics_outside_the_flow_is_refused() {
     fixture.source.create("b.t", 1).await;
     commit(&fixture.source, "g", "b.t", 0).await;
 
-    fixture.assert_refused(&all(), "selection", "topics that the flow does not copy: b.t").await;
+    fixture.assert_rejected(&all(), "selection", "topics that the flow does not copy: b.t").await;
     fixture.assert_safe(&CutOverRequest { allow_other_topics: true, ..all() }).await;
 }
 
@@ -321,13 +321,13 @@ async fn groups_without_offsets_or_with_unknown_members_are_not_taken_for_stoppe
     let fixture = Fixture::with_group().await;
 
     join(&fixture.source, "new");
-    fixture.assert_refused(&all(), "active", "group new is still active in cluster a: it has members, but no").await;
+    fixture.assert_rejected(&all(), "active", "group new is still active in cluster a: it has members, but no").await;
 
     let streams = GroupDescription { state: "Stable".into(), protocol_type: "streams".into(), members: 1 };
     for (group, reason) in [("g", "members of group g in cluster a cannot be listed"), ("new", "may be a share group")]
     {
         fixture.source.hooks().set_group(group, Some(streams.clone()));
-        fixture.assert_refused(&all(), "unverified", reason).await;
+        fixture.assert_rejected(&all(), "unverified", reason).await;
     }
 
     fixture.assert_safe(&CutOverRequest { stopped_groups: vec!["g".into(), "new".into()], ..all() }).await;
@@ -351,7 +351,7 @@ async fn checkpoint_connector_of_another_cluster_is_not_used() {
     let checkpoint = config(&fixture.source, &TestCluster::new(), []);
 
     let response = Migration::new(&source, Some(&checkpoint)).unwrap().cut_over(&all(), false).await;
-    assert_refusal(&response, "unavailable", "reach different clusters under the alias b");
+    assert_rejection(&response, "unavailable", "reach different clusters under the alias b");
 }
 
 #[tokio::test(start_paused = true)]
@@ -368,7 +368,7 @@ async fn topic_that_the_connector_skips_is_not_overlooked() {
     let mut migration = Migration::new(&config(&fixture.source, &fixture.target, settings), None).unwrap();
     let response = migration.cut_over(&all(), false).await;
 
-    assert_refusal(&response, "selection", "both is not copied");
+    assert_rejection(&response, "selection", "both is not copied");
     assert!(response.status.warnings.iter().any(|it| it.contains("of t have more partitions")), "{response:#?}");
 }
 
@@ -378,5 +378,5 @@ async fn missing_group_coordinator_is_refused() {
     fixture.source.create("__consumer_offsets", 2).await;
     memory::faults(&fixture.source.name).set_leaderless(Some(TopicPartition::new("__consumer_offsets", 1)));
 
-    fixture.assert_refused(&all(), "unavailable", "some groups may be invisible").await;
+    fixture.assert_rejected(&all(), "unavailable", "some groups may be invisible").await;
 }
