@@ -19,7 +19,7 @@ pub mod writer;
 
 pub use names::{NameCache, intern_name};
 pub use object::Object;
-pub use reader::ReadError;
+pub use reader::{Parser, ReadError};
 pub use writer::WriteError;
 
 /// The maximum nesting depth of arrays and objects (Jackson: `StreamReadConstraints`, `StreamWriteConstraints`).
@@ -66,30 +66,13 @@ impl Json {
     /// Comments, single quotes, `NaN`, trailing commas and similar extensions are errors. So is UTF-16 or UTF-32 input,
     /// which Jackson would auto-detect. An escaped unpaired surrogate becomes U+FFFD.
     pub fn read(bytes: &Bytes) -> Result<Option<Json>, ReadError> {
-        reader::read(bytes, None)
-    }
-
-    /// Like [`Json::read`], but faster for a series of documents with the same field names.
-    pub fn read_cached(bytes: &Bytes, names: &mut NameCache) -> Result<Option<Json>, ReadError> {
-        reader::read(bytes, Some(names))
+        Parser::new(bytes, None).into_json()
     }
 
     /// Parses a document directly into schemaless Connect data. Equivalent to [`Json::read`] followed by
     /// [`Json::into_value`].
     pub fn read_value(bytes: &Bytes, names: &mut NameCache) -> Result<Option<Value>, ReadError> {
-        reader::read(bytes, Some(names))
-    }
-
-    /// Parses the fields of a top-level object in document order, keeping duplicate names. Returns `None` if the input
-    /// does not start with an object. As lenient as [`Json::read`].
-    pub fn read_fields(bytes: &Bytes) -> Result<Option<Vec<FieldWithOffset>>, ReadError> {
-        reader::read_fields(bytes)
-    }
-
-    /// Parses the value that starts at byte `offset`. Returns `None` unless it is valid and followed by `}`, like the
-    /// last field of a top-level object.
-    pub fn read_last_field(bytes: &Bytes, offset: usize, names: &mut NameCache) -> Option<Json> {
-        reader::read_last_field(bytes, offset, names)
+        Parser::new(bytes, Some(names)).into_value()
     }
 
     /// Returns the fields if this is an object.

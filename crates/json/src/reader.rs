@@ -12,9 +12,15 @@ use connect_api::Value;
 use num_bigint::{BigInt, BigUint, Sign};
 
 use super::{
-    FieldWithOffset, Json, MAX_DEPTH, MAX_NAME_BYTES, MAX_NUMBER_CHARACTERS, MAX_STRING_BYTES, NO_EXTRA_STOPS,
-    NameCache, Object, SHORT_FRACTION_DIGITS, fraction_to_f64, name_bit, number, plain_prefix_len, short_fraction,
+    Json, MAX_DEPTH, MAX_NAME_BYTES, MAX_NUMBER_CHARACTERS, MAX_STRING_BYTES, NO_EXTRA_STOPS, NameCache, Object,
+    SHORT_FRACTION_DIGITS, fraction_to_f64, name_bit, number, plain_prefix_len, short_fraction,
 };
+
+mod parser;
+
+pub use parser::Parser;
+
+const STRING_TOO_LONG: &str = "string is too long";
 
 /// The estimated size of a field in bytes, used to preallocate the fields of a record.
 const ESTIMATED_FIELD_BYTES: usize = 16;
@@ -34,6 +40,13 @@ pub struct ReadError {
     pub offset: usize,
     /// A description of the error.
     pub problem: &'static str,
+}
+
+impl ReadError {
+    /// Returns whether [`Parser::allow_long_strings`] avoids this error.
+    pub fn is_long_string(&self) -> bool {
+        self.problem == STRING_TOO_LONG
+    }
 }
 
 impl fmt::Display for ReadError {
@@ -222,41 +235,6 @@ impl<T: ParseTarget> OpenContainer<T> {
     }
 }
 
-pub(super) fn read<T: ParseTarget>(bytes: &Bytes, names: Option<&mut NameCache>) -> Result<Option<T>, ReadError> {
-    let mut reader = Reader::new(bytes, names);
-    reader.skip_whitespace();
-    if reader.peek().is_none() { Ok(None) } else { reader.parse_complete_value().map(Some) }
-}
-
-pub(super) fn read_fields(bytes: &Bytes) -> Result<Option<Vec<FieldWithOffset>>, ReadError> {
-    let mut reader = Reader::new(bytes, None);
-    if reader.next_token() != Some(b'{') {
-        return Ok(None);
-    }
-    reader.base_depth = 1;
-    let mut fields = Vec::new();
-    if reader.consume_if(b'}') {
-        return Ok(Some(fields));
-    }
-    loop {
-        let (name, _) = reader.name()?;
-        reader.skip_whitespace();
-        let value_offset = reader.position;
-        fields.push((name, value_offset, reader.parse_complete_value()?));
-        match reader.next_token() {
-            Some(b',') => {}
-            Some(b'}') => return Ok(Some(fields)),
-            _ => return reader.fail("expected a comma or }"),
-        }
-    }
-}
-
-pub(super) fn read_last_field(bytes: &Bytes, offset: usize, names: &mut NameCache) -> Option<Json> {
-    let mut reader = Reader { position: offset, base_depth: 1, ..Reader::new(bytes, Some(names)) };
-    let value = reader.parse_complete_value().ok()?;
-    (reader.next_token() == Some(b'}')).then_some(value)
-}
-
 struct Reader<'a> {
     bytes: &'a [u8],
     /// The same input as `bytes`, used to create strings that share its buffer.
@@ -265,6 +243,7 @@ struct Reader<'a> {
     position: usize,
     /// The number of arrays and objects that enclose the value being parsed.
     base_depth: usize,
+    allows_long_strings: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -273,7 +252,7 @@ impl<'a> Reader<'a> {
         // Java only checks for a byte order mark if the input has at least four bytes.
         let has_mark = bytes.len() > BYTE_ORDER_MARK.len() && bytes.starts_with(BYTE_ORDER_MARK);
         let position = if has_mark { BYTE_ORDER_MARK.len() } else { 0 };
-        Reader { bytes, shared: bytes, names, position, base_depth: 0 }
+        Reader { bytes, shared: bytes, names, position, base_depth: 0, allows_long_strings: false }
     }
 
     fn parse_complete_value<T: ParseTarget>(&mut self) -> Result<T, ReadError> {
@@ -562,8 +541,9 @@ impl<'a> Reader<'a> {
     /// closing quote.
     #[inline(never)]
     fn string_with_escapes(&mut self, start: usize, max_bytes: usize) -> Result<ByteString, ReadError> {
+        let max_bytes = if self.allows_long_strings { usize::MAX } else { max_bytes };
         if self.position - start > max_bytes {
-            return self.fail("string is too long");
+            return self.fail(STRING_TOO_LONG);
         }
         let mut text = self.str(start, self.position)?.to_owned();
         loop {
@@ -580,7 +560,7 @@ impl<'a> Reader<'a> {
             self.skip_plain();
             text.push_str(self.str(start, self.position)?);
             if text.len() > max_bytes {
-                return self.fail("string is too long");
+                return self.fail(STRING_TOO_LONG);
             }
         }
     }
@@ -688,10 +668,12 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     fn peek(&self) -> Option<u8> {
         self.bytes.get(self.position).copied()
     }
 
+    #[inline]
     fn take(&mut self) -> Option<u8> {
         let byte = self.peek()?;
         self.position += 1;

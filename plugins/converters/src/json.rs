@@ -15,8 +15,8 @@ use super::json_encoding::to_utf8;
 use super::json_schema::SchemaReader;
 use super::json_writer::{self, SchemaWriter};
 use super::{json_reader, json_strict, settings};
-use connect_json::writer::{write_name, write_object, write_value_cached};
-use connect_json::{Json, NameCache, ReadError};
+use connect_json::writer::write_value_cached;
+use connect_json::{Json, NameCache, Parser, ReadError};
 
 /// The Java class name.
 pub const CLASS: &str = "org.apache.kafka.connect.json.JsonConverter";
@@ -37,6 +37,13 @@ pub const REPLACE_NULL_WITH_DEFAULT_CONFIG: &str = "replace.null.with.default";
 pub const SCHEMA_CONTENT_CONFIG: &str = "schema.content";
 /// Whether a value that does not fit its type is an error. Defaults to `false`. Java does not have this setting.
 pub const STRICT_CONFIG: &str = "strict";
+/// Whether schemas are written compressed, which Java cannot read. Defaults to `false`. Both forms can always be read.
+pub const SCHEMAS_COMPRESS_CONFIG: &str = "schemas.compress";
+/// Whether strings and names above Java's length limits can be read. Defaults to `false`.
+pub const ALLOW_LONG_STRINGS_CONFIG: &str = "allow.long.strings";
+
+/// The number of objects around the schema and the payload.
+pub(super) const DEPTH_IN_ENVELOPE: usize = 1;
 
 const DEFAULT_CACHE_SIZE: i32 = 1000;
 const BASE64: &str = "BASE64";
@@ -53,11 +60,19 @@ pub(super) struct Options {
     pub(super) replace_null_with_default: bool,
     /// Whether to reject data that Java would change silently.
     pub(super) strict: bool,
+    pub(super) compress_schemas: bool,
+    pub(super) allow_long_strings: bool,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Options { numeric_decimals: false, replace_null_with_default: true, strict: false }
+        Options {
+            numeric_decimals: false,
+            replace_null_with_default: true,
+            strict: false,
+            compress_schemas: false,
+            allow_long_strings: false,
+        }
     }
 }
 
@@ -128,6 +143,18 @@ fn definition() -> ConfigDef {
         .define(serialization(replace.default_value(true), 1, "Defaults for nulls"))
 }
 
+/// Adds the settings that Java does not have, which the converter does not list.
+fn extended_definition() -> ConfigDef {
+    let flag = |name: &str, documentation: &str| {
+        ConfigKey::new(name, Type::Boolean, Importance::Low, documentation).default_value(false)
+    };
+
+    definition()
+        .define(flag(STRICT_CONFIG, "Whether a value that does not fit its type is an error."))
+        .define(flag(SCHEMAS_COMPRESS_CONFIG, "Whether the schema in each record is compressed."))
+        .define(flag(ALLOW_LONG_STRINGS_CONFIG, "Whether strings of any length can be read."))
+}
+
 impl JsonConverter {
     fn write(&mut self, schema: Option<&Schema>, value: &Value) -> Result<Option<Bytes>> {
         if schema.is_none() && value.is_null() {
@@ -137,19 +164,15 @@ impl JsonConverter {
         let mut out = std::mem::take(&mut self.scratch);
         out.reserve(SCRATCH_BYTES);
         if self.schemas_enable {
-            let schema_json = match schema {
-                Some(schema) => self.schema_writer.json(schema, value, options)?,
-                None => Bytes::from_static(b"null"),
-            };
-            write_object(&mut out, 0, [SCHEMA, PAYLOAD], |out, name, depth| {
-                write_name(out, name);
-                if name == SCHEMA {
-                    out.extend_from_slice(&schema_json);
-                    return Ok(());
-                }
-                json_writer::write_value(out, schema, value, options, depth)
-            })
-            .map_err(ConnectError::from)?;
+            out.extend_from_slice(br#"{"schema":"#);
+            match schema {
+                Some(schema) => self.schema_writer.write(&mut out, schema, value, options)?,
+                None => out.extend_from_slice(b"null"),
+            }
+
+            out.extend_from_slice(br#","payload":"#);
+            json_writer::write_value(&mut out, schema, value, options, DEPTH_IN_ENVELOPE)?;
+            out.push(b'}');
         } else if schema.is_none() {
             let output = write_value_cached(&mut out, value, self.write_name_cache.get_or_insert_default());
             output.map_err(json_writer::Error::from).map_err(ConnectError::from)?;
@@ -167,38 +190,60 @@ impl JsonConverter {
 
     fn read(&mut self, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::NULL) };
-        if !self.schemas_enable && self.options.strict {
-            return Ok(SchemaAndValue { schema: None, value: strict_value(read_json(bytes)?)? });
-        }
-        if !self.schemas_enable {
-            let value = Json::read_value(&*to_utf8(bytes)?, self.read_name_cache.get_or_insert_default())
-                .map_err(invalid_json_error)?;
+        let text = to_utf8(bytes)?;
+
+        if !self.schemas_enable && !self.options.strict {
+            let value = self.parser(&text).into_value().map_err(invalid_json_error)?;
             return Ok(SchemaAndValue { schema: None, value: value.unwrap_or_default() });
         }
-        let (schema, payload) = match &self.fixed_schema {
-            Some(schema) => {
-                let json = Json::read_cached(&*to_utf8(bytes)?, self.read_name_cache.get_or_insert_default());
-                (Some(schema.clone()), json.map_err(invalid_json_error)?.unwrap_or_default())
-            }
-            None => self.read_envelope(&*to_utf8(bytes)?)?,
-        };
-        let value = match &schema {
-            Some(schema) => json_reader::read_value(schema, payload, self.options)?,
-            None if self.options.strict => strict_value(payload)?,
-            None => payload.into_value(),
-        };
-        Ok(SchemaAndValue { schema, value })
+        if !self.schemas_enable || self.fixed_schema.is_some() {
+            let schema = self.fixed_schema.clone().filter(|_| self.schemas_enable);
+            let payload = self.parser(&text).into_json().map_err(invalid_json_error)?;
+            return convert(schema, payload.unwrap_or_default(), self.options);
+        }
+        if let Some(result) = self.read_with_cached_prefix(&text) {
+            return result;
+        }
+
+        let (schema, payload) = self.read_envelope(&text)?;
+        convert(schema, payload, self.options)
+    }
+
+    fn parser<'a>(&'a mut self, text: &'a Bytes) -> Parser<'a> {
+        let names = self.read_name_cache.get_or_insert_default();
+
+        Parser::new(text, Some(names)).allow_long_strings(self.options.allow_long_strings)
+    }
+
+    /// Reads an envelope that has the same prefix as the last one, and that ends after its payload.
+    fn read_with_cached_prefix(&mut self, text: &Bytes) -> Option<Result<SchemaAndValue>> {
+        let prefix = self.schema_reader.cached_prefix(text)?;
+        let names = self.read_name_cache.get_or_insert_default();
+        let mut parser = Parser::new(text, Some(names)).allow_long_strings(self.options.allow_long_strings);
+
+        parser.seek(prefix.bytes.len());
+        if prefix.is_canonical
+            && let Some(schema) = &prefix.schema
+            && let Some(value) = json_reader::read_canonical(schema, &mut parser, self.options)
+        {
+            parser.token(b'}')?;
+            return Some(Ok(SchemaAndValue { schema: Some(schema.clone()), value }));
+        }
+        prefix.is_canonical = false;
+
+        parser.seek(prefix.bytes.len());
+        let payload = parser.value(DEPTH_IN_ENVELOPE)?;
+        parser.token(b'}')?;
+
+        Some(convert(prefix.schema.clone(), payload, self.options))
     }
 
     fn read_envelope(&mut self, text: &Bytes) -> Result<(Option<SchemaRef>, Json)> {
-        if let Some(envelope) =
-            self.schema_reader.read_with_cached_prefix(text, self.read_name_cache.get_or_insert_default())
-        {
-            return Ok(envelope);
-        }
-        let Some(mut fields) = Json::read_fields(text).map_err(invalid_json_error)? else {
+        // The names in a schema would only disturb the name cache.
+        let parser = Parser::new(text, None).allow_long_strings(self.options.allow_long_strings);
+        let Some(mut fields) = parser.into_fields().map_err(invalid_json_error)? else {
             // Report a syntax error, if there is one, rather than the missing envelope.
-            read_json(text)?;
+            self.parser(text).into_json().map_err(invalid_json_error)?;
             return Err(invalid_envelope_error());
         };
         if fields.iter().any(|(name, ..)| !matches!(&**name, SCHEMA | PAYLOAD)) {
@@ -230,7 +275,7 @@ pub fn append_payload(
     numeric_decimals: bool,
     replace_null_with_default: bool,
 ) -> Result<()> {
-    let options = Options { numeric_decimals, replace_null_with_default, strict: true };
+    let options = Options { numeric_decimals, replace_null_with_default, strict: true, ..Options::default() };
     Ok(json_writer::write_value(out, Some(schema), value, options, 0)?)
 }
 
@@ -242,12 +287,24 @@ fn read_json(bytes: &Bytes) -> Result<Json> {
     }
 }
 
-fn strict_value(json: Json) -> Result<Value> {
-    json_strict::check_numbers(&json)?;
-    Ok(json.into_value())
+fn convert(schema: Option<SchemaRef>, payload: Json, options: Options) -> Result<SchemaAndValue> {
+    if schema.is_none() && options.strict {
+        json_strict::check_numbers(&payload)?;
+    }
+
+    let value = match &schema {
+        Some(schema) => json_reader::read_value(schema, payload, options)?,
+        None => payload.into_value(),
+    };
+    Ok(SchemaAndValue { schema, value })
 }
 
 fn invalid_json_error(error: ReadError) -> ConnectError {
+    if error.is_long_string() {
+        let message = format!("a string in the record is too long; to read it, set {ALLOW_LONG_STRINGS_CONFIG}=true");
+        return ConnectError::data(message).with_setting(ALLOW_LONG_STRINGS_CONFIG).caused_by(error);
+    }
+
     ConnectError::data("the record is not valid JSON").caused_by(error)
 }
 
@@ -266,16 +323,15 @@ impl Converter for JsonConverter {
     }
 
     fn configure(&mut self, props: &Props, is_key: bool) -> Result<()> {
-        // `strict` is not in `definition()`, which lists only the settings that Java has.
-        let documentation = "Whether a value that does not fit its type is an error.";
-        let strict = ConfigKey::new(STRICT_CONFIG, Type::Boolean, Importance::Low, documentation).default_value(false);
-        let config = settings::parse(&definition().define(strict), props, is_key)?;
+        let config = settings::parse(&extended_definition(), props, is_key)?;
         self.schemas_enable = config.bool(SCHEMAS_ENABLE_CONFIG);
         let cache_size = usize::try_from(config.int(SCHEMAS_CACHE_SIZE_CONFIG)).unwrap_or(0);
         self.options = Options {
             numeric_decimals: config.string(DECIMAL_FORMAT_CONFIG).eq_ignore_ascii_case(NUMERIC),
             replace_null_with_default: config.bool(REPLACE_NULL_WITH_DEFAULT_CONFIG),
             strict: config.bool(STRICT_CONFIG),
+            compress_schemas: config.bool(SCHEMAS_COMPRESS_CONFIG),
+            allow_long_strings: config.bool(ALLOW_LONG_STRINGS_CONFIG),
         };
         self.schema_reader = SchemaReader::new(cache_size);
         self.schema_writer = SchemaWriter::new(cache_size);
@@ -314,150 +370,4 @@ impl Converter for JsonConverter {
 }
 
 #[cfg(test)]
-mod tests {
-    use connect_api::{ErrorKind, SchemaBuilder, SchemaType, schema};
-
-    use super::super::json_schema::MAX_SCHEMA_DEPTH;
-    use super::*;
-
-    fn converter(settings: &[(&str, &str)]) -> JsonConverter {
-        let mut converter = JsonConverter::default();
-        converter
-            .configure(&settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(), false)
-            .unwrap();
-        converter
-    }
-
-    fn nested(depth: usize, open: &str, inner: &str, close: &str) -> String {
-        format!("{}{inner}{}", open.repeat(depth), close.repeat(depth))
-    }
-
-    /// A record must not be able to overflow the stack, which would abort the process.
-    #[test]
-    fn deepest_documents_fit_in_task_runner_stack() {
-        const STACK_BYTES: usize = 2 * 1024 * 1024;
-        let check = || {
-            let depth = MAX_SCHEMA_DEPTH - 1;
-            let mut converter = converter(&[]);
-            let schema = nested(depth, r#"{"type":"array","items":"#, r#"{"type":"int8"}"#, "}");
-            let arrays = format!("{{\"schema\":{schema},\"payload\":{}}}", nested(depth, "[", "1", "]"));
-            let schema =
-                nested(depth, r#"{"type":"struct","field":"f","fields":["#, r#"{"type":"int8","field":"f"}"#, "]}");
-            let structs = format!("{{\"schema\":{schema},\"payload\":{}}}", nested(depth, "{\"f\":", "1", "}"));
-            for envelope in [arrays, structs] {
-                let read = converter.read(Some(&envelope.into())).unwrap();
-                assert!(converter.write(read.schema.as_deref(), &read.value).unwrap().is_some());
-            }
-            let deeper = nested(depth + 1, r#"{"type":"array","items":"#, r#"{"type":"int8"}"#, "}");
-            assert!(converter.read(Some(&format!("{{\"schema\":{deeper},\"payload\":[]}}").into())).is_err());
-            // The envelope adds one level of nesting.
-            let payload = nested(connect_json::MAX_DEPTH - 1, "[", "1", "]");
-            let schemaless = format!("{{\"schema\":null,\"payload\":{payload}}}");
-            let read = converter.read(Some(&schemaless.clone().into())).unwrap();
-            assert_eq!(converter.write(None, &read.value).unwrap().unwrap(), schemaless);
-        };
-        std::thread::Builder::new().stack_size(STACK_BYTES).spawn(check).unwrap().join().unwrap();
-    }
-
-    #[test]
-    fn equal_schemas_are_read_once_and_shared() {
-        let mut converter = converter(&[(SCHEMAS_CACHE_SIZE_CONFIG, "1")]);
-        let int_envelope = Bytes::from_static(br#"{"schema":{"type":"int32"},"payload":1}"#);
-        let string_envelope = Bytes::from_static(br#"{"schema":{"type":"string"},"payload":"x"}"#);
-        let first = converter.read(Some(&int_envelope)).unwrap().schema.unwrap();
-        assert!(SchemaRef::ptr_eq(&first, &converter.read(Some(&int_envelope)).unwrap().schema.unwrap()));
-        converter.read(Some(&string_envelope)).unwrap();
-        assert!(!SchemaRef::ptr_eq(&first, &converter.read(Some(&int_envelope)).unwrap().schema.unwrap()));
-    }
-
-    #[test]
-    fn envelope_with_cached_prefix_is_fully_validated() {
-        let mut converter = converter(&[]);
-        let mut read = |text: &str| converter.read(Some(&text.to_owned().into())).map(|data| data.value);
-        for _ in 0..2 {
-            for (payload, value) in [("1}", 1i32), (" 2 } 3", 2), ("3,\"payload\":4}", 4), ("\"x\"}", 0)] {
-                let envelope = format!("{{\"schema\":{{\"type\":\"int32\"}},\"payload\":{payload}");
-                assert_eq!(read(&envelope).unwrap(), Value::Int32(value), "{payload}");
-            }
-            for payload in ["", "}", "5", "5]", "5,}", "5,\"more\":6}", "5 6}"] {
-                let envelope = format!("{{\"schema\":{{\"type\":\"int32\"}},\"payload\":{payload}");
-                assert!(read(&envelope).is_err(), "{payload}");
-            }
-            // Here the effective schema comes after the payload.
-            for envelope in [
-                r#"{"schema":{"type":"int32"},"payload":7,"schema":{"type":"int8"}}"#,
-                r#"{"payload":7,"schema":{"type":"int8"}}"#,
-            ] {
-                assert_eq!(read(envelope).unwrap(), Value::Int8(7), "{envelope}");
-            }
-        }
-    }
-
-    #[test]
-    fn strings_are_not_copied() {
-        let bytes = Bytes::from_static(br#"{"name":"a value"}"#);
-        let read = converter(&[(SCHEMAS_ENABLE_CONFIG, "false")]).read(Some(&bytes)).unwrap();
-        let Value::Map(entries) = read.value else { panic!() };
-        assert_eq!(entries[0].1.as_str().unwrap().as_ptr(), bytes[9..].as_ptr());
-    }
-
-    #[test]
-    fn dates_outside_int32_wrap_around() {
-        const DAY_MS: i64 = 86_400_000;
-        let schema = SchemaBuilder::new(SchemaType::Int32).name(schema::logical::DATE).build();
-        let last = Value::Timestamp(i64::MAX - i64::MAX % DAY_MS);
-        let written = converter(&[(SCHEMAS_ENABLE_CONFIG, "false")]).write(Some(&schema), &last).unwrap();
-        assert_eq!(written.unwrap(), "-622191233");
-        assert!(converter(&[(STRICT_CONFIG, "true")]).write(Some(&schema), &last).is_err());
-    }
-
-    #[test]
-    fn strict_mode_rejects_lossy_conversions() {
-        let overflowing_field =
-            r#"{"schema":{"type":"struct","fields":[{"field":"n","type":"int8"}]},"payload":{"n":300}}"#;
-        let overflowing_default = r#"{"schema":{"type":"int8","default":300},"payload":null}"#;
-        let schemaless_overflow = r#"{"schema":null,"payload":18446744073709551617}"#;
-        for (envelope, java_result) in
-            [(overflowing_field, "Struct{n=44}"), (overflowing_default, "44"), (schemaless_overflow, "1")]
-        {
-            let read = |strict| converter(&[(STRICT_CONFIG, strict)]).read(Some(&Bytes::from(envelope)));
-            assert_eq!(read("false").unwrap().value.to_string(), java_result);
-            assert_eq!(read("true").unwrap_err().kind(), ErrorKind::Data, "{envelope}");
-        }
-        let error = converter(&[(STRICT_CONFIG, "true")]).read(Some(&Bytes::from(overflowing_field))).unwrap_err();
-        assert_eq!(error.message(), "field n: the JSON value is not a valid INT8");
-        let mut schemaless_converter = converter(&[(STRICT_CONFIG, "true"), (SCHEMAS_ENABLE_CONFIG, "false")]);
-        assert!(schemaless_converter.read(Some(&Bytes::from("[18446744073709551617]"))).is_err());
-        assert_eq!(schemaless_converter.read(Some(&Bytes::from("[1.5]"))).unwrap().value.to_string(), "[1.5]");
-    }
-
-    #[test]
-    fn null_key_collides_with_key_named_null() {
-        let map = SchemaBuilder::map(schema::OPTIONAL_STRING.clone(), schema::INT8.clone()).build();
-        let entries = [(Value::Null, 1i8), (Value::text("a"), 2), (Value::text("null"), 3)];
-        let entries = Value::from(entries.map(|(key, value)| (key, Value::Int8(value))).to_vec());
-        let written = converter(&[(SCHEMAS_ENABLE_CONFIG, "false")]).write(Some(&map), &entries);
-        assert_eq!(written.unwrap().unwrap(), r#"{"null":3,"a":2}"#);
-        assert!(converter(&[(STRICT_CONFIG, "true")]).write(Some(&map), &entries).is_err());
-    }
-
-    #[test]
-    fn invalid_schema_default_is_rejected() {
-        let keys = r#"{"type":"string","name":"org.apache.kafka.connect.data.Date"}"#;
-        let schema = format!(r#"{{"type":"map","keys":{keys},"values":{{"type":"int8"}},"default":{{"a":1}}}}"#);
-        let error = converter(&[]).read(Some(&format!(r#"{{"schema":{schema},"payload":{{}}}}"#).into())).unwrap_err();
-        assert!(error.message().contains("invalid default value"), "{error}");
-    }
-
-    #[test]
-    fn errors_do_not_show_the_record() {
-        let mut converter = converter(&[]);
-        for record in [r#"{"schema":{"type":"struct","fields":[]},"payload":"secret"}"#, r#"{"secret":1}"#, "secret"] {
-            let error = converter.read(Some(&Bytes::from(record))).unwrap_err();
-            assert!(!format!("{error:?}").contains("secret"), "{error:?}");
-        }
-        let schema = SchemaBuilder::new(SchemaType::Int8).build();
-        let error = converter.write(Some(&schema), &Value::text("secret")).unwrap_err();
-        assert!(!format!("{error:?}").contains("secret"), "{error:?}");
-    }
-}
+mod tests;

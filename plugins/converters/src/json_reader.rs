@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use connect_api::schema::logical;
-use connect_api::{Bytes, ConnectError, Decimal, Result, Schema, SchemaRef, SchemaType, Struct, Value};
+use connect_api::{ConnectError, Decimal, Result, Schema, SchemaRef, SchemaType, Struct, Value};
 
-use super::json::Options;
+use super::json::{DEPTH_IN_ENVELOPE, Options};
 use super::json_strict;
-use connect_json::Json;
+use connect_json::{Json, Parser};
 
 const DAY_MS: i32 = 24 * 60 * 60 * 1000;
 /// The maximum total number of struct fields that a record may omit. Omitted fields still take memory, so a few bytes
@@ -19,10 +19,43 @@ const MISSING_FIELDS_MAX: usize = 5_000_000;
 /// Converts a JSON value according to `schema`. Unless `options.strict` is set, values of the wrong JSON type become 0,
 /// false or null wherever Java allows it.
 pub(super) fn read_value(schema: &SchemaRef, json: Json, options: Options) -> Result<Value> {
-    let kind = schema.name().and_then(|name| name.rsplit_once('.'));
-    let is_change_event = matches!(kind, Some((_, "Envelope" | "Key" | "Value")));
+    read(schema, json, &ReadContext::new(schema, options))
+}
 
-    read(schema, json, &ReadContext { options, is_change_event, missing_fields_left: Cell::new(MISSING_FIELDS_MAX) })
+/// Parses and converts a payload in one pass, with the same result as [`read_value`]. Returns `None` unless the payload
+/// is valid and laid out as the converter writes it: with all fields in order, and without whitespace.
+pub(super) fn read_canonical(schema: &SchemaRef, parser: &mut Parser<'_>, options: Options) -> Option<Value> {
+    parse(schema, parser, &ReadContext::new(schema, options), DEPTH_IN_ENVELOPE)
+}
+
+#[inline(always)]
+fn parse(schema: &SchemaRef, parser: &mut Parser<'_>, context: &ReadContext, depth: usize) -> Option<Value> {
+    match (schema.logical(), schema.schema_type(), parser.peek()?) {
+        (None, SchemaType::String, b'"') => parser.string().map(Value::String),
+        (None, SchemaType::Int64, b'-' | b'0'..=b'9') => parser.integer().map(Value::Int64),
+        (None, SchemaType::Int32, b'-' | b'0'..=b'9') => parser.integer()?.try_into().ok().map(Value::Int32),
+        (None, SchemaType::Struct(_), b'{') => parse_struct(schema, parser, context, depth),
+        _ => {
+            let value = read(schema, parser.value(depth)?, context).ok()?;
+            check_nulls(schema, &value).is_ok().then_some(value)
+        }
+    }
+}
+
+fn parse_struct(schema: &SchemaRef, parser: &mut Parser<'_>, context: &ReadContext, depth: usize) -> Option<Value> {
+    let mut values = Vec::with_capacity(schema.fields().len());
+
+    parser.token(b'{')?;
+    for field in schema.fields() {
+        if !values.is_empty() {
+            parser.token(b',')?;
+        }
+        parser.name(&field.name)?;
+        values.push(parse(&field.schema, parser, context, depth + 1)?);
+    }
+    parser.token(b'}')?;
+
+    Struct::from_values(schema.clone(), values).ok().map(Value::from)
 }
 
 /// State shared by all nested values of one record.
@@ -31,6 +64,15 @@ struct ReadContext {
     is_change_event: bool,
     /// How many more fields the record may omit.
     missing_fields_left: Cell<usize>,
+}
+
+impl ReadContext {
+    fn new(schema: &Schema, options: Options) -> Self {
+        let name = schema.name().unwrap_or_default();
+        let is_change_event = [".Envelope", ".Key", ".Value"].into_iter().any(|suffix| name.ends_with(suffix));
+
+        ReadContext { options, is_change_event, missing_fields_left: Cell::new(MISSING_FIELDS_MAX) }
+    }
 }
 
 /// Java writes NaN and the infinities as strings, but reads those as zero, which would damage the copy of a database.
@@ -67,7 +109,7 @@ fn read(schema: &SchemaRef, json: Json, context: &ReadContext) -> Result<Value> 
             _ => Value::Null,
         },
         SchemaType::Bytes => match json {
-            Json::String(text) => Value::Bytes(decode_base64(&text)?),
+            Json::String(text) => Value::Bytes(decode_base64(&text)?.into()),
             _ => Value::Null,
         },
         SchemaType::Array(Some(items)) => read_array(items, json, context)?,
@@ -209,7 +251,7 @@ pub(super) fn check_nulls(schema: &Schema, value: &Value) -> Result<()> {
 
 /// Decodes base64 like Jackson's default decoder: padding is required, whitespace is allowed between groups of four,
 /// and data may continue after padding.
-fn decode_base64(text: &str) -> Result<Bytes> {
+fn decode_base64(text: &str) -> Result<Vec<u8>> {
     let error = || ConnectError::data("the string is not valid base64");
     let digit = |byte: u8| {
         Some(u32::from(match byte {
@@ -228,7 +270,7 @@ fn decode_base64(text: &str) -> Result<Bytes> {
             rest = tail;
         }
         let (group, tail) = match rest {
-            [] => return Ok(out.into()),
+            [] => return Ok(out),
             [first, second, third, fourth, tail @ ..] => ([*first, *second, *third, *fourth], tail),
             _ => return Err(error()),
         };
@@ -275,8 +317,8 @@ fn type_error(expected: &str, found: &Json) -> ConnectError {
 
 #[cfg(test)]
 mod tests {
-    use connect_api::SchemaBuilder;
     use connect_api::schema::OPTIONAL_INT32;
+    use connect_api::{Bytes, SchemaBuilder};
 
     use super::*;
 

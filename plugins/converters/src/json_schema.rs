@@ -4,8 +4,9 @@
 use connect_api::{Bytes, ConnectError, Result, SchemaBuilder, SchemaRef, SchemaType, Value};
 
 use super::json::Options;
+use super::json_compression::decompress;
 use super::json_reader::{check_nulls, read_value};
-use connect_json::{Json, NameCache, Object};
+use connect_json::{Json, Object};
 
 /// The maximum nesting depth of a schema in an envelope. Java only limits the JSON depth, to 1000. Schemas and their
 /// data are processed recursively here, and a record must not be able to overflow the stack.
@@ -19,9 +20,17 @@ const CACHE_SIZE_MAX: usize = 10_000;
 #[derive(Debug)]
 pub(super) struct SchemaReader {
     cache: LruCache<Json, Option<SchemaRef>>,
-    /// The bytes of the last envelope up to its payload, and its schema. This prefix is most of a record and is usually
-    /// the same in the next record, in which case it is not parsed again.
-    last_envelope: Option<(Bytes, Option<SchemaRef>)>,
+    /// The prefix is most of a record and is usually the same in the next one, in which case it is not parsed again.
+    last_envelope: Option<EnvelopePrefix>,
+}
+
+/// The bytes of an envelope up to its payload.
+#[derive(Debug)]
+pub(super) struct EnvelopePrefix {
+    pub(super) bytes: Bytes,
+    pub(super) schema: Option<SchemaRef>,
+    /// Whether all payloads so far were laid out as the converter writes them.
+    pub(super) is_canonical: bool,
 }
 
 impl SchemaReader {
@@ -29,20 +38,16 @@ impl SchemaReader {
         SchemaReader { cache: LruCache::new(size), last_envelope: None }
     }
 
-    /// Returns the schema and payload of an envelope that has the same prefix as the last one.
-    pub(super) fn read_with_cached_prefix(
-        &self,
-        envelope: &Bytes,
-        names: &mut NameCache,
-    ) -> Option<(Option<SchemaRef>, Json)> {
-        let (prefix, schema) = self.last_envelope.as_ref().filter(|(prefix, _)| envelope.starts_with(prefix))?;
-        Some((schema.clone(), Json::read_last_field(envelope, prefix.len(), names)?))
+    /// Returns the prefix of the last envelope, if this envelope has it too.
+    pub(super) fn cached_prefix(&mut self, envelope: &[u8]) -> Option<&mut EnvelopePrefix> {
+        self.last_envelope.as_mut().filter(|prefix| envelope.starts_with(&prefix.bytes))
     }
 
     /// Caches the prefix that precedes a payload, and the schema that it contains.
     pub(super) fn cache_prefix(&mut self, prefix: &[u8], schema: Option<&SchemaRef>) {
         if self.cache.capacity > 0 {
-            self.last_envelope = Some((Bytes::copy_from_slice(prefix), schema.cloned()));
+            let bytes = Bytes::copy_from_slice(prefix);
+            self.last_envelope = Some(EnvelopePrefix { bytes, schema: schema.cloned(), is_canonical: true });
         }
     }
 
@@ -55,7 +60,8 @@ impl SchemaReader {
         // keep alive.
         let copy = json.to_bytes().ok().and_then(|copy| Json::read(&copy).ok()?);
         let json = copy.unwrap_or_else(|| json.clone());
-        let schema = read_optional_schema(&json, options, 0)?;
+        let decompressed = decompress(&json)?;
+        let schema = read_optional_schema(decompressed.as_ref().unwrap_or(&json), options, 0)?;
         self.cache.insert(json, schema.clone());
         Ok(schema)
     }
@@ -80,6 +86,12 @@ impl<K, V> LruCache<K, V> {
         let index = self.entries.iter().rposition(|(key, _)| is_match(key))?;
         self.entries[index..].rotate_left(1);
         self.entries.last().map(|(_, value)| value)
+    }
+
+    pub(super) fn remove(&mut self, is_match: impl Fn(&K) -> bool) -> Option<(K, V)> {
+        let index = self.entries.iter().rposition(|(key, _)| is_match(key))?;
+
+        Some(self.entries.remove(index))
     }
 
     pub(super) fn insert(&mut self, key: K, value: V) {

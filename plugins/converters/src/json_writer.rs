@@ -3,7 +3,8 @@
 use connect_api::schema::logical;
 use connect_api::{Bytes, ConnectError, Result, Schema, SchemaRef, SchemaType, Struct, Value};
 
-use super::json::Options;
+use super::json::{DEPTH_IN_ENVELOPE, Options};
+use super::json_compression::compress;
 use super::json_reader::{dedup_keys, describe};
 use super::json_schema::LruCache;
 use connect_json::WriteError;
@@ -53,23 +54,41 @@ impl SchemaWriter {
         SchemaWriter { cache: LruCache::new(size) }
     }
 
-    /// Returns the JSON for the schema of `value`, to be embedded in an envelope.
-    pub(super) fn json(&mut self, schema: &Schema, value: &Value, options: Options) -> Result<Bytes> {
-        // Compare pointers first, because consecutive records usually share one schema instance.
-        if let Some(json) = self.cache.get(|known| std::ptr::eq(&**known, schema) || **known == *schema) {
-            return Ok(json.clone());
-        }
-        let mut out = Vec::new();
-        let (field_name, depth_in_envelope) = (None, 1);
-        write_schema(&mut out, schema, field_name, options, depth_in_envelope).map_err(ConnectError::from)?;
-        let json = Bytes::from(out);
-        let shared = match value {
-            Value::Struct(data) if std::ptr::eq(&**data.schema(), schema) => data.schema().clone(),
-            _ => SchemaRef::new(schema.clone()),
+    /// Appends the JSON for the schema of `value` to an envelope.
+    pub(super) fn write(&mut self, out: &mut Vec<u8>, schema: &Schema, value: &Value, options: Options) -> Result<()> {
+        let instance = match value {
+            Value::Struct(data) if std::ptr::eq(&**data.schema(), schema) => Some(data.schema()),
+            _ => None,
         };
-        self.cache.insert(shared, json.clone());
-        Ok(json)
+
+        // Records usually share one schema instance, and comparing two equal structs' schemas is slow.
+        let is_match = |known: &SchemaRef| match instance {
+            Some(instance) => SchemaRef::ptr_eq(known, instance),
+            None => **known == *schema,
+        };
+        if let Some(json) = self.cache.get(is_match) {
+            out.extend_from_slice(json);
+            return Ok(());
+        }
+
+        // A new instance takes over the entry of an equal schema.
+        let json = match self.cache.remove(|known| **known == *schema) {
+            Some((_, json)) => json,
+            None => serialize_schema(schema, options)?,
+        };
+        out.extend_from_slice(&json);
+
+        self.cache.insert(instance.cloned().unwrap_or_else(|| SchemaRef::new(schema.clone())), json);
+        Ok(())
     }
+}
+
+fn serialize_schema(schema: &Schema, options: Options) -> Result<Bytes> {
+    let mut json = Vec::new();
+    write_schema(&mut json, schema, None, options, DEPTH_IN_ENVELOPE)?;
+
+    let compressed = if options.compress_schemas { compress(&json) } else { None };
+    Ok(compressed.unwrap_or(json).into())
 }
 
 /// The properties of a serialized schema, in the order in which Java writes them.
@@ -323,7 +342,15 @@ fn write_struct(
     }
     write_object(out, depth, schema.fields().iter().zip(data.values()), |out, (field, value), depth| {
         write_name(out, &field.name);
-        write_value(out, Some(&field.schema), value, options, depth)
+
+        // Fast paths for the most common fields.
+        match (field.schema.logical(), field.schema.schema_type(), value) {
+            (None, SchemaType::String, Value::String(text)) => write_string(out, text),
+            (None, SchemaType::Int64, Value::Int64(number)) => write_i64(out, *number),
+            (None, SchemaType::Int32, Value::Int32(number)) => write_i64(out, (*number).into()),
+            _ => write_value(out, Some(&field.schema), value, options, depth)?,
+        }
+        Ok(())
     })
 }
 
@@ -378,7 +405,7 @@ fn write_decimal(out: &mut Vec<u8>, schema: &Schema, value: &Value, options: Opt
             number.scale
         )));
     }
-    write_base64(out, &number.to_bytes());
+    write_base64(out, &number.unscaled.to_signed_bytes_be());
     Ok(())
 }
 

@@ -5,6 +5,7 @@ pub mod byte_array;
 pub mod headers;
 pub mod java_text;
 pub mod json;
+mod json_compression;
 mod json_encoding;
 mod json_reader;
 mod json_schema;

@@ -28,7 +28,7 @@ use connect_config::{properties, settings_file};
 use connect_converters::json::{JsonConverter, SCHEMA_CONTENT_CONFIG, SCHEMAS_ENABLE_CONFIG, STRICT_CONFIG};
 use connect_converters::simple_header::{self, SimpleHeaderConverter};
 use connect_gossip::{GossipKeys, TestEndpoint};
-use connect_json::{Json, NameCache};
+use connect_json::{Json, NameCache, Parser};
 use connect_mirror::formats::{Checkpoint, CheckpointDetails, OffsetSync, SyncDetails};
 use connect_postgres_cdc::connector::decode_key;
 use connect_postgres_cdc::stream;
@@ -138,8 +138,12 @@ fn json(input: &[u8]) {
         _ = json.to_bytes();
         drop(json.into_value());
     }
-    _ = Json::read_fields(&input);
-    _ = Json::read_last_field(&input, input.len() / 2, &mut NameCache::default());
+    _ = Parser::new(&input, None).into_fields();
+
+    let mut names = NameCache::default();
+    let mut parser = Parser::new(&input, Some(&mut names));
+    parser.seek(input.len() / 2);
+    _ = parser.value(1);
 }
 
 /// Decodes with embedded schemas, without schemas, and in strict mode.

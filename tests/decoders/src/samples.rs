@@ -13,7 +13,7 @@ use connect_api::{
 };
 use connect_backend::{ProducerRecord, embedded};
 use connect_cluster::{Incarnation, MemberState, NO_SET, Nonce, OwnershipFields};
-use connect_converters::json::{JsonConverter, SCHEMAS_ENABLE_CONFIG};
+use connect_converters::json::{JsonConverter, SCHEMAS_COMPRESS_CONFIG, SCHEMAS_ENABLE_CONFIG};
 use connect_converters::simple_header::SimpleHeaderConverter;
 use connect_file_formats::avro::{AvroCodec, AvroOptions};
 use connect_file_formats::parquet::{Codec, ParquetFactory, WriterOptions};
@@ -181,7 +181,7 @@ pub fn for_decoder(name: &str) -> Vec<Vec<u8>> {
     let order = order();
     let with_schema = |(schema, record): (String, Vec<u8>)| joined(schema.as_bytes(), &record);
     match name {
-        "json" | "json_converter" => vec![json(&order, true), json(&order, false)],
+        "json" | "json_converter" => vec![json(&order, true), json(&order, false), compressed_json(&order)],
         "schema_content" => vec![joined(&extract_schema(json(&order, true)), &json(&order, false))],
         "headers" => vec![header(&schemaless_value()), b"2024-02-29T01:02:03.004Z".to_vec()],
         "avro" => [&order, &SchemaAndValue::new(None, schemaless_value())]
@@ -293,6 +293,13 @@ pub fn order() -> SchemaAndValue {
 fn schemaless_value() -> Value {
     let list = vec![Value::text("a,b"), Value::Null, Value::Int64(-7), Value::Float64(0.5), Value::Boolean(true)];
     vec![(Value::text("list"), list.into()), (Value::text("more"), Value::text("1"))].into()
+}
+
+fn compressed_json(data: &SchemaAndValue) -> Vec<u8> {
+    let mut converter = JsonConverter::default();
+    Converter::configure(&mut converter, &props([(SCHEMAS_COMPRESS_CONFIG, "true")]), false).unwrap();
+
+    converter.from_connect_data("topic", &[], data.schema.as_deref(), &data.value).unwrap().unwrap().to_vec()
 }
 
 fn json(data: &SchemaAndValue, has_schema: bool) -> Vec<u8> {
