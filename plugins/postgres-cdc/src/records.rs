@@ -85,7 +85,7 @@ struct SharedRecordState {
 impl RecordFactory {
     /// Creates a factory. `database` is the database name. `run_id` identifies this run of the task in record headers.
     pub fn new(settings: RecordSettings, database: &str, run_id: &str) -> RecordFactory {
-        let source = SourceBlockBuilder::new(&settings.topics.prefix, database);
+        let source = SourceBlockBuilder::new(&settings.topics.prefix, database, settings.is_compact);
         let transaction = context::transaction_schema();
         let messages = MessageSchemas::new(&settings, source.schema(), &transaction);
         let headers = if settings.has_headers { headers(&settings.topics.prefix, run_id) } else { Headers::new() };

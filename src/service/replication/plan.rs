@@ -61,6 +61,13 @@ const POSTGRES_SOURCE: &[(&str, &str)] = &[
     ("post.processors", "reselect"),
     ("post.processors.reselect.type", "io.debezium.processors.reselect.ReselectColumnsPostProcessor"),
     ("post.processors.reselect.reselect.null.values", "false"),
+    ("snapshot.automatic", "true"),
+    ("snapshot.max.threads", "4"),
+    // Schemas and metadata would otherwise be most of each record.
+    ("key.converter.schemas.compress", "true"),
+    ("value.converter.schemas.compress", "true"),
+    ("compact.envelope", "true"),
+    ("extended.headers.enabled", "false"),
 ];
 
 const BINLOG_SOURCE: &[(&str, &str)] = &[
@@ -77,6 +84,10 @@ const BINLOG_SOURCE: &[(&str, &str)] = &[
 const SINK: &[(&str, &str)] = &[
     ("connector.class", "io.confluent.connect.jdbc.JdbcSinkConnector"),
     ("insert.mode", "replicate"),
+    ("key.converter.allow.long.strings", "true"),
+    ("value.converter.allow.long.strings", "true"),
+    // Each batch is one transaction in the target.
+    ("consumer.override.max.poll.records", "10000"),
     // Each table's topic appears with its first event.
     ("consumer.override.metadata.max.age.ms", "2000"),
 ];

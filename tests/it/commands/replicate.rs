@@ -70,3 +70,30 @@ async fn missing_generated_column_is_named_unless_it_is_excluded() {
 
     run(&node.url, &["delete", "sums-*", "--yes", "--drop-resources"]).await.expect(0, &["Dropped"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs in .ci/full"]
+async fn values_near_the_record_size_limit_are_copied_through_kafka() {
+    let server = tokio::task::spawn_blocking(postgres).await.unwrap();
+    let name = unique("large").replace('-', "_");
+    server.run(&format!("CREATE DATABASE {name}"));
+    server.run_in(
+        &name,
+        "CREATE TABLE t (id int PRIMARY KEY, note text, image bytea); \
+         INSERT INTO t VALUES (1, E'\\n' || repeat('x', 40000000), repeat('y', 16000000)::bytea)",
+    );
+
+    let node = Setup::kafka().await.start().await;
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("copy.db");
+    let source = format!("postgres://postgres:hunter2@127.0.0.1:{}/{name}", server.port);
+    let target = format!("sqlite:{}", file.display());
+
+    run(&node.url, &["replicate", &source, &target, "--yes"]).await.expect(0, &["has caught up"]);
+
+    let copy = rusqlite::Connection::open(&file).unwrap();
+    let length = copy.query_row("SELECT length(note) + length(image) FROM t", [], |row| row.get::<_, i64>(0));
+    assert_eq!(length.unwrap(), 56_000_001);
+
+    run(&node.url, &["delete", "*", "--yes", "--drop-resources"]).await.expect(0, &["Dropped"]);
+}

@@ -12,6 +12,7 @@ pub(super) const TOPIC_HEARTBEAT_PREFIX: &str = "topic.heartbeat.prefix";
 pub(super) const TOMBSTONES_ON_DELETE: &str = "tombstones.on.delete";
 pub(super) const SKIP_MESSAGES_WITHOUT_CHANGE: &str = "skip.messages.without.change";
 pub(super) const EXTENDED_HEADERS_ENABLED: &str = "extended.headers.enabled";
+pub(super) const COMPACT_ENVELOPE: &str = "compact.envelope";
 
 pub(super) const COLUMN_INCLUDE_LIST: &str = "column.include.list";
 pub(super) const COLUMN_EXCLUDE_LIST: &str = "column.exclude.list";
@@ -116,6 +117,8 @@ fn topics() -> Vec<ConfigKey> {
             "Whether to add headers that identify the connector and its run.",
         )
         .default_value(true),
+        key(COMPACT_ENVELOPE, Type::Boolean, Low, "Whether events omit redundant and rarely used metadata fields.")
+            .default_value(false),
     ]
 }
 

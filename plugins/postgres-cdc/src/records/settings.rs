@@ -3,11 +3,11 @@
 use connect_api::{Bytes, ConnectError, ParsedConfig, Props};
 
 use super::definition::{
-    BINARY_HANDLING_MODE, DECIMAL_HANDLING_MODE, EVENT_CONVERTING_FAILURE_HANDLING_MODE, EXTENDED_HEADERS_ENABLED,
-    FIELD_NAME_ADJUSTMENT_MODE, HSTORE_HANDLING_MODE, INCLUDE_UNKNOWN_DATATYPES, INTERVAL_HANDLING_MODE,
-    MONEY_FRACTION_DIGITS, SCHEMA_NAME_ADJUSTMENT_MODE, SKIP_MESSAGES_WITHOUT_CHANGE, TIME_PRECISION_MODE,
-    TOMBSTONES_ON_DELETE, TOPIC_DELIMITER, TOPIC_HEARTBEAT_NAME, TOPIC_HEARTBEAT_PREFIX, TOPIC_PREFIX,
-    TOPIC_TRANSACTION, UNAVAILABLE_VALUE_PLACEHOLDER,
+    BINARY_HANDLING_MODE, COMPACT_ENVELOPE, DECIMAL_HANDLING_MODE, EVENT_CONVERTING_FAILURE_HANDLING_MODE,
+    EXTENDED_HEADERS_ENABLED, FIELD_NAME_ADJUSTMENT_MODE, HSTORE_HANDLING_MODE, INCLUDE_UNKNOWN_DATATYPES,
+    INTERVAL_HANDLING_MODE, MONEY_FRACTION_DIGITS, SCHEMA_NAME_ADJUSTMENT_MODE, SKIP_MESSAGES_WITHOUT_CHANGE,
+    TIME_PRECISION_MODE, TOMBSTONES_ON_DELETE, TOPIC_DELIMITER, TOPIC_HEARTBEAT_NAME, TOPIC_HEARTBEAT_PREFIX,
+    TOPIC_PREFIX, TOPIC_TRANSACTION, UNAVAILABLE_VALUE_PLACEHOLDER,
 };
 use super::modes::{BinaryMode, DecimalMode, FailureMode, HstoreMode, IntervalMode, NameMode, TimeMode};
 use super::names::TopicNames;
@@ -26,6 +26,7 @@ pub struct RecordSettings {
     pub(super) failure_mode: FailureMode,
     pub(super) emits_tombstones: bool,
     pub(super) has_headers: bool,
+    pub(super) is_compact: bool,
     pub(super) skips_unchanged: bool,
 }
 
@@ -76,6 +77,7 @@ impl RecordSettings {
             failure_mode: mode(config, EVENT_CONVERTING_FAILURE_HANDLING_MODE, FailureMode::parse)?,
             emits_tombstones: config.bool(TOMBSTONES_ON_DELETE),
             has_headers: config.bool(EXTENDED_HEADERS_ENABLED),
+            is_compact: config.bool(COMPACT_ENVELOPE),
             skips_unchanged: config.bool(SKIP_MESSAGES_WITHOUT_CHANGE),
         })
     }

@@ -9,6 +9,9 @@ use super::format::enumeration;
 const VERSION: &str = "3.7.1.Final";
 pub(super) const CONNECTOR: &str = "postgresql";
 
+/// The fields that `compact.envelope` keeps.
+const COMPACT_FIELDS: [&str; 8] = ["connector", "ts_ms", "snapshot", "db", "schema", "table", "txId", "lsn"];
+
 /// The WAL position and time of a change. The default has no position, and the Unix epoch as its time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SourcePosition {
@@ -68,11 +71,17 @@ pub(super) struct SourceBlockBuilder {
     schema: SchemaRef,
     prefix: ByteString,
     database: ByteString,
+    is_compact: bool,
 }
 
 impl SourceBlockBuilder {
-    pub fn new(prefix: &str, database: &str) -> SourceBlockBuilder {
-        SourceBlockBuilder { schema: source_schema(), prefix: prefix.into(), database: database.into() }
+    pub fn new(prefix: &str, database: &str, is_compact: bool) -> SourceBlockBuilder {
+        SourceBlockBuilder {
+            schema: source_schema(is_compact),
+            prefix: prefix.into(),
+            database: database.into(),
+            is_compact,
+        }
     }
 
     pub fn schema(&self) -> &SchemaRef {
@@ -88,25 +97,39 @@ impl SourceBlockBuilder {
     ) -> connect_api::Result<Value> {
         let is_from_wal = position.snapshot != SnapshotMarker::Incremental;
         let wal_field = |number: Option<i64>| Value::from(number.filter(|_| is_from_wal));
-        let (origin, origin_lsn) = position.origin.clone().map(|(name, lsn)| (name, lsn as i64)).unzip();
-        let values = vec![
-            Value::String(ByteString::from_static(VERSION)),
-            Value::String(ByteString::from_static(CONNECTOR)),
-            Value::String(self.prefix.clone()),
-            Value::Int64(position.time.div_euclid(1000)),
-            Value::from(position.snapshot.as_str().map(ByteString::from_static)),
-            Value::String(self.database.clone()),
-            Value::from(sequence(position)),
-            Value::Int64(position.time),
-            Value::Int64(position.time.saturating_mul(1000)),
-            Value::String(table_schema.clone()),
-            Value::String(table.clone()),
-            wal_field(position.transaction.map(i64::from)),
-            wal_field(position.lsn.map(|lsn| lsn as i64)),
-            wal_field(position.xmin.map(i64::from)),
-            Value::from(origin),
-            Value::from(origin_lsn),
-        ];
+
+        let connector = Value::String(ByteString::from_static(CONNECTOR));
+        let time_ms = Value::Int64(position.time.div_euclid(1000));
+        let snapshot = Value::from(position.snapshot.as_str().map(ByteString::from_static));
+        let database = Value::String(self.database.clone());
+        let table_schema = Value::String(table_schema.clone());
+        let table = Value::String(table.clone());
+        let transaction = wal_field(position.transaction.map(i64::from));
+        let lsn = wal_field(position.lsn.map(|lsn| lsn as i64));
+
+        let values = if self.is_compact {
+            vec![connector, time_ms, snapshot, database, table_schema, table, transaction, lsn]
+        } else {
+            let (origin, origin_lsn) = position.origin.clone().map(|(name, lsn)| (name, lsn as i64)).unzip();
+            vec![
+                Value::String(ByteString::from_static(VERSION)),
+                connector,
+                Value::String(self.prefix.clone()),
+                time_ms,
+                snapshot,
+                database,
+                Value::from(sequence(position)),
+                Value::Int64(position.time),
+                Value::Int64(position.time.saturating_mul(1000)),
+                table_schema,
+                table,
+                transaction,
+                lsn,
+                wal_field(position.xmin.map(i64::from)),
+                Value::from(origin),
+                Value::from(origin_lsn),
+            ]
+        };
         Struct::from_values(self.schema.clone(), values).map(Value::from)
     }
 }
@@ -117,26 +140,28 @@ fn sequence(position: &SourcePosition) -> String {
     format!("[{},{}]", text(position.last_commit), text(position.lsn))
 }
 
-fn source_schema() -> SchemaRef {
+fn source_schema(is_compact: bool) -> SchemaRef {
     let snapshot = enumeration("true,first,first_in_data_collection,last_in_data_collection,last,false,incremental");
-    SchemaBuilder::new_struct()
-        .name("io.debezium.connector.postgresql.Source")
-        .version(1)
-        .field("version", schema::STRING.clone())
-        .field("connector", schema::STRING.clone())
-        .field("name", schema::STRING.clone())
-        .field("ts_ms", schema::INT64.clone())
-        .field("snapshot", snapshot.default_value("false").optional().build())
-        .field("db", schema::STRING.clone())
-        .field("sequence", schema::OPTIONAL_STRING.clone())
-        .field("ts_us", schema::OPTIONAL_INT64.clone())
-        .field("ts_ns", schema::OPTIONAL_INT64.clone())
-        .field("schema", schema::STRING.clone())
-        .field("table", schema::STRING.clone())
-        .field("txId", schema::OPTIONAL_INT64.clone())
-        .field("lsn", schema::OPTIONAL_INT64.clone())
-        .field("xmin", schema::OPTIONAL_INT64.clone())
-        .field("origin", schema::OPTIONAL_STRING.clone())
-        .field("origin_lsn", schema::OPTIONAL_INT64.clone())
-        .build()
+    let fields = [
+        ("version", schema::STRING.clone()),
+        ("connector", schema::STRING.clone()),
+        ("name", schema::STRING.clone()),
+        ("ts_ms", schema::INT64.clone()),
+        ("snapshot", snapshot.default_value("false").optional().build()),
+        ("db", schema::STRING.clone()),
+        ("sequence", schema::OPTIONAL_STRING.clone()),
+        ("ts_us", schema::OPTIONAL_INT64.clone()),
+        ("ts_ns", schema::OPTIONAL_INT64.clone()),
+        ("schema", schema::STRING.clone()),
+        ("table", schema::STRING.clone()),
+        ("txId", schema::OPTIONAL_INT64.clone()),
+        ("lsn", schema::OPTIONAL_INT64.clone()),
+        ("xmin", schema::OPTIONAL_INT64.clone()),
+        ("origin", schema::OPTIONAL_STRING.clone()),
+        ("origin_lsn", schema::OPTIONAL_INT64.clone()),
+    ];
+
+    let builder = SchemaBuilder::new_struct().name("io.debezium.connector.postgresql.Source").version(1);
+    let kept = fields.into_iter().filter(|(name, _)| !is_compact || COMPACT_FIELDS.contains(name));
+    kept.fold(builder, |builder, (name, schema)| builder.field(name, schema)).build()
 }

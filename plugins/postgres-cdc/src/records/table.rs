@@ -321,18 +321,20 @@ impl TableRecordBuilder {
         earlier_events: usize,
     ) -> connect_api::Result<()> {
         let ChangeEvent { operation, key, before, after, mut headers } = event;
-        let [ms, us, ns] = context.times();
         let (schema, table) = &self.table;
-        let values = vec![
+
+        let mut values = Vec::with_capacity(self.envelope.fields().len());
+        values.extend([
             before,
             after,
             self.shared.source.block(context.position, schema, table)?,
             context.transaction_block(&self.shared.transaction, earlier_events)?,
             Value::String(ByteString::from_static(operation)),
-            ms,
-            us,
-            ns,
-        ];
+        ]);
+        if !self.shared.settings.is_compact {
+            values.extend(context.times());
+        }
+
         let value = Struct::from_values(self.envelope.clone(), values)?;
         headers.extend_from_slice(&self.shared.headers);
         let mut record = Record::new(self.topic.clone(), SchemaAndValue::new(self.envelope.clone(), value));
@@ -379,13 +381,18 @@ pub(super) fn key_positions(settings: &RecordSettings, table: &str, relation: &R
 }
 
 fn envelope(builder: SchemaBuilder, row: &SchemaRef, shared: &SharedRecordState) -> SchemaRef {
-    builder
+    let builder = builder
         .version(2)
         .field("before", row.clone())
         .field("after", row.clone())
         .field("source", shared.source.schema().clone())
         .field("transaction", shared.transaction.clone())
-        .field("op", schema::STRING.clone())
+        .field("op", schema::STRING.clone());
+    if shared.settings.is_compact {
+        return builder.build();
+    }
+
+    builder
         .field("ts_ms", schema::OPTIONAL_INT64.clone())
         .field("ts_us", schema::OPTIONAL_INT64.clone())
         .field("ts_ns", schema::OPTIONAL_INT64.clone())

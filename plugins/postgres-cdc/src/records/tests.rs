@@ -369,3 +369,17 @@ fn unreadable_value_error_names_the_setting_that_helps() {
     let error = table.append(&mut vec![], RowChange::Insert(&row(["7", "a", "x"])), &context).unwrap_err();
     assert!(error.message().contains("Set event.converting.failure.handling.mode=warn"), "{error}");
 }
+
+#[test]
+fn compact_envelope_only_omits_fields() {
+    let position = SourcePosition { time: 5000, transaction: Some(6), lsn: Some(7), ..SourcePosition::default() };
+    let context = RecordContext { position: &position, transaction: None, now: 0 };
+    let factory = records([("compact.envelope", "true")]);
+    let table = factory.table(&users(ReplicaIdentity::Full), &TypeCatalog::default()).unwrap();
+
+    let mut out = vec![];
+    table.append(&mut out, RowChange::Insert(&row(["1", "a", "-"])), &context).unwrap();
+
+    let source = "Struct{connector=postgresql,ts_ms=5,db=postgres,schema=public,table=users,txId=6,lsn=7}";
+    assert_eq!(out[0].value.value.to_string(), format!("Struct{{after=Struct{{id=1,name=a}},source={source},op=c}}"));
+}

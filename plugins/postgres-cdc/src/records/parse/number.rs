@@ -8,6 +8,9 @@ use crate::records::modes::DecimalMode;
 
 const NOT_FINITE: &str = "NaN and infinite values require decimal.handling.mode=string or double";
 
+/// The largest number of digits for which every integer fits in 64 bits.
+const SHORT_DIGITS_MAX: usize = 18;
+
 /// Parses a decimal with a fixed scale.
 pub(super) fn decimal(text: &str, scale: i32) -> ParseResult {
     let number = finite(text)?;
@@ -61,16 +64,25 @@ fn finite(text: &str) -> Result<Decimal, &'static str> {
 /// Parses a number without an exponent.
 fn parse(text: &str) -> Option<Decimal> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let mut digits = whole.strip_prefix('-').unwrap_or(whole).bytes().chain(fraction.bytes());
-    if !digits.all(|digit| digit.is_ascii_digit()) {
+    let (sign, unsigned) = whole.strip_prefix('-').map_or((1, whole), |unsigned| (-1, unsigned));
+    let digits = unsigned.bytes().chain(fraction.bytes());
+    if !digits.clone().all(|digit| digit.is_ascii_digit()) {
         return None;
     }
-    let unscaled: BigInt = format!("{whole}{fraction}").parse().ok()?;
+
+    let unscaled: BigInt = match unsigned.len() + fraction.len() {
+        1..=SHORT_DIGITS_MAX => digits.fold(0i64, |number, digit| number * 10 + sign * i64::from(digit - b'0')).into(),
+        _ => format!("{whole}{fraction}").parse().ok()?,
+    };
     Some(Decimal::new(unscaled, i32::try_from(fraction.len()).ok()?))
 }
 
 /// Rescales a number. Returns `None` if that would lose digits.
 fn rescale(number: Decimal, scale: i32) -> Option<Decimal> {
+    if number.scale == scale {
+        return Some(number);
+    }
+
     let power = BigInt::from(10).pow(scale.abs_diff(number.scale));
     if scale >= number.scale {
         return Some(Decimal::new(number.unscaled * power, scale));

@@ -104,9 +104,31 @@ pub(super) fn timestamp_in_utc(text: &str, digits: i32) -> ParseResult {
     if matches!(text, "infinity" | "-infinity") {
         return Ok(Value::text(text));
     }
-    let micros = micros_since_1970(text).ok_or(INVALID_TIMESTAMP)?;
+
     let digits = usize::try_from(digits).map_or(0, |digits| digits.min(MICRO_DIGITS));
+    if let Some(iso) = reformat_utc(text, digits) {
+        return Ok(Value::from(iso));
+    }
+
+    let micros = micros_since_1970(text).ok_or(INVALID_TIMESTAMP)?;
     Ok(Value::from(format!("{}Z", IsoTimestamp { micros, digits })))
+}
+
+/// The fast path for a timestamp that is already in UTC and has a four-digit year. It only needs other punctuation.
+fn reformat_utc(text: &str, digits: usize) -> Option<String> {
+    const LOWEST: &[u8; 19] = b"0000-00-00 00:00:00";
+    const HIGHEST: &[u8; 19] = b"9999-19-39 29:59:59";
+
+    let (whole, rest) = text.strip_suffix("+00")?.split_at_checked(LOWEST.len())?;
+    let fraction = if rest.is_empty() { rest } else { rest.strip_prefix('.')? };
+    let padding = digits.checked_sub(fraction.len())?;
+
+    let is_valid =
+        whole.bytes().zip(LOWEST.iter().zip(HIGHEST)).all(|(byte, (low, high))| (*low..=*high).contains(&byte))
+            && fraction.bytes().all(|digit| digit.is_ascii_digit());
+    let point = if digits == 0 { "" } else { "." };
+
+    is_valid.then(|| [&whole[..10], "T", &whole[11..], point, fraction, &"000000"[..padding], "Z"].concat())
 }
 
 fn micros_since_1970(text: &str) -> Option<i64> {
@@ -233,5 +255,24 @@ impl fmt::Display for Fraction {
         let needed = (0..MICRO_DIGITS).find(|digits| self.micros % unit(*digits) == 0).unwrap_or(MICRO_DIGITS);
         let digits = if self.digits == 0 { needed } else { self.digits };
         if digits == 0 { Ok(()) } else { write!(f, ".{:0digits$}", self.micros / unit(digits)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fast_path_for_utc_agrees_with_the_calendar() {
+        assert!(reformat_utc("2024-02-29 23:59:59.5+00", 6).is_some());
+
+        for date in ["0001-01-01", "1582-10-10", "1969-12-31", "2024-02-29", "12345-01-01"] {
+            for fraction in ["", ".5", ".001", ".123456"] {
+                for digits in 0..=6 {
+                    let read = |zone| timestamp_in_utc(&format!("{date} 23:59:59{fraction}{zone}"), digits);
+                    assert_eq!(read("+00"), read("+00:00"));
+                }
+            }
+        }
     }
 }
