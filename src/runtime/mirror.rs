@@ -58,6 +58,7 @@ pub struct TaskParts<'a> {
     pub topics: &'a TopicTracker,
     pub control: &'a Control,
     pub permit: Arc<dyn SendPermit>,
+    pub is_rate_limited: bool,
 }
 
 /// Gives a task the parts of its runner, once they exist.

@@ -26,7 +26,9 @@ use crate::runtime::mirror;
 use crate::runtime::panics::{self, Caught};
 use crate::runtime::plugin_runtime::{default_converters, select};
 use crate::runtime::prepared::{PreparedRunner, UnitChannels};
+use crate::runtime::rate_limit;
 use connect_backend::{BackendError, NewTopic, SendPermit};
+use connect_backoff::RateLimit;
 use connect_config::WorkerConfig;
 use connect_config::connector::{TopicCreationGroups, max_consecutive_put_skips};
 use connect_config::worker::ConverterConfig;
@@ -34,8 +36,8 @@ use connect_metrics::{Metrics, TaskKind, TaskMetrics, TaskRegistration};
 use connect_pipeline::{
     Chain, CommitSignal, Control, Converters, DeadLetterQueue, Delivery, ErrorHandling, Failure, GroupSharing,
     InitTransactions, MonitoredSink, OffsetReset, PartitionSelector, Phase, PutTolerance, Replay, SinkConverter,
-    SinkSettings, SinkTaskRunner, SourceConverter, SourceTaskRunner, StepSettings, TopicCreation, TopicSubscription,
-    TopicTracker, TransformChain, WaitingOffsetReader,
+    SinkSettings, SinkTaskRunner, SourceConverter, SourceTaskRunner, SourceThrottle, StepSettings, TopicCreation,
+    TopicSubscription, TopicTracker, TransformChain, WaitingOffsetReader,
 };
 use connect_rest_model::ConnectorTaskId;
 use connect_schema_registry::registry::login::{check_connector, is_registry_converter};
@@ -130,6 +132,12 @@ pub fn prepare(
     let kind = if matches!(plugin.factory, PluginFactory::Sink(..)) { TaskKind::Sink } else { TaskKind::Source };
     let registration = register_metrics(deps, &inputs, kind);
     let metrics = registration.metrics();
+
+    let rate_limit = construct(|| rate_limit::of_connector(plugin, &inputs.connector_props))?;
+    if inputs.id.task == 0 {
+        rate_limit::announce(rate_limit, metrics.health());
+    }
+
     let observers = || ChainObservers { tap: control.phase.tap().cloned(), health: metrics.health().clone() };
 
     let java = plugin.java.as_ref();
@@ -159,7 +167,7 @@ pub fn prepare(
     }
 
     count_filtered_in_jvm(&control, &metrics, &chain_location, kind);
-    let chain = PendingChain { location: chain_location, metrics };
+    let chain = PendingChain { location: chain_location, metrics, rate_limit };
 
     let prepared = match &plugin.factory {
         PluginFactory::Source(connector, make) => {
@@ -245,10 +253,11 @@ fn count_filtered_in_jvm(control: &Control, metrics: &TaskMetrics, chain_locatio
     }
 }
 
-/// A chain that has not started yet, and the metrics of its task.
+/// A chain that has not started yet, and the metrics and rate limit of its task.
 struct PendingChain {
     location: Chain<()>,
     metrics: Arc<TaskMetrics>,
+    rate_limit: RateLimit,
 }
 
 /// A source task that has been created but not initialized.
@@ -264,13 +273,13 @@ struct NewSourceTask {
 fn prepare_source(
     NewSourceTask { task, blocking, buffer_bytes, attach_mirror }: NewSourceTask,
     inputs: TaskInputs,
-    PendingChain { location, metrics }: PendingChain,
+    PendingChain { location, metrics, rate_limit }: PendingChain,
     deps: &Arc<Deps>,
     offsets: Arc<ConnectorOffsets>,
     lease: &Lease,
     control: Control,
 ) -> Result<PreparedRunner, Failure> {
-    let TaskInputs { id, props, connector_props, topics, task_set, .. } = inputs;
+    let TaskInputs { id, props, connector_props, topics, task_set, task_count, .. } = inputs;
     let (delivery, transactions) =
         source_delivery(deps, &id, &connector_props, task_set, buffer_bytes, attach_mirror.is_some(), metrics.clone())?;
     if let Some(attach) = attach_mirror {
@@ -283,6 +292,7 @@ fn prepare_source(
             topics: &topics,
             control: &control,
             permit: send_permit(deps, lease),
+            is_rate_limited: !rate_limit.is_unlimited(),
         });
     }
     let creation = topic_creation(deps, &connector_props).map_err(|error| Failure::new(Phase::Configure, &error))?;
@@ -321,6 +331,7 @@ fn prepare_source(
             queue: queue.map(Box::new),
             offsets,
             flush_timeout: timeout,
+            throttle: SourceThrottle::new(rate_limit, task_count),
             control,
             metrics,
         })
@@ -415,7 +426,7 @@ fn prepare_sink(
     make: MakeSinkTask,
     java: Option<&JavaTask>,
     inputs: TaskInputs,
-    PendingChain { location, metrics }: PendingChain,
+    PendingChain { location, metrics, rate_limit }: PendingChain,
     deps: &Arc<Deps>,
     offset_backups: Arc<ConnectorOffsets>,
     control: Control,
@@ -486,6 +497,7 @@ fn prepare_sink(
                 refresh_interval: consumer.refresh_interval,
                 commit_timeout: deps.config.offset_flush_timeout,
                 task_commits_offsets,
+                rate_limit,
             },
             errors,
             put_tolerance,

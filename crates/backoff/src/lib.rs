@@ -1,6 +1,11 @@
-//! Computes exponential backoff delays. Callers count the attempts and add jitter if they need it.
+//! Computes exponential backoff delays, and the delays of a rate limit. Callers count the attempts and add jitter if
+//! they need it.
+
+mod rate_limit;
 
 use std::time::Duration;
+
+pub use rate_limit::{RateLimit, RateLimiter};
 
 /// Returns `initial` doubled `doublings` times, but at most `max`. The factor saturates at `u32::MAX`.
 pub fn exponential(initial: Duration, doublings: u32, max: Duration) -> Duration {

@@ -13,6 +13,7 @@ mod mistakes;
 mod nested;
 mod plugins;
 mod put_errors;
+pub mod rate_limit;
 mod restart;
 mod results;
 mod retriable_errors;
@@ -66,6 +67,7 @@ pub fn validate_connector(
     results.add_if_set(&crate::runtime::connector_definition(), props);
     results.add_if_set(&crate::labels::connector_definition(), props);
     results.add_if_set(&retriable_errors::definition(), props);
+    results.add_if_set(&rate_limit::definition_beside(&plugin.definition), props);
     rules::reject_nulls(&mut results, nulls);
     results.add(&plugin.definition, rules::adjust_for_nulls(&plugin.definition, plugin.values, props, nulls));
     match plugin.kind {

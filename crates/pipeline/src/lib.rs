@@ -64,7 +64,7 @@ pub use record_error::{ChainStep, RecordError};
 pub use remote_chain::{Chain, RejectedRecord, RemoteChain, RemoteError};
 pub use replay::Replay;
 pub use sink::{GroupSharing, OffsetReset, PackedPut, PutOutcome, PutTolerance, SinkSettings, SinkTaskRunner};
-pub use source::{SourceTaskRunner, flush_offsets};
+pub use source::{SourceTaskRunner, SourceThrottle, flush_offsets};
 pub use stall::{Stall, StallCause, StallThresholds, stall};
 pub use task_partitions::{PartitionSelector, TopicSubscription};
 pub use topic_creation::TopicCreation;

@@ -27,6 +27,7 @@
 //!   the connector tolerates such failures.
 //! * `callbacks` wraps the task, and `backoff` counts consecutive failed broker requests.
 //! * `group` accesses the offsets of the group, and `sharing` tells whether other sinks use the group too.
+//! * `throttle` applies a rate limit.
 //!
 //! When a broker does not respond, the submodules return to the loop instead of blocking, so a stop, a pause or a lease
 //! expiry never waits for a broker.
@@ -53,6 +54,7 @@ mod skipped_offsets;
 mod start_offsets;
 #[cfg(test)]
 mod tests;
+mod throttle;
 
 use std::future::ready;
 use std::sync::Arc;
@@ -91,6 +93,7 @@ use super::task_partitions::PartitionSelector;
 use super::topic_tracker::TopicTracker;
 use super::yielding::consume_batch_budget;
 use connect_backend::{CommittedOffsets, ReadBatch, RecordReader, TopicAdmin};
+use connect_backoff::{RateLimit, RateLimiter};
 use connect_metrics::TaskMetrics;
 use connect_storage::offset_store::ConnectorOffsets;
 
@@ -144,6 +147,8 @@ pub struct SinkSettings {
     pub commit_timeout: Duration,
     /// Whether the task commits to the group itself. The runner then only reads the offsets at which partitions start.
     pub task_commits_offsets: bool,
+    /// The limit for all tasks of the connector together.
+    pub rate_limit: RateLimit,
 }
 
 impl SinkTaskRunner {
@@ -154,8 +159,16 @@ impl SinkTaskRunner {
         }
         // True if there is no per-record skipping, retrying or bisecting.
         let is_fast_path = self.errors.is_disabled() && self.errors.replay.is_none() && self.put_tolerance.is_none();
-        let SinkSettings { group, reset, max_poll_records, refresh_interval, commit_timeout, task_commits_offsets } =
-            self.settings;
+        let SinkSettings {
+            group,
+            reset,
+            max_poll_records,
+            refresh_interval,
+            commit_timeout,
+            task_commits_offsets,
+            rate_limit,
+        } = self.settings;
+        let limiter = (!rate_limit.is_unlimited()).then(|| Box::new(RateLimiter::new(rate_limit)));
         let phase = &self.control.phase;
         let offset_store = self.offset_backups.clone();
         let group = ConsumerGroup::new(self.committed, group, self.sharing, self.offset_backups, self.admin.clone());
@@ -176,13 +189,14 @@ impl SinkTaskRunner {
                 self.converter,
                 self.topics,
                 self.metrics.clone(),
-                Prefetcher::new(is_fast_path.then_some(max_poll_records)),
+                Prefetcher::new((is_fast_path && limiter.is_none()).then_some(max_poll_records)),
             ),
             commits: SinkCommitter::new(group, commit_timeout, task_commits_offsets, self.metrics),
             backoff: BrokerBackoff::new(phase.clone()),
             commit_signal: self.commit,
             control: self.control,
             max_poll_records,
+            limiter,
             restarter: self.put_tolerance.map(|tolerance| TaskRestarter { tolerance, props: self.props.clone() }),
         };
         runner.run(self.props).await
@@ -203,6 +217,7 @@ struct SinkLoop {
     commit_signal: Arc<CommitSignal>,
     control: Control,
     max_poll_records: usize,
+    limiter: Option<Box<RateLimiter>>,
     restarter: Option<TaskRestarter>,
 }
 
@@ -348,6 +363,9 @@ impl SinkLoop {
     /// Prepares the next batch, either prefetched or newly read. Returns `false` if the main loop must handle something
     /// else first.
     async fn next_batch(&mut self, fetched: &mut ReadBatch) -> Result<bool, Failure> {
+        if self.limiter.is_some() {
+            return Box::pin(self.next_limited_batch(fetched)).await;
+        }
         if !self.batch.prefetcher.has_batch() {
             return Ok(self.read(fetched).await? && self.fill(fetched).await?);
         }
@@ -493,6 +511,7 @@ impl SinkLoop {
         let due = self.next_wakeup(idle_put_at);
         let wait = due.saturating_duration_since(Instant::now());
         let max_records = self.dead_letters.errors.records_per_read(self.max_poll_records);
+        let max_records = self.limiter.as_ref().map_or(max_records, |limiter| limiter.batch_size(max_records));
         let blocker = tokio::select! {
             blocker = self.partitions.read(batch, max_records, wait) => blocker?,
             _ = self.commit_signal.wait() => return Ok(false),
@@ -638,6 +657,7 @@ impl SinkLoop {
         }
         if blocker.is_none() && !self.partitions.progress.is_positioned() {
             self.batch.discard_for_seek(&mut self.partitions.progress);
+            self.task.context().set_read_starts(self.partitions.progress.seeks());
             blocker = self.partitions.seek().await?;
         }
         let Some(blocker) = blocker else { return Ok(true) };
@@ -648,6 +668,7 @@ impl SinkLoop {
     /// Closes partitions that no longer exist and opens new ones.
     async fn update_assignment(&mut self, discovered: DiscoveredTopics) -> Result<(), Failure> {
         let assigned = self.discovery.selection.partitions(&discovered);
+        self.share_rate_limit(assigned.len(), &discovered);
         let removed = self.partitions.progress.removed_partitions(&discovered, &assigned);
         if !removed.is_empty() {
             let names: Vec<String> = removed.iter().map(ToString::to_string).collect();
@@ -732,6 +753,7 @@ impl SinkLoop {
         self.backoff.on_response();
         self.batch.report_positions(&self.partitions.progress, &opened);
         self.task.assign(&self.partitions.progress);
+        self.task.set_read_starts(&self.partitions.progress, &opened);
         self.task.open(&opened).await?;
         // Commit the start offsets early. Otherwise, if this worker dies, the next holder would apply
         // `auto.offset.reset` again and could skip records.

@@ -15,7 +15,7 @@
 //! `poll_ahead`.
 //!
 //! This file has the main loop, which polls and waits. `startup` runs before it and `shutdown` after it. A batch passes
-//! through `sending`, which calls `conversion`, and `commits` writes its offsets.
+//! through `sending`, which calls `conversion`, and `commits` writes its offsets. `throttle` applies a rate limit.
 
 mod bad_records;
 mod commits;
@@ -26,6 +26,7 @@ mod polled;
 mod sending;
 mod shutdown;
 mod startup;
+mod throttle;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -55,6 +56,7 @@ use connect_storage::offset_store::ConnectorOffsets;
 use idle::{IDLE_WAIT_MAX, idle_deadline};
 use poll_ahead::PollAhead;
 use polled::PolledBatch;
+pub use throttle::SourceThrottle;
 
 /// The delay before records are offered again to a disconnected writer.
 const SEND_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -90,6 +92,8 @@ pub struct SourceTaskRunner {
     pub offsets: Arc<ConnectorOffsets>,
     /// The timeout of one offset flush (`offset.flush.timeout.ms`).
     pub flush_timeout: Duration,
+    /// Set if the connector has a rate limit.
+    pub throttle: Option<Box<SourceThrottle>>,
     /// The control channel to the task's actor.
     pub control: Control,
     pub metrics: Arc<TaskMetrics>,
@@ -121,6 +125,10 @@ impl SourceTaskRunner {
         if !self.task.allows_poll_ahead() {
             self.delivery.forbid_polling_ahead();
         }
+        // A transaction must not stay open while the task waits for its rate limit.
+        if self.throttle.is_some() {
+            self.delivery.forbid_polling_ahead();
+        }
         if let Some(acknowledgements) = self.task.acknowledgements() {
             self.delivery.set_ack_listener(acknowledgements);
         }
@@ -134,6 +142,9 @@ impl SourceTaskRunner {
         let mut poll_ahead = Box::<PollAhead>::default();
         while self.wait_until_running().await? {
             self.control.report(Report::Running);
+            if !self.delivery.is_transactional() && self.task.take_flush_request() {
+                Box::pin(self.flush_on_request()).await;
+            }
             self.delivery.mark_commit_due_if_idle();
             self.commit_upstream_if_due().await;
             if !self.wait_for_capacity().await? {
@@ -145,6 +156,10 @@ impl SourceTaskRunner {
             let order = if may_poll_ahead { self.delivery.order_next_poll() } else { PollOrder::AfterCommit };
             let is_ahead = order != PollOrder::AfterCommit;
             if !is_ahead && !self.end_transaction_if_due().await? {
+                continue;
+            }
+
+            if self.throttle.is_some() && !Box::pin(self.wait_for_rate_limit()).await? {
                 continue;
             }
 

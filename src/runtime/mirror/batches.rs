@@ -21,8 +21,8 @@ use crate::runtime::limits::{TopicLimits, TopicUse};
 
 /// Returns what a task needs in order to copy batches, or why the worker must get its records.
 pub fn setup(parts: TaskParts<'_>, producer: ClientSettings) -> Result<BatchSetup, String> {
-    let TaskParts { config, name, connector, delivery, metrics, topics, control, permit } = parts;
-    if let Some(reason) = need_for_records(config, connector) {
+    let TaskParts { config, name, connector, delivery, metrics, topics, control, permit, is_rate_limited } = parts;
+    if let Some(reason) = need_for_records(config, connector, is_rate_limited) {
         return Err(reason.to_owned());
     }
 
@@ -49,7 +49,11 @@ pub fn setup(parts: TaskParts<'_>, producer: ClientSettings) -> Result<BatchSetu
     Ok(BatchSetup { connector: connector.clone(), producer, controls, host: Arc::new(host) })
 }
 
-fn need_for_records(config: &WorkerConfig, connector: &connect_api::Props) -> Option<&'static str> {
+fn need_for_records(
+    config: &WorkerConfig,
+    connector: &connect_api::Props,
+    is_rate_limited: bool,
+) -> Option<&'static str> {
     let creates_topics =
         config.topic_creation_enable && !matches!(TopicCreationGroups::from_props(connector), Ok(None));
 
@@ -57,6 +61,7 @@ fn need_for_records(config: &WorkerConfig, connector: &connect_api::Props) -> Op
         (connect_backend::is_single_process(&config.bootstrap_servers), "the worker does not write to Kafka"),
         (config.is_exactly_once(connector), "the connector has exactly-once delivery"),
         (creates_topics, "the connector has topic.creation settings"),
+        (is_rate_limited, "the connector has a rate limit"),
     ]
     .into_iter()
     .find_map(|(applies, reason)| applies.then_some(reason))

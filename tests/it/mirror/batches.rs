@@ -96,6 +96,21 @@ async fn paths_take_turns_without_losing_or_repeating_a_record() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: runs in .ci/full"]
+async fn rate_limit_is_shared_by_tasks_that_would_copy_batches() {
+    let flow = Flow::on_shared_broker(2).await;
+    flow.write(0..1000).await;
+
+    let worker = flow.start_worker(&[]).await;
+    let started = std::time::Instant::now();
+    flow.put(&worker, "Source", &[("rate.limit.records.per.second", "100")]).await;
+    wait_for_path(&worker, "Source", "record by record, because the connector has a rate limit").await;
+
+    flow.wait_for_copies(&worker, 0..1000).await;
+    assert!(started.elapsed().as_secs() >= 9);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
 async fn client_metrics_include_the_copied_batches() {
     const VALUE_BYTES: usize = 900_000;
 

@@ -79,6 +79,10 @@ const SETTINGS_BY_TEST: &[(&str, &[&str])] = &[
     ),
     ("restart_policy_gives_up_after_max_attempts", &["restart.max.attempts"]),
     ("tight_restart_loop_does_not_affect_others", &["restart.window.ms"]),
+    (
+        "limited_connectors_keep_their_rates_and_say_so",
+        &["rate.limit.records.per.second", "rate.limit.bytes.per.second"],
+    ),
     ("documentation_matches_bad_record_outcomes", &["errors.put.tolerance", "errors.retriable.tolerance"]),
     ("auto_falls_back_to_the_jar_and_both_continue_from_the_same_offset", &["plugin.runtime"]),
     ("task_fails_after_too_many_consecutive_bad_records", &["errors.put.consecutive.max"]),

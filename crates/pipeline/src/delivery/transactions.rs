@@ -344,6 +344,11 @@ impl Delivery {
         self.is_transactional_and(|transactions| transactions.current.can_end())
     }
 
+    /// Returns whether a transaction is open that only the task can end.
+    pub(crate) fn is_in_task_defined_transaction(&self) -> bool {
+        self.is_transactional_and(|transactions| transactions.current.is_open() && !transactions.current.can_end())
+    }
+
     /// Returns whether an open transaction must end before more records are submitted.
     pub(crate) fn must_end_transaction(&self) -> bool {
         self.is_transactional_and(|transactions| {

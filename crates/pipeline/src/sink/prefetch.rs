@@ -11,8 +11,9 @@
 //!   for the whole batch, but only when that batch is next. An earlier seek would discard the current batch, which may
 //!   be waiting for a retry with the same records.
 //!
-//! A sink prefetches only if both of these hold:
+//! A sink prefetches only if all of these hold:
 //!
+//! * It has no rate limit.
 //! * It does not send its records to another process just to convert or transform them.
 //! * The first bad record fails its task. Other sinks handle records individually and filter out those they have
 //!   already skipped.

@@ -9,6 +9,7 @@ mod flushes;
 mod isolation;
 mod lag;
 mod prefetch;
+mod rate_limit;
 mod shared_group;
 
 use std::time::Duration;

@@ -72,6 +72,20 @@ impl SourceTaskRunner {
         }
     }
 
+    /// Writes offsets because the task has asked for it.
+    pub(super) async fn flush_on_request(&mut self) {
+        self.enter(Phase::OffsetWrite);
+        let flushed = tokio::select! {
+            biased;
+            _ = self.control.wait_for_change(Directive::Run) => return,
+            flushed = flush_offsets(&self.delivery, &self.offsets, self.flush_timeout) => flushed,
+        };
+
+        if let Err(error) = flushed {
+            tracing::debug!(%error, "failed to write offsets early; the next flush retries");
+        }
+    }
+
     pub(super) async fn commit_upstream_if_due(&mut self) {
         let Some(records) = self.delivery.take_upstream_commit() else { return };
         self.enter(Phase::Commit);
@@ -80,6 +94,9 @@ impl SourceTaskRunner {
             if let Err(error) = self.task.commit_record(record, *metadata).await {
                 tracing::error!(%error, "commit_record failed; the task continues");
             }
+        }
+        if let Some(throttle) = &mut self.throttle {
+            throttle.has_skipped_commit = self.delivery.has_unsent_records();
         }
         // Skip `commit` while polled records are unsent. Many tasks respond to it by releasing everything that `poll`
         // has returned, so those records would be lost.

@@ -1,4 +1,4 @@
-//! Splits a polled batch at its transaction boundaries.
+//! Splits a polled batch at its transaction boundaries, or for a rate limit.
 
 use std::collections::BTreeMap;
 
@@ -37,18 +37,22 @@ impl PolledBatch {
         self.records.len()
     }
 
-    /// Removes and returns the records up to the next boundary, together with their errors and that boundary.
-    pub fn next_part(&mut self) -> (Vec<SourceRecord>, BadRecords, Option<TransactionEnd>) {
-        let mut records = std::mem::take(&mut self.records);
-        let mut bad = std::mem::take(&mut self.bad);
-        let Some((boundary, end)) = self.ends.pop_first() else { return (records, bad, None) };
+    /// Removes and returns at most `max` records up to the next boundary, together with their errors, and with that
+    /// boundary if they reach it.
+    pub fn next_part(&mut self, max: usize) -> (Vec<SourceRecord>, BadRecords, Option<TransactionEnd>) {
+        let available = self.ends.keys().next().map_or(self.records.len(), |boundary| boundary - self.taken);
+        let count = available.min(max);
+        self.taken += count;
 
-        let count = boundary - self.taken;
-        self.taken = boundary;
-        self.records = records.split_off(count);
+        let records = match count == self.records.len() {
+            true => std::mem::take(&mut self.records),
+            false => self.records.drain(..count).collect(),
+        };
+
+        let mut bad = std::mem::take(&mut self.bad);
         self.bad = bad.split_off(&count).into_iter().map(|(index, error)| (index - count, error)).collect();
 
-        (records, bad, Some(end))
+        (records, bad, self.ends.remove(&self.taken))
     }
 }
 
@@ -75,7 +79,7 @@ mod tests {
         polled.bad = [1, 2, 4].map(|index| (index, ConnectError::data("bad"))).into();
 
         for expected in [1, 2, 4] {
-            let (records, bad, _) = polled.next_part();
+            let (records, bad, _) = polled.next_part(usize::MAX);
 
             assert_eq!(Vec::from_iter(bad.keys().map(|index| records[*index].timestamp)), [Some(expected)]);
         }
@@ -87,7 +91,7 @@ mod tests {
         let mut parts = Vec::new();
         for mut polled in [polled(4, [(0, Abort), (1, Commit), (3, Abort)]), polled(2, []), polled(0, [(0, Commit)])] {
             while !polled.is_empty() {
-                let (records, _, end) = polled.next_part();
+                let (records, _, end) = polled.next_part(usize::MAX);
                 parts.push((records.iter().filter_map(|record| record.timestamp).collect::<Vec<_>>(), end));
             }
         }

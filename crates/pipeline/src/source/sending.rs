@@ -41,20 +41,22 @@ impl SourceTaskRunner {
         }
     }
 
-    /// Sends the records up to the next transaction boundary. The rest follow once that transaction has ended.
+    /// Sends the records up to the next transaction boundary, or as many as the rate limit permits at once.
     pub(super) async fn send_until_boundary(&mut self, polled: &mut PolledBatch) -> Result<(), Failure> {
-        let (mut records, mut bad, end) = polled.next_part();
+        let (mut records, mut bad, end) = polled.next_part(self.records_per_send());
         let failure = self.cut_at_fatal_record(&mut records, &mut bad);
-        self.send(records, bad).await?;
+        let sent = self.send(records, bad).await;
+
+        if polled.has_records() {
+            self.delivery.mark_unsent_records();
+        }
+        sent?;
 
         if let Some(failure) = failure {
             self.delivery.mark_unsent_records();
             return Err(*failure);
         }
 
-        if polled.has_records() {
-            self.delivery.mark_unsent_records();
-        }
         if let Some(end) = end {
             self.delivery.request_transaction_end(end);
         }
@@ -78,6 +80,9 @@ impl SourceTaskRunner {
             return Ok(());
         };
         self.metrics.count_finished(batch.len() as u64);
+        if let Some(throttle) = &mut self.throttle {
+            throttle.count(&batch);
+        }
         let queue = self.queue.as_ref().map(|queue| queue.topic().clone());
         if let Err(reason) = self.writable_topics.check_all(data_topics(&batch, queue.as_deref())) {
             self.delivery.mark_batch_discarded();

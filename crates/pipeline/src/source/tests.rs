@@ -57,6 +57,7 @@ impl SendPermit for LeasePermit {
 /// The batches that the task returns and the calls that it has received.
 #[derive(Default)]
 struct TaskScript {
+    wants_flush: AtomicBool,
     batches: Mutex<VecDeque<Vec<SourceRecord>>>,
     batch_added: Notify,
     /// The bad records of the next batch.
@@ -127,6 +128,9 @@ impl SourceTask for ScriptedTask {
     }
     fn take_bad_records(&mut self) -> Vec<(usize, connect_api::ConnectError)> {
         std::mem::take(&mut self.0.bad_records.lock().unwrap())
+    }
+    fn take_flush_request(&mut self) -> bool {
+        self.0.wants_flush.swap(false, Ordering::SeqCst)
     }
     fn reached(&mut self) -> Option<(SourcePartition, SourceOffset)> {
         Some((source_partition(), self.0.reached.lock().unwrap().take()?))
@@ -309,6 +313,7 @@ impl SourceFixture {
             queue,
             offsets: connector_offsets,
             flush_timeout: 5 * SECOND,
+            throttle: None,
             control,
             metrics,
         };
@@ -429,6 +434,18 @@ async fn offset_without_record_waits_for_earlier_records() {
     assert_eq!(fixture.flush().await.unwrap(), 1);
     let written = fixture.offsets.written.lock().unwrap()[0].1.clone().unwrap();
     assert_eq!(written.get("seq").and_then(Value::as_i64), Some(9));
+}
+
+#[tokio::test(start_paused = true)]
+async fn task_can_have_its_offsets_written_early() {
+    let fixture = SourceFixture::start(2, |_| ());
+    fixture.advance(SECOND).await;
+    assert_eq!(fixture.written_offset_count(), 0);
+
+    fixture.script.wants_flush.store(true, Ordering::SeqCst);
+    fixture.push_batch(0);
+
+    fixture.wait_until("the offset is written", async || fixture.written_offset_count() == 1).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -187,7 +187,12 @@ fn document() -> String {
     let own: String =
         connect_node_settings(&definition).map(|key| row(&key.name, SupportLevel::Supported, &cells(key))).collect();
     let mut connectors = String::new();
-    let delivery_definitions = [put_errors_definition(), retriable_errors_definition(), exactly_once_definition()];
+    let delivery_definitions = [
+        put_errors_definition(),
+        retriable_errors_definition(),
+        exactly_once_definition(),
+        crate::connector::rate_limit::definition(),
+    ];
     let runtime_definitions =
         [java_definition(), crate::runtime::connector_definition(), crate::labels::connector_definition()];
     for definition in [restart_definition()].into_iter().chain(delivery_definitions).chain(runtime_definitions) {

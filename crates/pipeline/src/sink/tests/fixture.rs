@@ -380,6 +380,7 @@ pub struct SinkFixture {
     /// How many consecutive records that make `put` fail may be skipped.
     pub put_tolerance: Option<u32>,
     pub max_poll_records: usize,
+    pub rate_limit: connect_backoff::RateLimit,
     /// Where to start in partitions without a committed offset.
     pub reset: OffsetReset,
     /// The name of another sink that commits to the same group.
@@ -420,6 +421,7 @@ impl SinkFixture {
             queue: None,
             put_tolerance: None,
             max_poll_records: 500,
+            rate_limit: Default::default(),
             reset: OffsetReset::Earliest,
             other_sink: Arc::default(),
             replay: None,
@@ -594,6 +596,7 @@ impl SinkFixture {
                 group: GROUP.into(),
                 reset: self.reset,
                 max_poll_records: self.max_poll_records,
+                rate_limit: self.rate_limit,
                 refresh_interval: Duration::from_secs(30),
                 commit_timeout: Duration::from_secs(5),
                 task_commits_offsets: self.task_commits_offsets,

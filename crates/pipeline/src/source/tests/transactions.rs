@@ -2,6 +2,7 @@
 //! see each record exactly once, however the task fails.
 
 mod backlog;
+mod rate_limit;
 
 use std::sync::atomic::AtomicI64;
 
@@ -217,6 +218,7 @@ impl TestCluster {
             queue: None,
             offsets: self.offsets.clone(),
             flush_timeout: 5 * SECOND,
+            throttle: None,
             control: Control::new(directive.subscribe(), phase, Box::new(|| SECOND), Box::new(|_| ())),
             metrics,
         };
