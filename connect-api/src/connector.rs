@@ -147,6 +147,12 @@ pub type SourceOffsetChange = (Option<SourcePartition>, Option<SourceOffset>);
 /// A connector whose tasks read from an external system.
 #[async_trait]
 pub trait SourceConnector: Connector {
+    /// Returns whether the tasks act on [copy requests](crate::TableReporter::copy_requests). Called on an instance
+    /// that has not been started, and must return immediately.
+    fn accepts_copy_requests(&self) -> bool {
+        false
+    }
+
     /// Returns whether exactly-once delivery is supported with this configuration. Called before `start`.
     fn exactly_once_support(&self, _props: &Props) -> ExactlyOnceSupport {
         ExactlyOnceSupport::Unknown

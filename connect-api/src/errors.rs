@@ -51,6 +51,8 @@ pub enum Remedy {
     Guess,
     /// No remedy is known, and the worker must not guess one from the message. It goes by the error's kind.
     Unknown,
+    /// The source has lost its position, and recovers through a [`CopyRequest`](crate::CopyRequest) for all tables.
+    CopyTables,
 }
 
 impl Remedy {
@@ -63,13 +65,14 @@ impl Remedy {
             Remedy::SkipRecord => "skip_record",
             Remedy::Guess => "guess",
             Remedy::Unknown => "unknown",
+            Remedy::CopyTables => "copy_tables",
         }
     }
 
     /// Returns the remedy with this [name](Remedy::name).
     pub fn from_name(name: &str) -> Option<Remedy> {
-        use Remedy::{EditConfig, EditCredentials, Guess, SkipRecord, Unknown, Wait};
-        let all = [Wait, EditConfig, EditCredentials, SkipRecord, Guess, Unknown];
+        use Remedy::{CopyTables, EditConfig, EditCredentials, Guess, SkipRecord, Unknown, Wait};
+        let all = [Wait, EditConfig, EditCredentials, SkipRecord, Guess, Unknown, CopyTables];
 
         all.into_iter().find(|remedy| remedy.name() == name)
     }

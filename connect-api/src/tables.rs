@@ -2,7 +2,8 @@
 //!
 //! A table's [status](TableStatus) is forgotten when the task stops. A *mark* says that the table's copy is known to
 //! differ, and a *memo* is the plugin's own note about the table. The worker stores both before it commits any offset
-//! that the task hands over later, and also promptly while the task is idle.
+//! that the task hands over later, and also promptly while the task is idle. A [`CopyRequest`] goes the other way,
+//! from a user to a source task.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -167,7 +168,33 @@ pub struct TableReport {
     pub last_change: Option<SystemTime>,
 }
 
-/// The runtime's storage for the marks and memos of one task. Plugins do not implement this trait.
+/// Asks a source to send existing rows again. See [`TableReporter::copy_requests`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CopyRequest {
+    /// Unique among the requests of the connector.
+    pub id: String,
+    /// The table as the source names it, or `None` for all tables. Only the latter permits a source that has lost its
+    /// position to take a new one.
+    pub table: Option<String>,
+    /// Limits the request to these rows. Each has its key columns in key order, as text that the database can cast.
+    pub keys: Option<Vec<Vec<String>>>,
+}
+
+impl CopyRequest {
+    /// Creates a request for a whole table, or for all tables.
+    pub fn new(id: impl Into<String>, table: Option<String>) -> Self {
+        CopyRequest { id: id.into(), table, keys: None }
+    }
+
+    /// Sets [`CopyRequest::keys`].
+    #[must_use]
+    pub fn with_keys(self, keys: Vec<Vec<String>>) -> Self {
+        CopyRequest { keys: Some(keys), ..self }
+    }
+}
+
+/// The runtime's storage for what one task keeps about tables. Plugins do not implement this trait.
 #[async_trait]
 pub trait TableStore: Send + Sync {
     /// Queues a mark, or its removal.
@@ -176,6 +203,12 @@ pub trait TableStore: Send + Sync {
     fn set_memo(&self, table: &str, memo: Option<String>);
     /// See [`TableReporter::memos`].
     async fn memos(&self) -> Result<BTreeMap<String, String>>;
+    /// See [`TableReporter::copy_requests`].
+    async fn copy_requests(&self) -> Result<Vec<CopyRequest>>;
+    /// Queues the removal of a copy request.
+    fn finish_copy_request(&self, id: &str);
+    /// See [`TableReporter::share_destination`].
+    async fn share_destination(&self, destination: &str) -> Result<Vec<String>>;
     /// See [`TableReporter::flush`].
     async fn flush(&self) -> Result<()>;
 }
@@ -202,6 +235,8 @@ struct State {
     marks: BTreeMap<(String, Difference), String>,
     /// Used only without a store.
     memos: BTreeMap<String, String>,
+    /// Used only without a store.
+    copy_requests: Vec<CopyRequest>,
 }
 
 impl fmt::Debug for TableReporter {
@@ -288,6 +323,41 @@ impl TableReporter {
         match self.store() {
             Some(store) => store.memos().await,
             None => Ok(self.lock().memos.clone()),
+        }
+    }
+
+    /// Returns the connector's unfinished copy requests, oldest first. Only a connector that
+    /// [accepts](crate::SourceConnector::accepts_copy_requests) them has any.
+    ///
+    /// The first call sees every request that was made before it. Later calls read the worker's memory, so they can be
+    /// made every second.
+    pub async fn copy_requests(&self) -> Result<Vec<CopyRequest>> {
+        match self.store() {
+            Some(store) => store.copy_requests().await,
+            None => Ok(self.lock().copy_requests.clone()),
+        }
+    }
+
+    /// Ends a copy request. Call this once its rows are committed, or a committed offset records the remaining work.
+    /// This run of the task no longer sees the request, but the next one may after a crash.
+    pub fn finish_copy_request(&self, id: &str) {
+        match self.store() {
+            Some(store) => store.finish_copy_request(id),
+            None => self.lock().copy_requests.retain(|request| request.id != id),
+        }
+    }
+
+    /// For tests. Adds a copy request to a reporter without a worker.
+    pub fn add_copy_request(&self, request: CopyRequest) {
+        self.lock().copy_requests.push(request);
+    }
+
+    /// Announces that the connector writes to `destination`, which identifies a database. Returns the tables for which
+    /// the cluster's other connectors with that destination have memos.
+    pub async fn share_destination(&self, destination: &str) -> Result<Vec<String>> {
+        match self.store() {
+            Some(store) => store.share_destination(destination).await,
+            None => Ok(vec![]),
         }
     }
 

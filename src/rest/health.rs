@@ -40,6 +40,11 @@ pub(super) async fn tables(call: ApiCall) -> ApiResult {
     ok(&call.service().tables(call.name().into()).await?)
 }
 
+pub(super) async fn copy_tables(call: ApiCall) -> ApiResult {
+    let request = body::parse_object(&call.body, r#"{"tables": [".."]}, or {} for all tables"#)?;
+    ok(&call.service().copy_tables(call.name().into(), request).await?)
+}
+
 pub(super) async fn dismiss_marks(call: ApiCall) -> ApiResult {
     let request = body::parse_object(&call.body, r#"{"tables": [".."]}"#)?;
     ok(&call.service().dismiss_marks(call.name().into(), request).await?)

@@ -26,6 +26,7 @@ use super::replication;
 use super::slots::Slot;
 use super::state::RestState;
 use super::target::{self, Query};
+use super::verification;
 use super::whoami;
 use super::{body, cluster, connectors, dry_run, loggers, media, metrics, offsets, origin, plugins, root, tasks};
 use super::{dead_letters, topics};
@@ -146,7 +147,12 @@ routes! {
     "/connectors/{connector}/status"               => GET(View) connectors::status;
     "/connectors/{connector}/health"               => GET(View) health::connector;
     "/connectors/{connector}/tables"               => GET(View) health::tables;
+    "/connectors/{connector}/tables/copy"          => POST(Edit) health::copy_tables [no_dry_run];
     "/connectors/{connector}/tables/dismiss"       => POST(Edit) health::dismiss_marks [no_dry_run];
+    "/connectors/{connector}/verification"         => GET(View) verification::status,
+                                                      POST(Operate) verification::start [no_dry_run],
+                                                      DELETE(Operate) verification::cancel [no_dry_run];
+    "/connectors/{connector}/verification/repair"  => POST(Edit) verification::repair [no_dry_run];
     "/connectors/{connector}/series"               => GET(View) health::series;
     "/connectors/{connector}/logs"                 => GET(View) health::logs;
     "/connectors/{connector}/pause"                => PUT(Operate) connectors::pause [no_dry_run];

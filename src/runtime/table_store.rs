@@ -1,10 +1,11 @@
-//! Passes a task's marks and memos to the offset store, and writes them without waiting for an offset commit.
+//! Passes a task's marks, memos and finished copy requests to the offset store, and writes them without waiting for an
+//! offset commit.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use connect_api::tables::{Difference, TableStore};
+use connect_api::tables::{CopyRequest, Difference, TableStore};
 use connect_api::{ConnectError, Result, async_trait};
 use connect_config::providers::hide_for;
 use connect_storage::offset_store::{ConnectorOffsets, OffsetError};
@@ -19,6 +20,8 @@ use crate::runtime::wall_clock::wall_clock_ms;
 /// The length to which the message of a mark is cut.
 const MESSAGE_BYTES_MAX: usize = 2000;
 
+/// Limits the writes of a task that repeats a mark for every batch.
+const WRITE_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 struct TaskTableStore {
@@ -41,6 +44,10 @@ impl TaskTableStore {
         let key = NoteKey { table: table.to_owned(), difference: difference.map(|it| it.name().to_owned()) };
         self.offsets.notes().queue(key, text.map(|text| Note { text, time_ms: wall_clock_ms() }));
 
+        self.wake_writer();
+    }
+
+    fn wake_writer(&self) {
         let changed = self.changed.get_or_init(|| {
             let (sender, receiver) = mpsc::channel(1);
             self.executor.spawn(keep_writing(self.offsets.clone(), receiver).boxed());
@@ -67,6 +74,8 @@ async fn keep_writing(offsets: Arc<ConnectorOffsets>, mut changed: mpsc::Receive
 
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
+
+        tokio::time::sleep(WRITE_INTERVAL).await;
     }
 }
 
@@ -93,13 +102,26 @@ impl TableStore for TaskTableStore {
         Ok(memos.into_iter().map(|(key, memo)| (key.table, memo.text)).collect())
     }
 
+    async fn copy_requests(&self) -> Result<Vec<CopyRequest>> {
+        self.offsets.notes().copy_requests().await.map_err(plugin_error)
+    }
+
+    fn finish_copy_request(&self, id: &str) {
+        self.offsets.notes().finish_copy_request(id);
+        self.wake_writer();
+    }
+
+    async fn share_destination(&self, destination: &str) -> Result<Vec<String>> {
+        self.offsets.share_destination(destination, wall_clock_ms()).await.map_err(plugin_error)
+    }
+
     async fn flush(&self) -> Result<()> {
         self.offsets.flush_notes().await.map_err(plugin_error)
     }
 }
 
 fn plugin_error(error: OffsetError) -> ConnectError {
-    let message = "cannot access the marks and memos of tables in the worker's offset store";
+    let message = "cannot access the marks, memos and copy requests of tables in the worker's offset store";
     let wrapped = if error.is_retriable() { ConnectError::retriable(message) } else { ConnectError::fatal(message) };
 
     wrapped.caused_by(error)

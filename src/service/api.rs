@@ -22,7 +22,7 @@ use connect_rest_model::{
     LoggerInfo, OffsetChange, OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
 };
 use connect_rest_model::{ConnectionTestResponse, MoveOffsetsResponse, ReplicationPlan, ReplicationRequest};
-use connect_rest_model::{DismissMarksRequest, DismissMarksResponse, TableList};
+use connect_rest_model::{CopyTablesRequest, CopyTablesResponse, DismissMarksRequest, DismissMarksResponse, TableList};
 use connect_rest_model::{DrainResponse, PinsResponse, PlacementView, TaskMove};
 use connect_storage::config_records::TargetState;
 use connect_storage::records::RawConfig;
@@ -69,6 +69,16 @@ pub trait ManagementApi: Send + Sync {
 
     /// Lists the tables that a connector reads or writes.
     fn tables(&self, name: String) -> Pending<'_, TableList>;
+
+    /// Asks a source to copy tables again.
+    fn copy_tables(&self, name: String, request: CopyTablesRequest) -> Pending<'_, CopyTablesResponse>;
+
+    /// Starts, reads, cancels or repairs the comparison of a sink's tables with their source.
+    fn verification(
+        &self,
+        sink: String,
+        action: super::VerificationAction,
+    ) -> Pending<'_, connect_rest_model::Verification>;
 
     /// Removes the marks of tables.
     fn dismiss_marks(&self, name: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse>;

@@ -2,6 +2,7 @@
 //! statuses from the topics, explanations from the herder, and measurements from all workers.
 
 mod advice;
+mod copy_requests;
 mod cpu;
 mod expected_topics;
 mod facts;
@@ -131,7 +132,8 @@ impl RequestContext {
         let instance_holder = self.statuses.unit(&unit_id(name, None)).map(|status| &*status.reported.worker_id);
         let reporters = [instance_holder, self.reporter_of(name)];
         let reports_query = |worker: &str| {
-            reporters.contains(&Some(worker)).then(|| ReadConnectorReports { connector: name.to_owned() })
+            let has_reports = reporters.contains(&Some(worker)) || holders.contains(worker);
+            has_reports.then(|| ReadConnectorReports { connector: name.to_owned() })
         };
 
         let cpu_query =

@@ -28,7 +28,7 @@ use connect_rest_model::{
     OffsetsPreview, SavepointInfo, SavepointSummary, ServerInfo, TaskInfo, TaskStatus,
 };
 use connect_rest_model::{ConnectionTestResponse, MoveOffsetsResponse, ReplicationPlan, ReplicationRequest};
-use connect_rest_model::{DismissMarksRequest, DismissMarksResponse, TableList};
+use connect_rest_model::{CopyTablesRequest, CopyTablesResponse, DismissMarksRequest, DismissMarksResponse, TableList};
 use connect_rest_model::{DrainResponse, PinsResponse, PlacementView, TaskMove};
 use connect_storage::config_records::TargetState;
 use connect_storage::records::RawConfig;
@@ -86,8 +86,20 @@ impl ManagementApi for ConnectService {
         self.run(Needs::LATEST_STATE, move |context| async move { context.connector_health(&caller, &name).await })
     }
 
+    fn verification(
+        &self,
+        sink: String,
+        action: super::VerificationAction,
+    ) -> Pending<'_, connect_rest_model::Verification> {
+        self.run(Needs::LATEST_STATE, move |context| async move { context.verification(&sink, action).await })
+    }
+
     fn tables(&self, name: String) -> Pending<'_, TableList> {
         self.run(Needs::LATEST_STATE, move |context| async move { context.tables(&name).await })
+    }
+
+    fn copy_tables(&self, name: String, request: CopyTablesRequest) -> Pending<'_, CopyTablesResponse> {
+        self.run(Needs::KAFKA, move |context| async move { context.copy_tables(&name, request).await })
     }
 
     fn dismiss_marks(&self, name: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse> {

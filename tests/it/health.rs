@@ -1,8 +1,10 @@
 //! Tests for the overview, and for the health, rates and logs of connectors, which any worker gathers from the others.
 
 #[cfg(feature = "slow-tests")]
+mod copy_requests;
 mod dependencies;
 mod modes;
+mod rate_limits;
 mod tables;
 mod verdicts;
 

@@ -43,6 +43,11 @@ OPTIONS = [
 
 # These succeed only for another worker, or on one.
 NEVER_SUCCEED = {"POST /cluster/observe", "POST /cluster/members/{member}/evict"}
+# This needs a PostgreSQL source.
+NEVER_SUCCEED |= {"POST /connectors/{connector}/tables/copy"}
+# These need a copy of a PostgreSQL database.
+NEVER_SUCCEED |= {f"{method} /connectors/{{connector}}/verification" for method in ("GET", "POST", "DELETE")}
+NEVER_SUCCEED |= {"POST /connectors/{connector}/verification/repair"}
 # These need a mirror flow between two Kafka clusters.
 NEVER_SUCCEED |= {
     "GET /connectors/{connector}/migration",

@@ -52,7 +52,8 @@ function conditions(name, schema) {
 }
 
 const lines = Object.entries(schemas).map(([name, schema]) => `type ${name} = ${typeOf(schema)};`);
-const declarations = readFileSync(file('../src/api/types.ts'), 'utf8').matchAll(/^export (interface|type) (\w+)/gm);
+const sources = ['types.ts', 'table-types.ts'].map((name) => readFileSync(file(`../src/api/${name}`), 'utf8'));
+const declarations = sources.join('\n').matchAll(/^export (interface|type) (\w+)/gm);
 for (const [, kind, name] of declarations) {
   if (schemas[name]) {
     const checks = conditions(name, schemas[name]).map((pair) => `Assignable<${pair}>`);

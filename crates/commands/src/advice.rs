@@ -4,6 +4,7 @@ use connect_access::secrets::SecretRules;
 use connect_rest_model::{Problem, SuggestedAction};
 
 use crate::format::shell_word;
+use crate::snapshot;
 
 /// Returns the command that fixes a problem, or else shows more about it.
 pub(crate) fn next_step(problem: &Problem) -> Option<String> {
@@ -14,6 +15,9 @@ pub(crate) fn next_step(problem: &Problem) -> Option<String> {
 
     let (command, options) = match (problem.action, &problem.setting, problem.rollback_version) {
         (SuggestedAction::ShowWorkers, ..) => return Some("connect-node doctor".to_owned()),
+        (SuggestedAction::CopyTables, ..) => {
+            return Some(snapshot::command_line(name, problem.tables.as_deref().unwrap_or_default()));
+        }
         (SuggestedAction::ShowChange, _, Some(version)) => ("rollback", format!(" --to {version}")),
         (SuggestedAction::ShowChange, _, None) => ("history", " --diff".to_owned()),
         (SuggestedAction::EditConfig, Some(setting), _) if is_secret(setting) => {
@@ -54,6 +58,8 @@ mod tests {
             ("edit_config", json!({"setting": "database.password"}), "set a --secret database.password"),
             ("edit_config", json!({"rollback_version": 3}), "edit a"),
             ("skip_record", json!({}), "offsets a --skip-failed"),
+            ("copy_tables", json!({}), "snapshot a --all"),
+            ("copy_tables", json!({"tables": ["-s.t", "s.a b"]}), "snapshot -- a -s.t 's.a b'"),
             ("resume", json!({"connectors": ["a; b"]}), "resume 'a; b'"),
             ("restart_failed", json!({"connectors": ["-a"]}), "restart --failed -- -a"),
             ("show_change", json!({}), "history a --diff"),

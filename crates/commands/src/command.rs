@@ -6,7 +6,7 @@ use crate::Console;
 use crate::lifecycle::{self, Action};
 use crate::placement::{drain, rebalance, workers};
 use crate::{apply, completions, describe, export, history, list, logs, offsets, rollback, status, tap, token, top};
-use crate::{connection, connection_test, contexts, edit, log_level, replicate, set, tables};
+use crate::{connection, connection_test, contexts, edit, log_level, replicate, set, snapshot, tables};
 
 /// The commands of this crate. The program adds them to its own.
 #[derive(clap::Subcommand)]
@@ -27,6 +27,8 @@ pub enum Command {
     Describe(describe::Arguments),
     /// List a connector's tables with their state, progress and problems, or dismiss their marks.
     Tables(tables::Arguments),
+    /// Compare a JDBC sink's tables with their PostgreSQL source, and repair them. Exits with 3 unless they are equal.
+    Verify(crate::verify::Arguments),
     /// Print a connector's log lines from all workers.
     Logs(logs::Arguments),
     /// Watch samples of a connector's records before and after each step.
@@ -51,6 +53,8 @@ pub enum Command {
     Apply(apply::Arguments),
     /// Copy a database and keep the copy up to date. Exits with 3 if a check fails or a table is not copied.
     Replicate(replicate::Arguments),
+    /// Copy tables of a source again, while it keeps streaming changes.
+    Snapshot(snapshot::Arguments),
     /// Change or remove single settings of a connector.
     Set(set::Arguments),
     /// Change a connector's configuration in the editor that VISUAL or EDITOR names.
@@ -96,6 +100,7 @@ impl Command {
             Command::Workers(arguments) => workers::run(&arguments, console),
             Command::Describe(arguments) => describe::run(&arguments, console),
             Command::Tables(arguments) => tables::run(&arguments, console),
+            Command::Verify(arguments) => crate::verify::run(&arguments, console),
             Command::Logs(arguments) => logs::run(&arguments, console),
             Command::Tap(arguments) => tap::run(&arguments, console),
             Command::History(arguments) => history::run(&arguments, console),
@@ -108,6 +113,7 @@ impl Command {
             Command::Diff(arguments) => apply::run_diff(&arguments, console),
             Command::Apply(arguments) => apply::run(&arguments, console),
             Command::Replicate(arguments) => replicate::run(&arguments, console),
+            Command::Snapshot(arguments) => snapshot::run(&arguments, console),
             Command::Set(arguments) => set::run(&arguments, console),
             Command::Edit(arguments) => edit::run(&arguments, console),
             Command::Test(arguments) => connection_test::command::run(&arguments, console),

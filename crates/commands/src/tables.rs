@@ -2,10 +2,10 @@
 
 use anyhow::{Result, bail};
 use connect_client::{Client, Request};
-use connect_rest_model::{DismissMarksRequest, DismissMarksResponse, TableList, TableView};
+use connect_rest_model::{DismissMarksRequest, DismissMarksResponse, LastVerification, TableList, TableView};
 
 use crate::format::{age, count, plural, shell_word};
-use crate::{Connection, Console, Line, Style, Table, cluster, view};
+use crate::{Connection, Console, Line, Style, Table, cluster, snapshot, view};
 
 /// Options of `connect-node tables`.
 #[derive(clap::Args)]
@@ -42,6 +42,10 @@ pub fn run(arguments: &Arguments, console: &Console) -> Result<()> {
         console.note(format!("{name} reports no tables."));
     } else {
         console.lines(&lines(&name, &list.tables, list.time_ms, usize::MAX))?;
+
+        if list.can_copy && list.tables.iter().any(|table| !table.marks.is_empty()) {
+            console.note(format!("To copy a table again: {}", snapshot::command_line(&name, &["TABLE".to_owned()])));
+        }
     }
 
     Ok(())
@@ -80,19 +84,25 @@ pub(crate) fn lines(connector: &str, tables: &[TableView], now_ms: i64, limit: u
     }
 
     let mut shown: Vec<&TableView> = tables.iter().collect();
-    shown.sort_by_key(|table| (!table.needs_attention(), table.state != "copying"));
+    shown.sort_by_key(|table| {
+        (!table.needs_attention(), !table.verification.as_ref().is_some_and(differs), table.state != "copying")
+    });
     shown.truncate(limit);
 
-    let mut grid = Table::new(&["TABLE", "STATE", "ROWS COPIED", "LAST CHANGE"]).align_right(&[2, 3]);
+    let columns = if shown.iter().any(|table| table.verification.is_some()) { 5 } else { 4 };
+    let mut grid =
+        Table::new(&["TABLE", "STATE", "ROWS COPIED", "LAST CHANGE", "VERIFIED"][..columns]).align_right(&[2, 3]);
     for table in &shown {
         let last_change = table.last_change_ms.map(|time| format!("{} ago", age(now_ms.saturating_sub(time))));
 
-        grid.row([
+        let cells = [
             Line::new().plain(&table.name),
             state(table),
             view::or_absent(progress(table)).into(),
             view::or_absent(last_change).into(),
-        ]);
+            table.verification.as_ref().map_or_else(|| Line::from("-"), |result| verification(result, now_ms)),
+        ];
+        grid.row(cells.into_iter().take(columns));
     }
 
     let command = format!("connect-node tables {}", shell_word(connector));
@@ -112,8 +122,29 @@ pub(crate) fn lines(connector: &str, tables: &[TableView], now_ms: i64, limit: u
 fn state(table: &TableView) -> Line {
     let style = if table.needs_attention() { Style::Yellow } else { Style::Plain };
     let suffix = if table.marks.is_empty() { "" } else { ", differs" };
+    let request = if table.copy_requested_ms.is_some() && table.state != "copying" { ", copy requested" } else { "" };
 
-    Line::new().styled(style, table.state.replace('_', " ") + suffix)
+    Line::new().styled(style, table.state.replace('_', " ") + suffix + request)
+}
+
+fn differs(result: &LastVerification) -> bool {
+    result.outcome == "differs"
+}
+
+fn verification(result: &LastVerification, now_ms: i64) -> Line {
+    let counts = [
+        (result.missing, "missing"),
+        (result.extra, "extra"),
+        (result.changed, "changed"),
+        (result.undecided, "undecided"),
+    ];
+    let found = counts.into_iter().filter(|(rows, _)| *rows > 0);
+    let found: Vec<String> = found.map(|(rows, kind)| format!("{} {kind}", count(rows))).collect();
+
+    let summary = if found.is_empty() { result.outcome.clone() } else { found.join(", ") };
+    let style = if differs(result) { Style::Yellow } else { Style::Plain };
+
+    Line::new().styled(style, format!("{summary}, {} ago", age(now_ms.saturating_sub(result.time_ms))))
 }
 
 fn progress(table: &TableView) -> Option<String> {
@@ -144,6 +175,23 @@ mod tests {
 
     use super::*;
     use crate::samples::text;
+
+    #[test]
+    fn requests_and_verifications_are_shown() {
+        let table = |name: &str| TableView { name: name.into(), state: "streaming".into(), ..TableView::default() };
+        let result = LastVerification { outcome: "differs".into(), missing: 2, changed: 1, ..Default::default() };
+        let tables = [
+            TableView { copy_requested_ms: Some(0), ..table("a") },
+            TableView { verification: Some(result), ..table("b") },
+        ];
+
+        let expected = "\
+TABLE  STATE                      ROWS COPIED  LAST CHANGE  VERIFIED
+b      streaming                            -            -  2 missing, 1 changed, 3s ago
+a      streaming, copy requested            -            -  -
+";
+        assert_eq!(text(&lines("shop", &tables, 3000, 2)), expected);
+    }
 
     #[test]
     fn tables_that_need_attention_come_first_with_their_fixes() {

@@ -3,6 +3,7 @@
 //! Reasons contain no ages in seconds, so that a connector's row stays the same while nothing happens. Such ages follow
 //! from `since_ms`.
 
+use connect_api::Remedy;
 use connect_rest_model::{
     ConditionSeverity, ConditionView, ConnectorSummary, ConnectorType, DiagnosisView, FailedRecord, Health, TaskCounts,
     UnitHealth, UnitStatus,
@@ -23,6 +24,9 @@ const PROBATION_MS: i64 = 5000;
 const QUIET_PROBATION_MS: i64 = 30_000;
 
 const ABANDONED_MOVE: &str = "a move of its offsets was interrupted and left it stopped; check them, and resume it";
+
+/// If more tables have to be copied again, the suggested action is to copy all.
+const SUGGESTED_TABLES_MAX: usize = 1000;
 
 /// The default of `health.lag.max.ms`.
 pub const DEFAULT_LAG_MAX_MS: u64 = 60_000;
@@ -137,7 +141,7 @@ pub fn assess(facts: &ConnectorFacts, criteria: Criteria) -> Assessment {
         connector_type: facts.connector_type,
         class: facts.class.clone(),
         health,
-        reason,
+        reason: with_rate_limit(reason, health, &conditions),
         since_ms: affected().filter_map(|(_, finding)| finding.since_ms).min(),
         tasks: TaskCounts { total: facts.tasks.len() as u32, running: count("RUNNING"), failed: count("FAILED") },
         topics: facts.topics.clone(),
@@ -160,6 +164,15 @@ pub fn assess(facts: &ConnectorFacts, criteria: Criteria) -> Assessment {
             .find_map(|(unit, _)| unit.failure.as_ref()?.view.record.clone())
             .filter(|_| health == Health::Failed),
     }
+}
+
+/// Names the rate limit beside each health that it may explain.
+fn with_rate_limit(reason: Option<String>, health: Health, conditions: &[ConditionView]) -> Option<String> {
+    let is_limit = |it: &&ConditionView| it.setting.as_ref().is_some_and(|name| name.starts_with("rate.limit."));
+    let is_relevant = matches!(health, Health::Healthy | Health::Quiet | Health::Behind);
+    let Some(limit) = conditions.iter().find(is_limit).filter(|_| is_relevant) else { return reason };
+
+    Some(reason.map_or_else(|| limit.message.clone(), |reason| format!("{reason}; {}", limit.message)))
 }
 
 fn overall_health(facts: &ConnectorFacts, findings: &[Finding]) -> Health {
@@ -190,6 +203,12 @@ fn fix(unit: &UnitFacts, finding: &Finding, facts: &ConnectorFacts) -> Fix {
                 Fix::Wait if has_waiting_table => Fix::RepairTable,
                 fix => fix,
             }
+        }
+        (Health::AtRisk, Some(error), _) if error.remedy.as_deref() == Some(Remedy::CopyTables.name()) => {
+            Fix::CopyTables(None)
+        }
+        (Health::AtRisk, ..) if !facts.tables_to_copy.is_empty() => {
+            Fix::CopyTables((facts.tables_to_copy.len() <= SUGGESTED_TABLES_MAX).then(|| facts.tables_to_copy.clone()))
         }
         (Health::AtRisk, ..) if !facts.marks.is_empty() => Fix::RepairTable,
         (Health::Failed, _, Some(failure)) => find_fix(&Symptoms::of_failure(failure), &facts.settings),

@@ -33,6 +33,8 @@ pub struct ConnectorFacts {
     pub placement: Option<ConditionView>,
     /// The warnings about its marked tables.
     pub marks: Vec<ConditionView>,
+    /// The marked tables that a copy request would repair.
+    pub tables_to_copy: Vec<String>,
     /// What its instance and its monitor report.
     pub reports: Vec<PluginReport>,
     /// Needed only if [`ConnectorFacts::has_failure_or_stall`].

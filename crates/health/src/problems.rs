@@ -40,7 +40,7 @@ fn describe(mut group: Vec<&Assessment>) -> Option<Problem> {
     let change = summaries().filter_map(preceding_change).min_by_key(|preceding| preceding.change.time_ms);
     let fix = &group.first()?.fix;
     // A rollback does not repair a table.
-    let change = change.filter(|_| *fix != Fix::RepairTable);
+    let change = change.filter(|_| !matches!(fix, Fix::RepairTable | Fix::CopyTables(_)));
     Some(Problem {
         health: first.health,
         cause,
@@ -51,6 +51,7 @@ fn describe(mut group: Vec<&Assessment>) -> Option<Problem> {
         action: match (first.health, fix) {
             (_, Fix::Edit(_)) => SuggestedAction::EditConfig,
             (_, Fix::RepairTable) => SuggestedAction::ShowConnectors,
+            (_, Fix::CopyTables(_)) => SuggestedAction::CopyTables,
             (_, Fix::Resume) => SuggestedAction::Resume,
             (Health::Failed, Fix::SkipRecord) => SuggestedAction::SkipRecord,
             // A configuration that has never worked will not work after a restart either.
@@ -67,6 +68,10 @@ fn describe(mut group: Vec<&Assessment>) -> Option<Problem> {
         },
         rollback_version: None,
         record: group.first()?.record.clone(),
+        tables: match fix {
+            Fix::CopyTables(tables) => tables.clone(),
+            _ => None,
+        },
         change,
     })
 }
@@ -77,7 +82,12 @@ fn hidden_warning(summary: &ConnectorSummary) -> Option<Problem> {
     let warning = summary.conditions.iter().find(|condition| condition.severity == ConditionSeverity::Warning);
     let warning = warning.filter(|_| summary.health != Health::AtRisk)?;
     let is_idle = matches!(summary.health, Health::Paused | Health::Stopped);
-    let needs_repair = warning.remedy.as_deref() == Some(Remedy::Wait.name());
+
+    let action = match warning.remedy.as_deref().and_then(Remedy::from_name) {
+        Some(Remedy::CopyTables) => SuggestedAction::CopyTables,
+        remedy if is_idle && remedy != Some(Remedy::Wait) => SuggestedAction::Resume,
+        _ => SuggestedAction::ShowConnectors,
+    };
 
     Some(Problem {
         health: Health::AtRisk,
@@ -87,10 +97,11 @@ fn hidden_warning(summary: &ConnectorSummary) -> Option<Problem> {
         since_ms: Some(warning.since_ms),
         next_restart_ms: None,
         change: None,
-        action: if is_idle && !needs_repair { SuggestedAction::Resume } else { SuggestedAction::ShowConnectors },
+        action,
         setting: warning.setting.clone(),
         rollback_version: None,
         record: None,
+        tables: None,
     })
 }
 

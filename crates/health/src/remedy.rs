@@ -32,6 +32,8 @@ pub(crate) enum Fix {
     Resume,
     /// The list of tables says what to do in a database.
     RepairTable,
+    /// These tables, or else all, have to be copied again.
+    CopyTables(Option<Vec<String>>),
     /// Another system has to recover.
     Wait,
     Unknown,
@@ -75,6 +77,7 @@ pub(crate) fn find_fix(symptoms: &Symptoms<'_>, settings: &Settings) -> Fix {
 
     match named.or(default) {
         Some(Remedy::Wait) => Fix::Wait,
+        Some(Remedy::CopyTables) => Fix::CopyTables(None),
         Some(Remedy::EditConfig) => Fix::Edit(symptoms.setting().or_else(|| converter_setting(&symptoms.step))),
         Some(Remedy::EditCredentials) => {
             Fix::Edit(symptoms.setting().or_else(|| credential_setting(&symptoms.step, settings)))

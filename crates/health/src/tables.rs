@@ -1,9 +1,9 @@
-//! Combines what the tasks of a connector report about tables with the stored marks.
+//! Combines what the tasks of a connector report about tables with the stored marks, requests and results.
 
 use std::collections::BTreeMap;
 
-use connect_api::{Remedy, TableState};
-use connect_rest_model::{ConditionSeverity, ConditionView, TableMark, TableView};
+use connect_api::{Difference, Remedy, TableState};
+use connect_rest_model::{ConditionSeverity, ConditionView, LastVerification, TableMark, TableView};
 
 /// The state of a table that no running task reports.
 pub const INACTIVE: &str = "inactive";
@@ -14,6 +14,9 @@ const DESCRIBED_TABLES_MAX: usize = 5;
 /// How many further marked tables are named in one condition.
 const NAMED_TABLES_MAX: usize = 100;
 
+/// How long a verification keeps a table in the list that no task reports. The table may have been dropped.
+const VERIFICATION_LISTED_MS: i64 = 7 * 24 * 60 * 60 * 1000;
+
 /// If several tasks report a table, the last of their states in this list applies.
 const STATES: [TableState; 5] =
     [TableState::Streaming, TableState::Pending, TableState::Copying, TableState::NotCaptured, TableState::Waiting];
@@ -21,8 +24,19 @@ const STATES: [TableState; 5] =
 /// The marks of a connector by table.
 pub type Marks = BTreeMap<String, Vec<TableMark>>;
 
+/// The time of the latest unfinished copy request by table. `None` stands for all tables.
+pub type RequestTimes = BTreeMap<Option<String>, i64>;
+
+/// What is stored about the tables of a connector.
+#[derive(Debug, Default)]
+pub struct StoredTables {
+    pub marks: Marks,
+    pub requests: RequestTimes,
+    pub verifications: BTreeMap<String, LastVerification>,
+}
+
 /// Returns one row for each table, sorted by name.
-pub fn merge(reported: Vec<TableView>, marks: Marks) -> Vec<TableView> {
+pub fn merge(reported: Vec<TableView>, mut stored: StoredTables, now_ms: i64) -> Vec<TableView> {
     let mut tables: BTreeMap<String, TableView> = BTreeMap::new();
 
     for mut table in reported {
@@ -32,12 +46,33 @@ pub fn merge(reported: Vec<TableView>, marks: Marks) -> Vec<TableView> {
         tables.insert(table.name.clone(), table);
     }
 
-    for (name, marks) in marks {
+    let is_recent = |result: &LastVerification| now_ms.saturating_sub(result.time_ms) < VERIFICATION_LISTED_MS;
+    let verified = stored.verifications.iter().filter(|(_, result)| is_recent(result)).map(|(name, _)| name);
+
+    for name in stored.marks.keys().chain(stored.requests.keys().flatten()).chain(verified) {
         let inactive = TableView { name: name.clone(), state: INACTIVE.to_owned(), ..TableView::default() };
-        tables.entry(name).or_insert(inactive).marks = marks;
+        tables.entry(name.clone()).or_insert(inactive);
+    }
+
+    for (name, table) in &mut tables {
+        table.marks = stored.marks.remove(name).unwrap_or_default();
+        table.copy_requested_ms = requested_at(&stored.requests, name);
+        table.verification = stored.verifications.remove(name);
     }
 
     tables.into_values().collect()
+}
+
+/// Returns the marked tables for which a further copy request would help.
+pub fn to_copy(marks: &Marks, requests: &RequestTimes, removes_extra_rows: bool) -> Vec<String> {
+    let is_repairable = |mark: &TableMark| removes_extra_rows || mark.difference != Difference::ExtraRows.name();
+    let repairable = marks.iter().filter(|(_, marks)| marks.iter().any(is_repairable)).map(|(name, _)| name);
+
+    repairable.filter(|name| requested_at(requests, name).is_none()).cloned().collect()
+}
+
+fn requested_at(requests: &RequestTimes, table: &str) -> Option<i64> {
+    requests.get(&Some(table.to_owned())).max(requests.get(&None)).copied()
 }
 
 fn combine(one: TableView, other: TableView) -> TableView {
@@ -103,10 +138,36 @@ mod tests {
             ..TableView::default()
         };
 
-        let tables = merge(vec![table("streaming", 1), table("waiting", 2), table("copying", 3)], marks(2));
+        let stored = StoredTables { marks: marks(2), ..StoredTables::default() };
+        let tables = merge(vec![table("streaming", 1), table("waiting", 2), table("copying", 3)], stored, 0);
 
         let rows: Vec<_> = tables.iter().map(|it| (it.state.as_str(), it.last_change_ms, it.marks.len())).collect();
         assert_eq!(rows, [("waiting", Some(3), 1), (INACTIVE, None, 1)]);
+    }
+
+    #[test]
+    fn old_verification_is_shown_only_for_a_listed_table() {
+        let verified =
+            |(name, time_ms): (&str, i64)| (name.to_owned(), LastVerification { time_ms, ..Default::default() });
+        let stored = StoredTables {
+            marks: Marks::new(),
+            requests: [(None, 1), (Some("requested".to_owned()), 2)].into(),
+            verifications: [("dropped", 0), ("recent", 1), ("requested", 0)].map(verified).into(),
+        };
+
+        let tables = merge(Vec::new(), stored, VERIFICATION_LISTED_MS);
+
+        let rows: Vec<_> =
+            tables.iter().map(|it| (&*it.name, it.copy_requested_ms, it.verification.is_some())).collect();
+        assert_eq!(rows, [("recent", Some(1), true), ("requested", Some(2), true)]);
+    }
+
+    #[test]
+    fn copy_is_suggested_only_if_it_helps_and_is_not_requested() {
+        let requests = RequestTimes::from([(Some("t000".to_owned()), 1)]);
+
+        assert_eq!(to_copy(&marks(2), &requests, true), ["t001"]);
+        assert!(to_copy(&marks(2), &requests, false).is_empty());
     }
 
     #[test]

@@ -117,6 +117,37 @@ fn blocked_task_is_stalled_although_its_status_is_running() {
 }
 
 #[test]
+fn repairable_marks_and_a_lost_position_lead_to_a_copy() {
+    let suggestion = |facts: &ConnectorFacts| {
+        let problem = summarize(vec![assess(facts, CRITERIA)], NOW_MS).problems.remove(0);
+        (problem.action, problem.tables)
+    };
+
+    let mut facts = connector("c", &[json!({})]);
+    facts.marks = tables::conditions(&[("t".to_owned(), vec![Default::default()])].into());
+    facts.tables_to_copy = vec!["t".to_owned()];
+    assert_eq!(suggestion(&facts), (SuggestedAction::CopyTables, Some(vec!["t".to_owned()])));
+
+    facts.reports = vec![report(ConditionSeverity::Warning, "the slot is lost", None)];
+    facts.reports[0].conditions[0].remedy = Some("copy_tables".into());
+    for requested in [None, Some(Health::Stopped)] {
+        facts.requested = requested;
+        assert_eq!(suggestion(&facts), (SuggestedAction::CopyTables, None));
+    }
+}
+
+#[test]
+fn rate_limit_is_named_beside_the_lag() {
+    let limit = report(ConditionSeverity::Info, "limited", Some("rate.limit.bytes.per.second"));
+    let mut facts = connector("c", &[json!({})]);
+    usage(&mut facts, 0).report = Some(Box::new(limit));
+    assert_eq!(verdict(&facts), (Health::Healthy, "limited".to_owned()));
+
+    usage(&mut facts, 0).lag_ms = Some(600_000);
+    assert!(verdict(&facts).1.ends_with("10 minutes old; limited"));
+}
+
+#[test]
 fn marked_and_waiting_tables_lead_to_the_list_of_tables() {
     let mark = connect_rest_model::TableMark { message: "truncated".into(), ..Default::default() };
     let mut facts = connector("c", &[json!({})]);

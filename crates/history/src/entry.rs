@@ -36,6 +36,8 @@ pub enum Action {
     RecordsViewed,
     /// A user dismissed the marks of tables.
     MarksDismissed,
+    /// A user asked a source to copy tables or rows again.
+    CopyRequested,
     Failed,
     Recovered,
     /// A task skipped bad records and had no dead letter queue.
@@ -58,6 +60,7 @@ impl Action {
             Action::Replayed => "replayed",
             Action::RecordsViewed => "records_viewed",
             Action::MarksDismissed => "marks_dismissed",
+            Action::CopyRequested => "copy_requested",
             Action::Failed => "failed",
             Action::Recovered => "recovered",
             Action::DroppedRecords => "dropped_records",

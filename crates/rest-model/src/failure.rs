@@ -51,7 +51,8 @@ pub struct DiagnosisView {
     pub kind: Option<String>,
     /// Whether the cause is outside the connector and its records, such as the network.
     pub external: bool,
-    /// `wait`, `edit_config`, `edit_credentials`, `skip_record`, `unknown`, or `guess` if only the message can tell.
+    /// `wait`, `edit_config`, `edit_credentials`, `skip_record`, `copy_tables`, `unknown`, or `guess` if only the
+    /// message can tell.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remedy: Option<String>,
     /// The setting to change. It has no prefix if a converter or transformation failed at a record.

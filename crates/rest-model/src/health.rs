@@ -175,7 +175,7 @@ pub struct WorkerSummary {
     pub reaches_kafka: Option<bool>,
     /// The number of tasks whose status names this worker.
     pub tasks: usize,
-    /// The resident memory of the worker's process, without its JVMs.
+    /// The resident memory of the worker's process and its child processes, such as JVMs.
     pub memory_bytes: Option<u64>,
     /// The CPU load of the worker's process and of the JVMs of its connectors.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -349,6 +349,9 @@ pub struct Problem {
     /// The record at which a task of the first connector failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub record: Option<FailedRecord>,
+    /// The tables of the first connector that `copy_tables` applies to. Absent for all tables.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tables: Option<Vec<String>>,
 }
 
 /// The position of a record that made a sink task fail.
@@ -384,6 +387,8 @@ pub enum SuggestedAction {
     SkipRecord,
     /// Resume the connector, or delete it and what it keeps in the external system.
     Resume,
+    /// Copy the problem's `tables` again, or all tables if it names none.
+    CopyTables,
     ShowLogs,
     ShowDeadLetters,
     /// Check the workers and their connection to Kafka.

@@ -27,6 +27,7 @@ mod status;
 pub mod tables;
 mod tap;
 mod topics;
+mod verification;
 mod worker;
 
 pub use access::{GrantView, OidcView, WhoAmI};
@@ -69,6 +70,7 @@ pub use rebalance::{PlannedMove, PlannedWorker, RebalancePlan};
 pub use record::{HeaderView, RecordData, RecordView};
 pub use replication::{ExternalResources, PlannedConnector, ReplicationDatabase, ReplicationPlan, ReplicationRequest};
 pub use status::{ConnectorStatus, RestartView, SkippedView, StallView, TaskStatus, UnitStatus};
+pub use tables::{CopyTablesRequest, CopyTablesResponse, LastVerification};
 pub use tables::{DismissMarksRequest, DismissMarksResponse, TableList, TableMark, TableView};
 pub use tap::{
     RecordTrace, StepKind, StepOutcome, StepTrace, TapResponse, TapSample, TrialInput, TrialRequest, TrialResponse,
@@ -76,6 +78,7 @@ pub use tap::{
 pub use topics::{
     AlterTopicRequest, CreateTopicRequest, ProduceRequest, ProducedRecord, TopicInfo, TopicList, TopicRecords,
 };
+pub use verification::{DifferingRow, RepairRequest, Verification, VerificationRequest, VerifiedTable};
 pub use worker::{
     ErrorResponse, HealthResponse, LoggerInfo, MessageResponse, ServerInfo, SetLoggerLevelRequest, VIEW_AGE_HEADER,
 };

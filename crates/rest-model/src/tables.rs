@@ -14,6 +14,9 @@ pub struct TableList {
     pub time_ms: i64,
     /// The workers whose tasks' tables may be missing from the list.
     pub missing: Vec<MissingWorker>,
+    /// Whether the connector can copy its tables again.
+    #[serde(default)]
+    pub can_copy: bool,
 }
 
 /// A table that a connector reads or writes.
@@ -40,6 +43,10 @@ pub struct TableView {
     pub setting: Option<String>,
     /// How the copy is known to differ.
     pub marks: Vec<TableMark>,
+    /// The time of the latest request to copy its rows again, while the source still has that request.
+    pub copy_requested_ms: Option<i64>,
+    /// The result of its last comparison.
+    pub verification: Option<LastVerification>,
 }
 
 impl TableView {
@@ -76,4 +83,43 @@ pub struct DismissMarksRequest {
 pub struct DismissMarksResponse {
     /// The tables that had marks.
     pub dismissed: Vec<String>,
+}
+
+/// The result of the last comparison of a table with its copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct LastVerification {
+    /// `equal`, `differs`, `undecided` or `skipped`.
+    pub outcome: String,
+    pub time_ms: i64,
+    /// The number of rows that were compared.
+    pub rows: u64,
+    /// The number of rows that the copy lacked.
+    pub missing: u64,
+    /// The number of rows that only the copy had.
+    pub extra: u64,
+    /// The number of rows whose values differed.
+    pub changed: u64,
+    /// The number of rows that changed too often to be compared.
+    pub undecided: u64,
+}
+
+/// The body of `POST /connectors/{name}/tables/copy`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct CopyTablesRequest {
+    /// The tables, named as in the list. If absent, all tables are copied, and failed tasks are restarted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tables: Option<Vec<String>>,
+}
+
+/// The response to `POST /connectors/{name}/tables/copy`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct CopyTablesResponse {
+    /// The tables that will be copied, or null for all.
+    pub tables: Option<Vec<String>>,
+    /// What must happen before the copy can start.
+    pub waiting: Option<String>,
 }

@@ -1,22 +1,25 @@
-//! Stores the marks and memos of tables (see [`connect_api::tables`]), which are together called *notes*.
+//! Stores the marks and memos of tables (see [`connect_api::tables`]), and the results of their verifications. These
+//! are together called *notes*.
 //!
 //! Like savepoints, they are the offsets of pseudo-connectors in the worker's offset store. They outlive a reset of the
 //! offsets and the deletion of the connector, because neither makes a copy equal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use connect_api::{FieldMap, SourceOffset, SourcePartition};
+use connect_api::{CopyRequest, FieldMap, SourceOffset, SourcePartition};
 use parking_lot::Mutex;
 
+use super::copy_requests;
 use super::offset_store::{ConnectorOffsets, OffsetEntry, OffsetError, OffsetStore};
 use super::records::FORMAT_VERSION;
 
-const TABLE: &str = "table";
+pub(super) const TABLE: &str = "table";
 const DIFFERENCE: &str = "difference";
 const TEXT: &str = "text";
-const TIME_MS: &str = "time_ms";
+pub(super) const TIME_MS: &str = "time_ms";
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -56,7 +59,28 @@ pub async fn remove_marks(store: &dyn OffsetStore, connector: &str, marks: &Note
     write(store, &marks_name(connector), &entries).await
 }
 
-/// Queues and writes the notes of one task.
+/// Returns a connector's memos as far as this worker has read them.
+pub fn cached_memos(store: &dyn OffsetStore, connector: &str) -> Notes {
+    decode_all(&store.cached(&memos_name(connector)))
+}
+
+/// Returns the last verification of each of a connector's tables, as far as this worker has read them.
+pub fn cached_verifications(store: &dyn OffsetStore, connector: &str) -> Notes {
+    decode_all(&store.cached(&verifications_name(connector)))
+}
+
+pub async fn set_verification(
+    store: &dyn OffsetStore,
+    connector: &str,
+    table: &str,
+    result: Note,
+) -> Result<(), OffsetError> {
+    let key = NoteKey { table: table.to_owned(), difference: None };
+
+    write(store, &verifications_name(connector), &[encode(&key, Some(result))]).await
+}
+
+/// Queues and writes the notes of one task, and removes the copy requests that it has finished.
 pub struct NoteWriter {
     store: Arc<dyn OffsetStore>,
     connector: String,
@@ -65,11 +89,29 @@ pub struct NoteWriter {
     /// The keys that the task has written. An open transaction may hide their latest values from reads. The lock also
     /// keeps flushes in order.
     written: tokio::sync::Mutex<BTreeSet<NoteKey>>,
+    finished: Mutex<FinishedRequests>,
+    has_read_requests: AtomicBool,
+}
+
+/// The IDs of the copy requests that a task has finished.
+#[derive(Default)]
+struct FinishedRequests {
+    /// Their removals have not been written.
+    queued: Vec<String>,
+    /// Their removals have not been read back.
+    hidden: BTreeSet<String>,
 }
 
 impl NoteWriter {
     pub(super) fn new(store: Arc<dyn OffsetStore>, connector: String) -> Self {
-        NoteWriter { store, connector, queued: Mutex::default(), written: tokio::sync::Mutex::default() }
+        NoteWriter {
+            store,
+            connector,
+            queued: Mutex::default(),
+            written: tokio::sync::Mutex::default(),
+            finished: Mutex::default(),
+            has_read_requests: AtomicBool::new(false),
+        }
     }
 
     /// Queues a note, or its removal, for [`ConnectorOffsets::flush_notes`].
@@ -78,7 +120,31 @@ impl NoteWriter {
     }
 
     pub(super) fn is_flushed(&self) -> bool {
-        self.queued.lock().is_empty()
+        self.queued.lock().is_empty() && self.finished.lock().queued.is_empty()
+    }
+
+    /// See [`connect_api::TableReporter::copy_requests`].
+    pub async fn copy_requests(&self) -> Result<Vec<CopyRequest>, OffsetError> {
+        if !self.has_read_requests.load(Ordering::Acquire) {
+            copy_requests::all(&*self.store, &self.connector).await?;
+            self.has_read_requests.store(true, Ordering::Release);
+        }
+
+        let hidden = &mut self.finished.lock().hidden;
+        let stored = copy_requests::cached(&*self.store, &self.connector).into_iter().map(|stored| stored.request);
+        let (finished, unfinished): (Vec<_>, Vec<_>) = stored.partition(|request| hidden.contains(&request.id));
+
+        *hidden = finished.into_iter().map(|request| request.id).collect();
+        Ok(unfinished)
+    }
+
+    /// Queues the removal of a copy request for [`ConnectorOffsets::flush_notes`].
+    pub fn finish_copy_request(&self, id: &str) {
+        let mut finished = self.finished.lock();
+
+        if finished.hidden.insert(id.to_owned()) {
+            finished.queued.push(id.to_owned());
+        }
     }
 
     /// Returns the stored memos of the connector.
@@ -88,6 +154,21 @@ impl NoteWriter {
 
     pub(super) async fn flush(&self, offsets: &ConnectorOffsets) -> Result<(), OffsetError> {
         let mut written = self.written.lock().await;
+        let finished = self.finished.lock().queued.clone();
+
+        // A request is removed only after the notes that preceded its end, which may record the remaining work.
+        self.write_notes(offsets, &mut written).await?;
+        copy_requests::remove(&*self.store, &self.connector, &finished).await?;
+
+        self.finished.lock().queued.drain(..finished.len());
+        Ok(())
+    }
+
+    async fn write_notes(
+        &self,
+        offsets: &ConnectorOffsets,
+        written: &mut BTreeSet<NoteKey>,
+    ) -> Result<(), OffsetError> {
         let changes = self.queued.lock().clone();
         if changes.is_empty() {
             return Ok(());
@@ -95,7 +176,7 @@ impl NoteWriter {
 
         let mut stored = self.memos().await?;
         stored.extend(cached_marks(&*self.store, &self.connector));
-        let plan = WritePlan::new(&changes, &stored, &mut written);
+        let plan = WritePlan::new(&changes, &stored, written);
 
         // A new mark needs no lease: it stays true if it arrives late, and a task may fail right after setting it.
         let marks_name = marks_name(&self.connector);
@@ -148,7 +229,7 @@ impl WritePlan {
     }
 }
 
-async fn write(store: &dyn OffsetStore, name: &str, entries: &[OffsetEntry]) -> Result<(), OffsetError> {
+pub(super) async fn write(store: &dyn OffsetStore, name: &str, entries: &[OffsetEntry]) -> Result<(), OffsetError> {
     for chunk in entries.chunks(ENTRIES_PER_WRITE) {
         store.write(name, chunk, WRITE_TIMEOUT).await?;
     }
@@ -162,6 +243,10 @@ fn marks_name(connector: &str) -> String {
 
 fn memos_name(connector: &str) -> String {
     format!("{connector}\ntable-memos")
+}
+
+fn verifications_name(connector: &str) -> String {
+    format!("{connector}\ntable-verifications")
 }
 
 fn encode(key: &NoteKey, note: Option<Note>) -> OffsetEntry {

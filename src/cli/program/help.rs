@@ -20,8 +20,8 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Inspect",
         &[
-            "status", "ls", "top", "workers", "describe", "tables", "logs", "tap", "history", "diff", "test", "export",
-            "doctor", "plugins",
+            "status", "ls", "top", "workers", "describe", "tables", "verify", "logs", "tap", "history", "diff", "test",
+            "export", "doctor", "plugins",
         ],
     ),
     (
@@ -29,6 +29,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         &[
             "apply",
             "replicate",
+            "snapshot",
             "set",
             "edit",
             "rollback",

@@ -23,6 +23,12 @@ pub fn health() -> Vec<Operation> {
         Operation::new("GET /connectors/{connector}/tables", "listTables", "List a connector's tables")
             .returns(200, typed::<TableList>(), "The state, progress, problem and marks of each table.")
             .needs_connector(),
+        Operation::new("POST /connectors/{connector}/tables/copy", "copyTables", "Copy a source's tables again")
+            .details("A request for all tables also recovers a source that has lost its replication slot.")
+            .body(typed::<CopyTablesRequest>(), json!({}))
+            .returns(200, typed::<CopyTablesResponse>(), "The request is stored. The table list shows its progress.")
+            .fails(409, "The connector has too many unfinished requests.")
+            .needs_connector(),
         Operation::new("POST /connectors/{connector}/tables/dismiss", "dismissMarks", "Dismiss the marks of tables")
             .details("It does not repair the copy. Tables without a mark are ignored.")
             .body(typed::<DismissMarksRequest>(), json!({"tables": ["public.orders"]}))

@@ -218,6 +218,7 @@ impl RequestContext {
         } else {
             subscribed_topics(|name| setting(entry, name))
         };
+        let marks = self.marks_of(name);
         let mut facts = ConnectorFacts {
             name: name.to_owned(),
             connector_type,
@@ -233,7 +234,8 @@ impl RequestContext {
             tasks: tasks.into_iter().map(|(task, status)| units.read(connector, Some(task), status)).collect(),
             change: Some(latest_change(&entry.change)),
             expects_reports: true,
-            marks: connect_health::tables::conditions(&self.marks_of(name)),
+            marks: connect_health::tables::conditions(&marks),
+            tables_to_copy: self.tables_to_copy(name, entry, &marks),
             has_abandoned_move: self.state.has_abandoned_move(name, wall_clock_ms()),
             has_queue: setting(entry, DLQ_TOPIC_SETTING).is_some_and(|topic| !topic.trim().is_empty()),
             ..ConnectorFacts::default()

@@ -1,17 +1,19 @@
-//! Lists the tables of a connector, and dismisses their marks.
+//! Lists the tables of a connector, dismisses their marks, and stores the results of their verifications.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
 use connect_api::tables::TableReport;
 use connect_api::{HealthReport, Severity, TableState};
 use connect_config::providers::hide_for;
-use connect_health::tables::{INACTIVE, Marks, merge};
+use connect_health::tables::{INACTIVE, Marks, StoredTables, merge};
 use connect_history::Action;
 use connect_metrics::TaskMetrics;
-use connect_rest_model::{DismissMarksRequest, DismissMarksResponse, TableList, TableMark, TableView};
+use connect_rest_model::{
+    DismissMarksRequest, DismissMarksResponse, LastVerification, TableList, TableMark, TableView,
+};
 use connect_storage::status_records::UnitState;
-use connect_storage::table_notes;
+use connect_storage::table_notes::{self, Note};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -63,7 +65,7 @@ fn table_view(name: String, table: TableReport, mask: &dyn Fn(String) -> String)
         problem: status.problem.map(mask),
         statement: status.statement.map(mask),
         setting: status.setting,
-        marks: Vec::new(),
+        ..TableView::default()
     }
 }
 
@@ -75,7 +77,7 @@ pub(super) fn has_waiting_table(metrics: &TaskMetrics, report: &HealthReport) ->
 
 impl RequestContext {
     pub(in crate::service) async fn tables(&self, name: &str) -> HerderResult<TableList> {
-        self.state.connector(name).ok_or_else(|| connector_not_found(name))?;
+        let entry = self.state.connector(name).ok_or_else(|| connector_not_found(name))?;
 
         let holders: BTreeSet<&str> = self.statuses.tasks(name).map(|(_, it)| &*it.reported.worker_id).collect();
         let query = |worker: &str| holders.contains(worker).then(|| ReadTables { connector: name.to_owned() });
@@ -95,8 +97,35 @@ impl RequestContext {
             }
         }
 
-        let tables = merge(reported, self.marks_of(name));
-        Ok(TableList { tables, time_ms: wall_clock_ms(), missing: gathered.missing })
+        let stored = StoredTables {
+            marks: self.marks_of(name),
+            requests: self.copy_request_times(name),
+            verifications: self.last_verifications(name),
+        };
+
+        let time_ms = wall_clock_ms();
+        let tables = merge(reported, stored, time_ms);
+
+        Ok(TableList { tables, time_ms, missing: gathered.missing, can_copy: self.can_copy_tables(entry) })
+    }
+
+    fn last_verifications(&self, name: &str) -> BTreeMap<String, LastVerification> {
+        let notes = table_notes::cached_verifications(&*self.stores.offsets, name);
+
+        notes.into_iter().filter_map(|(key, note)| Some((key.table, serde_json::from_str(&note.text).ok()?))).collect()
+    }
+
+    /// Replaces the result that the connector's list shows for a table.
+    pub(in crate::service) async fn store_verification(
+        &self,
+        connector: &str,
+        table: &str,
+        result: &LastVerification,
+    ) -> HerderResult<()> {
+        let note = Note { text: serde_json::json!(result).to_string(), time_ms: result.time_ms };
+        let written = table_notes::set_verification(&*self.stores.offsets, connector, table, note).await;
+
+        written.map_err(|error| offset_write_error(&error))
     }
 
     /// Returns the marks that this worker has read, with their secrets masked.

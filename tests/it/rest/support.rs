@@ -30,7 +30,7 @@ use connect_rest_model::{
     WorkerView, ZombieView,
 };
 use connect_rest_model::{ConnectionTestResponse, MoveOffsetsResponse};
-use connect_rest_model::{DismissMarksRequest, DismissMarksResponse, TableList};
+use connect_rest_model::{CopyTablesRequest, CopyTablesResponse, DismissMarksRequest, DismissMarksResponse, TableList};
 use connect_rest_model::{DrainResponse, PinsResponse, PlacementView, TaskMove};
 use connect_storage::config_records::TargetState;
 use connect_storage::records::RawConfig;
@@ -282,8 +282,23 @@ impl ManagementApi for FakeService {
         Box::pin(async move { Err(HerderError::NotFound("no such connector".into())) })
     }
 
+    fn verification(
+        &self,
+        sink: String,
+        _: connect_node::service::VerificationAction,
+    ) -> Pending<'_, connect_rest_model::Verification> {
+        Box::pin(async move { self.answer("verify", &sink, Default::default()) })
+    }
+
     fn tables(&self, _: String) -> Pending<'_, TableList> {
         Box::pin(async move { Ok(TableList::default()) })
+    }
+
+    fn copy_tables(&self, _: String, request: CopyTablesRequest) -> Pending<'_, CopyTablesResponse> {
+        Box::pin(async move {
+            self.record_call(format!("copy {request:?}"));
+            Ok(CopyTablesResponse { tables: request.tables, waiting: None })
+        })
     }
 
     fn dismiss_marks(&self, _: String, request: DismissMarksRequest) -> Pending<'_, DismissMarksResponse> {

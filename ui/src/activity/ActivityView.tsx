@@ -30,7 +30,16 @@ const KINDS = [
   {
     value: 'operations',
     label: 'Operations',
-    actions: ['paused', 'resumed', 'stopped', 'restarted', 'offsets_changed', 'replayed', 'marks_dismissed'],
+    actions: [
+      'paused',
+      'resumed',
+      'stopped',
+      'restarted',
+      'offsets_changed',
+      'replayed',
+      'marks_dismissed',
+      'copy_requested',
+    ],
   },
   { value: 'failures', label: 'Failures', actions: ['failed', 'recovered', 'dropped_records'] },
   { value: 'records', label: 'Record access', actions: ['records_viewed'] },

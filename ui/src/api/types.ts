@@ -6,6 +6,8 @@
 
 import type { JsonNode } from './json';
 
+export type * from './table-types';
+
 export type Config = Record<string, string>;
 
 // Access
@@ -469,6 +471,7 @@ export type SuggestedAction =
   | 'restart_failed'
   | 'edit_config'
   | 'skip_record'
+  | 'copy_tables'
   | 'resume'
   | 'show_logs'
   | 'show_dead_letters'
@@ -487,6 +490,7 @@ export interface Problem {
   setting?: string;
   rollback_version?: number;
   record?: FailedRecord;
+  tables?: string[];
 }
 
 export interface FailedRecord {
@@ -946,63 +950,4 @@ export interface ReplayStatus {
   written: number;
   rejected: number;
   duplicates: number;
-}
-
-export interface ReplicationRequest {
-  source: { url: string; password?: string };
-  target: { url: string; password?: string };
-  tables?: string;
-  name?: string;
-}
-
-export interface ReplicationPlan {
-  name: string;
-  source: PlannedConnector;
-  sink: PlannedConnector;
-}
-
-export interface PlannedConnector {
-  name: string;
-  database: string;
-  config: Config;
-  exists: boolean;
-  creates: string[];
-  checks: ConnectionCheck[];
-  needs_password: boolean;
-}
-
-export interface ExternalResources {
-  resources: string[];
-}
-
-export interface TableList {
-  tables: TableView[];
-  time_ms: number;
-  missing: MissingWorker[];
-}
-
-export interface TableView {
-  name: string;
-  topic: string | null;
-  state: 'pending' | 'copying' | 'streaming' | 'waiting' | 'not_captured' | 'inactive';
-  rows_done: number | null;
-  /** An estimate. */
-  rows_total: number | null;
-  last_change_ms: number | null;
-  problem: string | null;
-  /** The SQL statement that fixes the problem. */
-  statement: string | null;
-  setting: string | null;
-  marks: TableMark[];
-}
-
-/** A known difference between a table and its copy. */
-export interface TableMark {
-  difference: 'missing_rows' | 'extra_rows' | 'wrong_values';
-  message: string;
-  since_ms: number;
-}
-
-export interface DismissMarksRequest {
-  tables: string[];
 }

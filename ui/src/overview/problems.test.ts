@@ -46,6 +46,13 @@ test('an editor is led to the setting or the record at fault', () => {
   for (const problem of [password, record]) assert.equal(actionFor(problem, OPERATOR).label, 'Show connector');
 });
 
+test('an editor is offered to copy the marked tables, or all', () => {
+  const lost: Problem = { ...ALONE, action: 'copy_tables' };
+  assert.equal(actionFor(lost, EDITOR).href, '#/connectors/a?copy=all');
+  assert.equal(actionFor({ ...lost, tables: ['t'] }, EDITOR).label, 'Copy 1 table again…');
+  assert.equal(actionFor(lost, OPERATOR).label, 'Show connector');
+});
+
 test('a rollback is offered only to a version that ran', () => {
   const changed: Problem = { ...FAILED, action: 'show_change', change: CHANGE };
   const history = '#/connectors/b/history?version=14';

@@ -90,6 +90,11 @@ function fixFor(problem: Problem, can: Can): ProblemAction | undefined {
     const label = isShared ? `Skip the record of ${editable}…` : 'Skip the failed record…';
     return { label, href: href.connector(editable, 'overview', { skip: true }) };
   }
+  if (action === 'copy_tables' && editable !== undefined) {
+    const own = problem.tables ? plural(problem.tables.length, 'table') : 'all tables';
+    const label = `Copy ${isShared ? `the tables of ${editable}` : own} again…`;
+    return { label, href: href.connector(editable, 'overview', { copy: problem.tables ? 'marked' : 'all' }) };
+  }
   return undefined;
 }
 

@@ -16,6 +16,7 @@ export const MARKED_ACTIONS = [
   'restarted',
   'offsets_changed',
   'replayed',
+  'copy_requested',
 ];
 
 const ICONS: Record<string, [IconName, Tone?]> = {
@@ -29,6 +30,7 @@ const ICONS: Record<string, [IconName, Tone?]> = {
   restarted: ['restart', 'muted'],
   offsets_changed: ['flag', 'muted'],
   replayed: ['restart', 'muted'],
+  copy_requested: ['restart', 'muted'],
   marks_dismissed: ['check', 'muted'],
   records_viewed: ['search', 'muted'],
   failed: ['cross', 'bad'],

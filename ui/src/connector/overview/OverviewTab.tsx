@@ -7,6 +7,7 @@ import type { ConnectorProps } from '../connector';
 import { chartMarks, MARKED_ACTIONS } from '../history/entries';
 import { SkipDialog } from '../offsets/dialogs';
 import { Charts } from './Charts';
+import { CopyTablesDialog } from './CopyTablesDialog';
 import { ErrorsCard } from './ErrorsCard';
 import { Pipeline } from './Pipeline';
 import { ProblemBanner } from './ProblemBanner';
@@ -42,6 +43,16 @@ export function OverviewTab({ connector }: ConnectorProps) {
       {/* The search restarts the failed tasks, so the dialog has to outlast the problem that links to it. */}
       {route.has('skip') && connector.canEdit && health.summary.type === 'sink' && (
         <SkipDialog connector={connector} onClose={() => changeRoute({ skip: null })} />
+      )}
+      {connector.canEdit && route.get('copy') === 'all' && (
+        <CopyTablesDialog connector={connector} onClose={() => changeRoute({ copy: null })} />
+      )}
+      {connector.canEdit && route.get('copy') === 'marked' && health.problem?.tables && (
+        <CopyTablesDialog
+          connector={connector}
+          tables={health.problem.tables}
+          onClose={() => changeRoute({ copy: null })}
+        />
       )}
     </>
   );

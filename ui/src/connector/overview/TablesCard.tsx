@@ -1,20 +1,21 @@
 import { useState } from 'preact/hooks';
 import { api, path } from '../../api/client';
 import { usePoll } from '../../api/hooks';
-import type { DismissMarksRequest, TableList, TableView } from '../../api/types';
+import type { CopyTablesRequest, DismissMarksRequest, TableList, TableView } from '../../api/types';
 import { Ago, Button, Card, type Column, ConfirmDialog, CopyButton, SearchInput, Table, Tag } from '../../components';
 import { formatCount, plural, sentence, UNKNOWN } from '../../format';
 import { href } from '../../router';
 import { visible } from '../../visible';
 import type { ConnectorProps, DialogProps } from '../connector';
-import { label, needsAttention, progressText, selectTables, toneOf } from './tables';
+import { CopyTablesDialog } from './CopyTablesDialog';
+import { label, needsAttention, progressText, selectTables, toneOf, verificationText } from './tables';
 
 const POLL_MS = 3000;
 const FIRST_ROWS = 10;
 const MORE_ROWS = 100;
 
 const COLUMNS: Column<TableView>[] = [
-  { header: 'Table', width: 240, wrap: true, cell: (table) => visible(table.name) },
+  { header: 'Table', width: 200, wrap: true, cell: (table) => visible(table.name) },
   { header: 'State', width: 124, cell: (table) => <Tag tone={toneOf(table)}>{label(table.state)}</Tag> },
   { header: 'Rows copied', width: 150, numeric: true, cell: progressText },
   {
@@ -25,6 +26,21 @@ const COLUMNS: Column<TableView>[] = [
   },
 ];
 
+const VERIFIED: Column<TableView> = {
+  header: 'Verified',
+  width: 170,
+  wrap: true,
+  cell: ({ verification: result }) =>
+    result && (
+      <div>
+        <p class={result.outcome === 'differs' ? 'warn' : undefined}>{verificationText(result)}</p>
+        <p class="muted">
+          <Ago time={result.time_ms} />
+        </p>
+      </div>
+    ),
+};
+
 /** The tables that the connector reads or writes, if its plugin reports any. */
 export function TablesCard({ connector }: ConnectorProps) {
   const { name, canEdit } = connector;
@@ -32,9 +48,11 @@ export function TablesCard({ connector }: ConnectorProps) {
   const [search, setSearch] = useState('');
   const [limit, setLimit] = useState(FIRST_ROWS);
   const [dismissing, setDismissing] = useState<string[]>();
+  const [copying, setCopying] = useState<CopyTablesRequest>();
   if (!list.data?.tables.length) return null;
 
   const { tables, missing } = list.data;
+  const canCopy = canEdit && list.data.can_copy;
   const selected = selectTables(tables, search);
   const marked = selected.filter((table) => table.marks.length > 0).map((table) => table.name);
   const troubled = tables.filter(needsAttention).length;
@@ -50,8 +68,23 @@ export function TablesCard({ connector }: ConnectorProps) {
     wrap: true,
     cell: (table) => <Findings connector={connector} table={table} onDismiss={() => setDismissing([table.name])} />,
   };
+  const copy: Column<TableView> = {
+    header: '',
+    width: 130,
+    cell: (table) => (
+      <CopyCell connector={connector} table={table} onCopy={() => setCopying({ tables: [table.name] })} />
+    ),
+  };
+  const isVerified = tables.some((table) => table.verification);
+  const columns = [...COLUMNS, ...(isVerified ? [VERIFIED] : []), findings, ...(list.data.can_copy ? [copy] : [])];
+
   const actions = (
     <>
+      {canCopy && (
+        <Button small write onClick={() => setCopying({})}>
+          Copy all again…
+        </Button>
+      )}
       {canEdit && marked.length > 1 && (
         <Button small write onClick={() => setDismissing(marked)}>
           Dismiss {formatCount(marked.length)}…
@@ -69,6 +102,7 @@ export function TablesCard({ connector }: ConnectorProps) {
   );
   const closeDialog = () => {
     setDismissing(undefined);
+    setCopying(undefined);
     list.reload();
   };
 
@@ -77,14 +111,27 @@ export function TablesCard({ connector }: ConnectorProps) {
       <Table
         label="Tables"
         stacks
-        minWidth={900}
-        columns={[...COLUMNS, findings]}
+        minWidth={isVerified ? 1080 : 900}
+        columns={columns}
         rows={selected.slice(0, limit)}
         rowKey={(table) => table.name}
         empty="No table matches."
       />
       {dismissing && <DismissDialog connector={connector} tables={dismissing} onClose={closeDialog} />}
+      {copying && <CopyTablesDialog connector={connector} tables={copying.tables} onClose={closeDialog} />}
     </Card>
+  );
+}
+
+function CopyCell({ connector, table, onCopy }: ConnectorProps & { table: TableView; onCopy(): void }) {
+  if (table.state === 'copying' || table.state === 'not_captured') return null;
+  if (table.copy_requested_ms !== null) return <span class="muted">Copy requested</span>;
+  if (!connector.canEdit) return null;
+
+  return (
+    <Button small write onClick={onCopy}>
+      Copy again…
+    </Button>
   );
 }
 

@@ -1,6 +1,6 @@
 // Orders and describes the tables of a connector.
 
-import type { TableView } from '../../api/types';
+import type { LastVerification, TableView } from '../../api/types';
 import type { Tone } from '../../components';
 import { formatCount, UNKNOWN } from '../../format';
 
@@ -11,7 +11,8 @@ export function needsAttention({ state, problem, marks }: TableView): boolean {
 /** Returns the matching tables: first those that need attention, and then those that are being copied. */
 export function selectTables(tables: readonly TableView[], search: string): TableView[] {
   const text = search.trim().toLowerCase();
-  const rank = (table: TableView) => (needsAttention(table) ? 0 : table.state === 'copying' ? 1 : 2);
+  const isSuspect = (table: TableView) => needsAttention(table) || table.verification?.outcome === 'differs';
+  const rank = (table: TableView) => (isSuspect(table) ? 0 : table.state === 'copying' ? 1 : 2);
 
   return tables.filter((table) => table.name.toLowerCase().includes(text)).sort((a, b) => rank(a) - rank(b));
 }
@@ -34,4 +35,10 @@ export function progressText({ state, rows_done: done, rows_total: total }: Tabl
   // The total is an estimate, so a finished copy may stay below it.
   const isUnfinished = total !== null && total > done && state !== 'streaming';
   return isUnfinished ? `${formatCount(done)} (${Math.floor((100 * done) / total)}%)` : formatCount(done);
+}
+
+export function verificationText(result: LastVerification): string {
+  const kinds = (['missing', 'extra', 'changed', 'undecided'] as const).filter((kind) => result[kind] > 0);
+
+  return kinds.map((kind) => `${formatCount(result[kind])} ${kind}`).join(', ') || label(result.outcome);
 }
