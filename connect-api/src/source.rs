@@ -194,6 +194,13 @@ pub trait SourceTask: Send {
         None
     }
 
+    /// Returns whether to write the offsets of the acknowledged records now, instead of waiting for
+    /// `offset.flush.interval.ms`. Called before each `poll`, which then waits for the write, so return `true` at most
+    /// a few times per second. It is not called with exactly-once delivery. Java has no equivalent.
+    fn take_flush_request(&mut self) -> bool {
+        false
+    }
+
     /// Returns a description of a configured input that does not exist, such as "the file /var/log/app.log does not
     /// exist". Called after each successful `poll`, so it must not block. If the condition persists, the task status
     /// shows the description. The task keeps running.

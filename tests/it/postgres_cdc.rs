@@ -1,6 +1,7 @@
 //! Tests for the PostgreSQL change data capture (CDC) connector against a real server: snapshots, streaming and
 //! outages. This file holds the helpers that the submodules share.
 
+mod backfill;
 mod connection_test;
 mod copies;
 mod health;

@@ -117,6 +117,25 @@ impl Failpoint {
     pub fn hit(self) {}
 }
 
+/// Returns whether `FAILPOINTS` has `NAME=return`. Tests use such switches to show that a safety rule is needed.
+#[inline]
+pub fn is_set(name: &str) -> bool {
+    argument(name).is_some()
+}
+
+/// Returns the argument of `NAME=return(ARGUMENT)` in `FAILPOINTS`.
+#[cfg(feature = "failpoints")]
+pub fn argument(name: &str) -> Option<String> {
+    fail::eval(name, Option::unwrap_or_default)
+}
+
+/// Returns `None`, because the `failpoints` feature is disabled.
+#[cfg(not(feature = "failpoints"))]
+#[inline(always)]
+pub fn argument(_name: &str) -> Option<String> {
+    None
+}
+
 #[cfg(feature = "failpoints")]
 fn kill() {
     // A process may always signal itself, and SIGKILL does not return.

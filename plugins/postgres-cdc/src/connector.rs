@@ -11,12 +11,15 @@
 //! | `startup` | executes that plan: sets up the publication, replica identities, slot and sessions |
 //! | `snapshot_tables`, `privileges`, `snapshot`, `altered` | take the initial snapshot, despite schema changes |
 //! | `streaming`, `processor` | stream changes and convert them to records with offsets |
+//! | `backfill` | finishes an interrupted snapshot, and copies tables again, while streaming continues |
+//! | `scan` | reads a table in ranges of pages on several sessions, for the snapshot and the backfill |
 //! | `incremental`, `chunk` | take incremental snapshots on request while streaming continues |
 //! | `offset`, `dedup` | track the WAL position, and skip events of a resent transaction that are already in Kafka |
 //! | `replay` | verifies after a server restart that the WAL is still the one that the offset belongs to |
 //! | `watch` | detects changes to the publication, and publishes new tables |
 //! | `table_status`, `ledger` | list the tables, and mark those whose rows have changed without events |
 //! | `commit_wait`, `reselect` | wait until a streamed commit is visible, and read the values that an update omits |
+//! | `verification` | reads the tables for a comparison with their copies |
 //! | `resources` | drops the slot and the publication of a deleted connector |
 //! | `liveness` | detects connections that are open but dead |
 //! | `flushed` | tracks the LSN up to which the server may recycle WAL |
@@ -32,6 +35,7 @@
 //! [`SourceTask::reached`]: connect_api::SourceTask::reached
 
 mod altered;
+mod backfill;
 mod catalog;
 mod chunk;
 mod clock;
@@ -62,6 +66,7 @@ mod reader_mark;
 mod replay;
 mod reselect;
 mod resources;
+mod scan;
 mod server;
 mod session;
 mod settings;
@@ -75,6 +80,7 @@ mod table_status;
 mod task;
 mod unsupported;
 mod uuid;
+mod verification;
 mod watch;
 
 use connect_api::Plugin;
@@ -86,6 +92,7 @@ pub use plugin::PostgresConnector;
 #[doc(hidden)]
 pub use settings::NULL_REMEDY;
 pub use task::PostgresConnectorTask;
+pub use verification::verification_source;
 
 /// The plugin, registered under Debezium's class names.
 pub const PLUGIN: Plugin = Plugin::source(

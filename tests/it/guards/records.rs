@@ -413,6 +413,20 @@ pub(super) const GUARDS: &[Guard] = &[
         test: "postgres_cdc::connector::catalog::tests::key_is_complete_or_absent_after_column_renames",
     },
     Guard {
+        name: "a backfill drops the rows that the stream has superseded",
+        file: "plugins/postgres-cdc/src/connector/backfill/changes.rs",
+        guard: "self.keys.extend(keys);",
+        removed: "_ = keys;",
+        test: "postgres_cdc::connector::backfill::changes::tests::rows_are_matched_by_the_replica_identity",
+    },
+    Guard {
+        name: "a backfill starts over in a new file",
+        file: "plugins/postgres-cdc/src/connector/scan/plan.rs",
+        guard: "self.next.file == position.file",
+        removed: "true",
+        test: "postgres_cdc::connector::scan::plan::tests::resumption_skips_only_pages_of_the_same_file",
+    },
+    Guard {
         name: "a snapshot does not read a table that was rewritten after it started",
         file: "plugins/postgres-cdc/src/connector/altered.rs",
         guard: ".is_some_and(|before| before != versions)",

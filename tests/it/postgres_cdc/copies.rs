@@ -162,7 +162,12 @@ async fn changes_without_events_are_marked_while_streaming() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restart_backfills_new_tables_and_leaves_keyless_ones_unpublished() {
     let db = CdcDatabase::new(&[ORDERS, "CREATE TABLE log (n int)"]).await;
-    let settings = [FILTERED, ("publication.skip.keyless.tables", "true"), ("publication.name", db.name.as_str())];
+    let settings = [
+        FILTERED,
+        ("snapshot.automatic", "true"),
+        ("publication.skip.keyless.tables", "true"),
+        ("publication.name", db.name.as_str()),
+    ];
     let mut source = db.start_source(&settings, &MemoryOffsets::default()).await;
     poll_until(&mut source, is_streaming).await;
 
@@ -181,6 +186,7 @@ async fn restart_backfills_new_tables_and_leaves_keyless_ones_unpublished() {
     poll_until(&mut source, is_uncaptured).await;
 
     db.run(&["DELETE FROM late WHERE id = 1", "ALTER TABLE late ADD PRIMARY KEY (id)"]).await;
+    poll_until(&mut source, |it| !is_uncaptured(it)).await;
     assert!(next_events(&mut source, 1).await[0].starts_with("r Struct{id=2"));
     let may_have_extra_rows = |it: &Runner| {
         tables(it).marks().iter().any(|(table, difference, ..)| {
@@ -196,7 +202,7 @@ async fn restart_backfills_new_tables_and_leaves_keyless_ones_unpublished() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn interrupted_snapshot_is_followed_by_the_deletes_since_its_first_attempt() {
+async fn interrupted_snapshot_resumes_with_the_deletes_since_its_first_attempt() {
     let db = CdcDatabase::new(&[ORDERS, TWO_ROWS]).await;
     let mut source = db.start_source(&[("max.batch.size", "1")], &MemoryOffsets::default()).await;
     next_events(&mut source, 1).await;
@@ -205,7 +211,7 @@ async fn interrupted_snapshot_is_followed_by_the_deletes_since_its_first_attempt
     db.run(&["DELETE FROM orders", "INSERT INTO orders VALUES (2, 'a')"]).await;
     let mut source = source.restart(PostgresConnectorTask::default()).await.unwrap();
 
-    let expected = ["r Struct{id=2,note=a}", "d Struct{id=1}", "-", "d Struct{id=2}", "-", "c Struct{id=2,note=a}"];
+    let expected = ["d Struct{id=1}", "-", "d Struct{id=2}", "-", "c Struct{id=2,note=a}", "r Struct{id=2,note=a}"];
     assert_eq!(next_events(&mut source, 6).await, expected);
     assert_eq!(tables(&source).marks(), []);
     db.tear_down(source).await;

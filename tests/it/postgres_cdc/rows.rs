@@ -104,7 +104,7 @@ async fn new_enum_value_appears_in_schema() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn interrupted_snapshot_restarts_from_beginning() {
+async fn interrupted_snapshot_repeats_its_open_range() {
     let db = CdcDatabase::new(&[ORDERS, THREE_ROWS]).await;
     let offsets = MemoryOffsets::default();
     let mut source = db.start_source(&[("max.batch.size", "1")], &offsets).await;
@@ -112,14 +112,14 @@ async fn interrupted_snapshot_restarts_from_beginning() {
     source.commit().await.unwrap();
     db.run(&["INSERT INTO orders VALUES (4, 'a')"]).await;
     let mut source = source.restart(PostgresConnectorTask::default()).await.unwrap();
-    assert_eq!(next_events(&mut source, 4).await, events("r", 1..=4));
+    assert_eq!(next_events(&mut source, 5).await, [events("c", 4..=4), events("r", 1..=4)].concat());
     source.commit().await.unwrap();
     db.run(&["INSERT INTO orders VALUES (5, 'a')"]).await;
     let mut source = source.restart(PostgresConnectorTask::default()).await.unwrap();
     assert_eq!(
         next_events(&mut source, 1).await,
         events("c", 5..=5),
-        "row 4 was in the snapshot and must not be streamed from the slot as well"
+        "the finished snapshot must not be repeated"
     );
     db.tear_down(source).await;
 }

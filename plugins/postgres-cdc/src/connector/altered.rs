@@ -2,7 +2,7 @@
 //!
 //! The snapshot transaction sees the rows and the catalog as of its start, but queries always open the current table
 //! files. If a column change has rewritten a table, the transaction sees no rows in it, and the change stream does not
-//! contain them either, so the snapshot must restart. It must also restart if a column that the transaction still sees
+//! contain them either, so the table needs a new transaction. It also does if a column that the transaction still sees
 //! has been dropped.
 //!
 //! A table also gets a new file when it is truncated (which the change stream reports) or vacuumed or clustered (which
@@ -18,6 +18,7 @@ use tokio_postgres::types::Type;
 
 use super::catalog::{CatalogColumn, CatalogTable};
 use super::session::{SqlSession, get};
+use super::settings::ConnectorSettings;
 use crate::stream::identifier;
 
 /// Sets a savepoint, so that the locks on a table and its indexes can be released before the next table is read. A
@@ -60,6 +61,7 @@ pub(super) enum TableState {
 }
 
 /// Connection settings for a separate session that sees the current catalog.
+#[derive(Clone)]
 pub(super) struct CurrentCatalog {
     pub server: ServerConfig,
     /// The SQL from `database.initial.statements`.
@@ -96,10 +98,18 @@ pub(super) async fn check_table(
 }
 
 impl CurrentCatalog {
+    pub fn new(settings: &ConnectorSettings) -> CurrentCatalog {
+        CurrentCatalog { server: settings.server.clone(), statements: settings.statements.clone() }
+    }
+
+    pub async fn connect(&self) -> Result<SqlSession> {
+        SqlSession::open(&self.server, self.statements.as_deref()).await
+    }
+
     /// Returns whether a column change has rewritten any of these tables since the transaction in `snapshot_session`
     /// started.
     async fn has_rewritten(&self, tables: &[u32], snapshot_session: &SqlSession) -> Result<bool> {
-        let current_session = SqlSession::open(&self.server, self.statements.as_deref()).await?;
+        let current_session = self.connect().await?;
         Ok(are_rewritten(&versions(snapshot_session, tables).await?, &versions(&current_session, tables).await?))
     }
 }

@@ -115,7 +115,18 @@ pub(super) async fn estimated_rows(session: &SqlSession, tables: &[u32]) -> Resu
 
 /// Returns the tables of a publication, under the names used in the change stream.
 pub(super) async fn tables(session: &SqlSession, publication: &str) -> Result<Vec<CatalogTable>> {
-    let rows = session.query(&published_tables_query(session.version()), &[(&publication, Type::TEXT)]).await?;
+    published_tables(session, publication, None).await
+}
+
+/// Returns the table with this OID, if it is published.
+pub(super) async fn table(session: &SqlSession, publication: &str, oid: u32) -> Result<Option<CatalogTable>> {
+    Ok(published_tables(session, publication, Some(oid)).await?.pop())
+}
+
+async fn published_tables(session: &SqlSession, publication: &str, oid: Option<u32>) -> Result<Vec<CatalogTable>> {
+    let query = published_tables_query(session.version());
+    let rows = session.query(&query, &[(&publication, Type::TEXT), (&oid, Type::OID)]).await?;
+
     let table = |row: &Row| {
         Ok(CatalogTable {
             oid: get(row, 0)?,
@@ -144,7 +155,7 @@ fn published_tables_query(version: u32) -> String {
         "SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', {columns_and_row_filter} \
          FROM pg_catalog.pg_publication_tables p JOIN pg_catalog.pg_namespace n ON n.nspname = p.schemaname \
          JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = p.tablename \
-         WHERE p.pubname = $1 ORDER BY 2, 3"
+         WHERE p.pubname = $1 AND ($2 IS NULL OR c.oid = $2) ORDER BY 2, 3"
     )
 }
 

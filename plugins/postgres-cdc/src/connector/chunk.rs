@@ -26,8 +26,8 @@ use super::incremental::{
     qualified,
 };
 use super::offset::{ChunkRequest, KeyValue, RowKey};
+use super::scan::relation;
 use super::session::{CopyPoll, DISABLE_TIMEOUTS, SqlSession, get};
-use super::snapshot::relation;
 use super::standby::may_be_standby;
 use super::uuid::new_uuid;
 use crate::records::{RecordFactory, TableRecordBuilder};

@@ -32,26 +32,9 @@ pub(super) fn parse_row(line: &Bytes, columns: usize) -> Result<Tuple, String> {
 }
 
 fn unescape(text: &[u8]) -> Bytes {
-    const BACKSPACE: u8 = 8;
-    const VERTICAL_TAB: u8 = 11;
-    const FORM_FEED: u8 = 12;
     let mut plain = Vec::with_capacity(text.len());
-    let mut bytes = text.iter();
-    while let Some(byte) = bytes.next() {
-        plain.push(match byte {
-            b'\\' => match bytes.next() {
-                Some(b'b') => BACKSPACE,
-                Some(b'f') => FORM_FEED,
-                Some(b'n') => b'\n',
-                Some(b'r') => b'\r',
-                Some(b't') => b'\t',
-                Some(b'v') => VERTICAL_TAB,
-                Some(other) => *other,
-                None => b'\\',
-            },
-            byte => *byte,
-        });
-    }
+
+    connect_jdbc::unescape_copy_text(text, &mut plain);
     plain.into()
 }
 

@@ -41,6 +41,8 @@ pub(super) const SNAPSHOT_INCLUDE_COLLECTION_LIST: &str = "snapshot.include.coll
 pub(super) const SNAPSHOT_SELECT_STATEMENT_OVERRIDES: &str = "snapshot.select.statement.overrides";
 pub(super) const SNAPSHOT_LOCKING_MODE: &str = "snapshot.locking.mode";
 pub(super) const SNAPSHOT_LOCK_TIMEOUT_MS: &str = "snapshot.lock.timeout.ms";
+pub(super) const SNAPSHOT_MAX_THREADS: &str = "snapshot.max.threads";
+pub(super) const SNAPSHOT_AUTOMATIC: &str = "snapshot.automatic";
 pub(super) const SNAPSHOT_DELAY_MS: &str = "snapshot.delay.ms";
 pub(super) const STREAMING_DELAY_MS: &str = "streaming.delay.ms";
 
@@ -314,6 +316,15 @@ fn snapshot() -> Vec<ConfigKey> {
             10_000,
             "How long the snapshot waits for a table lock, in milliseconds.",
         ),
+        key(SNAPSHOT_MAX_THREADS, Type::Int, Medium, "Number of sessions that read a table at once, up to 32.")
+            .default_value(1),
+        key(
+            SNAPSHOT_AUTOMATIC,
+            Type::Boolean,
+            Medium,
+            "Whether to copy a table by itself when it is added, or when its rows have changed without events.",
+        )
+        .default_value(false),
         milliseconds(SNAPSHOT_DELAY_MS, 0, "How long to wait before starting the snapshot, in milliseconds."),
         milliseconds(
             STREAMING_DELAY_MS,

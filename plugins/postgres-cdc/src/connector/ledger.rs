@@ -13,19 +13,21 @@ mod shape;
 mod survey;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use connect_api::tables::Difference::{self, ExtraRows, MissingRows, WrongValues};
-use connect_api::tables::TableStatus;
+use connect_api::tables::{TableReporter, TableState, TableStatus};
 use connect_api::{Condition, HealthReporter};
 use parking_lot::Mutex;
 
-use self::entry::{RowFault, TableEntry};
+use self::entry::{RepairOptions, RowFault, TableEntry};
 use self::memo::Memo;
 pub(super) use self::shape::{Shape, initial_values, load_shapes};
 pub(super) use self::survey::{Survey, filled_parts};
 use super::incremental::MvccSnapshot;
 use super::reselect::{self, POST_PROCESSORS};
+use super::settings::ConnectorSettings;
 use crate::records::{RowChange, TableRecordBuilder};
 use crate::stream::{Event, Lsn};
 
@@ -37,6 +39,7 @@ pub(super) struct TableLedger {
     health: HealthReporter,
     /// The settings that would keep the converter from replacing NULL with a default, if it does that.
     null_remedy: Option<String>,
+    options: Arc<RepairOptions>,
     state: Mutex<State>,
 }
 
@@ -64,16 +67,31 @@ pub(super) struct SnapshotStart<'a> {
     pub queries: &'a HashMap<String, String>,
     /// The position of the snapshot.
     pub lsn: Lsn,
-    /// Where streaming starts afterwards. `None` for a backfill.
-    pub stream_from: Option<Lsn>,
+    /// Where streaming starts afterwards.
+    pub stream_from: Lsn,
     /// Set if the stream continues from an earlier position, and so has the deletes since an earlier attempt.
     pub overlap: Option<MvccSnapshot>,
     /// Whether an offset shows that rows have been sent before.
     pub has_offset: bool,
 }
 
+/// A backfill that is about to emit the first row of a table.
+pub(super) struct BackfillStart<'a> {
+    pub records: &'a TableRecordBuilder,
+    /// Whether it reads all rows.
+    pub is_complete: bool,
+    pub has_markers: bool,
+    /// The snapshot in which a table without a key is read.
+    pub snapshot: Option<&'a MvccSnapshot>,
+}
+
 impl TableLedger {
-    pub fn new(health: HealthReporter, null_remedy: Option<String>, memos: &BTreeMap<String, String>) -> TableLedger {
+    pub fn new(health: HealthReporter, settings: &ConnectorSettings, memos: &BTreeMap<String, String>) -> TableLedger {
+        let options = Arc::new(RepairOptions {
+            connector: settings.name.clone(),
+            has_markers: settings.has_copy_markers,
+            is_automatic: settings.snapshot.is_automatic,
+        });
         let mut state = State::default();
 
         for (name, json) in memos {
@@ -81,9 +99,17 @@ impl TableLedger {
             let memo: Memo = serde_json::from_str(json).unwrap_or_else(lost);
 
             state.has_history |= memo.shape.is_some();
-            state.tables.insert(name.clone(), TableEntry::new(name, health.tables(), memo));
+            state.tables.insert(name.clone(), TableEntry::new(name, health.tables(), options.clone(), memo));
         }
-        TableLedger { health, null_remedy, state: Mutex::new(state) }
+        TableLedger { health, null_remedy: settings.null_remedy.clone(), options, state: Mutex::new(state) }
+    }
+
+    pub fn reporter(&self) -> TableReporter {
+        self.health.tables()
+    }
+
+    pub fn table_names(&self) -> Vec<String> {
+        self.state.lock().tables.keys().cloned().collect()
     }
 
     fn with_table<T>(&self, name: &str, action: impl FnOnce(&mut TableEntry) -> T) -> T {
@@ -93,7 +119,7 @@ impl TableLedger {
         let table = match state.tables.get_mut(name) {
             Some(table) => table,
             None => {
-                let table = TableEntry::new(name, self.health.tables(), Memo::default());
+                let table = TableEntry::new(name, self.health.tables(), self.options.clone(), Memo::default());
                 state.tables.entry(name.to_owned()).or_insert(table)
             }
         };
@@ -101,14 +127,14 @@ impl TableLedger {
         action(table)
     }
 
-    /// Replaces the status of all tables, except for the one that an incremental snapshot is reading.
-    pub fn set_statuses(&self, mut statuses: HashMap<String, TableStatus>, copied_table: Option<&str>) {
+    /// Replaces the status of all tables, except for those whose existing rows are being read.
+    pub fn set_statuses(&self, mut statuses: HashMap<String, TableStatus>, copied_tables: &HashSet<String>) {
         for name in statuses.keys() {
             self.with_table(name, |_| ());
         }
 
         for table in self.state.lock().tables.values_mut() {
-            table.snapshot_status.take_if(|_| copied_table != Some(table.name.as_str()));
+            table.snapshot_status.take_if(|_| !copied_tables.contains(&table.name));
             table.status = statuses.remove(&table.name);
             table.report_status();
         }
@@ -137,7 +163,7 @@ impl TableLedger {
 
     pub fn begin_snapshot(&self, start: &SnapshotStart<'_>) {
         let is_past_unknown = start.has_offset && !self.state.lock().has_history;
-        self.state.lock().has_history |= start.stream_from.is_some();
+        self.state.lock().has_history = true;
 
         for shape in start.shapes {
             let name = shape.table_name();
@@ -151,11 +177,11 @@ impl TableLedger {
                 }
 
                 table.overlap = start.overlap.clone();
-                table.memo.snapshot_lsn = start.stream_from.map(|lsn| lsn.0);
+                table.memo.snapshot_lsn = Some(start.stream_from.0);
                 table.memo.changed_at = start.lsn.0;
 
                 let is_complete = !start.queries.contains_key(&name);
-                let covered_from = start.stream_from.filter(|from| is_complete && *from < start.lsn);
+                let covered_from = Some(start.stream_from).filter(|from| is_complete && *from < start.lsn);
                 table.memo.covered_commits = covered_from.map(|from| from.0..start.lsn.0);
 
                 table.begin_copy(is_complete);
@@ -176,6 +202,47 @@ impl TableLedger {
     /// Removes the marks that a snapshot of the table has repaired.
     pub fn end_copy(&self, name: &str) {
         self.with_table(name, TableEntry::end_copy);
+    }
+
+    /// Returns whether the table has a mark that a backfill would repair.
+    pub fn needs_copy(&self, name: &str) -> bool {
+        self.with_table(name, |table| table.memo.needs_copy)
+    }
+
+    /// Returns whether a backfill of the table has begun, and its end has not been committed.
+    pub fn has_begun_backfill(&self, name: &str) -> bool {
+        self.with_table(name, |table| table.memo.has_begun_copy)
+    }
+
+    pub fn begin_backfill(&self, start: &BackfillStart<'_>) {
+        self.with_table(start.records.name(), |table| table.begin_backfill(start));
+    }
+
+    /// Records that the rows of these parts are being read, so that any later change to the table affects its copies.
+    pub fn expect_rows(&self, name: &str, parts: &[u32]) {
+        self.with_table(name, |table| {
+            if table.memo.shape.as_ref().is_some_and(Shape::is_partitioned) {
+                table.memo.filled_parts.extend(parts);
+            }
+
+            table.memo.has_rows |= !parts.is_empty();
+            table.memo.first_row = None;
+            table.save();
+        });
+    }
+
+    /// Removes the marks that a committed backfill has repaired.
+    pub fn end_backfill(&self, name: &str, is_queued_again: bool) {
+        let state = if is_queued_again { TableState::Pending } else { TableState::Streaming };
+
+        self.with_table(name, |table| {
+            table.end_copy();
+
+            if let Some(status) = table.snapshot_status.as_mut().or(table.status.as_mut()) {
+                status.state = state;
+            }
+            table.report_status();
+        });
     }
 
     /// Marks all tables, because the stream does not continue where it ended.
@@ -335,14 +402,14 @@ impl TableLedger {
     }
 
     /// Handles an update that omits large values. That is harmless if the sink keeps the values that it has, which it
-    /// cannot do for a new key, or without a placeholder.
-    pub fn on_omitted_values(&self, records: &TableRecordBuilder, positions: &[usize], has_new_key: bool) {
+    /// cannot do for a row that may be new to it, or without a placeholder.
+    pub fn on_omitted_values(&self, records: &TableRecordBuilder, positions: &[usize], may_be_new: bool) {
         let name = records.name();
 
         for (column, has_placeholder) in positions.iter().filter_map(|position| records.placeholder_of(*position)) {
-            if has_new_key || !has_placeholder {
+            if may_be_new || !has_placeholder {
                 let cause = || format!("an update lost the large value of the column {column}. {}", reselect::REMEDY);
-                self.with_table(name, |table| table.mark_fault(RowFault::LostValue, WrongValues, cause));
+                self.with_table(name, |table| table.mark_fault(RowFault::OmittedValue, WrongValues, cause));
             } else if !std::mem::replace(&mut self.state.lock().has_reported_placeholder, true) {
                 let message = format!(
                     "updates of {name} have a placeholder for unchanged large values of the column {column}, which \

@@ -16,7 +16,9 @@
 //! | `incremental_snapshot_...` | the [progress] of an incremental snapshot |
 //! | `server_id`, `max_commit_usec` | the [lineage] (server and history) of the LSNs; not written by Debezium |
 //! | `backfill_tables` | new tables whose rows are still to be read; not written by Debezium |
+//! | `backfill_progress` | the unread tables and pages of a snapshot or [backfill]; not written by Debezium |
 
+mod backfill;
 mod key;
 mod lineage;
 mod progress;
@@ -26,6 +28,7 @@ use connect_java_compat::hash_order;
 
 use crate::stream::Lsn;
 
+pub(super) use backfill::{BackfillProgress, BackfillState, Cursor, PagePosition};
 #[doc(hidden)]
 pub use key::decode_key;
 pub(super) use key::{KeyValue, RowKey};
@@ -52,7 +55,7 @@ const INITIAL: &str = "INITIAL";
 const NOOP: &str = "NOOP";
 
 /// The number of fields with fixed names, which is used to preallocate the field list.
-const FIELDS_MAX: usize = 13;
+const FIELDS_MAX: usize = 14;
 
 /// The position after the last processed event, and the state needed to resume there.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -75,6 +78,7 @@ pub(super) struct Offset {
     pub lineage: Option<Lineage>,
     /// Tables that appeared while streaming and whose existing rows are still to be read, as `schema.table`.
     pub backfill: Vec<String>,
+    pub copies: BackfillProgress,
     /// The last LSN that Debezium counts as completely processed (`lsn_proc`).
     last_processed_lsn: Option<Lsn>,
     /// The number of row changes seen at `lsn`.
@@ -98,7 +102,7 @@ pub(super) enum EventKind {
 pub(super) enum SnapshotState {
     #[default]
     None,
-    /// More rows follow, so a restart repeats the whole snapshot.
+    /// More rows follow, and it is unknown which, so a restart repeats the whole snapshot.
     InProgress,
     /// This is the last row of the snapshot.
     Completed,
@@ -168,9 +172,18 @@ impl Offset {
         Offset { lineage: self.lineage.clone(), ..self.restart_at(self.resume_lsn().min(fork_lsn)) }
     }
 
-    /// Returns a new offset at an unrelated LSN. Only the progress of incremental snapshots and backfills is kept.
+    /// Returns a new offset at an unrelated LSN. Incremental snapshots continue, and backfills start their tables over.
     pub fn restart_at(&self, lsn: Lsn) -> Offset {
-        Offset { incremental: self.incremental.clone(), backfill: self.backfill.clone(), ..Offset::starting_at(lsn) }
+        let mut copies = self.copies.clone();
+        copies.update(|state| state.cursors.clear());
+
+        let backfill = self.backfill.clone();
+        Offset { incremental: self.incremental.clone(), backfill, copies, ..Offset::starting_at(lsn) }
+    }
+
+    /// Returns whether the existing rows of a table are still to be read.
+    pub fn awaits_rows(&self, oid: u32, name: &str) -> bool {
+        self.copies.is_queued(oid) || self.backfill.iter().any(|table| table == name)
     }
 
     /// Advances the offset to the slot's confirmed LSN, which is ahead of it. If a partly delivered transaction commits
@@ -250,13 +263,16 @@ impl Offset {
 
     /// Encodes the offset for the offset topic.
     pub fn fields(&self) -> FieldMap {
+        // Debezium and older releases cannot finish an interrupted snapshot, and so have to repeat it.
+        let is_in_snapshot = self.snapshot != SnapshotState::None || !self.copies.initial.is_empty();
+
         let position = |lsn: Lsn| Value::Int64(lsn.0 as i64);
         let mut fields: Vec<(&'static str, Option<Value>)> = Vec::with_capacity(FIELDS_MAX);
         fields.extend([
             (LSN_PROC, self.last_processed_lsn.map(position)),
             (LSN_EVENTS_PROCESSED, (self.rows > 0).then_some(Value::Int64(self.rows as i64))),
         ]);
-        if self.snapshot != SnapshotState::None {
+        if is_in_snapshot {
             fields.push((LAST_SNAPSHOT_RECORD, Some(Value::Boolean(self.snapshot == SnapshotState::Completed))));
         }
         let event = self.event.map(|event| Value::String(ByteString::from_static(event.as_str())));
@@ -268,11 +284,12 @@ impl Offset {
             (TX_ID, self.transaction.map(|transaction| Value::Int64(transaction.into()))),
             (TS_USEC, Some(Value::Int64(self.time))),
         ]);
-        if self.snapshot != SnapshotState::None {
+        if is_in_snapshot {
             fields.push((SNAPSHOT, Some(Value::String(ByteString::from_static(INITIAL)))));
             fields.push((SNAPSHOT_COMPLETED, Some(Value::Boolean(self.snapshot == SnapshotState::Completed))));
         }
         fields.extend(self.lineage.iter().flat_map(Lineage::fields));
+        fields.push(self.copies.field());
         if !self.backfill.is_empty() {
             let tables = serde_json::Value::from(self.backfill.clone());
             fields.push((BACKFILL_TABLES, Some(Value::text(tables.to_string()))));
@@ -301,6 +318,8 @@ impl Offset {
             None => None,
         };
         let is_completed = is_true(SNAPSHOT_COMPLETED) || is_true(LAST_SNAPSHOT_RECORD);
+        let copies = BackfillProgress::read(fields)?;
+
         Ok(Offset {
             lsn: position(LSN).ok_or_else(|| {
                 format!(
@@ -312,7 +331,7 @@ impl Offset {
             transaction: number(TX_ID).map(|transaction| transaction as u32),
             time: number(TS_USEC).unwrap_or_default(),
             event,
-            snapshot: match (is_true(SNAPSHOT), is_completed) {
+            snapshot: match (is_true(SNAPSHOT) && copies.initial.is_empty(), is_completed) {
                 (false, _) => SnapshotState::None,
                 (true, false) => SnapshotState::InProgress,
                 (true, true) => SnapshotState::Completed,
@@ -322,6 +341,7 @@ impl Offset {
             last_processed_lsn: position(LSN_PROC),
             rows: number(LSN_EVENTS_PROCESSED).map_or(0, |rows| rows as u64),
             lineage: Lineage::read(fields),
+            copies,
             backfill: match fields.get(BACKFILL_TABLES).and_then(Value::as_str) {
                 Some(tables) => serde_json::from_str(tables).map_err(|error| format!("{BACKFILL_TABLES}: {error}"))?,
                 None => vec![],

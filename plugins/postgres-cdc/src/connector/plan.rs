@@ -4,11 +4,14 @@
 //! The slot is the replication slot, in which the server tracks this connector's position (LSN) in the write-ahead log
 //! (WAL). A gap means that some changes after the offset can no longer be streamed.
 
-use connect_api::{ConnectError, Result};
+use connect_api::{ConnectError, Remedy, Result};
 
 use super::definition::{OFFSET_MISMATCH_STRATEGY, SLOT_NAME, SNAPSHOT_MODE};
 use super::offset::{Offset, ServerId, SnapshotState};
 use crate::stream::{Lsn, TimelineFork};
+
+pub(super) const GAP_REMEDY: &str =
+    "To copy all tables again, run `connect-node snapshot CONNECTOR --all`, or set snapshot.mode=when_needed";
 
 /// `snapshot.mode`
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -211,6 +214,10 @@ impl StartupRules {
             return Ok(StartupPlan::Stream(offset));
         };
         match (self.mode, gap, confirmed) {
+            (SnapshotMode::Initial | SnapshotMode::Always, ..) if !offset.copies.initial.is_empty() => {
+                tracing::warn!(slot = %self.slot, ?gap, "cannot resume the interrupted snapshot; taking a new one");
+                Ok(StartupPlan::Snapshot(snapshot_base(slot)))
+            }
             (SnapshotMode::WhenNeeded, ..) => {
                 tracing::warn!(slot = %self.slot, %reached, ?gap, "changes after the last offset are no longer \
                      available; taking a new snapshot. Rows deleted in the meantime produce no delete events");
@@ -327,7 +334,8 @@ impl StartupRules {
                  {OFFSET_MISMATCH_STRATEGY}=trust_slot"
             ),
         };
-        ConnectError::fatal(format!("{problem}. To take a new snapshot, set {SNAPSHOT_MODE}=when_needed"))
+        ConnectError::fatal(format!("{problem}. {GAP_REMEDY}"))
+            .with_remedy(Remedy::CopyTables)
             .with_setting(SNAPSHOT_MODE)
     }
 }

@@ -59,6 +59,10 @@ impl Connector for PostgresConnector {
 }
 
 impl SourceConnector for PostgresConnector {
+    fn accepts_copy_requests(&self) -> bool {
+        true
+    }
+
     /// Every offset identifies the exact next event, even inside a transaction.
     fn exactly_once_support(&self, _props: &Props) -> ExactlyOnceSupport {
         ExactlyOnceSupport::Supported

@@ -1,11 +1,15 @@
 //! Converts the change stream to source records and tracks the offset after each event.
 
+mod backfill;
 mod incremental;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use connect_api::{ByteString, Bytes, ConnectError, Record, Result, SourceOffset, SourcePartition, SourceRecord};
+use connect_api::{
+    ByteString, Bytes, ConnectError, Header, Record, Result, SchemaAndValue, SourceOffset, SourcePartition,
+    SourceRecord, schema,
+};
 
 use super::dedup::DeliveredPrefix;
 use super::filter::NameFilter;
@@ -148,13 +152,6 @@ impl ChangeProcessor {
             None => self.offset.lineage = Some(current),
         }
         (self.last_record_offset, self.has_unreported_offset) = (Arc::new(self.offset.fields()), true);
-    }
-
-    /// Sets the new tables whose existing rows are still to be read ([`Offset::backfill`]), and ensures that the offset
-    /// is committed if the value changed.
-    pub fn set_backfill(&mut self, tables: Vec<String>) {
-        self.has_unreported_offset |= self.offset.backfill != tables;
-        self.offset.backfill = tables;
     }
 
     /// Records that the server's WAL is not the one that the offset belongs to.
@@ -373,7 +370,7 @@ impl ChangeProcessor {
 
     /// Moves the buffered records to `out`. Only the last record of an event carries the new offset. If an earlier
     /// record carried it, a crash after that record would lose the remaining ones.
-    fn emit_pending(&mut self, out: &mut Vec<SourceRecord>) {
+    pub fn emit_pending(&mut self, out: &mut Vec<SourceRecord>) {
         if self.pending.is_empty() {
             return;
         }
@@ -386,16 +383,22 @@ impl ChangeProcessor {
         (self.last_record_offset, self.has_unreported_offset) = (offset, false);
     }
 
-    /// Emits a table's definition event with the offset after the last event.
+    /// Emits a table's definition event with the offset after the last event. `marker` is an additional header.
     pub fn emit_definition(
         &mut self,
         records: &TableRecordBuilder,
+        marker: Option<(&'static str, &str)>,
         now: i64,
         out: &mut Vec<SourceRecord>,
     ) -> Result<()> {
         let position = SourcePosition { time: now / NANOS_PER_MICRO, ..self.position(self.offset.lsn) };
         let context = RecordContext { position: &position, transaction: None, now };
         records.append_definition(&mut self.pending, self.ledger.generated_columns(records.name()), &context)?;
+
+        if let (Some((name, id)), Some(record)) = (marker, self.pending.last_mut()) {
+            let value = SchemaAndValue::new(schema::STRING.clone(), id);
+            record.headers.push(Header { key: ByteString::from_static(name), value });
+        }
 
         self.ledger.on_definition(records);
         self.emit_pending(out);

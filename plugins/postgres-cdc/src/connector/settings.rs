@@ -12,9 +12,10 @@ use super::definition::{
     MAX_QUEUE_SIZE, MAX_QUEUE_SIZE_IN_BYTES, OFFSET_MISMATCH_STRATEGY, PROVIDE_TABLE_DEFINITIONS,
     PROVIDE_TRANSACTION_METADATA, PUBLICATION_AUTOCREATE_MODE, PUBLICATION_NAME, PUBLICATION_SKIP_KEYLESS_TABLES,
     PUBLISH_VIA_PARTITION_ROOT, SIGNAL_ENABLED_CHANNELS, SKIPPED_OPERATIONS, SLOT_DROP_ON_STOP, SLOT_FAILOVER,
-    SLOT_NAME, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_DELAY_MS, SNAPSHOT_INCLUDE_COLLECTION_LIST,
-    SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MODE, SNAPSHOT_SELECT_STATEMENT_OVERRIDES,
-    SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS, definition,
+    SLOT_NAME, SLOT_RETRY_DELAY_MS, SLOT_STREAM_PARAMS, SNAPSHOT_AUTOMATIC, SNAPSHOT_DELAY_MS,
+    SNAPSHOT_INCLUDE_COLLECTION_LIST, SNAPSHOT_LOCK_TIMEOUT_MS, SNAPSHOT_LOCKING_MODE, SNAPSHOT_MAX_THREADS,
+    SNAPSHOT_MODE, SNAPSHOT_SELECT_STATEMENT_OVERRIDES, SOURCE_CHANNEL, STATUS_UPDATE_INTERVAL_MS, STREAMING_DELAY_MS,
+    definition,
 };
 use super::filter::{NameFilter, TableFilter, patterns};
 use super::identity::ReplicaIdentityRules;
@@ -36,6 +37,7 @@ pub const NULL_REMEDY: &str = "internal.null.remedy";
 
 /// Hard limit on the memory used by buffered messages, regardless of the settings.
 const QUEUE_BYTES_MAX: usize = 1 << 30;
+const SNAPSHOT_SESSIONS_MAX: usize = 32;
 
 /// pgoutput options that the connector sets itself, or that enable messages it cannot decode.
 const RESERVED_OPTIONS: &[&str] =
@@ -63,6 +65,10 @@ pub(super) struct ConnectorSettings {
     pub snapshot: SnapshotSettings,
     pub events: EventSettings,
     pub provides_definitions: bool,
+    /// Whether repeated copies have markers. A sink would delete the rows whose reads or deletes were skipped.
+    pub has_copy_markers: bool,
+    /// Whether every update gets an event with its new row.
+    pub sends_all_updates: bool,
     pub reselection: Reselection,
     /// See [`NULL_REMEDY`].
     pub null_remedy: Option<String>,
@@ -82,6 +88,10 @@ pub(super) struct SnapshotSettings {
     pub tables: NamePatterns,
     /// Custom snapshot queries, by `schema.table`.
     pub queries: HashMap<String, String>,
+    /// `snapshot.max.threads`
+    pub sessions: usize,
+    /// `snapshot.automatic`
+    pub is_automatic: bool,
     pub locks_tables: bool,
     pub lock_timeout: Duration,
     /// Delay before the snapshot.
@@ -134,6 +144,14 @@ impl ConnectorSettings {
         let signals = signals(config, props, &tables)?;
         let flushes_lsn = text(LSN_FLUSH_MODE).map(|mode| !mode.eq_ignore_ascii_case("manual"));
         let skipped = SkippedOperations::new(config.list(SKIPPED_OPERATIONS));
+        let stream_options = stream_options(config)?;
+        let skips_errors = props.get("errors.tolerance").is_some_and(|mode| mode.trim().eq_ignore_ascii_case("all"));
+        let has_copy_markers = config.bool(PROVIDE_TABLE_DEFINITIONS) && !skips_errors && !skipped.has_delete();
+        let skips_updates = skipped.has("c")
+            || skipped.has("u")
+            || config.bool("skip.messages.without.change")
+            || stream_options.options.iter().any(|(name, _)| name == "origin");
+
         Ok(ConnectorSettings {
             name: props.get("name").cloned().unwrap_or_default(),
             server: server(config, props)?,
@@ -160,6 +178,8 @@ impl ConnectorSettings {
             snapshot: SnapshotSettings {
                 tables: patterns(config, SNAPSHOT_INCLUDE_COLLECTION_LIST)?,
                 queries: queries(config, props)?,
+                sessions: count(config.int(SNAPSHOT_MAX_THREADS)).clamp(1, SNAPSHOT_SESSIONS_MAX),
+                is_automatic: config.bool(SNAPSHOT_AUTOMATIC),
                 locks_tables: config.string(SNAPSHOT_LOCKING_MODE).eq_ignore_ascii_case("shared"),
                 lock_timeout: milliseconds(config.long(SNAPSHOT_LOCK_TIMEOUT_MS)),
                 delay: milliseconds(config.long(SNAPSHOT_DELAY_MS)),
@@ -174,7 +194,9 @@ impl ConnectorSettings {
             provides_definitions: config.bool(PROVIDE_TABLE_DEFINITIONS),
             reselection: Reselection::new(config, props)?,
             null_remedy: props.get(NULL_REMEDY).cloned(),
-            stream_options: stream_options(config)?,
+            has_copy_markers,
+            sends_all_updates: !skips_updates,
+            stream_options,
             flushes_lsn: flushes_lsn.unwrap_or_else(|| config.bool(FLUSH_LSN_SOURCE)),
             heartbeat: (!heartbeat_interval.is_zero())
                 .then(|| Heartbeat { interval: heartbeat_interval, statement: text(HEARTBEAT_ACTION_QUERY) }),

@@ -1,30 +1,30 @@
 //! Takes the initial snapshot, which reads tables as of one position (LSN) in the write-ahead log. Streaming then
-//! continues from that position.
+//! continues from that position. The offsets record the unread pages, which the [backfill](super::backfill) reads after
+//! an interruption.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+mod sessions;
+
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::tables::{self, TableStatus};
 use connect_api::{Condition, ConnectError, Record, Result, SourceOffset, SourcePartition, SourceRecord};
 use connect_jdbc::{ErrorReason, SqlError};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use super::altered::{CurrentCatalog, RELEASE_LOCKS, TableState, check_table};
-use super::catalog::{CatalogColumn, CatalogTable, columns, describe};
+pub(super) use self::sessions::SnapshotSessions;
+use super::altered::{TableState, check_table};
+use super::catalog::{CatalogTable, columns};
 use super::clock::now_nanos;
-use super::copy;
 use super::ledger::TableLedger;
-use super::liveness::{self, RESPONSE_TIMEOUT, SILENCE_MAX};
-use super::offset::{Lineage, Offset, SnapshotState};
+use super::offset::{BackfillState, Cursor, Lineage, Offset, PagePosition, SnapshotState};
 use super::processor::warn_about_omitted_columns;
 use super::progress::SnapshotProgress;
-use super::session::{CopyPoll, CopyStream, SqlSession};
-use crate::records::{
-    RecordContext, RecordFactory, RowChange, SnapshotMarker, SourcePosition, TableRecordBuilder, TypeCatalog,
-};
-use crate::stream::{Lsn, identifier};
-use crate::{Column, Relation, ReplicaIdentity, Tuple};
+use super::scan::{Range, RangeRows, Readers, TableScan, relation};
+use crate::Tuple;
+use crate::records::{RecordContext, RecordFactory, RowChange, SnapshotMarker, SourcePosition, TableRecordBuilder};
+use crate::stream::Lsn;
 
 /// Approximate memory limit for a batch of rows.
 const BATCH_BYTES_MAX: usize = 16 << 20;
@@ -43,7 +43,8 @@ pub(super) struct SnapshotPoint {
 
 /// The offsets of a snapshot's records.
 pub(super) struct SnapshotOffsets {
-    /// The offset of all rows but the last.
+    current: Offset,
+    /// The encoding of `current`, which all rows of a range share.
     in_progress: SourceOffset,
     last_row: SourceOffset,
     /// Where streaming starts afterwards.
@@ -53,10 +54,9 @@ pub(super) struct SnapshotOffsets {
 /// A table to read, with its custom query if it has one.
 pub(super) type PendingTable = (CatalogTable, Option<String>);
 
-/// Reads tables one after another in a single transaction.
+/// Reads tables one after another, each on as many sessions as it can keep busy.
 pub(super) struct SnapshotReader {
-    session: SqlSession,
-    current_catalog: CurrentCatalog,
+    sessions: SnapshotSessions,
     records: Arc<RecordFactory>,
     partition: SourcePartition,
     point: SnapshotPoint,
@@ -66,11 +66,6 @@ pub(super) struct SnapshotReader {
     held_row: Option<HeldRow>,
     is_finished: bool,
     offsets: SnapshotOffsets,
-    /// When the task started waiting for the next row.
-    waiting_since: Option<Instant>,
-    /// A failed liveness check. The error is returned only if the next read times out too, since rows may have arrived
-    /// meanwhile.
-    liveness_error: Option<ConnectError>,
     /// Buffer for the current row's record.
     record_buffer: Vec<Record>,
     progress: SnapshotProgress,
@@ -86,16 +81,25 @@ pub(super) struct SnapshotReader {
 /// The table that is currently being read.
 struct CurrentTable {
     name: String,
-    rows: CopyStream,
-    columns: usize,
-    records: Arc<TableRecordBuilder>,
+    scan: TableScan,
+    readers: Readers,
+    /// The ranges that have been started, each with its end.
+    ranges: VecDeque<(RangeRows, PagePosition)>,
     row_count: u64,
     estimated_rows: Option<u64>,
 }
 
 impl CurrentTable {
+    fn start_ranges(&mut self) {
+        while self.ranges.len() < self.readers.open_ranges_max()
+            && let Some(Range { query, end, .. }) = self.scan.next_range()
+        {
+            self.ranges.push_back((self.readers.start(query, None), end));
+        }
+    }
+
     fn report(&self, ledger: &TableLedger, state: tables::TableState, total: Option<u64>) {
-        let status = TableStatus::new(state).with_topic(self.records.topic());
+        let status = TableStatus::new(state).with_topic(self.scan.records.topic());
 
         ledger.set_snapshot_status(&self.name, Some(status.with_progress(self.row_count, total)));
     }
@@ -103,6 +107,7 @@ impl CurrentTable {
 
 struct HeldRow {
     row: Tuple,
+    offset: SourceOffset,
     records: Arc<TableRecordBuilder>,
     is_first: bool,
     is_first_of_table: bool,
@@ -117,20 +122,20 @@ enum FollowedBy {
 }
 
 impl SnapshotReader {
-    /// Creates a reader. `session` must be in a transaction that sees the tables as of `point`, and must have set the
+    /// Creates a reader. The main session must see the tables as of `point`, and must have set the
     /// [savepoint](super::altered::BEFORE_TABLE).
     pub fn new(
-        session: SqlSession,
-        current_catalog: CurrentCatalog,
+        sessions: SnapshotSessions,
         records: Arc<RecordFactory>,
         partition: SourcePartition,
         point: SnapshotPoint,
-        offsets: SnapshotOffsets,
+        mut offsets: SnapshotOffsets,
         pending: Vec<PendingTable>,
     ) -> SnapshotReader {
+        offsets.update(|state| state.initial = pending.iter().map(|(table, _)| table.oid).collect());
+
         SnapshotReader {
-            session,
-            current_catalog,
+            sessions,
             records,
             partition,
             progress: SnapshotProgress { table_count: pending.len(), ..SnapshotProgress::default() },
@@ -139,8 +144,6 @@ impl SnapshotReader {
             held_row: None,
             is_finished: false,
             offsets,
-            waiting_since: None,
-            liveness_error: None,
             point,
             record_buffer: vec![],
             ledger: Arc::default(),
@@ -174,10 +177,14 @@ impl SnapshotReader {
             let context = RecordContext { position: &position, transaction: None, now: now_nanos() };
 
             let generated_columns = self.ledger.generated_columns(&table.name);
-            table.records.append_definition(&mut self.record_buffer, generated_columns, &context)?;
-            self.hand_over(self.offsets.in_progress.clone(), out);
+            table.scan.records.append_definition(&mut self.record_buffer, generated_columns, &context)?;
+
+            // This event overtakes the held row, so its offset must not be past that row.
+            let offset = self.held_row.as_ref().map_or(&self.offsets.in_progress, |row| &row.offset);
+            self.hand_over(offset.clone(), out);
         }
 
+        self.offsets.update(|state| state.remove(table.scan.table.oid));
         self.read_tables.push(table);
         Ok(())
     }
@@ -215,7 +222,10 @@ impl SnapshotReader {
 
     /// Reads the next batch of rows. The batch is empty if no row arrives in time.
     pub async fn read(&mut self, rows_max: usize) -> Result<Vec<SourceRecord>> {
-        let (mut out, mut bytes) = (vec![], 0);
+        let deadline = Instant::now() + ROW_POLL_TIMEOUT;
+        let mut out = vec![];
+        let mut bytes = 0;
+
         while !self.is_finished && out.len() < rows_max && bytes < BATCH_BYTES_MAX {
             let Some(current_table) = &mut self.current_table else {
                 let can_continue = match self.pending.pop_front() {
@@ -227,29 +237,23 @@ impl SnapshotReader {
                 }
                 break;
             };
-            match current_table
-                .rows
-                .next(ROW_POLL_TIMEOUT)
-                .await
-                .map_err(|error| table_error(error, &current_table.name))?
-            {
-                CopyPoll::Row(line) => {
-                    (self.waiting_since, self.liveness_error) = (None, None);
-                    bytes += line.len();
-                    self.progress.rows_read += 1;
-                    let row = copy::parse_row(&line, current_table.columns);
-                    let row =
-                        row.map_err(|reason| ConnectError::fatal(format!("table {}: {reason}", current_table.name)))?;
-                    self.push_row(row, &mut out)?;
-                }
-                CopyPoll::End => {
-                    self.close_table(&mut out)?;
-                    (self.waiting_since, self.liveness_error) = (None, None);
-                }
-                CopyPoll::TimedOut => {
-                    self.check_silence().await?;
-                    break;
-                }
+            let Some((rows, _)) = current_table.ranges.front_mut() else {
+                self.close_table(&mut out)?;
+                continue;
+            };
+
+            if let Some(line) = rows.next_line() {
+                bytes += line.len();
+                self.progress.rows_read += 1;
+
+                let row = current_table.scan.parse(&line, 0)?;
+                self.push_row(row, &mut out)?;
+            } else if let Some(error) = rows.error() {
+                return Err(table_error(error.clone(), &current_table.name));
+            } else if rows.is_finished() {
+                self.close_range();
+            } else if timeout_at(deadline, rows.wait()).await.is_err() {
+                break;
             }
         }
 
@@ -260,49 +264,45 @@ impl SnapshotReader {
         Ok(out)
     }
 
-    async fn check_silence(&mut self) -> Result<()> {
-        if let Some(error) = self.liveness_error.take() {
-            return Err(error);
+    fn close_range(&mut self) {
+        let Some(table) = &mut self.current_table else { return };
+        let Some((_, next)) = table.ranges.pop_front() else { return };
+        table.start_ranges();
+
+        if !table.ranges.is_empty() {
+            let cursor = Cursor { next, rows: table.row_count, ..table.scan.start() };
+            self.offsets.update(|state| state.cursors = [(table.scan.table.oid, cursor)].into());
         }
-        if self.waiting_since.get_or_insert_with(Instant::now).elapsed() < SILENCE_MAX {
-            return Ok(());
-        }
-        self.waiting_since = None;
-        // Do not abandon the snapshot just because the server has no free connection.
-        let Ok(probe) = liveness::with_response_timeout(SqlSession::open(&self.current_catalog.server, None)).await
-        else {
-            return Ok(());
-        };
-        self.liveness_error =
-            liveness::check(&probe.with_timeout(RESPONSE_TIMEOUT), self.session.backend()).await.err();
-        Ok(())
     }
 
     /// Starts reading a table, unless it has been dropped. Returns `false` if the table is locked. A locked table moves
-    /// to the end of the queue, because failing and restarting the snapshot would resend all rows read so far.
+    /// to the end of the queue.
     async fn open_table(&mut self, pending: PendingTable) -> Result<bool> {
         let name = format!("{}.{}", pending.0.schema, pending.0.name);
-        let (relation, types, rows) =
-            match start_copy(&self.session, &self.current_catalog, &self.records, &pending).await {
-                Ok(Some(started)) => started,
-                Ok(None) => {
-                    tracing::info!(table = name, "skipping a table that was dropped before the snapshot reached it");
-                    return Ok(true);
-                }
-                Err(error) if error.reason() == ErrorReason::Contention => {
-                    tracing::warn!(table = name, %error, "the table is locked; it will be read after the other tables");
-                    self.pending.push_back(pending);
-                    sleep(ROW_POLL_TIMEOUT).await;
-                    return Ok(false);
-                }
-                Err(error) => return Err(table_error(error, &name)),
-            };
-        let records = self.records.table(&relation, &types)?;
-        warn_about_omitted_columns(&name, &records);
+
+        let scan = match Box::pin(plan_scan(&mut self.sessions, &self.records, &pending)).await {
+            Ok(Some(scan)) => scan,
+            Ok(None) => {
+                tracing::info!(table = name, "skipping a table that was dropped before the snapshot reached it");
+                return Ok(true);
+            }
+            Err(error) if error.reason() == ErrorReason::Contention => {
+                tracing::warn!(table = name, %error, "the table is locked; it will be read after the other tables");
+                self.pending.push_back(pending);
+                sleep(ROW_POLL_TIMEOUT).await;
+                return Ok(false);
+            }
+            Err(error) => return Err(table_error(error, &name)),
+        };
+
+        warn_about_omitted_columns(&name, &scan.records);
         tracing::info!(table = name, left = self.pending.len(), "snapshotting table");
-        let (columns, records) = (relation.columns.len(), Arc::new(records));
-        let estimated_rows = self.estimated_rows.get(&relation.id).copied();
-        self.current_table = Some(CurrentTable { name, rows, columns, records, row_count: 0, estimated_rows });
+
+        let readers = Box::pin(self.sessions.readers(&scan)).await;
+        let estimated_rows = self.estimated_rows.get(&scan.table.oid).copied();
+        let table = CurrentTable { name, scan, readers, ranges: VecDeque::new(), row_count: 0, estimated_rows };
+
+        self.current_table.insert(table).start_ranges();
         Ok(true)
     }
 
@@ -313,7 +313,8 @@ impl SnapshotReader {
         let is_first_of_table = current_table.row_count == 1;
         let next = HeldRow {
             row,
-            records: current_table.records.clone(),
+            offset: self.offsets.in_progress.clone(),
+            records: current_table.scan.records.clone(),
             is_first: self.held_row.is_none(),
             is_first_of_table,
         };
@@ -343,7 +344,7 @@ impl SnapshotReader {
         self.ledger.on_change(&held_row.records, RowChange::Read(&held_row.row));
         let offset = match followed_by {
             FollowedBy::Nothing => self.offsets.last_row.clone(),
-            FollowedBy::Row | FollowedBy::Table => self.offsets.in_progress.clone(),
+            FollowedBy::Row | FollowedBy::Table => held_row.offset.clone(),
         };
         self.hand_over(offset, out);
         Ok(())
@@ -368,18 +369,19 @@ impl SnapshotOffsets {
         };
         let fields = |state| Arc::new(offset(state).fields());
         SnapshotOffsets {
+            current: offset(SnapshotState::InProgress),
             in_progress: fields(SnapshotState::InProgress),
             last_row: fields(SnapshotState::Completed),
             end: offset(SnapshotState::None),
         }
     }
 
-    /// Creates the offsets for a snapshot of these [`Offset::backfill`] tables. These are newly published tables whose
-    /// existing rows are read while streaming is paused.
-    pub fn backfill(mut offset: Offset, tables: &HashSet<String>) -> SnapshotOffsets {
-        let in_progress = Arc::new(offset.fields());
-        offset.backfill.retain(|table| !tables.contains(table));
-        SnapshotOffsets { in_progress, last_row: Arc::new(offset.fields()), end: offset }
+    /// Records progress, unless the snapshot has no slot. It could not be resumed without the changes since its start.
+    fn update(&mut self, change: impl FnOnce(&mut BackfillState)) {
+        if self.current.lineage.is_some() {
+            self.current.copies.update(change);
+            self.in_progress = Arc::new(self.current.fields());
+        }
     }
 }
 
@@ -396,39 +398,31 @@ impl HeldRow {
     }
 }
 
-/// Describes a table and starts copying its rows. Returns `None` if the table has been dropped.
-async fn start_copy(
-    session: &SqlSession,
-    current_catalog: &CurrentCatalog,
+/// Locks a table and divides it into ranges. Returns `None` if the table has been dropped.
+async fn plan_scan(
+    sessions: &mut SnapshotSessions,
     records: &RecordFactory,
     (table, custom_query): &PendingTable,
-) -> connect_jdbc::Result<Option<(Relation, TypeCatalog, CopyStream)>> {
-    session.execute(RELEASE_LOCKS).await?;
+) -> connect_jdbc::Result<Option<TableScan>> {
+    sessions.release_locks().await?;
+
+    let session = &*sessions.main;
     let catalog_columns = columns(session, table.oid).await?;
-    match check_table(session, current_catalog, table, &catalog_columns).await? {
+    match check_table(session, &sessions.source, table, &catalog_columns).await? {
         TableState::Readable => {}
         TableState::Dropped => return Ok(None),
         TableState::Altered => {
             let reason = "the table was altered after the snapshot started and its rows are no longer visible; \
-                          restarting the snapshot";
+                          reading it in a new transaction";
             return Err(SqlError::new(ErrorReason::Unreachable, reason));
         }
     }
+
     let relation = relation(table, &catalog_columns);
-    let names: Vec<&str> = relation.columns.iter().map(|column| column.name.as_str()).collect();
-    let query = match custom_query {
-        Some(custom_query) => {
-            let custom_query = custom_query.trim_end_matches([';', ' ', '\n', '\r']);
-            wrap_custom_query(custom_query, &names, &session.columns(custom_query).await?)
-        }
-        None => table_query(table, &names),
-    };
-    let (relation, types) = describe(session, &relation, records).await?;
-    Ok(Some((relation, types, session.copy(&query).await?)))
+    TableScan::plan(session, records, table, &relation, custom_query.as_deref()).await.map(Some)
 }
 
-/// Makes resource exhaustion fatal. A retry would fail at the same table, and every retry would resend the rows of all
-/// earlier tables.
+/// Makes resource exhaustion fatal, because a retry would fail at the same table.
 fn table_error(error: SqlError, table: &str) -> ConnectError {
     let is_permanent = error.reason() == ErrorReason::Exhausted;
     let error = error.with_context(format_args!("table {table}"));
@@ -438,72 +432,10 @@ fn table_error(error: SqlError, table: &str) -> ConnectError {
     ConnectError::fatal(format!("{error}. Restart the task once the server has enough resources to read the table"))
 }
 
-/// Builds the relation as the change stream will describe it, with only the published columns.
-pub(super) fn relation(table: &CatalogTable, columns: &[CatalogColumn]) -> Relation {
-    let is_published = |column: &&CatalogColumn| {
-        table.columns.as_ref().map_or(!column.is_generated, |published| published.contains(&column.name))
-    };
-    let column = |column: &CatalogColumn| Column {
-        name: column.name.clone(),
-        type_oid: column.type_oid,
-        modifier: column.modifier,
-        is_key: false,
-        details: None,
-    };
-    Relation {
-        id: table.oid,
-        schema: table.schema.clone(),
-        name: table.name.clone(),
-        identity: ReplicaIdentity::Default,
-        columns: columns.iter().filter(is_published).map(column).collect(),
-    }
-}
-
-/// Builds the query for a table. It includes partitions but not other child tables, which are read separately.
-fn table_query(table: &CatalogTable, columns: &[&str]) -> String {
-    let columns: Vec<String> = columns.iter().map(|name| identifier(name)).collect();
-    let only = if table.has_partitions { "" } else { "ONLY " };
-    let condition = table.row_filter.as_ref().map_or_else(String::new, |rows| format!(" WHERE {rows}"));
-    let (schema, name) = (identifier(&table.schema), identifier(&table.name));
-    format!("SELECT {} FROM {only}{schema}.{name}{condition}", columns.join(", "))
-}
-
-/// Wraps a custom query so that it returns `columns` in order. Columns that it does not select are null.
-fn wrap_custom_query(query: &str, columns: &[&str], selected: &[String]) -> String {
-    let column = |name: &&str| {
-        if selected.iter().any(|column| column == name) { format!("q.{}", identifier(name)) } else { "NULL".to_owned() }
-    };
-    let columns: Vec<String> = columns.iter().map(column).collect();
-    format!("SELECT {} FROM (\n{query}\n) AS q", columns.join(", "))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn table() -> CatalogTable {
-        CatalogTable {
-            oid: 1,
-            schema: "public".to_owned(),
-            name: "orders".to_owned(),
-            has_partitions: false,
-            columns: None,
-            row_filter: None,
-        }
-    }
-
-    #[test]
-    fn queries_read_published_columns_and_rows() {
-        let columns = ["id", "my \"note\""];
-        let all = "SELECT \"id\", \"my \"\"note\"\"\" FROM ONLY \"public\".\"orders\"";
-        assert_eq!(table_query(&table(), &columns), all);
-        let filtered = CatalogTable { has_partitions: true, row_filter: Some("(id > 5)".to_owned()), ..table() };
-        assert_eq!(table_query(&filtered, &columns[..1]), "SELECT \"id\" FROM \"public\".\"orders\" WHERE (id > 5)");
-        let custom_query = wrap_custom_query("SELECT id FROM orders -- few", &columns, &["id".to_owned()]);
-        assert_eq!(custom_query, "SELECT q.\"id\", NULL FROM (\nSELECT id FROM orders -- few\n) AS q");
-    }
-
-    /// Retrying would resend the rows of all earlier tables indefinitely.
     #[test]
     fn resource_exhaustion_fails_task() {
         for (reason, is_retriable) in [(ErrorReason::Exhausted, false), (ErrorReason::Unreachable, true)] {
@@ -511,26 +443,5 @@ mod tests {
             assert!(error.message().starts_with("table public.orders: out of shared memory"), "{error}");
             assert_eq!(error.is_retriable(), is_retriable, "{error}");
         }
-    }
-
-    #[test]
-    fn snapshot_columns_match_streamed_columns() {
-        let column = |name: &str, is_generated| CatalogColumn {
-            name: name.to_owned(),
-            type_oid: 23,
-            modifier: -1,
-            is_nullable: true,
-            default: None,
-            is_generated,
-            key_position: None,
-        };
-        let columns = [column("id", false), column("sum", true), column("secret", false)];
-        let names = |table: &CatalogTable| -> Vec<String> {
-            relation(table, &columns).columns.into_iter().map(|column| column.name).collect()
-        };
-        assert_eq!(names(&table()), ["id", "secret"]);
-        assert_eq!(names(&CatalogTable { columns: Some(vec!["id".to_owned()]), ..table() }), ["id"]);
-        let generated = CatalogTable { columns: Some(vec!["id".to_owned(), "sum".to_owned()]), ..table() };
-        assert_eq!(names(&generated), ["id", "sum"], "PostgreSQL 18 can publish generated columns");
     }
 }

@@ -1,15 +1,15 @@
 //! Starts a task: prepares the publication and the replication slot, and then begins a snapshot or streaming.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::health::Waiting;
-use connect_api::{ConnectError, OffsetStorageReader, Result, SourcePartition};
+use connect_api::{ConnectError, OffsetStorageReader, Remedy, Result, SourcePartition};
 use tokio::time::{Instant, sleep};
 use tokio_postgres::Row;
 
-use super::altered::{BEFORE_TABLE, CurrentCatalog};
+use super::altered::BEFORE_TABLE;
+use super::backfill::Backfill;
 use super::catalog::{self, CatalogTable};
 use super::chunk::{ChunkReader, ChunkSource};
 use super::clock::now_nanos;
@@ -25,9 +25,9 @@ use super::privileges;
 use super::processor::ChangeProcessor;
 use super::reader_mark;
 use super::replay::ReplayVerifier;
-use super::session::{BackendProcess, DISABLE_TIMEOUTS, SqlSession, get};
+use super::session::{BackendProcess, SqlSession, get};
 use super::settings::ConnectorSettings;
-use super::snapshot::{PendingTable, SnapshotOffsets, SnapshotPoint, SnapshotReader};
+use super::snapshot::{PendingTable, SnapshotOffsets, SnapshotPoint, SnapshotReader, SnapshotSessions};
 use super::snapshot_tables::{self, Candidates};
 use super::streaming::StreamReader;
 use super::watch;
@@ -39,10 +39,6 @@ const NANOS_PER_MICRO: i64 = 1000;
 /// How long the server may take to release the slot of a connection that has just closed.
 const SLOT_RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 const SLOT_POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The largest `lock_timeout` that the server accepts, in milliseconds.
-const LOCK_TIMEOUT_MAX: u128 = i32::MAX as u128;
-const BEGIN_TRANSACTION: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY";
 
 /// Returns the transaction's start time, the next transaction ID and the end of the WAL.
 const SNAPSHOT_POINT: &str = "\
@@ -62,16 +58,13 @@ pub(super) struct SourceOpener {
     pub ledger: Arc<TableLedger>,
 }
 
-/// Why tables are read.
+/// What precedes a snapshot.
 #[derive(Clone, Copy)]
-enum SnapshotPurpose<'a> {
-    Initial {
-        lineage: Option<&'a Lineage>,
-        has_offset: bool,
-        /// The slot's position, if streaming may start where an interrupted attempt would have started it.
-        retained_from: Option<Lsn>,
-    },
-    Backfill(&'a Offset, &'a HashSet<String>),
+struct SnapshotHistory<'a> {
+    lineage: Option<&'a Lineage>,
+    has_offset: bool,
+    /// The slot's position, if streaming may start where an interrupted attempt would have started it.
+    retained_from: Option<Lsn>,
 }
 
 /// The source of a task's records.
@@ -98,9 +91,8 @@ impl SourceOpener {
         if rules.mode == SnapshotMode::InitialOnly {
             return match rules.plan(offset.as_ref(), None)? {
                 StartupPlan::Snapshot(base) => {
-                    let purpose =
-                        SnapshotPurpose::Initial { lineage: None, has_offset: offset.is_some(), retained_from: None };
-                    self.snapshot(&session, base, purpose, waiting).await
+                    let history = SnapshotHistory { lineage: None, has_offset: offset.is_some(), retained_from: None };
+                    self.snapshot(&session, base, history, waiting).await
                 }
                 _ => Ok(ActiveSource::Finished),
             };
@@ -111,7 +103,9 @@ impl SourceOpener {
         if prepare_publication {
             publication.prepare(&session, tables).await?;
 
-            let wants_backfill = is_resuming && rules.mode != SnapshotMode::Never;
+            let is_in_snapshot = offset.as_ref().is_some_and(|offset| !offset.copies.initial.is_empty());
+            let is_automatic = self.settings.snapshot.is_automatic && rules.mode != SnapshotMode::Never;
+            let wants_backfill = is_in_snapshot || (is_resuming && is_automatic);
             watch::publish_without_backfill(&session, publication, tables, wants_backfill).await?;
             publication.check_partition_names(&session, tables).await?;
         }
@@ -132,7 +126,25 @@ impl SourceOpener {
                 slot.forks = with_response_timeout(replication_session.forks()).await?;
             }
         }
-        let plan = rules.plan(offset.as_ref(), slot.as_ref())?;
+
+        let plan = match rules.plan(offset.as_ref(), slot.as_ref()) {
+            Err(error) if error.remedy() == Some(Remedy::CopyTables) && self.must_copy_all_tables().await? => {
+                drop(waiting);
+                let slot = self.usable_slot(slot, &mut replication_session).await?;
+                let start = slot.confirmed.unwrap_or_default();
+
+                tracing::warn!(%error, %start, "continuing at a new position, because all tables are copied again");
+                self.ledger.on_gap(start);
+
+                let mut offset = offset.unwrap_or_default().restart_at(start);
+                offset.time = now;
+                offset.copies.update(|state| state.requests.clear());
+
+                let _waiting = self.health.waiting_for_response();
+                return self.stream(session, replication_session, offset, &slot, current_lineage).await;
+            }
+            plan => plan?,
+        };
         tracing::info!(slot = %rules.slot, ?plan, "starting the connector");
         if let (StartupPlan::Stream(resumed), Some(offset)) = (&plan, &offset)
             && offset.lineage.is_some()
@@ -143,20 +155,21 @@ impl SourceOpener {
 
         match plan {
             StartupPlan::Idle => Ok(ActiveSource::Finished),
-            StartupPlan::Stream(offset) => match self.backfill(&session, &offset).await? {
-                Some(snapshot) => Ok(snapshot),
-                None => {
-                    self.stream(session, replication_session, offset, &slot.unwrap_or_default(), current_lineage).await
+            StartupPlan::Stream(mut offset) => {
+                let slot = slot.unwrap_or_default();
+                if !offset.copies.initial.is_empty() && connect_failpoints::is_set("backfill.keep_position") {
+                    offset.catch_up(slot.wal_end);
                 }
-            },
+
+                self.stream(session, replication_session, offset, &slot, current_lineage).await
+            }
             StartupPlan::NewSlot => {
                 drop(waiting);
-                let start = self.new_slot(&mut replication_session).await?.start;
+                let slot = self.usable_slot(None, &mut replication_session).await?;
 
                 let _waiting = self.health.waiting_for_response();
-                let mut offset = Offset::starting_at(start);
+                let mut offset = Offset::starting_at(slot.wal_end);
                 offset.time = now_nanos() / NANOS_PER_MICRO;
-                let slot = ReplicationSlot { wal_end: start, confirmed: Some(start), ..ReplicationSlot::default() };
                 self.stream(session, replication_session, offset, &slot, current_lineage).await
             }
             StartupPlan::Snapshot(base) => {
@@ -166,14 +179,34 @@ impl SourceOpener {
                     && !is_resuming
                     && rules.mode != SnapshotMode::Always
                     && self.settings.flushes_lsn;
-                let purpose = SnapshotPurpose::Initial {
+                let history = SnapshotHistory {
                     lineage: Some(&current_lineage),
                     has_offset: offset.is_some(),
                     retained_from: slot.and_then(|slot| slot.confirmed).filter(|_| may_rewind),
                 };
-                self.snapshot(&session, base, purpose, waiting).await
+                self.snapshot(&session, base, history, waiting).await
             }
         }
+    }
+
+    async fn must_copy_all_tables(&self) -> Result<bool> {
+        Ok(self.ledger.reporter().copy_requests().await?.iter().any(|request| request.table.is_none()))
+    }
+
+    /// Returns the slot, or a new one if it is missing or invalidated.
+    async fn usable_slot(
+        &self,
+        slot: Option<ReplicationSlot>,
+        replication_session: &mut stream::ReplicationSession,
+    ) -> Result<ReplicationSlot> {
+        match slot {
+            Some(slot) if !slot.is_lost => return Ok(slot),
+            Some(_) => replication_session.drop_slot(&self.settings.rules.slot).await?,
+            None => {}
+        }
+
+        let start = self.new_slot(replication_session).await?.start;
+        Ok(ReplicationSlot { wal_end: start, confirmed: Some(start), ..ReplicationSlot::default() })
     }
 
     /// Reads the committed offset.
@@ -259,6 +292,7 @@ impl SourceOpener {
             return Err(ConnectError::retriable(format!("another client advanced the slot {name} during startup")));
         }
         reader_mark::set(&session, name, &self.settings.name).await;
+        let backfill = Backfill::new(&session).await?;
         let wal_sender = BackendProcess { pid: current_slot.active_pid.unwrap_or_default(), ..session.backend() };
         let (records, events) = (self.records.clone(), self.settings.events.clone().for_server(slot.is_on_standby));
         let chunk_reader = events.signals.clone().map(|signals| self.chunk_reader(signals));
@@ -274,6 +308,7 @@ impl SourceOpener {
             session,
             processor,
             chunk_reader,
+            backfill,
             replay,
         ))))
     }
@@ -291,34 +326,15 @@ impl SourceOpener {
         })
     }
 
-    /// Starts a snapshot of those tables in [`Offset::backfill`] that are in the publication. Returns `None` if there
-    /// are none.
-    async fn backfill(&self, session: &SqlSession, offset: &Offset) -> Result<Option<ActiveSource>> {
-        if offset.backfill.is_empty() {
-            return Ok(None);
-        }
-        let published = catalog::tables(session, &self.settings.publication.name).await?;
-        let published: HashSet<String> =
-            published.iter().map(|table| format!("{}.{}", table.schema, table.name)).collect();
-        let tables: HashSet<String> =
-            offset.backfill.iter().filter(|table| published.contains(*table)).cloned().collect();
-        if tables.is_empty() {
-            return Ok(None);
-        }
-        tracing::info!(?tables, "reading the existing rows of newly published tables");
-        self.check_privileges(session, Some(&tables)).await?;
-        Box::pin(self.read_tables(session, None, SnapshotPurpose::Backfill(offset, &tables))).await.map(Some)
-    }
-
     /// Starts the initial snapshot. `waiting` ends before the steps that are slow even if the server responds.
     async fn snapshot(
         &self,
         session: &SqlSession,
         base: SnapshotBase,
-        purpose: SnapshotPurpose<'_>,
+        history: SnapshotHistory<'_>,
         waiting: Waiting,
     ) -> Result<ActiveSource> {
-        self.check_privileges(session, None).await?;
+        self.check_privileges(session).await?;
         drop(waiting);
 
         // Sleep first, because a slot created earlier would retain WAL during the delay.
@@ -342,7 +358,7 @@ impl SourceOpener {
                 (Some(exported), Some(replication_session))
             }
         };
-        Box::pin(self.read_tables(session, exported, purpose)).await
+        Box::pin(self.read_tables(session, exported, history)).await
     }
 
     /// Starts a snapshot in a session of its own.
@@ -350,19 +366,14 @@ impl SourceOpener {
         &self,
         catalog_session: &SqlSession,
         exported: Option<CreatedSlot>,
-        purpose: SnapshotPurpose<'_>,
+        history: SnapshotHistory<'_>,
     ) -> Result<ActiveSource> {
         let _waiting = self.health.waiting_for_response();
 
-        let current_catalog =
-            CurrentCatalog { server: self.settings.server.clone(), statements: self.settings.statements.clone() };
-        let session = SqlSession::open(&current_catalog.server, current_catalog.statements.as_deref()).await?;
-        let lock_timeout = self.settings.snapshot.lock_timeout.as_millis().min(LOCK_TIMEOUT_MAX);
-        session.execute(&format!("{DISABLE_TIMEOUTS}; SET lock_timeout = {lock_timeout}")).await?;
-        session.execute(BEGIN_TRANSACTION).await?;
-        if let Some(CreatedSlot { snapshot, .. }) = &exported {
-            session.execute(&format!("SET TRANSACTION SNAPSHOT '{}'", snapshot.replace('\'', "''"))).await?;
-        }
+        let snapshot_name = exported.as_ref().map(|slot| slot.snapshot.as_str());
+        let sessions = SnapshotSessions::open(&self.settings, snapshot_name).await?;
+        let session = sessions.main.clone();
+
         let point = session.query(SNAPSHOT_POINT, &[]).await?;
         let point = point.first().ok_or_else(|| {
             ConnectError::fatal(
@@ -370,19 +381,14 @@ impl SourceOpener {
             )
         })?;
         let point = parse_snapshot_point(point, exported.map(|exported| exported.start))?;
-        let only_tables = match purpose {
-            SnapshotPurpose::Initial { .. } => None,
-            SnapshotPurpose::Backfill(_, tables) => Some(tables),
-        };
-        let tables_to_read = self.tables_to_read(&session, only_tables).await?;
+        let tables_to_read = self.tables_to_read(&session).await?;
         let oids: Vec<u32> = tables_to_read.iter().map(|(table, _)| table.oid).collect();
         let estimated_rows = catalog::estimated_rows(&session, &oids).await?;
-        let offsets = self.register_snapshot(catalog_session, &session, &tables_to_read, point, purpose).await?;
+        let offsets = self.register_snapshot(catalog_session, &session, &tables_to_read, point, history).await?;
         session.execute(BEFORE_TABLE).await?;
         let (records, partition) = (self.records.clone(), self.partition.clone());
-        let snapshot =
-            SnapshotReader::new(session, current_catalog, records, partition, point, offsets, tables_to_read)
-                .with_definitions(self.settings.provides_definitions);
+        let snapshot = SnapshotReader::new(sessions, records, partition, point, offsets, tables_to_read)
+            .with_definitions(self.settings.provides_definitions);
         Ok(ActiveSource::Snapshot(Box::new(snapshot.reporting_to(self.ledger.clone(), estimated_rows))))
     }
 
@@ -394,54 +400,40 @@ impl SourceOpener {
         session: &SqlSession,
         tables: &[PendingTable],
         point: SnapshotPoint,
-        purpose: SnapshotPurpose<'_>,
+        history: SnapshotHistory<'_>,
     ) -> Result<SnapshotOffsets> {
         let tables: Vec<&CatalogTable> = tables.iter().map(|(table, _)| table).collect();
         let shapes = load_shapes(session, &tables, &self.settings.publication.name, &self.records).await?;
         let partitioned: Vec<&Shape> = shapes.iter().filter(|shape| shape.is_partitioned()).collect();
         let filled_parts = filled_parts(catalog_session, &partitioned).await;
 
-        let mut start = SnapshotStart {
+        let is_retained = |lsn: &Lsn| history.retained_from.is_some_and(|from| (from..=point.lsn).contains(lsn));
+        let earlier = self.ledger.earlier_snapshot(&shapes).filter(is_retained);
+        let stream_from = earlier.unwrap_or(point.lsn);
+        let snapshot = current_snapshot(session).await?;
+
+        self.ledger.begin_snapshot(&SnapshotStart {
             shapes: &shapes,
             filled_parts: &filled_parts,
             queries: &self.settings.snapshot.queries,
             lsn: point.lsn,
-            stream_from: None,
-            overlap: Some(current_snapshot(session).await?),
-            has_offset: false,
-        };
-
-        let offsets = match purpose {
-            SnapshotPurpose::Backfill(offset, tables) => SnapshotOffsets::backfill(offset.clone(), tables),
-            SnapshotPurpose::Initial { lineage, has_offset, retained_from } => {
-                let is_retained = |lsn: &Lsn| retained_from.is_some_and(|from| (from..=point.lsn).contains(lsn));
-                let earlier = self.ledger.earlier_snapshot(&shapes).filter(is_retained);
-                let lsn = earlier.unwrap_or(point.lsn);
-
-                (start.stream_from, start.has_offset) = (Some(lsn), has_offset);
-                start.overlap = earlier.and(start.overlap);
-                SnapshotOffsets::initial(SnapshotPoint { lsn, ..point }, lineage)
-            }
-        };
-
-        self.ledger.begin_snapshot(&start);
-        Ok(offsets)
+            stream_from,
+            overlap: earlier.map(|_| snapshot),
+            has_offset: history.has_offset,
+        });
+        Ok(SnapshotOffsets::initial(SnapshotPoint { lsn: stream_from, ..point }, history.lineage))
     }
 
     /// Checks privileges before the slot is created, because an unused slot would retain WAL.
-    async fn check_privileges(&self, session: &SqlSession, only_tables: Option<&HashSet<String>>) -> Result<()> {
-        let selected_tables = self.selected_tables(session, only_tables).await?;
+    async fn check_privileges(&self, session: &SqlSession) -> Result<()> {
+        let selected_tables = self.selected_tables(session).await?;
         privileges::check(session, &snapshot_tables::without_custom_query(&selected_tables)).await
     }
 
     /// Returns the tables to snapshot, and locks them if `snapshot.locking.mode` requires it.
-    async fn tables_to_read(
-        &self,
-        session: &SqlSession,
-        only_tables: Option<&HashSet<String>>,
-    ) -> Result<Vec<PendingTable>> {
-        let tables_to_read = self.selected_tables(session, only_tables).await?;
-        if tables_to_read.is_empty() && only_tables.is_none() {
+    async fn tables_to_read(&self, session: &SqlSession) -> Result<Vec<PendingTable>> {
+        let tables_to_read = self.selected_tables(session).await?;
+        if tables_to_read.is_empty() {
             tracing::warn!(
                 "no table matches both the table filters and the publication; the snapshot is empty and only new \
                  changes will be captured"
@@ -455,15 +447,11 @@ impl SourceOpener {
         Ok(tables_to_read)
     }
 
-    async fn selected_tables(
-        &self,
-        session: &SqlSession,
-        only_tables: Option<&HashSet<String>>,
-    ) -> Result<Vec<PendingTable>> {
+    async fn selected_tables(&self, session: &SqlSession) -> Result<Vec<PendingTable>> {
         let has_publication = self.settings.rules.mode != SnapshotMode::InitialOnly;
         let candidates = if has_publication { Candidates::Published } else { Candidates::All };
 
-        snapshot_tables::select(session, &self.settings, candidates, only_tables).await
+        snapshot_tables::select(session, &self.settings, candidates, None).await
     }
 
     /// Drops the slot, which releases its WAL. Waits until the slot is no longer in use.

@@ -10,6 +10,7 @@ use connect_api::{ConnectError, Result, SourceOffset, SourcePartition, SourceRec
 use connect_jdbc::ErrorReason;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::backfill::Backfill;
 use super::catalog::wal_end;
 use super::chunk::ChunkReader;
 use super::clock::now_nanos;
@@ -54,8 +55,9 @@ pub(super) struct StreamReader {
     processor: ChangeProcessor,
     /// `None` if incremental snapshots are disabled.
     chunk_reader: Option<ChunkReader>,
+    backfill: Backfill,
     /// Messages that have been received but not processed. The first may be waiting for its commit to become visible,
-    /// or for the current chunk of an incremental snapshot.
+    /// or for rows of its table that are being read.
     lookahead: VecDeque<Message>,
     commit_wait: CommitWait,
     /// The tables that had to be looked up before the current transaction was visible.
@@ -119,6 +121,7 @@ impl StreamReader {
         session: SqlSession,
         processor: ChangeProcessor,
         chunk_reader: Option<ChunkReader>,
+        backfill: Backfill,
         replay: Option<(ReplayVerifier, Lineage)>,
     ) -> StreamReader {
         changes.end_when_connection_closes(session.io_task());
@@ -128,6 +131,7 @@ impl StreamReader {
             catalog_session: session,
             processor,
             chunk_reader,
+            backfill,
             lookahead: VecDeque::new(),
             commit_wait: CommitWait::default(),
             uncommitted_tables: HashSet::new(),
@@ -160,8 +164,22 @@ impl StreamReader {
         Some(&self.catalog_session).filter(|session| self.pending_error.is_none() && !session.is_closed())
     }
 
-    pub fn set_backfill(&mut self, tables: Vec<String>) {
-        self.processor.set_backfill(tables);
+    pub fn set_added_tables(&mut self, tables: Vec<String>) {
+        self.processor.set_added_tables(tables);
+    }
+
+    /// Returns whether a copy request is waiting for a survey to be taken.
+    pub fn needs_survey(&self) -> bool {
+        self.survey.is_none() && self.backfill.needs_survey()
+    }
+
+    /// Returns whether the backfill has made progress that is not known to be committed.
+    pub fn awaits_commit(&self) -> bool {
+        self.backfill.awaits_commit(self.offset())
+    }
+
+    pub fn on_commit(&mut self, committed: &Offset) {
+        self.backfill.on_commit(committed, &mut self.processor);
     }
 
     pub fn has_survey(&self) -> bool {
@@ -180,11 +198,12 @@ impl StreamReader {
         out: &mut Vec<SourceRecord>,
     ) -> Result<()> {
         if let Some(survey) = self.survey.take_if(|survey| survey.lsn <= read_lsn) {
-            Box::pin(survey.apply(&self.catalog_session, settings, self.processor.ledger())).await?;
+            Box::pin(survey.apply(&self.catalog_session, settings, self.processor.ledger(), self.offset())).await?;
 
             if settings.provides_definitions {
                 Box::pin(self.emit_definitions(&survey, out)).await?;
             }
+            self.backfill.on_survey(survey, settings, &mut self.processor);
         }
         Ok(())
     }
@@ -238,7 +257,7 @@ impl StreamReader {
         let mut next = self.next_message().await?;
         let mut budget = PollBudget::new(settings.max_batch_size);
         while let Some(mut message) = next.take() {
-            if self.processor.must_wait_for_chunk(&message.event) {
+            if self.processor.must_wait_for_chunk(&message.event) || self.backfill.holds_back(&message.event) {
                 self.lookahead.push_front(message);
                 break;
             }
@@ -263,15 +282,27 @@ impl StreamReader {
         }
 
         self.processor.ledger().report_changes();
-        self.apply_survey(self.offset().resume_lsn(), settings, out).await
+        self.apply_survey(self.offset().resume_lsn(), settings, out).await?;
+
+        if self.replay.is_none() {
+            self.backfill.advance(&self.catalog_session, settings, &mut self.processor, out).await?;
+        }
+        Ok(())
     }
 
-    /// Returns the next message, or `None` on timeout or when a snapshot step finishes.
+    /// Returns the next message, or `None` on timeout or when a snapshot or backfill can advance.
     async fn next_message(&mut self) -> Result<Option<Message>> {
         self.start_snapshot_step();
-        if self.lookahead.front().is_some_and(|message| !self.processor.must_wait_for_chunk(&message.event)) {
+        if let Some(Message { event, .. }) = self.lookahead.front()
+            && !self.processor.must_wait_for_chunk(event)
+            && !self.backfill.holds_back(event)
+        {
             return Ok(self.lookahead.pop_front());
         }
+        if self.survey.as_ref().is_some_and(|survey| survey.lsn <= self.offset().resume_lsn()) {
+            return Ok(None);
+        }
+
         tokio::select! {
             biased;
             step_outcome = step_outcome(&mut self.chunk_reader) => {
@@ -279,6 +310,7 @@ impl StreamReader {
                 Ok(None)
             }
             message = self.changes.next(), if self.lookahead.is_empty() => Ok(Some(message?)),
+            () = self.backfill.wait() => Ok(None),
             () = sleep(POLL_TIMEOUT) => Ok(None),
         }
     }
@@ -303,7 +335,15 @@ impl StreamReader {
         }
         let now = now_nanos();
         self.lag.observe(&message, now / NANOS_PER_MICRO);
-        self.processor.process(message, now, out)
+
+        let change = self.backfill.observe(&message.event);
+        let earlier_records = out.len();
+        self.processor.process(message, now, out)?;
+
+        if let Some(change) = change.filter(|_| out.len() > earlier_records) {
+            self.backfill.on_emitted(&change);
+        }
+        Ok(())
     }
 
     /// Returns whether the message was delivered before and only serves to verify the WAL.
@@ -353,7 +393,7 @@ impl StreamReader {
         }
 
         health.set_backlog(self.lag.backlog(self.offset().resume_lsn()));
-        health.set_snapshot(self.processor.incremental_progress());
+        health.set_snapshot(self.processor.incremental_progress().or_else(|| self.backfill.progress(self.offset())));
 
         let caught_up_for = time_to_doubt.filter(|_| self.lag.is_caught_up());
         if let Some(next_check) = caught_up_for {

@@ -1,9 +1,11 @@
 //! Implements the source task, which takes a snapshot and then streams changes.
 
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use connect_api::health::Waiting;
+use connect_api::tables::{Difference, TableState};
 use connect_api::{
     ConnectError, FieldMap, PluginMetrics, Props, Result, SourceOffset, SourcePartition, SourceRecord, SourceTask,
     SourceTaskContext, async_trait,
@@ -19,8 +21,10 @@ use super::lag::LagMetrics;
 use super::ledger::{Survey, TableLedger};
 use super::offset::Offset;
 use super::plan::SnapshotMode;
+use super::session::SqlSession;
 use super::settings::ConnectorSettings;
 use super::snapshot::SnapshotReader;
+use super::snapshot_tables::{self, Candidates};
 use super::startup::{ActiveSource, SourceOpener};
 use super::streaming::StreamReader;
 use super::table_status::statuses;
@@ -38,6 +42,8 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBATION: Duration = Duration::from_secs(5);
 /// How long a stopping task waits for the slot to be dropped, if `slot.drop.on.stop` is set.
 const DROP_SLOT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often offsets are written while existing rows are read. This bounds the work that a crash repeats.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The task of the PostgreSQL CDC connector.
 #[derive(Default)]
@@ -61,6 +67,9 @@ struct RunningTask {
     opened_at: Instant,
     /// Set while the snapshot's polls return no rows.
     snapshot_wait: Option<Waiting>,
+    /// The offset of the last record that the current snapshot has returned.
+    snapshot_offset: Option<SourceOffset>,
+    flushed_at: Instant,
 }
 
 enum TaskState {
@@ -106,7 +115,7 @@ impl SourceTask for PostgresConnectorTask {
         // Unlike the memos, the offset reader waits out an outage of Kafka.
         offsets.offset(&partition).await?;
         let memos = context.health().tables().memos().await?;
-        let ledger = Arc::new(TableLedger::new(context.health().clone(), settings.null_remedy.clone(), &memos));
+        let ledger = Arc::new(TableLedger::new(context.health().clone(), &settings, &memos));
         let opener = Arc::new(SourceOpener { settings, records, partition, offsets, health, ledger });
         // With `snapshot.mode=always`, every start ignores the offset.
         let offset = opener.stored_offset().await?.filter(|_| opener.settings.rules.mode != SnapshotMode::Always);
@@ -123,6 +132,8 @@ impl SourceTask for PostgresConnectorTask {
             watch,
             opened_at: Instant::now(),
             snapshot_wait: None,
+            snapshot_offset: None,
+            flushed_at: Instant::now(),
         });
         Ok(())
     }
@@ -146,6 +157,22 @@ impl SourceTask for PostgresConnectorTask {
             }
             _ => None,
         }
+    }
+
+    fn take_flush_request(&mut self) -> bool {
+        let Some(running) = &mut self.running else { return false };
+
+        let is_due = running.flushed_at.elapsed() >= FLUSH_INTERVAL
+            && match &running.state {
+                TaskState::Reading(ActiveSource::Snapshot(_)) => true,
+                TaskState::Reading(ActiveSource::Streaming(streaming)) => streaming.awaits_commit(),
+                _ => false,
+            };
+
+        if is_due {
+            running.flushed_at = Instant::now();
+        }
+        is_due
     }
 
     async fn commit(&mut self) -> Result<()> {
@@ -212,6 +239,9 @@ impl RunningTask {
                 let waiting = self.snapshot_wait.take().unwrap_or_else(|| health.waiting_for_snapshot_rows());
                 let records = snapshot.read(settings.max_batch_size).await?;
                 self.failures = 0;
+                if let Some(record) = records.last() {
+                    self.snapshot_offset = Some(record.source_offset.clone());
+                }
 
                 health.set_snapshot(Some(snapshot.progress()));
                 if !records.is_empty() || snapshot.end_offset().is_some() {
@@ -225,6 +255,7 @@ impl RunningTask {
                     health.set_snapshot(None);
                     health.delaying(STREAMING_DELAY_MS, delay);
                     self.offset = Some(end);
+                    self.snapshot_offset = None;
                     self.open(delay);
                 }
                 return Ok(records);
@@ -233,12 +264,8 @@ impl RunningTask {
                 // One wait covers both steps, so that a check that times out does not end the stall.
                 let _waiting = health.waiting_for_response();
 
-                if self.watch.is_due() && Box::pin(check_publication(&mut self.watch, &self.opener, streaming)).await? {
-                    self.offset = Some(streaming.offset().clone());
-                    self.metrics.set(None);
-                    health.set_backlog(None);
-                    self.open(Duration::ZERO);
-                    return Ok(vec![]);
+                if self.watch.is_due(streaming.needs_survey()) {
+                    Box::pin(check_publication(&mut self.watch, &self.opener, streaming)).await?;
                 }
 
                 let records = streaming.read(settings).await?;
@@ -250,6 +277,7 @@ impl RunningTask {
             }
             TaskState::Reading(ActiveSource::Finished) => {
                 health.finished(POLL_TIMEOUT);
+                reject_copy_requests(&self.opener.ledger).await?;
                 sleep(POLL_TIMEOUT).await;
             }
         }
@@ -265,11 +293,15 @@ impl RunningTask {
     }
 
     /// Schedules a retry. Streaming resumes after the last message, because the runtime already has all records up to
-    /// it. An incomplete snapshot starts over.
+    /// it. The backfill finishes an incomplete snapshot.
     fn schedule_retry(&mut self, error: &ConnectError) {
         if let TaskState::Reading(ActiveSource::Streaming(streaming)) = &self.state {
             self.offset = Some(streaming.offset().clone());
         }
+        if let Some(fields) = self.snapshot_offset.take() {
+            self.offset = Offset::read(&fields).ok();
+        }
+
         let max_backoff = self.opener.settings.retry_delay.max(Duration::from_millis(10));
         let backoff = connect_backoff::exponential(INITIAL_BACKOFF, self.failures.min(MAX_DOUBLINGS), max_backoff);
         self.failures += 1;
@@ -281,50 +313,89 @@ impl RunningTask {
     /// Confirms the committed offset to the server, so that it can recycle earlier WAL.
     async fn flush_committed_offset(&mut self) -> Result<()> {
         let TaskState::Reading(ActiveSource::Streaming(streaming)) = &mut self.state else { return Ok(()) };
-        if !self.opener.settings.flushes_lsn || !streaming.has_unflushed_lsn() {
+        let confirms_lsn = self.opener.settings.flushes_lsn && streaming.has_unflushed_lsn();
+        if !confirms_lsn && !streaming.awaits_commit() {
             return Ok(());
         }
-        if let Some(offset) = self.opener.stored_offset().await? {
+
+        let Some(offset) = self.opener.stored_offset().await? else { return Ok(()) };
+        streaming.on_commit(&offset);
+        if confirms_lsn {
             streaming.flush_offset(&offset);
         }
         Ok(())
     }
 }
 
+/// Ends the requests to a task that has no stream to merge rows with. A mark tells the user.
+async fn reject_copy_requests(ledger: &TableLedger) -> Result<()> {
+    let reporter = ledger.reporter();
+
+    for request in reporter.copy_requests().await? {
+        let message = "it was not copied again, because snapshot.mode is initial_only. Reset the offsets instead";
+        tracing::warn!(table = request.table, "{message}");
+
+        for table in request.table.map_or_else(|| ledger.table_names(), |table| vec![table]) {
+            reporter.mark(&table, Difference::MissingRows, message);
+        }
+        reporter.finish_copy_request(&request.id);
+    }
+    Ok(())
+}
+
 /// Adds the progress of the snapshot to the error that ends it, because a failed task reports no conditions.
 fn with_progress(error: &ConnectError, snapshot: &SnapshotReader) -> ConnectError {
     let progress = snapshot.progress().message;
 
-    ConnectError::new(error.kind(), format!("{error}. A restart repeats the unfinished {progress}"))
+    ConnectError::new(error.kind(), format!("{error}. A restart completes the unfinished {progress}"))
         .with_remedy_of(error)
 }
 
-/// Returns `true` if new tables were published. The task then reconnects to snapshot their existing rows.
+/// Publishes new tables, and checks the others.
 async fn check_publication(
     watch: &mut PublicationWatcher,
     opener: &SourceOpener,
     streaming: &mut StreamReader,
-) -> Result<bool> {
+) -> Result<()> {
     let stored_offset = if streaming.offset().backfill.is_empty() { None } else { opener.stored_offset().await? };
     let committed_backfill = stored_offset.map(|offset| offset.backfill).unwrap_or_default();
     let ConnectorSettings { publication, tables, .. } = &opener.settings;
-    let Some(session) = streaming.catalog() else { return Ok(false) };
+    let Some(session) = streaming.catalog() else { return Ok(()) };
     let Some(state) = watch.check(session, publication, tables, &committed_backfill).await? else {
-        return Ok(false);
+        return Ok(());
     };
-    streaming.set_backfill(state.backfill.clone());
-    if state.is_backfill_ready {
-        return Ok(true);
-    }
 
     let started_at = Instant::now();
+    let added = added_tables(session, &opener.settings, &streaming.offset().backfill, &state).await?;
+    streaming.set_added_tables(added);
+
     match check_tables(opener, streaming, &state).await {
         Err(error) if error.reason() == ErrorReason::Unreachable => return Err(error.into()),
         Err(error) => tracing::warn!(%error, "cannot check the tables; will retry"),
         Ok(()) => {}
     }
     watch.schedule_next_check(started_at);
-    Ok(false)
+    Ok(())
+}
+
+/// Returns the new tables that are yet to be published, or whose rows are yet to be read.
+async fn added_tables(
+    session: &SqlSession,
+    settings: &ConnectorSettings,
+    earlier: &[String],
+    publication: &PublicationState,
+) -> Result<Vec<String>> {
+    let names: HashSet<String> = earlier.iter().chain(&publication.backfill).cloned().collect();
+    if names.is_empty() {
+        return Ok(vec![]);
+    }
+
+    let readable = snapshot_tables::select(session, settings, Candidates::Published, Some(&names)).await?;
+    let readable = readable.iter().map(|(table, _)| format!("{}.{}", table.schema, table.name));
+    let unpublished = publication.unpublished.iter().map(|((schema, name), _)| format!("{schema}.{name}"));
+
+    let added: BTreeSet<String> = readable.chain(unpublished).filter(|name| names.contains(name)).collect();
+    Ok(added.into_iter().collect())
 }
 
 /// Reports the state of each table, and starts a survey unless the stream has yet to reach the last one.
@@ -340,8 +411,19 @@ async fn check_tables(
     let captured: Vec<&CatalogTable> =
         published.iter().filter(|table| settings.tables.should_snapshot(&table.schema, &table.name)).collect();
 
-    let copied_table = streaming.offset().incremental.remaining().map(|(table, _)| table);
-    ledger.set_statuses(statuses(session, settings, records, &captured, publication).await?, copied_table);
+    let offset = streaming.offset();
+    let mut statuses = statuses(session, settings, records, &captured, publication).await?;
+    let mut copied: HashSet<String> = offset.incremental.remaining().iter().map(|it| it.0.to_owned()).collect();
+
+    for table in &captured {
+        let name = format!("{}.{}", table.schema, table.name);
+
+        if offset.awaits_rows(table.oid, &name) || offset.copies.finished.contains(&table.oid) {
+            statuses.entry(name.clone()).and_modify(|status| status.state = TableState::Pending);
+            copied.insert(name);
+        }
+    }
+    ledger.set_statuses(statuses, &copied);
 
     if !streaming.has_survey() {
         let publishes_truncate = publication.operations.has_truncate();

@@ -4,7 +4,7 @@
 //! fails if a table or operation that it captures is removed. In `filtered` mode it also publishes new tables that
 //! match its filters.
 //!
-//! The existing rows of a newly published table are read in a snapshot, which is called a backfill. The table is first
+//! The existing rows of a newly published table are read by the [backfill](super::backfill). The table is first
 //! recorded in the offset, and published only once that offset is committed. Otherwise, a crash could leave the table
 //! published with no record that its backfill is still due.
 
@@ -106,8 +106,6 @@ pub(super) struct PublicationState {
     pub unpublished: Vec<(TableName, TableStatus)>,
     /// The new tables whose existing rows are still to be read, as `schema.table`.
     pub backfill: Vec<String>,
-    /// Whether at least one of them has just been published.
-    pub is_backfill_ready: bool,
 }
 
 /// Detects changes to the publication. Keeps the result of the last check across reconnects.
@@ -132,8 +130,11 @@ impl PublicationWatcher {
         }
     }
 
-    pub fn is_due(&self) -> bool {
-        self.next_check_at.is_none_or(|due| Instant::now() >= due)
+    /// An urgent check is due as if the interval were the minimum.
+    pub fn is_due(&self, is_urgent: bool) -> bool {
+        let advance = if is_urgent { self.interval.saturating_sub(INTERVAL_MIN) } else { Duration::ZERO };
+
+        self.next_check_at.is_none_or(|due| Instant::now() + advance >= due)
     }
 
     /// Schedules the check after the one that began at `start`.
@@ -173,8 +174,7 @@ impl PublicationWatcher {
         }
 
         let operations = existing.operations;
-        let mut state =
-            PublicationState { operations, unpublished: vec![], backfill: vec![], is_backfill_ready: false };
+        let mut state = PublicationState { operations, unpublished: vec![], backfill: vec![] };
         let committed_backfill: HashSet<&String> = committed_backfill.iter().collect();
 
         for table in tables.iter().filter(|table| publication.must_contain(&table.name, filter)) {
@@ -207,7 +207,6 @@ impl PublicationWatcher {
                 state.unpublished.push((table.name.clone(), status));
             } else {
                 self.awaiting_backfill.remove(&table.oid);
-                state.is_backfill_ready = true;
             }
         }
         Ok(Some(state))

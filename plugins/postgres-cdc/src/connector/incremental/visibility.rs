@@ -34,6 +34,11 @@ impl MvccSnapshot {
         format!("age(xmin) NOT BETWEEN 0 AND age('{limit}'::xid) AND NOT xmin = ANY('{{{}}}')", in_progress.join(","))
     }
 
+    /// Returns a snapshot that sees only the transactions before the oldest open one.
+    pub fn before_oldest_open(&self) -> MvccSnapshot {
+        MvccSnapshot { xmin: self.xmin, xmax: self.xmin, in_progress: vec![] }
+    }
+
     /// Returns whether the changes of a committed transaction are visible.
     pub fn is_visible(&self, transaction: u32) -> bool {
         is_before(transaction, self.xmin)

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use connect_api::tables::Difference::{self, ExtraRows, MissingRows, WrongValues};
 use connect_api::tables::{MEMO_BYTES_MAX, TableReporter, TableState, TableStatus};
 
-use super::DIFFERENCES;
 use super::memo::{FirstRow, Memo};
 use super::samples::Samples;
 use super::shape::Shape;
+use super::{BackfillStart, DIFFERENCES};
 use crate::connector::incremental::{MvccSnapshot, is_before};
 use crate::records::TableRecordBuilder;
 use crate::stream::Lsn;
@@ -19,9 +19,19 @@ use crate::{Datum, Relation, ReplicaIdentity};
 /// How often a recurring fault renews its mark, which a user may have dismissed.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The settings that determine how a mark is repaired.
+#[derive(Default)]
+pub(super) struct RepairOptions {
+    pub connector: String,
+    /// Whether copies have the markers with which a sink removes stale rows.
+    pub has_markers: bool,
+    pub is_automatic: bool,
+}
+
 pub(super) struct TableEntry {
     pub name: String,
     reporter: TableReporter,
+    options: Arc<RepairOptions>,
     pub memo: Memo,
     pub samples: Samples,
     /// The status that the last check of the publication found.
@@ -47,16 +57,25 @@ pub(super) struct TableEntry {
 pub(super) enum RowFault {
     ReplacedNull,
     LostValue,
+    OmittedValue,
     PartialKey,
     DeferredKey,
     Duplicate,
 }
 
+impl RowFault {
+    /// Returns whether the fault returns during or after a copy, unless a user removes its cause.
+    fn is_lasting(self) -> bool {
+        matches!(self, RowFault::ReplacedNull | RowFault::LostValue | RowFault::PartialKey)
+    }
+}
+
 impl TableEntry {
-    pub fn new(name: &str, reporter: TableReporter, memo: Memo) -> TableEntry {
+    pub fn new(name: &str, reporter: TableReporter, options: Arc<RepairOptions>, memo: Memo) -> TableEntry {
         TableEntry {
             name: name.to_owned(),
             reporter,
+            options,
             memo,
             samples: Samples::default(),
             status: None,
@@ -75,7 +94,10 @@ impl TableEntry {
         let json = serde_json::to_string(&self.memo).ok().filter(|json| json.len() <= MEMO_BYTES_MAX);
         let json = json.unwrap_or_else(|| {
             let lost_shape = self.memo.shape.as_ref().map(Shape::fingerprint);
-            serde_json::json!({"is_lost": true, "has_rows": true, "lost_shape": lost_shape}).to_string()
+            let Memo { repairs, needs_copy, has_begun_copy, .. } = self.memo.clone();
+            let rest = Memo { is_lost: true, has_rows: true, ..Memo::default() };
+
+            serde_json::to_string(&Memo { lost_shape, repairs, needs_copy, has_begun_copy, ..rest }).unwrap_or_default()
         });
 
         self.reporter.set_memo(&self.name, is_needed.then_some(json));
@@ -106,37 +128,62 @@ impl TableEntry {
     /// Marks the table. The caller saves the memo.
     pub fn mark(&mut self, difference: Difference, cause: &str) {
         tracing::warn!(table = self.name, cause, "copies of the table may differ from it");
-        self.set_mark(difference, cause);
+
+        let is_lasting = false;
+        self.set_mark(difference, cause, is_lasting);
     }
 
-    fn set_mark(&mut self, difference: Difference, cause: &str) {
-        let remedy = match difference {
-            ExtraRows => "Empty the copy and take a snapshot of the table, and then dismiss this mark",
-            _ => "A snapshot of the table repairs the copy",
+    fn set_mark(&mut self, difference: Difference, cause: &str, is_lasting: bool) {
+        // Without markers, a copy removes no rows, and duplicates those that have no key.
+        let is_keyless = self.memo.shape.as_ref().is_some_and(|shape| shape.key.is_empty());
+        let can_copy = self.options.has_markers || !(difference == ExtraRows || is_keyless);
+        if can_copy && !is_lasting {
+            self.memo.needs_copy = true;
+            self.memo.has_begun_copy = false;
+        }
+
+        let command =
+            format!("connect-node snapshot {} {}", shell_word(&self.options.connector), shell_word(&self.name));
+        let remedy = if difference == ExtraRows && self.memo.shape.is_none() {
+            "If the table is gone for good, empty or drop its copy, and dismiss this mark".to_owned()
+        } else if !can_copy && is_keyless {
+            format!("Empty the copy, run `{command}`, and then dismiss this mark")
+        } else if !can_copy {
+            "Run `connect-node verify SINK --repair`, and then dismiss this mark".to_owned()
+        } else if self.options.is_automatic && !is_lasting {
+            format!("If the automatic copy does not remove this mark, run `{command}`")
+        } else {
+            format!("To repair the copy, run `{command}`")
         };
         self.reporter.mark(&self.name, difference, format!("{cause}. {remedy}"));
 
         self.memo.has_wrong_values |= difference == WrongValues;
-        self.memo.is_repairing &= difference == ExtraRows;
+        self.memo.repairs.remove(difference.name());
         self.memo.changed_at = self.memo.changed_at.max(self.position.0 + 1);
     }
 
     pub fn mark_fault(&mut self, fault: RowFault, difference: Difference, cause: impl FnOnce() -> String) {
-        match self.row_faults.get(&fault).map(Instant::elapsed) {
-            None => self.mark(difference, &cause()),
-            Some(age) if age >= RENEWAL_INTERVAL => self.set_mark(difference, &cause()),
-            Some(_) => return,
+        let age = self.row_faults.get(&fault).map(Instant::elapsed);
+        if age.is_some_and(|age| age < RENEWAL_INTERVAL) {
+            return;
         }
+
+        let cause = cause();
+        if age.is_none() {
+            tracing::warn!(table = self.name, cause, "copies of the table may differ from it");
+        }
+        self.set_mark(difference, &cause, fault.is_lasting());
 
         self.row_faults.insert(fault, Instant::now());
         self.save();
     }
 
-    /// Removes marks, which must include the one for wrong values.
-    pub fn unmark(&mut self, differences: &[Difference]) {
-        differences.iter().for_each(|difference| self.reporter.unmark(&self.name, *difference));
+    /// Removes all marks.
+    pub fn unmark(&mut self) {
+        DIFFERENCES.iter().for_each(|difference| self.reporter.unmark(&self.name, *difference));
 
         self.memo.has_wrong_values = false;
+        self.memo.needs_copy = false;
         self.memo.awaited_columns.clear();
         self.row_faults.clear();
     }
@@ -148,7 +195,7 @@ impl TableEntry {
             Some(column) => {
                 let message = format!(
                     "the new column {column} has a value in earlier rows, but no event has had that column yet. Update \
-                     a row, or take a snapshot of the table"
+                     a row, or copy the table with `connect-node snapshot`"
                 );
                 self.reporter.mark(&self.name, WrongValues, message);
             }
@@ -171,16 +218,43 @@ impl TableEntry {
 
     /// Records that a snapshot starts to read the table. `is_complete` is false if it reads only some rows.
     pub fn begin_copy(&mut self, is_complete: bool) {
-        self.memo.is_repairing = is_complete;
+        let repairs = [MissingRows, WrongValues].into_iter().filter(|_| is_complete);
+
+        self.memo.repairs = repairs.map(|difference| difference.name().to_owned()).collect();
+        self.memo.has_begun_copy = false;
         self.samples = Samples::default();
         self.row_faults.clear();
     }
 
-    pub fn end_copy(&mut self) {
-        if std::mem::take(&mut self.memo.is_repairing) {
-            self.unmark(&[MissingRows, WrongValues]);
-            self.save();
+    pub fn begin_backfill(&mut self, start: &BackfillStart<'_>) {
+        self.begin_copy(start.is_complete);
+        self.check_new_columns(start.records, start.is_complete);
+        self.overlap = start.snapshot.cloned();
+
+        if start.has_markers {
+            self.memo.repairs.insert(ExtraRows.name().to_owned());
+        } else if self.memo.has_rows && start.records.key_positions().is_empty() {
+            self.mark(ExtraRows, "it has no primary key, and a repeated snapshot has sent its rows again");
         }
+
+        self.memo.has_begun_copy = true;
+        self.save();
+    }
+
+    pub fn end_copy(&mut self) {
+        let repairs = std::mem::take(&mut self.memo.repairs);
+        for difference in DIFFERENCES.into_iter().filter(|difference| repairs.contains(difference.name())) {
+            self.reporter.unmark(&self.name, difference);
+        }
+
+        if repairs.contains(WrongValues.name()) {
+            self.memo.has_wrong_values = false;
+            self.memo.awaited_columns.retain(|column| !self.memo.sent_columns.contains(column));
+            self.report_awaited_columns();
+        }
+
+        self.memo.needs_copy &= !std::mem::take(&mut self.memo.has_begun_copy);
+        self.save();
     }
 
     /// Handles a truncation that consumers receive, after which a copy is equal again.
@@ -188,7 +262,7 @@ impl TableEntry {
         if self.position.0 < self.memo.changed_at {
             return;
         }
-        self.unmark(&DIFFERENCES);
+        self.unmark();
 
         (self.memo.has_rows, self.memo.first_row, self.memo.was_truncated) = (false, None, true);
         self.memo.filled_parts.clear();
@@ -211,7 +285,9 @@ impl TableEntry {
         self.relation = Some(relation.clone());
 
         let before = self.memo.clone();
-        self.check_new_columns(records, transaction.is_none() && self.memo.is_repairing);
+        // A backfill has announced its columns when it began, so its earlier rows lack any new one.
+        let is_repairing = self.memo.repairs.contains(WrongValues.name()) && !self.memo.has_begun_copy;
+        self.check_new_columns(records, transaction.is_none() && is_repairing);
 
         if !std::mem::replace(&mut self.memo.has_rows, true) {
             self.memo.first_row = transaction.map(|transaction| FirstRow::new(relation, transaction));
@@ -274,4 +350,11 @@ impl TableEntry {
             }
         }
     }
+}
+
+/// Quotes a word for a POSIX shell, if it needs that.
+fn shell_word(word: &str) -> String {
+    let is_plain = word.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
+
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

@@ -7,14 +7,16 @@ use std::collections::{HashMap, HashSet};
 
 use connect_api::tables::Difference;
 use connect_jdbc::{ErrorReason, Result};
+use tokio::time::Instant;
 use tokio_postgres::types::Type;
 
+use super::TableLedger;
 use super::compare::{Finding, Scope, compare};
 use super::shape::{Shape, load_shapes};
-use super::{DIFFERENCES, TableLedger};
 use crate::connector::catalog::{self, CatalogTable};
 use crate::connector::commit_wait::current_snapshot;
 use crate::connector::incremental::MvccSnapshot;
+use crate::connector::offset::Offset;
 use crate::connector::plan::SnapshotMode;
 use crate::connector::session::{SqlSession, get};
 use crate::connector::settings::ConnectorSettings;
@@ -31,6 +33,7 @@ const EMPTY_TABLES: &str = "SELECT t FROM pg_catalog.unnest($1) t WHERE pg_catal
 /// The captured tables at one position of the WAL.
 pub(in crate::connector) struct Survey {
     pub lsn: Lsn,
+    pub taken_at: Instant,
     streamed: MvccSnapshot,
     publishes_truncate: bool,
     shapes: HashMap<String, Shape>,
@@ -49,11 +52,21 @@ impl Survey {
         let lsn = catalog::wal_end(session).await?.unwrap_or_default();
 
         let shapes = shapes.into_iter().map(|shape| (shape.table_name(), shape)).collect();
-        Ok(Survey { lsn, streamed, publishes_truncate, shapes })
+        Ok(Survey { lsn, taken_at: Instant::now(), streamed, publishes_truncate, shapes })
+    }
+
+    pub fn into_shapes(self) -> impl Iterator<Item = Shape> {
+        self.shapes.into_values()
     }
 
     /// Marks the tables whose rows have changed without events.
-    pub async fn apply(&self, session: &SqlSession, settings: &ConnectorSettings, ledger: &TableLedger) -> Result<()> {
+    pub async fn apply(
+        &self,
+        session: &SqlSession,
+        settings: &ConnectorSettings,
+        ledger: &TableLedger,
+        offset: &Offset,
+    ) -> Result<()> {
         self.adopt_unknown_tables(session, ledger).await;
         self.forget_absent_tables(settings, ledger);
 
@@ -62,7 +75,8 @@ impl Survey {
             let scope = Scope {
                 publishes_truncate: self.publishes_truncate,
                 wants_old_rows: settings.rules.mode != SnapshotMode::Never
-                    && (listed.is_empty() || listed.is_match(name)),
+                    && (listed.is_empty() || listed.is_match(name))
+                    && !offset.awaits_rows(shape.oid, name),
                 streamed: &self.streamed,
             };
 
@@ -143,7 +157,7 @@ impl Survey {
             (table.position, table.memo.first_row) = (self.lsn, None);
 
             if !settings.tables.includes(&shape.schema, &shape.name) {
-                table.unmark(&DIFFERENCES);
+                table.unmark();
             } else if table.memo.has_rows {
                 let cause =
                     "it was dropped, renamed or removed from the publication, and its rows got no delete events";

@@ -1,9 +1,9 @@
 //! Decides what to report about the WAL that a replication slot retains.
 
-use connect_api::{Backlog, Condition};
+use connect_api::{Backlog, Condition, Remedy};
 
 use crate::connector::definition::{SLOT_RETENTION_WARNING_BYTES, SNAPSHOT_MODE};
-use crate::connector::plan::ReplicationSlot;
+use crate::connector::plan::{GAP_REMEDY, ReplicationSlot};
 use crate::stream::Lsn;
 
 const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
@@ -55,12 +55,9 @@ impl SlotRetention {
         let (name, limits) = (&self.name, self.limits);
 
         if self.slot.is_lost {
-            let message = format!(
-                "the server has invalidated the slot {name}: {}. To take a new snapshot, set \
-                 {SNAPSHOT_MODE}=when_needed",
-                self.slot.invalidation_cause()
-            );
-            return Some(Condition::warning(message).with_setting(SNAPSHOT_MODE));
+            let message =
+                format!("the server has invalidated the slot {name}: {}. {GAP_REMEDY}", self.slot.invalidation_cause());
+            return Some(Condition::warning(message).with_remedy(Remedy::CopyTables).with_setting(SNAPSHOT_MODE));
         }
 
         let retained = self.retained_bytes()?;

@@ -89,7 +89,7 @@ impl StreamReader {
                 let (relation, types) = self.describe_table(&shape.to_relation()).await?;
                 let records = self.processor.record_factory().table(&relation, &types)?;
 
-                self.processor.emit_definition(&records, now_nanos(), out)?;
+                self.processor.emit_definition(&records, None, now_nanos(), out)?;
             }
         }
         Ok(())
@@ -110,9 +110,10 @@ impl StreamReader {
         let relation = relation.clone();
         let Some(records) = self.processor.table(relation.id) else { return Ok(true) };
 
+        let needs_all = self.backfill.needs_complete_rows(relation.id, self.processor.offset());
         let is_wanted = |position: &usize| {
             let column = records.placeholder_of(*position);
-            column.is_some_and(|(column, _)| settings.reselection.includes(records.name(), column))
+            column.is_some_and(|(column, _)| needs_all || settings.reselection.includes(records.name(), column))
         };
         let (wanted, mut lost): (Vec<usize>, Vec<usize>) = omitted_positions(event).into_iter().partition(is_wanted);
 
@@ -143,7 +144,8 @@ impl StreamReader {
         }
 
         if let Some(records) = self.processor.table(relation.id) {
-            self.processor.ledger().on_omitted_values(records, &lost, changes_key(event, records.key_positions()));
+            let may_be_new = needs_all || changes_key(event, records.key_positions());
+            self.processor.ledger().on_omitted_values(records, &lost, may_be_new);
         }
         Ok(true)
     }
@@ -184,7 +186,10 @@ impl StreamReader {
         }
 
         match reselect::fill(&self.catalog_session, relation, positions, &mut updates).await {
-            Err(error) if error.reason() == ErrorReason::Contention => return Ok(false),
+            Err(error) if error.reason() == ErrorReason::Contention => {
+                self.backfill.on_locked_table(relation.id, &mut self.processor);
+                return Ok(false);
+            }
             filled => filled?,
         }
 

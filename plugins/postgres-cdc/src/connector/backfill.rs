@@ -1,0 +1,320 @@
+//! Reads the existing rows of tables while streaming continues, without writing to the database. This finishes an
+//! interrupted snapshot, and copies added, marked and requested tables.
+//!
+//! 1. The table is divided into ranges of pages by its current size. Rows on later pages arrive in the stream.
+//! 2. Each range is read in a short transaction, which must see all changes that have been streamed before.
+//! 3. A row is dropped from its range if the stream has sent a change to it that the transaction could not see.
+//! 4. The other rows are emitted once the stream has sent all changes that the transaction could see.
+//! 5. An update can move a row to a page that has been read, so its omitted values are always reselected.
+//! 6. A table or partition starts over if it gets a new file.
+
+mod changes;
+mod plan;
+mod queue;
+mod streamed;
+mod table_copy;
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connect_api::tables::{TableState, TableStatus};
+use connect_api::{Condition, Result, SourceRecord};
+use connect_jdbc::{ErrorReason, SqlError};
+use tokio::time::Instant;
+
+use self::changes::Change;
+use self::plan::CopyPlan;
+use self::queue::{CopyQueue, Work};
+use self::streamed::StreamedTransactions;
+use self::table_copy::TableCopy;
+use super::altered::CurrentCatalog;
+use super::incremental::MvccSnapshot;
+use super::ledger::Survey;
+use super::offset::Offset;
+use super::processor::ChangeProcessor;
+use super::scan::Readers;
+use super::session::SqlSession;
+use super::settings::ConnectorSettings;
+use crate::Relation;
+use crate::stream::Event;
+
+const REQUEST_POLL_INTERVAL: Duration = Duration::from_millis(400);
+
+/// The backfill of one connection. What must outlast the connection is in the offset.
+pub(super) struct Backfill {
+    queue: CopyQueue,
+    active: Option<TableCopy>,
+    readers: Readers,
+    streamed: StreamedTransactions,
+    /// The transaction that is being streamed.
+    transaction: u32,
+    /// A snapshot whose transactions have all been streamed.
+    passed: Option<MvccSnapshot>,
+    next_request_poll_at: Instant,
+}
+
+impl Backfill {
+    pub async fn new(session: &SqlSession) -> Result<Backfill> {
+        Ok(Backfill {
+            queue: CopyQueue::default(),
+            active: None,
+            readers: Readers::default(),
+            streamed: StreamedTransactions::load(session).await?,
+            transaction: 0,
+            passed: None,
+            next_request_poll_at: Instant::now(),
+        })
+    }
+
+    fn active_table(&self) -> Option<u32> {
+        self.active.as_ref().map(TableCopy::oid)
+    }
+
+    /// Returns whether an update of this table may be the only event that its row gets.
+    pub fn needs_complete_rows(&self, table: u32, offset: &Offset) -> bool {
+        (offset.copies.is_queued(table) || self.active_table() == Some(table))
+            && !connect_failpoints::is_set("backfill.reselect")
+    }
+
+    pub fn needs_survey(&self) -> bool {
+        self.queue.needs_survey()
+    }
+
+    pub fn awaits_commit(&self, offset: &Offset) -> bool {
+        self.queue.awaits_commit(offset)
+    }
+
+    pub fn on_commit(&mut self, committed: &Offset, processor: &mut ChangeProcessor) {
+        self.queue.on_commit(committed, processor);
+    }
+
+    /// Handles a survey that the stream has reached.
+    pub fn on_survey(&mut self, survey: Survey, settings: &ConnectorSettings, processor: &mut ChangeProcessor) {
+        let active = self.active_table();
+        let definition =
+            |queue: &CopyQueue| queue.shape(active?).map(|shape| (shape.table_name(), shape.columns.clone()));
+
+        let before = definition(&self.queue);
+        self.queue.on_survey(survey, settings, processor);
+
+        // Rows with the old columns must not follow the new definition.
+        if definition(&self.queue) != before {
+            self.interrupt();
+        }
+        self.streamed.expire();
+        self.report(processor);
+    }
+
+    /// Lists the tables that wait for their turn.
+    fn report(&self, processor: &ChangeProcessor) {
+        self.queue.report(self.active_table(), processor);
+    }
+
+    /// Returns whether the event has to wait for the rows of its table.
+    pub fn holds_back(&mut self, event: &Event) -> bool {
+        let Some(copy) = &mut self.active else { return false };
+
+        changed_tables(event).iter().any(|table| table.id == copy.oid()) && copy.holds_back(event, self.transaction)
+    }
+
+    /// Follows the stream. If the event is emitted, pass the result to [`Backfill::on_emitted`].
+    pub fn observe(&mut self, event: &Event) -> Option<Change> {
+        if let Event::Begin { transaction, .. } = event {
+            self.transaction = *transaction;
+        }
+
+        let tables = changed_tables(event);
+        tables.iter().for_each(|table| self.streamed.add(self.transaction, table.id));
+
+        let copy = self.active.as_ref().filter(|copy| tables.iter().any(|table| table.id == copy.oid()))?;
+        Some(Change::new(event, copy.plan.scan.records.relation(), &copy.plan.key))
+    }
+
+    pub fn on_emitted(&mut self, change: &Change) {
+        if let Some(copy) = &mut self.active {
+            copy.on_change(self.transaction, change);
+        }
+    }
+
+    /// Releases the readers' locks, because the stream waits for a lock on `table`. A migration may be waiting for the
+    /// readers, which in turn wait for the stream.
+    pub fn on_locked_table(&mut self, table: u32, processor: &mut ChangeProcessor) {
+        if let Some(copy) = self.active.take_if(|copy| copy.oid() == table || !copy.is_in_single_pass()) {
+            let error = SqlError::new(ErrorReason::Contention, "the stream is waiting for a locked table");
+            self.fail(copy.oid(), None, error, processor);
+        }
+    }
+
+    /// Waits until [`Backfill::advance`] has work to do. This method is cancel safe.
+    pub async fn wait(&mut self) {
+        match &mut self.active {
+            Some(copy) => copy.wait().await,
+            None => pending().await,
+        }
+    }
+
+    /// Fills the rest of a batch with the rows that are due, and keeps the readers busy.
+    pub async fn advance(
+        &mut self,
+        session: &SqlSession,
+        settings: &ConnectorSettings,
+        processor: &mut ChangeProcessor,
+        out: &mut Vec<SourceRecord>,
+    ) -> Result<()> {
+        self.streamed.prune(session).await?;
+        self.take_requests(processor).await?;
+
+        if let Some(mut copy) = self.active.take() {
+            match copy.update(session, processor.offset().resume_lsn(), &mut self.passed).await {
+                Ok(()) => self.emit(copy, settings, processor, out)?,
+                Err(error) => self.fail(copy.oid(), copy.repair.as_deref(), error, processor),
+            }
+        }
+
+        if self.active.is_none() {
+            match self.queue.next(&processor.offset().copies) {
+                Some(work) => Box::pin(self.open(work, session, settings, processor, out)).await?,
+                None if self.readers.count() > 0 => self.interrupt(),
+                None => {}
+            }
+        }
+
+        if let Some(copy) = &mut self.active {
+            copy.start_ranges(&mut self.readers, &self.streamed);
+        }
+        Ok(())
+    }
+
+    async fn take_requests(&mut self, processor: &mut ChangeProcessor) -> Result<()> {
+        if Instant::now() >= self.next_request_poll_at {
+            self.next_request_poll_at = Instant::now() + REQUEST_POLL_INTERVAL;
+
+            let reporter = processor.ledger().reporter();
+            let requests = reporter.copy_requests().await?;
+            self.queue.add_requests(requests, processor.offset());
+        }
+
+        let restarted = self.queue.accept_requests(processor);
+        let is_displaced = self.active.as_ref().is_some_and(|copy| {
+            restarted.contains(&copy.oid()) || (copy.plan.scan.is_paged() && self.queue.next_repair().is_some())
+        });
+
+        if is_displaced {
+            self.interrupt();
+        }
+        if is_displaced || !restarted.is_empty() {
+            self.report(processor);
+        }
+        Ok(())
+    }
+
+    async fn open(
+        &mut self,
+        work: Work,
+        session: &SqlSession,
+        settings: &ConnectorSettings,
+        processor: &mut ChangeProcessor,
+        out: &mut Vec<SourceRecord>,
+    ) -> Result<()> {
+        let (request, keys) = work.repair.unzip();
+        let factory = processor.record_factory();
+        let planning = async {
+            let mut plan = CopyPlan::load(session, settings, factory, work.oid, &work.name).await?;
+            if let Some(keys) = &keys {
+                plan.select_keys(session, keys).await?;
+            }
+            Ok::<_, SqlError>(plan)
+        };
+
+        let copy = match planning.await {
+            Ok(plan) => TableCopy::open(plan, request, settings, processor, out)?,
+            Err(error) => {
+                self.fail(work.oid, request.as_deref(), error, processor);
+                return Ok(());
+            }
+        };
+
+        let sessions_max = if work.prefers_one_session { 1 } else { settings.snapshot.sessions };
+        while self.readers.count() < sessions_max.min(copy.plan.scan.range_count()) {
+            self.readers.add(CurrentCatalog::new(settings), None);
+        }
+
+        self.active = Some(copy);
+        Ok(())
+    }
+
+    fn emit(
+        &mut self,
+        mut copy: TableCopy,
+        settings: &ConnectorSettings,
+        processor: &mut ChangeProcessor,
+        out: &mut Vec<SourceRecord>,
+    ) -> Result<()> {
+        let start = copy.cursor.next;
+        copy.emit(processor, settings.max_batch_size, out)?;
+
+        if copy.is_finished() || copy.cursor.next != start {
+            self.queue.on_progress(copy.oid());
+        }
+
+        if copy.repair.is_none() {
+            let rows = copy.cursor.rows;
+            let total = if copy.is_finished() { Some(rows) } else { copy.plan.estimated_rows.map(|it| it.max(rows)) };
+
+            let mut status = TableStatus::new(TableState::Copying).with_topic(copy.plan.scan.records.topic());
+            status.problem = self.queue.problem(copy.oid());
+            processor.ledger().set_snapshot_status(copy.name(), Some(status.with_progress(rows, total)));
+        }
+
+        if !copy.is_finished() {
+            self.active = Some(copy);
+        } else if let Some(request) = &copy.repair {
+            self.queue.end_repair(request);
+        } else {
+            self.queue.on_copied(copy.oid(), copy.started_at.elapsed());
+        }
+        Ok(())
+    }
+
+    /// Postpones a table. A repair whose keys do not fit the table becomes a copy of it.
+    fn fail(&mut self, table: u32, repair: Option<&str>, error: SqlError, processor: &mut ChangeProcessor) {
+        let is_hopeless = error.reason() == ErrorReason::Data || self.queue.problem(table).is_some();
+        self.interrupt();
+
+        match repair.filter(|_| is_hopeless) {
+            Some(request) => self.queue.copy_again(&[table], request, processor),
+            None => self.queue.on_failure(table, error),
+        }
+        self.report(processor);
+    }
+
+    /// Abandons the open ranges and closes their sessions. The table resumes at the cursor in the offset.
+    fn interrupt(&mut self) {
+        self.active = None;
+        self.readers = Readers::default();
+    }
+
+    /// Describes the backfill, if one is in progress.
+    pub fn progress(&self, offset: &Offset) -> Option<Condition> {
+        let tables = Some(offset.copies.queued().count()).filter(|count| *count > 0)?;
+        let Some(copy) = &self.active else { return Some(Condition::info(format!("snapshot: tables left: {tables}"))) };
+
+        let rows = copy.cursor.rows;
+        let message = format!("snapshot: {rows} rows of {} done, tables left: {tables}", copy.name());
+
+        let mut condition = Condition::info(message);
+        condition.progress = copy.plan.estimated_rows.map(|total| (rows, total.max(rows)));
+        Some(condition)
+    }
+}
+
+fn changed_tables(event: &Event) -> &[Arc<Relation>] {
+    match event {
+        Event::Insert { relation, .. } | Event::Update { relation, .. } | Event::Delete { relation, .. } => {
+            std::slice::from_ref(relation)
+        }
+        Event::Truncate { relations, .. } => relations,
+        _ => &[],
+    }
+}

@@ -1,0 +1,158 @@
+//! Decides how a table is read while its changes are streamed.
+
+use std::collections::HashMap;
+
+use connect_jdbc::{ErrorReason, Result, SqlError};
+use tokio_postgres::types::Type;
+
+use crate::Relation;
+use crate::connector::catalog::{self, CatalogColumn};
+use crate::connector::incremental::{literal, qualified};
+use crate::connector::ledger::initial_values;
+use crate::connector::scan::{TableScan, relation};
+use crate::connector::session::{SqlSession, get};
+use crate::connector::settings::ConnectorSettings;
+use crate::records::RecordFactory;
+use crate::stream::identifier;
+
+/// The stream waits for the plan, so a locked table is postponed.
+const BEGIN_TRANSACTION: &str = "BEGIN READ ONLY; SET LOCAL lock_timeout = '50ms'";
+
+const PUBLISHED_OPERATIONS: &str =
+    "SELECT p.pubinsert AND p.pubupdate, p.pubdelete FROM pg_catalog.pg_publication p WHERE p.pubname = $1";
+
+pub(super) struct CopyPlan {
+    pub scan: TableScan,
+    /// The positions of the columns that identify a row, in ascending order. Empty if there are none.
+    pub key: Vec<usize>,
+    /// A SQL condition that holds while the table has the planned name and columns.
+    pub has_same_definition: String,
+    pub has_custom_query: bool,
+    /// Whether a sink may delete the rows that the copy does not have.
+    pub allows_markers: bool,
+    pub estimated_rows: Option<u64>,
+    /// See [`initial_values`].
+    pub initial_values: HashMap<String, String>,
+}
+
+impl CopyPlan {
+    /// Plans the copy of the table with this OID and name. No change may be streamed between this and the copy's begin
+    /// marker, because its row could be on a page that the plan does not have.
+    pub async fn load(
+        session: &SqlSession,
+        settings: &ConnectorSettings,
+        factory: &RecordFactory,
+        oid: u32,
+        name: &str,
+    ) -> Result<CopyPlan> {
+        session.execute(BEGIN_TRANSACTION).await?;
+        let plan = CopyPlan::read(session, settings, factory, oid, name).await;
+
+        session.execute("ROLLBACK").await?;
+        plan
+    }
+
+    async fn read(
+        session: &SqlSession,
+        settings: &ConnectorSettings,
+        factory: &RecordFactory,
+        oid: u32,
+        name: &str,
+    ) -> Result<CopyPlan> {
+        // This is read first, so that the ranges notice a change during the following queries.
+        let version_query = format!(
+            "SELECT coalesce(pg_catalog.string_agg(a.xmin::text, ' ' ORDER BY a.attnum), '') \
+             FROM pg_catalog.pg_attribute a WHERE a.attrelid = {oid}::oid AND a.attnum > 0"
+        );
+        let version = query_text(session, &version_query).await?;
+
+        let publication = &settings.publication.name;
+        let table = catalog::table(session, publication, oid).await?;
+        let table = table.filter(|table| format!("{}.{}", table.schema, table.name) == name);
+        let table = table.ok_or_else(|| SqlError::new(ErrorReason::Contention, "it was renamed or unpublished"))?;
+
+        let columns = catalog::columns(session, oid).await?;
+        let mut relation = relation(&table, &columns);
+        let key = unique_key(&relation, &columns);
+        key.iter().for_each(|position| relation.columns[*position].is_key = true);
+
+        let custom_query = settings.snapshot.queries.get(name).map(String::as_str);
+        let mut scan = TableScan::plan(session, factory, &table, &relation, custom_query).await?;
+
+        let operations = session.query(PUBLISHED_OPERATIONS, &[(publication, Type::TEXT)]).await?;
+        let publishes_rows = operations.first().map_or(Ok(false), |row| get(row, 0))?;
+        let publishes_deletes = operations.first().map_or(Ok(false), |row| get(row, 1))?;
+
+        // An update can move a row to a page that has been read. Only its event then delivers the row.
+        if key.is_empty() || !settings.sends_all_updates || !publishes_rows {
+            scan.read_in_one_pass();
+        }
+
+        let quoted_name = literal(&qualified(&(table.schema, table.name)));
+        Ok(CopyPlan {
+            scan,
+            key,
+            has_same_definition: format!(
+                "pg_catalog.to_regclass({quoted_name})::oid = {oid} AND ({version_query}) = {}",
+                literal(&version)
+            ),
+            has_custom_query: custom_query.is_some(),
+            allows_markers: settings.has_copy_markers && publishes_deletes && custom_query.is_none(),
+            initial_values: initial_values(session, oid).await?,
+            estimated_rows: catalog::estimated_rows(session, &[oid]).await?.remove(&oid),
+        })
+    }
+
+    /// Limits the scan to one row for each key. That row has an additional column, which is null if the table lacks the
+    /// key. Fails with [`ErrorReason::Data`] if the keys do not fit the table.
+    pub async fn select_keys(&mut self, session: &SqlSession, keys: &[Vec<String>]) -> Result<()> {
+        let records = &self.scan.records;
+        let positions = records.key_positions();
+
+        let is_unique = positions.len() == self.key.len() && positions.iter().all(|it| self.key.contains(it));
+        let are_complete = !keys.is_empty() && keys.iter().all(|key| key.len() == positions.len());
+        if self.key.is_empty() || !is_unique || !are_complete || self.has_custom_query {
+            return Err(SqlError::new(ErrorReason::Data, "its rows cannot be read by these keys"));
+        }
+
+        let columns = &records.relation().columns;
+        let mut values: Vec<String> = columns.iter().map(|column| format!("t.{}", identifier(&column.name))).collect();
+        let is_found = format!("nullif(pg_catalog.num_nulls({}), 1)", values[positions[0]]);
+        let mut conditions = vec![];
+
+        for (number, position) in (1..).zip(positions) {
+            let column = &columns[*position];
+            let type_query = format!("SELECT pg_catalog.format_type({}::oid, {})", column.type_oid, column.modifier);
+            let wanted = format!("k.column{number}::{}", query_text(session, &type_query).await?);
+
+            conditions.push(format!("{} = {wanted}", values[*position]));
+            values[*position] = format!("coalesce({}, {wanted})", values[*position]);
+        }
+
+        // Deletes come first, because a target may treat an absent and a present key as the same.
+        let row = |key: &Vec<String>| key.iter().map(|text| literal(text)).collect::<Vec<_>>().join(", ");
+        self.scan.query = format!(
+            "SELECT {}, {is_found} FROM (VALUES ({})) k LEFT JOIN ({}) t ON {} ORDER BY {is_found} NULLS FIRST",
+            values.join(", "),
+            keys.iter().map(row).collect::<Vec<_>>().join("), ("),
+            self.scan.query,
+            conditions.join(" AND ")
+        );
+        self.scan.read_in_one_pass();
+        Ok(())
+    }
+}
+
+/// Returns the positions of the key's columns, unless one of them is nullable or unpublished.
+fn unique_key(relation: &Relation, columns: &[CatalogColumn]) -> Vec<usize> {
+    let position = |column: &CatalogColumn| {
+        relation.columns.iter().position(|sent| sent.name == column.name).filter(|_| !column.is_nullable)
+    };
+
+    let key = columns.iter().filter(|column| column.key_position.is_some());
+    key.map(position).collect::<Option<_>>().unwrap_or_default()
+}
+
+async fn query_text(session: &SqlSession, query: &str) -> Result<String> {
+    session.query(query, &[]).await?.first().map_or(Ok(String::new()), |row| get(row, 0))
+}

@@ -1,0 +1,257 @@
+//! Decides which tables are copied, and in which order.
+//!
+//! Work is accepted only once the stream has reached a survey that was taken after it came up. The copy then follows
+//! all changes from before the schema change that it repairs, and removes the mark for that change.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::time::Duration;
+
+use connect_api::CopyRequest;
+use connect_api::tables::{TableState, TableStatus};
+use connect_jdbc::{ErrorReason, SqlError};
+use tokio::time::Instant;
+
+use crate::connector::ledger::{Shape, Survey};
+use crate::connector::offset::{BackfillProgress, Offset};
+use crate::connector::processor::ChangeProcessor;
+use crate::connector::settings::ConnectorSettings;
+
+/// The maximum number of request IDs in an offset.
+const REQUESTS_MAX: usize = 32;
+
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+/// Locks and schema changes pass, so a table has a problem only after this many failures in a row.
+const SILENT_FAILURES_MAX: u32 = 5;
+/// An automatic copy waits for this multiple of the time that the table's last copy took.
+const REST_PER_COPY_DURATION: u32 = 2;
+
+/// What to do next.
+pub(super) struct Work {
+    pub oid: u32,
+    pub name: String,
+    /// The request's ID and keys, if only some rows are read.
+    pub repair: Option<(String, Vec<Vec<String>>)>,
+    /// Whether the last attempt failed in a way that fewer sessions may avoid.
+    pub prefers_one_session: bool,
+}
+
+struct Failures {
+    count: u32,
+    retry_at: Instant,
+    last: SqlError,
+}
+
+#[derive(Default)]
+pub(super) struct CopyQueue {
+    /// The captured tables at the last survey that the stream has reached, by OID.
+    tables: BTreeMap<u32, Shape>,
+    surveyed_at: Option<Instant>,
+    /// The requests that are not in the offset yet, with the time at which each was first seen.
+    requests: Vec<(CopyRequest, Instant)>,
+    /// The accepted requests for single rows, with their tables.
+    repairs: Vec<(u32, CopyRequest)>,
+    failures: HashMap<u32, Failures>,
+    rests_until: HashMap<u32, Instant>,
+    /// The progress and the added tables in the committed offset, once they are known.
+    committed: Option<(BackfillProgress, Vec<String>)>,
+}
+
+impl CopyQueue {
+    pub fn shape(&self, oid: u32) -> Option<&Shape> {
+        self.tables.get(&oid)
+    }
+
+    /// Queues the added and the marked tables, and forgets those that are gone.
+    pub fn on_survey(&mut self, survey: Survey, settings: &ConnectorSettings, processor: &mut ChangeProcessor) {
+        self.surveyed_at = Some(survey.taken_at);
+        self.tables = survey.into_shapes().map(|shape| (shape.oid, shape)).collect();
+        self.repairs.retain(|(oid, _)| self.tables.contains_key(oid));
+        self.failures.retain(|oid, _| self.tables.contains_key(oid));
+        self.rests_until.retain(|_, time| *time > Instant::now());
+
+        let Offset { copies, backfill, .. } = processor.offset();
+        let added_names: HashSet<&String> = backfill.iter().collect();
+        // An unfinished initial snapshot has to cover the tables that were added or altered during its interruption.
+        let is_automatic = settings.snapshot.is_automatic || !copies.initial.is_empty();
+        let mut added = vec![];
+        let mut marked = vec![];
+
+        for (oid, shape) in self.tables.iter().filter(|(oid, _)| !copies.is_queued(**oid)) {
+            let name = shape.table_name();
+            let is_listed = settings.snapshot.tables.is_empty() || settings.snapshot.tables.is_match(&name);
+            let is_resting = copies.finished.contains(oid) || self.rests_until.contains_key(oid);
+            let is_due = is_automatic && is_listed && !is_resting && processor.ledger().needs_copy(&name);
+
+            // Another connector or a user may have replaced the offset, while sinks still wait for the end marker.
+            let is_abandoned = !copies.finished.contains(oid) && processor.ledger().has_begun_backfill(&name);
+
+            if added_names.contains(&name) {
+                added.push(*oid);
+            } else if is_due || is_abandoned {
+                marked.push(*oid);
+            }
+        }
+
+        let known = copies.queued().chain(copies.finished.iter().copied());
+        let gone: Vec<u32> = known.filter(|oid| !self.tables.contains_key(oid)).collect();
+
+        processor.update_copies(|state| {
+            state.added.extend(added);
+            state.repeated.extend(marked);
+            gone.into_iter().for_each(|oid| state.remove(oid));
+        });
+    }
+
+    /// Takes note of the unfinished requests.
+    pub fn add_requests(&mut self, requests: Vec<CopyRequest>, offset: &Offset) {
+        let waiting = self.requests.iter().map(|(request, _)| &request.id);
+        let repairs = self.repairs.iter().map(|(_, request)| &request.id);
+        let known: HashSet<String> = waiting.chain(repairs).chain(&offset.copies.requests).cloned().collect();
+
+        let new = requests.into_iter().filter(|request| !known.contains(&request.id));
+        self.requests.extend(new.map(|request| (request, Instant::now())));
+    }
+
+    pub fn needs_survey(&self) -> bool {
+        self.requests.last().is_some_and(|(_, seen_at)| self.surveyed_at < Some(*seen_at))
+    }
+
+    /// Accepts the requests that a survey has followed. Returns the tables that have to be read from their start.
+    pub fn accept_requests(&mut self, processor: &mut ChangeProcessor) -> Vec<u32> {
+        let mut restarted = vec![];
+
+        while processor.offset().copies.requests.len() < REQUESTS_MAX
+            && self.requests.first().is_some_and(|(_, seen_at)| self.surveyed_at >= Some(*seen_at))
+        {
+            let (request, _) = self.requests.remove(0);
+            let is_requested = |shape: &&Shape| request.table.as_ref().is_none_or(|name| *name == shape.table_name());
+            let tables: Vec<u32> = self.tables.values().filter(is_requested).map(|shape| shape.oid).collect();
+
+            match tables[..] {
+                [] => tracing::warn!(table = request.table, "ignoring a request to copy a table that is not captured"),
+                [oid] if request.keys.is_some() => {
+                    self.repairs.push((oid, request));
+                    continue;
+                }
+                _ => {}
+            }
+
+            self.copy_again(&tables, &request.id, processor);
+            restarted.extend(tables);
+        }
+        restarted
+    }
+
+    /// Fulfils a request by copying whole tables.
+    pub fn copy_again(&mut self, tables: &[u32], request: &str, processor: &mut ChangeProcessor) {
+        self.end_repair(request);
+        self.failures.retain(|oid, _| !tables.contains(oid));
+
+        processor.update_copies(|state| {
+            state.repeated.extend(tables);
+            state.cursors.retain(|oid, _| !tables.contains(oid));
+            state.requests.insert(request.to_owned());
+        });
+    }
+
+    pub fn end_repair(&mut self, id: &str) {
+        self.repairs.retain(|(_, request)| request.id != id);
+    }
+
+    fn is_ready(&self, oid: u32) -> bool {
+        self.tables.contains_key(&oid) && self.failures.get(&oid).is_none_or(|it| it.retry_at <= Instant::now())
+    }
+
+    pub fn next_repair(&self) -> Option<&(u32, CopyRequest)> {
+        self.repairs.iter().find(|(oid, _)| self.is_ready(*oid))
+    }
+
+    /// Returns a repair, or else a table that has been started, or else any table.
+    pub fn next(&self, copies: &BackfillProgress) -> Option<Work> {
+        // An offset must not show the end of an earlier copy while the ledger already tracks the next one.
+        let is_settled = |oid: &u32| {
+            !copies.finished.contains(oid) && self.committed.as_ref().is_none_or(|it| !it.0.finished.contains(oid))
+        };
+        let mut tables = copies.cursors.keys().copied().chain(copies.queued()).filter(is_settled);
+
+        let (oid, repair) = match self.next_repair() {
+            Some((oid, request)) => (*oid, Some((request.id.clone(), request.keys.clone()?))),
+            None => (tables.find(|oid| self.is_ready(*oid))?, None),
+        };
+
+        let prefers_one_session = self.failures.get(&oid).is_some_and(|it| it.last.reason() != ErrorReason::Contention);
+        Some(Work { oid, name: self.shape(oid)?.table_name(), repair, prefers_one_session })
+    }
+
+    pub fn on_failure(&mut self, oid: u32, error: SqlError) {
+        let count = self.failures.get(&oid).map_or(0, |failures| failures.count);
+        let delay = connect_backoff::exponential(RETRY_DELAY_MIN, count.min(16), RETRY_DELAY_MAX);
+
+        let table = self.shape(oid).map(Shape::table_name);
+        tracing::info!(table, %error, ?delay, "cannot read the existing rows of a table now; will retry");
+        self.failures.insert(oid, Failures { count: count + 1, retry_at: Instant::now() + delay, last: error });
+    }
+
+    pub fn on_progress(&mut self, oid: u32) {
+        self.failures.remove(&oid);
+    }
+
+    pub fn on_copied(&mut self, oid: u32, duration: Duration) {
+        self.rests_until.insert(oid, Instant::now() + duration * REST_PER_COPY_DURATION);
+    }
+
+    pub fn awaits_commit(&self, offset: &Offset) -> bool {
+        let is_committed = self.committed.as_ref().is_some_and(|it| it.0 == offset.copies && it.1 == offset.backfill);
+
+        !is_committed || !offset.copies.finished.is_empty()
+    }
+
+    /// Removes the marks and the requests whose work is durable.
+    pub fn on_commit(&mut self, committed: &Offset, processor: &mut ChangeProcessor) {
+        let copies = &processor.offset().copies;
+        let finished = copies.finished.intersection(&committed.copies.finished);
+        let finished: Vec<&Shape> = finished.filter_map(|oid| self.tables.get(oid)).collect();
+        let requests = &copies.requests & &committed.copies.requests;
+
+        for shape in &finished {
+            processor.ledger().end_backfill(&shape.table_name(), copies.is_queued(shape.oid));
+        }
+        for id in &requests {
+            processor.ledger().reporter().finish_copy_request(id);
+        }
+
+        processor.update_copies(|state| {
+            state.finished.retain(|oid| finished.iter().all(|shape| shape.oid != *oid));
+            state.requests.retain(|id| !requests.contains(id));
+        });
+        self.committed = Some((committed.copies.clone(), committed.backfill.clone()));
+    }
+
+    /// Returns why a table keeps failing.
+    pub fn problem(&self, oid: u32) -> Option<String> {
+        let error = &self.failures.get(&oid).filter(|failures| failures.count > SILENT_FAILURES_MAX)?.last;
+
+        // The message of a data error can quote a value.
+        let reason = match error.reason() {
+            ErrorReason::Data => format!("SQLSTATE {}", error.sqlstate()),
+            _ => error.to_string(),
+        };
+        Some(format!("its existing rows cannot be read: {reason}. The task keeps retrying"))
+    }
+
+    /// Lists the tables that wait for their turn.
+    pub fn report(&self, active: Option<u32>, processor: &ChangeProcessor) {
+        let copies = &processor.offset().copies;
+        let waiting = copies.queued().filter(|oid| Some(*oid) != active);
+
+        for shape in waiting.filter_map(|oid| self.shape(oid)) {
+            let topic = processor.record_factory().topic(&shape.schema, &shape.name);
+            let rows = copies.cursors.get(&shape.oid).map_or(0, |cursor| cursor.rows);
+
+            let mut status = TableStatus::new(TableState::Pending).with_topic(topic).with_progress(rows, None);
+            status.problem = self.problem(shape.oid);
+            processor.ledger().set_snapshot_status(&shape.table_name(), Some(status));
+        }
+    }
+}

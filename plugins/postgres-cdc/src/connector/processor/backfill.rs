@@ -1,0 +1,42 @@
+//! Interleaves the rows of a [backfill](crate::connector::backfill) with streamed changes, and tracks its progress.
+
+use connect_api::Result;
+
+use super::{ChangeProcessor, NANOS_PER_MICRO};
+use crate::connector::offset::BackfillState;
+use crate::records::{RecordContext, RowChange, SnapshotMarker, SourcePosition, TableRecordBuilder};
+
+impl ChangeProcessor {
+    /// Sets the new tables whose existing rows are still to be read, and ensures that a change is committed.
+    pub fn set_added_tables(&mut self, tables: Vec<String>) {
+        self.has_unreported_offset |= self.offset.backfill != tables;
+        self.offset.backfill = tables;
+    }
+
+    pub fn forget_added_table(&mut self, table: &str) {
+        self.set_added_tables(self.offset.backfill.iter().filter(|name| *name != table).cloned().collect());
+    }
+
+    /// Changes the progress in the offset, and ensures that a change is committed.
+    pub fn update_copies(&mut self, change: impl FnOnce(&mut BackfillState)) {
+        self.has_unreported_offset |= self.offset.copies.update(change);
+    }
+
+    /// Buffers the records for a row that was read or found absent, until [`ChangeProcessor::emit_pending`].
+    pub fn append_existing_row(
+        &mut self,
+        records: &TableRecordBuilder,
+        change: RowChange<'_>,
+        snapshot: SnapshotMarker,
+        now: i64,
+    ) -> Result<()> {
+        let time = now / NANOS_PER_MICRO;
+        let position = SourcePosition { snapshot, time, origin: None, ..self.position(self.offset.max_lsn()) };
+
+        records.append(&mut self.pending, change, &RecordContext { position: &position, transaction: None, now })?;
+        if matches!(change, RowChange::Read(_)) {
+            self.ledger.on_change(records, change);
+        }
+        Ok(())
+    }
+}
