@@ -106,6 +106,18 @@ impl Actor for OffsetCommitter {
     }
 }
 
+/// Worker to committer: somebody waits for the task's offsets.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct CommitNow;
+
+impl Handler<CommitNow> for OffsetCommitter {
+    type Result = ();
+    fn handle(&mut self, _: CommitNow, context: &mut Context<Self>) {
+        self.commit(context);
+    }
+}
+
 /// Worker to committer: the task has stopped.
 #[derive(Message)]
 #[rtype(result = "()")]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use actix::WeakAddr;
 use actix::prelude::*;
+use tokio::sync::broadcast;
 use tokio::time::Instant;
 
 use super::dropped_records::DroppedRecords;
@@ -14,7 +15,7 @@ use super::herder::{Herder, HerderShared, WorkerMailbox};
 use super::messages::{
     Child, ChildEnded, ControlUnit, RunId, StartCommitter, StartUnit, UnitCommand, UnitEvent, UnitReport,
 };
-use super::offset_committer::{OffsetCommitter, StopCommitter};
+use super::offset_committer::{CommitNow, OffsetCommitter, StopCommitter};
 use super::supervision::{self, RestartCounter};
 use super::unit::{ApplyCommand, CallbackOverdue, RecordsSkipped, StallChanged, UnitActor};
 use crate::runtime::commit_target::CommitTarget;
@@ -187,6 +188,19 @@ impl Worker {
         running.committer = Some(Box::new(SupervisedCommitter { actor, target, restarts }));
     }
 
+    fn forward_commit_requests(&self, mut requests: broadcast::Receiver<String>, context: &mut Context<Self>) {
+        let next = async move { (requests.recv().await.ok(), requests) };
+
+        context.spawn(next.into_actor(self).map(|(connector, requests), worker, context| {
+            let units = worker.units.iter().filter(|(run, _)| Some(run.unit.connector()) == connector.as_deref());
+            for committer in units.filter_map(|(_, running)| running.committer.as_ref()) {
+                committer.actor.do_send(CommitNow);
+            }
+
+            worker.forward_commit_requests(requests, context);
+        }));
+    }
+
     /// Detects hung callbacks and stalled tasks. One timer covers all units, because a timer per unit would cost more
     /// than most units' actual work. There may be tens of thousands of idle units, so an idle unit is not checked again
     /// until the shortest timeout has passed. An idle unit cannot time out any earlier than that.
@@ -307,6 +321,7 @@ impl Actor for Worker {
 
     fn started(&mut self, context: &mut Context<Self>) {
         self.schedule_check(context);
+        self.forward_commit_requests(self.deps.commit_requests.subscribe(), context);
         self.start_herder(context);
     }
 }

@@ -9,7 +9,7 @@ const PROGRAM: &str = "connect_node";
 
 /// The components that are separate crates. Each logs under the target `connect_<name>`, for which
 /// `connect_node::<name>` is an alias.
-const CRATES: [&str; 45] = [
+const CRATES: [&str; 46] = [
     "access",
     "backend",
     "backoff",
@@ -55,6 +55,7 @@ const CRATES: [&str; 45] = [
     "tap",
     "tls",
     "transforms",
+    "verify",
 ];
 
 /// The targets for Java's source task classes. The same modules implement both transactional and non-transactional

@@ -52,6 +52,7 @@ mod target;
 mod tasks;
 mod topics;
 mod ui;
+mod verification;
 mod visibility;
 mod whoami;
 mod write_deadline;

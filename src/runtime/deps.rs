@@ -20,6 +20,9 @@ use connect_storage::offset_file::FileOffsetStore;
 use connect_tap::Taps;
 use connect_tls::TlsClient;
 
+/// The number of commit requests that can wait. Their senders repeat them, so older ones may be dropped.
+pub const COMMIT_REQUESTS_MAX: usize = 64;
+
 pub struct Deps {
     /// The worker's settings.
     pub config: WorkerConfig,
@@ -48,6 +51,10 @@ pub struct Deps {
     pub lag_monitor: Arc<LagMonitor>,
     /// The records that tasks sample for clients, and their last rejected records.
     pub taps: Taps,
+    /// The comparisons of tables with their copies that this worker runs or has run.
+    pub verifications: connect_verify::Jobs,
+    /// Takes the names of connectors whose tasks should commit their offsets before the interval has passed.
+    pub commit_requests: tokio::sync::broadcast::Sender<String>,
     /// Executes plugin code.
     pub executor: PluginExecutor,
     /// The TLS client for requests to other workers.

@@ -53,6 +53,7 @@ mod topic_access;
 mod topics;
 mod trial;
 pub mod validation;
+mod verification;
 mod view;
 mod writes;
 
@@ -86,6 +87,7 @@ pub use sink_positions::LogPosition;
 pub use tap::TapRequest;
 pub use topic_access::{TOPIC_RECORDS_MAX, TOPIC_WAIT_MAX, TopicQuery, TopicStart};
 pub use trial::{Trial, TrialConfig, TrialSource};
+pub use verification::VerificationAction;
 use view::ViewScope;
 
 /// How long a read waits to catch up with other workers' writes before it falls back to the local state.

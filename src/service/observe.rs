@@ -37,6 +37,8 @@ const QUERIES: &[(&str, AnswerFn)] = &[
     query::<connect_health::logs::LogQuery>(),
     query::<super::rebalance::ReadFreshCpu>(),
     query::<super::tap::TapQuery>(),
+    query::<super::verification::JobQuery>(),
+    query::<super::verification::CommitQuery>(),
     query::<PromiseQuery>(),
 ];
 

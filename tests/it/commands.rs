@@ -6,6 +6,7 @@ mod placement;
 mod replicate;
 mod terminal;
 mod tour;
+mod verify;
 
 use std::io::{BufRead, BufReader, Write, pipe};
 use std::net::TcpListener;

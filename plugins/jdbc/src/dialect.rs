@@ -73,6 +73,26 @@ impl Dialect {
         names.iter().map(|name| self.quote(name)).collect::<Vec<_>>().join(",")
     }
 
+    /// Returns a condition that selects the rows with these keys. `literal` formats a value of the numbered column.
+    pub fn key_condition(
+        &self,
+        columns: &[String],
+        keys: &[Vec<String>],
+        literal: impl Fn(usize, &str) -> String,
+    ) -> String {
+        let tuple = |key: &Vec<String>| {
+            let values: Vec<String> = key.iter().enumerate().map(|(column, text)| literal(column, text)).collect();
+            format!("({})", values.join(","))
+        };
+        let tuples = keys.iter().map(tuple).collect::<Vec<_>>().join(",");
+
+        match self.product {
+            // SQLite uses an index for several columns only with a subquery.
+            Product::Sqlite => format!("({}) IN (SELECT * FROM (VALUES {tuples}))", self.quote_all(columns)),
+            Product::Postgres | Product::MySql => format!("({}) IN ({tuples})", self.quote_all(columns)),
+        }
+    }
+
     /// Parses a table name from a setting: `orders`, `public.orders` or `"my.schema".orders`. The first part of a
     /// three-part name is the database. That part is ignored because a PostgreSQL connection cannot access another
     /// database.

@@ -13,6 +13,7 @@ mod params;
 mod probe;
 mod read;
 mod session;
+mod text_reader;
 mod tls;
 mod write;
 
@@ -33,6 +34,7 @@ use crate::watchdog::{Activity, Watchdog, request_age};
 #[doc(hidden)]
 pub use decode::decode_postgres;
 pub use errors::to_sql_error;
+pub use text_reader::{TextReader, unescape_copy_text};
 pub use tls::tls_configuration;
 
 /// Idle time before TCP keepalive probes start.

@@ -65,6 +65,11 @@ pub const TAGS: &[Tag] = &[
         sources: &[dead_letters::openapi::dead_letters],
     },
     Tag {
+        name: "Verification",
+        description: "Compare a JDBC sink's tables with their PostgreSQL source, and repair them.",
+        sources: &[crate::rest::verification::openapi::verification],
+    },
+    Tag {
         name: "Migration",
         description: "Move to another Kafka cluster with a MirrorMaker source connector.",
         sources: &[migration::openapi::migration],

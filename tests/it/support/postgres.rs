@@ -80,6 +80,15 @@ impl Postgres {
         self.psql(database, sql).unwrap_or_else(|error| panic!("{sql}: {error}"))
     }
 
+    /// Returns a command that runs pgbench on a database.
+    #[cfg(feature = "slow-tests")]
+    pub fn pgbench(&self, database: &str, options: &[&str]) -> Command {
+        let mut pgbench = Command::new(self.bin_dir.join("pgbench"));
+
+        pgbench.args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", USER]).args(options).arg(database);
+        pgbench
+    }
+
     fn psql(&self, database: &str, sql: &str) -> Result<String, String> {
         let mut psql = Command::new(self.bin_dir.join("psql"));
         psql.args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", USER, "-d", database]);

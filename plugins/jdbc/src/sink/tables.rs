@@ -156,7 +156,7 @@ fn check_name_collisions(product: Product, table: Option<&Table>, fields: &[Colu
 
 /// Returns the column for a field. Databases change the case of unquoted names, so a column that differs only in case
 /// is accepted too. It must be the only such column, and no other field may have exactly its name.
-fn find_column<'a>(table: &'a Table, field: &ColumnField, fields: &[ColumnField]) -> Option<&'a Column> {
+pub(super) fn find_column<'a>(table: &'a Table, field: &ColumnField, fields: &[ColumnField]) -> Option<&'a Column> {
     table.column(&field.name).or_else(|| {
         let belongs_to_other_field = |column: &Column| fields.iter().any(|other| other.name == column.name);
         let mut candidates = table.columns.iter().filter(|column| column.name.eq_ignore_ascii_case(&field.name));

@@ -54,6 +54,14 @@ impl TypeCatalog {
         missing
     }
 
+    /// Returns the name of a column's base type, or of its element type if that is an array.
+    pub(crate) fn element_type_name<'a>(&'a self, column: &'a Column) -> &'a str {
+        match self.base_type(column) {
+            ResolvedType { kind: TypeKind::Array { element_oid }, .. } => self.get(*element_oid, NO_MODIFIER).name,
+            base_type => base_type.name,
+        }
+    }
+
     fn get(&self, oid: u32, modifier: i32) -> ResolvedType<'_> {
         let (name, kind) = self.0.get(&oid).map_or(("", &BASE), |(name, kind)| (name.as_str(), kind));
         ResolvedType { oid, modifier, name, kind }

@@ -1,0 +1,99 @@
+//! Collects the differences of a table: their counts, some examples, and the keys to repair.
+
+use connect_rest_model::{DifferingRow, VerifiedTable};
+use serde::{Deserialize, Serialize};
+
+use crate::interfaces::Key;
+use crate::reader::TableReader;
+use crate::rows::decode;
+use crate::sieve::Side;
+use crate::suspect::Verdict;
+
+/// The number of examples for each kind of difference.
+const EXAMPLES_MAX: usize = 10;
+const EXAMPLE_CHARS_MAX: usize = 100;
+
+/// The number of keys that a source accepts in one repair.
+const REPAIR_KEYS_MAX: usize = 10_000;
+
+/// What the source has to send again for one table.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Repair {
+    pub table: String,
+    pub keys: Vec<Key>,
+    /// Whether the table has to be copied again, because `keys` does not have all rows that differ.
+    pub needs_copy: bool,
+}
+
+pub(crate) struct Findings {
+    pub table: VerifiedTable,
+    /// Not every sink removes extra rows in a new copy, so they are repaired by key even if there is one.
+    extra_keys: Vec<Key>,
+    other_keys: Vec<Key>,
+}
+
+impl Findings {
+    pub fn new(table: VerifiedTable) -> Findings {
+        Findings { table, extra_keys: vec![], other_keys: vec![] }
+    }
+
+    pub fn add(&mut self, reader: &TableReader, key: &[u8], verdict: &Verdict) {
+        let table = &mut self.table;
+        let (difference, total, count, keys) = match verdict {
+            Verdict::Equal => return,
+            Verdict::Busy => {
+                table.busy += 1;
+                return;
+            }
+            Verdict::Missing(count) => ("missing", &mut table.missing, *count, &mut self.other_keys),
+            Verdict::Extra(count) => ("extra", &mut table.extra, *count, &mut self.extra_keys),
+            Verdict::Changed(_) => ("changed", &mut table.changed, 1, &mut self.other_keys),
+        };
+
+        if *total < EXAMPLES_MAX as u64 && !key.is_empty() {
+            table.examples.push(example(reader, difference, key));
+        }
+        if keys.len() < REPAIR_KEYS_MAX {
+            keys.extend(reader.key_for(Side::Source, key));
+        }
+        *total += count;
+
+        let Verdict::Changed(columns) = verdict else { return };
+        for name in columns.iter().map(|column| reader.plan.column_name(*column)) {
+            if !table.changed_columns.iter().any(|known| known == name) {
+                table.changed_columns.push(name.to_owned());
+            }
+        }
+    }
+
+    /// Sets the outcome, and returns the repair if the table needs one.
+    pub fn conclude(self) -> (VerifiedTable, Option<Repair>) {
+        let Findings { mut table, extra_keys: mut keys, other_keys } = self;
+
+        if table.differences() == 0 {
+            table.outcome = if table.reason.is_some() { VerifiedTable::SKIPPED } else { VerifiedTable::EQUAL }.into();
+            return (table, None);
+        }
+
+        table.outcome = VerifiedTable::DIFFERS.into();
+        table.changed_columns.sort();
+        table.examples.sort_by(|one, other| (&one.difference, &one.key).cmp(&(&other.difference, &other.key)));
+
+        let key_count = (keys.len() + other_keys.len()).min(REPAIR_KEYS_MAX);
+        let needs_copy = table.differences() > key_count as u64;
+        if !needs_copy {
+            keys.extend(other_keys);
+        }
+
+        let repair = Repair { table: table.name.clone(), keys, needs_copy };
+        (table, Some(repair))
+    }
+}
+
+fn example(reader: &TableReader, difference: &str, key: &[u8]) -> DifferingRow {
+    let shorten = |text: &[u8]| String::from_utf8_lossy(text).chars().take(EXAMPLE_CHARS_MAX).collect();
+    let cells = decode(key).enumerate();
+
+    let key = cells.map(|(column, cell)| (reader.plan.column_name(column).to_owned(), cell.map(shorten))).collect();
+    DifferingRow { difference: difference.to_owned(), key }
+}

@@ -1,0 +1,150 @@
+//! Defines what a verification needs from the two plugins and from the worker.
+
+use connect_api::{FieldMap, Record, Result, SchemaRef, SinkRecord, Value, async_trait};
+use connect_rest_model::VerifiedTable;
+
+use crate::rows::{Row, RowBatch};
+
+/// The values of a row's key columns, in normal form.
+pub type Key = Vec<String>;
+
+/// The result of a query. Dropping it ends the query.
+#[async_trait]
+pub trait RowStream: Send {
+    /// Returns a batch of bounded size, or `None` after the last one.
+    async fn next(&mut self) -> Result<Option<RowBatch>>;
+}
+
+/// The database of a source connector.
+#[async_trait]
+pub trait Source: Send + Sync {
+    /// Returns the names of the captured tables.
+    async fn tables(&mut self) -> Result<Vec<String>>;
+
+    async fn open(&self, table: &str) -> Result<Box<dyn SourceTable>>;
+
+    /// Returns a position in the log that follows every change that a query has seen so far.
+    async fn position(&self) -> Result<u64>;
+
+    /// Returns whether a committed offset covers the existing rows of a table, and all changes before `position`.
+    fn has_sent(&self, offset: &FieldMap, table: &str, position: u64) -> bool;
+}
+
+/// The definition of a source table. Its numbers are positions in `columns`.
+#[derive(Debug, Default)]
+pub struct SourceShape {
+    pub columns: Vec<SourceColumn>,
+    /// The column of each field of the record key.
+    pub key: Vec<usize>,
+    /// The column of each field of the row in a change event.
+    pub fields: Vec<usize>,
+    /// The columns that the target has to compute.
+    pub generated_columns: Vec<String>,
+    /// Why the copy cannot be equal, even if the compared values are.
+    pub omission: Option<String>,
+    pub estimated_rows: Option<u64>,
+}
+
+#[derive(Debug)]
+pub struct SourceColumn {
+    pub name: String,
+    /// PostgreSQL's name of the base type, or of the element type of an array.
+    pub type_name: String,
+}
+
+/// Two events for the same row that differ in everything else: their operation, time and position.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EventKind {
+    Read,
+    LaterUpdate,
+}
+
+#[async_trait]
+pub trait SourceTable: Send + Sync {
+    fn shape(&self) -> &SourceShape;
+
+    /// Builds the change event for a row.
+    fn event(&self, row: Row<'_>, kind: EventKind) -> Result<Record>;
+
+    /// Reads all rows, or at least those with these keys, in PostgreSQL's text format. After its columns, a row has a
+    /// version that changes with every update.
+    async fn read(&self, keys: Option<&[Key]>) -> Result<Box<dyn RowStream>>;
+}
+
+/// The database of a sink connector.
+#[async_trait]
+pub trait Target: Send {
+    /// Returns where the sink writes a record.
+    fn layout(&mut self, record: &SinkRecord) -> Result<TargetLayout>;
+
+    /// Returns a value for each field of the record's layout.
+    fn values(&mut self, record: &SinkRecord) -> Result<Vec<Value>>;
+
+    /// Opens the table of a record. Its rows will have a column for each of `fields`.
+    async fn open(&mut self, record: &SinkRecord, fields: &[ComparedField]) -> Result<Box<dyn TargetTable>>;
+}
+
+#[derive(Debug)]
+pub struct TargetLayout {
+    pub table: String,
+    /// The name and schema of each field, starting with those of the key.
+    pub fields: Vec<(String, SchemaRef)>,
+    pub key_count: usize,
+}
+
+#[derive(Debug)]
+pub struct ComparedField {
+    /// The position in [`TargetLayout::fields`].
+    pub position: usize,
+    /// The [type](SourceColumn::type_name) in the source, unless a transformation has produced the field.
+    pub source_type: Option<String>,
+}
+
+#[async_trait]
+pub trait TargetTable: Send + Sync {
+    /// Returns whether the table and all columns exist. A missing table has no rows, and a missing column is null.
+    fn is_complete(&self) -> bool;
+
+    /// Returns whether a column can be compared with the source's text. Otherwise it needs the record's value.
+    fn accepts_source_text(&self, column: usize) -> bool;
+
+    /// Returns whether the source finds a row by the normal form of its key.
+    fn has_reversible_key(&self) -> bool;
+
+    /// Returns whether [`TargetTable::read`] accepts keys.
+    fn can_look_up(&self) -> bool;
+
+    /// Formats a record's value for [`TargetTable::normalize_source`].
+    fn format(&self, column: usize, value: &Value) -> Result<String>;
+
+    /// Appends the normal form of a value of the source.
+    fn normalize_source(&self, column: usize, text: &[u8], out: &mut Vec<u8>);
+
+    /// Appends the normal form of a value from [`TargetTable::read`].
+    fn normalize_stored(&self, column: usize, text: &[u8], out: &mut Vec<u8>);
+
+    /// Reads all rows, or at least those with these keys.
+    async fn read(&self, keys: Option<&[Key]>) -> Result<Box<dyn RowStream>>;
+}
+
+/// The two running connectors.
+#[async_trait]
+pub trait Pipeline: Send + Sync {
+    /// Returns whether the sink reads a topic.
+    fn reads(&self, topic: &str) -> bool;
+
+    /// Returns the tables that the sink would get if the source could capture them, each with the reason.
+    fn uncaptured_tables(&self) -> Vec<(String, String)>;
+
+    /// Returns whether another sink writes to a table of the target.
+    fn is_shared(&self, target: &str) -> bool;
+
+    /// Called before a table is read. Returns whether the source may still be copying or repairing it.
+    fn begin(&mut self, table: &VerifiedTable) -> bool;
+
+    /// Waits until the sink has written what the source table had at the time of the call.
+    async fn catch_up(&self, source: &dyn Source, table: &VerifiedTable, topic: &str) -> Result<()>;
+
+    /// Stores the result of a table.
+    async fn finish(&mut self, table: &VerifiedTable) -> Result<()>;
+}

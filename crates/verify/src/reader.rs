@@ -1,0 +1,150 @@
+//! Reads both sides of a table as rows in normal form. A row of the source ends with its version.
+
+use connect_api::{ConnectError, Result, Value};
+use twox_hash::XxHash3_64;
+
+use crate::interfaces::{EventKind, Key, RowStream, TargetTable};
+use crate::plan::{Destination, TablePlan, parts};
+use crate::rows::{Row, RowBatch, decode};
+use crate::run::Verifier;
+use crate::sieve::Side;
+
+pub(crate) struct TableReader {
+    pub plan: TablePlan,
+    target: Box<dyn TargetTable>,
+    /// The source column with whose text each column can be compared.
+    text_origins: Vec<Option<usize>>,
+    /// See [`TablePlan::key_order`]. Empty if the source cannot find a row by its key in the target.
+    key_order: Vec<usize>,
+}
+
+impl TableReader {
+    pub fn new(plan: TablePlan, target: Box<dyn TargetTable>) -> Result<TableReader> {
+        let mut text_origins = Vec::new();
+        for (index, column) in plan.columns.iter().enumerate() {
+            text_origins.push(column.origin.filter(|_| column.keeps_type && target.accepts_source_text(index)));
+        }
+
+        let mut key_order = plan.key_order()?;
+        if !target.has_reversible_key() || key_order.iter().any(|column| text_origins[*column].is_none()) {
+            key_order.clear();
+        }
+
+        Ok(TableReader { plan, target, text_origins, key_order })
+    }
+
+    pub fn width(&self) -> usize {
+        self.plan.columns.len()
+    }
+
+    /// Returns a row's ID, its encoded key, and the hash of all its values.
+    pub fn identify<'a>(&self, row: Row<'a>) -> (u64, &'a [u8], u64) {
+        let key = row.encoded(0..self.plan.layout.key_count);
+        let hash = XxHash3_64::oneshot(row.encoded(0..self.width()));
+
+        (if key.is_empty() { hash } else { XxHash3_64::oneshot(key) }, key, hash)
+    }
+
+    /// Returns the key by which a side finds a row, if there is one.
+    pub fn key_for(&self, side: Side, encoded: &[u8]) -> Option<Key> {
+        let key: Key = decode(encoded).map(|cell| String::from_utf8(cell?.to_vec()).ok()).collect::<Option<_>>()?;
+
+        let key = match side {
+            Side::Source => self.key_order.iter().map(|column| key[*column].clone()).collect(),
+            Side::Target if self.target.can_look_up() => key,
+            Side::Target => return None,
+        };
+        (!key.is_empty()).then_some(key)
+    }
+
+    /// Stops using keys in the source, also for a repair.
+    pub fn distrust_keys(&mut self) {
+        self.key_order.clear();
+    }
+
+    pub async fn open(&self, side: Side, keys: Option<&[Key]>) -> Result<Box<dyn RowStream>> {
+        match side {
+            Side::Source => self.plan.source.read(keys).await,
+            Side::Target => self.target.read(keys).await,
+        }
+    }
+
+    pub fn normalize(&mut self, verifier: &mut Verifier, side: Side, batch: &RowBatch) -> Result<RowBatch> {
+        let mut out = batch.with_same_capacity(self.width() + usize::from(side == Side::Source));
+        let needs_events = verifier.depends_on_rows() || self.text_origins.contains(&None);
+
+        for row in batch.rows() {
+            match side {
+                Side::Target => self.push_stored(row, &mut out),
+                Side::Source if needs_events => self.push_transformed(verifier, row, &mut out)?,
+                Side::Source => self.push_original(row, &mut out),
+            }
+        }
+
+        Ok(out)
+    }
+
+    fn push_stored(&self, row: Row<'_>, out: &mut RowBatch) {
+        for column in 0..self.width() {
+            match row.cell(column) {
+                Some(text) => out.push_with(|out| self.target.normalize_stored(column, text, out)),
+                None => out.push(None),
+            }
+        }
+    }
+
+    fn push_original(&self, row: Row<'_>, out: &mut RowBatch) {
+        for (column, origin) in self.text_origins.iter().enumerate() {
+            self.push_text(column, origin.and_then(|origin| row.cell(origin)), out);
+        }
+
+        out.push(row.cell(self.plan.source.shape().columns.len()));
+    }
+
+    /// Uses the result of the transformations only for the values that they change.
+    fn push_transformed(&mut self, verifier: &mut Verifier, row: Row<'_>, out: &mut RowBatch) -> Result<()> {
+        let shape = self.plan.source.shape();
+        let event = self.plan.source.event(row, EventKind::Read)?;
+        let Destination::Sink(record) = verifier.send(event.clone(), EventKind::Read)? else { return Ok(()) };
+
+        let values = verifier.target.values(&record)?;
+        if record.topic != self.plan.sample.topic || values.len() != self.plan.layout.fields.len() {
+            return Err(ConnectError::config("the transformations give its rows different topics or fields"));
+        }
+
+        let mut originals = vec![&Value::Null; shape.columns.len()];
+        for (value, origin) in parts(shape, &event).flat_map(|(part, columns)| part.values().iter().zip(columns)) {
+            originals[*origin] = value;
+        }
+
+        for (index, column) in self.plan.columns.iter().enumerate() {
+            let value = &values[column.field];
+            let is_default = self.plan.layout.fields[column.field].1.default_value() == Some(value);
+
+            let text_origin = column.origin.filter(|origin| match originals[*origin] {
+                // A default in place of a null is a loss, and so is a null in place of an unconvertible value.
+                Value::Null => value.is_null() || is_default,
+                original => self.text_origins[index].is_some() && original == value,
+            });
+            match text_origin {
+                Some(origin) => self.push_text(index, row.cell(origin), out),
+                None if value.is_null() => out.push(None),
+                None => self.push_text(index, Some(self.target.format(index, value)?.as_bytes()), out),
+            }
+
+            if text_origin.is_none() && self.key_order.contains(&index) {
+                self.key_order.clear();
+            }
+        }
+
+        out.push(row.cell(shape.columns.len()));
+        Ok(())
+    }
+
+    fn push_text(&self, column: usize, text: Option<&[u8]>, out: &mut RowBatch) {
+        match text {
+            Some(text) => out.push_with(|out| self.target.normalize_source(column, text, out)),
+            None => out.push(None),
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Selects the tables of a verification, and compares one after the other.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Instant;
+
+use connect_api::{ConnectError, Result};
+use connect_backoff::{RateLimit, RateLimiter};
+use connect_rest_model::VerifiedTable;
+
+use crate::chain::Chain;
+use crate::findings::Findings;
+use crate::interfaces::{Pipeline, RowStream, Source, Target};
+use crate::jobs::Job;
+use crate::plan::TablePlan;
+use crate::rows::RowBatch;
+use crate::sieve::Side;
+
+type Plans = BTreeMap<String, Result<TablePlan>>;
+
+/// Compares the tables of one source and one sink.
+pub struct Verifier {
+    pub(crate) job: Arc<Job>,
+    pub(crate) source: Box<dyn Source>,
+    pub(crate) source_chain: Chain,
+    pub(crate) target: Box<dyn Target>,
+    pub(crate) sink_chain: Chain,
+    pub(crate) pipeline: Box<dyn Pipeline>,
+    pub(crate) rate_limit: RateLimit,
+    /// One for each side.
+    limiters: [RateLimiter; 2],
+}
+
+impl Verifier {
+    pub fn new(
+        job: Arc<Job>,
+        (source, source_chain): (Box<dyn Source>, Chain),
+        (target, sink_chain): (Box<dyn Target>, Chain),
+        pipeline: Box<dyn Pipeline>,
+        rate_limit: RateLimit,
+    ) -> Verifier {
+        let limiters = [rate_limit; 2].map(RateLimiter::new);
+
+        Verifier { job, source, source_chain, target, sink_chain, pipeline, rate_limit, limiters }
+    }
+
+    /// Compares the named tables, or all if there are none, and reports the results to the job.
+    pub async fn run(mut self, names: &[String]) -> Result<()> {
+        let mut plans = self.plan_tables().await?;
+        let tables = select(self.list_tables(&plans), names)?;
+        self.job.set_tables(tables.clone());
+
+        for (index, table) in tables.into_iter().enumerate() {
+            let plan = plans.remove(&table.name).filter(|_| table.reason.is_none());
+            let mut findings = Findings::new(table);
+
+            if let Some(Ok(plan)) = plan
+                && let Err(error) = self.compare(plan, &mut findings).await
+            {
+                findings.table.reason = Some(error.to_string());
+                findings.table.partial = findings.table.differences() > 0;
+            }
+
+            let (table, repair) = findings.conclude();
+            self.pipeline.finish(&table).await?;
+            self.job.set_result(index, table, repair);
+        }
+
+        Ok(())
+    }
+
+    /// Plans all tables whose rows are meant for the sink, because any of them may share its target with another.
+    async fn plan_tables(&mut self) -> Result<Plans> {
+        let mut plans = Plans::new();
+
+        for name in self.source.tables().await? {
+            self.job.set_activity(format!("{name}: reading its definition"));
+            let plan = self.plan(&name).await.transpose();
+            plans.extend(plan.map(|plan| (name, plan)));
+        }
+        for (name, problem) in self.pipeline.uncaptured_tables() {
+            plans.insert(name, Err(ConnectError::data(format!("the source does not capture it: {problem}"))));
+        }
+
+        Ok(plans)
+    }
+
+    /// The tables that cannot be compared get a reason.
+    fn list_tables(&self, plans: &Plans) -> Vec<VerifiedTable> {
+        let mut source_counts: HashMap<&String, usize> = HashMap::new();
+        for plan in plans.values().flatten() {
+            *source_counts.entry(&plan.layout.table).or_default() += 1;
+        }
+
+        let mut tables = Vec::new();
+        for (name, plan) in plans {
+            let target = plan.as_ref().map(|plan| &plan.layout.table);
+            let reason = match target {
+                Ok(target) if source_counts[target] > 1 => Some(format!("{target} also gets another table's rows")),
+                Ok(target) if self.pipeline.is_shared(target) => Some(format!("another sink also writes to {target}")),
+                Ok(_) => None,
+                Err(error) => Some(error.to_string()),
+            };
+
+            let outcome = VerifiedTable::PENDING.to_owned();
+            let target = target.ok().cloned();
+            tables.push(VerifiedTable { name: name.clone(), target, outcome, reason, ..VerifiedTable::default() });
+        }
+
+        tables
+    }
+
+    /// Reads a batch within the rate limit.
+    pub(crate) async fn next_batch(&mut self, side: Side, stream: &mut dyn RowStream) -> Result<Option<RowBatch>> {
+        let limiter = &mut self.limiters[side as usize];
+        match limiter.delay(Instant::now()) {
+            delay if delay.is_zero() => tokio::task::yield_now().await,
+            delay => tokio::time::sleep(delay).await,
+        }
+
+        let batch = stream.next().await?;
+        if let Some(batch) = &batch {
+            limiter.consume(batch.rows().len(), batch.bytes(), Instant::now());
+        }
+
+        Ok(batch)
+    }
+}
+
+fn select(mut tables: Vec<VerifiedTable>, names: &[String]) -> Result<Vec<VerifiedTable>> {
+    let has_name = |table: &VerifiedTable, name: &String| {
+        table.name == *name || table.target.as_ref() == Some(name) || table.name.strip_prefix("public.") == Some(name)
+    };
+
+    if let Some(name) = names.iter().find(|name| !tables.iter().any(|table| has_name(table, name))) {
+        return Err(ConnectError::config(format!(
+            "the sink gets no table named {name}; use a name from the table list"
+        )));
+    }
+    if tables.is_empty() {
+        return Err(ConnectError::config("the source captures no table whose topic the sink reads"));
+    }
+
+    tables.retain(|table| names.is_empty() || names.iter().any(|name| has_name(table, name)));
+    Ok(tables)
+}

@@ -1,0 +1,186 @@
+//! Lets a verification read the sink's tables. It maps records to columns as a task does, but writes nothing.
+//!
+//! `column` chooses how a column is compared, `normal_form` and `nested` normalize its values, and `scan` reads them.
+
+mod column;
+mod nested;
+mod normal_form;
+mod scan;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use connect_api::{ConnectError, Props, Result, SinkRecord, Value, async_trait};
+use connect_verify::{ComparedField, Key, RowStream, Target, TargetLayout, TargetTable};
+
+use super::cells::Binding;
+use super::settings::{DELETE_STALE_ROWS, INSERT_MODE, SinkSettings};
+use super::tables::find_column;
+use super::targets::{SinkTarget, TargetCache, read_event};
+use crate::text::write_value;
+use crate::{Dialect, Product, Table, WriteAction, Zone};
+use column::ComparedColumn;
+use scan::{Query, Scanner};
+
+/// The field with which `ExtractNewRecordState` marks a deleted row, instead of deleting it.
+const DELETED_FIELD: &str = "__deleted";
+
+/// Returns the database of a sink with these resolved settings. It connects on demand.
+pub fn verification_target(props: &Props) -> Result<Box<dyn Target>> {
+    let settings = SinkSettings::parse(props)?;
+    if settings.action != WriteAction::Upsert {
+        let message = format!("only a sink with {INSERT_MODE}=replicate or upsert keeps a copy that can be compared");
+        return Err(ConnectError::config(message).with_setting(INSERT_MODE));
+    }
+    if settings.mapping.delete_enabled && !settings.deletes_stale_rows {
+        let message = format!("with {DELETE_STALE_ROWS}=false, the tables also have rows from elsewhere");
+        return Err(ConnectError::config(message).with_setting(DELETE_STALE_ROWS));
+    }
+
+    let scanner = Arc::new(Scanner::new(&settings.database));
+    Ok(Box::new(SinkDatabase { targets: TargetCache::new(&settings), scanner, replicates: settings.replicates() }))
+}
+
+struct SinkDatabase {
+    targets: TargetCache,
+    scanner: Arc<Scanner>,
+    replicates: bool,
+}
+
+impl SinkDatabase {
+    fn target_of(&mut self, record: &SinkRecord) -> Result<Arc<SinkTarget>> {
+        if !self.replicates {
+            return Ok(self.targets.target_for(record)?.clone());
+        }
+
+        let ignored = || ConnectError::data("the sink ignores its records");
+        let event = read_event(record)?.ok_or_else(ignored)?;
+        let [_, written] = self.targets.targets_for_event(record, &event)?;
+        written.ok_or_else(ignored)
+    }
+
+    async fn table_expression(&self, table: &Table) -> Result<String> {
+        let database = &self.scanner.database;
+        let product = database.dialect().product;
+        let name = Dialect::new(product).quote_table(&table.name);
+
+        let has_heirs = product == Product::Postgres && database.table_details(table).await?.has_heirs;
+        Ok(if has_heirs { format!("ONLY {name}") } else { name })
+    }
+}
+
+#[async_trait]
+impl Target for SinkDatabase {
+    fn layout(&mut self, record: &SinkRecord) -> Result<TargetLayout> {
+        let target = self.target_of(record)?;
+        let fields = target.layout.fields.iter().map(|field| (field.name.clone(), field.schema.clone())).collect();
+
+        Ok(TargetLayout { table: target.table.to_string(), fields, key_count: target.layout.key_count() })
+    }
+
+    fn values(&mut self, record: &SinkRecord) -> Result<Vec<Value>> {
+        let target = self.target_of(record)?;
+        let coordinates = target.layout.kafka_coordinates(record);
+
+        Ok(target.layout.row(record, coordinates.as_ref()).cloned().collect())
+    }
+
+    async fn open(&mut self, record: &SinkRecord, fields: &[ComparedField]) -> Result<Box<dyn TargetTable>> {
+        let target = self.target_of(record)?;
+        let settings = self.scanner.database.settings();
+
+        let table = self.scanner.database.table(&target.table).await?;
+        let from = match &table {
+            Some(table) => Some(self.table_expression(table).await?),
+            None => None,
+        };
+
+        let mut columns = Vec::new();
+        for compared in fields {
+            let field = &target.layout.fields[compared.position];
+            let column = table.as_ref().and_then(|table| find_column(table, field, &target.layout.fields));
+            columns.push(ComparedColumn::new(settings, self.replicates, compared, field, column));
+        }
+
+        let dialect = Dialect::new(settings.dialect().product);
+        Ok(Box::new(SinkTable { scanner: self.scanner.clone(), dialect, target, from, columns }))
+    }
+}
+
+struct SinkTable {
+    scanner: Arc<Scanner>,
+    dialect: Dialect,
+    target: Arc<SinkTarget>,
+    /// The table in a query, if it exists.
+    from: Option<String>,
+    columns: Vec<ComparedColumn>,
+}
+
+impl SinkTable {
+    fn key(&self) -> &[ComparedColumn] {
+        &self.columns[..self.target.layout.key_count()]
+    }
+
+    fn condition(&self, keys: Option<&[Key]>) -> String {
+        let names: Vec<String> = self.key().iter().map(|column| column.definition.name.clone()).collect();
+        let literal = |column: usize, text: &str| self.columns[column].literal(self.dialect, text);
+        let selection = keys.map_or("1 = 1".to_owned(), |keys| self.dialect.key_condition(&names, keys, literal));
+
+        match self.columns.iter().find(|column| column.definition.name == DELETED_FIELD && !column.has_source_text) {
+            Some(flag) => format!("{selection} AND {} NOT IN ('true', '1')", flag.text_or_empty(self.dialect)),
+            None => selection,
+        }
+    }
+}
+
+#[async_trait]
+impl TargetTable for SinkTable {
+    fn is_complete(&self) -> bool {
+        self.columns.iter().all(|column| column.exists)
+    }
+
+    fn accepts_source_text(&self, column: usize) -> bool {
+        self.columns[column].has_source_text
+    }
+
+    fn has_reversible_key(&self) -> bool {
+        self.key().iter().all(|column| column.form.is_reversible())
+    }
+
+    fn can_look_up(&self) -> bool {
+        self.key().iter().all(|column| column.can_look_up(self.dialect.product))
+    }
+
+    fn format(&self, column: usize, value: &Value) -> Result<String> {
+        let column = &self.columns[column];
+        let field = &self.target.layout.fields[column.field];
+        let convert = || Binding::new(self.dialect.product, field, &column.definition).convert(value);
+        let converted = column.needs_conversion.then(convert).transpose()?;
+
+        let mut text = String::new();
+        write_value(&mut text, converted.as_ref().unwrap_or(value), &Zone::UTC)?;
+        Ok(text)
+    }
+
+    fn normalize_source(&self, column: usize, text: &[u8], out: &mut Vec<u8>) {
+        self.columns[column].form.write(text, out);
+    }
+
+    fn normalize_stored(&self, column: usize, text: &[u8], out: &mut Vec<u8>) {
+        self.columns[column].write_stored(text, out);
+    }
+
+    async fn read(&self, keys: Option<&[Key]>) -> Result<Box<dyn RowStream>> {
+        let aliased =
+            |(index, column): (usize, &ComparedColumn)| format!("{} AS c{index}", column.expression(self.dialect));
+        let query = self.from.clone().map(|from| Query {
+            columns: self.columns.iter().enumerate().map(aliased).collect(),
+            from,
+            condition: self.condition(keys),
+            is_scan: keys.is_none(),
+        });
+
+        Ok(self.scanner.read(query).await?)
+    }
+}

@@ -1,0 +1,171 @@
+//! Gives equal values the same text, whichever database has formatted them. Text that does not have the expected format
+//! stays as it is, and so shows as a difference.
+
+use std::io::Write;
+
+use connect_api::Value;
+use connect_change_events::{FieldType, TimeUnit};
+
+use super::nested;
+
+const NANOS_PER_SECOND: i128 = 1_000_000_000;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Form {
+    Exact,
+    /// A string without the spaces at its end.
+    Padded,
+    Boolean,
+    /// A decimal without an exponent, and without zeros at the end of its fraction.
+    Number,
+    Float32,
+    Float64,
+    /// A date, time or timestamp. The type says how to read one that is stored as Debezium encodes it.
+    Time(FieldType),
+    Interval(TimeUnit),
+    Json,
+    Array(Box<Form>),
+}
+
+impl Form {
+    /// Returns whether PostgreSQL parses the normal form to a value that equals the original.
+    pub fn is_reversible(&self) -> bool {
+        !matches!(self, Form::Interval(_) | Form::Json | Form::Array(_))
+    }
+
+    #[inline]
+    pub fn write(&self, text: &[u8], out: &mut Vec<u8>) {
+        match self {
+            Form::Exact => out.extend_from_slice(text),
+            Form::Padded => {
+                let length = text.iter().rposition(|byte| *byte != b' ').map_or(0, |last| last + 1);
+                out.extend_from_slice(&text[..length]);
+            }
+            _ => {
+                let start = out.len();
+                if str::from_utf8(text).ok().and_then(|text| self.try_write(text, out)).is_none() {
+                    out.truncate(start);
+                    out.extend_from_slice(text);
+                }
+            }
+        }
+    }
+
+    fn try_write(&self, text: &str, out: &mut Vec<u8>) -> Option<()> {
+        match (self, text) {
+            (Form::Boolean, "t" | "true") => out.write_all(b"1").ok(),
+            (Form::Boolean, "f" | "false") => out.write_all(b"0").ok(),
+            (Form::Exact | Form::Padded | Form::Boolean, _) => None,
+            (Form::Number, _) => write_number(text, out),
+            // Adding zero removes the sign of a negative zero, which equals zero in SQL.
+            (Form::Float32, _) => write!(out, "{}", text.parse::<f32>().ok()? + 0.0).ok(),
+            (Form::Float64, _) => write!(out, "{}", text.parse::<f64>().ok()? + 0.0).ok(),
+            (Form::Time(field_type), _) => write_time(decode(field_type, text).as_deref().unwrap_or(text), out),
+            (Form::Interval(unit), _) => {
+                let decoded = decode(&FieldType::Interval(*unit), text);
+                let (months, nanos) = parse_interval(decoded.as_deref().unwrap_or(text))?;
+                write!(out, "{months} months {} microseconds", nanos / 1000).ok()
+            }
+            (Form::Json, _) => nested::write_json(text, 0, out),
+            (Form::Array(elements), _) => nested::write_array(elements, text, out),
+        }
+    }
+}
+
+fn write_number(text: &str, out: &mut Vec<u8>) -> Option<()> {
+    if text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'-')) {
+        return out.write_all(trim_fraction(text).as_bytes()).ok();
+    }
+    if text.contains('$') {
+        return write_number(&text.replace(['$', ','], ""), out);
+    }
+
+    Form::Float64.try_write(text, out)
+}
+
+fn trim_fraction(text: &str) -> &str {
+    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
+}
+
+/// Formats a value that the sink has stored as it arrived: as a number, or in ISO 8601.
+fn decode(field_type: &FieldType, text: &str) -> Option<String> {
+    let value = match text.parse() {
+        Ok(number) => Value::Int64(number),
+        Err(_) if text.ends_with('Z') || text.contains('T') => Value::text(text),
+        Err(_) => return None,
+    };
+
+    field_type.to_plain(&value)?.as_str().map(str::to_owned)
+}
+
+/// Omits zeros at the end of the fraction, an offset of zero, and the time of a timestamp at midnight.
+fn write_time(text: &str, out: &mut Vec<u8>) -> Option<()> {
+    let (text, era) = text.strip_suffix(" BC").map_or((text, ""), |text| (text, " BC"));
+    let colon = text.find(':').unwrap_or(text.len());
+    let (local, offset) = text.split_at(text[colon..].find(['+', '-']).map_or(text.len(), |sign| colon + sign));
+
+    let local = trim_fraction(local);
+    let (local, offset) = match offset {
+        "" | "+00" | "+00:00" | "+00:00:00" => (local.strip_suffix(" 00:00:00").unwrap_or(local), ""),
+        _ => (local, offset.trim_end_matches(":00")),
+    };
+
+    [local, offset, era].iter().try_for_each(|part| out.write_all(part.as_bytes())).ok()
+}
+
+/// Returns the months and nanoseconds of an interval in PostgreSQL's format or in ISO 8601. A day has 24 hours, as in
+/// PostgreSQL's comparisons.
+fn parse_interval(text: &str) -> Option<(i128, i128)> {
+    let mut months = 0;
+    let mut nanos = 0;
+
+    for (amount, unit) in text.strip_prefix('P').map_or_else(|| postgres_parts(text), iso_parts)? {
+        match unit {
+            'Y' => months += amount * 12,
+            'M' => months += amount,
+            'D' => nanos += amount * 86_400,
+            'h' => nanos += amount * 3600,
+            'm' => nanos += amount * 60,
+            's' => nanos += amount,
+            _ => return None,
+        }
+    }
+
+    Some((months / NANOS_PER_SECOND, nanos))
+}
+
+/// Returns billionths of units. The units of the date are in upper case, and those of the time in lower case.
+fn iso_parts(text: &str) -> Option<Vec<(i128, char)>> {
+    let (date, time) = text.split_once('T').unwrap_or((text, ""));
+    let text = format!("{date}{}", time.to_ascii_lowercase());
+
+    let part = |part: &str| Some((billionths(part.trim_end_matches(char::is_alphabetic))?, part.chars().next_back()?));
+    text.split_inclusive(char::is_alphabetic).map(part).collect()
+}
+
+/// Like [`iso_parts`], for text such as `1 year 2 mons -3 days +04:05:06.7`.
+fn postgres_parts(text: &str) -> Option<Vec<(i128, char)>> {
+    let mut parts = Vec::new();
+    let mut words = text.split(' ');
+
+    while let Some(word) = words.next() {
+        if !word.contains(':') {
+            parts.push((billionths(word)?, words.next()?.chars().next()?.to_ascii_uppercase()));
+            continue;
+        }
+
+        let sign = if word.starts_with('-') { -1 } else { 1 };
+        for (amount, unit) in word.splitn(3, ':').zip(['h', 'm', 's']) {
+            parts.push((sign * billionths(amount)?.abs(), unit));
+        }
+    }
+
+    Some(parts)
+}
+
+fn billionths(number: &str) -> Option<i128> {
+    const DIGITS_MAX: usize = 15;
+
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    format!("{whole}{fraction:0<9.9}").parse().ok().filter(|_| whole.len() <= DIGITS_MAX)
+}

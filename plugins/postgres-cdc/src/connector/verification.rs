@@ -1,0 +1,242 @@
+//! Lets a verification read the captured tables. It uses ordinary sessions, and changes nothing on the server.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use connect_api::{ConnectError, FieldMap, Props, Record, Result, async_trait};
+use connect_jdbc::{Dialect, Product, TableName, TextReader};
+use connect_verify::{EventKind, Key, Row, RowStream, Source, SourceColumn, SourceShape, SourceTable};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
+use tokio_postgres::types::Type;
+
+use super::catalog::{self, CatalogTable};
+use super::offset::Offset;
+use super::scan::relation;
+use super::session::{SqlSession, get};
+use super::settings::ConnectorSettings;
+use super::streaming::StreamReader;
+use crate::records::{
+    RecordContext, RecordFactory, RowChange, SnapshotMarker, SourcePosition, TableRecordBuilder, TransactionPosition,
+};
+use crate::{Column, Datum};
+
+/// Selects the inserted and the flushed end of the WAL, the position of the sender of slot `$1` if that waits for more
+/// WAL, and the milliseconds within which an asynchronous commit is flushed.
+const POSITIONS: &str = "\
+    SELECT (CASE WHEN r THEN pg_catalog.pg_last_wal_replay_lsn() ELSE pg_catalog.pg_current_wal_insert_lsn() END \
+    - '0/0'::pg_lsn)::int8, \
+    (CASE WHEN r THEN pg_catalog.pg_last_wal_replay_lsn() ELSE pg_catalog.pg_current_wal_flush_lsn() END \
+    - '0/0'::pg_lsn)::int8, \
+    (SELECT (w.sent_lsn - '0/0'::pg_lsn)::int8 FROM pg_catalog.pg_replication_slots s \
+    JOIN pg_catalog.pg_stat_replication w ON w.pid = s.active_pid JOIN pg_catalog.pg_stat_activity a ON a.pid = w.pid \
+    WHERE s.slot_name = $1 AND lower(a.wait_event) = 'walsenderwaitforwal'), \
+    (SELECT 3 * setting::int8 FROM pg_catalog.pg_settings WHERE name = 'wal_writer_delay') \
+    FROM pg_catalog.pg_is_in_recovery() r";
+
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The time of an [`EventKind::LaterUpdate`], in microseconds.
+const LATER_MICROS: i64 = 1_234_567_891_234_567;
+
+/// Returns the database of a source with these resolved settings. It connects on demand.
+pub fn verification_source(props: &Props) -> Result<Box<dyn Source>> {
+    let (settings, record_settings) = ConnectorSettings::parse(props)?;
+
+    Ok(Box::new(SourceDatabase {
+        records: RecordFactory::new(record_settings, &settings.rules.database, ""),
+        reader: TextReader::new(settings.server.clone(), settings.statements.clone()),
+        settings,
+        session: Mutex::default(),
+        tables: BTreeMap::new(),
+    }))
+}
+
+struct SourceDatabase {
+    settings: ConnectorSettings,
+    records: RecordFactory,
+    reader: Arc<TextReader>,
+    session: Mutex<Option<Arc<SqlSession>>>,
+    tables: BTreeMap<String, CatalogTable>,
+}
+
+/// The result of [`POSITIONS`].
+struct WalPositions {
+    inserted: u64,
+    flushed: u64,
+    idle_sender: Option<u64>,
+    flush_delay: Duration,
+}
+
+impl SourceDatabase {
+    async fn session(&self) -> Result<Arc<SqlSession>> {
+        let mut current = self.session.lock().await;
+        if let Some(session) = current.as_ref().filter(|session| !session.is_closed()) {
+            return Ok(session.clone());
+        }
+
+        let session = StreamReader::open_catalog_session(&self.settings).await?;
+        Ok(current.insert(Arc::new(session)).clone())
+    }
+
+    async fn wal_positions(&self) -> Result<WalPositions> {
+        let rows = self.session().await?.query(POSITIONS, &[(&self.settings.rules.slot, Type::TEXT)]).await?;
+        let row = rows.first().ok_or_else(|| ConnectError::fatal("the server reports no WAL position"))?;
+
+        Ok(WalPositions {
+            inserted: get::<i64>(row, 0)?.cast_unsigned(),
+            flushed: get::<i64>(row, 1)?.cast_unsigned(),
+            idle_sender: get::<Option<i64>>(row, 2)?.map(i64::cast_unsigned),
+            flush_delay: Duration::from_millis(get::<i64>(row, 3)?.cast_unsigned()),
+        })
+    }
+}
+
+#[async_trait]
+impl Source for SourceDatabase {
+    async fn tables(&mut self) -> Result<Vec<String>> {
+        let mut tables = catalog::tables(&*self.session().await?, &self.settings.publication.name).await?;
+        tables.retain(|table| self.settings.tables.should_snapshot(&table.schema, &table.name));
+
+        self.tables = tables.into_iter().map(|table| (format!("{}.{}", table.schema, table.name), table)).collect();
+        Ok(self.tables.keys().cloned().collect())
+    }
+
+    async fn open(&self, name: &str) -> Result<Box<dyn SourceTable>> {
+        let table = self.tables.get(name).ok_or_else(|| ConnectError::data("the source does not capture it"))?;
+        let session = self.session().await?;
+
+        let all_columns = catalog::columns(&session, table.oid).await?;
+        let (relation, types) = catalog::describe(&session, &relation(table, &all_columns), &self.records).await?;
+        let records = self.records.table(&relation, &types)?;
+
+        let position = |name: &str| relation.columns.iter().position(|column| column.name == name);
+        let column =
+            |it: &Column| SourceColumn { name: it.name.clone(), type_name: types.element_type_name(it).to_owned() };
+        let generated = all_columns.iter().filter(|it| it.is_generated && position(&it.name).is_none());
+        let omitted = records.omitted_columns().join(", ");
+
+        let mut shape = SourceShape {
+            columns: relation.columns.iter().map(column).collect(),
+            key: records.key_positions().to_vec(),
+            fields: records.column_names().filter_map(position).collect(),
+            generated_columns: generated.map(|column| column.name.clone()).collect(),
+            omission: (!omitted.is_empty()).then(|| {
+                format!("the source omits {omitted}; set include.unknown.datatypes=true, or column.exclude.list")
+            }),
+            estimated_rows: None,
+        };
+        shape.estimated_rows = catalog::estimated_rows(&session, &[table.oid]).await?.remove(&table.oid);
+
+        let has_custom_query = self.settings.snapshot.queries.contains_key(name);
+        Ok(Box::new(CapturedTable {
+            reader: self.reader.clone(),
+            table: table.clone(),
+            has_custom_query,
+            records,
+            shape,
+        }))
+    }
+
+    /// An asynchronous commit is visible before it is flushed, and only flushed WAL is sent. WAL that stays unflushed has
+    /// no commit, but can leave the flushed WAL ending within a record, which the sender does not pass.
+    async fn position(&self) -> Result<u64> {
+        let first = self.wal_positions().await?;
+        let deadline = Instant::now() + first.flush_delay;
+        let mut flushed = first.flushed;
+
+        while flushed < first.inserted {
+            sleep(FLUSH_POLL_INTERVAL).await;
+            let is_overdue = Instant::now() >= deadline;
+
+            let latest = self.wal_positions().await?;
+            if is_overdue && latest.flushed == flushed {
+                return Ok(latest.idle_sender.unwrap_or(flushed));
+            }
+            flushed = latest.flushed;
+        }
+
+        Ok(first.inserted)
+    }
+
+    fn has_sent(&self, offset: &FieldMap, table: &str, position: u64) -> bool {
+        let Ok(offset) = Offset::read(offset) else { return false };
+
+        let awaits_rows = self.tables.get(table).is_some_and(|found| offset.awaits_rows(found.oid, table));
+        offset.flushable_lsn().0 >= position && !awaits_rows
+    }
+}
+
+struct CapturedTable {
+    reader: Arc<TextReader>,
+    table: CatalogTable,
+    has_custom_query: bool,
+    records: TableRecordBuilder,
+    shape: SourceShape,
+}
+
+impl CapturedTable {
+    fn query(&self, keys: Option<&[Key]>) -> String {
+        let dialect = Dialect::new(Product::Postgres);
+        let SourceShape { columns, key, fields, .. } = &self.shape;
+
+        // An excluded column may be large, or one that the user may not read.
+        let mut selected = vec!["NULL".to_owned(); columns.len()];
+        for column in key.iter().chain(fields) {
+            selected[*column] = dialect.quote(&columns[*column].name);
+        }
+        selected.push("xmin".to_owned());
+
+        let key: Vec<String> = key.iter().map(|column| columns[*column].name.clone()).collect();
+        let selection = keys.map(|keys| dialect.key_condition(&key, keys, |_, text| dialect.text_literal(text)));
+        let [filter, selection] = [&self.table.row_filter, &selection].map(|it| it.as_deref().unwrap_or("true"));
+
+        let only = if self.table.has_partitions { "" } else { "ONLY " };
+        let table = dialect.quote_table(&TableName::new(Some(&self.table.schema), &self.table.name));
+        format!("SELECT {} FROM {only}{table} WHERE ({filter}) AND {selection}", selected.join(", "))
+    }
+}
+
+#[async_trait]
+impl SourceTable for CapturedTable {
+    fn shape(&self) -> &SourceShape {
+        &self.shape
+    }
+
+    fn event(&self, row: Row<'_>, kind: EventKind) -> Result<Record> {
+        let datum = |column| row.cell(column).map_or(Datum::Null, |text| Datum::Text(Bytes::copy_from_slice(text)));
+        let row: Vec<Datum> = (0..self.shape.columns.len()).map(datum).collect();
+
+        let (change, snapshot, number) = match kind {
+            EventKind::Read => (RowChange::Read(&row), SnapshotMarker::Middle, 0),
+            EventKind::LaterUpdate => (RowChange::Update { old: None, new: &row }, SnapshotMarker::Streamed, 1_u32),
+        };
+        let time = i64::from(number) * LATER_MICROS;
+        let lsn = Some(number.into());
+
+        let position = SourcePosition { snapshot, time, transaction: Some(number), lsn, ..SourcePosition::default() };
+        let transaction = (kind == EventKind::LaterUpdate).then(|| TransactionPosition {
+            id: "1:1".into(),
+            total_order: 1,
+            table_order: 1,
+            skips_deletions: false,
+        });
+        let context = RecordContext { position: &position, transaction: transaction.as_ref(), now: time * 1000 };
+
+        let mut records = Vec::with_capacity(1);
+        self.records.append(&mut records, change, &context)?;
+        records.pop().ok_or_else(|| ConnectError::data("a row has no change event"))
+    }
+
+    async fn read(&self, keys: Option<&[Key]>) -> Result<Box<dyn RowStream>> {
+        if self.has_custom_query {
+            return Err(ConnectError::config(
+                "its snapshot has a query in snapshot.select.statement.overrides, so the expected rows are unknown",
+            ));
+        }
+
+        Ok(self.reader.read(&self.query(keys), self.shape.columns.len() + 1).await?)
+    }
+}

@@ -1,0 +1,296 @@
+//! Tells a verification when the connectors have caught up, and stores its results.
+//!
+//! Only committed offsets show that data is durable, so a wait asks the tasks to commit early.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connect_api::{ConnectError, Props, Result, TableState, async_trait};
+use connect_backend::{Backend, BackendError, RecordReader};
+use connect_rest_model::{LastVerification, TableView, VerifiedTable};
+use connect_storage::copy_requests;
+use connect_storage::offset_store::OffsetStore;
+use connect_storage::sink_positions::GroupClients;
+use connect_storage::status_records::UnitState;
+use connect_storage::table_notes::{self, Notes};
+use connect_verify::{Pipeline, Source};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::setup::SinkTopics;
+use crate::runtime::sink_groups::consumer_group;
+use crate::runtime::wall_clock::wall_clock_ms;
+use crate::service::observe::Observation;
+use crate::service::reading::{self, OffsetRange};
+use crate::service::{HerderResult, RequestContext};
+
+/// The time between two commits grows with the wait, within these bounds.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
+
+/// How long a connector may make no progress, and how long if it is known to be held up.
+const STALL_TIMEOUT: Duration = Duration::from_secs(300);
+const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Makes a worker's tasks of a connector commit, and asks for the states in which they report a table.
+#[derive(Clone, Serialize, Deserialize)]
+pub(in crate::service) struct CommitQuery {
+    connector: String,
+    table: String,
+}
+
+impl Observation for CommitQuery {
+    const KIND: &'static str = "commit";
+    const CACHED: bool = false;
+    type Answer = Vec<String>;
+
+    async fn answer(self, context: RequestContext) -> HerderResult<Vec<String>> {
+        let tasks = context.deps.metrics.tasks_of(&self.connector).into_iter();
+        let statuses = tasks.filter_map(|(_, metrics)| metrics.health().tables().status(&self.table));
+        let states = statuses.map(|status| status.state.name().to_owned()).collect();
+
+        // This only fails while the worker stops.
+        _ = context.deps.commit_requests.send(self.connector);
+        Ok(states)
+    }
+}
+
+pub(super) fn to_connect_error(error: impl ToString) -> ConnectError {
+    ConnectError::fatal(error.to_string())
+}
+
+pub(super) struct RunningPipeline {
+    context: RequestContext,
+    source: String,
+    source_offsets: Arc<dyn OffsetStore>,
+    /// The source's table list when the verification started.
+    source_tables: Vec<TableView>,
+    sink: String,
+    topics: SinkTopics,
+    group: String,
+    group_clients: GroupClients,
+    backend: Arc<dyn Backend>,
+    reader: Mutex<Box<dyn RecordReader>>,
+    /// The tables of other sinks with the same URL.
+    shared_tables: BTreeSet<String>,
+    /// The marks that the current table had in the source and in the sink before it was read.
+    earlier_marks: [Notes; 2],
+}
+
+impl RunningPipeline {
+    /// Takes the name and the resolved settings of each connector.
+    pub(super) async fn new(
+        context: RequestContext,
+        (source, source_config): (String, &Props),
+        (sink, sink_config): (String, &Props),
+    ) -> HerderResult<RunningPipeline> {
+        let group = consumer_group(&context.deps.config, &sink, sink_config);
+
+        Ok(RunningPipeline {
+            source_tables: context.tables(&source).await?.tables,
+            topics: context.sink_topics(&sink).await?,
+            shared_tables: shared_tables(&context, &sink).await?,
+            source_offsets: context.open_store(source_config)?,
+            group_clients: context.group_clients(&sink, sink_config, &group)?,
+            backend: context.consumer_backend(sink_config)?,
+            reader: Mutex::new(context.sink_reader(&sink, sink_config)?),
+            earlier_marks: Default::default(),
+            group,
+            source,
+            sink,
+            context,
+        })
+    }
+
+    /// Returns both connectors, each with its name for the table.
+    fn sides<'a>(&'a self, table: &'a VerifiedTable) -> [(&'a str, Option<&'a str>); 2] {
+        [(&self.source, Some(&table.name)), (&self.sink, table.target.as_deref())]
+    }
+
+    async fn await_source(&self, source: &dyn Source, table: &str) -> Result<()> {
+        let position = source.position().await?;
+        let mut wait = Wait::new(&self.context, &self.source, table);
+        let mut previous = Vec::new();
+
+        loop {
+            // A request ends only once its work is done or is part of the offset, so it is read first.
+            let requests = copy_requests::all(&*self.context.stores.offsets, &self.source).await;
+            let requests = requests.map_err(to_connect_error)?;
+            let is_requested = requests.iter().any(|it| it.request.table.as_deref().is_none_or(|name| name == table));
+
+            let offsets = self.source_offsets.all(&self.source).await.map_err(to_connect_error)?;
+            if !is_requested && offsets.iter().any(|(_, offset)| source.has_sent(offset, table, position)) {
+                return Ok(());
+            }
+
+            wait.commit(offsets != previous).await?;
+            previous = offsets;
+        }
+    }
+
+    async fn await_sink(&self, table: &str, topic: &str) -> Result<()> {
+        let mut reader = self.reader.lock().await;
+        let ranges = reading::topic_ranges(&*self.backend.admin(), &mut **reader, topic).await;
+        let mut unwritten = ranges.map_err(to_connect_error)?.unwrap_or_default();
+        let mut wait = Wait::new(&self.context, &self.sink, table);
+
+        loop {
+            let committed = self.context.resume_offsets(&self.group_clients, &self.sink, &self.group).await;
+            let committed = committed.map_err(to_connect_error)?;
+
+            let previous = unwritten.clone();
+            for range in &mut unwritten {
+                range.from = range.from.max(committed.get(&range.partition).copied().unwrap_or(0));
+            }
+            unwritten.retain(|range| range.from < range.to);
+
+            // A sink does not commit past the transaction markers at the end of a partition.
+            let has_moved = unwritten != previous;
+            if unwritten.is_empty() || (!has_moved && !has_records(&mut **reader, &unwritten).await?) {
+                return Ok(());
+            }
+
+            wait.commit(has_moved).await?;
+        }
+    }
+}
+
+#[async_trait]
+impl Pipeline for RunningPipeline {
+    fn reads(&self, topic: &str) -> bool {
+        self.topics.includes(topic)
+    }
+
+    fn uncaptured_tables(&self) -> Vec<(String, String)> {
+        let tables = self.source_tables.iter().filter(|table| {
+            table.state == TableState::NotCaptured.name()
+                && self.context.has_routed_table(&self.source, std::slice::from_ref(table), &self.topics)
+        });
+
+        tables.map(|table| (table.name.clone(), table.problem.clone().unwrap_or_default())).collect()
+    }
+
+    fn is_shared(&self, target: &str) -> bool {
+        self.shared_tables.contains(target)
+    }
+
+    fn begin(&mut self, table: &VerifiedTable) -> bool {
+        self.earlier_marks = self.sides(table).map(|(connector, name)| {
+            let mut marks = table_notes::cached_marks(&*self.context.stores.offsets, connector);
+            marks.retain(|key, _| Some(&*key.table) == name);
+            marks
+        });
+
+        let listed = self.source_tables.iter().find(|listed| listed.name == table.name);
+        listed.is_some_and(|listed| listed.copy_requested_ms.is_some() || is_copying(&listed.state))
+    }
+
+    async fn catch_up(&self, source: &dyn Source, table: &VerifiedTable, topic: &str) -> Result<()> {
+        self.await_source(source, &table.name).await?;
+
+        self.await_sink(table.target.as_deref().unwrap_or_default(), topic).await
+    }
+
+    async fn finish(&mut self, table: &VerifiedTable) -> Result<()> {
+        let store = &*self.context.stores.offsets;
+        let &VerifiedTable { rows, missing, extra, changed, busy, .. } = table;
+        let outcome = table.outcome.clone();
+        let result =
+            LastVerification { outcome, time_ms: wall_clock_ms(), rows, missing, extra, changed, undecided: busy };
+
+        let earlier_marks = std::mem::take(&mut self.earlier_marks);
+        for ((connector, name), mut marks) in self.sides(table).into_iter().zip(earlier_marks) {
+            let Some(name) = name else { continue };
+            self.context.store_verification(connector, name, &result).await.map_err(to_connect_error)?;
+
+            if table.outcome == VerifiedTable::EQUAL && !marks.is_empty() {
+                let current = table_notes::marks(store, connector).await.map_err(to_connect_error)?;
+                marks.retain(|key, mark| current.get(key) == Some(&*mark));
+                table_notes::remove_marks(store, connector, &marks).await.map_err(to_connect_error)?;
+            }
+        }
+
+        Ok(())
+    }
+}
+
+/// A wait for the offsets of one connector.
+struct Wait<'a> {
+    context: &'a RequestContext,
+    query: CommitQuery,
+    started_at: Instant,
+    moved_at: Instant,
+}
+
+impl<'a> Wait<'a> {
+    fn new(context: &'a RequestContext, connector: &str, table: &str) -> Self {
+        let query = CommitQuery { connector: connector.to_owned(), table: table.to_owned() };
+
+        Wait { context, query, started_at: Instant::now(), moved_at: Instant::now() }
+    }
+
+    /// Asks for a commit and gives it some time. Fails if the connector makes no progress.
+    async fn commit(&mut self, has_moved: bool) -> Result<()> {
+        let connector = &self.query.connector;
+        let stores = &self.context.stores;
+        let context = RequestContext { state: stores.config.snapshot(), ..self.context.clone() };
+        let tasks: Vec<_> = stores.status.snapshot().tasks(connector).map(|(_, it)| it.reported.clone()).collect();
+
+        let query = |worker: &str| tasks.iter().any(|task| task.worker_id == worker).then(|| self.query.clone());
+        let gathered = context.gather_from(query).await;
+        let states: Vec<&String> = gathered.answers.iter().flat_map(|(_, states)| states.iter()).collect();
+
+        let is_running = !tasks.is_empty() && tasks.iter().all(|task| task.state == UnitState::Running);
+        if has_moved || (is_running && states.iter().any(|state| is_copying(state))) {
+            self.moved_at = Instant::now();
+        }
+
+        let (timeout, problem) = if !is_running {
+            (OBSTACLE_TIMEOUT, "is not running")
+        } else if states.iter().any(|state| *state == TableState::Waiting.name()) {
+            (OBSTACLE_TIMEOUT, "cannot write the table")
+        } else {
+            (STALL_TIMEOUT, "makes no progress")
+        };
+        if self.moved_at.elapsed() >= timeout {
+            return Err(ConnectError::fatal(format!(
+                "{connector} {problem}, so rows that differ cannot be told from late ones; see its health"
+            )));
+        }
+
+        sleep((self.started_at.elapsed() / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
+        Ok(())
+    }
+}
+
+fn is_copying(state: &str) -> bool {
+    state == TableState::Pending.name() || state == TableState::Copying.name()
+}
+
+async fn has_records(reader: &mut dyn RecordReader, ranges: &[OffsetRange]) -> Result<bool> {
+    let mut is_found = false;
+    let read = reading::read::<BackendError>(reader, ranges, |_, _| {
+        is_found = true;
+        Ok(false)
+    });
+
+    read.await.and_then(|()| reader.assign(&[])).map_err(to_connect_error)?;
+    Ok(is_found)
+}
+
+async fn shared_tables(context: &RequestContext, sink: &str) -> HerderResult<BTreeSet<String>> {
+    let url = |name: &str| context.sink_config(name).ok()?.remove("connection.url");
+    let own_url = url(sink);
+    let mut others: Vec<&str> = context.state.connectors().map(|(name, _)| name).collect();
+    others.retain(|name| *name != sink && url(name) == own_url);
+
+    let mut tables = BTreeSet::new();
+    for other in others {
+        let listed = context.tables(other).await?.tables;
+        tables.extend(listed.into_iter().map(|table| table.name));
+    }
+
+    Ok(tables)
+}
