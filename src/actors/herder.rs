@@ -24,6 +24,7 @@ mod offer;
 mod offset_cleanup;
 mod offset_copies;
 mod open;
+mod preloading;
 mod promises;
 mod queries;
 mod reports;
@@ -54,7 +55,7 @@ use super::shutdown::UNCLEAN_SHUTDOWN_NOTE;
 use crate::peers::connections::PeerConnections;
 use crate::runtime::deps::Deps;
 use crate::runtime::lease;
-use connect_cluster::{ControlPlane, ControlPlaneSettings, Event, HARD_STOP_MARGIN_MS, Millis, Offer};
+use connect_cluster::{ControlPlane, ControlPlaneSettings, Event, HARD_STOP_MARGIN_MS, Millis, MoveLimits, Offer};
 use connect_failpoints::Failpoint;
 use connect_gossip::nodes_max;
 use connect_storage::ClusterState;
@@ -83,6 +84,11 @@ const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a worker that is shutting down waits for unresponsive brokers, so that a brief stall does not cause
 /// duplicates. After that, its tasks get a short time to stop without committing.
 const SHUTDOWN_OUTAGE_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How long a worker with JVMs hands its units over a few at a time when it shuts down. Java tasks that start together
+/// compete for the receiver's CPU. This is less than [`BROKER_TIMEOUT`], so the last units still have their full time to
+/// stop.
+const SHUTDOWN_PACING_MS: u64 = 3_000;
 
 pub struct Herder {
     shared: HerderShared,
@@ -117,6 +123,7 @@ struct BackgroundWork {
     cleanups: PendingCleanups,
     offset_backups: OffsetBackupSchedule,
     early_ids: EarlyIdQueue,
+    preloading: preloading::Preloading,
     wrong_statuses: status_repair::WrongStatuses,
     /// Whether the config topic's transactional id has been acquired or is being acquired.
     is_transactional_id_requested: bool,
@@ -165,6 +172,7 @@ impl Herder {
         };
 
         let mut plane = ControlPlane::new(settings);
+        plane.pace_moves(MoveLimits::DEFAULT);
         plane.set_offer(Offer { profile: offer::own_profile(&deps, &worker_id), ..Offer::default() });
 
         // Reset the metrics left by a previous herder.
@@ -217,6 +225,7 @@ impl Herder {
             self.execute_action(action, context);
         }
         self.renew_leases();
+        self.advance_preloading(context);
         self.set_timer(context);
         self.set_restart_timer(context);
     }
@@ -325,6 +334,10 @@ impl Herder {
             };
             self.forced_shutdown = Some(context.run_later(SHUTDOWN_OUTAGE_TIMEOUT, give_up));
         }
+        if self.deps.registry().java().is_some_and(|java| java.has_running_units()) {
+            self.plane.pace_shutdown_until(requested_at.plus(SHUTDOWN_PACING_MS));
+        }
+
         let shutdown_timeout = self.deps.config.task_shutdown_graceful_timeout + BROKER_TIMEOUT;
         self.step(Event::Shutdown { deadline: requested_at.plus(shutdown_timeout.as_millis() as u64) }, context);
     }

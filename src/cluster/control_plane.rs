@@ -10,6 +10,7 @@
 
 mod extended_lease;
 mod foreign;
+mod hand_over;
 mod leases;
 mod replacement_age;
 mod report;
@@ -36,6 +37,7 @@ use super::rules::Rules;
 use super::units::UnitTable;
 
 pub use extended_lease::EXTENSION_MAX_MS;
+use hand_over::HandOver;
 use leases::LeaseScope;
 pub use report::{ClusterReport, UnitPage, UnitReport, WaitReason};
 
@@ -120,6 +122,7 @@ pub struct ControlPlane {
     membership: Membership,
     sets: TaskSetTracker,
     units: UnitTable,
+    hand_over: HandOver,
     /// When this worker last read a record that replaced a claim.
     last_replacement_at: Millis,
     appends: PendingAppends,
@@ -160,6 +163,7 @@ struct SharedInputs {
     deadline_near: bool,
     is_admitted: bool,
     has_new_member: bool,
+    are_moves_paced: bool,
     members: Arc<[Member]>,
 }
 
@@ -200,6 +204,7 @@ impl ControlPlane {
             membership: Membership::new(&settings, rules),
             sets: TaskSetTracker::default(),
             units: UnitTable::new(settings.return_delay_ms),
+            hand_over: HandOver::default(),
             last_replacement_at: Millis(0),
             appends: PendingAppends::default(),
             oldest_caller_append: None,
@@ -293,6 +298,7 @@ impl ControlPlane {
                 let peers_to_use = peers.iter().filter(|_| self.rules.peer_positions());
                 self.lease.set_peer_positions(peers_to_use.map(|peer| (peer.config, &*peer.status)));
                 self.membership.update_peers(&peers, now);
+                self.hand_over.update_peers(&peers);
             }
             Event::JavaGroup { live } => self.membership.set_java_group_live(live),
             Event::Appended { token } => return self.handle_append_result(token, None, now),
@@ -316,7 +322,12 @@ impl ControlPlane {
         self.sets.begin_fold(now, self.initial_read_done);
         let apply_change = |change: &WantedChange| match change {
             WantedChange::Wanted(unit) => self.units.set_wanted(&unit.name, Some(unit)),
-            WantedChange::Unwanted(name) => self.units.set_wanted(name, None),
+            WantedChange::Unwanted(name) => {
+                if let Some(moves) = &mut self.hand_over.moves {
+                    moves.on_unwanted(name);
+                }
+                self.units.set_wanted(name, None)
+            }
         };
         let connectors: BTreeSet<Arc<str>> = changes.iter().filter_map(apply_change).collect();
         for connector in connectors {
@@ -341,6 +352,7 @@ impl ControlPlane {
         let (own_incarnation, until) = (self.membership.incarnation(), self.holder_runs_until(&unit, now));
         self.units.insert_if_absent(&unit, parent_connector.as_ref(), partition);
         self.record_replacement(&unit, ownership, now);
+        self.record_arrival(&unit, ownership, now);
 
         if let Some(replaced) = self.units.get(&unit).and_then(|state| state.replaced_by(ownership)) {
             self.promises.on_claim_replaced(replaced.incarnation, partition);
@@ -484,6 +496,8 @@ impl ControlPlane {
         {
             self.reconcile(&unit, &pass, now, actions);
         }
+
+        self.start_moves(&pass, now, actions);
     }
 
     /// Marks units as due for reasons other than a change to the unit itself.
@@ -494,6 +508,7 @@ impl ControlPlane {
             deadline_near: self.membership.is_deadline_near(now),
             is_admitted: self.admission.is_admitted(now),
             has_new_member: self.admission.has_new_member(),
+            are_moves_paced: self.hand_over.is_paced(self.membership.leaving(), now),
             members: self.membership.members().clone(),
         };
         self.units.set_own_incarnation(inputs.own_incarnation);
@@ -612,13 +627,14 @@ impl ControlPlane {
         let (local, may_run) = (state.local, self.may_run(state.partition, now));
         match local {
             LocalState::Running(run) => {
-                // A new member could not start the unit yet, so handing it over now would only pause it.
-                let is_move_early = self.admission.has_new_member() && state.owner.is_some() && !pass.leaving;
-                let should_run = (is_assigned || is_move_early) && state.wanted.is_some() && run.task_set == task_set;
+                let awaits_move =
+                    state.owner.is_some() && (self.last_inputs.are_moves_paced || self.is_move_early(pass));
+                let should_run = (is_assigned || awaits_move) && state.wanted.is_some() && run.task_set == task_set;
 
                 // Close to the shutdown deadline, an extension does not help, because a commit needs the brokers.
                 let may_run = if pass.deadline_near { leased } else { may_run };
                 self.reconcile_running(name, run, should_run, may_run, pass, actions);
+                self.enqueue_move(name, pass, now);
             }
             LocalState::Claiming { .. } if self.rules.read_back() && !state.has_read_own_writes(caught_up_at) => {}
             // The write completed and the reader has caught up since, but the claim was never read. Another record must
@@ -849,7 +865,7 @@ impl ControlPlane {
         let extension = self.next_extension_deadline(now);
         let due =
             [Some(self.lease.next_request_at()), lease, extension, membership, self.units.next_deadline(), assign];
-        due.into_iter().flatten().min()
+        due.into_iter().flatten().chain(self.hand_over.next_deadline(now)).min()
     }
 
     /// Returns the ownership fields that the caller must include in a status record of a running unit, or `None` if

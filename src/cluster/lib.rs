@@ -56,6 +56,7 @@ mod lease;
 mod lease_tuning;
 mod member;
 mod membership;
+mod moves;
 mod own_lease;
 mod ownership;
 mod placement;
@@ -81,6 +82,7 @@ pub use member::{
 };
 #[doc(hidden)]
 pub use membership::HARD_STOP_MARGIN_MS;
+pub use moves::MoveLimits;
 pub use profile::{Constraints, Labels, NamePatterns, Offer, WorkerProfile};
 pub use protocol::{
     Action, AppendFailure, Event, ExitReason, Peer, ProbeResult, PromiseRequest, ReplacementAge, Token, WantedChange,

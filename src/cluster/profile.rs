@@ -25,6 +25,8 @@ pub struct WorkerProfile {
     pub labels: Labels,
     /// The connectors that the worker must not run.
     pub excluded: NamePatterns,
+    /// Whether the worker is still loading the plugins of its share. Running units wait for that before they move.
+    pub is_loading: bool,
 }
 
 impl WorkerProfile {

@@ -5,6 +5,7 @@ mod advertised_leases;
 mod costs;
 mod extended_leases;
 mod failure_detector;
+mod moves;
 mod offers;
 mod placement;
 mod prepare;

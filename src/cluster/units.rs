@@ -272,6 +272,11 @@ impl UnitTable {
         self.active.first()
     }
 
+    /// Returns the number of units that this worker runs or holds.
+    pub(super) fn active_count(&self) -> usize {
+        self.active.len()
+    }
+
     /// Returns the states of the connector's tasks.
     pub(super) fn task_states(&self, connector: &Name) -> impl DoubleEndedIterator<Item = &UnitState> {
         self.tasks_by_connector.get(connector).into_iter().flatten().filter_map(|name| self.get(name))

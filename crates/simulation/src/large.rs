@@ -146,6 +146,26 @@ fn small_group_of_real_workers_is_stable() {
 }
 
 #[test]
+fn tripling_the_group_stops_few_units_at_a_time() {
+    let size = Size { workers: 3, real_workers: 3, connectors: 30 };
+    let mut group = Group::new(size);
+    group.form(size);
+    group.topics.create_connectors(&Vec::from_iter(0..size.connectors), group.now);
+    phase(&mut group, "Connectors are created", Group::run_until_steady);
+
+    let tasks = size.connectors * TASKS_PER_CONNECTOR;
+    let growth = check_moves(&mut group, "Growth", |group| {
+        for _ in 0..2 * size.workers {
+            group.add_worker();
+        }
+
+        tasks * 2 / 3
+    });
+
+    assert!(growth.most_stopped <= tasks / 20, "{growth:?}");
+}
+
+#[test]
 fn small_group_with_modelled_workers_is_stable() {
     simulate(Size { workers: 40, real_workers: 6, connectors: 40 });
 }

@@ -45,6 +45,9 @@ impl World {
         self.processes[index].version = version;
         self.processes[index].traits = self.deployment.traits_of(worker);
         self.processes[index].update_offer();
+        if !is_old_version {
+            self.processes[index].pace_moves();
+        }
         self.processes[index].override_promise_ms(self.profile.promise_ms);
         self.log_event(|_| format!("w{worker}/{generation} starts"));
         let pid = ProcessId { index, generation };

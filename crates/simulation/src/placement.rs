@@ -28,7 +28,12 @@ impl Traits {
 
         let excluded = Vec::from_iter(self.excludes_team.then(|| connector_name(TEAM_CONNECTOR)));
 
-        Arc::new(WorkerProfile { name: worker_name(worker), labels, excluded: NamePatterns::new(excluded) })
+        Arc::new(WorkerProfile {
+            name: worker_name(worker),
+            labels,
+            excluded: NamePatterns::new(excluded),
+            is_loading: false,
+        })
     }
 }
 

@@ -187,6 +187,14 @@ impl Process {
         self.planes().for_each(|plane| plane.override_lease_ms(lease_ms));
     }
 
+    /// Uses limits that the few units and the short phases of a simulation can reach.
+    pub(super) fn pace_moves(&mut self) {
+        let limits =
+            connect_cluster::MoveLimits { units: 2, percent: 0, ready_timeout_ms: 500, transit_timeout_ms: 250 };
+
+        self.planes().for_each(|plane| plane.pace_moves(limits));
+    }
+
     pub(super) fn override_promise_ms(&mut self, promise_ms: u64) {
         self.planes().for_each(|plane| plane.override_promise_ms(promise_ms));
     }

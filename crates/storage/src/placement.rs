@@ -76,7 +76,9 @@ pub(super) fn profile_value(profile: &WorkerProfile) -> Object {
     let labels = labels.fold(Object::new(), |labels, (key, value)| labels.with(key.as_str(), value.as_str()));
     let excluded: Vec<Json> = profile.excluded.patterns().iter().map(|pattern| pattern.as_str().into()).collect();
 
-    Object::new().with("name", &*profile.name).with("labels", labels).with("excluded", excluded)
+    let value = Object::new().with("name", &*profile.name).with("labels", labels).with("excluded", excluded);
+
+    if profile.is_loading { value.with("loading", true) } else { value }
 }
 
 /// Returns `None` for an unrecognized format, which a newer version may write.
@@ -91,6 +93,7 @@ pub(super) fn decode_profile(value: &Json) -> Option<WorkerProfile> {
         name: fields.get("name")?.as_str()?.into(),
         labels: labels.collect::<Option<_>>()?,
         excluded: NamePatterns::new(excluded.collect::<Option<_>>()?),
+        is_loading: fields.get("loading") == Some(&Json::Boolean(true)),
     })
 }
 
@@ -157,6 +160,7 @@ mod tests {
             name: "a".into(),
             labels: [("zone".to_owned(), "x".to_owned())].into(),
             excluded: NamePatterns::new(vec!["shop-*".to_owned()]),
+            is_loading: true,
         }));
         let record = MemberRecord { state: MemberState::Drained, profile: profile.clone(), ..member(1) };
         let mut state = ClusterState::default();

@@ -26,6 +26,7 @@ pub(super) fn own_profile(deps: &Deps, worker_id: &str) -> Option<Arc<WorkerProf
         name: deps.config.name.as_deref().unwrap_or(worker_id).into(),
         labels: deps.config.labels.clone(),
         excluded: NamePatterns::new(deps.config.teams.excluded_connectors(&deps.config.labels)),
+        is_loading: false,
     };
 
     deps.replay.is_none().then(|| Arc::new(profile))

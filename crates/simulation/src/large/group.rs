@@ -33,6 +33,8 @@ pub(super) struct Counts {
     /// The units that were suspended, plus the ticks in which a member had no lease for some partition.
     pub(super) suspensions: usize,
     pub(super) evictions: usize,
+    /// The largest number of units that were not running at the same time.
+    pub(super) most_stopped: usize,
     pub(super) records: usize,
     /// End offset requests and checks for Java workers.
     pub(super) broker_requests: usize,
@@ -221,6 +223,9 @@ impl Group {
                 worker.inbox.extend(response);
             }
         }
+
+        let stopped = self.runs.0.iter().filter(|running| running.is_none()).count();
+        self.counts.most_stopped = self.counts.most_stopped.max(stopped);
 
         if self.are_brokers_down {
             self.counts.suspensions += self.workers.values().filter(|worker| !self.may_run_units(worker)).count();

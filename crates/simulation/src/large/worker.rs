@@ -35,6 +35,7 @@ impl Worker {
             members_max: usize::MAX,
             nonce_seed: id.digest(),
         });
+        plane.pace_moves(connect_cluster::MoveLimits::DEFAULT);
         plane.set_offer(Offer { profile: Some(profile(&id)), ..Offer::default() });
 
         let status_positions = [0; STATUS_PARTITIONS];
