@@ -45,7 +45,7 @@ def of_debezium(bench, worker, name):
 
 
 def kills(worker, tail, name, config, write):
-    worker.create(name, {**config, **RESTART})
+    worker.create(name, {**config, **RESTART, "java.process": "connector"})
     write("begin")
     tail.await_text(worker, "begin")
     seconds = []

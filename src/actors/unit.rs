@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
 
-use self::stop_timer::{StopDecision, StopTimer, StoppingUnit};
+use self::stop_timer::{MAX_POSTPONEMENT, StopDecision, StopTimer, StoppingUnit};
 use super::messages::{RunId, StartCommitter, StartUnit, UnitCommand, UnitEvent, UnitReport};
 use super::worker::Worker;
 use crate::plugins::Registry;
@@ -54,7 +54,7 @@ use connect_storage::status_records::UnitId;
 /// Grace period after a stop deadline, which gives the runner time to notice the deadline before it is abandoned.
 const ABANDON_GRACE: Duration = Duration::from_millis(500);
 
-/// How often a unit with a JVM is checked during a graceful stop.
+/// How often a unit with a JVM is checked while it stops.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The actor for one connector or task.
@@ -420,43 +420,69 @@ impl UnitActor {
             active.channels.close();
         }
         self.directive.send_replace(Directive::Stop { deadline, commit: !hard });
-        if !hard && self.runner.as_ref().is_some_and(|active| active.kill_handle.is_some()) {
-            return self.check_stop(StopTimer::new(deadline, self.deps.config.task_shutdown_graceful_timeout), context);
+        if self.may_postpone_kill(hard) {
+            let timer = StopTimer::new(deadline, self.deps.config.task_shutdown_graceful_timeout);
+            return self.check_stop(timer, hard, context);
         }
         let timeout = deadline.saturating_duration_since(Instant::now()) + ABANDON_GRACE;
         context.run_later(timeout, UnitActor::abandon_after_stop_timeout);
     }
 
-    /// Monitors the graceful stop of a unit that has a JVM.
-    fn check_stop(&mut self, mut timer: StopTimer, context: &mut Context<Self>) {
+    /// Returns whether the unit has a JVM that may outlive the stop deadline. After a hard stop another worker may run
+    /// the unit, so a sink that has opened partitions must end at once. Other units cannot write without their channels.
+    fn may_postpone_kill(&self, hard: bool) -> bool {
+        let Some(active) = self.runner.as_ref().filter(|active| active.kill_handle.is_some()) else { return false };
+        let is_starting = matches!(self.phase.current().0, Phase::Configure | Phase::Initialize | Phase::Start);
+
+        !hard || is_starting || !matches!(active.channels, UnitChannels::Sink(_))
+    }
+
+    /// Monitors the stop of a unit that has a JVM.
+    fn check_stop(&mut self, mut timer: StopTimer, hard: bool, context: &mut Context<Self>) {
         let Some(kill_handle) = self.runner.as_ref().and_then(|active| active.kill_handle.as_ref()) else { return };
-        // A hard stop has taken over. It has its own timer, and is never postponed.
-        if !matches!(*self.directive.borrow(), Directive::Stop { commit: true, .. }) {
+        // A hard stop has taken over, and has its own timer.
+        if !hard && !matches!(*self.directive.borrow(), Directive::Stop { commit: true, .. }) {
             return;
         }
         let (now, (phase, _)) = (Instant::now(), self.phase.current());
         let is_late = timer.is_late(now);
         let became_late = is_late && kill_handle.mark_stop_overdue();
+        let has_neighbors = is_late && kill_handle.is_jvm_needed_by_other_connectors();
+        let is_jvm_needed = has_neighbors || (is_late && !hard && kill_handle.is_jvm_needed_by_others());
         let observed = StoppingUnit {
             phase,
             is_callback_overdue: self.phase.is_overdue(self.deps.config.task_callback_timeout),
             // If the unit is stuck in a built-in plugin, abandoning it does not kill the JVM that runs its converters
             // and transformations, so there is no reason to wait.
-            is_jvm_needed: is_late && !self.phase.is_outside_remote_chain() && kill_handle.is_jvm_needed_by_others(),
+            is_jvm_needed: is_jvm_needed && !self.phase.is_outside_remote_chain(),
+            has_neighbors,
             was_jvm_killed_recently: kill_handle.was_jvm_killed_recently(),
         };
         match timer.decide(now, observed) {
             StopDecision::Kill => return self.abandon_after_stop_timeout(context),
-            StopDecision::Extend(deadline) => {
-                _ = self.directive.send_replace(Directive::Stop { deadline, commit: true })
+            StopDecision::Extend(deadline) if !hard => {
+                self.directive.send_replace(Directive::Stop { deadline, commit: true });
             }
-            StopDecision::Wait => {}
+            StopDecision::Extend(_) | StopDecision::Wait => {}
         }
         if became_late {
-            let _entered = self.span.enter();
-            tracing::warn!(%phase, "has not stopped yet; waiting longer because other connectors or tasks use its JVM");
+            self.report_slow_stop();
         }
-        context.run_later(STOP_CHECK_INTERVAL, move |unit, context| unit.check_stop(timer, context));
+        context.run_later(STOP_CHECK_INTERVAL, move |unit, context| unit.check_stop(timer, hard, context));
+    }
+
+    fn report_slow_stop(&self) {
+        let _entered = self.span.enter();
+        let (phase, elapsed) = self.phase.current();
+        tracing::warn!(%phase, "has not stopped yet; waiting longer because other connectors or tasks use its JVM");
+
+        let minutes = MAX_POSTPONEMENT.as_secs() / 60;
+        let detail = format!("waiting up to {minutes} minutes for it to stop, because others use its JVM");
+        let mut stall = Stall::new(StallCause::Callback(phase), Instant::now() - elapsed, Some(&detail));
+        stall.diagnosis.remedy = Some(connect_api::Remedy::Wait.name().to_owned());
+
+        self.update_stall_metric(Some(&stall));
+        self.report(UnitEvent::Stalled(Some(stall)));
     }
 
     fn abandon_after_stop_timeout(&mut self, context: &mut Context<Self>) {

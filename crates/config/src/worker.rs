@@ -358,7 +358,7 @@ impl WorkerConfig {
             gossip: gossip::parse(&config)?,
             object_store_memory: config.long("object.store.memory.bytes") as usize,
             history: history::parse(&config)?,
-            java: java::parse(&config)?,
+            java: JavaConfig { teams: teams.clone(), ..java::parse(&config)? },
             plugin_reload_interval: duration("plugin.reload.interval.ms"),
             client: clients.worker,
             producer: clients.producer,

@@ -2,7 +2,7 @@
 
 use connect_api::{ConnectError, Props, Result};
 
-use super::catalog::{Catalog, JavaPluginKind, PluginLocation};
+use super::catalog::{Catalog, DiscoveredPlugin, JavaPluginKind, PluginLocation};
 use super::worker_steps::WorkerPluginSpec;
 
 /// The converters and transformations between a task and Kafka.
@@ -47,6 +47,18 @@ pub struct TransformationSpec {
 }
 
 impl PluginSpec {
+    pub(crate) fn find<'a>(
+        &self,
+        kind: JavaPluginKind,
+        catalog: &'a Catalog,
+        connector_location: Option<&PluginLocation>,
+    ) -> Result<&'a DiscoveredPlugin> {
+        let version = self.props.get("plugin.version").map(String::as_str);
+        let preferred_location = connector_location.filter(|_| !self.from_worker_config);
+
+        catalog.find_chain_plugin(preferred_location, kind, &self.class, version)
+    }
+
     /// Returns the plugin's class, location and settings as host properties prefixed with `name`.
     pub(crate) fn to_props(
         &self,
@@ -55,9 +67,7 @@ impl PluginSpec {
         catalog: &Catalog,
         connector_location: Option<&PluginLocation>,
     ) -> Result<Props> {
-        let version = self.props.get("plugin.version").map(String::as_str);
-        let preferred_location = connector_location.filter(|_| !self.from_worker_config);
-        let plugin = catalog.find_chain_plugin(preferred_location, kind, &self.class, version)?;
+        let plugin = self.find(kind, catalog, connector_location)?;
         let settings = self.props.iter();
         let mut props: Props =
             settings.map(|(setting, value)| (format!("{name}.config.{setting}"), value.clone())).collect();
@@ -122,7 +132,6 @@ mod tests {
     use connect_api::testing::props;
 
     use super::*;
-    use crate::DiscoveredPlugin;
 
     fn plugin(class: &str) -> PluginSpec {
         PluginSpec { class: class.to_owned(), props: props([("fields", "name")]), from_worker_config: false }

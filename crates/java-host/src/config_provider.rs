@@ -166,7 +166,8 @@ impl LocatedProvider {
     }
 
     async fn get(&self, call: &Call) -> Result<ConfigData> {
-        let started = self.java.jvm(JvmKey { owner: JvmOwner::Plugin(self.name.clone()), options: Vec::new() }).await;
+        let key = JvmKey { owner: JvmOwner::Plugin(self.name.clone()), options: Vec::new(), team: None };
+        let started = self.java.jvm(key).await;
         let jvm = started.map_err(|error| match error.transient_cause {
             Some(_) => retriable(&error),
             None => error.to_connect_error(),

@@ -55,7 +55,7 @@ impl PendingRequests {
     fn complete(&self, mut frame: Frame) -> Result<(), JvmError> {
         if !matches!(
             frame.kind,
-            FromHost::Validated | FromHost::Metrics | FromHost::OffsetsAltered | FromHost::ConfigData
+            FromHost::Validated | FromHost::Metrics | FromHost::OffsetsAltered | FromHost::ConfigData | FromHost::Done
         ) {
             return Err(JvmError::fatal(format!(
                 "it sent an unexpected {:?} frame on its control connection",

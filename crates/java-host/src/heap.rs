@@ -4,10 +4,13 @@ use std::path::Path;
 use std::sync::LazyLock;
 use std::{fs, iter};
 
-const MIB: u64 = 1 << 20;
+pub const MIB: u64 = 1 << 20;
 
 /// The default maximum heap size, if the container has enough memory.
 const MAX_HEAP_MIB: u64 = 1024;
+
+/// The same for a shared JVM. It is the default of Kafka's start scripts.
+const SHARED_MAX_HEAP_MIB: u64 = 2048;
 
 /// The heap size that most connectors need. A small container gives up to three quarters of its memory to reach it.
 const USUAL_HEAP_MIB: u64 = 256;
@@ -42,19 +45,26 @@ const SHRINK_OPTIONS: [(&str, &str); 3] = [
     ("-XX:MaxHeapFreeRatio=50", "HeapFreeRatio"),
 ];
 
+/// The memory limit of the worker and its JVMs together, in bytes.
+pub static MEMORY_LIMIT: LazyLock<Option<u64>> = LazyLock::new(|| memory_limit(&|path| fs::read_to_string(path).ok()));
+
 /// Returns the `-Xmx` option for a JVM whose heap size is not configured.
 pub fn default_max_heap() -> &'static str {
-    static OPTION: LazyLock<String> = LazyLock::new(|| {
-        let limit = memory_limit(&|path| fs::read_to_string(path).ok());
-        format!("-Xmx{}m", max_heap_mib(limit))
-    });
+    static OPTION: LazyLock<String> = LazyLock::new(|| format!("-Xmx{}m", max_heap_mib(*MEMORY_LIMIT, MAX_HEAP_MIB)));
+    &OPTION
+}
+
+/// Like [`default_max_heap`], for a shared JVM.
+pub fn default_shared_max_heap() -> &'static str {
+    static OPTION: LazyLock<String> =
+        LazyLock::new(|| format!("-Xmx{}m", max_heap_mib(*MEMORY_LIMIT, SHARED_MAX_HEAP_MIB)));
     &OPTION
 }
 
 /// Leaves half of the container's memory for the worker and for the JVM's classes, code and threads.
-fn max_heap_mib(limit_bytes: Option<u64>) -> u64 {
-    let Some(limit) = limit_bytes.map(|bytes| bytes / MIB) else { return MAX_HEAP_MIB };
-    (limit / 2).max(USUAL_HEAP_MIB.min(limit / 4 * 3)).clamp(MIN_HEAP_MIB, MAX_HEAP_MIB)
+fn max_heap_mib(limit_bytes: Option<u64>, ceiling_mib: u64) -> u64 {
+    let Some(limit) = limit_bytes.map(|bytes| bytes / MIB) else { return ceiling_mib };
+    (limit / 2).max(USUAL_HEAP_MIB.min(limit / 4 * 3)).clamp(MIN_HEAP_MIB, ceiling_mib)
 }
 
 /// Returns the lowest memory limit, in bytes, of this process's control group and its visible ancestors.
@@ -113,11 +123,14 @@ mod tests {
 
     #[test]
     fn heap_fits_in_container() {
-        assert_eq!(max_heap_mib(None), 1024);
+        assert_eq!(max_heap_mib(None, MAX_HEAP_MIB), 1024);
         for (limit, heap) in [(16_384, 1024), (2048, 1024), (1024, 512), (512, 256), (384, 256), (256, 192), (32, 64)] {
-            assert_eq!(max_heap_mib(Some(limit * MIB)), heap, "{limit} MiB");
+            assert_eq!(max_heap_mib(Some(limit * MIB), MAX_HEAP_MIB), heap, "{limit} MiB");
         }
-        assert_eq!(max_heap_mib(Some(u64::MAX)), 1024);
+        assert_eq!(max_heap_mib(Some(u64::MAX), MAX_HEAP_MIB), 1024);
+
+        let limits = [None, Some(8192 * MIB), Some(3072 * MIB)];
+        assert_eq!(limits.map(|limit| max_heap_mib(limit, SHARED_MAX_HEAP_MIB)), [2048, 2048, 1536]);
     }
 
     fn limit(groups: &str, mounts: &str, files: &[(&str, &str)]) -> Option<u64> {

@@ -191,7 +191,7 @@ mod tests {
             let process = Process::start(sh("exec sleep 1000"), JvmLog::new("shared")).unwrap();
             let [a, b, _] = tasks(&isolation).map(|task| {
                 let handle = KillHandle::default();
-                handle.join(Arc::default(), Some(task));
+                handle.join(&task.connector, Arc::default(), Some(task.clone()));
                 handle.attach(&process).unwrap();
                 handle
             });

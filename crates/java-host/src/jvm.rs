@@ -89,9 +89,20 @@ impl Drop for HostListener {
     }
 }
 
+/// How a JVM is monitored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum JvmRole {
+    /// Takes the place of a Java worker's JVM.
+    Main,
+    Secondary,
+    /// Runs no connectors, and has no metrics.
+    Validator,
+}
+
 pub struct Jvm {
     /// The owner's name, for logs and metrics.
     pub name: String,
+    pub role: JvmRole,
     pub process: Arc<Process>,
     pub control: ControlConnection,
     pub log: Arc<JvmLog>,
@@ -140,8 +151,17 @@ impl Jvm {
         let control = ControlConnection::new(connection, process.clone(), levels);
         guard.0 = None;
         let (tenants, last_connection_id) = Default::default();
-        let jvm =
-            Jvm { name: name.to_owned(), process, control, log, tenants, hello_props, listener, last_connection_id };
+        let jvm = Jvm {
+            name: name.to_owned(),
+            role: JvmRole::Secondary,
+            process,
+            control,
+            log,
+            tenants,
+            hello_props,
+            listener,
+            last_connection_id,
+        };
         jvm.log_owner();
         Ok(jvm)
     }
@@ -149,9 +169,15 @@ impl Jvm {
     /// Transfers the JVM to a new owner.
     pub fn transfer_to(mut self, name: &str) -> Jvm {
         self.name = name.to_owned();
+        self.role = JvmRole::Secondary;
         self.log.set_owner(name);
         self.log_owner();
         self
+    }
+
+    /// Returns the heap limit that the JVM has reported.
+    pub fn max_heap_bytes(&self) -> u64 {
+        self.hello_props.get("heap").and_then(|bytes| bytes.parse().ok()).unwrap_or(0)
     }
 
     /// Logs the JVM's owner, PID and Java version.

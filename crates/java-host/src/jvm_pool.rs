@@ -2,7 +2,7 @@
 //! last user drops it.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
@@ -51,6 +51,31 @@ pub struct JvmKey {
     pub owner: JvmOwner,
     /// JVM options in addition to the worker's.
     pub options: Vec<String>,
+    /// The team of the connectors, if they have one.
+    pub team: Option<String>,
+}
+
+impl JvmKey {
+    /// Returns whether this is the JVM in which connectors run by default.
+    pub fn is_main(&self) -> bool {
+        self.owner == JvmOwner::Shared(0) && self.options.is_empty() && self.team.is_none()
+    }
+
+    /// Returns the name used in logs and metrics.
+    pub fn name(&self) -> String {
+        match (&self.owner, &self.team) {
+            (JvmOwner::Connector(_) | JvmOwner::Suspect(_), _) | (_, None) => self.owner.name().into_owned(),
+            (owner, Some(team)) => format!("{}@{team}", owner.name()),
+        }
+    }
+}
+
+/// A JVM that runs at least one unit.
+pub struct OccupiedJvm {
+    pub key: JvmKey,
+    pub started_at: Instant,
+    pub max_heap_bytes: u64,
+    pub connectors: BTreeSet<String>,
 }
 
 #[derive(Default)]
@@ -68,6 +93,7 @@ struct PoolEntry {
 #[derive(Default)]
 struct LastStart {
     jvm: Weak<Jvm>,
+    succeeded_at: Option<Instant>,
     /// The time and error of the last start, if it failed.
     failure: Option<(Instant, JvmError)>,
 }
@@ -87,8 +113,8 @@ impl JvmPool {
         }
         let started = start.await.map(Arc::new);
         *entry.last_start.lock() = match &started {
-            Ok(jvm) => LastStart { jvm: Arc::downgrade(jvm), failure: None },
-            Err(reason) => LastStart { jvm: Weak::new(), failure: Some((Instant::now(), reason.clone())) },
+            Ok(jvm) => LastStart { jvm: Arc::downgrade(jvm), succeeded_at: Some(Instant::now()), failure: None },
+            Err(reason) => LastStart { failure: Some((Instant::now(), reason.clone())), ..LastStart::default() },
         };
         started
     }
@@ -108,6 +134,18 @@ impl JvmPool {
                 || entry.group.was_killed_recently()
         });
         entries.entry(key).or_default().clone()
+    }
+
+    pub fn occupied(&self) -> Vec<OccupiedJvm> {
+        let describe = |(key, entry): (&JvmKey, &Arc<PoolEntry>)| {
+            let started_at = entry.last_start.lock().succeeded_at?;
+            let max_heap_bytes = entry.last_start.lock().jvm.upgrade()?.max_heap_bytes();
+            let connectors = entry.group.connectors();
+
+            (!connectors.is_empty()).then(|| OccupiedJvm { key: key.clone(), started_at, max_heap_bytes, connectors })
+        };
+
+        self.0.lock().iter().filter_map(describe).collect()
     }
 
     /// Returns all running JVMs.
@@ -143,7 +181,7 @@ mod tests {
     use crate::jvm::tests::{start_failing_jvm, start_idle_jvm};
 
     fn key(option: &str) -> JvmKey {
-        JvmKey { owner: JvmOwner::Connector("orders".to_owned()), options: vec![option.to_owned()] }
+        JvmKey { owner: JvmOwner::Connector("orders".to_owned()), options: vec![option.to_owned()], team: None }
     }
 
     #[tokio::test]

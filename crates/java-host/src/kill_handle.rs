@@ -1,8 +1,9 @@
 //! Kills the JVM of a unit that hangs. Several units may share a JVM, so this module also tracks which of them still
 //! need it. A unit is "overdue" once it has missed its deadline for stopping.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use connect_api::{ConnectError, Result};
@@ -28,6 +29,8 @@ struct Shared {
     /// Whether a kill is the unit's own fault.
     is_at_fault: AtomicBool,
     group: Mutex<Option<Arc<JvmGroup>>>,
+    /// Set once the unit has joined a group.
+    connector: OnceLock<String>,
     /// Set while the unit is in a JVM that is subject to isolation.
     tenant: Mutex<Option<Arc<Tenant>>>,
     /// The kernel's id of the unit's thread in the JVM.
@@ -43,6 +46,15 @@ pub struct JvmGroup {
 }
 
 impl JvmGroup {
+    fn attached(&self) -> Vec<KillHandle> {
+        self.members.lock().iter().filter_map(Weak::upgrade).map(KillHandle).filter(KillHandle::is_attached).collect()
+    }
+
+    /// Returns the connectors that have a unit in the JVM.
+    pub fn connectors(&self) -> BTreeSet<String> {
+        self.attached().iter().filter_map(|unit| unit.0.connector.get().cloned()).collect()
+    }
+
     pub fn was_killed_recently(&self) -> bool {
         self.last_kill.lock().is_some_and(|killed| killed.elapsed() < RECENT_KILL_WINDOW)
     }
@@ -80,7 +92,9 @@ impl KillHandle {
             && self.is_jvm_needed_by_others()
         {
             *group.last_kill.lock() = Some(Instant::now());
-            self.mark_at_fault();
+            if self.is_jvm_needed_by_other_connectors() {
+                self.mark_at_fault();
+            }
         }
         let processes = {
             let mut attachment = self.lock();
@@ -158,13 +172,18 @@ impl KillHandle {
 
     /// Returns whether [`KillHandle::kill`] would also kill another unit that is not overdue.
     pub fn is_jvm_needed_by_others(&self) -> bool {
+        self.is_jvm_needed_by(|other| !Arc::ptr_eq(other, &self.0))
+    }
+
+    /// Like [`Self::is_jvm_needed_by_others`], but ignores the units of the same connector.
+    pub fn is_jvm_needed_by_other_connectors(&self) -> bool {
+        self.is_jvm_needed_by(|other| other.connector.get() != self.0.connector.get())
+    }
+
+    fn is_jvm_needed_by(&self, is_relevant: impl Fn(&Arc<Shared>) -> bool) -> bool {
         let Some(group) = self.group().filter(|_| self.is_attached()) else { return false };
-        let needs_jvm = |other: Arc<Shared>| {
-            !Arc::ptr_eq(&other, &self.0)
-                && !other.is_stop_overdue.load(Ordering::Relaxed)
-                && KillHandle(other).is_attached()
-        };
-        group.members.lock().iter().filter_map(Weak::upgrade).any(needs_jvm)
+
+        group.attached().iter().any(|other| is_relevant(&other.0) && !other.0.is_stop_overdue.load(Ordering::Relaxed))
     }
 
     /// Returns whether this group's JVM was recently killed for an overdue unit while other units needed it.
@@ -174,7 +193,8 @@ impl KillHandle {
 
     /// Adds the unit to the group of its JVM. The unit leaves its previous group, which differs if its connector has
     /// been moved in the meantime.
-    pub(crate) fn join(&self, group: Arc<JvmGroup>, tenant: Option<Arc<Tenant>>) {
+    pub(crate) fn join(&self, connector: &str, group: Arc<JvmGroup>, tenant: Option<Arc<Tenant>>) {
+        self.0.connector.get_or_init(|| connector.to_owned());
         *self.0.tenant.lock() = tenant;
         let this = Arc::downgrade(&self.0);
         let previous = self.0.group.lock().replace(group.clone());
@@ -254,17 +274,18 @@ mod tests {
         let process = Process::start(sh("exec sleep 1000"), JvmLog::new("orders")).unwrap();
         let group = Arc::<JvmGroup>::default();
         let [slow, also_slow, connector] = [(); 3].map(|()| KillHandle::default());
-        for handle in [&slow, &also_slow, &connector] {
-            handle.join(group.clone(), None);
+        for (handle, name) in [(&slow, "a"), (&also_slow, "b"), (&connector, "a")] {
+            handle.join(name, group.clone(), None);
             handle.attach(&process).unwrap();
         }
         assert!(slow.mark_stop_overdue() && !slow.mark_stop_overdue());
         connector.detach();
-        assert!(slow.is_jvm_needed_by_others());
+        assert!(slow.is_jvm_needed_by_others() && slow.is_jvm_needed_by_other_connectors());
         also_slow.mark_stop_overdue();
         assert!(!slow.is_jvm_needed_by_others(), "overdue units do not wait for each other");
         connector.attach(&process).unwrap();
         assert!(slow.is_jvm_needed_by_others() && !connector.was_jvm_killed_recently());
+        assert!(!slow.is_jvm_needed_by_other_connectors());
         slow.kill("it does not stop");
         assert!(connector.was_jvm_killed_recently());
     }

@@ -4,6 +4,8 @@
 
 mod inherited;
 mod libs;
+mod locale;
+mod tools;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -12,11 +14,14 @@ use std::process::Command;
 use std::{env, fs, io};
 
 use connect_config::environment;
-use connect_config::jvm_options::InheritedOptions;
+use connect_config::jvm_options::{InheritedOptions, JmxExporter, Monitoring};
+use connect_config::teams::Teams;
 use connect_config::worker::JavaConfig;
 use connect_config::worker::java::JavaProcess;
 use twox_hash::XxHash3_64;
 
+use self::tools::MainTools;
+pub(crate) use self::tools::add_tool_options;
 use super::catalog::{ClassArchive, resolve_cache_dir};
 use super::heap;
 
@@ -88,18 +93,20 @@ pub(crate) struct Launcher {
     options: Vec<String>,
     /// The options from the variables of Kafka's start script, such as `KAFKA_OPTS`.
     inherited: InheritedOptions,
-    /// The variables in [`OPTION_VARIABLES`] that are set.
+    /// The environment variables to set for every JVM.
     variables: BTreeMap<String, String>,
+    pub(crate) main_tools: MainTools,
     /// The archive of classes that most JVMs load.
     pub(crate) archive: Option<ClassArchive>,
     /// The worker's default for how connectors share JVMs.
     pub(crate) sharing: JavaProcess,
+    pub(crate) teams: Teams,
 }
 
 impl Launcher {
     /// Locates `java` and Kafka's jars, and writes the host jar to the cache directory.
     pub(crate) fn find(config: &JavaConfig) -> Result<Launcher, OpenError> {
-        let mut variables = environment::variables();
+        let variables = environment::variables();
         let java = find_java(config.home.as_deref(), &variables)?;
         if let Some(version) = java_version(&java).filter(|version| *version < JAVA_MIN) {
             let java = java.display();
@@ -128,17 +135,32 @@ impl Launcher {
         jars.extend(inherited::class_path(&inherited));
         let class_path =
             env::join_paths(jars).map_err(|error| OpenError::new(format!("java.libs={}: {error}", libs.display())))?;
-        variables.retain(|name, _| OPTION_VARIABLES.contains(&name.as_str()));
+        let variables = jvm_variables(variables, &inherited.monitoring);
+        let main_tools = MainTools::new(inherited.monitoring.tools.clone());
         let options = config.options.clone();
-        Ok(Launcher { java, class_path, options, inherited, variables, archive: None, sharing: config.process })
+        Ok(Launcher {
+            java,
+            class_path,
+            options,
+            inherited,
+            variables,
+            main_tools,
+            archive: None,
+            sharing: config.process,
+            teams: config.teams.clone(),
+        })
     }
 
     /// Builds the command that runs class `main` from the host jar. `options` follow the worker's options and override
     /// them.
     pub(crate) fn command(&self, options: &[String], main: &str) -> Command {
+        self.command_with_default_heap(heap::default_max_heap(), options, main)
+    }
+
+    fn command_with_default_heap(&self, max_heap: &str, options: &[String], main: &str) -> Command {
         let from_env = options_from_env(&self.variables);
         let from_worker = inherited::worker_options(&self.inherited, &from_env, &self.options, options);
-        let options = all_options(&from_env, &from_worker, options);
+        let options = all_options(max_heap, &from_env, &from_worker, options);
         let archive = self.archive.as_ref().filter(|_| can_use_archive(&options)).and_then(ClassArchive::jvm_option);
         // Pass system properties through the environment, because they may contain passwords and every local user can
         // read the command line. Multi-line properties stay on the command line, because the log would redact only
@@ -156,9 +178,18 @@ impl Launcher {
         let sources = [&from_env[..], &self.inherited.options, &self.options, options];
         let configured: Vec<&str> = sources.into_iter().flatten().map(String::as_str).collect();
         let collector = configured.iter().copied().rfind(|option| COLLECTORS.contains(option));
-        let mut command = self.command(&[&heap::shared_jvm_options(&configured, collector), options].concat(), main);
+        let options = [&heap::shared_jvm_options(&configured, collector), options].concat();
+
+        let mut command = self.command_with_default_heap(heap::default_shared_max_heap(), &options, main);
         command.env("CONNECT_NODE_SHARED_JVM", "true");
         command
+    }
+
+    /// Returns whether the worker's `java.options`, or these options of a connector, set the heap limit.
+    pub(crate) fn has_configured_heap(&self, options: &[String]) -> bool {
+        let sets_limit = |option: &String| MAX_HEAP_OPTIONS.iter().any(|prefix| option.starts_with(prefix));
+
+        self.options.iter().chain(options).any(sets_limit)
     }
 
     /// Builds the command for a JVM that writes a class archive on exit. Options from the configuration are not used.
@@ -169,7 +200,7 @@ impl Launcher {
         let mut tmpdir_option = OsString::from("-Djava.io.tmpdir=");
         tmpdir_option.push(env::temp_dir());
         let mut command = self.java_command(&[]);
-        let options = all_options(&options_from_env(&self.variables), &[], &[]);
+        let options = all_options(heap::default_max_heap(), &options_from_env(&self.variables), &[], &[]);
         command.args(options).args([archive_option, tmpdir_option]).arg("-cp").arg(&self.class_path).arg(main);
         command
     }
@@ -280,6 +311,21 @@ fn install_host_jar(cache: &Path) -> Result<PathBuf, OpenError> {
     }
 }
 
+/// Derives the variables to set for every JVM from the worker's environment.
+fn jvm_variables(mut variables: BTreeMap<String, String>, monitoring: &Monitoring) -> BTreeMap<String, String> {
+    variables.extend(monitoring.java_variables.clone());
+
+    let utf8 = locale::utf8_variables(&variables);
+    variables.retain(|name, _| OPTION_VARIABLES.contains(&name.as_str()));
+    variables.extend(utf8);
+
+    if let Some(JmxExporter { jar, config }) = &monitoring.exporter {
+        variables.insert("CONNECT_NODE_EXPORTER_JAR".to_owned(), jar.display().to_string());
+        variables.insert("CONNECT_NODE_EXPORTER_CONFIG".to_owned(), config.display().to_string());
+    }
+    variables
+}
+
 /// Returns the options that the JVM reads from the environment.
 fn options_from_env(variables: &BTreeMap<String, String>) -> Vec<String> {
     let values = OPTION_VARIABLES.iter().filter_map(|name| variables.get(*name));
@@ -293,16 +339,27 @@ fn with_properties(variables: &BTreeMap<String, String>, properties: &[&str]) ->
     variables.values_mut().for_each(|text| *text = text.replace('\n', " "));
     for property in properties {
         let text = variables.entry(TOOL_OPTIONS.to_owned()).or_default();
-        // There is no escape character. To include a `"`, close the quotes, write it in single quotes, and reopen them.
-        text.push_str(&format!(" \"{}\"", property.replace('"', "\"'\"'\"")));
+        text.push(' ');
+        text.push_str(&quote(property));
     }
     variables
+}
+
+/// Quotes an option for [`TOOL_OPTIONS`].
+fn quote(option: &str) -> String {
+    // There is no escape character. To include a `"`, close the quotes, write it in single quotes, and reopen them.
+    format!("\"{}\"", option.replace('"', "\"'\"'\""))
 }
 
 /// Combines the default, worker and connector options, in that order. The JVM normally lets later options win, but
 /// it fails to start if it is given two garbage collectors, or a maximum heap size below an earlier initial size. This
 /// function resolves both conflicts. Options from the environment already apply and are not repeated.
-fn all_options<'a>(from_env: &[String], from_worker: &'a [String], from_connector: &'a [String]) -> Vec<&'a str> {
+fn all_options<'a>(
+    default_max_heap: &'a str,
+    from_env: &[String],
+    from_worker: &'a [String],
+    from_connector: &'a [String],
+) -> Vec<&'a str> {
     let configured_options = || from_worker.iter().chain(from_connector).map(String::as_str);
     // Finds the last source that has a matching option: 0 is the environment, 1 the worker and 2 the connector.
     let last_source = |prefixes: &[&str]| {
@@ -319,7 +376,7 @@ fn all_options<'a>(from_env: &[String], from_worker: &'a [String], from_connecto
     }
     if initial_heap_source.or(max_heap_source).is_none() {
         options.extend(last_source(&CONFLICTING_HEAP_OPTIONS).is_none().then_some(DEFAULT_INITIAL_HEAP));
-        options.push(heap::default_max_heap());
+        options.push(default_max_heap);
     }
     options.extend(configured_options().filter(|option| !COLLECTORS.contains(option)));
     // The collector goes last, because some collectors must follow an option that unlocks them.
@@ -372,7 +429,7 @@ mod tests {
         ] {
             let split = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
             let (worker, connector) = (split(worker), split(connector));
-            let options = all_options(&[], &worker, &connector);
+            let options = all_options(heap::default_max_heap(), &[], &worker, &connector);
             assert_eq!(options[..2], defaults);
             assert_eq!(options[2..].join(" "), with_defaults(expected));
         }
@@ -390,7 +447,11 @@ mod tests {
             let from_env = options_from_env(&[(variable.to_owned(), text.to_owned())].into());
             let connector = connector.split(' ').map(str::to_owned).collect::<Vec<_>>();
             let expected = with_defaults(expected);
-            assert_eq!(all_options(&from_env, &[], &connector)[2..].join(" "), expected, "{variable}");
+            assert_eq!(
+                all_options(heap::default_max_heap(), &from_env, &[], &connector)[2..].join(" "),
+                expected,
+                "{variable}"
+            );
         }
     }
 
@@ -402,8 +463,10 @@ mod tests {
             options: ["-Xmx1g", "-Dpassword=hunter2"].map(str::to_owned).into(),
             inherited: InheritedOptions::default(),
             variables: props([(TOOL_OPTIONS, "-Da=1"), ("_JAVA_OPTIONS", "-Db=2")]),
+            main_tools: MainTools::default(),
             archive: None,
             sharing: JavaProcess::Connector,
+            teams: Teams::default(),
         };
         let command = launcher.command(&["-Dsaid=a \"b\"".to_owned()], "a.Main");
         let arguments: Vec<_> = command.get_args().skip(2).map(|argument| argument.to_str().unwrap()).collect();
@@ -431,7 +494,11 @@ mod tests {
             ("-XX:+UseZGC", false),
             ("-XX:-UseCompressedOops", false),
         ] {
-            assert_eq!(can_use_archive(&all_options(&[], &[option.to_owned()], &[])), expected, "{option}");
+            assert_eq!(
+                can_use_archive(&all_options(heap::default_max_heap(), &[], &[option.to_owned()], &[])),
+                expected,
+                "{option}"
+            );
         }
     }
 

@@ -14,6 +14,7 @@
 //! * `catalog` discovers the plugins, and `launch` builds the `java` command line.
 //! * `jvm_pool` shares JVMs between units. `jvm` manages one JVM and its socket, and `process` explains its exit.
 //! * `isolation` moves a connector out of a shared JVM that it has terminated.
+//! * `memory_budget` compares the heaps with the memory limit, and `preload` prepares a JVM before its tasks arrive.
 //! * `unit` starts a connector or task over a `connection`. `wire` defines the frame format.
 //! * `task_chain` runs a task's chain, `shared_task` holds the state that a Java task shares with its chain, and
 //!   `rejection` describes records that the chain rejects.
@@ -49,7 +50,9 @@ mod kill_handle;
 mod launch;
 mod log;
 mod login_handler;
+mod memory_budget;
 mod metrics;
+mod preload;
 mod process;
 mod rejection;
 mod retained;
@@ -84,6 +87,7 @@ pub use kill_handle::KillHandle;
 pub use launch::{OpenError, find_kafka_libs};
 pub use log::PLUGIN_LOG_TARGET;
 pub use login_handler::{HandlerError, HandlerToken, JavaLoginHandler};
+pub use preload::{Preload, PreloadedJvm};
 pub use rejection::{ChainFailure, ChainPart, RecordRejection};
 pub use runtime::JavaRuntime;
 pub use shared_buffer::SharedBuffer;
@@ -164,7 +168,7 @@ impl JavaRuntime {
         self.levels.send_replace(levels);
     }
 
-    /// Returns the JMX metrics of all JVMs as lines for `GET /metrics`. JVMs that do not respond within one second are
+    /// Returns the JMX metrics of all JVMs as lines for `GET /metrics`. JVMs that do not respond in time are
     /// skipped.
     pub async fn metrics(&self) -> String {
         metrics::collect(&self.running_jvms()).await

@@ -124,13 +124,18 @@ impl JavaRuntime {
         }
     }
 
-    fn pools(&self) -> impl Iterator<Item = Arc<JvmPool>> {
+    pub(super) fn pools(&self) -> impl Iterator<Item = Arc<JvmPool>> {
         self.retired_jvms.iter().filter_map(Weak::upgrade).chain([self.jvms.clone()])
     }
 
     /// Returns the JVMs of this runtime and of the earlier ones.
     pub(super) fn running_jvms(&self) -> Vec<Arc<Jvm>> {
         self.pools().flat_map(|pool| pool.running()).collect()
+    }
+
+    /// Returns whether a connector or task is running in a JVM.
+    pub fn has_running_units(&self) -> bool {
+        self.pools().any(|pool| !pool.occupied().is_empty())
     }
 
     /// Returns the jars and directories whose scan failed or timed out. Another scan may succeed.

@@ -11,9 +11,10 @@ use connect_tap::TaskTap;
 use super::connection::{AbortOnDrop, EventHandlers, ExitFuture, UnitConnection, exit_error};
 use super::error::{JvmError, TransientCause};
 use super::isolation::{Isolation, Tenant};
-use super::jvm::{HostListener, Jvm};
+use super::jvm::{HostListener, Jvm, JvmRole};
 use super::jvm_pool::{JvmKey, JvmOwner};
 use super::kill_handle::KillHandle;
+use super::launch::add_tool_options;
 use super::log::UnitLogGuard;
 use super::process::Process;
 use super::tap;
@@ -144,15 +145,25 @@ impl JavaRuntime {
     /// Returns the JVM for a connector with these settings, or for its tasks. If the JVM is shared, also returns the
     /// unit's registration in it.
     async fn jvm_for(&self, spec: &StartSpec, settings: &Props) -> Result<(Arc<Jvm>, Option<Arc<Tenant>>)> {
-        let key = jvm_key(self.launcher.sharing, &self.isolation, &spec.connector, &spec.location, settings)?;
+        let key = self.key_for(&spec.connector, &spec.location, settings)?;
         let jvm = self.jvm(key.clone()).await.inspect_err(|reason| {
             if reason.transient_cause.is_some() {
                 spec.kill_handle.mark_jvm_lost(reason.to_connect_error().message().to_owned());
             }
         })?;
         let tenant = self.isolation.admit(&key.owner, &jvm.tenants, &spec.unit, &spec.connector);
-        spec.kill_handle.join(self.jvms.group(&key), tenant.clone());
+        spec.kill_handle.join(&spec.connector, self.jvms.group(&key), tenant.clone());
         Ok((jvm, tenant))
+    }
+
+    pub(super) fn key_for(&self, connector: &str, location: &str, settings: &Props) -> Result<JvmKey> {
+        let key = jvm_key(self.launcher.sharing, &self.isolation, connector, location, settings)?;
+
+        Ok(JvmKey { team: self.team_of(connector), ..key })
+    }
+
+    pub(super) fn team_of(&self, connector: &str) -> Option<String> {
+        self.launcher.teams.of(connector).map(|team| team.name.clone())
     }
 
     pub(super) async fn jvm(&self, key: JvmKey) -> std::result::Result<Arc<Jvm>, JvmError> {
@@ -167,7 +178,7 @@ impl JavaRuntime {
                     if reason.transient_cause == Some(TransientCause::Signal) && self.launcher.disable_archive() =>
                 {
                     tracing::warn!(
-                        process = &*start_key.owner.name(),
+                        process = &*start_key.name(),
                         "{}; retrying without the class archive",
                         reason.to_connect_error().message()
                     );
@@ -185,7 +196,26 @@ impl JavaRuntime {
         Ok(jvm)
     }
 
-    async fn start_jvm(&self, JvmKey { owner, options }: &JvmKey) -> std::result::Result<Jvm, JvmError> {
+    async fn start_jvm(&self, key: &JvmKey) -> std::result::Result<Jvm, JvmError> {
+        let tools = &self.launcher.main_tools;
+        if key.is_main() {
+            return tools.start(|tool_options| self.launch_jvm(key, JvmRole::Main, tool_options)).await;
+        }
+        if key.owner == JvmOwner::Validator {
+            return self.launch_jvm(key, JvmRole::Validator, Vec::new()).await;
+        }
+
+        tools.log_omission(&key.name());
+        self.launch_jvm(key, JvmRole::Secondary, Vec::new()).await
+    }
+
+    async fn launch_jvm(
+        &self,
+        key: &JvmKey,
+        role: JvmRole,
+        tool_options: Vec<String>,
+    ) -> std::result::Result<Jvm, JvmError> {
+        let JvmKey { owner, options, .. } = key;
         let listener = HostListener::new().map_err(|error| {
             let dir = std::env::temp_dir();
             let dir = dir.display();
@@ -193,12 +223,17 @@ impl JavaRuntime {
                 "cannot create a socket for Java in {dir}: {error}; set TMPDIR to another directory"
             ))
         })?;
-        let command = if owner.is_shared() {
+
+        let mut command = if owner.is_shared() {
             self.launcher.shared_command(options, HOST_CLASS)
         } else {
             self.launcher.command(options, HOST_CLASS)
         };
-        Jvm::start(listener, command, &owner.name(), self.levels.subscribe()).await
+        add_tool_options(&mut command, &tool_options);
+
+        let mut jvm = Jvm::start(listener, command, &key.name(), self.levels.subscribe()).await?;
+        jvm.role = role;
+        Ok(jvm)
     }
 
     /// Starts a connector or task, and returns it with the payload of its `Started` frame.
@@ -241,7 +276,7 @@ impl JavaRuntime {
     }
 }
 
-/// Returns the key that determines which connectors share a JVM.
+/// Returns the key that determines which connectors of one team share a JVM.
 fn jvm_key(
     worker_default: JavaProcess,
     isolation: &Isolation,
@@ -261,11 +296,10 @@ fn jvm_key(
     let owner = match process {
         JavaProcess::Plugin => JvmOwner::Plugin(location.to_owned()),
         JavaProcess::Shared => isolation.owner(connector),
-        // This is `Connector`, the default. Any mode that is added later also gets one JVM per connector until it is
-        // handled here.
+        // This is `Connector`. Any mode that is added later also gets one JVM per connector until it is handled here.
         _ => JvmOwner::Connector(connector.to_owned()),
     };
-    Ok(JvmKey { owner, options: jvm_options(settings)? })
+    Ok(JvmKey { owner, options: jvm_options(settings)?, team: None })
 }
 
 /// Returns the connector name from its settings.
@@ -333,7 +367,7 @@ mod tests {
         assert_eq!(owner(JavaProcess::Plugin, "connector"), connector);
         assert_eq!(owner(JavaProcess::Connector, "shared"), JvmOwner::Shared(0));
         let plain = key(JavaProcess::Plugin, &Props::new()).unwrap();
-        assert_eq!(plain, JvmKey { owner: plugin, options: Vec::new() });
+        assert_eq!(plain, JvmKey { owner: plugin, options: Vec::new(), team: None });
         let options = key(JavaProcess::Connector, &props([(OPTIONS_SETTING, "-Xmx1g  -Da='b c'")])).unwrap().options;
         assert_eq!(options, ["-Xmx1g", "-Da=b c"]);
         for (name, value) in [

@@ -126,14 +126,15 @@ impl Validator {
     }
 
     async fn jvm(&self, java: &JavaRuntime, settings: &Props) -> std::result::Result<Arc<Jvm>, JvmError> {
-        let [with_options, without_options] = candidate_jvm_keys(settings);
+        let team = java.team_of(connector_name(settings));
+        let [with_options, without_options] = candidate_jvm_keys(settings, team.as_deref());
         let (jvm, options) = match java.jvm(with_options.clone()).await {
             Err(_) if with_options != without_options => (java.jvm(without_options).await?, Vec::new()),
             started => (started?, with_options.options),
         };
         self.keep_alive(
             jvm.clone(),
-            JvmKey { owner: JvmOwner::Connector(connector_name(settings).to_owned()), options },
+            JvmKey { owner: JvmOwner::Connector(connector_name(settings).to_owned()), options, team },
         );
         Ok(jvm)
     }
@@ -175,10 +176,14 @@ impl Validator {
 /// Returns the keys of the JVMs to try for a connector with these settings. The first key has the connector's own
 /// options, which may include its database's trust store. The second key has no options. It is the fallback for options
 /// that only one JVM can use at a time, such as a debugger port.
-fn candidate_jvm_keys(settings: &Props) -> [JvmKey; 2] {
+fn candidate_jvm_keys(settings: &Props, team: Option<&str>) -> [JvmKey; 2] {
     // Invalid options are reported by the validation itself.
     let with_options = jvm_options(settings).unwrap_or_default();
-    [with_options, Vec::new()].map(|options| JvmKey { owner: JvmOwner::Validator, options })
+    [with_options, Vec::new()].map(|options| JvmKey {
+        owner: JvmOwner::Validator,
+        options,
+        team: team.map(str::to_owned),
+    })
 }
 
 /// The JVM's validation response for the plugins of a chain.
@@ -261,7 +266,7 @@ mod tests {
     use crate::jvm_pool::JvmPool;
 
     fn key(owner: JvmOwner) -> JvmKey {
-        JvmKey { owner, options: vec!["-Da=1".to_owned()] }
+        JvmKey { owner, options: vec!["-Da=1".to_owned()], team: None }
     }
 
     fn connector_key(connector: &str) -> JvmKey {
@@ -270,7 +275,8 @@ mod tests {
 
     #[test]
     fn validation_uses_connector_jvm_options() {
-        let options_to_try = |text: &str| candidate_jvm_keys(&props([("java.options", text)])).map(|key| key.options);
+        let options_to_try =
+            |text: &str| candidate_jvm_keys(&props([("java.options", text)]), None).map(|key| key.options);
         assert_eq!(options_to_try("-Da=1 -Db=2"), [vec!["-Da=1".to_owned(), "-Db=2".to_owned()], vec![]]);
         assert!(
             options_to_try("-Da='1").iter().all(Vec::is_empty),

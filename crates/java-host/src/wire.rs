@@ -40,6 +40,7 @@
 //! * `ReadMetrics`: i32 request ID. Response: Metrics.
 //! * `GetConfig`: i32 request ID, props `class`, `at` and `config.*` of a config provider, text path, list of text keys.
 //!   Response: ConfigData.
+//! * `Preload`: i32 request ID, props from class to location. Response: Done, with only the request ID.
 //! * `SetLogLevels`: props from logger to level.
 //! * `AlterOffsets`: i32 request ID, props as for Validate, then the offsets. Source: u8 0, list of (fields partition,
 //!   fields offset). Sink: u8 1, list of (tp, i64 offset or -1 for none). Response: OffsetsAltered.
@@ -67,7 +68,8 @@
 //!
 //! # Host to worker
 //!
-//! * `Hello`: props `protocol`, `line` (connection ID, 0 for the control connection), `pid`, `java`.
+//! * `Hello`: props `protocol`, `line` (connection ID, 0 for the control connection), `pid`, `java`, `heap` (the
+//!   limit in bytes).
 //! * `Validated`: i32 request ID, text: JSON parsed by `validator.rs`.
 //! * `Started`: source task: u8 1 if it needs Ack frames. Sink task: u8 1 if it opened the shared buffer. Connector:
 //!   text task class, text version.
@@ -84,7 +86,7 @@
 //! * `ReadOffsets`: i32 request ID, list of fields.
 //! * `Reconfigure`.
 //! * `ErrorRaised`, `RetriableError`: failure.
-//! * `Metrics`: i32 request ID, text.
+//! * `Metrics`: i32 request ID, and three texts: the samples of plugins' beans, of the JVM, and of the JMX exporter.
 //! * `ConfigData`: i32 request ID, then u8 0, i64 TTL in milliseconds (negative: none), props; or u8 1, failure.
 //! * `OffsetsAltered`: i32 request ID, u8 (0 not handled, 1 accepted, 2 rejected and followed by a failure).
 //! * `Done`: u8 1 to retry, text message, u8 commit, i64 timeout, list of (tp, i64 offset) to rewind, list of tp to
@@ -180,6 +182,7 @@ pub enum ToHost {
     /// The response to [`FromHost::RunStep`].
     StepResult = 46,
     DiscardQueued = 47,
+    Preload = 55,
 }
 
 /// Kinds of frames that the host sends.

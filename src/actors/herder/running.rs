@@ -112,7 +112,8 @@ impl RunningUnit {
     }
 
     pub(super) fn set_state(&mut self, state: UnitState, failure: Option<ReportedFailure>) {
-        if state == UnitState::Failed {
+        // A unit that is restarting can stall again, if it is slow to stop.
+        if state == UnitState::Failed || (state == UnitState::Restarting && self.state.0 != state) {
             self.stalled = None;
         }
         self.state = (state, failure);
@@ -155,7 +156,7 @@ impl RunningUnit {
 
     /// Returns the stall. FAILED and paused units never count as stalled.
     fn stall(&self) -> Option<&StallStatus> {
-        let can_stall = matches!(self.state.0, UnitState::Running | UnitState::Unassigned);
+        let can_stall = matches!(self.state.0, UnitState::Running | UnitState::Unassigned | UnitState::Restarting);
         self.stalled.as_ref().filter(|_| can_stall).map(|stalled| &stalled.status)
     }
 

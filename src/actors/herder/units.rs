@@ -441,6 +441,12 @@ impl RunningUnits {
                 self.decide_restart(unit, context);
             }
         }
+
+        // The worker recovers from the loss of a shared JVM by itself, so operators and alerts must not see a failure.
+        if failure.is_restart_exempt && self.running.get(unit).is_some_and(|it| it.restart_state.is_waiting()) {
+            return self.set_state(unit, UnitState::Restarting, None, context);
+        }
+
         let trace = open_files::with_open_files_hint(&failure.trace()).into_owned();
         self.set_state(unit, UnitState::Failed, Some((truncate_trace(trace), failure.status())), context);
     }

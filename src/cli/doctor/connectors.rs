@@ -121,9 +121,10 @@ fn jvm_key(worker: &Worker, name: &str, plugin: &InstalledPlugin, settings: &Pro
     let process = settings.get("java.process").and_then(|text| JavaProcess::parse(text));
     let options = settings.get("java.options").map_or("", String::as_str);
     let location = plugin.java.as_ref().map(|java| java.discovered.location.to_string()).unwrap_or_default();
+    let team = worker.config.teams.of(name).map_or("", |team| &team.name);
     match process.unwrap_or(worker.config.java.process) {
-        JavaProcess::Shared => format!("shared {options}"),
-        JavaProcess::Plugin => format!("plugin {location} {options}"),
+        JavaProcess::Shared => format!("shared {team} {options}"),
+        JavaProcess::Plugin => format!("plugin {team} {location} {options}"),
         _ => format!("connector {name}"),
     }
 }

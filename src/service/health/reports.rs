@@ -35,6 +35,14 @@ impl RequestContext {
             reports.entry(connector).or_default().push(report);
         }
 
+        for (connector, warning) in self.deps.registry().java().map(|java| java.memory_warnings()).unwrap_or_default() {
+            let mut report = HealthReport::default();
+            report.conditions.push(warning);
+
+            let report = self.masked_report(&connector, None, &report);
+            reports.entry(connector).or_default().push(report);
+        }
+
         reports
     }
 

@@ -1,11 +1,13 @@
-//! Tests for `java.process=shared`: a connector that terminates the shared JVM moves to its own, and the other
-//! connectors keep running without losing records.
+//! Tests for `java.process=shared`, the default: a connector that terminates the shared JVM moves to its own, and the
+//! other connectors keep running without losing records.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::slow_start::release;
 use super::{Probe, is_complete, jars, numbers, start_worker};
 use crate::scenarios::client::Body;
-use crate::support::java_plugins::{SINK, SOURCE, is_jvm_running};
+use crate::support::java_plugins::{self, SINK, SOURCE, is_jvm_running};
 use crate::support::process::Worker;
 
 /// Settings that make a source produce about ten records per second.
@@ -23,7 +25,7 @@ struct Neighbors {
 
 impl Neighbors {
     async fn start(settings: &[(&str, &str)]) -> Neighbors {
-        let shared = [("java.process", "shared"), ("java.options", "-Xmx256m -XX:TieredStopAtLevel=1")];
+        let shared = [("java.options", "-Xmx256m -XX:TieredStopAtLevel=1")];
         let worker = Arc::new(start_worker(&[&jars().await.probe], &[&shared, settings].concat()).await);
         let source = Probe::on(&worker, "neighbor-source");
         source.put(SOURCE, &TRICKLE).await;
@@ -141,6 +143,143 @@ async fn connector_that_exhausts_heap_is_isolated() {
     paused.wait_for_states(&["RUNNING", "RUNNING"]).await;
     assert_eq!(jvm_pids(&neighbors.source).len(), 2, "only the first fault should restart the others");
     assert_eq!(jvm_pids(&neighbors.source).last(), jvm_pids(&neighbors.sink).last());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn leak_and_exit_among_24_connectors_restart_the_others_twice() {
+    let neighbors = Neighbors::start(&[]).await;
+    let others: Vec<Probe> = (0..20).map(|_| Probe::on(&neighbors.worker, "neighbor")).collect();
+    for other in &others {
+        other.put(SOURCE, &TRICKLE).await;
+    }
+    for other in &others {
+        other.wait_for_journal("SourceTask.commitRecord 3").await;
+    }
+
+    for (kind, reason) in [("leak", "ran out of memory"), ("exit", "System.exit")] {
+        let culprit = neighbors.add_culprit("SourceTask.poll", kind, 2).await;
+        neighbors.wait_for_isolation(&culprit, reason).await;
+        neighbors.assert_unharmed(&culprit).await;
+    }
+
+    for other in &others {
+        wait_for_new_records(other).await;
+
+        let pids = jvm_pids(other);
+        assert!(pids.len() <= 3, "{} has started in {pids:?}", other.name);
+        assert_eq!(pids.last(), jvm_pids(&neighbors.source).last());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn slow_calls_delay_only_their_own_restart() {
+    let neighbors = Neighbors::start(&[("task.shutdown.graceful.timeout.ms", "2000")]).await;
+    let worker = &neighbors.worker;
+
+    let restart_during = async |class, call: &str| {
+        let slow = Probe::on(worker, "slow");
+        slow.write(&["0"]).await;
+        slow.put(class, &[&TRICKLE[..], &[("fault.call", call), ("fault.kind", "block")]].concat()).await;
+        slow.wait_for_journal(if call == "SourceTask.stop" { "SourceTask.poll" } else { "fault in" }).await;
+        slow.request("POST", "/restart?includeTasks=true").await;
+
+        let path = format!("/connectors/{}/health", slow.name);
+        let is_explained = async || worker.get(&path).await.body.json().to_string().contains("others use its JVM");
+        worker.eventually(&format!("the health explains the wait for {call}"), is_explained).await;
+        assert_eq!(jvm_pids(&slow).len(), 1, "{call}: the successor should wait");
+
+        release(&slow);
+        worker.eventually(&format!("the task restarts after {call}"), async || jvm_pids(&slow).len() == 2).await;
+        worker.eventually("the explanation disappears", async || !is_explained().await).await;
+    };
+    tokio::join!(
+        restart_during(SOURCE, "SourceTask.start"),
+        restart_during(SOURCE, "SourceTask.stop"),
+        restart_during(SINK, "SinkTask.put"),
+    );
+
+    wait_for_new_records(&neighbors.source).await;
+    assert_eq!(jvm_pids(&neighbors.source).len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn poll_that_ignores_stop_is_interrupted() {
+    let neighbors = Neighbors::start(&[("task.shutdown.graceful.timeout.ms", "2000")]).await;
+    let sleeper = neighbors.add_culprit("SourceTask.poll", "sleep", 1).await;
+    sleeper.wait_for_journal("fault in").await;
+
+    sleeper.request("POST", "/restart?includeTasks=true").await;
+    wait_for_new_records(&sleeper).await;
+
+    assert_eq!(jvm_pids(&sleeper), jvm_pids(&neighbors.source).repeat(2));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn connectors_that_do_not_fit_together_are_split_without_failing() {
+    let worker = Arc::new(start_worker(&[&jars().await.probe], &[("java.options", "-Xmx128m")]).await);
+    let holds = [("fault.call", "SourceTask.start"), ("fault.kind", "hold"), ("fault.times", "100")];
+
+    let probes = [(); 4].map(|()| Probe::on(&worker, "large"));
+    for probe in &probes {
+        probe.put(SOURCE, &[&TRICKLE[..], &holds].concat()).await;
+    }
+
+    let last_pids = || BTreeSet::from_iter(probes.iter().filter_map(|probe| jvm_pids(probe).pop()));
+    let are_split = async || last_pids().into_iter().filter(|pid| is_jvm_running(*pid)).count() == probes.len();
+    worker.eventually("each connector has a JVM", are_split).await;
+    for probe in &probes {
+        wait_for_new_records(probe).await;
+    }
+
+    let statuses = probes[0].cluster().values(&worker.setting("status.storage.topic")).await;
+    assert!(statuses.iter().flatten().all(|status| !String::from_utf8_lossy(status).contains("FAILED")));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn teams_never_share_a_jvm() {
+    let teams = [
+        ("access.team.shop.connectors", "shop-*"),
+        ("access.team.shop.topics", "*"),
+        ("access.team.web.connectors", "web-*"),
+        ("access.team.web.topics", "*"),
+    ];
+    let worker = Arc::new(start_worker(&[&jars().await.probe], &teams).await);
+
+    let mut pids = Vec::new();
+    for name in ["shop-a", "shop-b", "web-a", "other"] {
+        let probe = Probe { name: name.to_owned(), ..Probe::on(&worker, name) };
+        probe.put(SOURCE, &TRICKLE).await;
+        probe.wait_for_journal("SourceTask.start").await;
+        pids.extend(jvm_pids(&probe));
+    }
+
+    assert_eq!(pids[0], pids[1]);
+    assert_eq!(BTreeSet::from_iter(&pids).len(), 3, "{pids:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: runs in .ci/full"]
+async fn joining_worker_loads_the_plugin_before_tasks_move_to_it() {
+    let neighbors = Neighbors::start(&[]).await;
+    let java = java_plugins::settings(&[&jars().await.probe]);
+    let java: Vec<_> = java.iter().map(|(name, value)| (*name, value.as_str())).collect();
+
+    let mut joining = neighbors.worker.new_peer(&neighbors.worker.setting("bootstrap.servers"), &java);
+    joining.start();
+    let has_moved = async || jvm_pids(&neighbors.source).len() + jvm_pids(&neighbors.sink).len() == 3;
+    joining.eventually("a task has moved", has_moved).await;
+
+    // Log lines start with their time.
+    let first_line = |worker: &Worker, text| worker.log().lines().find(|line| line.contains(text)).unwrap().to_owned();
+    assert!(first_line(&joining, "loaded the Java plugins") < first_line(&neighbors.worker, ": ended"));
+    assert_eq!(joining.log().matches("started a Java process").count(), 1, "the task should use the preloaded JVM");
+
+    wait_for_new_records(&neighbors.source).await;
 }
 
 /// `Runtime.halt` leaves no trace of its caller.

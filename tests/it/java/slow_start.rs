@@ -18,7 +18,7 @@ async fn blocked_sink(worker: &Arc<Worker>, call: &str) -> Probe {
     probe
 }
 
-fn release(probe: &Probe) {
+pub(super) fn release(probe: &Probe) {
     File::options().append(true).open(&probe.journal.0).unwrap().write_all(b"release\n").unwrap();
 }
 
@@ -35,7 +35,9 @@ async fn wait_for_postponed_kill(probe: &Probe) {
 
 async fn worker_with_short_stop_timeout() -> Arc<Worker> {
     let jars = jars().await;
-    Arc::new(start_worker(&[&jars.probe], &[("task.shutdown.graceful.timeout.ms", "3000")]).await)
+    let settings = [("task.shutdown.graceful.timeout.ms", "3000"), ("java.process", "connector")];
+
+    Arc::new(start_worker(&[&jars.probe], &settings).await)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

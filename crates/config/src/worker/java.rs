@@ -10,6 +10,7 @@ use crate::list::without_empty;
 use crate::loader;
 use crate::providers::Providers;
 use crate::runtime::{self, PLUGIN_RUNTIME, PluginRuntime};
+use crate::teams::Teams;
 
 /// The valid values of `java.process`.
 const PROCESS_VALUES: [&str; 3] = ["connector", "plugin", "shared"];
@@ -58,11 +59,11 @@ impl PluginDiscovery {
 #[non_exhaustive]
 pub enum JavaProcess {
     /// Each connector runs with its tasks in its own JVM.
-    #[default]
     Connector,
     /// Connectors with the same plugin and the same options share a JVM.
     Plugin,
     /// All connectors with the same options share a JVM. A connector that terminates it is moved to its own JVM.
+    #[default]
     Shared,
 }
 
@@ -96,6 +97,8 @@ pub struct JavaConfig {
     pub options: Vec<String>,
     /// Which connectors share a JVM.
     pub process: JavaProcess,
+    /// The worker's teams. Each has JVMs of its own.
+    pub teams: Teams,
     /// The directory that caches plugin scan results. Defaults to the user's cache directory.
     pub cache_dir: Option<PathBuf>,
 }
@@ -190,9 +193,10 @@ pub(super) fn define(definition: ConfigDef) -> ConfigDef {
                 Type::String,
                 "`connector` runs each connector in its own JVM. `plugin` shares one JVM between all connectors of \
                  a plugin. `shared` runs all connectors in one JVM, and moves a connector that crashes it, hangs or \
-                 exhausts its heap to its own JVM. Connectors can override this setting.",
+                 exhausts its heap to its own JVM. Different teams never share a JVM. Connectors can override this \
+                 setting.",
             )
-            .default_value("connector")
+            .default_value("shared")
             .validator(Validator::one_of_ignoring_case(&PROCESS_VALUES)),
         )
         .define(
@@ -233,6 +237,7 @@ pub(super) fn parse(config: &ParsedConfig) -> Result<JavaConfig> {
         // The value may contain a secret, so errors must not quote it.
         options: options.map_err(|reason| ConnectError::config(format!("java.options: {reason}")))?,
         process: JavaProcess::parse(config.string("java.process")).unwrap_or_default(),
+        teams: Teams::default(),
         cache_dir: text("java.cache.dir").map(PathBuf::from),
     })
 }
@@ -270,6 +275,7 @@ mod tests {
             libs: Some("/opt/kafka/libs".into()),
             options: ["-Xmx1g", "-Da=b c", "-Dpassword=hunter2"].map(str::to_owned).into(),
             process: JavaProcess::Plugin,
+            teams: Teams::default(),
             cache_dir: Some("/var/cache/c".into()),
         };
         let config = config.unwrap();

@@ -25,6 +25,7 @@ import org.apache.kafka.connect.errors.RetriableException;
 final class Journal {
     private static final long FOR_EVER = Long.MAX_VALUE;
 
+    private final List<byte[]> held = new ArrayList<>();
     private Path file;
     private Map<String, ?> config = Map.of();
     /** Calls before the settings were known. */
@@ -83,6 +84,12 @@ final class Journal {
             case "halt-later" -> {
                 LockSupport.parkNanos(2_000_000_000);
                 Runtime.getRuntime().halt(5);
+            }
+            case "sleep" -> {
+                while (!Thread.interrupted()) LockSupport.park();
+            }
+            case "hold" -> {
+                for (int i = 0; i < 7_000; i++) held.add(new byte[10_000]);
             }
             case "heap" -> eat();
             case "leak" -> leak();

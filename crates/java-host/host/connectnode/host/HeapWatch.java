@@ -26,6 +26,10 @@ import com.sun.management.ThreadMXBean;
 final class HeapWatch {
     /** A unit is reported if it holds at least one in this many bytes of the maximum heap. */
     private static final int REPORTED_FRACTION = 8;
+    /** The heap counts as full if it stays nearly full, and full collections take most of a period of this length. */
+    private static final long THRASHING_MILLIS = 20_000;
+    /** The status with which the JVM itself exits when the heap is full. */
+    private static final int HEAP_FULL_STATUS = 3;
     /** Stands for all threads whose unit is unknown. */
     private static final String NO_UNIT = "";
     private static final Map<Thread, String> UNITS = Collections.synchronizedMap(new WeakHashMap<>());
@@ -38,6 +42,8 @@ final class HeapWatch {
     /** Total bytes at the previous collection, by thread ID. */
     private Map<Long, Long> allocated = Map.of();
     private long previousUsed;
+    private long periodStartMillis;
+    private long fullCollectionMillis;
     private String suspect = NO_UNIT;
 
     private HeapWatch() { }
@@ -62,8 +68,8 @@ final class HeapWatch {
         if (!notification.getType().equals(GarbageCollectionNotificationInfo.GARBAGE_COLLECTION_NOTIFICATION)) {
             return;
         }
-        var pools = GarbageCollectionNotificationInfo.from((CompositeData) notification.getUserData()).getGcInfo()
-            .getMemoryUsageAfterGc();
+        var collection = GarbageCollectionNotificationInfo.from((CompositeData) notification.getUserData());
+        var pools = collection.getGcInfo().getMemoryUsageAfterGc();
         long used = 0;
         for (String pool : heapPools) {
             used += pools.containsKey(pool) ? pools.get(pool).getUsed() : 0;
@@ -80,6 +86,25 @@ final class HeapWatch {
         }
         previousUsed = used;
         report();
+        haltIfThrashing(collection, used);
+    }
+
+    /** G1 has no overhead limit, so connectors that barely fit together would crawl instead of being separated. */
+    private void haltIfThrashing(GarbageCollectionNotificationInfo collection, long used) {
+        if (collection.getGcAction().equals("end of major GC") && used > 0.9 * Runtime.getRuntime().maxMemory()) {
+            fullCollectionMillis += collection.getGcInfo().getDuration();
+        }
+
+        long periodMillis = collection.getGcInfo().getEndTime() - periodStartMillis;
+        if (periodMillis < THRASHING_MILLIS) {
+            return;
+        }
+
+        if (fullCollectionMillis > 0.75 * periodMillis) {
+            Runtime.getRuntime().halt(HEAP_FULL_STATUS);
+        }
+        periodStartMillis += periodMillis;
+        fullCollectionMillis = 0;
     }
 
     /** Returns the bytes that each unit has allocated since the previous call. */

@@ -3,6 +3,7 @@ package connectnode.host;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.Map;
 import java.util.concurrent.ExecutorService;
 import java.util.function.Supplier;
 
@@ -23,7 +24,7 @@ public final class Host {
     private final Path socket;
     private final Line control;
     private final Loaders loaders = new Loaders();
-    /** A metric that hangs costs one thread: the worker waits for a second, and goes on without an answer. */
+    /** A metric that hangs costs one thread: the worker times out, and continues without a response. */
     private final ExecutorService metrics = Threads.turns("metrics");
 
     private Host(Path socket) throws IOException {
@@ -61,6 +62,8 @@ public final class Host {
         Exit.watch();
         if (IS_SHARED) {
             watchHeap();
+            // Loading the exporter can take longer than a scrape waits for it.
+            ExporterScrapes.INSTANCE.start();
         }
         new Host(socket).serve();
     }
@@ -89,6 +92,8 @@ public final class Host {
     }
 
     private void serve() {
+        Threads.start("housekeeping", () -> Housekeeping.run(loaders));
+
         try {
             obey();
         } finally {
@@ -129,15 +134,22 @@ public final class Host {
                 }
                 case Kind.READ_METRICS -> {
                     int question = in.i32();
-                    metrics.execute(() ->
-                        control.send(new Out().begin(Kind.METRICS).i32(question).text(Metrics.read())));
+                    metrics.execute(() -> control.send(Metrics.respond(question)));
                 }
+                case Kind.PRELOAD -> preload(in.i32(), in.props());
                 case Kind.STORED -> Reports.stored(in.text(), in.i64());
                 case Kind.LEVELS -> Loggers.INSTANCE.set(in.props());
                 case Kind.PLUGINS -> loaders.know(in.props(), in.props());
                 default -> throw WireError.unexpected("The control line", in.kind());
             }
         }
+    }
+
+    private void preload(int request, Map<String, String> placesByClass) {
+        Threads.start("preload", () -> {
+            placesByClass.forEach(loaders::preload);
+            control.send(new Out().begin(Kind.DONE).i32(request));
+        });
     }
 
     /** Questions to fresh connectors run beside each other: each may open connections, and hang. */

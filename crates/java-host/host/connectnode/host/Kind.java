@@ -33,6 +33,7 @@ final class Kind {
     static final int SET_TAP_RATE = 45;
     static final int STEP_RESULT = 46;
     static final int DISCARD_QUEUED = 47;
+    static final int PRELOAD = 55;
 
     static final int HELLO = 64;
     static final int VALIDATED = 65;

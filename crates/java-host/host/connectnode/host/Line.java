@@ -52,6 +52,7 @@ final class Line implements AutoCloseable {
         about.put("line", Integer.toString(number));
         about.put("pid", Long.toString(ProcessHandle.current().pid()));
         about.put("java", System.getProperty("java.version"));
+        about.put("heap", Long.toString(Runtime.getRuntime().maxMemory()));
         about.put("thread", threadId());
         send(new Out().begin(Kind.HELLO).props(about));
     }

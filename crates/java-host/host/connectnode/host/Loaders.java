@@ -14,6 +14,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import org.apache.kafka.connect.errors.ConnectException;
 import org.apache.kafka.connect.runtime.isolation.PluginClassLoader;
 import org.apache.kafka.connect.runtime.isolation.PluginUtils;
+import org.slf4j.LoggerFactory;
 
 /**
  * One class loader for each place, Kafka's own: classes of the place come first, but for those that all plug-ins share
@@ -39,6 +40,30 @@ final class Loaders {
         return place.equals(CLASS_PATH) ? classPath() : places.computeIfAbsent(place, Opened::new).loader();
     }
 
+    /** Initializes a plugin's class, and loads the classes that earlier JVMs have used from the same place. */
+    void preload(String className, String place) {
+        try {
+            ClassLoader loader = at(place);
+            enter(loader);
+            Class.forName(className, true, loader);
+
+            if (loader instanceof RecordingLoader recording) {
+                recording.preload();
+            }
+        } catch (Throwable error) {
+            Failure.haltIfBroken(error);
+            LoggerFactory.getLogger(Loaders.class).warn("Cannot preload {}", className, error);
+        }
+    }
+
+    void saveClassLists() {
+        for (Opened place : places.values()) {
+            if (place.loader != null) {
+                place.loader.save();
+            }
+        }
+    }
+
     static ClassLoader classPath() {
         return Loaders.class.getClassLoader();
     }
@@ -54,12 +79,12 @@ final class Loaders {
     }
 
     /** A new loader for a jar, or for a folder with jars or classes. */
-    static PluginClassLoader open(Path place, ClassLoader parent) throws IOException {
+    static RecordingLoader open(Path place, ClassLoader parent) throws IOException {
         List<URL> urls = new ArrayList<>();
         for (Path path : PluginUtils.pluginUrls(place)) {
             urls.add(path.toUri().toURL());
         }
-        return new PluginClassLoader(place.toUri().toURL(), urls.toArray(new URL[0]), parent);
+        return new RecordingLoader(place.toUri().toURL(), urls.toArray(new URL[0]), parent);
     }
 
     /**
@@ -131,7 +156,7 @@ final class Loaders {
         private static final String DRIVERS = "META-INF/services/java.sql.Driver";
 
         private final String path;
-        private PluginClassLoader loader;
+        private volatile RecordingLoader loader;
 
         Opened(String path) {
             this.path = path;

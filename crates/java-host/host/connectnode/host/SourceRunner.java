@@ -40,7 +40,12 @@ final class SourceRunner {
     private static final long POLL_END_MILLIS = 1_000;
     /** Calls of `commit` and `commitRecord` that are due have this long before `stop`. */
     private static final long CALLBACKS_END_MILLIS = 5_000;
+    /** In a shared JVM, a `poll` that has not returned this long after `stop` is interrupted. */
+    private static final long INTERRUPT_MILLIS = 2_000;
 
+    private final Thread taskThread = Thread.currentThread();
+    /** Keeps an interrupt from arriving after `poll`, where it would close the line. */
+    private final Object interruptLock = new Object();
     private final Line line;
     private final Map<String, String> config;
     private final Meters meters;
@@ -189,7 +194,9 @@ final class SourceRunner {
         try {
             return isEnding() ? null : withoutNulls(task.poll());
         } finally {
-            polling = false;
+            synchronized (interruptLock) {
+                polling = false;
+            }
         }
     }
 
@@ -279,9 +286,23 @@ final class SourceRunner {
         try {
             if (!polled.await(patienceMillis, TimeUnit.MILLISECONDS) && polling) {
                 stopTask();
+                interruptIfPollWaits();
             }
         } catch (InterruptedException error) {
             // Only a plug-in can have done it. Its task is stopped on its own thread, or given up.
+        }
+    }
+
+    /** The only other way to end the call is to kill the JVM, with all its connectors. */
+    private void interruptIfPollWaits() throws InterruptedException {
+        if (!Host.IS_SHARED || polled.await(INTERRUPT_MILLIS, TimeUnit.MILLISECONDS)) {
+            return;
+        }
+
+        synchronized (interruptLock) {
+            if (polling) {
+                taskThread.interrupt();
+            }
         }
     }
 
