@@ -46,6 +46,7 @@ struct ContextState {
     assignment: Vec<TopicPartition>,
     topic_ids: BTreeMap<String, u128>,
     partition_counts: BTreeMap<String, usize>,
+    read_starts: Offsets,
     requests: SinkRequests,
     /// Whether the connector tolerates errors, or `None` if errant record reporting is disabled.
     tolerates: Option<bool>,
@@ -206,6 +207,17 @@ impl SinkTaskContext {
     /// `None` for other topics, and in a plugin program. Java has no equivalent.
     pub fn partition_count(&self, topic: &str) -> Option<usize> {
         self.lock().partition_counts.get(topic).copied()
+    }
+
+    /// Returns the offset at which a partition was opened or last repositioned. The worker has read every record from
+    /// there on, although a transformation or `errors.tolerance` may drop some. Java has no equivalent.
+    pub fn read_start(&self, partition: &TopicPartition) -> Option<i64> {
+        self.lock().read_starts.get(partition).copied()
+    }
+
+    /// Runtime use only. Sets [`SinkTaskContext::read_start`] for these partitions.
+    pub fn set_read_starts(&self, starts: impl IntoIterator<Item = (TopicPartition, i64)>) {
+        self.lock().read_starts.extend(starts);
     }
 
     /// Returns a reporter for records that the task cannot write.

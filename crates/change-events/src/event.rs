@@ -131,6 +131,24 @@ pub fn is_change_record(record: &Record) -> bool {
         || is_named(&record.key.value, ".Key") && (value.is_null() || is_named(value, ".Value"))
 }
 
+/// A definition event before or after a repeated copy of its table. Every row that exists at the end has an event
+/// between the two. Both have the ID of the attempt.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CopyMarker {
+    Begin(String),
+    End(String),
+}
+
+impl CopyMarker {
+    pub fn of(record: &Record) -> Option<CopyMarker> {
+        record.headers.iter().find_map(|header| match &*header.key {
+            "__copy_begin" => Some(CopyMarker::Begin(header.value.value.to_string())),
+            "__copy_end" => Some(CopyMarker::End(header.value.value.to_string())),
+            _ => None,
+        })
+    }
+}
+
 /// One half of an update that changed a row's key. It arrives as a delete, followed by a create.
 #[derive(Debug, Clone, Copy)]
 pub struct KeyChange<'a> {

@@ -13,7 +13,7 @@ mod temporal;
 #[cfg(test)]
 mod tests;
 
-pub use event::{ChangeEvent, KeyChange, Operation, SourceTable, is_change_record};
+pub use event::{ChangeEvent, CopyMarker, KeyChange, Operation, SourceTable, is_change_record};
 pub use field_type::{FieldType, SourceColumn};
 pub use placeholder::Placeholder;
 pub use plain::to_json;

@@ -11,6 +11,8 @@ const NANOS_PER_DAY: i128 = 86_400 * NANOS_PER_SECOND;
 const FIRST_DAY: i128 = -2_440_588;
 const LAST_DAY: i128 = 2_145_042_905;
 
+const TIMESTAMP_BYTES: usize = "2024-02-29 12:34:56.123456789+00:00".len();
+
 /// The unit of a time that arrives as a number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimeUnit {
@@ -32,15 +34,18 @@ impl TimeUnit {
 pub(crate) fn date(value: &Value) -> Option<String> {
     let nanos = nanos_since_1970(value, NANOS_PER_DAY)?;
 
-    Some(format_day(nanos.div_euclid(NANOS_PER_DAY), ""))
+    Some(format_day(nanos.div_euclid(NANOS_PER_DAY), |_| {}))
 }
 
 /// Formats a timestamp in UTC, followed by `zone`.
 pub(crate) fn timestamp(value: &Value, unit: TimeUnit, zone: &str) -> Option<String> {
     let nanos = nanos_since_1970(value, unit.nanos())?;
-    let time = format!(" {}{zone}", format_time(nanos.rem_euclid(NANOS_PER_DAY)));
 
-    Some(format_day(nanos.div_euclid(NANOS_PER_DAY), &time))
+    Some(format_day(nanos.div_euclid(NANOS_PER_DAY), |text| {
+        text.push(' ');
+        push_time(text, nanos.rem_euclid(NANOS_PER_DAY));
+        text.push_str(zone);
+    }))
 }
 
 pub(crate) fn time(value: &Value, unit: TimeUnit) -> Option<String> {
@@ -78,7 +83,10 @@ pub(crate) fn interval(value: &Value, unit: TimeUnit) -> Option<String> {
     let [years, months, days, hours, minutes] = units;
     let sign = if nanos < 0 { "-" } else { "" };
     let seconds = nanos.abs() / NANOS_PER_SECOND;
-    Some(format!("P{years}Y{months}M{days}DT{hours}H{minutes}M{sign}{seconds}{}S", fraction(nanos)))
+
+    let mut text = format!("P{years}Y{months}M{days}DT{hours}H{minutes}M{sign}{seconds}");
+    push_fraction(&mut text, nanos);
+    Some(text + "S")
 }
 
 fn nanos_since_1970(value: &Value, unit_nanos: i128) -> Option<i128> {
@@ -148,34 +156,64 @@ fn parse_time(text: &str) -> Option<i128> {
     let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
 
-    let mut nanos: i128 = format!("{fraction:0<9.9}").parse().ok()?;
+    let mut digits = fraction.chars().chain(std::iter::repeat('0')).take(9);
+    let mut nanos = i128::from(digits.try_fold(0, |sum, digit| Some(sum * 10 + digit.to_digit(10)?))?);
     for (digits, seconds) in whole.splitn(3, ':').zip([3600, 60, 1]) {
         nanos += i128::from(digits.parse::<u32>().ok()?) * seconds * NANOS_PER_SECOND;
     }
     Some(sign * nanos)
 }
 
-fn format_day(day: i128, time: &str) -> String {
+fn format_day(day: i128, append_time: impl FnOnce(&mut String)) -> String {
     if !(FIRST_DAY..=LAST_DAY).contains(&day) {
         return if day < 0 { "-infinity" } else { "infinity" }.to_owned();
     }
 
     let (year, month, day) = gregorian_date(day as i64);
     let (year, era) = if year > 0 { (year, "") } else { (1 - year, " BC") };
-    format!("{year:04}-{month:02}-{day:02}{time}{era}")
+
+    let mut text = String::with_capacity(TIMESTAMP_BYTES);
+    push_digits(&mut text, "", year as u64, 4);
+    push_digits(&mut text, "-", month as u64, 2);
+    push_digits(&mut text, "-", day as u64, 2);
+    append_time(&mut text);
+    text + era
+}
+
+fn format_time(nanos: i128) -> String {
+    let mut text = String::with_capacity(TIMESTAMP_BYTES);
+
+    push_time(&mut text, nanos);
+    text
 }
 
 /// MySQL's times can be negative, or longer than a day.
-fn format_time(nanos: i128) -> String {
+fn push_time(text: &mut String, nanos: i128) {
     let sign = if nanos < 0 { "-" } else { "" };
-    let seconds = nanos.abs() / NANOS_PER_SECOND;
+    let seconds = u64::try_from(nanos.abs() / NANOS_PER_SECOND).unwrap_or(u64::MAX);
 
-    format!("{sign}{:02}:{:02}:{:02}{}", seconds / 3600, seconds / 60 % 60, seconds % 60, fraction(nanos))
+    push_digits(text, sign, seconds / 3600, 2);
+    push_digits(text, ":", seconds / 60 % 60, 2);
+    push_digits(text, ":", seconds % 60, 2);
+    push_fraction(text, nanos);
 }
 
-fn fraction(nanos: i128) -> String {
-    match nanos.abs() % NANOS_PER_SECOND {
-        0 => String::new(),
-        nanos => format!(".{nanos:09}").trim_end_matches('0').to_owned(),
+fn push_fraction(text: &mut String, nanos: i128) {
+    let fraction = (nanos.abs() % NANOS_PER_SECOND) as u64;
+
+    if fraction > 0 {
+        push_digits(text, ".", fraction, 9);
+        text.truncate(text.trim_end_matches('0').len());
     }
+}
+
+/// Appends a prefix and at least `width` digits. This runs for every date in every row, where `format!` is too slow.
+fn push_digits(text: &mut String, prefix: &str, number: u64, width: u32) {
+    if number >= 10 || width > 1 {
+        push_digits(text, prefix, number / 10, width.saturating_sub(1));
+    } else {
+        text.push_str(prefix);
+    }
+
+    text.push(char::from(b'0' + (number % 10) as u8));
 }

@@ -201,6 +201,11 @@ impl ConnectorOffsets {
         flush.await
     }
 
+    /// For a sink, stores its [destination](super::destinations), and returns the tables of other sinks there.
+    pub async fn share_destination(&self, destination: &str, now_ms: i64) -> Result<Vec<String>, OffsetError> {
+        super::destinations::share(&self.store, self.connector(), destination, now_ms).await
+    }
+
     /// For a sink, returns the [expected topics](super::expected_topics) of all sources.
     pub fn expected_topics(&self) -> BTreeSet<String> {
         super::expected_topics::all(&*self.store)

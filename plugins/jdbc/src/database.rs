@@ -266,6 +266,18 @@ impl Database {
         self.idle.put_unless_broken(connection, result)
     }
 
+    /// Runs parameterless statements other than DDL in one transaction.
+    pub(crate) async fn execute_atomically(&self, statements: &[String]) -> Result<()> {
+        let statements = match self.dialect().product {
+            Product::Postgres => vec![statements.join("; ")],
+            Product::MySql => [&["START TRANSACTION".to_owned()], statements, &["COMMIT".to_owned()]].concat(),
+            Product::Sqlite => vec![format!("BEGIN IMMEDIATE; {}; COMMIT", statements.join("; "))],
+        };
+
+        // Closing the connection rolls the transaction back.
+        Box::pin(self.execute(&statements)).await.inspect_err(|_| drop(self.idle.take()))
+    }
+
     async fn connection(&self) -> Result<Connection> {
         if let Some(connection) = self.idle.take() {
             return Ok(connection);

@@ -111,6 +111,11 @@ impl SqlError {
         self.sqlstate() == "42501" || matches!(self.number, Some(1142 | 1143))
     }
 
+    /// Returns true if a server has rejected a row for lack of a value in a `NOT NULL` column.
+    pub(crate) fn is_null_violation(&self) -> bool {
+        self.sqlstate() == "23502" || matches!(self.number, Some(1048 | 1364))
+    }
+
     /// Turns a [row error](Self::is_row_error) into a settings error, so that no record is skipped because of it. Used
     /// for steps that do not depend on any row, such as logging in.
     #[must_use]

@@ -207,12 +207,30 @@ fn postgres_grants(row: &[Value], table: &str, needed: &[Privilege]) -> Vec<Gran
     grants.into_iter().chain([ownership]).flatten().collect()
 }
 
-async fn missing_in_mysql(database: &Database, table: &TableName, needed: &[Privilege]) -> Result<Vec<Grant>> {
+/// Returns the grant for the work tables beside a MySQL table. Their names vary, so it is for the whole database.
+pub(crate) async fn mysql_work_tables(database: &Database, table: &TableName) -> Result<Grant> {
+    let (account, schema) = mysql_account_and_schema(database, table).await?;
+    let object = format!("{}.*", Dialect::new(Product::MySql).quote(&schema));
+
+    Ok(Grant::new("CREATE, ALTER, DROP, SELECT, INSERT, DELETE", &object, &account))
+}
+
+/// Returns the quoted account of the session, and the database of a table.
+async fn mysql_account_and_schema(database: &Database, table: &TableName) -> Result<(String, String)> {
     let session = query(database, MYSQL_SESSION, vec![]).await?.pop().unwrap_or_default();
     let schema = table.schema.as_deref().unwrap_or(text(&session, 1));
     if schema.is_empty() {
         return Err(SqlError::new(ErrorReason::Settings, "neither the URL nor the table name has a database"));
     }
+
+    let dialect = Dialect::new(Product::MySql);
+    let (user, host) = text(&session, 0).rsplit_once('@').unwrap_or_default();
+    Ok((format!("{}@{}", dialect.quote(user), dialect.quote(host)), schema.to_owned()))
+}
+
+async fn missing_in_mysql(database: &Database, table: &TableName, needed: &[Privilege]) -> Result<Vec<Grant>> {
+    let (account, schema) = mysql_account_and_schema(database, table).await?;
+    let schema = schema.as_str();
 
     let dialect = Dialect::new(Product::MySql);
     let quoted = dialect.quote_table(&TableName::new(Some(schema), &*table.name));
@@ -229,8 +247,6 @@ async fn missing_in_mysql(database: &Database, table: &TableName, needed: &[Priv
         privileges.push((privilege.keyword(), is_missing));
     }
 
-    let (user, host) = text(&session, 0).rsplit_once('@').unwrap_or_default();
-    let account = format!("{}@{}", dialect.quote(user), dialect.quote(host));
     Ok(grant_all(&privileges, &quoted, &account).into_iter().collect())
 }
 

@@ -10,6 +10,7 @@
 //!   that are too narrow or too strict for change events.
 //! * `statement` and `cells` convert values for their columns, and `moved_rows` follows a changed key.
 //! * `replication`, with `claims` and `conflicts`, lets one table wait while the others continue.
+//! * `grouping` reorders change events into few statements, and `recopy` removes stale rows after a repeated copy.
 //! * `reports` tells the worker about each table.
 //! * `writer` writes rows, with one statement for consecutive rows that have the same table and columns.
 //!   `search` chooses the rows to try next after the database rejects a batch.
@@ -34,9 +35,11 @@ mod conflicts;
 mod connection_test;
 mod evolution;
 mod generated;
+mod grouping;
 mod layout;
 mod moved_rows;
 mod names;
+mod recopy;
 mod replication;
 mod reports;
 mod retries;
@@ -48,6 +51,7 @@ mod tables;
 mod targets;
 #[cfg(all(test, feature = "sqlite"))]
 mod tests;
+mod verification;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -69,6 +73,7 @@ use retries::RetryBudget;
 use search::BatchSplitter;
 use settings::SinkSettings;
 use targets::TargetCache;
+pub use verification::verification_target;
 use writer::BatchWriter;
 
 /// The key of the condition for a server that accepts no writes.

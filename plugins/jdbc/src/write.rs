@@ -162,8 +162,8 @@ impl<'a> Write<'a> {
 }
 
 /// The sort key of a column value. Numbers sort numerically, so that new rows mostly keep their original order.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum SortKey<'a> {
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum SortKey<'a> {
     Null,
     Number(i64),
     Text(&'a str),
@@ -174,7 +174,7 @@ enum SortKey<'a> {
 }
 
 impl<'a> SortKey<'a> {
-    fn new(value: &'a Value) -> SortKey<'a> {
+    pub fn new(value: &'a Value) -> SortKey<'a> {
         match value {
             Value::Null => SortKey::Null,
             Value::String(text) => SortKey::Text(text),

@@ -4,15 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use connect_api::tables::TableReport;
 use connect_metrics::TaskKind;
+use connect_storage::destinations;
 use connect_storage::expected_topics::{self, Announcement};
 use connect_storage::offset_store::OffsetError;
 use connect_storage::records::non_null_settings;
 
+use crate::runtime::wall_clock::wall_clock_ms;
 use crate::service::RequestContext;
 use crate::service::connection_test::routing::routed_names;
 
 impl RequestContext {
-    /// Stores the announcements that have changed, and removes them for deleted and reconfigured connectors.
+    /// Stores the announcements that have changed, and removes them for deleted and reconfigured connectors. Also
+    /// removes the destinations that deleted sinks have announced.
     pub(super) async fn announce_expected_topics(&self) -> Result<(), OffsetError> {
         let store = &*self.stores.offsets;
         let mut stored = expected_topics::announcements(store);
@@ -41,7 +44,7 @@ impl RequestContext {
             }
         }
 
-        Ok(())
+        destinations::prune(store, |connector| self.state.connector(connector).is_some(), wall_clock_ms()).await
     }
 
     async fn announcement(&self, connector: &str, tables: BTreeMap<String, TableReport>) -> Option<Announcement> {

@@ -1,11 +1,13 @@
 //! Tests for what the JDBC sink does with change events, on PostgreSQL, MariaDB and SQLite.
 
+mod recopy;
+
 use connect_api::schema::{self, logical};
 use connect_api::tables::{Difference, TableReporter, TableState};
 use connect_api::testing::{props, sink_records};
 use connect_api::{
-    Decimal, Header, SchemaAndValue, SchemaBuilder, SchemaRef, SchemaType, SinkRecord, SinkTask, SinkTaskContext,
-    Struct, TopicPartition, Value,
+    Decimal, Header, Props, SchemaAndValue, SchemaBuilder, SchemaRef, SchemaType, SinkRecord, SinkTask,
+    SinkTaskContext, Struct, TopicPartition, Value,
 };
 use connect_node::jdbc::{Database, JdbcSinkTask, JdbcUrl, Product, Select, Settings};
 use tempfile::TempDir;
@@ -66,6 +68,17 @@ fn event(op: &str, id: i32, others: &[Cell]) -> SinkRecord {
     event_of("t", op, &[int("id", id)], others)
 }
 
+/// Returns a definition of the table `t`. `key` is a JSON array.
+fn definition(key: &str, columns: &[Cell]) -> SinkRecord {
+    let after = ("after", SchemaBuilder::like(&structure("t.Value", columns).1).optional().build(), Value::Null);
+    let source = structure("source", &[text("connector", "postgresql"), text("schema", "public"), text("table", "t")]);
+
+    let mut definition = record("t", &[], structure("t.Envelope", &[after, source, text("op", "s")]).2);
+    let value = SchemaAndValue::new(schema::STRING.clone(), key);
+    definition.headers.push(Header { key: "__key_columns".into(), value });
+    definition
+}
+
 /// Like `event`, after `ExtractNewRecordState`.
 fn unwrapped(id: i32, others: &[Cell]) -> SinkRecord {
     let key = [int("id", id)];
@@ -78,6 +91,7 @@ struct Replica {
     database: Database,
     task: JdbcSinkTask,
     context: SinkTaskContext,
+    config: Props,
     next_offset: i64,
     _dir: TempDir,
 }
@@ -108,10 +122,17 @@ impl Replica {
         let context = SinkTaskContext::default();
         let mut task = JdbcSinkTask::default();
         task.initialize(context.clone()).await.unwrap();
-        task.start(config).await.unwrap();
+        task.start(config.clone()).await.unwrap();
 
         let database = Database::new(Settings::new(JdbcUrl::parse(&url, None, None).unwrap()));
-        Replica { database, task, context, next_offset: 0, _dir: dir }
+        Replica { database, task, context, config, next_offset: 0, _dir: dir }
+    }
+
+    /// Starts another task, which has the marks and memos of this one.
+    async fn restart(&mut self) {
+        self.task = JdbcSinkTask::default();
+        self.task.initialize(self.context.clone()).await.unwrap();
+        self.task.start(self.config.clone()).await.unwrap();
     }
 
     async fn put(&mut self, records: &[SinkRecord]) {
@@ -168,8 +189,12 @@ async fn omitted_values_survive_updates_and_a_changed_key(product: Product) {
     replica.put(&[create.clone(), event("c", 1, &[int("n", 4), text("note", "other")])]).await;
     replica.assert_rows("id, n, note", &["1|4|other", "2|3|long"]).await;
 
-    replica.put(&[delete, create]).await;
+    replica.put(&[delete, create.clone()]).await;
     replica.assert_rows("id, n, note", &["2|3|long"]).await;
+
+    // The value is lost, but its row does not stay.
+    replica.restart().await;
+    replica.put(&[event("d", 2, &[]), create, event("d", 2, &[])]).await;
     assert!(replica.tables().marks().is_empty());
 }
 
@@ -256,7 +281,41 @@ async fn table_without_a_key_is_followed_and_marked(product: Product) {
     assert_eq!(replica.tables().marks()[0].1, Difference::ExtraRows);
 }
 
+async fn large_mixed_batches_keep_the_last_change_of_each_row(product: Product) {
+    let mut replica = Replica::new(product).await;
+    let mut model = std::collections::BTreeMap::new();
+    let mut random = fastrand::Rng::with_seed(1);
+    let row = |n: i32| [int("n", n), micros("seen", 1), price(1999)];
+
+    let reads: Vec<_> = (0..1500).map(|id| event("r", id, &row(0))).collect();
+    model.extend((0..1500).map(|id| (id, 0)));
+    replica.put(&reads).await;
+
+    let mut changes = vec![];
+    for n in 0..1000 {
+        let id = random.i32(1300..1700);
+        let op = match model.insert(id, n) {
+            None => "c",
+            Some(_) if random.bool() => "u",
+            Some(_) => model.remove(&id).map_or("", |_| "d"),
+        };
+        changes.push(event(op, id, &row(n)));
+    }
+
+    let mut lines: Vec<_> = model.iter().map(|(id, n)| format!("{id}|{n}|1970-01-01 00:00:00.000001|19.99")).collect();
+    lines.sort();
+    let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
+
+    for batches in [&[&changes][..], &[&reads, &changes]] {
+        for batch in batches {
+            replica.put(batch).await;
+        }
+        replica.assert_rows("id, n, seen, price", &lines).await;
+    }
+}
+
 async fn check_replicate_mode(product: Product) {
+    large_mixed_batches_keep_the_last_change_of_each_row(product).await;
     omitted_values_survive_updates_and_a_changed_key(product).await;
     migrations_can_be_replayed(product).await;
     replay_gets_past_a_unique_index(product).await;
@@ -297,15 +356,7 @@ async fn truncation_among_several_partitions_is_marked() {
 #[tokio::test]
 async fn definition_creates_and_extends_a_table_without_writing_a_row() {
     let mut replica = Replica::new(Product::Sqlite).await;
-    let definition = |columns: &[Cell]| {
-        let after = ("after", SchemaBuilder::like(&structure("t.Value", columns).1).optional().build(), Value::Null);
-        let source = structure("source", &[text("schema", "public"), text("table", "t")]);
-
-        let mut definition = record("t", &[], structure("t.Envelope", &[after, source, text("op", "s")]).2);
-        let value = SchemaAndValue::new(schema::STRING.clone(), r#"["id"]"#);
-        definition.headers.push(Header { key: "__key_columns".into(), value });
-        definition
-    };
+    let definition = |columns: &[Cell]| definition(r#"["id"]"#, columns);
 
     replica.put(&[definition(&[int("id", 0)])]).await;
     replica.run("INSERT INTO t VALUES (1) ON CONFLICT (id) DO NOTHING").await;
@@ -371,6 +422,35 @@ async fn null_that_became_a_default_is_marked() {
     replica.put(&[unwrapped(1, &[("consent", consent.clone(), true.into())])]).await;
     assert!(replica.tables().marks().is_empty());
 
-    replica.put(&[unwrapped(2, &[("consent", consent, Value::Null)])]).await;
-    assert!(replica.tables().marks()[0].2.contains("column consent"));
+    for id in [2, 3] {
+        replica.put(&[unwrapped(id, &[("consent", consent.clone(), Value::Null)])]).await;
+        assert!(replica.tables().marks()[0].2.contains("column consent"));
+
+        // The mark returns after it is dismissed.
+        replica.tables().unmark("t", Difference::WrongValues);
+    }
+}
+
+#[tokio::test]
+async fn upsert_mode_alters_nothing_that_works() {
+    let settings = [("insert.mode", "upsert"), ("pk.mode", "record_key"), ("auto.evolve", "true")];
+    let mut replica = Replica::with(Product::Postgres, settings).await;
+    let table = "CREATE TABLE t (id int PRIMARY KEY CHECK (id > 0), n int, day date, code char(1), filled int NOT NULL); \
+                 CREATE FUNCTION fill() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.filled = 1; RETURN NEW; END'; \
+                 CREATE TRIGGER fill BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION fill()";
+    replica.run(table).await;
+
+    let name = connect_node::jdbc::TableName::new(None, "t");
+    let before = replica.database.table(&name).await.unwrap();
+
+    replica.put(&[unwrapped(1, &[text("n", "007"), text("day", "2024-02-29T00:00:00Z"), text("code", "a ")])]).await;
+    replica.task.put(&[unwrapped(-1, &[])]).await.unwrap_err();
+    replica.assert_rows("n, day, code", &["7|2024-02-29|a"]).await;
+    assert!(replica.tables().marks().is_empty());
+
+    replica.config.extend(props([("errors.tolerance", "all")]));
+    replica.restart().await;
+    replica.task.put(&[unwrapped(2, &[text("code", "long")])]).await.unwrap_err();
+
+    assert_eq!(replica.database.table(&name).await.unwrap(), before);
 }

@@ -119,6 +119,13 @@ impl SinkCallbacks {
         self.context.set_partition_counts(counts.collect());
     }
 
+    /// Tells the task where these partitions were opened.
+    pub(super) fn set_read_starts(&self, progress: &SinkProgress, opened: &[TopicPartition]) {
+        let starts = opened.iter().filter_map(|partition| progress.current().get_key_value(partition));
+
+        self.context.set_read_starts(starts.map(|(partition, offset)| (partition.clone(), *offset)));
+    }
+
     /// Sets the assignment that the task sees in its context.
     pub(super) fn assign(&self, progress: &SinkProgress) {
         self.context.set_assignment(progress.partitions());

@@ -11,8 +11,8 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use super::errors::to_sql_error;
-use crate::dialect::Dialect;
 use crate::error::Result;
+use crate::settings::Settings;
 use crate::table::TableName;
 use crate::write::{Write, WriteAction};
 
@@ -30,7 +30,7 @@ const ON_UPDATE: i32 = 16;
 
 /// Selects the fields of [`SideEffects`] for the table `$1` and its partitions. The internal trigger of a cascading
 /// foreign key is reported with the bits of [`BEFORE_EACH_ROW`] (3), because it restricts batching in the same way.
-/// Other constraint checks are ignored.
+/// Other constraint checks are ignored. `$2` says that the session is a replica, which skips ordinary triggers.
 const SIDE_EFFECTS_QUERY: &str = "\
     WITH RECURSIVE tables(id) AS (SELECT pg_catalog.to_regclass($1)::oid \
     UNION SELECT i.inhrelid FROM pg_catalog.pg_inherits i JOIN tables t ON i.inhparent = t.id) \
@@ -38,6 +38,7 @@ const SIDE_EFFECTS_QUERY: &str = "\
     AND (relhasrules OR relkind NOT IN ('r', 'p'))), \
     ARRAY(SELECT tgtype::int4 | CASE WHEN tgisinternal AND tgconstraint <> 0 THEN 3 ELSE 0 END \
     FROM pg_catalog.pg_trigger WHERE tgrelid = ANY (ARRAY(SELECT id FROM tables)) AND tgenabled <> 'D' \
+    AND NOT ($2 AND tgenabled = 'O') \
     AND (NOT tgisinternal OR tgconstraint = 0 OR tgfoid::regproc::text ~ 'RI_FKey_(cascade|set)')), \
     ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a \
     LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum \
@@ -100,13 +101,13 @@ pub(super) struct BatchPlanner {
 }
 
 impl BatchPlanner {
-    pub async fn batching(&mut self, client: &Client, dialect: Dialect, write: &Write<'_>) -> Result<Batching> {
+    pub async fn batching(&mut self, client: &Client, settings: &Settings, write: &Write<'_>) -> Result<Batching> {
         if write.rows().len() < 2 {
             return Ok(Batching::Merged);
         }
         let (table, start) = (&write.table.name, Instant::now());
         if self.tables.get(table).is_none_or(|(_, expiry)| *expiry <= start) {
-            let effects = match fetch_side_effects(client, &dialect.quote_table(table)).await {
+            let effects = match fetch_side_effects(client, settings, table).await {
                 Ok(effects) => Some(effects),
                 Err(error) if error.is_retriable() => return Err(error),
                 Err(error) => {
@@ -126,8 +127,11 @@ impl BatchPlanner {
     }
 }
 
-async fn fetch_side_effects(client: &Client, table: &str) -> Result<SideEffects> {
-    let row = client.query_typed_one(SIDE_EFFECTS_QUERY, &[(&table, Type::TEXT)]).await;
+async fn fetch_side_effects(client: &Client, settings: &Settings, table: &TableName) -> Result<SideEffects> {
+    let table = settings.dialect().quote_table(table);
+
+    let row =
+        client.query_typed_one(SIDE_EFFECTS_QUERY, &[(&table, Type::TEXT), (&settings.is_replica, Type::BOOL)]).await;
     let effects = row.and_then(|row| {
         Ok(SideEffects {
             is_opaque: row.try_get(0)?,

@@ -149,6 +149,12 @@ impl FieldBuffer {
             (ElementType::TimestampTz, Value::Timestamp(ms)) => {
                 self.put(&encode::timestamp(*ms, &Zone::UTC)?.to_be_bytes())
             }
+            (ElementType::Date, Value::String(text)) => self.put(&encode::date_text(text)?.to_be_bytes()),
+            (ElementType::Time, Value::String(text)) => self.put(&encode::time_text(text)?.to_be_bytes()),
+            (ElementType::Timestamp, Value::String(text)) => self.put(&encode::timestamp_text(text)?.to_be_bytes()),
+            (ElementType::TimestampTz, Value::String(text)) => {
+                self.put(&encode::timestamp_text(text.strip_suffix("+00:00")?)?.to_be_bytes())
+            }
             (ElementType::Jsonb, Value::String(value)) => {
                 self.put_length(1 + value.len());
                 self.0.push(JSONB_VERSION);

@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use connect_api::Value;
+use connect_java_compat::calendar::epoch_day;
 use num_bigint::Sign;
 
 use super::decode::{EPOCH_DAYS, EPOCH_MICROS, MS_PER_DAY, NEGATIVE, POSITIVE};
@@ -43,6 +44,45 @@ pub(super) fn timestamp(ms: i64, zone: &Zone) -> Option<i64> {
             (local >= MIN_TIMESTAMP_MICROS).then(|| local - EPOCH_MICROS)
         }
     }
+}
+
+/// Encodes a date of the form `2024-02-29`.
+pub(super) fn date_text(text: &str) -> Option<i32> {
+    let &[y1, y2, y3, y4, b'-', m1, m2, b'-', d1, d2] = text.as_bytes() else { return None };
+    let year = digits(&[y1, y2, y3, y4]).filter(|year| *year > 0)?;
+    let month = digits(&[m1, m2])?;
+    let day = digits(&[d1, d2])?;
+
+    jiff::civil::Date::new(year as i16, month as i8, day as i8).ok()?;
+    date(epoch_day(year, month, day) as i32)
+}
+
+/// Encodes a time of the form `12:34:56`, with up to six more digits after a point.
+pub(super) fn time_text(text: &str) -> Option<i64> {
+    let &[h1, h2, b':', m1, m2, b':', s1, s2, ref rest @ ..] = text.as_bytes() else { return None };
+    let hour = digits(&[h1, h2]).filter(|hour| *hour < 24)?;
+    let minute = digits(&[m1, m2]).filter(|minute| *minute < 60)?;
+    let second = digits(&[s1, s2]).filter(|second| *second < 60)?;
+
+    let micros = match rest {
+        [] => 0,
+        [b'.', fraction @ ..] if (1..=6).contains(&fraction.len()) => {
+            digits(fraction)? * 10_i64.pow(6 - fraction.len() as u32)
+        }
+        _ => return None,
+    };
+    Some(((hour * 60 + minute) * 60 + second) * 1_000_000 + micros)
+}
+
+/// Encodes a date and a time, which a space separates.
+pub(super) fn timestamp_text(text: &str) -> Option<i64> {
+    let (date, time) = text.split_at_checked("2024-02-29".len())?;
+
+    Some(i64::from(date_text(date)?) * MICROS_PER_DAY + time_text(time.strip_prefix(' ')?)?)
+}
+
+fn digits(text: &[u8]) -> Option<i64> {
+    text.iter().try_fold(0, |sum, digit| digit.is_ascii_digit().then(|| sum * 10 + i64::from(digit - b'0')))
 }
 
 const BASE: u64 = 10_000;
@@ -99,7 +139,6 @@ pub(super) fn numeric<'a>(value: &Value, bytes: &'a mut [u8; NUMERIC_BYTES]) -> 
 #[cfg(test)]
 mod tests {
     use connect_api::Decimal;
-    use connect_java_compat::calendar::epoch_day;
     use num_bigint::BigInt;
 
     use super::super::decode::{WireType, decode_value};
@@ -145,6 +184,20 @@ mod tests {
         assert_eq!(timestamp(0, &berlin), Some(3_600_000_000 - EPOCH_MICROS));
         assert_eq!((timestamp(FIRST_MS - 1, &Zone::UTC), timestamp(i64::MAX / 1000 + 1, &Zone::UTC)), (None, None));
         assert_eq!(timestamp(NEG_INFINITY_TIMESTAMP_MS, &berlin), Some(i64::MIN));
+    }
+
+    #[test]
+    fn only_valid_timestamps_in_the_usual_form_are_parsed() {
+        assert_eq!(timestamp_text("2024-02-29 12:34:56.789"), timestamp(1_709_210_096_789, &Zone::UTC));
+        assert_eq!(timestamp_text("0001-01-01 00:00:00"), timestamp(-62_135_596_800_000, &Zone::UTC));
+        assert_eq!(timestamp_text("1999-12-31 23:59:59.999999"), Some(-1));
+
+        for text in ["2023-02-29", "0000-01-01", "2024-01-01 BC", "infinity"] {
+            assert_eq!(date_text(text), None, "{text}");
+        }
+        for text in ["25:00:00", "00:00:00.1234567", "00:00:00.5+01", "00:00:00 BC"] {
+            assert_eq!(time_text(text), None, "{text}");
+        }
     }
 
     /// Encodes a number and decodes it to the string that the server would display.

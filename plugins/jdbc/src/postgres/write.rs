@@ -21,6 +21,9 @@ use crate::write::{TransactionEnd, Write, WriteAction};
 /// is prepared first, which costs two round trips but lets the server parse it only once.
 const UNNAMED_EXECUTIONS_MAX: usize = 8;
 
+/// With the default cost, the planner reads a table of a million rows in full to find a few thousand keys.
+const PREFER_INDEX: &str = "SET LOCAL random_page_cost = 0.2";
+
 /// A statement with its parameters.
 struct PreparedWrite {
     sql: String,
@@ -40,7 +43,7 @@ impl Connection {
     pub async fn write(&mut self, writes: &[Write<'_>], end: TransactionEnd) -> Result<()> {
         let mut batchings = Vec::with_capacity(writes.len());
         for write in writes {
-            batchings.push(self.planner.batching(&self.client, self.settings.dialect(), write).await?);
+            batchings.push(self.planner.batching(&self.client, &self.settings, write).await?);
         }
         let copy_outcome = match (end, writes) {
             (TransactionEnd::Commit, [write])
@@ -126,6 +129,12 @@ impl Connection {
     ) -> Result<()> {
         let client = &*self.client;
         pipeline.push(session::begin(client, &self.settings)).await?;
+
+        let is_join = |write: &Write<'_>| matches!(write.action, WriteAction::Update | WriteAction::Delete);
+        if self.settings.is_replica && statements.iter().any(|(_, write)| is_join(write)) {
+            pipeline.push(session::run(client, PREFER_INDEX)).await?;
+        }
+
         for (PreparedWrite { sql, types, executions, .. }, write) in statements {
             let convert_error = move |error| to_write_error(write, &error);
             if executions.len() <= UNNAMED_EXECUTIONS_MAX {

@@ -18,10 +18,13 @@ pub(super) struct BatchRows {
     target_runs: Vec<(Arc<SinkTarget>, usize)>,
 }
 
+#[derive(Clone)]
 struct RowRef {
     /// The index of the record in the `put`.
     record_index: usize,
     kafka_coordinates: Option<Box<KafkaCoordinates>>,
+    /// Whether the table is not expected to have the row yet.
+    is_new: bool,
 }
 
 impl BatchRows {
@@ -30,15 +33,32 @@ impl BatchRows {
     }
 
     pub fn push(&mut self, index: usize, record: &SinkRecord, target: &Arc<SinkTarget>) {
+        self.push_change(index, record, target, false);
+    }
+
+    pub fn push_change(&mut self, index: usize, record: &SinkRecord, target: &Arc<SinkTarget>, is_new: bool) {
         self.rows.push(RowRef {
             record_index: index,
             kafka_coordinates: target.layout.kafka_coordinates(record).map(Box::new),
+            is_new,
         });
         let end = self.rows.len();
         match self.target_runs.last_mut() {
             Some((last, last_end)) if Arc::ptr_eq(last, target) && !target.change.moves_row => *last_end = end,
             _ => self.target_runs.push((target.clone(), end)),
         }
+    }
+
+    /// Appends a run of rows from another batch, which have the same target.
+    pub fn push_run(&mut self, batch: Batch<'_>, rows: &[usize]) {
+        let Some(first) = rows.first() else { return };
+
+        self.rows.extend(rows.iter().map(|row| batch.rows.rows[*row].clone()));
+        self.target_runs.push((batch.shared_target(*first).clone(), self.rows.len()));
+    }
+
+    pub fn is_new(&self, row: usize) -> bool {
+        self.rows[row].is_new
     }
 
     pub fn len(&self) -> usize {

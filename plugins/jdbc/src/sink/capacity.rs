@@ -6,7 +6,7 @@
 use connect_api::Value;
 use connect_change_events::{FieldType, SourceColumn, TimeUnit};
 
-use crate::text::plain_decimal;
+use crate::text::{MAX_SCALE, plain_decimal};
 use crate::{Column, Product};
 
 /// The significant decimal digits that survive in a floating-point number.
@@ -160,6 +160,24 @@ impl Capacity {
         }
     }
 
+    /// Returns whether the column stores the meaning of a value, although not its form.
+    pub fn normalizes(self, product: Product, value: &Value) -> bool {
+        const MS_PER_DAY: i64 = 86_400_000;
+
+        match (self, value) {
+            (Capacity::Date, Value::Timestamp(ms)) => ms % MS_PER_DAY == 0,
+            (Capacity::Date, Value::String(text)) => {
+                text.split_once(['T', ' ']).is_some_and(|(_, time)| time.chars().all(|c| "0:.+Z".contains(c)))
+            }
+            (Capacity::Chars(_), Value::String(text)) => self.holds(product, &Value::text(text.trim_end_matches(' '))),
+            (Capacity::Uuid, Value::String(text)) => uuid::Uuid::try_parse(&text.replace(['-', '{', '}'], "")).is_ok(),
+            (_, Value::String(text)) if self.is_number() && number_text(value).is_none() => {
+                text.trim().parse().is_ok_and(|number| self.holds(product, &Value::Float64(number)))
+            }
+            _ => false,
+        }
+    }
+
     fn holds_number(self, product: Product, value: &Value) -> bool {
         match (self, value) {
             (Capacity::Integer { bits, is_signed }, _) => {
@@ -275,6 +293,18 @@ fn number_text(value: &Value) -> Option<String> {
 
 /// Counts the digits that a number needs before and after the point.
 fn digits(value: &Value) -> Option<(u32, u32)> {
+    // Most decimals need not be formatted.
+    if let Value::Decimal(number) = value
+        && let Ok(mut magnitude @ 1..) = u64::try_from(number.unscaled.magnitude())
+        && let Ok(mut scale @ ..=MAX_SCALE) = u32::try_from(number.scale)
+    {
+        while scale > 0 && magnitude.is_multiple_of(10) {
+            magnitude /= 10;
+            scale -= 1;
+        }
+        return Some(((magnitude.ilog10() + 1).saturating_sub(scale), scale));
+    }
+
     let text = number_text(value)?;
     let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
 

@@ -31,9 +31,13 @@ impl<'a> Binding<'a> {
         let schema = &self.field.schema;
 
         if replicates {
-            let is_integer = matches!(self.field.field_type, FieldType::Int16 | FieldType::Int32 | FieldType::Int64);
-            let is_text = self.field.field_type == FieldType::Text;
-            return !(is_integer && self.capacity.is_number() || is_text && self.capacity.is_string());
+            return !match self.field.field_type {
+                FieldType::Int16 | FieldType::Int32 | FieldType::Int64 => true,
+                FieldType::Boolean => self.capacity != Capacity::Bits,
+                FieldType::Decimal(_) => *schema.schema_type() == SchemaType::Bytes,
+                FieldType::Text | FieldType::Uuid => self.capacity.is_string() || self.capacity == Capacity::Uuid,
+                _ => false,
+            };
         }
 
         let element = schema.value_schema().unwrap_or(schema);

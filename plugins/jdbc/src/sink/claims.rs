@@ -6,9 +6,9 @@ use connect_api::SinkTaskContext;
 use connect_api::tables::Difference;
 use connect_change_events::SourceTable;
 
-use super::generated::MEMO_PREFIX;
 use super::settings::TOPICS_TO_TABLES;
 use super::tables::comparable_name;
+use super::{generated, recopy};
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::{Product, TableName};
 
@@ -38,9 +38,8 @@ impl Claims {
         let tables = self.context.health().tables();
 
         for (target, memo) in tables.memos().await? {
-            let Some((topic, source)) = memo.split_once(' ').filter(|_| !target.starts_with(MEMO_PREFIX)) else {
-                continue;
-            };
+            let is_claim = !target.starts_with(generated::MEMO_PREFIX) && !target.starts_with(recopy::MEMO_PREFIX);
+            let Some((topic, source)) = memo.split_once(' ').filter(|_| is_claim) else { continue };
 
             if let Some(own) = self.claims.get(&self.key(&target)).filter(|own| own.is_new && own.source != source) {
                 let message = format!("both {source} and {} were copied to it. Set {TOPICS_TO_TABLES}", own.source);

@@ -77,8 +77,8 @@ impl Evolution<'_> {
         })
     }
 
-    /// Returns the alterations that the rows need. Constraints are only relaxed if a write `has_failed`, because a
-    /// trigger may satisfy them.
+    /// Returns the alterations that the rows need. Constraints are only relaxed if a write `has_failed` for a null,
+    /// because a trigger may satisfy them.
     pub fn alterations(&self, rows: &StatementRows<'_>, details: &TableDetails, has_failed: bool) -> Vec<Alteration> {
         if !self.target.change.is_captured || self.target.is_delete || self.target.change.is_definition {
             return vec![];
@@ -116,13 +116,23 @@ impl Evolution<'_> {
         alterations
     }
 
-    /// Returns whether `auto.evolve` makes an alteration. Outside replicate mode, it only adds columns to a key, and
-    /// leaves SQLite's types alone.
-    pub fn is_automatic(&self, table: &Table, alteration: &Alteration) -> bool {
+    /// Returns whether `auto.evolve` makes an alteration. Outside replicate mode, it only prevents a failed task or a
+    /// wrong value. A connector that `skips_rows` may rely on the table to reject them.
+    pub fn is_automatic(&self, table: &Table, alteration: &Alteration, skips_rows: bool) -> bool {
+        let product = self.dialect.product;
+
         match alteration {
             _ if self.replicates() => true,
+            _ if skips_rows => false,
+            // MySQL's upsert works with any key.
+            Alteration::SetKey(_) if product == Product::MySql => false,
             Alteration::SetKey(keys) => table.primary_key.iter().all(|name| keys.contains(name)),
-            Alteration::Widen { .. } => self.dialect.product != Product::Sqlite,
+            Alteration::Widen { column, type_name } => match Capacity::of(product, column) {
+                _ if product == Product::Sqlite => false,
+                // A float is meant to be approximate, so it never becomes a decimal or text.
+                Capacity::Float32 | Capacity::Float64 => type_name.to_ascii_lowercase().starts_with("double"),
+                _ => true,
+            },
             Alteration::DropNotNull(_) | Alteration::AddLabel { .. } => true,
         }
     }
@@ -144,7 +154,7 @@ impl Evolution<'_> {
         let Binding { product, capacity, column, .. } = *binding;
 
         match value {
-            _ if !capacity.holds(product, value) => false,
+            _ if !capacity.holds(product, value) => !self.replicates() && capacity.normalizes(product, value),
             _ if !self.replicates() => true,
             // The copy shows 4.00 where the source does.
             Value::Decimal(number) if product == Product::Postgres => {
@@ -164,7 +174,7 @@ impl Evolution<'_> {
 
     /// Returns whether MySQL cannot index a key column, or would merge keys that the source tells apart.
     fn is_unfit_key(&self, binding: &Binding<'_>, is_new_key: bool) -> bool {
-        if binding.product != Product::MySql || !binding.field.is_key {
+        if binding.product != Product::MySql || !binding.field.is_key || !self.replicates() {
             return false;
         }
 

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use connect_api::{SinkRecord, Value};
 use connect_change_events::KeyChange;
 
+use super::batch::Batch;
 use super::capacity::Capacity;
 use super::statement::StatementRows;
 use super::targets::SinkTarget;
@@ -53,6 +54,27 @@ impl MovedRows {
         }
         Ok(true)
     }
+}
+
+/// Returns whether the batch deletes a row later or writes it in full, so that its lost values do not matter.
+pub(super) fn is_replaced_later(batch: Batch<'_>, row: usize) -> bool {
+    let table = &batch.target(row).table;
+    let mut key = &batch.record(row).key.value;
+
+    for later in (row + 1..batch.rows.len()).filter(|later| batch.target(*later).table == *table) {
+        let target = batch.target(later);
+        let record = batch.record(later);
+
+        if !target.is_delete && KeyChange::of(record).is_some_and(|change| change.has_other_key(key)) {
+            key = &record.key.value;
+        }
+
+        let is_final = if target.is_delete { !target.change.moves_row } else { target.change.omitted.is_empty() };
+        if is_final && record.key.value == *key {
+            return true;
+        }
+    }
+    false
 }
 
 /// Reads the columns that can hold large values, for the key of a statement's only row.

@@ -3,6 +3,7 @@
 //! Each partition is written on its own. One that cannot be written is rewound to its first unwritten record and
 //! paused, so its records wait in the topic. After a delay it is resumed, which tries them again.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::slice;
 use std::time::{Duration, Instant};
@@ -10,11 +11,12 @@ use std::time::{Duration, Instant};
 use connect_api::sink::Offsets;
 use connect_api::tables::{Difference, TableState, TableStatus};
 use connect_api::{SinkRecord, SinkTaskContext, TopicPartition};
-use connect_change_events::{ChangeEvent, Operation};
+use connect_change_events::{ChangeEvent, CopyMarker, Operation};
 
 use super::batch::{Batch, BatchRows};
 use super::claims::Claims;
 use super::conflicts::supersede;
+use super::recopy::{Outcome, Recopies, Sink};
 use super::search::BatchSplitter;
 use super::settings::SinkSettings;
 use super::targets::{TargetCache, read_event};
@@ -24,9 +26,12 @@ use crate::login::JDBC_LOGIN;
 
 /// The maximum number of records that a task sets aside because of unique indexes.
 const CONFLICTS_MAX: usize = 1000;
+/// The same during a repeated copy, in which stale rows may block all others, and finding each one is slow.
+const RECOPY_CONFLICTS_MAX: usize = 50;
 /// The delay before a retry is this multiple of the time that the waiting tables' attempts take together.
 const DELAY_FACTOR: u32 = 3;
 const DELAY_MAX: Duration = Duration::from_secs(60);
+const SWEEP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long after a new claim the task looks for a claim that another task made at the same time.
 const CLAIM_CHECK_DELAY: Duration = Duration::from_secs(10);
 
@@ -36,6 +41,7 @@ pub(super) struct Replication {
     targets: TargetCache,
     writer: BatchWriter,
     claims: Claims,
+    recopies: Recopies,
     /// When to read the claims and the other memos of the other tasks.
     claim_check: Option<Instant>,
     backoff: Duration,
@@ -57,7 +63,13 @@ enum WaitState {
     Resumed,
     /// The partition continues without these records. See [`conflicts`](super::conflicts).
     Conflicts(Vec<SinkRecord>),
+    /// There are too many conflicts. The partition is read on without writing, because a repeated copy may remove the
+    /// rows that are in the way.
+    Scanning,
 }
+
+/// The records of a `put` by partition.
+type Groups<'a> = HashMap<TopicPartition, Cow<'a, [SinkRecord]>>;
 
 /// The index of the first record that was not written, and the reason.
 type Stop = (usize, SqlError);
@@ -73,6 +85,7 @@ impl Replication {
         writer.reports.generated.load().await?;
 
         Ok(Replication {
+            recopies: Recopies::start(context.clone(), &settings).await?,
             context,
             backoff: settings.retry_backoff,
             targets: TargetCache::new(&settings),
@@ -86,6 +99,7 @@ impl Replication {
     /// Lists the tables that earlier runs have written from these partitions.
     pub fn open(&mut self, partitions: &[TopicPartition]) {
         self.claim_check.get_or_insert_with(Instant::now);
+        self.recopies.invalidate();
 
         let tables = self.context.health().tables();
         let topics: BTreeSet<&str> = partitions.iter().map(|partition| &*partition.topic).collect();
@@ -120,16 +134,19 @@ impl Replication {
             self.claim_check = None;
         }
 
-        let mut groups: HashMap<TopicPartition, Vec<SinkRecord>> = HashMap::new();
+        self.recopies.load().await?;
+
+        let mut groups = Groups::new();
         for run in records.chunk_by(|one, next| one.original == next.original) {
-            groups.entry(run[0].original.clone()).or_default().extend_from_slice(run);
+            let group = groups.entry(run[0].original.clone());
+            group.and_modify(|earlier| earlier.to_mut().extend_from_slice(run)).or_insert(Cow::Borrowed(run));
         }
         self.schedule_retries(&mut groups);
 
         // After a failure to connect, the other partitions would each wait for the same timeout.
         let mut outage: Option<SqlError> = None;
         for (partition, records) in groups {
-            let error = self.put_partition(&partition, records, outage.as_ref()).await?;
+            let error = self.put_partition(&partition, &records, outage.as_ref()).await?;
             outage = outage.or(error.filter(|error| error.reason() == ErrorReason::Unreachable));
         }
 
@@ -140,16 +157,22 @@ impl Replication {
         Ok(())
     }
 
-    fn schedule_retries(&mut self, groups: &mut HashMap<TopicPartition, Vec<SinkRecord>>) {
+    fn schedule_retries(&mut self, groups: &mut Groups<'_>) {
         for (partition, wait) in &mut self.waits {
             let is_due = wait.retry_at <= Instant::now();
 
             match wait.state {
-                WaitState::Paused => {
+                WaitState::Scanning if !is_due => {}
+                WaitState::Scanning if self.recopies.is_active(&partition.topic) => {
+                    wait.retry_at = Instant::now() + self.backoff;
+                }
+                WaitState::Paused | WaitState::Scanning => {
                     // These records were read before the rewind.
                     groups.remove(partition);
 
-                    if is_due {
+                    if self.recopies.is_sweeping(&partition.topic) {
+                        wait.retry_at = Instant::now() + SWEEP_POLL_INTERVAL;
+                    } else if is_due {
                         self.context.offset(Offsets::from([(partition.clone(), wait.offset)]));
                         self.context.resume(slice::from_ref(partition));
                         wait.state = WaitState::Resumed;
@@ -167,7 +190,120 @@ impl Replication {
     async fn put_partition(
         &mut self,
         partition: &TopicPartition,
-        mut records: Vec<SinkRecord>,
+        records: &[SinkRecord],
+        outage: Option<&SqlError>,
+    ) -> connect_api::Result<Option<SqlError>> {
+        if records.is_empty() {
+            return Box::pin(self.put_rows(partition, Cow::Borrowed(records), outage)).await;
+        }
+
+        let segments: Vec<_> = records.split_inclusive(|record| CopyMarker::of(record).is_some()).collect();
+        for segment in segments {
+            let error = Box::pin(self.put_segment(segment, outage)).await?;
+
+            if self.waits.get(partition).is_some_and(|wait| matches!(wait.state, WaitState::Paused)) {
+                return Ok(error);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Like `put_partition`, for at least one record. Only the last can be a marker.
+    async fn put_segment(
+        &mut self,
+        records: &[SinkRecord],
+        outage: Option<&SqlError>,
+    ) -> connect_api::Result<Option<SqlError>> {
+        let started = Instant::now();
+        let first = &records[0];
+        let partition = &first.original;
+
+        let sink = &mut Sink { targets: &mut self.targets, writer: &mut self.writer };
+        let unstaged = match outage {
+            Some(error) => Err(error.clone()),
+            None => Box::pin(self.recopies.before_write(sink, records)).await,
+        };
+
+        let is_scanning = self.waits.get(partition).is_some_and(|wait| matches!(wait.state, WaitState::Scanning));
+        let pause_error = match unstaged {
+            Err(error) => return self.pause(first, first.original_offset, error, started).await,
+            Ok(_) if is_scanning => None,
+            Ok(rows) => Box::pin(self.put_rows(partition, rows, None)).await?,
+        };
+
+        let end = self.waits.get(partition).filter(|_| pause_error.is_some()).map_or(i64::MAX, |wait| wait.offset);
+        let handled = &records[..records.partition_point(|record| record.original_offset < end)];
+
+        let sink = &mut Sink { targets: &mut self.targets, writer: &mut self.writer };
+        if let Err(error) = Box::pin(self.recopies.after_write(sink, &partition.topic, handled)).await {
+            return self.pause(first, first.original_offset, error, started).await;
+        }
+
+        if let Some(marker) = handled.last().filter(|record| CopyMarker::of(record).is_some())
+            && let Err(error) = Box::pin(self.handle_marker(marker)).await
+        {
+            return self.pause(marker, marker.original_offset, error, started).await;
+        }
+        Ok(pause_error)
+    }
+
+    async fn handle_marker(&mut self, record: &SinkRecord) -> Result<()> {
+        // A scan has not checked the claim.
+        let Ok(Some(event)) = read_event(record) else { return Ok(()) };
+        self.claim(record, &event)?;
+
+        let sink = &mut Sink { targets: &mut self.targets, writer: &mut self.writer };
+        let partition = &record.original;
+        let outcome = self.recopies.handle_marker(sink, record, !self.waits.contains_key(partition)).await?;
+
+        if outcome == Outcome::Sweeping {
+            let offset = record.original_offset;
+            let wait =
+                Wait { table: self.table_name(record), offset, retry_at: Instant::now(), state: WaitState::Paused };
+
+            self.context.offset(Offsets::from([(partition.clone(), offset)]));
+            self.context.pause(slice::from_ref(partition));
+            self.waits.insert(partition.clone(), wait);
+        } else if let (Outcome::Swept { begin }, Some(wait)) = (outcome, self.waits.get_mut(partition)) {
+            wait.retry_at = Instant::now();
+
+            // The copy has superseded the older records whose rows still exist.
+            if let WaitState::Conflicts(conflicts) = &mut wait.state {
+                let table = self.targets.table_of_event(record);
+                conflicts.retain(|old| old.original_offset > begin || self.targets.table_of_event(old) != table);
+            }
+        }
+        Ok(())
+    }
+
+    /// Rewinds a partition to `offset` or to an earlier unwritten record, and pauses it. Returns the error, or fails if
+    /// no table can be written.
+    async fn pause(
+        &mut self,
+        record: &SinkRecord,
+        offset: i64,
+        error: SqlError,
+        started: Instant,
+    ) -> connect_api::Result<Option<SqlError>> {
+        if error.reason() == ErrorReason::Settings && error.setting() == Some(JDBC_LOGIN.password) {
+            return Err(error.into());
+        }
+
+        let partition = &record.original;
+        let earlier_wait = self.waits.get(partition).filter(|wait| !matches!(wait.state, WaitState::Resumed));
+        let offset = earlier_wait.map_or(offset, |wait| wait.offset.min(offset));
+
+        self.context.offset(Offsets::from([(partition.clone(), offset)]));
+        self.context.pause(slice::from_ref(partition));
+        Box::pin(self.begin_wait(record, offset, WaitState::Paused, error.clone(), started)).await;
+        Ok(Some(error))
+    }
+
+    /// Like `put_partition`, for the rows that go to the target's own tables.
+    async fn put_rows(
+        &mut self,
+        partition: &TopicPartition,
+        mut records: Cow<'_, [SinkRecord]>,
         outage: Option<&SqlError>,
     ) -> connect_api::Result<Option<SqlError>> {
         let started = Instant::now();
@@ -176,28 +312,30 @@ impl Replication {
         let mut rewind_to = earlier_wait.map_or(i64::MAX, |wait| wait.offset);
 
         let mut conflicts = self.take_conflicts(partition, &mut records);
-        let room = CONFLICTS_MAX.saturating_sub(self.conflict_count());
+        let is_recopying = self.recopies.is_active(&partition.topic);
+        let limit = if is_recopying { RECOPY_CONFLICTS_MAX } else { CONFLICTS_MAX };
+        let room = limit.min(CONFLICTS_MAX.saturating_sub(self.conflict_count()));
         let mut conflict_error = None;
 
         self.writer.start_put();
-        let mut rest = &mut records[..];
-        while let Err((index, error)) = self.write(rest, outage).await {
-            let (done, later) = rest.split_at_mut(index + 1);
-            let record = &done[index];
+        let mut start = 0;
+        while let Err((index, error)) = self.write(&records[start..], outage).await {
+            let record = records[start + index].clone();
+            start += index + 1;
             rewind_to = rewind_to.min(record.original_offset);
 
-            if error.is_duplicate() && !record.key.value.is_null() && conflicts.len() < room {
-                if !supersede(record, later, self.targets.placeholder()) {
-                    conflicts.push(record.clone());
+            let is_conflict = error.is_duplicate() && !record.key.value.is_null();
+            if is_conflict && conflicts.len() < room {
+                if !supersede(&record, &mut records.to_mut()[start..], self.targets.placeholder()) {
+                    conflicts.push(record);
                     conflict_error = Some(error);
                 }
-            } else if !self.skip(record, &error)? {
-                self.context.offset(Offsets::from([(partition.clone(), rewind_to)]));
-                self.context.pause(slice::from_ref(partition));
-                self.begin_wait(record, rewind_to, WaitState::Paused, error.clone(), started).await;
-                return Ok(Some(error));
+            } else if is_conflict && (is_recopying || !self.skip(&record, &error)?) {
+                self.begin_wait(&record, rewind_to, WaitState::Scanning, error, started).await;
+                return Ok(None);
+            } else if !is_conflict && !self.skip(&record, &error)? {
+                return self.pause(&record, rewind_to, error, started).await;
             }
-            rest = later;
         }
 
         match (conflicts.first().cloned(), conflict_error, self.waits.get_mut(partition)) {
@@ -212,10 +350,12 @@ impl Replication {
 
     /// Takes the records that are set aside, without those that `records` supersede. If they are due for a retry, they
     /// are added to `records` instead.
-    fn take_conflicts(&mut self, partition: &TopicPartition, records: &mut Vec<SinkRecord>) -> Vec<SinkRecord> {
+    fn take_conflicts(&mut self, partition: &TopicPartition, records: &mut Cow<'_, [SinkRecord]>) -> Vec<SinkRecord> {
         let Some(Wait { state: WaitState::Conflicts(conflicts), retry_at, .. }) = self.waits.get_mut(partition) else {
             return vec![];
         };
+
+        let records = records.to_mut();
 
         // The worker may have rewound the partition, and then delivers the records again.
         let next_offset = records.first().map_or(i64::MAX, |record| record.original_offset);
@@ -262,6 +402,7 @@ impl Replication {
 
     fn build_rows(&mut self, records: &[SinkRecord], rows: &mut BatchRows) -> std::result::Result<(), Stop> {
         let mut claimed = None;
+        let is_recopying = records.first().is_some_and(|record| self.recopies.is_active(&record.original.topic));
 
         for (index, record) in records.iter().enumerate() {
             let stop = |error| (index, error);
@@ -270,9 +411,11 @@ impl Replication {
             if claimed.replace(event.table) != Some(event.table) {
                 self.claim(record, &event).map_err(stop)?;
             }
+
+            let is_new = matches!(event.operation, Operation::Read | Operation::Create) && !is_recopying;
             if event.operation != Operation::Truncate || self.can_truncate(record) {
                 for target in self.targets.targets_for_event(record, &event).map_err(stop)?.iter().flatten() {
-                    rows.push(index, record, target);
+                    rows.push_change(index, record, target, is_new);
                 }
             }
         }
@@ -289,7 +432,7 @@ impl Replication {
     }
 
     /// A truncation is in only one partition, so it would also delete newer rows from the others. Marks such a table.
-    fn can_truncate(&self, record: &SinkRecord) -> bool {
+    fn can_truncate(&mut self, record: &SinkRecord) -> bool {
         let topic = &record.original.topic;
         let Some(count @ 2..) = self.context.partition_count(topic) else { return true };
 
@@ -297,23 +440,21 @@ impl Replication {
             "a truncation was not applied, because its order among the {count} partitions of the topic {topic} is \
              unknown. Use topics with one partition"
         );
-        self.context.health().tables().mark(&self.table_name(record), Difference::ExtraRows, message);
+        let table = self.table_name(record);
+        self.writer.reports.mark(&table, Difference::ExtraRows, message);
         false
     }
 
-    /// Skips a record if it is to blame and the connector tolerates errors. Fails if no table can be written.
-    fn skip(&self, record: &SinkRecord, error: &SqlError) -> connect_api::Result<bool> {
-        if error.reason() == ErrorReason::Settings && error.setting() == Some(JDBC_LOGIN.password) {
-            return Err(error.clone().into());
-        }
-
+    /// Skips a record if it is to blame and the connector tolerates errors.
+    fn skip(&mut self, record: &SinkRecord, error: &SqlError) -> connect_api::Result<bool> {
         let reporter = self.context.errant_record_reporter();
         let Some(reporter) = reporter.filter(|reporter| reporter.tolerates() && error.is_row_error()) else {
             return Ok(false);
         };
 
         let message = format!("the change at offset {} of {} was skipped", record.original_offset, record.original);
-        self.context.health().tables().mark(&self.table_name(record), Difference::MissingRows, message);
+        let table = self.table_name(record);
+        self.writer.reports.mark(&table, Difference::MissingRows, message);
         reporter.report(record, error.clone().into()).map(|()| true)
     }
 

@@ -31,8 +31,10 @@ pub(super) struct Reports {
     pub generated: GeneratedColumns,
     /// See [`SinkSettings::null_replacing_setting`].
     null_replacing_setting: Option<&'static str>,
-    /// The marks of this run. They are not repeated, so that a user can dismiss them.
-    marked: HashSet<(TableName, String)>,
+    /// The marks since the last call of [`Reports::take_marks`].
+    marks: HashSet<(String, Difference)>,
+    /// The tables that this run has marked for lack of a key. The damage recurs with a restart, and not with each row.
+    keyless: HashSet<TableName>,
     /// The last target with all columns of each table that gets change events.
     last_targets: HashMap<TableName, Arc<SinkTarget>>,
 }
@@ -46,26 +48,39 @@ impl Reports {
             health,
             generated: GeneratedColumns::new(settings),
             null_replacing_setting: settings.null_replacing_setting,
-            marked: HashSet::new(),
+            marks: HashSet::new(),
+            keyless: HashSet::new(),
             last_targets: HashMap::new(),
         }
     }
 
-    /// Marks a table for a state that lasts, or for an event that is likely to recur.
-    pub fn mark_once(&mut self, table: &TableName, difference: Difference, message: String) {
-        if self.marked.insert((table.clone(), message.clone())) {
-            self.tables.mark(&table.to_string(), difference, message);
+    /// Marks a table. Call this whenever rows are damaged, because a user may have dismissed the last mark.
+    pub fn mark(&mut self, table: &impl ToString, difference: Difference, message: String) {
+        let name = table.to_string();
+
+        self.tables.mark(&name, difference, message);
+        self.marks.insert((name, difference));
+    }
+
+    pub fn take_marks(&mut self) -> HashSet<(String, Difference)> {
+        std::mem::take(&mut self.marks)
+    }
+
+    /// Removes the marks of a table whose rows have been replaced, except for the differences with these names.
+    pub fn replaced(&mut self, table: &TableName, remaining: &[String]) {
+        self.keyless.remove(table);
+
+        for difference in [Difference::MissingRows, Difference::ExtraRows, Difference::WrongValues] {
+            if remaining.iter().all(|name| name != difference.name()) {
+                self.tables.unmark(&table.to_string(), difference);
+            }
         }
     }
 
     /// Removes the marks of a table, which is now as empty as its source.
     pub fn truncated(&mut self, table: &TableName) {
-        self.marked.retain(|(marked, _)| marked != table);
         self.last_targets.remove(table);
-
-        for difference in [Difference::MissingRows, Difference::ExtraRows, Difference::WrongValues] {
-            self.tables.unmark(&table.to_string(), difference);
-        }
+        self.replaced(table, &[]);
     }
 
     /// Reports that a table has been written, up to this record.
@@ -90,7 +105,7 @@ impl Reports {
         match (alteration, self.tables.status(&name)) {
             (Alteration::Widen { .. }, _) => {
                 let message = format!("values were rounded, because {}", error.message_with_statement());
-                self.mark_once(table, Difference::WrongValues, message);
+                self.mark(table, Difference::WrongValues, message);
             }
             (Alteration::SetKey(_), Some(status)) if status.state != TableState::Waiting => {
                 let status = status.with_problem(alteration.reason());
@@ -115,7 +130,13 @@ impl Reports {
 
         if let Some(field) = target.layout.replaced_null(rows.map(|row| batch.record(row))) {
             let message = format!("NULL in column {} was stored as the column's default. {NULL_REMEDY}", field.name);
-            self.mark_once(&target.table, Difference::WrongValues, message);
+            self.mark(&target.table, Difference::WrongValues, message);
+        }
+        if statement.action == WriteAction::Insert {
+            self.lost_values(target, "that an update did not change");
+        }
+        if target.change.origin.is_some() {
+            self.check_replica(target);
         }
 
         if self.last_targets.get(&target.table).is_none_or(|last| !Arc::ptr_eq(last, target)) {
@@ -134,23 +155,23 @@ impl Reports {
                 if target.change.origin.is_some() { Condition::warning(message) } else { Condition::info(message) };
             self.health.set("defaults", note.with_setting(setting));
         }
-        if statement.action == WriteAction::Insert {
-            self.lost_values(target, "that an update did not change");
-        }
 
-        if target.change.origin.is_none() {
-            if let Some((_, binding)) = statement.bindings(product).find(|(_, binding)| binding.stores_raw_time()) {
-                let note = Condition::info(format!("table {table}: {}", raw_time(binding.field)));
-                self.health.set("raw times", note.with_setting(INSERT_MODE));
-            }
-            return;
+        if target.change.origin.is_none()
+            && let Some((_, binding)) = statement.bindings(product).find(|(_, binding)| binding.stores_raw_time())
+        {
+            let note = Condition::info(format!("table {table}: {}", raw_time(binding.field)));
+            self.health.set("raw times", note.with_setting(INSERT_MODE));
         }
+    }
 
-        if target.layout.key_count() == 0 {
-            self.mark_once(table, Difference::ExtraRows, NO_KEY.to_owned());
+    fn check_replica(&mut self, target: &SinkTarget) {
+        let table = &target.table;
+
+        if target.layout.key_count() == 0 && self.keyless.insert(table.clone()) {
+            self.mark(table, Difference::ExtraRows, NO_KEY.to_owned());
         }
         if let Some(loss) = target.layout.fields.iter().find_map(encoding_loss) {
-            self.mark_once(table, Difference::WrongValues, loss);
+            self.mark(table, Difference::WrongValues, loss);
         }
     }
 
@@ -158,7 +179,9 @@ impl Reports {
     pub fn lost_values(&mut self, target: &SinkTarget, which: &str) {
         if let Some(ColumnField { name, .. }) = target.omitted_fields().next() {
             let message = format!("column {name} lacks a large value {which}. Set REPLICA IDENTITY FULL in the source");
-            self.mark_once(&target.table, Difference::WrongValues, message);
+
+            // The end of a repeated copy may remove this mark, because the copy sends each remaining row in full.
+            self.tables.mark(&target.table.to_string(), Difference::WrongValues, message);
         }
     }
 
@@ -182,7 +205,7 @@ impl Reports {
         };
 
         if let Some(message) = fields.iter().enumerate().find_map(cause).filter(|_| target.change.is_captured) {
-            self.mark_once(&target.table, Difference::WrongValues, message);
+            self.mark(&target.table, Difference::WrongValues, message);
 
             // Once the column exists, a restarted task could not tell. The worker retries a failed flush.
             _ = self.tables.flush().await;

@@ -27,6 +27,7 @@ const AIVEN_QUOTE_IDENTIFIERS: &str = "sql.quote.identifiers";
 pub(super) const INSERT_MODE: &str = "insert.mode";
 const BATCH_SIZE: &str = "batch.size";
 pub(super) const DELETE_ENABLED: &str = "delete.enabled";
+pub(super) const DELETE_STALE_ROWS: &str = "delete.stale.rows";
 pub(super) const TABLE_NAME_FORMAT: &str = "table.name.format";
 const TABLE_NAME_NORMALIZE: &str = "table.name.normalize";
 pub(super) const TOPICS_TO_TABLES: &str = "topics.to.tables.mapping";
@@ -44,7 +45,8 @@ const PLACEHOLDER: &str = "unavailable.value.placeholder";
 const CONVERTER_REPLACES_NULL: &str = "value.converter.replace.null.with.default";
 
 /// The defaults that differ in replicate mode.
-const REPLICATE_DEFAULTS: [(&str, &str); 5] = [
+const REPLICATE_DEFAULTS: [(&str, &str); 6] = [
+    (BATCH_SIZE, "50000"),
     (PK_MODE, "record_key"),
     (DELETE_ENABLED, "true"),
     (AUTO_CREATE, "true"),
@@ -76,6 +78,12 @@ pub(super) struct SinkSettings {
     pub placeholder: Placeholder,
     /// A setting of the sink or its converter that replaces null with a field's default.
     pub null_replacing_setting: Option<&'static str>,
+    /// `delete.stale.rows`, unless deletes are disabled.
+    pub deletes_stale_rows: bool,
+    /// Whether `errors.tolerance` is `all`.
+    pub skips_rows: bool,
+    /// Whether the worker may withhold records from the task.
+    pub may_miss_records: bool,
 }
 
 impl SinkSettings {
@@ -122,6 +130,12 @@ impl SinkSettings {
             replace_null_with_default: config.bool(REPLACE_NULL_WITH_DEFAULT),
             string_column: config.string(STRING_COLUMN).to_owned(),
         };
+
+        let tolerates =
+            |setting: &str| props.get(setting).is_some_and(|value| value.trim().eq_ignore_ascii_case("all"));
+        let skips_rows = tolerates("errors.tolerance");
+        let has_transforms = props.get("transforms").is_some_and(|names| !names.trim().is_empty());
+
         Ok(SinkSettings {
             database,
             action: action(&config),
@@ -133,6 +147,9 @@ impl SinkSettings {
             retry_backoff: Duration::from_millis(config.int(RETRY_BACKOFF_MS).unsigned_abs().into()),
             placeholder: Placeholder::new(config.string(PLACEHOLDER)),
             null_replacing_setting: null_replacing_setting(&config, props),
+            deletes_stale_rows: config.bool(DELETE_ENABLED) && config.bool(DELETE_STALE_ROWS),
+            skips_rows,
+            may_miss_records: skips_rows || has_transforms || tolerates("errors.put.tolerance"),
         })
     }
 }
@@ -314,6 +331,13 @@ fn write_keys() -> Vec<ConfigKey> {
             false,
             Medium,
             "Whether a record with a null value deletes the row with the same key.",
+        ),
+        bool_key(
+            DELETE_STALE_ROWS,
+            true,
+            Medium,
+            "With insert.mode=replicate, whether a repeated copy of a table deletes the rows that it did not send. \
+             Turn this off if the tables also get rows from elsewhere.",
         ),
     ]
 }

@@ -29,6 +29,8 @@ pub(super) struct StatementRows<'a> {
     converted: Vec<(usize, Value)>,
     /// Whether an upsert is written as a delete and an insert.
     replaces: bool,
+    /// Whether an upsert is tried as a plain insert.
+    inserts: bool,
 }
 
 impl<'a> StatementRows<'a> {
@@ -66,6 +68,7 @@ impl<'a> StatementRows<'a> {
             values,
             converted: vec![],
             replaces: false,
+            inserts: false,
         };
         rows.converted = rows.convert(product, change.origin.is_some())?;
         Ok(rows)
@@ -141,6 +144,16 @@ impl<'a> StatementRows<'a> {
         }
     }
 
+    /// Tries an upsert as an insert, which is faster and can use `COPY`. The key rejects it if a row exists.
+    pub fn expect_new_rows(&mut self) {
+        self.inserts = self.action == WriteAction::Upsert && !self.replaces;
+    }
+
+    /// Undoes [`Self::expect_new_rows`]. Returns whether that changes the statement.
+    pub fn expect_existing_rows(&mut self) -> bool {
+        std::mem::take(&mut self.inserts)
+    }
+
     /// Writes an upsert of several rows as a delete and an insert, so that they can exchange unique values.
     pub fn allow_swaps(&mut self) {
         self.replaces |= self.action == WriteAction::Upsert && self.values.len() > self.columns.len();
@@ -167,7 +180,8 @@ pub(super) async fn run_all(database: &Database, statements: &[StatementRows<'_>
             parts.push((statement, WriteAction::Delete, Cow::Owned(keys)));
             parts.push((statement, WriteAction::Insert, Cow::Owned(rows.concat())));
         } else {
-            parts.push((statement, statement.action, Cow::Borrowed(&values[..])));
+            let action = if statement.inserts { WriteAction::Insert } else { statement.action };
+            parts.push((statement, action, Cow::Borrowed(&values[..])));
         }
     }
 

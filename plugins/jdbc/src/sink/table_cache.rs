@@ -15,7 +15,7 @@ use super::targets::SinkTarget;
 use crate::dialect::{Alteration, NewColumn};
 use crate::error::{ErrorReason, Result, SqlError};
 use crate::table::{Table, TableDetails, TableName};
-use crate::{Database, WriteAction, grants};
+use crate::{Database, Product, WriteAction, grants};
 
 /// The maximum number of attempts to prepare a table, besides those for its columns. Several may be needed, because
 /// another task can change the table after this task has read its definition.
@@ -31,6 +31,10 @@ pub(super) struct TableCache {
     cached: HashMap<TableName, CachedTable>,
     /// Whether the cache has already been refreshed during the current `put`.
     is_refreshed: bool,
+    /// Whether a `NOT NULL` constraint may have rejected a row of the current `put`.
+    has_rejected_null: bool,
+    /// Whether the connector has `errors.tolerance=all`.
+    skips_rows: bool,
     /// MySQL's collation for the keys of change events, once it is known.
     key_collation: Option<String>,
     rejections: Vec<Rejection>,
@@ -73,14 +77,32 @@ enum Plan<'a> {
 }
 
 impl TableCache {
-    pub fn new(ddl_policy: DdlPolicy) -> Self {
-        TableCache { ddl_policy, cached: HashMap::new(), is_refreshed: false, key_collation: None, rejections: vec![] }
+    pub fn new(ddl_policy: DdlPolicy, skips_rows: bool) -> Self {
+        TableCache {
+            ddl_policy,
+            cached: HashMap::new(),
+            is_refreshed: false,
+            has_rejected_null: false,
+            skips_rows,
+            key_collation: None,
+            rejections: vec![],
+        }
     }
 
     /// Marks the start of a new `put`.
     pub fn start_put(&mut self) {
         self.is_refreshed = false;
+        self.has_rejected_null = false;
         self.rejections.retain(|rejection| rejection.time.elapsed() < REJECTION_DURATION);
+    }
+
+    /// Notes why a write has failed. The first rejected null allows another refresh, which can relax its column.
+    pub fn record_failure(&mut self, product: Product, error: &SqlError) {
+        // SQLite's triggers cannot fill a column, so any null in a required one fails.
+        if !self.has_rejected_null && (product == Product::Sqlite || error.is_null_violation()) {
+            self.has_rejected_null = true;
+            self.is_refreshed = false;
+        }
     }
 
     /// Forgets the tables of a `put`, at most once because it may have many bad rows. Returns false the second time.
@@ -182,9 +204,8 @@ impl TableCache {
         let Some(table) = database.table(name).await? else { return Ok(()) };
         let details = if is_captured { Some(database.table_details(&table).await?) } else { None };
 
-        if target.change.origin.is_some() && details.as_ref().is_some_and(|details| details.fires_triggers) {
-            let grant = grants::replica_role(&database.settings().url);
-            return Err(SqlError::new(ErrorReason::Rejected, grant.problem).with_statement(grant.statement));
+        if let Some(details) = details.as_ref().filter(|_| target.change.origin.is_some()) {
+            check_triggers(database, details)?;
         }
 
         self.cached.insert(name.clone(), CachedTable { table: Arc::new(table), details });
@@ -210,7 +231,7 @@ impl TableCache {
 
         let details = self.details(&target.table);
         let mut unmet = vec![];
-        for alteration in self.evolution(database, target).alterations(&rows, details, self.is_refreshed) {
+        for alteration in self.evolution(database, target).alterations(&rows, details, self.has_rejected_null) {
             let is_same =
                 |rejection: &&Rejection| rejection.table == target.table && rejection.alteration == alteration;
             match self.rejections.iter().find(is_same) {
@@ -302,7 +323,7 @@ impl TableCache {
         let statement = dialect.alter(table, details, alteration);
 
         let rejection = |reason: &str| SqlError::new(ErrorReason::Rejected, reason).with_statement(&*statement);
-        let result = if !self.evolution(database, target).is_automatic(table, alteration) {
+        let result = if !self.evolution(database, target).is_automatic(table, alteration, self.skips_rows) {
             Err(rejection("only insert.mode=replicate changes that"))
         } else if !dialect.alters_safely(details, alteration) {
             Err(rejection("the statement may lose constraints of the table, so add them to it"))
@@ -322,6 +343,16 @@ impl TableCache {
     }
 }
 
+/// Fails if a write in replicate mode would fire triggers or foreign keys.
+pub(super) fn check_triggers(database: &Database, details: &TableDetails) -> Result<()> {
+    if !details.fires_triggers {
+        return Ok(());
+    }
+
+    let grant = grants::replica_role(&database.settings().url);
+    Err(SqlError::new(ErrorReason::Rejected, grant.problem).with_statement(grant.statement))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -330,7 +361,7 @@ mod tests {
     fn cache_is_refreshed_at_most_once_per_put() {
         let name = TableName::new(None, "t");
         let table = Arc::new(Table { name: name.clone(), columns: vec![], primary_key: vec![] });
-        let mut tables = TableCache::new(DdlPolicy { auto_create: true, auto_evolve: true });
+        let mut tables = TableCache::new(DdlPolicy { auto_create: true, auto_evolve: true }, false);
 
         for _ in 0..2 {
             tables.start_put();

@@ -204,7 +204,11 @@ impl TargetCache {
 
         match self.entries.iter().position(is_same) {
             // Move the entry to the front, because the next record usually has the same target.
-            Some(index) => self.entries.swap(0, index),
+            Some(index) => {
+                self.entries.swap(0, index);
+                adopt(&mut self.entries[0].key, lookup.schemas.key);
+                adopt(&mut self.entries[0].value, lookup.schemas.value);
+            }
             None => {
                 let entry = self.build_entry(record, lookup)?;
                 self.entries.truncate(MAX_CACHED_TARGETS - 1);
@@ -233,6 +237,13 @@ impl TargetCache {
             source: source.map(|source| name_parts(source).map(str::to_owned)),
             target: Arc::new(SinkTarget { table, layout, is_delete, change }),
         })
+    }
+}
+
+/// Replaces a schema with an equal one, so that the next records are compared by pointer.
+fn adopt(cached: &mut Option<SchemaRef>, equal: Option<&SchemaRef>) {
+    if cached.as_ref().map(Arc::as_ptr) != equal.map(Arc::as_ptr) {
+        *cached = equal.cloned();
     }
 }
 

@@ -2,11 +2,13 @@
 //!
 //! A row error is an error that is caused by the values of a row, as opposed to the connection or the settings.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
+use std::time::{Duration, Instant};
 
 use super::batch::Batch;
-use super::moved_rows::MovedRows;
+use super::grouping::{NEW_ROWS_MIN, regroup};
+use super::moved_rows::{MovedRows, is_replaced_later};
 use super::reports::Reports;
 use super::search::Bisection;
 use super::settings::SinkSettings;
@@ -22,6 +24,8 @@ use crate::{Database, Product, TableName, WriteAction};
 
 /// The number of immediate retries after a conflict such as a deadlock, before the whole `put` backs off.
 const IMMEDIATE_RETRIES: usize = 3;
+/// How long a table gets only upserts after rows that seemed new were not, as in a replay.
+const UPSERT_DURATION: Duration = Duration::from_secs(10);
 /// The SQLSTATE class of PostgreSQL errors for a value that does not fit its column's type. These are the only
 /// row errors that do not name the column.
 const DATA_EXCEPTION: &str = "22";
@@ -41,12 +45,14 @@ const EXCLUDE_FIELD_HINT: &str = "exclude the field with fields.whitelist or the
 
 /// Writes batches of rows for one task.
 pub(super) struct BatchWriter {
-    database: Database,
+    pub database: Database,
     tables: TableCache,
     moved_rows: MovedRows,
     pub reports: Reports,
     action: WriteAction,
     batch_rows: usize,
+    /// When an insert in place of an upsert has last failed, for each table.
+    failed_inserts: HashMap<TableName, Instant>,
 }
 
 /// The statements of a transaction that has not been sent yet.
@@ -65,11 +71,12 @@ impl BatchWriter {
     pub fn new(settings: &SinkSettings) -> Self {
         BatchWriter {
             database: Database::new(settings.database.clone()),
-            tables: TableCache::new(settings.ddl_policy),
+            tables: TableCache::new(settings.ddl_policy, settings.skips_rows),
             moved_rows: MovedRows::default(),
             reports: Reports::new(settings),
             action: settings.action,
             batch_rows: settings.batch_rows,
+            failed_inserts: HashMap::new(),
         }
     }
 
@@ -81,6 +88,7 @@ impl BatchWriter {
     /// Marks the start of a new `put`.
     pub fn start_put(&mut self) {
         self.tables.start_put();
+        self.failed_inserts.retain(|_, time| time.elapsed() < UPSERT_DURATION);
     }
 
     /// Returns true if writing a row twice is harmless.
@@ -107,6 +115,7 @@ impl BatchWriter {
                 | ErrorReason::ForeignKey => false,
                 // A table may have changed since its definition was cached.
                 ErrorReason::Data | ErrorReason::Missing | ErrorReason::AlreadyExists | ErrorReason::Rejected => {
+                    self.tables.record_failure(self.database.dialect().product, &error);
                     self.tables.refresh_once(batch.rows.tables())
                 }
             };
@@ -117,9 +126,11 @@ impl BatchWriter {
     }
 
     async fn try_write(&mut self, batch: Batch<'_>, rows: Range<usize>) -> Result<()> {
+        let grouped = self.database.settings().is_replica.then(|| regroup(batch, rows.clone()));
+        let (batch, rows) = grouped.as_ref().map_or((batch, rows), |rows| (Batch { rows, ..batch }, 0..rows.len()));
         let mut transaction = self.prepare(batch, rows.clone(), TransactionEnd::Commit).await?;
 
-        let mut result = run_all(&self.database, &transaction.statements, TransactionEnd::Commit).await;
+        let mut result = self.commit(&mut transaction.statements).await;
         if self.database.settings().is_replica && rows.len() > 1 && result.as_ref().is_err_and(SqlError::is_duplicate) {
             transaction.statements.iter_mut().for_each(StatementRows::allow_swaps);
             result = run_all(&self.database, &transaction.statements, TransactionEnd::Commit).await;
@@ -136,6 +147,32 @@ impl BatchWriter {
             self.reports.unmet(table, alteration, error);
         }
         Ok(())
+    }
+
+    /// Commits statements. Falls back to upserts if the rows that seemed new are rejected.
+    async fn commit(&mut self, statements: &mut [StatementRows<'_>]) -> Result<()> {
+        loop {
+            let result = Box::pin(run_all(&self.database, statements, TransactionEnd::Commit)).await;
+            if !result.as_ref().is_err_and(|error| !error.is_retriable()) {
+                return result;
+            }
+
+            let mut has_changed = false;
+            for statement in statements.iter_mut() {
+                if statement.expect_existing_rows() {
+                    self.failed_inserts.insert(statement.table.name.clone(), Instant::now());
+                    has_changed = true;
+                }
+            }
+            if !has_changed {
+                return result;
+            }
+        }
+    }
+
+    /// Changes the tables as the rows need, and returns their statements without running them.
+    pub async fn statements<'a>(&mut self, batch: Batch<'a>) -> Result<Vec<StatementRows<'a>>> {
+        Ok(Box::pin(self.prepare(batch, 0..batch.rows.len(), TransactionEnd::RollBack)).await?.statements)
     }
 
     /// Groups rows into statements, and creates or alters their tables.
@@ -197,6 +234,11 @@ impl BatchWriter {
         let is_partial = !target.change.moves_row && target.omitted_fields().next().is_some();
         rows.choose_upsert(product, self.tables.details(&target.table), replicates, is_partial);
 
+        let are_new = run.len() >= NEW_ROWS_MIN && run.clone().all(|row| batch.rows.is_new(row));
+        if are_new && product == Product::Postgres && !self.failed_inserts.contains_key(&rows.table.name) {
+            rows.expect_new_rows();
+        }
+
         self.reports.check_rows(batch, run, &rows, product);
 
         // Only the key of a table's latest rows matters.
@@ -224,9 +266,9 @@ impl BatchWriter {
     }
 
     /// Commits the statements so far if the next step for change events depends on their effect on its table.
-    async fn commit_earlier_rows(&self, target: &SinkTarget, transaction: &mut Transaction<'_>) -> Result<()> {
+    async fn commit_earlier_rows(&mut self, target: &SinkTarget, transaction: &mut Transaction<'_>) -> Result<()> {
         if transaction.may_split && target.change.is_captured && transaction.tables.contains(&target.table) {
-            let result = Box::pin(run_all(&self.database, &transaction.statements, TransactionEnd::Commit)).await;
+            let result = self.commit(&mut transaction.statements).await;
             result.map_err(|error| self.explain(error, transaction, target))?;
 
             transaction.statements.clear();
@@ -241,7 +283,9 @@ impl BatchWriter {
             return self.moved_rows.save(&self.database, batch.record(row), rows).await;
         }
 
-        if !self.moved_rows.restore(&self.database, batch.record(row), target, rows).await? {
+        if !self.moved_rows.restore(&self.database, batch.record(row), target, rows).await?
+            && !is_replaced_later(batch, row)
+        {
             self.reports.lost_values(target, "of a row whose key changed");
         }
         Ok(())

@@ -118,7 +118,8 @@ impl SinkTest<'_> {
 
         let subject = format!("table {}", rows.table.name);
         let is_automatic = |alteration: &Alteration| {
-            self.settings.ddl_policy.auto_evolve && evolution.is_automatic(&rows.table, alteration)
+            self.settings.ddl_policy.auto_evolve
+                && evolution.is_automatic(&rows.table, alteration, self.settings.skips_rows)
         };
         for alteration in alterations.iter().filter(|_| is_new_layout) {
             let statement = dialect.alter(&rows.table, &details, alteration);
