@@ -21,6 +21,8 @@ mod iceberg;
 #[cfg(feature = "slow-tests")]
 mod install;
 mod kafka;
+#[cfg(feature = "slow-tests")]
+mod monitoring;
 mod providers;
 #[cfg(feature = "slow-tests")]
 mod reload;

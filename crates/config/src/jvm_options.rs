@@ -2,12 +2,14 @@
 //! also locate its credentials, its log configuration and its metrics port, and some of them apply to plugin JVMs.
 
 mod inherited;
+mod monitoring;
 
 use std::collections::BTreeMap;
 
 use connect_api::Props;
 
 pub use inherited::InheritedOptions;
+pub use monitoring::{JmxExporter, JvmTool, Monitoring};
 
 /// The variables that `java` itself reads before its command line.
 const LEADING_JAVA_VARIABLES: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
@@ -87,6 +89,20 @@ pub(crate) fn all(variables: &BTreeMap<String, String>) -> Vec<JvmOption> {
         }
     }
     options
+}
+
+/// Returns the name of an option without its value.
+fn printable_name(text: &str) -> String {
+    if let Some(agent) = text.strip_prefix("-javaagent:") {
+        let jar = agent.split('=').next().unwrap_or_default();
+        return format!("-javaagent:{}", jar.rsplit('/').next().unwrap_or_default());
+    }
+    // Any other word may be the rest of a password that contains a space.
+    let is_option = ["-X", "--", "-agent", "-verbose", "-ea", "-cp=", "-classpath="];
+    if !is_option.iter().any(|prefix| text.starts_with(prefix)) {
+        return "an unknown argument".to_owned();
+    }
+    text.split('=').next().unwrap_or_default().to_owned()
 }
 
 /// Splits options at whitespace. As in Kafka's start script, backslashes and stray quotes are literal, so a password

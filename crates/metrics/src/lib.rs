@@ -44,6 +44,7 @@ mod transactions;
 pub use connectors::ConnectorLabels;
 pub use cpu::{CpuRegistration, JvmLocator, JvmThread, ProgramLocator, UnitCpu, WorkerCpu};
 pub use lags::TaskLag;
+pub use process::worker_memory_bytes;
 pub use record_age::OldestRecord;
 pub use rejections::RejectedRecords;
 pub use reports::{ReporterRegistration, ReporterRole};

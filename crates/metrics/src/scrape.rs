@@ -21,7 +21,7 @@ pub struct Scrape {
     pub producers: ClientCounts,
     pub consumers: ClientCounts,
     pub admin_clients: ClientCounts,
-    /// The JMX metrics of Java plugins, as samples in the text format.
+    /// The JMX metrics of Java plugins, as samples and `# TYPE` lines in the text format.
     pub java_samples: String,
 }
 
@@ -100,7 +100,7 @@ impl Metrics {
             for family in std::iter::once(family).chain(alias) {
                 encoder.encode_utf8(std::slice::from_ref(&family), &mut text)?;
                 // A plugin's own Kafka clients have the same metric names, and the samples of a name must be adjacent.
-                text.extend(java.remove(family.name()).into_iter().flatten());
+                text.extend(java.remove(family.name()).into_iter().flatten().filter(|line| !line.starts_with('#')));
             }
         }
         text.extend(java.into_values().flatten());
@@ -111,7 +111,8 @@ impl Metrics {
 fn group_by_name(samples: &str) -> BTreeMap<&str, Vec<&str>> {
     let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for line in samples.split_inclusive('\n') {
-        groups.entry(line.split(['{', ' ']).next().unwrap_or(line)).or_default().push(line);
+        let series = line.strip_prefix("# TYPE ").unwrap_or(line);
+        groups.entry(series.split(['{', ' ']).next().unwrap_or(series)).or_default().push(line);
     }
     groups
 }
@@ -137,7 +138,10 @@ mod tests {
             commit: "abc",
             connectors: vec![connector("a", "dead_letters", Some(7)), connector("b", "healthy", None)],
             producers: ClientCounts { connections: 2, sent_bytes: 300, received_bytes: 40 },
-            java_samples: "acme{a=\"b\"} 1\nkafka_producer_producer_metrics_connection_count{a=\"b\"} 5\n".into(),
+            java_samples: "# TYPE acme counter\nacme{a=\"b\"} 1\n\
+                           # TYPE kafka_producer_producer_metrics_connection_count untyped\n\
+                           kafka_producer_producer_metrics_connection_count{a=\"b\"} 5\n"
+                .into(),
             ..Scrape::default()
         };
         let text = Metrics::new().render_scrape(&scrape).unwrap();
@@ -151,7 +155,7 @@ mod tests {
         ] {
             assert!(text.contains(lines), "{lines} is not in {text}");
         }
-        assert!(text.ends_with("\nacme{a=\"b\"} 1\n"));
+        assert!(text.ends_with("\n# TYPE acme counter\nacme{a=\"b\"} 1\n"));
     }
 
     /// The figures are in docs/reference/metrics.md. Each additional series is 2,000 more in a large cluster.

@@ -45,7 +45,9 @@ impl Observation for ReadUsage {
     async fn answer(self, context: RequestContext) -> HerderResult<WorkerUsage> {
         _ = tokio::time::timeout(LAG_WAIT, context.deps.metrics.refresh()).await;
         let cpu = Some(context.deps.metrics.cpu().into());
-        Ok(WorkerUsage { memory_bytes: resident_memory(), cpu, ..context.local_usage() })
+        let memory_bytes = tokio::task::spawn_blocking(connect_metrics::worker_memory_bytes).await.ok().flatten();
+
+        Ok(WorkerUsage { memory_bytes, cpu, ..context.local_usage() })
     }
 }
 
@@ -183,11 +185,4 @@ fn rejection_cause(connector: &str, records: RejectedRecords) -> RejectionCause 
 
     // Only this worker knows the secrets that config providers have resolved for its tasks.
     RejectionCause { step, cause: hide_for(connector, &error).into_owned(), records: count, first_ms, last_ms }
-}
-
-/// Returns the resident memory of this process, or `None` without `/proc`.
-fn resident_memory() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let kibibytes = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?;
-    kibibytes.parse::<u64>().ok()?.checked_mul(1024)
 }

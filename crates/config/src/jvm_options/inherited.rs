@@ -1,15 +1,14 @@
 //! Selects the options of a Java worker that also apply to plugin JVMs, and warns about all others.
 //!
-//! A Java worker is one JVM, but here there may be many. Options that open a port, write to a fixed file or reserve
-//! memory up front are therefore not passed on.
+//! A Java worker is one JVM, but here there may be many. Options that open a port or write to a fixed file are
+//! therefore only for the main JVM, and those that reserve memory up front are not passed on.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::JvmOption;
+use super::{JvmOption, Monitoring, printable_name};
 use crate::log_levels::LOG4J_FILE_PROPERTIES;
-use crate::worker::metrics_listeners::exporter_arguments;
 
 /// Options that are followed by the maximum heap size.
 const MAX_HEAP_SIZE_OPTIONS: [&str; 2] = ["-Xmx", "-XX:MaxHeapSize="];
@@ -35,23 +34,16 @@ const PASSED_OPTIONS: [&str; 9] = [
 const REDUNDANT_OPTIONS: [&str; 5] =
     ["-server", "-XX:+ExitOnOutOfMemoryError", "-XX:+UseContainerSupport", "-name=", "-loggc"];
 
-/// The prefix of the properties that start the JVM's JMX server.
-const JMX_PROPERTY_PREFIX: &str = "com.sun.management.";
-const JMX_PORT_PROPERTY: &str = "com.sun.management.jmxremote.port";
-
-/// Variables through which start scripts and images open a JMX port.
-const JMX_PORT_VARIABLES: [&str; 3] = ["JMX_PORT", "KAFKA_JMX_PORT", "JMXPORT"];
-const NO_JMX: &str = "the worker has no JMX port; read its metrics at GET /metrics";
-
-/// Variables that turn on an agent or a tool in a Java worker, each with the explanation to log.
-const TOOL_VARIABLES: [(&str, &str); 6] = [
-    ("STRIMZI_JMX_ENABLED", NO_JMX),
-    ("ENABLE_JOLOKIA", NO_JMX),
-    ("ENABLE_OTEL", "the worker does not export traces"),
-    ("STRIMZI_TRACING", "the worker does not export traces"),
-    ("ENABLE_JFR", "to record plugin JVMs, add -XX:StartFlightRecording to java.options"),
-    ("KAFKA_DEBUG", "to debug a plugin, add -agentlib:jdwp to java.options"),
+/// Variables that a start script turns into a JVM option, each with a part of that option.
+const TOOL_VARIABLES: [(&str, &str); 4] = [
+    ("STRIMZI_JMX_ENABLED", "jmxremote.port"),
+    ("ENABLE_JOLOKIA", "jolokia"),
+    ("ENABLE_JFR", "StartFlightRecording"),
+    ("KAFKA_DEBUG", "jdwp"),
 ];
+
+/// Variables that make a Java worker trace its records.
+const TRACING_VARIABLES: [&str; 2] = ["ENABLE_OTEL", "STRIMZI_TRACING"];
 
 /// Properties that affect every connection of a Java worker, but here only apply to Java plugins.
 const NETWORK_PROPERTIES: [&str; 5] =
@@ -67,6 +59,8 @@ pub struct InheritedOptions {
     pub max_heap_bytes: Option<u64>,
     /// System properties, module options and memory limits other than the heap.
     pub options: Vec<String>,
+    /// The JMX exporter, and the options that only the main JVM gets.
+    pub monitoring: Monitoring,
     /// The JARs and directories in `CLASSPATH` that exist, with wildcards expanded.
     pub class_path: Vec<PathBuf>,
     /// Warnings about what is not inherited. They never contain the value of an option.
@@ -77,11 +71,13 @@ impl InheritedOptions {
     /// Reads the options and the class path from the environment.
     pub fn read(variables: &BTreeMap<String, String>) -> Self {
         let mut inherited = InheritedOptions::default();
+        let mut options = super::all(variables);
+        inherited.warnings.extend(tool_warnings(variables, &options));
+        inherited.monitoring = Monitoring::extract(&mut options, variables, &mut inherited.warnings);
+
         let mut ignored: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for option in super::all(variables) {
-            if option.is_read_by_java() {
-                inherited.warnings.extend(port_conflict_warning(&option));
-            } else if !inherited.add(&option) {
+        for option in options {
+            if !option.is_read_by_java() && !inherited.add(&option) {
                 ignored.entry(option.variable).or_default().push(printable_name(&option.text));
             }
         }
@@ -92,7 +88,7 @@ impl InheritedOptions {
                 names.join(", ")
             )
         }));
-        inherited.warnings.extend(tool_warnings(variables));
+
         for entry in variables.get("CLASSPATH").map_or("", String::as_str).split(':') {
             inherited.add_class_path_entry(entry.trim());
         }
@@ -118,16 +114,13 @@ impl InheritedOptions {
         } else if has_prefix(&PASSED_OPTIONS) {
             self.options.push(text.clone());
         } else {
-            return has_prefix(&REDUNDANT_OPTIONS) || exporter_arguments(option).is_some();
+            return has_prefix(&REDUNDANT_OPTIONS);
         }
         true
     }
 
     fn add_property(&mut self, option: &JvmOption, name: &str) {
         let variable = option.variable;
-        if name == JMX_PORT_PROPERTY {
-            self.warnings.push(format!("environment variable {variable}: -D{name} has no effect: {NO_JMX}"));
-        }
         if NETWORK_PROPERTIES.contains(&name) {
             self.warnings.push(format!(
                 "environment variable {variable}: -D{name} applies to Java plugins, but not to built-in connectors and \
@@ -135,7 +128,7 @@ impl InheritedOptions {
             ));
         }
         // Plugin JVMs log through the worker, which reads the Log4j file itself.
-        if !name.starts_with(JMX_PROPERTY_PREFIX) && !LOG4J_FILE_PROPERTIES.contains(&name) {
+        if !LOG4J_FILE_PROPERTIES.contains(&name) {
             self.options.push(option.text.clone());
         }
     }
@@ -171,38 +164,23 @@ fn parse_size(text: &str) -> Option<u64> {
     digits.parse::<u64>().ok()?.checked_mul(1 << (10 * power))
 }
 
-/// Returns the name of an option without its value.
-fn printable_name(text: &str) -> String {
-    if let Some(agent) = text.strip_prefix("-javaagent:") {
-        let jar = agent.split('=').next().unwrap_or_default();
-        return format!("-javaagent:{}", jar.rsplit('/').next().unwrap_or_default());
-    }
-    // Any other word may be the rest of a password that contains a space.
-    let is_option = ["-X", "--", "-agent", "-verbose", "-ea", "-cp=", "-classpath="];
-    if !is_option.iter().any(|prefix| text.starts_with(prefix)) {
-        return "an unknown argument".to_owned();
-    }
-    text.split('=').next().unwrap_or_default().to_owned()
-}
+fn tool_warnings(variables: &BTreeMap<String, String>, options: &[JvmOption]) -> Vec<String> {
+    let is_on = |variable: &str| {
+        variables
+            .get(variable)
+            .is_some_and(|text| !text.trim().is_empty() && !text.trim().eq_ignore_ascii_case("false"))
+    };
+    let is_missing = |part: &str| options.iter().all(|option| !option.text.contains(part));
 
-/// Warns about an option that opens a port in every plugin JVM, because Java reads it from the environment.
-fn port_conflict_warning(option: &JvmOption) -> Option<String> {
-    let is_jmx_port = option.property().is_some_and(|(name, _)| name == JMX_PORT_PROPERTY);
-    (is_jmx_port || exporter_arguments(option).is_some()).then(|| {
-        format!(
-            "environment variable {}: every plugin JVM reads this variable, but only one of them can open the JMX or \
-             exporter port in it; move that option to KAFKA_OPTS",
-            option.variable
-        )
-    })
-}
+    let tools = TOOL_VARIABLES.into_iter().filter(|(_, part)| is_missing(part));
+    let tools = tools.map(|(variable, _)| (variable, "add the JVM option that it stands for to KAFKA_OPTS"));
+    let tracing = TRACING_VARIABLES.map(|variable| (variable, "the worker does not export traces"));
 
-fn tool_warnings(variables: &BTreeMap<String, String>) -> impl Iterator<Item = String> {
-    let is_on = |text: &String| !text.trim().is_empty() && !text.trim().eq_ignore_ascii_case("false");
-    let tools = JMX_PORT_VARIABLES.map(|variable| (variable, NO_JMX)).into_iter().chain(TOOL_VARIABLES);
     tools
-        .filter(move |(variable, _)| variables.get(*variable).is_some_and(is_on))
+        .chain(tracing)
+        .filter(|(variable, _)| is_on(variable))
         .map(|(variable, note)| format!("environment variable {variable} has no effect: {note}"))
+        .collect()
 }
 
 #[cfg(test)]
@@ -235,13 +213,12 @@ mod tests {
         for (variable, text, words) in [
             ("HEAP_OPTS", "-Xms8g -XX:+AlwaysPreTouch", "ignoring -Xms8g, -XX:+AlwaysPreTouch,"),
             ("KAFKA_HEAP_OPTS", "-Xmx2GB", "use a size like"),
-            ("KAFKA_OPTS", "-javaagent:/opt/agent.jar=key=hunter2", "ignoring -javaagent:agent.jar,"),
             ("KAFKA_OPTS", "-agentlib:jdwp=hunter2 -hunter2 hunter2", "-agentlib:jdwp, an unknown argument"),
             ("KAFKA_JVM_PERFORMANCE_OPTS", "-XX:OnError=hunter2", "ignoring -XX:OnError,"),
-            ("KAFKA_JMX_OPTS", "-Dcom.sun.management.jmxremote.port=1", "no JMX port"),
-            ("KAFKA_JMX_PORT", "1", "no JMX port"),
+            ("KAFKA_JMX_PORT", "tcp://hunter2:1", "not a port number"),
+            ("JMXPORT", "1", "set JMXHOST"),
+            ("ENABLE_JFR", "true", "KAFKA_OPTS"),
             ("STRIMZI_TRACING", "opentelemetry", "traces"),
-            ("JAVA_TOOL_OPTIONS", "-javaagent:/jmx_prometheus_javaagent.jar=1:a.yml", "move that option"),
             ("CLASSPATH", "/no/such.jar", "ignoring /no/such.jar"),
         ] {
             let InheritedOptions { max_heap, options, class_path, warnings, .. } = read(&[(variable, text)]);

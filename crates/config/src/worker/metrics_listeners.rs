@@ -7,7 +7,7 @@ use std::path::Path;
 use connect_api::Props;
 
 use super::listeners::{Listener, Scheme, parse_listener};
-use crate::jvm_options::{self, JvmOption};
+use crate::jvm_options::{self, JmxExporter};
 use crate::list::elements;
 use crate::text;
 
@@ -42,17 +42,16 @@ impl MetricsListeners {
     /// here.
     pub fn extract(props: &mut Props, variables: &BTreeMap<String, String>) -> Self {
         let mut found = MetricsListeners::default();
-        // An agent in a variable that Java reads itself opens its port in a plugin JVM.
         let options = jvm_options::all(variables);
-        let agents = options.iter().filter(|option| !option.is_read_by_java());
-        let agents: Vec<_> = agents.filter_map(|option| Some((option.variable, exporter_arguments(option)?))).collect();
-        for (variable, arguments) in &agents {
-            found.add_exporter(variable, arguments);
+        let agents: Vec<_> =
+            options.iter().filter_map(|option| Some((option.variable, parse_exporter(&option.text)?))).collect();
+        for (variable, (address, exporter)) in &agents {
+            found.add_exporter(variable, address.clone(), Some(exporter));
         }
         // The images' scripts turn these variables into an agent option, which has the details.
         for variable in EXPORTER_VARIABLES.into_iter().filter(|_| agents.is_empty()) {
             if variables.get(variable).is_some_and(|text| text.trim() == "true") {
-                found.add_exporter(variable, &format!("{EXPORTER_PORT}:"));
+                found.add_exporter(variable, Listener { host: None, port: EXPORTER_PORT }, None);
             }
         }
         for prefix in ["", "producer.", "consumer.", "admin."] {
@@ -67,23 +66,25 @@ impl MetricsListeners {
         }
     }
 
-    fn add_exporter(&mut self, variable: &str, arguments: &str) {
-        let note = match parse_exporter_arguments(arguments) {
-            None => format!("the JMX exporter has no effect, because it is not given as [HOST:]PORT:FILE; {USE_REST}"),
-            Some((_, file)) if is_protected(file) => format!(
-                "the JMX exporter's port stays closed, because {file} configures TLS or authentication for it, or is \
-                 unreadable; {USE_REST}"
-            ),
-            Some((address, _)) => {
-                let port = address.port;
-                self.add(variable, address);
-                format!(
-                    "the worker serves /metrics on port {port} in place of the JMX exporter, whose rules have no \
-                     effect; see docs/reference/metrics.md for the metric names"
-                )
-            }
-        };
-        self.warnings.push(format!("environment variable {variable}: {note}"));
+    fn add_exporter(&mut self, variable: &str, address: Listener, exporter: Option<&JmxExporter>) {
+        if let Some(exporter) = exporter.filter(|exporter| is_protected(&exporter.config)) {
+            self.warnings.push(format!(
+                "environment variable {variable}: the JMX exporter's port stays closed, because {} configures TLS or \
+                 authentication for it, or is unreadable; {USE_REST}",
+                exporter.config.display()
+            ));
+            return;
+        }
+
+        if !exporter.is_some_and(JmxExporter::is_installed) {
+            let port = address.port;
+            self.warnings.push(format!(
+                "environment variable {variable}: the worker serves /metrics on port {port}, but the JMX exporter's \
+                 rules have no effect, because its JAR or its file was not found; install both, and name them in \
+                 KAFKA_OPTS=-javaagent:JAR={port}:FILE"
+            ));
+        }
+        self.add(variable, address);
     }
 
     fn add_reporter(&mut self, props: &mut Props, prefix: &str) {
@@ -119,14 +120,14 @@ impl MetricsListeners {
     }
 }
 
-/// Returns the arguments of an option that loads the JMX exporter. Users often rename its JAR, so an agent with any name
+/// Parses an option that loads the JMX exporter with a port. Users often rename its JAR, so an agent with any name
 /// counts if it has the exporter's arguments.
-pub(crate) fn exporter_arguments(option: &JvmOption) -> Option<&str> {
-    let agent = option.text.strip_prefix("-javaagent:")?;
-    let (jar, arguments) = agent.split_once('=').unwrap_or((agent, ""));
-    let is_yaml = |file: &str| [".yml", ".yaml", ".json"].iter().any(|extension| file.ends_with(extension));
-    let has_exporter_arguments = parse_exporter_arguments(arguments).is_some_and(|(_, file)| is_yaml(file));
-    (jar.contains("jmx_prometheus") || has_exporter_arguments).then_some(arguments)
+pub(crate) fn parse_exporter(option: &str) -> Option<(Listener, JmxExporter)> {
+    let (jar, arguments) = option.strip_prefix("-javaagent:")?.split_once('=')?;
+    let (address, file) = parse_exporter_arguments(arguments)?;
+    let is_yaml = [".yml", ".yaml", ".json"].iter().any(|extension| file.ends_with(extension));
+
+    (jar.contains("jmx_prometheus") || is_yaml).then(|| (address, JmxExporter { jar: jar.into(), config: file.into() }))
 }
 
 /// Parses `[HOST:]PORT:FILE`, where an IPv6 host is in brackets.
@@ -143,8 +144,7 @@ fn parse_exporter_arguments(arguments: &str) -> Option<(Listener, &str)> {
 }
 
 /// Returns whether the exporter's configuration restricts access to its port, or may do so because it is unreadable.
-fn is_protected(file: &str) -> bool {
-    let path = Path::new(file);
+fn is_protected(path: &Path) -> bool {
     let Ok(content) = text::read(path) else { return path.try_exists().unwrap_or(true) };
     let content = String::from_utf8_lossy(&content);
     // Err on the side of a closed port: these words count anywhere after the server section starts.
@@ -180,15 +180,14 @@ mod tests {
             ("KAFKA_JMX_OPTS", "-javaagent:jmx_prometheus.jar=[::1]:7071:r.yml", &["::1:7071"], "rules have no"),
             ("ENABLE_JMX_EXPORTER", "true", &[":9404"], "port 9404"),
             ("KAFKA_CONNECT_JMX_EXPORTER_ENABLED", "true", &[":9404"], "port 9404"),
-            ("KAFKA_OPTS", "-javaagent:jmx_prometheus.jar=r.yml", &[], "[HOST:]PORT:FILE"),
-            ("KAFKA_OPTS", "-javaagent:jolokia.jar=port=8778,host=*", &[], "ignoring -javaagent:jolokia.jar"),
-            ("JAVA_TOOL_OPTIONS", "-javaagent:jmx_prometheus.jar=7071:r.yml", &[], "move that option"),
+            ("JAVA_TOOL_OPTIONS", "-javaagent:jmx_prometheus.jar=7071:r.yml", &[":7071"], "port 7071"),
         ] {
             let (listeners, warnings) = load("", &[(variable, text)]);
             assert_eq!(listeners, expected, "{text}");
             assert!(warnings.len() == 1 && warnings[0].contains(words), "{warnings:?}");
         }
         assert_eq!(load("", &[("ENABLE_JMX_EXPORTER", "false")]), (vec![], vec![]));
+        assert_eq!(load("", &[("KAFKA_OPTS", "-javaagent:jolokia.jar=port=8778,host=*")]), (vec![], vec![]));
     }
 
     #[test]

@@ -2,6 +2,7 @@ package connectnode.host;
 
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
 import java.util.logging.Formatter;
 import java.util.logging.Handler;
@@ -27,8 +28,18 @@ public final class JavaLogging {
 
     /** Has Java take this configuration, unless options of the process name another one. */
     static void announce() {
-        if (System.getProperty("java.util.logging.config.file") == null) {
-            System.getProperties().putIfAbsent("java.util.logging.config.class", NAME);
+        if (System.getProperty("java.util.logging.config.file") != null
+                || System.getProperties().putIfAbsent("java.util.logging.config.class", NAME) != null) {
+            return;
+        }
+
+        // An agent or the JMX server may have made Java read its default configuration already.
+        if (System.getenv("CONNECT_NODE_JVM_TOOLS") != null) {
+            try {
+                new JavaLogging();
+            } catch (IOException error) {
+                throw new UncheckedIOException(error);
+            }
         }
     }
 

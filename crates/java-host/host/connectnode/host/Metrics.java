@@ -17,9 +17,9 @@ import javax.management.openmbean.CompositeData;
 import javax.management.openmbean.TabularData;
 
 /**
- * What plug-ins publish by JMX, as samples for Prometheus: no agent runs in this process, and no port is open. The
- * names are those that Prometheus' own JMX exporter gives without rules: the domain, the first property and the
- * attribute make the name, the other properties are labels.
+ * Responds to the worker's requests for metrics. Plugins' beans always appear under the names that Prometheus' JMX
+ * exporter gives them without rules: the domain, the first property and the attribute make the name, and the other
+ * properties are labels.
  */
 final class Metrics {
     /** What the JVM publishes about itself. */
@@ -29,8 +29,16 @@ final class Metrics {
 
     private Metrics() { }
 
+    static Out respond(int request) {
+        ExporterScrapes.INSTANCE.start();
+        String beans = read();
+        String jvm = JvmMetrics.read();
+
+        return new Out().begin(Kind.METRICS).i32(request).text(beans).text(jvm).text(ExporterScrapes.INSTANCE.await());
+    }
+
     /** Samples of one name stand together, as Prometheus wants to have them. */
-    static String read() {
+    private static String read() {
         MBeanServer server = ManagementFactory.getPlatformMBeanServer();
         TreeSet<String> samples = new TreeSet<>();
         for (ObjectName bean : server.queryNames(null, null)) {
