@@ -1,14 +1,11 @@
 """One worker to compare: Kafka's own, or connect-node with its processes of Java."""
 
 import contextlib
-import os
 import pathlib
 import re
-import signal
-import time
 
 from common import (
-    START_SECONDS, STOP_SECONDS, TICKS, Process, expect, free_port, java_worker, patience, request, worker_properties,
+    START_SECONDS, TICKS, Process, expect, free_port, java_worker, patience, request, worker_properties,
 )
 
 # In front of a command: what it starts ends with this process, however that ends.
@@ -16,8 +13,6 @@ BOUND = ["setpriv", "--pdeathsig", "KILL"]
 LOOK_SECONDS = 0.005
 # How long a connector may take for anything that is waited for.
 PHASE_SECONDS = 300
-# A worker that has nothing to do any more is looked at after so long.
-REST_SECONDS = 5
 # connect-node says so of each process: the connector, the place of the plug-in or `validation`, then the id. One for
 # validation may become that of a connector, and is said again then.
 # The second wording is that of release e147c715, which bench/side-by-side can also run.
@@ -108,33 +103,15 @@ class Worker:
         last_names = {int(process): name for name, process in found}
         return {name: process for process, name in last_names.items() if process in alive}
 
-    def rest(self):
-        """Until only connectors run. The process that checks configurations would end a minute after the last check by
-        itself, and is ended here."""
-        if "validation" in (running := self.java_processes()):
-            os.kill(running["validation"], signal.SIGKILL)
-            self.wait(STOP_SECONDS, "the end of the validation", lambda: "validation" not in self.java_processes())
-        time.sleep(REST_SECONDS)
-        self.process.check_alive()
-
 
 def after_name(stat):
     """The fields of a /proc/PID/stat from the state on."""
     return stat.read_text().rpartition(") ")[2].split()
 
 
-def memory_mib(processes):
-    """Their memory. What several processes share counts once."""
-    return sum(value_of(process, "smaps_rollup", "Pss") for process in processes) / 1024
-
-
 def resident_mib(process):
     """With all that it shares, as if it ran alone."""
     return value_of(process, "status", "VmRSS") / 1024
-
-
-def threads(processes):
-    return sum(value_of(process, "status", "Threads") for process in processes)
 
 
 def value_of(process, file, key):

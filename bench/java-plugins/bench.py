@@ -1,4 +1,4 @@
-"""Java plug-ins in connect-node and in Kafka's own worker, on one broker: throughput, starts, kills, memory.
+"""Java plug-ins in connect-node and in Kafka's own worker, on one broker: throughput, starts, kills.
 
 Standard library only. Start it by bench/java-plugins/run, which builds what it needs.
 """
@@ -8,7 +8,6 @@ import contextlib
 import subprocess
 
 import kill
-import many
 import records
 import rounds
 import start
@@ -16,8 +15,8 @@ from common import LIB, ROOT, plugin_folder
 from postgres import Postgres
 from worker import Worker
 
-SCENARIOS = {"records": records, "start": start, "kill": kill, "many": many}
-WITH_POSTGRES = {"kill", "many"}
+SCENARIOS = {"records": records, "start": start, "kill": kill}
+WITH_POSTGRES = {"kill"}
 # A share of them has to be more than one poll.
 RECORDS_MIN = 10_000
 SOURCES = ROOT / "bench/java-plugins/plugins"

@@ -10,14 +10,14 @@ const WORKER_MIB: (usize, usize) = (42, 130);
 /// How many idle tasks take one MiB (`bench/idle`: 71 MiB for 1,000 sinks).
 const TASKS_PER_MIB: usize = 14;
 
-/// A JVM with one connector (`bench/java-plugins`: 983 MiB for ten), and with a busy one (`bench/real-plugins`).
-const JVM_MIB: (usize, usize) = (95, 650);
+/// A JVM with one connector (`bench/jar-connectors`), and with a busy one (`bench/real-plugins`).
+const JVM_MIB: (usize, usize) = (110, 650);
 
-/// The peak of a JVM that connectors share: a full heap of 1 GiB, and the JVM's own memory.
-const SHARED_JVM_PEAK_MIB: usize = 1150;
+/// The peak of a JVM that connectors share: a full heap of 2 GiB, and the JVM's own memory.
+const SHARED_JVM_PEAK_MIB: usize = 2200;
 
-/// What each further connector adds to a JVM (`bench/java-plugins`: 175 MiB for a worker with ten in one JVM).
-const SHARING_CONNECTOR_MIB: usize = 5;
+/// What each further connector adds to a JVM (`bench/jar-connectors`).
+const SHARING_CONNECTOR_MIB: usize = 12;
 
 /// What one connector that is not stopped needs.
 #[derive(Debug, Clone)]
@@ -78,8 +78,9 @@ mod tests {
     fn the_idle_estimate_is_within_a_tenth_of_the_benchmarks() {
         for (loads, measured) in [
             (loads(1000, |_| None), 113),
-            (loads(10, |number| Some(number.to_string())), 983),
-            (loads(10, |_| Some("shared".into())), 175),
+            // One of two workers, which have 35 JVMs together, or one each.
+            (loads(18, |number| Some(number.to_string())), 1966),
+            (loads(24, |_| Some("shared".into())), 417),
         ] {
             let estimate = estimate(&loads, 1);
             assert!(estimate.idle_mib.abs_diff(measured) <= measured / 10, "{estimate:?}, but measured {measured}");

@@ -1,25 +1,15 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The plugins of the benchmark. Each profile is one plugin directory. -->
+<!-- The plugins of this benchmark and of jar-connectors. Each profile is one plugin directory. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0"
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">
   <modelVersion>4.0.0</modelVersion>
   <groupId>connect-node.bench</groupId>
-  <artifactId>shared-jvm</artifactId>
+  <artifactId>real-plugins</artifactId>
   <version>0</version>
   <packaging>pom</packaging>
 
   <profiles>
-    <profile>
-      <id>postgres</id>
-      <dependencies>
-        <dependency>
-          <groupId>io.debezium</groupId>
-          <artifactId>debezium-connector-postgres</artifactId>
-          <version>3.7.1.Final</version>
-        </dependency>
-      </dependencies>
-    </profile>
     <profile>
       <id>mariadb</id>
       <dependencies>
@@ -64,6 +54,11 @@
           <groupId>org.hibernate.orm</groupId>
           <artifactId>hibernate-c3p0</artifactId>
           <version>7.1.17.Final</version>
+        </dependency>
+        <dependency>
+          <groupId>org.mariadb.jdbc</groupId>
+          <artifactId>mariadb-java-client</artifactId>
+          <version>3.5.6</version>
         </dependency>
         <dependency>
           <groupId>org.postgresql</groupId>

@@ -1,11 +1,9 @@
-"""Starts and stops the servers of the benchmark: a Kafka broker, PostgreSQL and MariaDB, all on the loopback address."""
+"""Starts and stops the servers of the benchmark, all on the loopback address."""
 
 import contextlib
 import getpass
 import itertools
 import os
-import shutil
-import signal
 import socket
 import subprocess
 import time
@@ -13,9 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 HOST = "127.0.0.1"
-# Generous, because the benchmark measures memory and may share the machine with other work.
-TIMEOUT_SECONDS = 900
-STOP_SECONDS = 60
+TIMEOUT_SECONDS = 300
 # Below the range that Linux uses for outgoing connections.
 PORTS = itertools.count(21_000 + os.getpid() % 100 * 20)
 
@@ -30,16 +26,16 @@ def free_port() -> int:
             return port
 
 
-def wait_until(description: str, condition: Callable[[], bool]) -> None:
+def wait_until(description: str, condition: Callable[[], bool], interval: float = 0.2) -> None:
     deadline = time.monotonic() + TIMEOUT_SECONDS
     while not condition():
         if time.monotonic() > deadline:
             raise TimeoutError(f"timed out after {TIMEOUT_SECONDS} s waiting for {description}")
-        time.sleep(2)
+        time.sleep(interval)
 
 
-def run(command: Command, stdin: str = "") -> str:
-    done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False, timeout=TIMEOUT_SECONDS)
+def run(command: Command) -> str:
+    done = subprocess.run(command, input="", capture_output=True, text=True, check=False, timeout=TIMEOUT_SECONDS)
     if done.returncode != 0:
         raise RuntimeError(f"{command[0]} exited with code {done.returncode}: {done.stderr}")
     return done.stdout
@@ -51,8 +47,8 @@ def write_properties(path: Path, settings: Mapping[str, object]) -> Path:
 
 
 @contextlib.contextmanager
-def server(command: Command, log: Path, port: int, stop_signal: int = signal.SIGTERM) -> Iterator[int]:
-    """Runs a server for the duration of the block. Yields its process ID once it accepts connections."""
+def server(command: Command, log: Path, port: int) -> Iterator[None]:
+    """Runs a server for the duration of the block. Enters it once the server accepts connections."""
     with log.open("wb") as output:
         child = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, cwd=log.parent)
 
@@ -65,14 +61,10 @@ def server(command: Command, log: Path, port: int, stop_signal: int = signal.SIG
 
     try:
         wait_until(f"the server that writes {log}", is_listening)
-        yield child.pid
+        yield
     finally:
-        child.send_signal(stop_signal)
-        try:
-            child.wait(STOP_SECONDS)
-        except subprocess.TimeoutExpired:
-            child.kill()
-            child.wait()
+        child.kill()
+        child.wait()
 
 
 @contextlib.contextmanager
@@ -93,6 +85,7 @@ def broker(work: Path, libs: Path) -> Iterator[str]:
         "transaction.state.log.replication.factor": 1,
         "transaction.state.log.min.isr": 1,
         "transaction.state.log.num.partitions": 1,
+        "group.initial.rebalance.delay.ms": 0,
         "broker.session.timeout.ms": 120_000,
     }
     properties = write_properties(work / "broker.properties", settings)
@@ -104,48 +97,36 @@ def broker(work: Path, libs: Path) -> Iterator[str]:
 
 
 class Database:
-    def __init__(self, port: int, client: Command) -> None:
+    """One session of MariaDB's client. Only one thread may use it at a time."""
+
+    def __init__(self, port: int, client: subprocess.Popen[str]) -> None:
         self.port = port
         self.client = client
 
-    def sql(self, statements: str) -> str:
-        return run(self.client, statements)
+    def sql(self, statements: str) -> list[list[str]]:
+        print(f"{statements} SELECT 'end';", file=self.client.stdin, flush=True)
 
-    def is_ready(self) -> bool:
-        with contextlib.suppress(RuntimeError):
-            return self.sql("SELECT 1;").strip() == "1"
-        return False
-
-
-@contextlib.contextmanager
-def postgres(work: Path) -> Iterator[Database]:
-    versions = sorted(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda path: float(path.parent.name))
-    if not versions:
-        raise RuntimeError("PostgreSQL is not installed; on Debian, run: apt-get install postgresql")
-    programs, data, port = versions[-1], work / "postgres", free_port()
-    data.mkdir()
-    as_user = []
-    # PostgreSQL refuses to run as root.
-    if os.geteuid() == 0:
-        shutil.chown(data, "postgres", "postgres")
-        as_user = ["setpriv", "--reuid", "postgres", "--regid", "postgres", "--clear-groups"]
-    run([*as_user, programs / "initdb", "-A", "trust", "-U", "postgres", "-E", "UTF8", "-N", "-D", data])
-    command: Command = [*as_user, programs / "postgres", "-D", data, "-k", data, "-h", HOST, "-p", str(port)]
-    settings = ["--wal_level=logical", "--fsync=off", "--wal_sender_timeout=0"]
-    with server([*command, *settings], work / "postgres.log", port, signal.SIGQUIT):
-        client: Command = [programs / "psql", "-qAtX", "-v", "ON_ERROR_STOP=1", "-h", HOST, "-p", str(port)]
-        database = Database(port, [*client, "-U", "postgres"])
-        wait_until("PostgreSQL", database.is_ready)
-        yield database
+        rows: list[list[str]] = []
+        for line in self.client.stdout or ():
+            if line == "end\n":
+                return rows
+            rows.append(line.split())
+        raise RuntimeError("the MariaDB client has exited")
 
 
 @contextlib.contextmanager
 def mariadb(work: Path) -> Iterator[Database]:
-    port, unix_socket = free_port(), f"--socket={work / 'mariadb.sock'}"
-    common = ["--no-defaults", f"--datadir={work / 'mariadb'}", f"--user={getpass.getuser()}"]
+    port = free_port()
+    unix_socket = f"--socket={work}/db.sock"
+    common = ["--no-defaults", f"--datadir={work}/db", f"--user={getpass.getuser()}", "--innodb-log-file-size=8M"]
     run(["mariadb-install-db", *common, "--auth-root-authentication-method=normal", "--skip-test-db"])
-    settings = [f"--bind-address={HOST}", f"--port={port}", "--server-id=1", "--log-bin=binlog", "--binlog-format=ROW"]
+
+    settings = [f"--bind-address={HOST}", f"--port={port}", "--skip-name-resolve", "--max-connections=1000"]
+    settings += ["--server-id=1", "--log-bin=binlog", "--binlog-format=ROW", "--binlog-ignore-db=copy"]
+    settings += ["--innodb-flush-log-at-trx-commit=0"]
+    command = ["mariadb", "--no-defaults", unix_socket, "--user=root", "--skip-column-names", "--batch", "--unbuffered"]
+
     with server(["/usr/sbin/mariadbd", *common, unix_socket, *settings], work / "mariadb.log", port):
-        database = Database(port, ["mariadb", "--no-defaults", unix_socket, "--user=root", "--skip-column-names"])
-        wait_until("MariaDB", database.is_ready)
-        yield database
+        wait_until("MariaDB's socket", (work / "db.sock").exists)
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
+            yield Database(port, client)
